@@ -78,8 +78,7 @@ function decodeHeader(raw: Fields, v: number): JobHeader {
 
 function decodeBody(stored: string | Uint8Array): JobBody {
   const body = record(parse(stored), 'body');
-  const pushedAt = matching(body, 'pushedAt', PUSHED_AT, 'body');
-  if (Number.isNaN(Date.parse(pushedAt))) throw malformed('body.pushedAt', 'a time that exists');
+  const pushedAt = decodePushedAt(body);
   return {
     id: matching(body, 'id', ID, 'body'),
     pushedAt,
@@ -89,6 +88,16 @@ function decodeBody(stored: string | Uint8Array): JobBody {
     metadata: strings(body['metadata'], 'body.metadata'),
     chain: list(body['chain'], 'body.chain').map((step, index) => decodeStep(step, `body.chain[${index}]`)),
   };
+}
+
+/** Jobs that were pushed together share their time, which is the dearest field to check. */
+let lastPushedAt = new Date(0).toISOString();
+
+function decodePushedAt(body: Fields): string {
+  if (body['pushedAt'] === lastPushedAt) return lastPushedAt;
+  const pushedAt = matching(body, 'pushedAt', PUSHED_AT, 'body');
+  if (Number.isNaN(Date.parse(pushedAt))) throw malformed('body.pushedAt', 'a time that exists');
+  return (lastPushedAt = pushedAt);
 }
 
 function decodeStep(value: unknown, at: string): ChainStep {

@@ -56,7 +56,9 @@ export function newHeader(fields: Pick<JobHeader, 'leaseSeconds' | 'priority' | 
     attempts: 0,
     deferrals: 0,
     graceRounds: 0,
+    leaseSeconds: fields.leaseSeconds,
+    priority: fields.priority,
     rank: fields.priority,
-    ...fields,
+    uniqueKey: fields.uniqueKey,
   };
 }

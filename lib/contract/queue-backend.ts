@@ -36,11 +36,16 @@ export interface QueueBackend {
   readonly keepsFailedElsewhere?: boolean;
   /**
    * A reserve of one queue is carried out after the settlements of its deliveries for which settle() was called before,
-   * answered or not; but an ack that ends its delivery and nothing else may be carried out meanwhile. A worker of that
+   * answered or not; but one that makes no job ready, as a plain ack, may be carried out meanwhile. A worker of that
    * queue then asks for its next jobs without waiting for the answers, in the same turn of the event loop: a reserve has
    * to wait for a socket, or nothing else would come to its turn. It may be known only once the server was reached.
    */
   readonly settlesBeforeReserve?: boolean;
+  /**
+   * How many deliveries one request to the server brings at most, where a request for fewer costs as much. A worker that has
+   * several looks for work under way asks for no fewer, as far as it has slots.
+   */
+  readonly deliveriesPerRequest?: number;
   /** Why the backend lacks something that others have: sentences for the error of whoever asks for it. */
   readonly whyNot?: { readonly clear?: string; readonly failedJobs?: string; readonly priority?: string };
 

@@ -9,6 +9,7 @@ import {
 import { encodeArguments } from '../jobs/index.js';
 import { carrierOf } from './carrier.js';
 import type { CheckedPush } from './prepare-push.js';
+import { isoNow } from './push-time.js';
 
 /** Serializes a step of a chain that is stored later. */
 export function encodeStep(push: CheckedPush, metadata: Readonly<Record<string, string>>): ChainStep {
@@ -39,7 +40,7 @@ export function followUpsOf(job: QueuedJob, span: PushSpan | null): readonly New
   const { id, queue, args, maxAttempts, priority, leaseSeconds, delaySeconds } = step;
   const body = encodeBody({
     id,
-    pushedAt: new Date().toISOString(),
+    pushedAt: isoNow(),
     class: step.class,
     args,
     maxAttempts,

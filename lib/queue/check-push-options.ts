@@ -22,8 +22,12 @@ const KNOWN: ReadonlySet<string> = new Set([
   'transaction',
 ] satisfies (keyof PushOptions)[]);
 
+/** What a push without options has: nothing to check. */
+export const NO_OPTIONS: PushOptions = Object.freeze({});
+
 /** Refuses what is wrong in itself, whatever the backend. `undefined` counts as left out. */
 export function checkPushOptions(options: PushOptions, what: string): void {
+  if (options === NO_OPTIONS) return;
   if (typeof options !== 'object' || options === null) {
     throw new InvalidQueueArgumentException(
       `${what}: expected an object of options, came ${describe(options)}.`,

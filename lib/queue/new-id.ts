@@ -1,19 +1,21 @@
-import { randomFillSync } from 'node:crypto';
+import { randomText } from '../contract/random-text.js';
+import { hexNow } from './push-time.js';
 
-const RANDOM_BYTES = 10;
-/** Asking for random bytes costs the same for one id as for hundreds. */
-const pool = Buffer.alloc(RANDOM_BYTES * 256);
-let next = pool.length;
+const RANDOM_DIGITS = 20;
+/** To make text of bytes takes as long for one id as for these. */
+const IDS_A_DRAW = 50;
+
+let digits = '';
+let next = 0;
 
 /**
  * A job's id, 32 hexadecimal digits: the milliseconds since 1970 in 12, then 80 random bits. Jobs that are pushed at about
  * the same time are neighbours in an index of ids, which a database then keeps in a few pages, however many jobs wait.
  */
 export function newId(): string {
-  if (next === pool.length) {
-    randomFillSync(pool);
+  if (next === digits.length) {
+    digits = randomText((IDS_A_DRAW * RANDOM_DIGITS) / 2, 'hex');
     next = 0;
   }
-  const random = pool.toString('hex', next, (next += RANDOM_BYTES));
-  return Date.now().toString(16).padStart(12, '0') + random;
+  return hexNow() + digits.slice(next, (next += RANDOM_DIGITS));
 }

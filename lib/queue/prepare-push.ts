@@ -17,6 +17,7 @@ import { carrierOf } from './carrier.js';
 import { checkBackendCan, checkPushOptions } from './check-push-options.js';
 import { newId } from './new-id.js';
 import type { PushOptions } from './push-options.js';
+import { isoNow } from './push-time.js';
 import { hashUniqueKey } from './unique-key.js';
 
 /** A push after every check: nothing is serialized yet. */
@@ -31,6 +32,9 @@ export interface CheckedPush {
   readonly uniqueKey: string | null;
   readonly metadata: Readonly<Record<string, string>>;
 }
+
+/** What a push without metadata has: nothing to copy or to check. */
+export const NO_METADATA: Readonly<Record<string, string>> = Object.freeze({});
 
 /** The definition of what was handed to a push, or a refusal of what is no job. */
 export function definitionOfPushed(job: unknown, what: string): JobDefinition {
@@ -53,8 +57,6 @@ export function checkPush(
 ): CheckedPush {
   checkPushOptions(options, what);
   const key = options.uniqueKey ?? uniqueKeyOf(job);
-  const metadata = { ...captured, ...options.metadata };
-  assertMetadata(metadata, `${what}: metadata`);
   const checked: CheckedPush = {
     job,
     definition,
@@ -64,7 +66,7 @@ export function checkPush(
     maxAttempts: options.maxAttempts === undefined ? definition.maxAttempts : options.maxAttempts,
     priority: options.priority ?? definition.priority,
     uniqueKey: key === null ? null : hashUniqueKey(key),
-    metadata,
+    metadata: metadataOf(captured, options.metadata, what),
   };
   const demands = {
     delaySeconds: checked.delaySeconds,
@@ -74,6 +76,17 @@ export function checkPush(
   };
   checkBackendCan(demands, backend, what);
   return checked;
+}
+
+function metadataOf(
+  captured: Readonly<Record<string, string>>,
+  own: PushOptions['metadata'],
+  what: string,
+): Readonly<Record<string, string>> {
+  if (own === undefined && captured === NO_METADATA) return NO_METADATA;
+  const metadata = { ...captured, ...own };
+  assertMetadata(metadata, `${what}: metadata`);
+  return metadata;
 }
 
 /**
@@ -88,11 +101,11 @@ export function encodePush(
   const { definition } = push;
   const body = encodeBody({
     id: push.id,
-    pushedAt: new Date().toISOString(),
+    pushedAt: isoNow(),
     class: definition.name,
     args: encodeArguments(definition, push.job),
     maxAttempts: push.maxAttempts,
-    metadata: { ...carrierOf(span), ...push.metadata },
+    metadata: span === null ? push.metadata : { ...carrierOf(span), ...push.metadata },
     chain,
   });
   assertBodyFits(body, definition.name);

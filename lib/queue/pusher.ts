@@ -9,7 +9,7 @@ import {
 } from '../contract/index.js';
 import type { JobDefinition, JobInstance } from '../jobs/index.js';
 import { encodeStep } from './chain-steps.js';
-import { checkPush, type CheckedPush, encodePush } from './prepare-push.js';
+import { checkPush, type CheckedPush, encodePush, NO_METADATA } from './prepare-push.js';
 import type { PushOptions } from './push-options.js';
 import type { PushTelemetry } from './push-telemetry.js';
 
@@ -25,6 +25,8 @@ export interface DefinedPush {
   readonly job: JobInstance;
   readonly definition: JobDefinition;
   readonly options: Omit<PushOptions, 'transaction'>;
+  /** How an error names it: `pushMany()[3]`. */
+  readonly what: string;
 }
 
 /** Checks, serializes and stores jobs on one backend. */
@@ -47,7 +49,7 @@ export class Pusher {
   }
 
   async push(job: JobInstance, definition: JobDefinition, options: PushOptions): Promise<string | null> {
-    const captured = this.#capture?.() ?? {};
+    const captured = this.#capture?.() ?? NO_METADATA;
     const checked = checkPush(job, definition, options, captured, this.#backend, 'push()');
     const span = this.#telemetry.start(this.#describe(checked));
     let outcomes: readonly StoreOutcome[] | null = null;
@@ -67,11 +69,7 @@ export class Pusher {
     if (atomic && entries.length > MAX_PUSH_MANY_ENTRIES) {
       throw tooLarge(`${MAX_PUSH_MANY_ENTRIES} entries`, `${entries.length}`);
     }
-    const captured = this.#capture?.() ?? {};
-    const checked = entries.map((entry, index) => {
-      const options = transaction === undefined ? entry.options : { ...entry.options, transaction };
-      return checkPush(entry.job, entry.definition, options, captured, this.#backend, `pushMany()[${index}]`);
-    });
+    const checked = this.#checkAll(entries, transaction);
     if (checked.length === 0) return [];
     const spans = this.#telemetry.startMany(() => checked.map((push) => this.#describe(push)));
     let outcomes: readonly StoreOutcome[] | null = null;
@@ -90,11 +88,7 @@ export class Pusher {
 
   /** Stores the first of several jobs; each of the others is stored when the one before it was acked. */
   async chain(entries: readonly DefinedPush[], transaction: unknown): Promise<string[]> {
-    const captured = this.#capture?.() ?? {};
-    const checked = entries.map((entry, index) => {
-      const options = transaction === undefined ? entry.options : { ...entry.options, transaction };
-      return checkPush(entry.job, entry.definition, options, captured, this.#backend, `chain()[${index}]`);
-    });
+    const checked = this.#checkAll(entries, transaction);
     refuseUniqueSteps(checked);
     const [first, ...rest] = checked;
     if (first === undefined) {
@@ -112,6 +106,14 @@ export class Pusher {
       this.#telemetry.end(span, error, outcomes);
       throw error;
     }
+  }
+
+  #checkAll(entries: readonly DefinedPush[], transaction: unknown): CheckedPush[] {
+    const captured = this.#capture?.() ?? NO_METADATA;
+    return entries.map((entry) => {
+      const options = transaction === undefined ? entry.options : { ...entry.options, transaction };
+      return checkPush(entry.job, entry.definition, options, captured, this.#backend, entry.what);
+    });
   }
 
   #describe({ id, definition, queue }: CheckedPush): PushDescription {

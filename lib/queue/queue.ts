@@ -1,5 +1,6 @@
 import { describe, InvalidQueueArgumentException, type QueueCounts } from '../contract/index.js';
 import type { JobDefinition, JobInstance } from '../jobs/index.js';
+import { NO_OPTIONS } from './check-push-options.js';
 import { type ConnectionDirectory, DEFAULT_CONNECTION } from './connection-directory.js';
 import { definitionOfPushed } from './prepare-push.js';
 import type { DefinedPush } from './pusher.js';
@@ -37,7 +38,7 @@ export class Queue {
     job: J,
     options?: O,
   ): Promise<PushResult<J, O>>;
-  async push(job: JobInstance, options: PushOptions = {}): Promise<string | null> {
+  async push(job: JobInstance, options: PushOptions = NO_OPTIONS): Promise<string | null> {
     const definition = definitionOfPushed(job, 'push()');
     return this.#route(definition, 'push()').pusher.push(job, definition, options);
   }
@@ -93,7 +94,7 @@ export class Queue {
       );
     }
     const pushes = entries.map((entry: PushEntry, index) => defined(entry, `${what}[${index}]`));
-    const targets = new Set(pushes.map((push, index) => this.#route(push.definition, `${what}[${index}]`)));
+    const targets = new Set(pushes.map((push) => this.#route(push.definition, push.what)));
     const [target = this.connection] = targets;
     if (targets.size <= 1) return { pushes, target };
     const names = [...targets].map(({ name }) => `"${name}"`).join(' and ');
@@ -117,9 +118,9 @@ export class Queue {
 function defined(entry: PushEntry, what: string): DefinedPush {
   if (isEntryWithOptions(entry)) {
     const { job, ...options } = entry;
-    return { job, definition: definitionOfPushed(job, what), options };
+    return { job, definition: definitionOfPushed(job, what), options, what };
   }
-  return { job: entry, definition: definitionOfPushed(entry, what), options: {} };
+  return { job: entry, definition: definitionOfPushed(entry, what), options: NO_OPTIONS, what };
 }
 
 /** A job has a method `handle`, a `{ job, …options }` has none. */

@@ -79,6 +79,13 @@ export class Consumer implements DeliverySource {
     return limits.remaining <= options.concurrency;
   }
 
+  get #goesOn(): boolean {
+    const { signal, limits } = this.#parts;
+    return (
+      this.#consumption !== null && this.#failure === null && !signal.aborted && limits.reached() === null
+    );
+  }
+
   get #hasSlot(): boolean {
     const { running, options } = this.#parts;
     return running.size < options.concurrency;
@@ -132,7 +139,9 @@ export class Consumer implements DeliverySource {
   #arrive(arrival: Arrival): void {
     if (this.#ending !== null) return this.#finish(arrival);
     this.#arrived.push(arrival);
-    this.#ring();
+    // What has a slot begins at once; the loop is for what waits, and for the end of the run.
+    if (this.#goesOn) this.#begin();
+    if (this.#arrived.length > 0 || this.#endsSoon) this.#ring();
   }
 
   /** Begins what came, in order, as far as there are slots. */

@@ -1,43 +1,55 @@
 import type { RunningDelivery } from './running-delivery.js';
 import type { RunningJob } from './worker-status.js';
 
-/** What a worker runs at the moment. */
+/**
+ * What a worker runs at the moment. A list in which each delivery knows its place, and no set: the table of a set that
+ * outgrew it points to the next, so that one old table would keep all later deliveries from a quick garbage collection.
+ */
 export class RunningDeliveries {
-  readonly #all = new Set<RunningDelivery>();
+  readonly #all: RunningDelivery[] = [];
   /** Work without a delivery that a stop waits for too, such as telling listeners of a malformed item. */
   readonly #errands = new Set<Promise<void>>();
   #waiting: (() => void)[] = [];
-  /** Their handlers have ended, and a reserve that is sent now comes after their settlements. */
-  readonly #settling = new Set<RunningDelivery>();
+  /** How many have ended, so that a reserve that is sent now comes after their settlements. */
+  #settling = 0;
 
-  /** Slots that are taken: another job may be reserved for each of the others. */
-  get taken(): number {
-    return this.#all.size - this.#settling.size;
+  /**
+   * For how many of so many slots a job may be reserved. Each may have one delivery behind it that is being settled, and no
+   * more: where settlements stall and reserves do not, all of those would run again after a crash.
+   */
+  freeOf(slots: number): number {
+    return slots - this.#all.length + Math.min(this.#settling, slots);
   }
 
   get size(): number {
-    return this.#all.size;
+    return this.#all.length;
   }
 
   add(delivery: RunningDelivery): void {
-    this.#all.add(delivery);
+    delivery.place = this.#all.push(delivery) - 1;
   }
 
   remove(delivery: RunningDelivery): void {
-    this.#all.delete(delivery);
-    this.#settling.delete(delivery);
+    const last = this.#all.pop();
+    if (last !== undefined && last !== delivery) {
+      this.#all[delivery.place] = last;
+      last.place = delivery.place;
+    }
+    this.stillHeld(delivery);
     this.#wake();
   }
 
   /** Its slot is free for a reserve, though what it came to is not known yet. */
   settling(delivery: RunningDelivery): void {
-    this.#settling.add(delivery);
+    if (!delivery.settling) this.#settling += 1;
+    delivery.settling = true;
     this.#wake();
   }
 
   /** Its settlement was refused, and will be sent again: the backend still holds it. */
   stillHeld(delivery: RunningDelivery): void {
-    this.#settling.delete(delivery);
+    if (delivery.settling) this.#settling -= 1;
+    delivery.settling = false;
   }
 
   /** Deliveries that are settled and whose handlers do not end. */
@@ -51,9 +63,10 @@ export class RunningDeliveries {
     return [...this.#all];
   }
 
-  /** For people: the one that has run longest first, as a set keeps the order in which they were added. */
+  /** For people: the one that has run longest first. */
   jobs(): readonly RunningJob[] {
-    return this.all().map(({ job, durationMs }) => {
+    const byStart = this.#all.toSorted((one, other) => one.startedAt - other.startedAt);
+    return byStart.map(({ job, durationMs }) => {
       const runningSeconds = Math.round(durationMs / 100) / 10;
       return { job: job.class, id: job.id, queue: job.queue, runningSeconds };
     });
@@ -75,7 +88,7 @@ export class RunningDeliveries {
 
   /** Resolves when nothing runs. */
   async idle(): Promise<void> {
-    while (this.#all.size > 0 || this.#errands.size > 0) await this.changed();
+    while (this.#all.length > 0 || this.#errands.size > 0) await this.changed();
   }
 
   /** Resolves when nothing but deliveries is left. */

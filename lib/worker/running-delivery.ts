@@ -22,6 +22,10 @@ export class RunningDelivery implements JobDeliveryFields {
   limit: TimeLimit | null = null;
   /** Its handler did not end in time: the delivery is settled, and keeps its slot until the handler ends. */
   abandoned = false;
+  /** Where `RunningDeliveries` keeps it. */
+  place = -1;
+  /** Its settlement is on its way, and its slot free. */
+  settling = false;
   /** It was warned about a blocked event loop. */
   warnedOfLag = false;
   /** It was warned about how long it runs. */
@@ -30,6 +34,7 @@ export class RunningDelivery implements JobDeliveryFields {
   #abortReason: Error | null = null;
   #stopReason: Error | null = null;
   #claimed = false;
+  #lost: AbortSignal | null = null;
   #unfollow: (() => void) | null = null;
 
   constructor(
@@ -41,8 +46,10 @@ export class RunningDelivery implements JobDeliveryFields {
   /** Made when it is first read: most handlers never look at it. */
   get signal(): AbortSignal {
     if (this.#controller === null) {
+      this.#noteLoss();
       this.#controller = new AbortController();
       if (this.#abortReason !== null) this.#controller.abort(this.#abortReason);
+      else if (this.#lost !== null) this.#listen(this.#lost);
     }
     return this.#controller.signal;
   }
@@ -63,6 +70,7 @@ export class RunningDelivery implements JobDeliveryFields {
 
   /** The handler should end. The first reason is the signal's. */
   abort(reason: Error): void {
+    this.#noteLoss();
     if (this.#abortReason !== null) return;
     this.#abortReason = reason;
     this.#controller?.abort(reason);
@@ -76,22 +84,33 @@ export class RunningDelivery implements JobDeliveryFields {
 
   /** The signal aborts when the backend says that the delivery is lost. One signal serves many: `unfollow` at the end. */
   follow(lost: AbortSignal): void {
-    const { class: name, id, queue } = this.job;
-    const abort = (): void => {
-      const why = lost.reason instanceof Error ? ` (${lost.reason.message})` : '';
-      const message =
-        `Job ${name} (${id}) on queue "${queue}": expected its delivery to last while it runs, but it is lost${why}. ` +
-        'Another worker may run it: end the work.';
-      this.abort(new LeaseLostException(message, { cause: lost.reason }));
-    };
-    if (lost.aborted) return abort();
+    this.#lost = lost;
+  }
+
+  unfollow(): void {
+    this.#noteLoss();
+    this.#lost = null;
+    this.#unfollow?.();
+    this.#unfollow = null;
+  }
+
+  /** Only for a handler that has the signal: a listener is added by a walk over all others, one for each slot. */
+  #listen(lost: AbortSignal): void {
+    const abort = (): void => this.#noteLoss();
     lost.addEventListener('abort', abort, { once: true });
     this.#unfollow = () => lost.removeEventListener('abort', abort);
   }
 
-  unfollow(): void {
-    this.#unfollow?.();
-    this.#unfollow = null;
+  #noteLoss(): void {
+    const lost = this.#lost;
+    if (lost?.aborted !== true) return;
+    this.#lost = null;
+    const { class: name, id, queue } = this.job;
+    const why = lost.reason instanceof Error ? ` (${lost.reason.message})` : '';
+    const message =
+      `Job ${name} (${id}) on queue "${queue}": expected its delivery to last while it runs, but it is lost${why}. ` +
+      'Another worker may run it: end the work.';
+    this.abort(new LeaseLostException(message, { cause: lost.reason }));
   }
 
   async extend(seconds: number): Promise<void> {

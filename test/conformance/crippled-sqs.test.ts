@@ -4,7 +4,7 @@ import { runConformance } from '../support/conformance/run-conformance.js';
 import { sqsHarness } from '../support/crippled/crippled-harness.js';
 import { sqsMutants } from '../support/crippled/mutants.js';
 
-runConformance(sqsHarness(), { run: 348, notApplicable: 283 });
+runConformance(sqsHarness(), { run: 348, notApplicable: 284 });
 
 for (const [what, { Backend, caughtBy }] of Object.entries(sqsMutants)) {
   test(`the suite catches a backend that ${what}`, async () => {

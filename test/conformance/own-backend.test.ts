@@ -10,7 +10,7 @@ import { runConformance } from '../support/conformance/run-conformance.js';
 import { harness } from './own-backend/harness.js';
 import { mine } from './own-backend/mine.js';
 
-runConformance(harness, { run: 325, notApplicable: 306 }, { concurrent: true });
+runConformance(harness, { run: 325, notApplicable: 307 }, { concurrent: true });
 
 @Injectable()
 class Notes {

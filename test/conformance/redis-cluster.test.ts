@@ -10,5 +10,5 @@ const wired = await openWiredRedisClusterHarness();
 afterAll(plain.close);
 afterAll(wired.close);
 
-runConformance(plain.harness, { run: 592, notApplicable: 39 });
-runConformance(wired.harness, { run: 602, notApplicable: 29 });
+runConformance(plain.harness, { run: 592, notApplicable: 40 });
+runConformance(wired.harness, { run: 602, notApplicable: 30 });

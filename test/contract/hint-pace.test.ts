@@ -13,9 +13,9 @@ describe('hints of new work', () => {
   });
   afterEach(() => vi.useRealTimers());
 
-  async function tellEvery(gapMs: number, forMs: number): Promise<void> {
+  async function tellEvery(gapMs: number, forMs: number, times = 1): Promise<void> {
     for (let ms = 0; ms < forMs; ms += gapMs) {
-      pace.tell('mail');
+      for (let told = 0; told < times; told += 1) pace.tell('mail');
       await vi.advanceTimersByTimeAsync(gapMs);
     }
   }
@@ -25,15 +25,27 @@ describe('hints of new work', () => {
     expect(sent).toEqual([0, 10, 20, 30, 40, 50, 60, 70, 80, 90]);
   });
 
+  it('are late by the shortest interval at most for single jobs that come within it', async () => {
+    await tellEvery(1, 100);
+    expect(sent.length).toBeGreaterThanOrEqual(50);
+  });
+
+  it('are prompt again when a stream becomes a trickle', async () => {
+    await tellEvery(1, 400, 4);
+    sent.length = 0;
+    await tellEvery(25, 500);
+    expect(sent.length).toBeGreaterThanOrEqual(19);
+  });
+
   it('become fewer the longer work streams in, to 20 a second', async () => {
-    await tellEvery(1, 400);
+    await tellEvery(1, 400, 4);
     expect(sent.slice(0, 5)).toEqual([0, 2, 6, 14, 30]);
     expect(sent.slice(5).every((at, index) => at - (sent[index + 4] ?? 0) >= 32)).toBe(true);
     expect(sent.at(-1)! - sent.at(-2)!).toBe(50);
   });
 
   it('are prompt again after a quiet moment', async () => {
-    await tellEvery(1, 400);
+    await tellEvery(1, 400, 4);
     await vi.advanceTimersByTimeAsync(100);
     sent.length = 0;
     const before = Date.now() - START_MS;

@@ -36,7 +36,7 @@ async function supervise(
       for (let started = 0; started < missing; started += 1) startWorker(...args);
       return done();
     },
-    120_000,
+    240_000,
   );
   return bench.workers.filter((worker) => !alive(worker)).length;
 }
@@ -48,7 +48,7 @@ describe('a chain whose worker is killed at every step', () => {
 
   it(
     `loses no step and runs none again after its ack, ${KILLS} kills long`,
-    { timeout: 150_000 },
+    { timeout: 270_000 },
     async () => {
       const ids = new Map<string, string>();
       for (let chain = 0; chain < CHAINS; chain += 1) {

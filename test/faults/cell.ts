@@ -20,6 +20,8 @@ export interface FaultCell {
   readonly needs: TargetNeeds;
   /** What must have been hit in every trial, or the trial shows nothing. */
   readonly bites: readonly Bite[];
+  /** How many of its faults, the first, are aimed at pushes: the pusher keeps jobs back for each. */
+  readonly pushFaults?: number;
   /** Why it makes no sense on that target; null where it does. */
   reason(target: TargetKind): string | null;
   /** What its workers are started with beside what all have. */

@@ -1,7 +1,6 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { PLAN_FILE } from './app/job-plan.js';
 import type { FaultCell } from './cell.js';
 import type { TrialFacts } from './judge/facts.js';
 import { judge } from './judge/judge.js';
@@ -84,10 +83,9 @@ async function withProcesses(
   deadlineMs: number,
 ): Promise<void> {
   const plan = planJobs(cell, trial.random, trial.jobs);
-  writeFileSync(join(trial.folder, PLAN_FILE), JSON.stringify(plan));
   trial.slowJobs = new Set(plan.jobs.filter(({ durationMs }) => durationMs >= SLOW_MS).map(({ job }) => job));
   for (let count = 0; count < WORKERS; count += 1) trial.startWorker();
-  trial.startPusher();
+  trial.startPusher(plan);
   await told(trial, () => cell.inject(trial));
   await drain(trial, facts, deadlineMs);
   await stopAll(trial);

@@ -33,7 +33,7 @@ function item(header: RawHeader, body: string | Uint8Array) {
 
 /** The member that a push makes of a job, and a body of its own where that is large. */
 function memberOf(header: JobHeader, id: string, body: string): Buffer {
-  return Buffer.from(`q1|${headOf({ ...header }, id)}|1700000000000.123|||${body}`);
+  return Buffer.from(`q1|${headOf({ ...header })}|${id}|1700000000000.123|||${body}`);
 }
 
 describe('the decoder', () => {

@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Broker } from '../../lib/backends/rabbitmq/broker.js';
+import { PublishChannel } from '../../lib/backends/rabbitmq/publish-channel.js';
 import type { ReservedItem } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
 import { idOf, newJob } from '../support/new-job.js';
@@ -65,6 +66,43 @@ describe.runIf(isTested('rabbitmq'))('a quorum queue whose process does not run 
     expect(came.map(idOf)).toEqual([job.id]);
     expect(sessions.asked).toBe(2);
     await consumption.stop();
+  });
+
+  it('is pushed to again, until its process runs', async () => {
+    const backend = await openRabbitMq(vhost.url, options);
+    // Only the first publish of a connection to a quorum queue asks whether it runs.
+    await (await openRabbitMq(vhost.url, options)).store([newJob({ queue: 'pushed' })]);
+    const start = await stopProcessOf('pushed');
+    const { publish } = PublishChannel.prototype;
+    let refused = 0;
+    const spy = vi.spyOn(PublishChannel.prototype, 'publish').mockImplementation(async function (
+      this: PublishChannel,
+      message,
+    ) {
+      const published = await publish.call(this, message);
+      if (published.status === 'unknown' && (refused += 1) === 2) await start();
+      return published;
+    });
+    onTestFinished(() => spy.mockRestore());
+
+    const job = newJob({ queue: 'pushed' });
+    expect(await backend.store([job])).toEqual([{ status: 'applied' }]);
+    expect(refused).toBe(2);
+    expect((await backend.reserve(['pushed'], 2)).map(idOf)).toContain(job.id);
+  });
+
+  it('says of a push that it does not take that nothing was stored', async () => {
+    const backend = await openRabbitMq(vhost.url, options);
+    await (await openRabbitMq(vhost.url, options)).store([newJob({ queue: 'untaken' })]);
+    const start = await stopProcessOf('untaken');
+
+    const [outcome] = await backend.store([newJob({ queue: 'untaken' })]);
+    expect(outcome).toMatchObject({
+      status: 'refused',
+      error: { message: expect.stringMatching(/a refusal \(nack\)\. Nothing was stored/) },
+    });
+    await start();
+    expect(await backend.reserve(['untaken'], 2)).toHaveLength(1);
   });
 
   it('is told in the words of the broker where it does not start', async () => {

@@ -18,6 +18,16 @@ const payloads = {
 const none = { changes: {}, delaySeconds: 0 };
 
 describe.runIf(isTested('redis'))('a body', () => {
+  it.each(['', '\n', '{\n"a":1\n}', 'é€\u{1f600}|\0'])(
+    'that is %j stays apart from those pushed with it',
+    async (odd) => {
+      const backend = await openRedis({ prefix: newPrefix().prefix });
+      const bodies = [odd, '{}', odd];
+      await backend.store(bodies.map((body) => ({ ...newJob(), body })));
+      expect((await backend.reserve(['mail'], 9)).map(({ body }) => body)).toEqual(bodies);
+    },
+  );
+
   it.each(Object.entries(payloads))(
     'of %s comes back byte for byte, whatever becomes of the job',
     async (_, body) => {

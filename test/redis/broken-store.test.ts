@@ -32,12 +32,16 @@ describe.runIf(isTested('redis'))('a key of the wrong type', () => {
       await client.sadd(broken, 'a stranger');
       await expect(backend.reserve(['mail'], 10)).rejects.toBeInstanceOf(ServerRefused);
       const [outcome] = await backend.store([newJob()]);
-      const isOfStore = key !== 'leased' && key !== 'running';
+      // A plain push writes nothing else.
+      const isOfStore = key === 'pending';
       expect(outcome?.status).toBe(isOfStore ? 'refused' : 'applied');
+      const [prioritized] = await backend.store([newJob({ priority: 5 })]);
+      const isOfBoth = key !== 'leased' && key !== 'running';
+      expect(prioritized?.status).toBe(isOfBoth ? 'refused' : 'applied');
       await client.del(broken);
       if (isThere) await client.rename(aside, broken);
       const items = await backend.reserve(['mail'], 10);
-      expect(items).toHaveLength(isOfStore ? 3 : 4);
+      expect(items).toHaveLength(3 + (isOfStore ? 0 : 1) + (isOfBoth ? 0 : 1));
       expect(items.map(idOf)).toEqual(expect.arrayContaining(jobs.map(({ id }) => id)));
     },
   );

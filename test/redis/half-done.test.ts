@@ -13,7 +13,7 @@ const LEASE_SECONDS = 0.05;
 const failure = { cause: 'fatal', error: 'Error', message: '', stack: null } as const;
 
 /** Commands that write, each of which may be the one at which a script ends. */
-const WRITING = ['hset', 'hdel', 'zadd', 'zrem', 'lpush', 'rpush', 'rpop'] as const;
+const WRITING = ['hset', 'hdel', 'zadd', 'zrem', 'lpush', 'rpush', 'ltrim'] as const;
 
 type SettlementOf = (receipt: ReservedItem['receipt']) => Settlement;
 

@@ -1,6 +1,7 @@
 import type { Cluster, Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { queueKey } from '../../lib/backends/redis/queue-keys.js';
+import type { NewJob } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
 import { startRedisCluster } from '../support/private-redis-cluster.js';
 import { idOf, newJob, openRedis } from '../support/redis-queue.js';
@@ -38,7 +39,7 @@ async function endMove({ slot, from, to, toId }: Move): Promise<void> {
 }
 
 describe.runIf(isTested('redis-cluster'))('a queue whose slot moves to another node', () => {
-  it('refuses a push on the way, whoever may not ask, and goes on where it arrives', async () => {
+  it('takes plain pushes on the way from whoever may ask, refuses others, and goes on where it arrives', async () => {
     const cluster = await startRedisCluster();
     onTestFinished(() => cluster.remove());
     await cluster.client.ping();
@@ -57,16 +58,21 @@ describe.runIf(isTested('redis-cluster'))('a queue whose slot moves to another n
     await backend.store([first]);
     // Of a queue without a key the old node says: ask the other one.
     const moves = [await beginMove(cluster.client, 'mail'), await beginMove(cluster.client, 'empty')];
+    const statuses = async (own: typeof backend, jobs: readonly NewJob[]) =>
+      (await own.store(jobs)).map(({ status }) => status);
+    const onTheWay = newJob();
+    expect(await statuses(backend, [onTheWay, newJob({ queue: 'empty' })])).toEqual(['applied', 'applied']);
+    expect(await statuses(shy, [newJob({ queue: 'empty' })])).toEqual(['refused']);
+    // What has a rank needs several keys, of which some are elsewhere by now.
     for (const own of [backend, shy]) {
-      const outcomes = await own.store([newJob(), newJob({ queue: 'empty' })]);
-      expect(outcomes.map(({ status }) => status)).toEqual(['refused', 'refused']);
+      expect(await statuses(own, [newJob({ priority: 1 })])).toEqual(['refused']);
     }
     for (const move of moves) await endMove(move);
     await waitFor('a push to the other node', async () => {
       return (await backend.store([second]))[0]?.status === 'applied';
     });
-    expect((await backend.reserve(['mail'], 5)).map(idOf)).toEqual([first.id, second.id]);
-    expect(await moves[0]?.to.zcard(queueKey('kinetis_queue', 'mail', 'leased'))).toBe(2);
+    expect((await backend.reserve(['mail'], 5)).map(idOf)).toEqual([first.id, onTheWay.id, second.id]);
+    expect(await moves[0]?.to.zcard(queueKey('kinetis_queue', 'mail', 'leased'))).toBe(3);
     const denied = await Promise.all(cluster.client.nodes('master').map((node) => node.acl('LOG')));
     expect(
       denied

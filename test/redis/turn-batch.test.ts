@@ -2,12 +2,14 @@ import { expect, test } from 'vitest';
 import { TurnBatch } from '../../lib/backends/redis/turn-batch.js';
 import { newJob, newPrefix, openRedis, scriptsRunBy } from '../support/redis-queue.js';
 import { isTested } from '../support/servers.js';
+import { whileTimersStand } from '../support/standing-timers.js';
 
 function recording(fail?: (queue: string) => Error | undefined) {
   const steps: [string, readonly number[]][] = [];
   const batch = new TurnBatch<number, string>({
     maxWeight: 10,
     weightOf: (entry) => entry,
+    mayBeTaken: (entry) => entry < 5,
     async run(queue, entries) {
       steps.push([queue, entries]);
       const error = fail?.(queue);
@@ -53,6 +55,48 @@ test('an error of a step reaches all that were in it, and nobody else', async ()
   expect(outcomes.map(({ status }) => status)).toEqual(['rejected', 'rejected', 'fulfilled']);
 });
 
+test('what may be taken waits while another step is under way, and goes with the next', async () => {
+  const { batch, steps } = recording();
+  await whileTimersStand(async () => {
+    const release = batch.hold('mail');
+    const held = batch.add('mail', [1, 2]);
+    const other = batch.add('news', [1]);
+    expect(await other).toEqual(['news 1']);
+    expect(steps).toEqual([['news', [1]]]);
+
+    const taken = batch.take('mail');
+    expect(taken?.entries).toEqual([1, 2]);
+    taken?.answer(['taken', 'taken']);
+    expect(await held).toEqual(['taken', 'taken']);
+    release();
+  });
+});
+
+test('what was held goes alone where no other step follows', async () => {
+  const { batch, steps } = recording();
+  await whileTimersStand(async () => {
+    const release = batch.hold('mail');
+    const held = batch.add('mail', [1]);
+    await batch.add('news', [1]);
+    release();
+    expect(await held).toEqual(['mail 1']);
+    expect(steps).toHaveLength(2);
+  });
+});
+
+test('a step that takes long holds nothing back', async () => {
+  const { batch } = recording();
+  batch.hold('mail');
+  expect(await batch.add('mail', [1])).toEqual(['mail 1']);
+});
+
+test('what may not be taken is not held, nor what came with it', async () => {
+  const { batch, steps } = recording();
+  batch.hold('mail');
+  await Promise.all([batch.add('mail', [1]), batch.add('mail', [6])]);
+  expect(steps).toEqual([['mail', [1, 6]]]);
+});
+
 test.runIf(isTested('redis'))('a hundred pushes, and a hundred acks, cost one round trip', async () => {
   const backend = await openRedis({ prefix: newPrefix().prefix });
   await backend.store([newJob()]);
@@ -63,16 +107,23 @@ test.runIf(isTested('redis'))('a hundred pushes, and a hundred acks, cost one ro
     items.map(({ receipt }) => backend.settle([{ operation: 'ack', receipt, followUps: [] }])),
   );
   expect(items).toHaveLength(101);
-  expect(ran.filter((name) => name !== 'reserve')).toEqual(['store', 'ack']);
+  expect(ran.filter((name) => name !== 'reserve')).toEqual(['storePlain', 'ack']);
   expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 0 });
 });
 
 test.runIf(isTested('redis'))('a reserve comes after what was settled before it, unanswered', async () => {
   const backend = await openRedis({ prefix: newPrefix().prefix });
   await backend.store([newJob(), newJob()]);
-  const [first] = await backend.reserve(['mail'], 1);
-  const release = { operation: 'release', receipt: first?.receipt, changes: {}, delaySeconds: 0 } as const;
-  const settling = backend.settle([release]);
+  const release = async () => {
+    const [item] = await backend.reserve(['mail'], 1);
+    const changes = { changes: {}, delaySeconds: 0 };
+    return { item, settling: backend.settle([{ operation: 'release', receipt: item?.receipt, ...changes }]) };
+  };
+  // A server that does not know the script yet is told it behind the reserve.
+  await (
+    await release()
+  ).settling;
+  const { item: first, settling } = await release();
   const again = await backend.reserve(['mail'], 1);
   expect(await settling).toEqual([{ status: 'applied' }]);
   expect(again.map(({ body }) => body)).toEqual([first?.body]);

@@ -8,6 +8,7 @@ import { startRedisCluster } from '../support/private-redis-cluster.js';
 import { clientOf, idOf, newJob, openRedis, privateRedis } from '../support/redis-queue.js';
 import { isTested } from '../support/servers.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
+import { whileTimersStand } from '../support/standing-timers.js';
 
 /** Far beyond the pause, so that a wait which ends was ended. */
 const LONG = { timeoutMs: 60_000, limit: 1, signal: new AbortController().signal };
@@ -117,14 +118,13 @@ describe.runIf(isTested('redis-cluster'))('an idle worker', () => {
     listener.on('message', (_channel, queue: string) => heard.push(queue));
     await listener.subscribe(hintsChannel('kinetis_queue'));
     await pusher.store([newJob({ queue: 'later', delaySeconds: 60 })]);
-    for (let count = 0; count < 200; count += 1) await pusher.store([newJob()]);
+    await whileTimersStand(async () => {
+      for (let count = 0; count < 200; count += 1) await pusher.store([newJob()]);
+    });
     await pusher.store([newJob({ queue: 'last' })]);
     await waitFor('the last hint', () => heard.includes('last'));
     listener.disconnect();
-    expect(heard).not.toContain('later');
-    const ofMail = heard.filter((queue) => queue === 'mail').length;
-    expect(ofMail).toBeGreaterThan(0);
-    expect(ofMail).toBeLessThan(100);
+    expect(heard).toEqual(['mail', 'last']);
   });
 
   it('of a cluster hears again when the connection that hears was killed', async () => {

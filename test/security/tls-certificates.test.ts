@@ -178,10 +178,10 @@ function databaseCases(
 }
 
 describe.runIf(isTested('postgres') && postgresPrograms() !== null)('PostgreSQL over TLS', () => {
-  databaseCases(['postgresql'], ({ certFile, keyFile }) => {
+  databaseCases(['postgresql'], async ({ certFile, keyFile }) => {
     // The server takes no key that others may read.
     chmodSync(keyFile, 0o600);
-    if (process.getuid?.() === 0) runToEnd(['chown', 'postgres', keyFile]);
+    if (process.getuid?.() === 0) await runToEnd(['chown', 'postgres', keyFile]);
     return newPrivatePostgres(['--ssl=on', `--ssl-cert-file=${certFile}`, `--ssl-key-file=${keyFile}`]);
   });
 });

@@ -1,23 +1,21 @@
 import { describe, expect, it, vi } from 'vitest';
-import type { SqlDialect } from '../../lib/backends/sql/dialects/sql-dialect.js';
+import type { NextStep, SqlDialect } from '../../lib/backends/sql/dialects/sql-dialect.js';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
-import type { SqlGate } from '../../lib/backends/sql/sql-gate.js';
 import { SqlReceipt } from '../../lib/backends/sql/sql-receipt.js';
 import type { Receipt, ReservedItem, SettleOutcome } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
-import { isTested } from '../support/servers.js';
-import { newJob, openBackend } from '../support/sql-files.js';
-import { driverNamed, newDatabase, openServerOrm } from '../support/sql-servers.js';
+import { gateOf, newJob, openBackend } from '../support/sql-files.js';
+import { newDatabase, openServerOrm, testedDrivers } from '../support/sql-servers.js';
+import { whileTimersStand } from '../support/standing-timers.js';
 
 function seqOf(item: ReservedItem | undefined): number {
   if (item === undefined) throw new Error('Expected a delivery, came none.');
   return (item.receipt as SqlReceipt).seq;
 }
 
-describe.runIf(isTested('postgres'))('an ack and the reserve that is asked for in the same turn', () => {
+describe.each(testedDrivers())('$name: an ack and the reserve of the same turn', (driver) => {
   /** A connected backend, a queue that holds jobs, and the steps that the backend runs from then on. */
   async function opened(count = 2) {
-    const driver = driverNamed('postgresql');
     const orm = await openServerOrm(driver, await newDatabase(driver));
     await migrateSqlQueue(orm);
     const backend = await openBackend({ orm });
@@ -27,12 +25,11 @@ describe.runIf(isTested('postgres'))('an ack and the reserve that is asked for i
     const ack = async (receipt: Receipt | undefined): Promise<SettleOutcome | undefined> =>
       (await backend.settle([{ operation: 'ack', receipt, followUps: [] }]))[0];
     const next = (limit = 1) => backend.reserve([queue], limit);
-    return { backend, queue, ack, next, ran: await stepsOf(backend) };
+    return { orm, backend, queue, ack, next, ran: await stepsOf(backend) };
   }
 
   async function dialectOf(backend: SqlBackend): Promise<SqlDialect> {
-    const { gate } = Reflect.get(backend, 'parts') as { readonly gate: SqlGate };
-    return (await gate.database()).dialect;
+    return (await gateOf(backend).database()).dialect;
   }
 
   async function stepsOf(backend: SqlBackend): Promise<string[]> {
@@ -72,22 +69,23 @@ describe.runIf(isTested('postgres'))('an ack and the reserve that is asked for i
 
   it('are one step where the acks come while another reserve is under way', async () => {
     const { ack, next, ran } = await opened(3);
-    const [one] = await next();
-    const underWay = next();
-    const acked = ack(one?.receipt);
-    expect(await underWay).toHaveLength(1);
-    expect(await next()).toHaveLength(1);
-    expect(await acked).toEqual({ status: 'applied' });
-    expect(ran).toEqual(['reserve', 'reserve', 'next']);
+    await whileTimersStand(async () => {
+      const [one] = await next();
+      const underWay = next();
+      const acked = ack(one?.receipt);
+      expect(await underWay).toHaveLength(1);
+      expect(await next()).toHaveLength(1);
+      expect(await acked).toEqual({ status: 'applied' });
+      expect(ran).toEqual(['reserve', 'reserve', 'next']);
+    });
   });
 
   it('do not wait for a reserve that does not come back', async () => {
     const { backend, ack, next } = await opened();
     const [one] = await next();
-    const dialect = await dialectOf(backend);
     let end = (): void => undefined;
     const stuck = new Promise<void>((resolve) => (end = resolve));
-    vi.spyOn(dialect, 'reserve').mockImplementationOnce(() => stuck.then(() => []));
+    vi.spyOn(gateOf(backend), 'session').mockImplementationOnce(() => stuck.then(() => []));
     const underWay = next();
     expect(await ack(one?.receipt)).toEqual({ status: 'applied' });
     end();
@@ -139,6 +137,31 @@ describe.runIf(isTested('postgres'))('an ack and the reserve that is asked for i
     expect(ran).toEqual(['reserve', 'settle']);
   });
 
+  it('acknowledge where the look for the next job fails', async () => {
+    const { orm, ack, next } = await opened(1);
+    const [one] = await next(2);
+    await orm.em.getConnection().execute('drop table kinetis_queue_paused_queues');
+    const acked = ack(one?.receipt);
+    await expect(next()).rejects.toThrow(/migrat/);
+    expect(await acked).toEqual({ status: 'applied' });
+  });
+
+  it('do not acknowledge again where the answer to the commit is lost', async () => {
+    const { backend, ack, next, ran } = await opened();
+    const [one] = await next();
+    const dialect = await dialectOf(backend);
+    const step = dialect.next;
+    const unanswered: NextStep = async (...args) => {
+      await step?.(...args);
+      throw Object.assign(new Error('cut'), { code: 'ECONNRESET' });
+    };
+    Object.assign(dialect, { next: unanswered });
+    const acked = ack(one?.receipt);
+    await expect(next()).rejects.toMatchObject({ code: 'QUEUE_OUTCOME_UNKNOWN' });
+    expect(await acked).toMatchObject({ status: 'unknown' });
+    expect(ran).toEqual(['reserve', 'next']);
+  });
+
   it('do not take a release along, and the reserve comes behind it', async () => {
     const { backend, next, ran } = await opened(1);
     const [one] = await next();
@@ -162,11 +185,11 @@ describe.runIf(isTested('postgres'))('an ack and the reserve that is asked for i
   });
 
   it('find what falls due while a queue gives all that it is asked for', async () => {
-    const { backend, queue, ack, next } = await opened(300);
-    const late = newJob({ queue, priority: 5, delaySeconds: 0.2 });
-    await backend.store([late]);
+    const { backend, queue, ack, next } = await opened();
+    await backend.store([newJob({ queue, priority: 5, delaySeconds: 0.2 })]);
     for (let found = false; !found;) {
       const [item] = await next();
+      await backend.store([newJob({ queue })]);
       expect(item).toBeDefined();
       found = item?.header?.priority === 5;
       void ack(item?.receipt);

@@ -178,3 +178,17 @@ describe.each(mysqlLike)('$name, an application whose connections are in latin1'
     });
   });
 });
+
+describe.each(mysqlLike)('$name, an application that reads values in its own way', (driver) => {
+  it.each([
+    ['by a function', () => 'its own'],
+    ['as bytes', false],
+  ])('%s leaves those of the queue as they are', async (_, typeCast) => {
+    const name = await newDatabase(driver);
+    await migrateSqlQueue(connectionTo(driver, name));
+    const orm = await openServerOrm(driver, name, { driverOptions: { connection: { typeCast } } });
+    const backend = await openBackend({ orm });
+    await backend.store([newJob({ body: '[1]', priority: 3 })]);
+    expect(await backend.reserve(['mail'], 1)).toMatchObject([{ body: '[1]', header: { priority: 3 } }]);
+  });
+});

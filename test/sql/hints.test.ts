@@ -11,6 +11,7 @@ import {
   openServerOrm,
   type ServerOrm,
 } from '../support/sql-servers.js';
+import { whileTimersStand } from '../support/standing-timers.js';
 
 const WAIT = { timeoutMs: 20_000, signal: new AbortController().signal, limit: 1 };
 
@@ -96,12 +97,12 @@ describe.runIf(isTested('postgres'))('hints between processes on PostgreSQL', ()
     onTestFinished(() => handle.close());
     await handle.ready;
     await two.pusher.store([newJob({ queue: 'later', delaySeconds: 60 })]);
-    for (let count = 0; count < 100; count += 1) await two.pusher.store([newJob()]);
+    await whileTimersStand(async () => {
+      for (let count = 0; count < 100; count += 1) await two.pusher.store([newJob()]);
+    });
     await two.pusher.store([newJob({ queue: 'last' })]);
     await waitFor('the last hint', () => heard.includes('last'));
-    expect(heard).not.toContain('later');
-    expect(heard.filter((queue) => queue === 'mail').length).toBeLessThan(50);
-    expect(heard.filter((queue) => queue === 'mail').length).toBeGreaterThan(0);
+    expect(heard).toEqual(['mail', 'last']);
   });
 
   it('are neither sent nor heard with notify: false, and the pause finds the job', async () => {

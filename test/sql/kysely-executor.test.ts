@@ -33,7 +33,7 @@ function oneConnection(file = '/data/queue.sqlite') {
   };
   const mikroOrm = {};
   const close = (): Promise<void> => Promise.resolve();
-  const executor = kyselySqliteExecutor({ connection: mikroOrm, kysely: () => kysely, close });
+  const executor = kyselySqliteExecutor({ connection: mikroOrm, kysely: () => kysely, owned: false, close });
   const texts = (): string[] => sent.map(({ sql }) => sql).filter((sql) => !sql.startsWith('pragma'));
   return { executor, connection, mikroOrm, sent, texts };
 }

@@ -1,11 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import type { SqlGate } from '../../lib/backends/sql/sql-gate.js';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 import type { Settlement } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import { waitFor } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
-import { newJob, openBackend } from '../support/sql-files.js';
+import { gateOf, newJob, openBackend } from '../support/sql-files.js';
 import { driverNamed, newDatabase, openServerOrm } from '../support/sql-servers.js';
 
 /** Executions behind which PostgreSQL keeps a plan for good, or until the table's statistics change. */
@@ -34,7 +33,7 @@ async function everyStatement(backend: SqlBackend): Promise<void> {
 
 /** Rows that the server read one behind the other, from the start of a table to its end, for the one session of a backend. */
 async function rowsWalked(backend: SqlBackend): Promise<number> {
-  const { gate } = Reflect.get(backend, 'parts') as { readonly gate: SqlGate };
+  const gate = gateOf(backend);
   // A session adds to the server's statistics when it has a moment, or is told to.
   await gate.session((session) => session.all('select pg_stat_force_next_flush()'));
   const [row] = await gate.session((session) =>

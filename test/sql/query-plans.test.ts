@@ -45,6 +45,11 @@ const constantCost: StatementName[] = [
 ];
 
 describe('the plans of the statements on SQLite', () => {
+  it.each(['reserve', 'promote', 'pruneOldFailed', 'pruneManyFailed'] as const)(
+    '%s has no bare value as its limit, for which SQLite would plan at each call',
+    (name) => expect(SQLITE_STATEMENTS[name].sql).not.toMatch(/limit\s+\?/),
+  );
+
   it.each(constantCost.flatMap((name) => [false, true].map((analyzed) => ({ name, analyzed }))))(
     '$name walks no backlog and sorts nothing (statistics: $analyzed)',
     async ({ name, analyzed }) => {

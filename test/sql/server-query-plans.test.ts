@@ -72,8 +72,8 @@ describe.runIf(isTested('mariadb'))('the plans of the statements on MariaDB', ()
   });
 
   it.each([
-    { name: 'pickReady', index: 'kinetis_queue_jobs_ready' },
-    { name: 'pickDue', index: 'kinetis_queue_jobs_due' },
+    { name: 'findJob', index: 'kinetis_queue_jobs_id' },
+    { name: 'findDue', index: 'kinetis_queue_jobs_due' },
   ] as const)('$name without its index is found out', async ({ name, index }) => {
     await backlog.all(`alter table kinetis_queue_jobs alter index ${index} ignored`);
     const grows = await growsOnMysql(backlog, name);

@@ -1,10 +1,10 @@
 import { IsolationLevel } from '@mikro-orm/core';
 import { describe, expect, it } from 'vitest';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
-import type { Receipt, Settlement } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
 import { newQueueDatabase } from '../support/server-queue.js';
 import { isTested } from '../support/servers.js';
+import { SETTLEMENTS } from '../support/settlements.js';
 import { newJob, openBackend } from '../support/sql-files.js';
 import { isLockAwaited } from '../support/sql-lock-waits.js';
 import { driverNamed, openServerOrm, type ServerDriver, type ServerOrm } from '../support/sql-servers.js';
@@ -13,18 +13,6 @@ const LATER_MS = 9_000_000_000_000;
 
 /** What a reserve of another process leaves behind in a row, once it has brought it back. */
 const TAKES = `update kinetis_queue_jobs set state = 2, token = 'another', due_at = ${LATER_MS} where seq = ?`;
-
-const SETTLEMENTS: { readonly [Name in Settlement['operation']]: (receipt: Receipt) => Settlement } = {
-  ack: (receipt) => ({ operation: 'ack', receipt, followUps: [] }),
-  release: (receipt) => ({ operation: 'release', receipt, changes: { attempts: 7 }, delaySeconds: 0 }),
-  defer: (receipt) => ({ operation: 'defer', receipt, changes: { deferrals: 7 }, delaySeconds: 60 }),
-  fail: (receipt) => ({
-    operation: 'fail',
-    receipt,
-    failure: { cause: 'fatal', error: 'Error', message: 'no', stack: null },
-  }),
-  extend: (receipt) => ({ operation: 'extend', receipt, seconds: 60 }),
-};
 
 /** A queue's database, its backend, and another session, which says how far it goes. */
 class Bench {

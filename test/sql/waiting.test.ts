@@ -1,5 +1,8 @@
-import { describe, expect, it } from 'vitest';
-import { migrated, newJob } from '../support/sql-files.js';
+import { describe, expect, it, vi } from 'vitest';
+import { migrateSqlQueue } from '../../lib/sql.js';
+import { isTested } from '../support/servers.js';
+import { migrated, newJob, openBackend } from '../support/sql-files.js';
+import { driverNamed, newDatabase, openServerOrm } from '../support/sql-servers.js';
 
 const never = new AbortController().signal;
 
@@ -63,5 +66,18 @@ describe('waiting for work on the sql backend', () => {
     const { backend } = await migrated();
     const signal = AbortSignal.abort();
     expect(await backend.waitForWork(['mail'], { timeoutMs: 60_000, limit: 1, signal })).toEqual([]);
+  });
+});
+
+describe.runIf(isTested('mariadb'))('waiting for work on MariaDB, which tells of none', () => {
+  it('ends after a tenth of a second, for a look', async () => {
+    const driver = driverNamed('mariadb');
+    const orm = await openServerOrm(driver, await newDatabase(driver));
+    await migrateSqlQueue(orm);
+    const backend = await openBackend({ orm });
+    await backend.reserve(['mail'], 1);
+    const wait = vi.spyOn(Reflect.get(backend, 'wakeUp') as { wait(): Promise<void> }, 'wait');
+    await backend.waitForWork(['mail'], { timeoutMs: 60_000, limit: 1, signal: never });
+    expect(wait).toHaveBeenCalledWith(['mail'], 100, never);
   });
 });

@@ -57,7 +57,7 @@ describe('a message', () => {
       Array.from({ length: 50 }, (_, index) => [`key ${index}`, `\uFFFE ${index}`]),
     );
     const { attributes, body, bytes } = messageOf(job(bodyOf(metadata, 7)));
-    expect(Object.keys(attributes).sort()).toEqual(['maxAttempts', 'metadata', 'v']);
+    expect(Object.keys(attributes).sort()).toEqual(['maxAttempts', 'metadata']);
     expect(attributes['maxAttempts']).toEqual({ DataType: 'Number', StringValue: '7' });
     expect(JSON.parse(attributes['metadata']?.StringValue ?? '')).toEqual(metadata);
     expect(attributes['metadata']?.StringValue).not.toContain('\uFFFE');
@@ -65,7 +65,13 @@ describe('a message', () => {
   });
 
   it('has no attribute for what is not there', () => {
-    expect(Object.keys(messageOf(job(bodyOf({}))).attributes)).toEqual(['v']);
+    expect(Object.keys(messageOf(job(bodyOf({}))).attributes)).toEqual([]);
+  });
+
+  it('names every version of the envelope but the first', () => {
+    const first = job(bodyOf({}));
+    const { attributes } = messageOf({ ...first, header: { ...first.header, v: 2 } });
+    expect(attributes).toEqual({ v: { DataType: 'Number', StringValue: '2' } });
   });
 
   it('carries a body that it cannot read', () => {

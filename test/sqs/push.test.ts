@@ -31,8 +31,8 @@ function sizesOf(gateway: SqsGateway): readonly number[] {
 }
 
 /** A job whose body has so many bytes. */
-function jobOf(bytes: number, queue: string): NewJob {
-  const job = newJob({ queue });
+function jobOf(bytes: number, queue: string, leaseSeconds: number | null = null): NewJob {
+  const job = newJob({ queue, leaseSeconds });
   return { ...job, body: job.body.padEnd(bytes) };
 }
 
@@ -58,14 +58,40 @@ describe.runIf(isTested('sqs'))('a push to SQS', async () => {
 
   it('of one byte over the limit is refused before anything is sent, one at the limit is stored', async () => {
     const { backend, queue, gateway } = await openSqs(emulator, { maxMessageBytes: 2_000 });
-    const attributes = 'vNumber1'.length;
-    const over = await backend.store([jobOf(2_001 - attributes, queue)]);
+    const attributes = 'leaseSecondsNumber9'.length;
+    const over = await backend.store([jobOf(2_001 - attributes, queue, 9)]);
     expect(errorOf(over[0])).toBeInstanceOf(InvalidQueueArgumentException);
     expect(errorOf(over[0])?.message).toMatch(
       /push\(\): expected a message of at most 2000 bytes.*came one of 2001/,
     );
     expect(gateway.calls).toEqual([]);
-    expect(statuses(await backend.store([jobOf(2_000 - attributes, queue)]))).toEqual(['applied']);
+    expect(statuses(await backend.store([jobOf(2_000 - attributes, queue, 9)]))).toEqual(['applied']);
+  });
+
+  it('shares a request with nine others of the same turn', async () => {
+    const { api, queue, gateway } = await openSqs(emulator);
+    await Promise.all(Array.from({ length: 25 }, () => api.push(new Note('a'), { queue })));
+    expect(sizesOf(gateway)).toEqual([10, 10, 5]);
+    expect((await emulator.inspect(queue))?.ready.length).toBe(25);
+  });
+
+  it('in a shared request has the outcome of its own entry', async () => {
+    const { backend, queue, gateway } = await openSqs(emulator);
+    gateway.next(SEND, entriesFail([1], { Code: 'InternalError', SenderFault: false }));
+    const outcomes = await Promise.all([0, 1, 2].map(() => backend.store([newJob({ queue })])));
+    expect(statuses(outcomes.flat())).toEqual(['applied', 'unknown', 'applied']);
+  });
+
+  it('does not fail with another of the same turn that is too large, or has no queue', async () => {
+    const { backend, queue } = await openSqs(emulator, { maxMessageBytes: 2_000 });
+    const jobs = [
+      newJob({ queue: 'missing' }),
+      jobOf(1_500, queue),
+      jobOf(3_000, queue),
+      jobOf(1_500, queue),
+    ];
+    const outcomes = await Promise.all(jobs.map((job) => backend.store([job])));
+    expect(statuses(outcomes.flat())).toEqual(['refused', 'applied', 'refused', 'applied']);
   });
 
   it('of several, one of them too large, sends none of them', async () => {

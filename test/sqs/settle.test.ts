@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { ReservedItem, SettleOutcome, Settlement } from '../../lib/contract/index.js';
-import { eventually, waitFor } from '../support/eventually.js';
+import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
 import { entriesFail, lost, refuses } from '../support/sqs-faults.js';
 import type { SqsGateway } from '../support/sqs-gateway.js';
@@ -97,6 +97,26 @@ describe.runIf(isTested('sqs'))('settlements on SQS', async () => {
       Array(4).fill('applied'),
     );
     expect(sizesOf(bench.gateway, 'DeleteMessageBatch')).toEqual([1, 3]);
+  });
+
+  it('hold no receive back where they renew a lease', async () => {
+    const bench = await openSqs(emulator);
+    const item = await delivery(bench);
+    const answer = deferred();
+    bench.gateway.next(HIDE, (_call, pass) => answer.promise.then(() => pass()));
+    const renewing = statusOf(bench, extend(item, 60));
+    await delivery(bench);
+    answer.resolve();
+    expect(await renewing).toBe('applied');
+  });
+
+  it('end before a receive where they give a job back at once', async () => {
+    const bench = await openSqs(emulator);
+    const item = await delivery(bench);
+    bench.gateway.next(HIDE, (_call, pass) => bench.backend.count(bench.queue).then(() => pass()));
+    const releasing = statusOf(bench, release(item));
+    expect((await bench.backend.reserve([bench.queue], 1)).map(idOf)).toEqual([idOf(item)]);
+    await releasing;
   });
 
   it('are answered each for itself when the request fails as a whole', async () => {

@@ -19,7 +19,7 @@ export async function newPrivateMariadb(options: readonly string[] = []): Promis
   chmodSync(folder.path, 0o777);
   const files = join(folder.path, 'data');
   const port = await freePort();
-  runToEnd(
+  await runToEnd(
     asUser(USER, [
       INSTALL,
       '--no-defaults',

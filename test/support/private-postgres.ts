@@ -29,7 +29,7 @@ export async function newPrivatePostgres(options: readonly string[] = []): Promi
   const files = join(folder.path, 'data');
   const port = await freePort();
   // -N: the empty cluster itself need not survive a power cut. What the server commits is synced as always.
-  runToEnd(
+  await runToEnd(
     asUser(USER, [join(programs, 'initdb'), '-N', '-U', USER, '-A', 'trust', '-E', 'UTF8', '-D', files]),
   );
   return privateServer({

@@ -11,7 +11,7 @@ export function redisRequests(): RequestReader {
     const calls = ({ sha, source }: { readonly sha: string; readonly source: string }): boolean =>
       bytes.includes(sha) || bytes.includes(source);
     const settles = calls(SCRIPTS.ack) || calls(SCRIPTS.settle);
-    const writes = settles || calls(SCRIPTS.store);
+    const writes = settles || calls(SCRIPTS.store) || calls(SCRIPTS.storePlain);
     return { writes, commits: writes, purpose: settles ? 'settlement' : writes ? 'push' : null };
   };
 }

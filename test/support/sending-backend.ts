@@ -30,6 +30,8 @@ export class SendingBackend extends ScriptedBackend implements ConsumingBackend 
   /** How many consumers were opened, and how many items were sent to them. */
   opened = 0;
   sent = 0;
+  /** Called when an item was sent, before anybody has looked at it. */
+  whenSent: () => void = () => undefined;
   /** The server hears of a stop only after this. */
   delayStop: Promise<void> | null = null;
   /** A stop of a consumer resolves, or rejects, with this. */
@@ -83,5 +85,6 @@ export class SendingBackend extends ScriptedBackend implements ConsumingBackend 
   #hand(item: ReservedItem, { onItem }: ConsumeOptions): void {
     this.sent += 1;
     onItem(item);
+    this.whenSent();
   }
 }

@@ -1,7 +1,8 @@
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
+import { promisify } from 'node:util';
 
 const FIRST_PORT = 12_000;
 const LAST_PORT = 32_000;
@@ -35,13 +36,9 @@ export function asUser(user: string, command: readonly string[]): readonly [stri
   return ['setpriv', `--reuid=${user}`, `--regid=${user}`, '--clear-groups', '--', ...command];
 }
 
-/** Runs a command to its end; an error of it is thrown with what it printed. */
-export function runToEnd([command, ...args]: readonly [string, ...string[]]): void {
-  const { status, stdout, stderr, error } = spawnSync(command, args, { encoding: 'utf8', cwd: '/' });
-  if (status !== 0)
-    throw new Error(`Expected ${command} to end with 0, came ${status}: ${stdout}${stderr}`, {
-      cause: error,
-    });
+/** Runs a command to its end, while other trials of this process go on; an error of it holds what it printed. */
+export async function runToEnd([command, ...args]: readonly [string, ...string[]]): Promise<void> {
+  await promisify(execFile)(command, args, { cwd: '/' });
 }
 
 /** A server's process with all that it starts. */

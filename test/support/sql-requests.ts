@@ -4,10 +4,10 @@ const PARSE = /P[^]{4}(kinetis_queue_[0-9a-f]{24})\0([^\0]*)\0/g;
 const BIND = /B[^]{4}[^\0]*\0(kinetis_queue_[0-9a-f]{24})\0/g;
 /** A query without values that begins or ends a transaction: five bytes go before it in both protocols. */
 const BOUNDARY = /^[^]{5}(begin|commit|rollback)\b/;
-const WRITE = /\b(insert into|update|delete from) \S*kinetis_queue_/;
+const WRITE = /\b(insert into|update|delete( from)?) \S*kinetis_queue_|\bupdate json_table\b/;
 const PUSH = /\binsert into \S*kinetis_queue_jobs\b/;
 /** What ends a delivery removes its row, and only what gives one back changes its deferrals. */
-const SETTLEMENT = /\bdelete from \S*kinetis_queue_jobs\b|\bdeferrals = coalesce\(given\b/;
+const SETTLEMENT = /\bdelete( from)? \S*kinetis_queue_jobs\b|\bdeferrals = coalesce\(given\b/;
 
 function purposeOf(texts: readonly string[]): RequestPurpose | null {
   if (texts.some((text) => SETTLEMENT.test(text))) return 'settlement';

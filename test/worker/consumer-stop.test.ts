@@ -2,6 +2,7 @@ import { getEventListeners } from 'node:events';
 import { expect, test } from 'vitest';
 import type { ReservedItem } from '../../lib/contract/index.js';
 import { JobDeferred, JobSettlementLost, JobSucceeded } from '../../lib/events/index.js';
+import type { QueueWorker } from '../../lib/worker/index.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { SendingBackend } from '../support/sending-backend.js';
 import { WorkerBench } from '../support/worker-bench.js';
@@ -152,21 +153,25 @@ test('a forced stop gives it back too while the server does not answer that it s
   expect([bench.begun, await ready()]).toEqual([['0'], 1]);
 });
 
-/** A worker in the moment when a job has come and is not begun: promises have had their turn, the event loop has not. */
-async function arrived() {
+/** A worker whose `stop` is called in the moment when a job has come and is not begun. */
+async function stoppedAtArrival(stop: (worker: QueueWorker) => void) {
   const { backend, bench, ready } = await benchWith(0);
   const worker = bench.worker();
   const run = worker.run();
   await eventually('the consumer', () => backend.consumers[0]?.open === true);
+  let begunBefore: unknown[] | null = null;
+  backend.whenSent = () => {
+    begunBefore = [...bench.begun];
+    stop(worker);
+  };
   await bench.push('a');
-  await new Promise<void>((resolve) => process.nextTick(resolve));
-  expect([backend.sent, bench.begun]).toEqual([1, []]);
-  return { backend, bench, worker, run, ready };
+  await eventually('the stop', () => begunBefore !== null);
+  expect(begunBefore).toEqual([]);
+  return { backend, bench, run, ready };
 }
 
 test('a stop between the arrival of a job and its beginning lets it run, and opens no other consumer', async () => {
-  const { backend, bench, worker, run } = await arrived();
-  worker.stop();
+  const { backend, bench, run } = await stoppedAtArrival((worker) => worker.stop());
   expect(await run).toMatchObject({ exitCode: 0 });
   expect(bench.begun).toEqual(['a']);
   expect(backend.applied).toEqual(['ack']);
@@ -174,8 +179,9 @@ test('a stop between the arrival of a job and its beginning lets it run, and ope
 });
 
 test('a forced stop in that moment resolves when the job is back', async () => {
-  const { backend, bench, worker, run, ready } = await arrived();
-  await worker.forceStop();
+  let forced: Promise<void> | null = null;
+  const { backend, bench, run, ready } = await stoppedAtArrival((worker) => (forced = worker.forceStop()));
+  await forced;
   expect([bench.begun, backend.applied, await ready()]).toEqual([[], ['release'], 1]);
   expect(await run).toMatchObject({ exitCode: 1 });
 });

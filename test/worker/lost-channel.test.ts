@@ -41,6 +41,18 @@ test('the signal of a delivery aborts when the channel that it came by is closed
   expect(bench.told).toEqual(['JobStarted', 'JobSettlementLost']);
 });
 
+test('so does a signal that the handler took before', async () => {
+  const channel = new AbortController();
+  const bench = deliveredBy(channel.signal);
+  let reason: unknown;
+  bench.handler = ({ signal }) => {
+    channel.abort(new Error('connection reset'));
+    reason = signal.reason;
+  };
+  await bench.worker({}, EVENTS).processNext(1);
+  expect(reason).toBeInstanceOf(LeaseLostException);
+});
+
 test('a delivery that was lost before it began is not run, and is told as lost', async () => {
   const channel = new AbortController();
   channel.abort(new Error('connection reset'));
@@ -64,6 +76,14 @@ test('a channel that outlives many deliveries keeps none of their listeners', as
     listeners -= 1;
     remove(...args);
   };
-  await deliveredBy(channel.signal).worker({}, EVENTS).processNext(1);
+  const bench = deliveredBy(channel.signal);
+  const meanwhile: number[] = [];
+  bench.handler = (delivery) => {
+    meanwhile.push(listeners);
+    delivery.signal.throwIfAborted();
+    meanwhile.push(listeners);
+  };
+  await bench.worker({}, EVENTS).processNext(1);
+  expect(meanwhile).toEqual([0, 1]);
   expect(listeners).toBe(0);
 });

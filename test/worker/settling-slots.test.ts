@@ -85,6 +85,26 @@ test('half of the slots are asked for, and the other half before what was found 
   expect(asked[0]).toBe(2);
 });
 
+test('a second look is under way while the first is, and what it brings does not wait for that', async () => {
+  const bench = await filledBench(6);
+  const worker = bench.worker({ concurrency: 4 });
+  const { backend } = bench;
+  const reserve = backend.reserve.bind(backend);
+  const answer = deferred();
+  let looks = 0;
+  backend.reserve = async (queues, limit) => {
+    looks += 1;
+    if (looks === 2) await answer.promise;
+    return reserve(queues, limit);
+  };
+  const run = worker.run();
+  await eventually('all that others can bring', () => backend.applied.length === 6);
+  answer.resolve();
+  worker.stop();
+  expect(await run).toMatchObject({ exitCode: 0 });
+  expect(Math.max(...backend.reserveLimits)).toBe(2);
+});
+
 test('what a look ahead brings after a stop still runs', async () => {
   const bench = await filledBench(4);
   const worker = bench.worker({ concurrency: 4 });
@@ -117,6 +137,58 @@ test('a look ahead that fails ends nothing, and is looked for again', async () =
   await eventually('those that came later too', () => bench.backend.applied.length >= 4);
   worker.stop();
   expect(await run).toMatchObject({ exitCode: 0 });
+});
+
+/** A worker that has two looks under way, which the test ends, with an error or without. */
+async function withTwoLooks(options: { readonly maxConnectionFailures?: number } = {}) {
+  const bench = await filledBench(6);
+  const reserve = bench.backend.reserve.bind(bench.backend);
+  const looks: ((error?: Error) => void)[] = [];
+  bench.backend.reserve = async (queues, limit) => {
+    if (bench.backend.reserveLimits.length > 0 && looks.length < 2) {
+      const error = await new Promise<Error | undefined>((end) => looks.push(end));
+      if (error !== undefined) throw error;
+    }
+    return reserve(queues, limit);
+  };
+  const worker = bench.worker({ concurrency: 4, ...options });
+  const run = worker.run();
+  await eventually('two looks', () => looks.length === 2);
+  return { bench, worker, run, looks };
+}
+
+test('two looks that fail together are one failure, and the next is made after one pause', async () => {
+  const { bench, worker, run, looks } = await withTwoLooks({ maxConnectionFailures: 2 });
+  for (const end of looks) end(new ConnectionFailed('no answer'));
+  await eventually('all to be acknowledged', () => bench.backend.applied.length === 6 || worker.stopping);
+  worker.stop();
+  expect(await run).toMatchObject({ exitCode: 0 });
+});
+
+test('a stop waits for what one look brings where the other has failed', async () => {
+  const { bench, worker, run, looks } = await withTwoLooks();
+  const settledAtEnd = run.then(() => bench.backend.applied.length);
+  worker.stop();
+  looks[0]?.(new ConnectionFailed('no answer'));
+  for (let turns = 0; turns < 50; turns += 1) await new Promise(setImmediate);
+  looks[1]?.();
+  expect(await settledAtEnd).toBe(4);
+});
+
+test('where acks are not answered and reserves are, each slot takes one more job and no other', async () => {
+  const bench = await filledBench(20);
+  const gate = deferred();
+  bench.backend.nextSettlements.push(...Array.from({ length: 20 }, () => gate.promise));
+  const worker = bench.worker({ concurrency: 3 });
+  const run = worker.run();
+  await eventually('six to run', () => bench.begun.length >= 6);
+  for (let turns = 0; turns < 50; turns += 1) await new Promise(setImmediate);
+  const { length: begun } = bench.begun;
+  gate.resolve();
+  await eventually('all to be acknowledged', () => bench.backend.applied.length === 20);
+  worker.stop();
+  await run;
+  expect(begun).toBe(6);
 });
 
 test('a settlement that was refused holds its slot until it is sent again', async () => {

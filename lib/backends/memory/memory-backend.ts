@@ -241,6 +241,8 @@ export class MemoryBackend
     const queue = this.#queue(entry.queue);
     if (settlement.operation === 'ack') {
       queue.remove(entry);
+      // An entry that has waited is old to the collector, and would keep the header of its delivery until a full collection.
+      entry.header = null;
       for (const followUp of settlement.followUps) this.#add(followUp);
       return APPLIED;
     }

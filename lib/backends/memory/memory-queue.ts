@@ -1,14 +1,11 @@
 import type { HeaderChanges, NewJob, QueueCounts } from '../../contract/index.js';
 import { BinaryHeap } from './binary-heap.js';
-import { changeHeader, type MemoryEntry, rankOf } from './memory-entry.js';
+import { changeHeader, type MemoryEntry } from './memory-entry.js';
+import { ReadyJobs } from './ready-jobs.js';
 
 /** One queue: jobs in order of rank and place, delayed ones by time, reserved ones by their leases. */
 export class MemoryQueue {
-  readonly #ready = new BinaryHeap<MemoryEntry>((a, b) => {
-    const rankA = rankOf(a);
-    const rankB = rankOf(b);
-    return rankA === rankB ? a.seq < b.seq : rankA > rankB;
-  });
+  readonly #ready = new ReadyJobs();
   readonly #delayed = new BinaryHeap<MemoryEntry>((a, b) => a.dueAt < b.dueAt);
   readonly #reserved = new Set<MemoryEntry>();
   readonly #keys = new Map<string, MemoryEntry>();

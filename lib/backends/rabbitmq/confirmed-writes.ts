@@ -1,5 +1,5 @@
-import { randomUUID } from 'node:crypto';
 import type { ConfirmChannel } from 'amqplib';
+import { randomText } from '../../contract/random-text.js';
 import type { PublishProperties } from './topology/index.js';
 
 /** One message on its way. */
@@ -63,7 +63,7 @@ export class ConfirmedWrites {
       const timer = setTimeout(() => write.end(overtime(write)), leftMs);
       const write: Write = {
         message,
-        messageId: randomUUID(),
+        messageId: randomText(6, 'base64url'),
         sent: false,
         end(published) {
           clearTimeout(timer);

@@ -76,7 +76,7 @@ export class RabbitMqFailedJobs {
   async forget(id: string, queue?: string): Promise<boolean> {
     let forgotten = false;
     await this.scan(asked(queue), MAX_FAILED_SCAN, async (job, message, channel) => {
-      if (job.id === id) forgotten = taken(message, channel, 'forget()');
+      if (job.id === id) forgotten = await taken(message, channel, 'forget()');
       return !forgotten;
     });
     return forgotten;
@@ -131,7 +131,7 @@ export class RabbitMqFailedJobs {
     });
     if (sent.status !== 'applied') throw sent.error;
     this.retried(queue);
-    taken(message, channel, 'retry()');
+    await taken(message, channel, 'retry()');
   }
 
   private deadQueue(queue: string): string {
@@ -139,8 +139,8 @@ export class RabbitMqFailedJobs {
   }
 }
 
-function taken(message: GetMessage, channel: DeliveryChannel, action: string): boolean {
-  if (channel.ack(message)) return true;
+async function taken(message: GetMessage, channel: DeliveryChannel, action: string): Promise<boolean> {
+  if (await channel.ack(message)) return true;
   throw new ConnectionFailed(
     `${action}: expected to take the job out of the dead letters, came a closed channel. It is still among them.`,
     { cause: channel.lost.reason },

@@ -1,4 +1,5 @@
 import type { ConfirmChannel } from 'amqplib';
+import { UnderWay } from '../../contract/under-way.js';
 import { ConfirmedWrites, type Outgoing, type Published } from './confirmed-writes.js';
 import { within } from './within.js';
 
@@ -6,7 +7,7 @@ import { within } from './within.js';
 export class PublishChannel {
   private opening: Promise<ConfirmedWrites> | undefined;
   private current: ConfirmedWrites | undefined;
-  private readonly underWay = new Set<Promise<unknown>>();
+  private readonly underWay = new UnderWay();
 
   constructor(
     private readonly createChannel: () => Promise<ConfirmChannel>,
@@ -15,14 +16,12 @@ export class PublishChannel {
 
   /** Never rejects for the broker. Publishes of one tick are sent in their order. */
   publish(message: Outgoing): Promise<Published> {
-    const published = this.publishNow(message).finally(() => this.underWay.delete(published));
-    this.underWay.add(published);
-    return published;
+    return this.underWay.track(this.current?.write(message) ?? this.publishOnceOpen(message));
   }
 
   /** Closes the channel when what is under way has ended. */
   async close(): Promise<void> {
-    await Promise.allSettled(this.underWay);
+    await this.underWay.ended();
     try {
       const { channel } = (await this.opening) ?? {};
       if (channel !== undefined) await within(this.answerTimeoutMs, channel.close());
@@ -31,8 +30,7 @@ export class PublishChannel {
     }
   }
 
-  private async publishNow(message: Outgoing): Promise<Published> {
-    if (this.current !== undefined) return this.current.write(message);
+  private async publishOnceOpen(message: Outgoing): Promise<Published> {
     let writes: ConfirmedWrites;
     try {
       writes = await within(this.answerTimeoutMs, (this.opening ??= this.open()));

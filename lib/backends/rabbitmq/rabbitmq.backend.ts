@@ -21,6 +21,7 @@ import type {
   WaitOptions,
 } from '../../contract/index.js';
 import { WakeUp } from '../../contract/wake-up.js';
+import { UnderWay } from '../../contract/under-way.js';
 import { translateError } from './broker-errors.js';
 import { Broker } from './broker.js';
 import { consumeQueue } from './consume-queue.js';
@@ -50,7 +51,7 @@ export class RabbitMqBackend
   private readonly parts: RabbitMqBackendParts;
   private readonly failed: RabbitMqFailedJobs;
   /** What publishes, and is waited for when the connection is closed. */
-  private readonly underWay = new Set<Promise<unknown>>();
+  private readonly underWay = new UnderWay();
 
   constructor(settings: NamedSettings, warn: (message: string) => void) {
     this.capabilities = rabbitMqCapabilities(settings);
@@ -68,7 +69,7 @@ export class RabbitMqBackend
   }
 
   async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
-    const outcomes = await this.tracked(storeJobs(this.parts, jobs));
+    const outcomes = await this.underWay.track(storeJobs(this.parts, jobs));
     for (const { queue, delaySeconds } of jobs) if (delaySeconds === 0) this.wakeUp.notify(queue);
     return outcomes;
   }
@@ -87,7 +88,7 @@ export class RabbitMqBackend
   }
 
   async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
-    const outcomes = await this.tracked(settleJobs(this.parts, settlements));
+    const outcomes = await this.underWay.track(settleJobs(this.parts, settlements));
     for (const settlement of settlements) {
       if (settlement.operation === 'ack') {
         for (const { queue } of settlement.followUps) this.wakeUp.notify(queue);
@@ -140,18 +141,9 @@ export class RabbitMqBackend
 
   async close(): Promise<void> {
     this.wakeUp.close();
-    await Promise.allSettled(this.underWay);
+    await this.underWay.ended();
     const { publishing, delivering } = this.parts;
     await Promise.all([publishing.close(), delivering.close()]);
-  }
-
-  private async tracked<T>(publishing: Promise<T>): Promise<T> {
-    this.underWay.add(publishing);
-    try {
-      return await publishing;
-    } finally {
-      this.underWay.delete(publishing);
-    }
   }
 
   private async asked<T>(action: string, answer: Promise<T>): Promise<T> {

@@ -1,3 +1,4 @@
+import { setTimeout as pause } from 'node:timers/promises';
 import { ConnectionFailed, PublishNotConfirmedException, QueueException } from '../../contract/index.js';
 import type { BrokerSession } from './broker-session.js';
 import { brokerText, NOT_FOUND, replyCodeOf, translateError } from './broker-errors.js';
@@ -31,9 +32,18 @@ export type Sent =
   | { readonly status: 'unknown'; readonly error: Error };
 
 /**
+ * What became of a publish. `untaken`: a quorum queue refused it, so it is certainly not stored: it does so where its process
+ * does not run yet, or where it is full. A classic queue may have stored what is refused when its process ends.
+ */
+type Attempt = Published | { readonly status: 'untaken'; readonly cause: unknown };
+
+/** How long the process of a quorum queue that was just declared is given to start, each time in milliseconds. */
+const STARTS_MS = [50, 200, 800];
+
+/**
  * Declares what the message needs on its way, publishes it, and waits for the confirmation. What was certainly not stored
  * is published once more, while `isWanted`: a queue that was deleted is declared again, a connection that was lost is
- * opened again. Rejects for defects only.
+ * opened again, a quorum queue that starts is waited for. Rejects for defects only.
  */
 export async function sendMessage(
   parts: RabbitMqBackendParts,
@@ -42,8 +52,15 @@ export async function sendMessage(
   isWanted: () => boolean = () => true,
 ): Promise<Sent> {
   const giveUpAt = performance.now() + parts.settings.confirmTimeoutMs;
-  const first = await sendOnce(parts, action, message);
-  if (!first.again || performance.now() >= giveUpAt || !isWanted()) return first.sent;
+  const isOver = (): boolean => performance.now() >= giveUpAt || !isWanted();
+  let last = await sendOnce(parts, action, message);
+  for (const startsMs of STARTS_MS) {
+    if (last.again !== 'when it runs' || isOver()) break;
+    await pause(startsMs);
+    if (isOver()) break;
+    last = await sendOnce(parts, action, message);
+  }
+  if (last.again !== 'at once' || isOver()) return last.sent;
   return (await sendOnce(parts, action, message)).sent;
 }
 
@@ -51,23 +68,29 @@ async function sendOnce(
   parts: RabbitMqBackendParts,
   action: string,
   message: MessageToSend,
-): Promise<{ readonly sent: Sent; readonly again: boolean }> {
+): Promise<{ readonly sent: Sent; readonly again: 'at once' | 'when it runs' | null }> {
   try {
     const session = await parts.publishing.session();
     const published = await publishOver(parts, session, message);
-    if (published.status === 'confirmed') return { sent: { status: 'applied' }, again: false };
+    if (published.status === 'confirmed') return { sent: { status: 'applied' }, again: null };
     if (isGone(published)) session.declarations.forget(message.queue);
-    return { sent: failed(action, published), again: published.status !== 'unknown' };
+    return { sent: failed(action, published), again: againAfter(published) };
   } catch (error) {
     // Nothing was published: no connection, or something that could not be declared.
     const translated = translateError(error, action);
     if (!(translated instanceof QueueException)) throw translated;
-    return { sent: { status: 'refused', error: translated }, again: translated instanceof ConnectionFailed };
+    const again = translated instanceof ConnectionFailed ? 'at once' : null;
+    return { sent: { status: 'refused', error: translated }, again };
   }
 }
 
+function againAfter({ status }: Attempt): 'at once' | 'when it runs' | null {
+  if (status === 'unknown') return null;
+  return status === 'untaken' ? 'when it runs' : 'at once';
+}
+
 /** Whether something that was declared on the way of the message is not there any more. */
-function isGone(published: Published): boolean {
+function isGone(published: Attempt): boolean {
   if (published.status === 'unknown') return replyCodeOf(published.cause) === NOT_FOUND;
   return published.status === 'returned';
 }
@@ -76,7 +99,7 @@ async function publishOver(
   { settings }: RabbitMqBackendParts,
   session: BrokerSession,
   message: MessageToSend,
-): Promise<Published> {
+): Promise<Attempt> {
   const { queue, level, headers, contentType } = message;
   const route = routeFor(settings.topology, message);
   let declaredAt = Infinity;
@@ -88,7 +111,7 @@ async function publishOver(
     declaredAt + (route.confirmWithinMs ?? Infinity),
   );
   const channel = route.exchange === '' ? session.direct : session.delayed;
-  return channel.publish({
+  const published = await channel.publish({
     exchange: route.exchange,
     routingKey: route.routingKey,
     content: message.content,
@@ -96,6 +119,10 @@ async function publishOver(
     properties: (messageId) =>
       publishProperties({ messageId, headers, level, ...(contentType === undefined ? {} : { contentType }) }),
   });
+  const isOfQuorum =
+    settings.topology.queueType === 'quorum' && message.to === 'work' && route.exchange === '';
+  if (!isOfQuorum || published.status !== 'unknown' || !isNack(published.cause)) return published;
+  return { status: 'untaken', cause: published.cause };
 }
 
 function routeFor(
@@ -107,7 +134,7 @@ function routeFor(
   return { exchange: '', routingKey, waits: [], confirmWithinMs: null };
 }
 
-function failed(action: string, published: Exclude<Published, { status: 'confirmed' }>): Sent {
+function failed(action: string, published: Exclude<Attempt, { status: 'confirmed' }>): Sent {
   const came = cameOf(published);
   if (published.status !== 'unknown') {
     return {
@@ -128,7 +155,7 @@ function failed(action: string, published: Exclude<Published, { status: 'confirm
   };
 }
 
-function cameOf(published: Exclude<Published, { status: 'confirmed' }>): string {
+function cameOf(published: Exclude<Attempt, { status: 'confirmed' }>): string {
   switch (published.status) {
     case 'returned':
       return 'the message back: no queue took it, although it was declared';
@@ -136,6 +163,8 @@ function cameOf(published: Exclude<Published, { status: 'confirmed' }>): string 
       return 'no chance to send it in time';
     case 'unsent':
       return `no way to send it (${brokerText(published.cause)})`;
+    case 'untaken':
+      return 'a refusal (nack)';
     case 'unknown':
       if (published.cause === undefined) return 'nothing in time';
       return isNack(published.cause) ? 'a refusal (nack)' : `no answer (${brokerText(published.cause)})`;

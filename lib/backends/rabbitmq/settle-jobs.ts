@@ -27,7 +27,7 @@ export function settleJobs(
       const replacements = replacementsOf(parts.settings, receipt, settlement);
       if (replacements.length > 0)
         return settleInTwoSteps(parts, settlement.operation, receipt, replacements);
-      return receipt.channel.ack(receipt.message) ? APPLIED : STALE;
+      return (await receipt.channel.ack(receipt.message)) ? APPLIED : STALE;
     }),
   );
 }
@@ -53,7 +53,7 @@ async function settleInTwoSteps(
     // Never left unsettled while the channel lives: nobody could settle it any more.
     if (!isStored) channel.requeue(message);
   }
-  if (channel.ack(message)) return APPLIED;
+  if (await channel.ack(message)) return APPLIED;
   return {
     status: 'unknown',
     error: new OutcomeUnknown(

@@ -19,21 +19,13 @@ const MAGIC = 'q1|';
 const LONGEST_HEAD = 256;
 const NUMBER = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
 
-const HEADER_FIELDS = [
-  'v',
-  'serial',
-  'attempts',
-  'deferrals',
-  'graceRounds',
-  'leaseSeconds',
-  'priority',
-  'rank',
-  'uniqueKey',
-] as const satisfies readonly (keyof JobHeader)[];
-
-/** The fields of a member that a push knows, up to the id. */
-export function headOf(header: { readonly [field: string]: unknown }, id: string): string {
-  return [...HEADER_FIELDS.map((field) => String(header[field] ?? '')), id].join('|');
+/** The fields of a member that stand in front of the id. */
+export function headOf(header: JobHeader): string {
+  const { v, serial, attempts, deferrals, graceRounds, leaseSeconds, priority, rank, uniqueKey } = header;
+  return (
+    `${v}|${serial}|${attempts}|${deferrals}|${graceRounds}|${leaseSeconds ?? ''}|` +
+    `${priority}|${rank}|${uniqueKey ?? ''}`
+  );
 }
 
 /** Reads a member, wherever it stands. What does not look like one is all body. */
@@ -52,7 +44,7 @@ export function readMember(bytes: Buffer): Member {
       priority: numberOr(undefined, priority),
       rank: numberOr(undefined, rank),
       uniqueKey: uniqueKey === '' ? null : uniqueKey,
-    } satisfies { readonly [field in (typeof HEADER_FIELDS)[number]]: unknown },
+    } satisfies { readonly [field in keyof JobHeader]: unknown },
     id: fields[9] ?? '',
     ref: fields[12] ?? '',
     // A bar stands in front of each field, and of the body.

@@ -39,7 +39,7 @@ import type { RedisSettings } from './redis.options.js';
 import { reserveJobs } from './reserve-jobs.js';
 import { Scripts } from './scripts.js';
 import { translateError } from './server-errors.js';
-import { isBareAck, settleBatch, settleJobs } from './settle-jobs.js';
+import { settleBatch, settleJobs } from './settle-jobs.js';
 import { storeBatch, storeJobs } from './store-jobs.js';
 import { Wire } from './wire.js';
 
@@ -103,8 +103,10 @@ export class RedisBackend
     this.wakeUp.sweeping(queues);
     const { settling } = this.parts;
     const [first] = queues;
-    let acks = first !== undefined && limit > 0 ? settling.take(first, isBareAck) : null;
+    let acks = first !== undefined && limit > 0 ? settling.take(first) : null;
     settling.send();
+    // Who watches one queue is about to reserve again, and takes along what has ended meanwhile.
+    const release = first !== undefined && queues.length === 1 ? settling.hold(first) : undefined;
     const items: ReservedItem[] = [];
     try {
       for (const queue of queues) {
@@ -121,6 +123,8 @@ export class RedisBackend
     } catch (error) {
       // What is leased already must reach the caller; the trouble is met again by the next sweep.
       if (items.length === 0) throw translateError(error, 'reserve()');
+    } finally {
+      release?.();
     }
     return items;
   }

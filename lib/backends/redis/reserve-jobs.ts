@@ -1,14 +1,15 @@
-import { randomBytes } from 'node:crypto';
 import {
   leaseSecondsOf,
   type ReservedItem,
   type SettleOutcome,
   type Settlement,
 } from '../../contract/index.js';
+import { failedSettlement } from '../../contract/failed-outcomes.js';
+import { randomText } from '../../contract/random-text.js';
 import { bodyOf, readMember } from './member.js';
 import type { RedisSteps } from './redis-backend-parts.js';
 import { RedisReceipt } from './redis-receipt.js';
-import { failedSettlement, outcomeOf, tokenOf } from './settle-jobs.js';
+import { outcomeOf, tokenOf } from './settle-jobs.js';
 import { translateError } from './server-errors.js';
 import type { Taken } from './turn-batch.js';
 import { WireFailed } from './wire-failed.js';
@@ -33,7 +34,7 @@ export async function reserveJobs(
 ): Promise<Reserved> {
   const { leaseSeconds } = settings;
   const tokens = acks?.entries.map(tokenOf) ?? [];
-  const token = randomBytes(12).toString('base64url');
+  const token = randomText(12, 'base64url');
   let answer: readonly unknown[];
   try {
     answer = (await scripts.run('reserve', queue, [

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
-import { QueueServerException, type SettleOutcome, type Settlement } from '../../contract/index.js';
+import type { SettleOutcome, Settlement } from '../../contract/index.js';
+import { failedSettlement } from '../../contract/failed-outcomes.js';
 import { byQueue } from './by-queue.js';
 import { argumentsOf } from './job-arguments.js';
 import { delayMsOf } from './member.js';
@@ -20,6 +21,7 @@ export function settleBatch(parts: RedisSteps): SettleBatch {
   return new TurnBatch({
     maxWeight: MAX_BATCH,
     weightOf: (settlement) => (settlement.operation === 'ack' ? 1 + settlement.followUps.length : 1),
+    mayBeTaken: isBareAck,
     run: (queue, settlements) => settleOnQueue(parts, queue, settlements),
   });
 }
@@ -70,7 +72,7 @@ export function outcomeOf(answer: unknown): SettleOutcome {
 }
 
 /** One that only ends its delivery: nothing is to be freed or to be stored. */
-export function isBareAck(settlement: Settlement): boolean {
+function isBareAck(settlement: Settlement): boolean {
   return (
     settlement.operation === 'ack' &&
     settlement.followUps.length === 0 &&
@@ -105,10 +107,4 @@ function argumentsOfOne(settlement: Settlement): WireArgument[] {
       return ['return', token, delayMsOf(settlement.delaySeconds), ...changes];
     }
   }
-}
-
-/** What was never sent may have been preceded by a lease that ended, so that only a refusal is certain. */
-export function failedSettlement(error: unknown): SettleOutcome {
-  if (!(error instanceof QueueServerException)) throw error;
-  return { status: error.code === 'QUEUE_SERVER_REFUSED' ? 'refused' : 'unknown', error };
 }

@@ -5,12 +5,16 @@ import {
   QueueServerException,
   type StoreOutcome,
 } from '../../contract/index.js';
+import { failedStore } from '../../contract/failed-outcomes.js';
 import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/store-weight.js';
 import { byQueue } from './by-queue.js';
-import { argumentsOf, soonQueuesOf } from './job-arguments.js';
+import { argumentsOf, plainArgumentsOf, soonQueuesOf } from './job-arguments.js';
 import type { RedisBackendParts, RedisSteps } from './redis-backend-parts.js';
 import { translateError } from './server-errors.js';
 import { TurnBatch } from './turn-batch.js';
+
+const APPLIED: StoreOutcome = { status: 'applied' };
+const DUPLICATE: StoreOutcome = { status: 'duplicate' };
 
 export type StoreBatch = TurnBatch<NewJob, StoreOutcome>;
 
@@ -22,6 +26,7 @@ export function storeBatch(parts: RedisSteps, pauseMs: number): StoreBatch {
   return new TurnBatch({
     maxWeight: MAX_STORE_WEIGHT,
     weightOf: storeWeightOf,
+    mayBeTaken: () => false,
     run: (queue, jobs) => storeOnQueue(parts, queue, jobs, pauseMs),
   });
 }
@@ -37,6 +42,8 @@ export async function storeJobs(
   } catch (error) {
     return jobs.map(() => nothingStored(translateError(error, 'push()')));
   }
+  const [only] = groups;
+  if (groups.length === 1 && only !== undefined) return parts.storing.add(only.queue, jobs);
   const outcomes: StoreOutcome[] = [];
   await Promise.all(
     groups.map(async ({ queue, entries, places }) => {
@@ -56,22 +63,22 @@ async function storeOnQueue(
   const isSoon = soonQueuesOf(jobs, pauseMs).has(queue);
   const isTold = isSoon && hints.claim(queue);
   try {
-    const stored = (await scripts.run('store', queue, [
-      isTold ? hints.channel : '',
-      queue,
-      ...jobs.flatMap(argumentsOf),
-    ])) as number[];
+    const hint = [isTold ? hints.channel : '', queue];
+    let outcomes: readonly StoreOutcome[];
+    const plain = plainArgumentsOf(jobs);
+    if (plain !== null) {
+      await scripts.run('storePlain', queue, [...hint, ...plain]);
+      outcomes = jobs.map(() => APPLIED);
+    } else {
+      const stored = await scripts.run('store', queue, [...hint, ...jobs.flatMap(argumentsOf)]);
+      outcomes = (stored as number[]).map((answer) => (answer === 1 ? APPLIED : DUPLICATE));
+    }
     if (isSoon && !isTold) hints.tell(queue);
-    return stored.map((answer) => ({ status: answer === 1 ? 'applied' : 'duplicate' }));
+    return outcomes;
   } catch (error) {
     const translated = translateError(error, 'push()');
     return jobs.map(() => failedStore(translated));
   }
-}
-
-function failedStore(error: unknown): StoreOutcome {
-  if (!(error instanceof QueueServerException)) throw error;
-  return { status: error.code === 'QUEUE_OUTCOME_UNKNOWN' ? 'unknown' : 'refused', error };
 }
 
 /** The name of the queue could not be written, or nobody knows, so that no job was sent. */

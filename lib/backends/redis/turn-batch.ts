@@ -18,16 +18,25 @@ export interface TurnBatchOptions<Entry, Outcome> {
   /** Most that a step takes, by `weightOf`, unless those that came together are more. */
   readonly maxWeight: number;
   readonly weightOf: (entry: Entry) => number;
+  /** Whether another step of the queue may take it along. */
+  readonly mayBeTaken: (entry: Entry) => boolean;
   /** Runs entries of one queue in one step; answers in order. */
   readonly run: (queue: string, entries: readonly Entry[]) => Promise<readonly Outcome[]>;
 }
 
+/** A step that takes longer holds nothing back: its connection may be in trouble, and there are others on a cluster. */
+const LONGEST_HOLD_MS = 20;
+
 /**
  * Makes one step of what comes for one queue before the process turns to the next event: a hundred jobs that end together
- * cost one round trip. Nothing waits for a timer or for an answer.
+ * cost one round trip. Nothing waits for longer, unless it is held for another step to take.
  */
 export class TurnBatch<Entry, Outcome> {
   private waiting = new Map<string, Waiting<Entry, Outcome>[]>();
+  /** How many steps of a queue are under way behind which another is likely to take what may be taken. */
+  private readonly holds = new Map<string, number>();
+  private isTurnEnding = false;
+  private latest: NodeJS.Timeout | undefined;
 
   constructor(private readonly options: TurnBatchOptions<Entry, Outcome>) {}
 
@@ -35,20 +44,31 @@ export class TurnBatch<Entry, Outcome> {
   add(queue: string, entries: readonly Entry[]): Promise<readonly Outcome[]> {
     return new Promise((resolve, reject) => {
       // A worker's next reserve goes first, and takes along what it can.
-      if (this.waiting.size === 0) atTurnEnd(() => this.send());
+      this.endTurnSoon();
       const waiting = this.waiting.get(queue);
       if (waiting === undefined) this.waiting.set(queue, [{ entries, resolve, reject }]);
       else waiting.push({ entries, resolve, reject });
     });
   }
 
-  /** What waits for a queue, where all of it fits another step that is about to be sent; else null. */
-  take(queue: string, fits: (entry: Entry) => boolean): Taken<Entry, Outcome> | null {
+  /** Lets what may be taken wait for the step after one that is under way. Call what this answers at its end. */
+  hold(queue: string): () => void {
+    this.holds.set(queue, (this.holds.get(queue) ?? 0) + 1);
+    return () => {
+      const others = (this.holds.get(queue) ?? 0) - 1;
+      if (others > 0) this.holds.set(queue, others);
+      else this.holds.delete(queue);
+      if (this.waiting.size > 0) this.endTurnSoon();
+    };
+  }
+
+  /** What waits for a queue, where all of it may be taken by another step that is about to be sent; else null. */
+  take(queue: string): Taken<Entry, Outcome> | null {
     const waiting = this.waiting.get(queue);
     const [step, ...more] = waiting === undefined ? [] : this.stepsOf(waiting);
     if (step === undefined || more.length > 0) return null;
-    const entries = step.flatMap((one) => one.entries);
-    if (!entries.every(fits)) return null;
+    const entries = entriesOf(step);
+    if (!entries.every(this.options.mayBeTaken)) return null;
     this.waiting.delete(queue);
     return {
       entries,
@@ -59,12 +79,33 @@ export class TurnBatch<Entry, Outcome> {
 
   /** Sends what has come by now, before something that has to come after it. */
   send(): void {
-    const { waiting } = this;
-    if (waiting.size === 0) return;
-    this.waiting = new Map();
-    for (const [queue, all] of waiting) {
-      for (const step of this.stepsOf(all)) void this.runStep(queue, step);
-    }
+    for (const [queue, waiting] of this.waiting) this.sendTo(queue, waiting);
+  }
+
+  private sendTo(queue: string, waiting: readonly Waiting<Entry, Outcome>[]): void {
+    this.waiting.delete(queue);
+    for (const step of this.stepsOf(waiting)) void this.runStep(queue, step);
+  }
+
+  private endTurnSoon(): void {
+    if (this.isTurnEnding) return;
+    this.isTurnEnding = true;
+    atTurnEnd(() => {
+      this.isTurnEnding = false;
+      for (const [queue, waiting] of this.waiting) {
+        if (!this.isHeld(queue, waiting)) this.sendTo(queue, waiting);
+      }
+      if (this.waiting.size > 0) this.latest ??= setTimeout(() => this.holdNoLonger(), LONGEST_HOLD_MS);
+    });
+  }
+
+  private isHeld(queue: string, waiting: readonly Waiting<Entry, Outcome>[]): boolean {
+    return this.holds.has(queue) && waiting.every(({ entries }) => entries.every(this.options.mayBeTaken));
+  }
+
+  private holdNoLonger(): void {
+    this.latest = undefined;
+    this.send();
   }
 
   private stepsOf(all: readonly Waiting<Entry, Outcome>[]): Waiting<Entry, Outcome>[][] {
@@ -85,22 +126,18 @@ export class TurnBatch<Entry, Outcome> {
 
   private async runStep(queue: string, step: readonly Waiting<Entry, Outcome>[]): Promise<void> {
     try {
-      const [only] = step;
-      if (step.length === 1 && only !== undefined) {
-        only.resolve(await this.options.run(queue, only.entries));
-        return;
-      }
-      share(
-        step,
-        await this.options.run(
-          queue,
-          step.flatMap(({ entries }) => entries),
-        ),
-      );
+      share(step, await this.options.run(queue, entriesOf(step)));
     } catch (error) {
       for (const { reject } of step) reject(error);
     }
   }
+}
+
+/** `flatMap()` takes several times as long. */
+function entriesOf<Entry, Outcome>(step: readonly Waiting<Entry, Outcome>[]): readonly Entry[] {
+  const all: Entry[] = [];
+  for (const { entries } of step) for (const entry of entries) all.push(entry);
+  return all;
 }
 
 /** Gives everybody his own outcomes. */

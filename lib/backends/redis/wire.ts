@@ -1,4 +1,5 @@
 import type { Command } from 'ioredis';
+import { UnderWay } from '../../contract/under-way.js';
 import { Gate } from './gate.js';
 import { importIoRedis, type IoRedis } from './import-ioredis.js';
 import { openClient, type RedisClient } from './open-client.js';
@@ -81,22 +82,14 @@ export class Wire {
   private client: RedisClient | undefined;
   private closed = false;
   private lastTrouble: unknown;
-  /** How many commands are under way, and who waits for their end. */
-  private underWay = 0;
-  private readonly waitingForEnd: (() => void)[] = [];
+  private readonly underWay = new UnderWay();
 
   constructor(private readonly settings: RedisSettings) {}
 
   /** Sends a command once. The reply's texts are buffers. */
   async send(name: string, args: readonly WireArgument[]): Promise<unknown> {
     const open = await this.open();
-    this.underWay += 1;
-    try {
-      return await this.dispatch(open, name, args);
-    } finally {
-      this.underWay -= 1;
-      if (this.underWay === 0) for (const tell of this.waitingForEnd.splice(0)) tell();
-    }
+    return this.underWay.track(this.dispatch(open, name, args));
   }
 
   /** A connection of its own, for a subscriber; the caller closes it. On a cluster, one to the same nodes. */
@@ -112,7 +105,7 @@ export class Wire {
     this.closed = true;
     const opening = this.opening;
     this.opening = undefined;
-    if (this.underWay > 0) await new Promise<void>((resolve) => this.waitingForEnd.push(resolve));
+    await this.underWay.ended();
     const open = await opening?.catch(() => undefined);
     open?.client.disconnect();
   }

@@ -1,14 +1,15 @@
 import { HintPace } from '../../contract/hint-pace.js';
-import type { ListenHandle } from './executor/pooled/open-pooled.js';
 import type { SqlGate } from './sql-gate.js';
 import type { WakeUp } from '../../contract/wake-up.js';
 
 export interface HintOptions {
   readonly gate: SqlGate;
   readonly wakeUp: WakeUp;
-  /** False where connections go through a pooler that passes no hints on. */
+  /** False where connections go through a pooler that passes no hints on: nothing is told or heard. */
   readonly enabled: boolean;
 }
+
+type Listening = { close(): Promise<void> } | undefined;
 
 /**
  * Tells waiting workers of other processes about work, and hears of theirs, where the database passes that on. The first
@@ -18,26 +19,26 @@ export interface HintOptions {
 export class Hints {
   // NOTIFY makes commits wait for each other.
   private readonly pace = new HintPace((queue) => this.sendNow(queue), { leastMs: 10 });
-  private listening: Promise<ListenHandle | null> | undefined;
-  private enabled: boolean;
+  private listening: Promise<Listening> | undefined;
+  private tells: boolean;
 
   constructor(private readonly options: HintOptions) {
-    this.enabled = options.enabled;
+    this.tells = options.enabled;
   }
 
   /** Call when somebody waits for work. Listens from the first call on; nobody waits for that. */
   listen(): void {
-    if (this.enabled) this.listening ??= this.startListening();
+    if (this.options.enabled) this.listening ??= this.startListening();
   }
 
   /** Call after work was stored. */
   tell(queue: string): void {
-    if (this.enabled) this.pace.tell(queue);
+    if (this.tells) this.pace.tell(queue);
   }
 
   /** Those of the queues whose hint the caller sends by itself, now, with what it stores. */
   claim(queues: Iterable<string>): ReadonlySet<string> {
-    return this.pace.claim(this.enabled ? queues : []);
+    return this.pace.claim(this.tells ? queues : []);
   }
 
   /** Sends what is due, and stops to listen. */
@@ -49,25 +50,19 @@ export class Hints {
   private async sendNow(queue: string): Promise<void> {
     const { gate } = this.options;
     const { hint } = (await gate.database()).dialect;
-    if (hint === null) this.enabled = false;
+    if (hint === null) this.tells = false;
     else await gate.session((session) => hint.send(session, queue));
   }
 
-  private async startListening(): Promise<ListenHandle | null> {
+  private async startListening(): Promise<Listening> {
     const { gate, wakeUp } = this.options;
     try {
-      const { dialect, listen } = await gate.database();
-      if (listen === null || dialect.hint === null) return null;
-      return listen({
-        channel: dialect.hint.channel,
-        onMessage: (queue) => wakeUp.notify(queue),
-        // What was told before may have been missed.
-        onListening: () => wakeUp.notifyAll(),
-      });
+      const { listen } = await gate.database();
+      return listen?.((queue) => (queue === null ? wakeUp.notifyAll() : wakeUp.notify(queue)));
     } catch {
       // The database cannot be reached: the next wait tries again.
       this.listening = undefined;
-      return null;
+      return undefined;
     }
   }
 }

@@ -16,6 +16,8 @@ export interface Taken<Request, Outcome> {
   answer(outcomes: readonly Outcome[]): void;
   /** The step failed. Where that may be the fault of what else it did, and nothing was applied, they go alone. */
   fail(error: unknown): void;
+  /** The other step certainly did not carry them out: they become one of their own after all. */
+  runAlone(): void;
 }
 
 export interface InFlightBatchOptions<Request, Outcome> {
@@ -82,6 +84,11 @@ export class InFlightBatch<Request, Outcome> {
     return {
       requests: batch.map(({ request }) => request),
       answer: (outcomes) => answer(batch, outcomes),
+      runAlone: () => {
+        const deadline = Date.now() + this.options.acquireTimeoutMs;
+        this.waiting.unshift(...batch.map((entry) => ({ ...entry, deadline })));
+        this.startIfFree();
+      },
       fail: (error) => {
         const { neverRan, mayBeOnesFault } = this.options;
         if (neverRan(error) || mayBeOnesFault(error)) this.backInLine(batch, error);

@@ -11,7 +11,7 @@ import {
 } from '../../contract/index.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { SqlReceipt } from './sql-receipt.js';
-import { type BodyOptions, decodeStoredBody, encodeStoredBody } from './stored-body.js';
+import { decodeStoredBody, encodeStoredBody } from './stored-body.js';
 
 /** A delay in whole milliseconds, rounded up: a delay is a floor. */
 export function delayMsOf(delaySeconds: number): number {
@@ -28,10 +28,7 @@ export interface NewJobColumns extends JobColumns {
 }
 
 /** The values of a new job, by the names that the insert statements have for them. */
-export function columnsOf(
-  { id, queue, delaySeconds, header, body }: NewJob,
-  options: BodyOptions = {},
-): NewJobColumns {
+export function columnsOf({ id, queue, delaySeconds, header, body }: NewJob): NewJobColumns {
   const { rank, v, serial, attempts, deferrals, graceRounds, leaseSeconds, priority, uniqueKey } = header;
   const delayMs = delayMsOf(delaySeconds);
   return {
@@ -48,7 +45,7 @@ export function columnsOf(
     leaseSeconds,
     priority,
     uniqueKey,
-    body: encodeStoredBody(body, options),
+    body: encodeStoredBody(body),
   };
 }
 

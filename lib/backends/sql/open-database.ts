@@ -3,6 +3,7 @@ import { mysqlDialect } from './dialects/mysql.dialect.js';
 import { postgresqlDialect } from './dialects/postgresql.dialect.js';
 import { sqliteDialect } from './dialects/sqlite.dialect.js';
 import { openPooled } from './executor/pooled/open-pooled.js';
+import { watchSqlite } from './executor/sqlite-changes.js';
 import { sqliteExecutor } from './executor/sqlite-executor.js';
 import type { OwnOrmLease } from './own-orm.js';
 import type { SqlDatabase } from './sql-database.js';
@@ -27,13 +28,22 @@ export async function openDatabase(
         'sql(): schema: expected none on SQLite, whose tables are in its file, came one.',
       );
     }
+    const executor = sqliteExecutor({ orm, owned, close: release });
     return {
-      executor: sqliteExecutor({ orm, close: release }),
+      executor,
       dialect: sqliteDialect(tables, failedJobs),
-      listen: null,
+      listen: (onWork) => watchSqlite(executor, () => onWork(null)),
     };
   }
-  const { flavour, executor, listen = null } = pooled;
-  const dialect = flavour === 'postgresql' ? postgresqlDialect : mysqlDialect;
-  return { executor, dialect: dialect(tables, failedJobs), listen };
+  const { flavour, executor, listen } = pooled;
+  const dialect = (flavour === 'postgresql' ? postgresqlDialect : mysqlDialect)(tables, failedJobs);
+  const { hint } = dialect;
+  if (listen === undefined || hint === null) return { executor, dialect, listen: null };
+  return {
+    executor,
+    dialect,
+    listen: (onWork) =>
+      // What was told before it listened may have been missed.
+      listen({ channel: hint.channel, onMessage: onWork, onListening: () => onWork(null) }),
+  };
 }

@@ -1,9 +1,5 @@
-import {
-  type NewJob,
-  QueueServerException,
-  type SettleOutcome,
-  type Settlement,
-} from '../../contract/index.js';
+import type { NewJob, SettleOutcome, Settlement } from '../../contract/index.js';
+import { failedSettlement } from '../../contract/failed-outcomes.js';
 import type { FencedSettlement, SqlDialect } from './dialects/sql-dialect.js';
 import { waitedInVain } from './executor/acquire-failed.js';
 import type { SqlSession } from './executor/sql-executor.js';
@@ -113,9 +109,4 @@ export function outcomeOf(applied: boolean): SettleOutcome {
 
 function refused(error: Error): SettleOutcome {
   return { status: 'refused', error };
-}
-
-function failedSettlement(error: unknown): SettleOutcome {
-  if (!(error instanceof QueueServerException)) throw error;
-  return { status: error.code === 'QUEUE_SERVER_REFUSED' ? 'refused' : 'unknown', error };
 }

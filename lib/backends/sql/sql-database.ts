@@ -1,13 +1,15 @@
 import type { SqlDialect } from './dialects/sql-dialect.js';
-import type { PooledDatabase } from './executor/pooled/open-pooled.js';
 import type { SqlExecutor } from './executor/sql-executor.js';
+
+/** Called with the queue that got work, or with null when any may have got some. */
+export type OnWork = (queue: string | null) => void;
 
 /** A database that was reached, and the words that it understands. */
 export interface SqlDatabase {
   readonly executor: SqlExecutor;
   readonly dialect: SqlDialect;
-  /** Hears what other processes tell of; null where the database passes on nothing. */
-  readonly listen: NonNullable<PooledDatabase['listen']> | null;
+  /** Hears of the work that other processes store; null where the database passes on nothing. */
+  readonly listen: ((onWork: OnWork) => { close(): Promise<void> }) | null;
 }
 
 /** How a backend comes to its database. */

@@ -1,4 +1,3 @@
-import { randomBytes } from 'node:crypto';
 import {
   type BrowsePage,
   type BrowseQuery,
@@ -45,10 +44,14 @@ import { storeWithin } from './store-within.js';
 import { translateError } from './server-errors.js';
 import { asSqlReceipt } from './sql-receipt.js';
 import { isStorableId } from './storable-id.js';
+import { randomText } from '../../contract/random-text.js';
 import { WakeUp } from '../../contract/wake-up.js';
 
-/** Pause of an idle worker between two sweeps, in milliseconds: how late it finds another process's job at most. */
+/** Pause of an idle worker between two sweeps, in milliseconds: how late it finds a job of which it was not told. */
 const PAUSE_MS = 1_000;
+
+/** The same on a database that tells of nothing: to find a queue empty takes it one row of an index. */
+const PAUSE_UNTOLD_MS = 100;
 
 /** Rows that one step of a clear removes: SQLite has one writer, and its steps stop this process. */
 const CLEAR_BATCH_SIZE = 1_000;
@@ -89,6 +92,11 @@ export class SqlBackend
     return this.nextStep !== null;
   }
 
+  /** A step of MySQL is a transaction of several round trips, whatever it brings: two of half the size are dearer. */
+  get deliveriesPerRequest(): number {
+    return this.parts.gate.opened?.dialect.name === 'mysql' ? Infinity : 1;
+  }
+
   async connect(): Promise<void> {
     const found = await this.session('connect()', async (session, dialect) => ({
       version: await dialect.schemaVersion(session),
@@ -112,7 +120,7 @@ export class SqlBackend
     if (queues.length === 0 || limit < 1) return [];
     this.wakeUp.sweeping(queues);
     const { leaseSeconds } = this;
-    const token = randomBytes(16).toString('hex');
+    const token = randomText(16, 'hex');
     const request = { queues, limit, token, leaseSeconds };
     const next = queues.length === 1 ? this.nextStep : null;
     const rows = next === null ? await this.lease(request) : await this.settleAndLease(next, request);
@@ -126,7 +134,8 @@ export class SqlBackend
     { timeoutMs, signal }: WaitOptions,
   ): Promise<readonly ReservedItem[]> {
     this.hints.listen();
-    await this.wakeUp.wait(queues, Math.min(timeoutMs, PAUSE_MS), signal);
+    const pauseMs = this.parts.gate.opened?.listen === null ? PAUSE_UNTOLD_MS : PAUSE_MS;
+    await this.wakeUp.wait(queues, Math.min(timeoutMs, pauseMs), signal);
     return [];
   }
 
@@ -274,12 +283,17 @@ export class SqlBackend
     request: ReserveRequest,
   ): Promise<readonly SqlRow[]> {
     const { gate } = this.parts;
+    let isUncommitted = false;
     try {
-      const { rows, removed } = await gate.session((session) => next(session, request, acks.requests));
+      const { rows, removed } = await gate.session((session) => {
+        isUncommitted = true;
+        return next(session, request, acks.requests, () => (isUncommitted = false));
+      });
       acks.answer(removed.map(outcomeOf));
       return rows;
     } catch (error) {
-      acks.fail(error);
+      if (isUncommitted) acks.runAlone();
+      else acks.fail(error);
       throw translateError(error, 'reserve()');
     }
   }

@@ -44,13 +44,14 @@ export interface SqlOptions {
   readonly poolSize?: number;
   /**
    * PostgreSQL, MySQL, MariaDB: longest wait in milliseconds for the answer to one statement. Then its outcome is
-   * unknown, and its connection is given up: a server or a network that has gone silent says so no other way. Default
-   * 30,000.
+   * unknown, and its connection is given up: a server or a network that has gone silent says so no other way. PostgreSQL
+   * and MariaDB in turn end a transaction of the queue that is silent for so long. Default 30,000.
    */
   readonly commandTimeoutMs?: number;
   /**
-   * PostgreSQL: hears of new jobs of other processes at once, by LISTEN and NOTIFY. `false` where connections go through
-   * a pooler in transaction mode; a waiting worker then looks every second. Default true.
+   * Hears of new jobs of other processes: on PostgreSQL at once, by LISTEN and NOTIFY, on SQLite within 20 ms, by a look
+   * at the file. `false` where connections go through a pooler in transaction mode; a waiting worker then looks for jobs
+   * every second. MariaDB and MySQL tell of nothing, and are looked at every 100 ms. Default true.
    */
   readonly notify?: boolean;
   /** PostgreSQL: statements are prepared once for each connection. `false` for a pooler that cannot. Default true. */

@@ -1,9 +1,5 @@
-import {
-  type NewJob,
-  QueueServerException,
-  type StoreOutcome,
-  TransactionRequiredException,
-} from '../../contract/index.js';
+import { type NewJob, type StoreOutcome, TransactionRequiredException } from '../../contract/index.js';
+import { failedStore } from '../../contract/failed-outcomes.js';
 import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/store-weight.js';
 import { AcquireFailed, waitedInVain } from './executor/acquire-failed.js';
 import type { Hints } from './hints.js';
@@ -57,19 +53,17 @@ export function storeBatches({ gate, settings }: SqlBackendParts, hints: Hints):
         const [outcomes = []] = await Promise.all(batch.add([jobs]));
         return outcomes;
       } catch (error) {
-        return jobs.map(() => failedStore(translateError(error, 'push()'), error, settings.acquireTimeoutMs));
+        return jobs.map(() => notStored(error, settings.acquireTimeoutMs));
       }
     },
   };
 }
 
-function failedStore(translated: unknown, error: unknown, acquireTimeoutMs: number): StoreOutcome {
+function notStored(error: unknown, acquireTimeoutMs: number): StoreOutcome {
   if (error instanceof AcquireFailed && error.reason === 'held') {
     return { status: 'refused', error: transactionRequired(acquireTimeoutMs, error) };
   }
-  if (!(translated instanceof QueueServerException)) throw translated;
-  const status = translated.code === 'QUEUE_OUTCOME_UNKNOWN' ? 'unknown' : 'refused';
-  return { status, error: translated };
+  return failedStore(translateError(error, 'push()'));
 }
 
 function transactionRequired(acquireTimeoutMs: number, cause: Error): TransactionRequiredException {

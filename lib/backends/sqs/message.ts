@@ -1,5 +1,6 @@
 import type { MessageAttributeValue, SendMessageBatchRequestEntry } from '@aws-sdk/client-sqs';
 import type { NewJob } from '../../contract/index.js';
+import { FIRST_VERSION } from './read-message.js';
 
 export type MessageAttributes = Readonly<Record<string, MessageAttributeValue>>;
 
@@ -44,7 +45,8 @@ export function bytesOf(body: string, attributes: MessageAttributes): number {
 export function messageOf({ header, body: json, delaySeconds }: NewJob): OutgoingMessage {
   const body = escapeRefused(json);
   const attributes = {
-    v: number(header.v),
+    // Most messages have no attribute so: each is hashed by the service and parsed by the SDK at every receive.
+    ...(header.v === FIRST_VERSION ? {} : { v: number(header.v) }),
     ...(header.leaseSeconds === null ? {} : { leaseSeconds: number(header.leaseSeconds) }),
     ...mirrored(json),
   };

@@ -5,7 +5,7 @@ import type { RawHeader } from '../../contract/index.js';
 export const HEADER_ATTRIBUTES = ['v', 'leaseSeconds'];
 
 /** Of an envelope that says nothing of its version: whoever else writes to the queue need not know of it. */
-const FIRST_VERSION = 1;
+export const FIRST_VERSION = 1;
 
 /**
  * The header of a received message. SQS keeps no counters of ours: each receive is an attempt and a transition. A message

@@ -35,8 +35,8 @@ export async function receive(
         VisibilityTimeout: settings.leaseSeconds,
         WaitTimeSeconds: waitSeconds,
         // The count of receives, by the parameter's older name, which SQS keeps: what does not know the newer would leave
-        // the count out, and a message without it is taken for malformed.
-        AttributeNames: ['All'],
+        // the count out, and a message without it is taken for malformed. The SDK's type has it among a queue's attributes.
+        AttributeNames: ['ApproximateReceiveCount' as 'All'],
         // A copy for the dead-letter queue keeps what others have written too.
         MessageAttributeNames: settings.deadLetterQueue === null ? HEADER_ATTRIBUTES : ['All'],
       },

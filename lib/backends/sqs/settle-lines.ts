@@ -1,4 +1,5 @@
 import { QueueServerException, type SettleOutcome } from '../../contract/index.js';
+import { UnderWay } from '../../contract/under-way.js';
 import { type BatchAnswer, idOf, outcomesOf } from './batch-answers.js';
 import { BatchLine } from './batch-line.js';
 import { translateError } from './server-errors.js';
@@ -20,6 +21,7 @@ interface Hiding extends Removal {
 interface Lines {
   readonly removals: BatchLine<Removal, SettleOutcome>;
   readonly hidings: BatchLine<Hiding, SettleOutcome>;
+  readonly returns: UnderWay;
 }
 
 /** Removals and changes of visibility that are under way together become batches, those of each queue apart. */
@@ -33,7 +35,13 @@ export class SettleLines {
   }
 
   hide(hiding: Hiding): Promise<SettleOutcome> {
-    return this.linesOf(hiding.receipt.queue).hidings.add(hiding);
+    const { hidings, returns } = this.linesOf(hiding.receipt.queue);
+    return hiding.seconds === 0 ? returns.track(hidings.add(hiding)) : hidings.add(hiding);
+  }
+
+  /** Resolves when what is being given back at once has been. Renewals are not waited for: they may never pause. */
+  async returned(queues: readonly string[]): Promise<void> {
+    for (const queue of queues) await this.byQueue.get(queue)?.returns.ended();
   }
 
   private linesOf(queue: string): Lines {
@@ -42,6 +50,7 @@ export class SettleLines {
       lines = {
         removals: new BatchLine(BATCH_ENTRIES, (entries) => this.sendRemovals(queue, entries)),
         hidings: new BatchLine(BATCH_ENTRIES, (entries) => this.sendHidings(queue, entries)),
+        returns: new UnderWay(),
       };
       this.byQueue.set(queue, lines);
     }

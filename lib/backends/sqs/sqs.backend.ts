@@ -15,11 +15,12 @@ import { RefusingQueues } from './refusing-queues.js';
 import { Sweeps } from './reserve-jobs.js';
 import { translateError } from './server-errors.js';
 import { settleJobs } from './settle-jobs.js';
+import { BATCH_ENTRIES } from './service-limits.js';
 import { SettleLines } from './settle-lines.js';
 import type { SqsBackendParts } from './sqs-backend-parts.js';
 import { SQS_CAPABILITIES } from './sqs.capabilities.js';
 import type { SqsSettings } from './sqs.options.js';
-import { storeJobs } from './store-jobs.js';
+import { Stores } from './store-jobs.js';
 import { waitForWork } from './wait-for-work.js';
 import { Wire } from './wire.js';
 
@@ -30,6 +31,8 @@ const REPEATS = 3;
 export class SqsBackend implements DiagnosingBackend {
   readonly driver = 'sqs';
   readonly capabilities = SQS_CAPABILITIES;
+  readonly settlesBeforeReserve = true;
+  readonly deliveriesPerRequest = BATCH_ENTRIES;
   readonly leaseSeconds: number;
   readonly keepsFailedElsewhere: boolean;
   readonly whyNot = {
@@ -42,6 +45,7 @@ export class SqsBackend implements DiagnosingBackend {
   };
   private readonly parts: SqsBackendParts;
   private readonly lines: SettleLines;
+  private readonly stores: Stores;
   private readonly sweeps: Sweeps;
 
   constructor(
@@ -55,6 +59,7 @@ export class SqsBackend implements DiagnosingBackend {
     const urls = new QueueUrls(wire, settings);
     this.parts = { settings, wire, urls, refusing: new RefusingQueues(warn, now), now };
     this.lines = new SettleLines(this.parts);
+    this.stores = new Stores(this.parts);
     this.sweeps = new Sweeps(this.parts, this.lines);
   }
 
@@ -70,10 +75,12 @@ export class SqsBackend implements DiagnosingBackend {
   }
 
   store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
-    return storeJobs(this.parts, jobs);
+    return this.stores.store(jobs);
   }
 
-  reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
+  async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
+    // What goes back to a queue is there when it is asked.
+    await this.lines.returned(queues);
     return this.sweeps.reserve(queues, limit);
   }
 

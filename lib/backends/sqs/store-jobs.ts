@@ -1,9 +1,6 @@
-import {
-  InvalidQueueArgumentException,
-  type NewJob,
-  QueueServerException,
-  type StoreOutcome,
-} from '../../contract/index.js';
+import { InvalidQueueArgumentException, type NewJob, type StoreOutcome } from '../../contract/index.js';
+import { failedStore } from '../../contract/failed-outcomes.js';
+import { atTurnEnd } from '../../contract/turn-end.js';
 import { inParallel } from './in-parallel.js';
 import { messageOf, type OutgoingMessage } from './message.js';
 import { sendBatch } from './send-batch.js';
@@ -21,23 +18,59 @@ interface Batch {
   bytes: number;
 }
 
-/**
- * Sends jobs in batches. What SQS would refuse for its size or name is refused here, and then nothing of the push is
- * sent. After a batch that failed as a whole no further one is begun: the rest is refused for the same reason.
- */
-export async function storeJobs(
-  parts: SqsBackendParts,
-  jobs: readonly NewJob[],
-): Promise<readonly StoreOutcome[]> {
-  const messages = jobs.map(messageOf);
-  const refusal = refusalOf(parts, jobs, messages);
-  if (refusal !== null) return jobs.map(() => ({ status: 'refused', error: refusal }));
-  const outcomes: StoreOutcome[] = [];
-  let failure: QueueServerException | null = null;
-  await inParallel(
-    batchesOf(jobs, messages, parts.settings.maxMessageBytes),
-    MAX_IN_FLIGHT,
-    async (batch) => {
+/** Single pushes of one turn of the event loop, and what becomes of each. */
+interface Turn {
+  readonly jobs: NewJob[];
+  readonly messages: OutgoingMessage[];
+  readonly outcomes: Promise<readonly Promise<StoreOutcome>[]>;
+}
+
+/** Sends jobs in batches: SQS takes its time and its price by the request. */
+export class Stores {
+  private turn: Turn | null = null;
+
+  constructor(private readonly parts: SqsBackendParts) {}
+
+  /** What SQS would refuse for its size or name is refused here, and then nothing of the push is sent. */
+  async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
+    const messages = jobs.map(messageOf);
+    const refusal = refusalOf(this.parts, jobs, messages);
+    if (refusal !== null) return jobs.map(() => ({ status: 'refused', error: refusal }));
+    if (jobs.length !== 1) return this.sendMany(jobs, messages);
+    const turn = (this.turn ??= this.beginTurn());
+    turn.messages.push(...messages);
+    const end = turn.jobs.push(...jobs);
+    return Promise.all((await turn.outcomes).slice(end - 1, end));
+  }
+
+  /** Pushes that come together share requests. None waits for a request that it is not in, or fails with it. */
+  private beginTurn(): Turn {
+    const jobs: NewJob[] = [];
+    const messages: OutgoingMessage[] = [];
+    const outcomes = new Promise<void>(atTurnEnd).then(() => {
+      this.turn = null;
+      const each: Promise<StoreOutcome>[] = [];
+      for (const batch of batchesOf(jobs, messages, this.parts.settings.maxMessageBytes)) {
+        const sent = sendBatch(this.parts, batch.queue, batch.messages);
+        for (const [index, place] of batch.places.entries()) {
+          each[place] = sent.then((answers) => answers[index] as StoreOutcome, failedStore);
+        }
+      }
+      return each;
+    });
+    return { jobs, messages, outcomes };
+  }
+
+  /** After a batch that failed as a whole no further one is begun: the rest is refused for the same reason. */
+  private async sendMany(
+    jobs: readonly NewJob[],
+    messages: readonly OutgoingMessage[],
+  ): Promise<readonly StoreOutcome[]> {
+    const { parts } = this;
+    const outcomes: StoreOutcome[] = [];
+    let failure: Error | null = null;
+    const batches = batchesOf(jobs, messages, parts.settings.maxMessageBytes);
+    await inParallel(batches, MAX_IN_FLIGHT, async (batch) => {
       const { queue, places } = batch;
       if (failure !== null) {
         for (const place of places) outcomes[place] = { status: 'refused', error: failure };
@@ -47,14 +80,13 @@ export async function storeJobs(
         const answers = await sendBatch(parts, queue, batch.messages);
         for (const [index, place] of places.entries()) outcomes[place] = answers[index] as StoreOutcome;
       } catch (error) {
-        if (!(error instanceof QueueServerException)) throw error;
-        const status = error.code === 'QUEUE_OUTCOME_UNKNOWN' ? 'unknown' : 'refused';
-        for (const place of places) outcomes[place] = { status, error };
-        failure ??= error;
+        const failed = failedStore(error);
+        for (const place of places) outcomes[place] = failed;
+        failure ??= failed.error;
       }
-    },
-  );
-  return outcomes;
+    });
+    return outcomes;
+  }
 }
 
 /** In the order of the push as far as there is one; a batch is of one queue. */

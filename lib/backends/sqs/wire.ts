@@ -14,6 +14,7 @@ import type {
   SQSClient,
 } from '@aws-sdk/client-sqs';
 import { setTimeout as pause } from 'node:timers/promises';
+import { UnderWay } from '../../contract/under-way.js';
 import { importSqs, type SqsSdk } from './import-sqs.js';
 import { sendingOnce, type Attempt } from './sending-once.js';
 import { passesSoon, serviceErrorOf } from './service-codes.js';
@@ -56,7 +57,7 @@ const FIRST_PAUSE_MS = 50;
 export class Wire {
   private opening: Promise<Open> | undefined;
   private closed = false;
-  private readonly underWay = new Set<Promise<unknown>>();
+  private readonly underWay = new UnderWay();
 
   constructor(private readonly settings: SqsSettings) {}
 
@@ -67,7 +68,7 @@ export class Wire {
   ): Promise<Requests[Name][1]> {
     for (let repeat = 0; ; repeat += 1) {
       try {
-        return await this.track(this.sendOnce(name, input, waitMs));
+        return await this.underWay.track(this.sendOnce(name, input, waitMs));
       } catch (error) {
         const answer = error instanceof RequestFailed ? serviceErrorOf(error.failure) : null;
         if (repeat >= repeats || answer === null || !passesSoon(answer)) throw error;
@@ -92,16 +93,9 @@ export class Wire {
     this.closed = true;
     const { opening } = this;
     this.opening = undefined;
-    await Promise.allSettled(this.underWay);
+    await this.underWay.ended();
     const open = await opening?.catch(() => undefined);
     if (this.settings.client === null) open?.client.destroy();
-  }
-
-  private track<T>(request: Promise<T>): Promise<T> {
-    this.underWay.add(request);
-    const over = (): void => void this.underWay.delete(request);
-    request.then(over, over);
-    return request;
   }
 
   private async sendOnce<Name extends keyof Requests>(

@@ -7,6 +7,7 @@ import type { ProviderIndex } from './provider-index.js';
  */
 export async function disposeInstances(made: readonly MadeInstance[], index: ProviderIndex): Promise<void> {
   const disposable = made.filter(({ instance }) => isDisposable(instance));
+  if (disposable.length === 0) return;
   const ordered =
     disposable.length < 2
       ? disposable

@@ -1,5 +1,5 @@
 import { setImmediate as turn } from 'node:timers/promises';
-import type { ContextId } from '@nestjs/core';
+import { type ContextId, REQUEST } from '@nestjs/core';
 import {
   dependenciesOf,
   hostsByContext,
@@ -8,6 +8,7 @@ import {
   type ProviderWrapper,
   transientHostsByContext,
 } from './nest-container.js';
+import type { ProviderIndex } from './provider-index.js';
 import type { RecordedContext } from './recorded-context.js';
 
 export interface MadeInstance {
@@ -16,29 +17,30 @@ export interface MadeInstance {
 }
 
 /** What was made for this context and no other, in the order in which it was asked for. */
-export function madeInstances(context: RecordedContext): readonly MadeInstance[] {
-  return hostsIn(context)
+export function madeInstances(context: RecordedContext, hosts: readonly HostIn[]): readonly MadeInstance[] {
+  return hosts
     .filter(({ wrapper, host }) => host.isResolved === true && !isBorrowed(host.instance, wrapper, context))
     .map(({ wrapper, host }) => ({ wrapper, instance: host.instance }));
 }
 
 /**
- * Resolves when nothing is being made in this context any more. A resolution fails at the first error, while what
+ * Resolves with what the context holds, when nothing is being made in it any more. A resolution fails at the first error, while what
  * stands beside the failing provider is still on its way; and Nest before 11.2 finishes a cycle (`forwardRef`) after it
  * handed out what asked for it.
  */
-export async function settledContext(context: RecordedContext): Promise<void> {
+export async function settledHosts(context: RecordedContext): Promise<readonly HostIn[]> {
   const awaited = new Set<Promise<unknown>>();
   let idle = false;
   for (;;) {
-    const unfinished = hostsIn(context).filter(({ host }) => host.isResolved !== true);
-    if (unfinished.length === 0) return;
+    const hosts = hostsIn(context);
+    const unfinished = hosts.filter(({ host }) => host.isResolved !== true);
+    if (unfinished.length === 0) return hosts;
     const pending = unfinished
       .map(({ host }) => (host.isPending === true ? host.donePromise : undefined))
       .filter((done) => done !== undefined && !awaited.has(done));
     if (pending.length === 0) {
       // A placeholder whose making has yet to begin: it begins in this turn of the event loop, or never.
-      if (idle) return;
+      if (idle) return hosts;
       await turn();
     }
     idle = pending.length === 0;
@@ -51,7 +53,9 @@ export async function settledContext(context: RecordedContext): Promise<void> {
  * Takes the context out of the container. Its maps hold contexts weakly, but a weak map only shrinks when entries are
  * deleted: left to the collector, its tables stay as large as a burst of deliveries made them.
  */
-export function forgetContext(context: RecordedContext): void {
+export function forgetContext(context: RecordedContext, index: ProviderIndex): void {
+  // It is there though nobody may have asked for it.
+  for (const request of index.find(REQUEST)) hostsByContext(request)?.delete(context.id);
   const own = context.ownProviders();
   for (const wrapper of own) {
     hostsByContext(wrapper)?.delete(context.id);
@@ -60,7 +64,7 @@ export function forgetContext(context: RecordedContext): void {
   }
 }
 
-interface HostIn {
+export interface HostIn {
   readonly wrapper: ProviderWrapper;
   readonly host: InstanceHost;
 }

@@ -3,7 +3,7 @@ import type { DeliveryScope, ProviderRef } from '../delivery-scope.js';
 import type { JobInstance } from '../job-class.js';
 import type { JobDelivery } from '../job-delivery.js';
 import { disposeInstances } from './dispose-instances.js';
-import { forgetContext, madeInstances, settledContext } from './made-instances.js';
+import { forgetContext, madeInstances, settledHosts } from './made-instances.js';
 import type { MethodPlan } from './method-plan.js';
 import { isStatic, moduleRefOf, type NestModule, type ProviderWrapper } from './nest-container.js';
 import type { ProviderIndex } from './provider-index.js';
@@ -111,13 +111,13 @@ export class NestDeliveryScope implements DeliveryScope {
   }
 
   async #disposeContext(context: RecordedContext): Promise<void> {
-    await settledContext(context);
+    const hosts = await settledHosts(context);
     const { payload } = context.id;
     // REQUEST is in the context, but nobody made it there.
-    const made = madeInstances(context).filter(
+    const made = madeInstances(context, hosts).filter(
       ({ instance }) => instance !== this.#delivery && (instance !== payload || payload === undefined),
     );
-    forgetContext(context);
+    forgetContext(context, this.#host.index);
     await disposeInstances(made, this.#host.index);
   }
 }

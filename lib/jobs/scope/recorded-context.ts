@@ -13,6 +13,9 @@ export class RecordedContext {
   readonly #strategy: ((component: HostComponentInfo) => ContextId) | undefined;
   readonly #durable = new Map<InjectionToken, ContextId>();
   readonly #others = new Map<InjectionToken, ContextId>();
+  #own: readonly ProviderWrapper[] = [];
+  /** How many providers had been asked for when `#own` was made. */
+  #ownOf = 0;
   #failure: { readonly error: unknown } | null = null;
 
   constructor(id: ContextId, index: ProviderIndex) {
@@ -29,6 +32,15 @@ export class RecordedContext {
 
   /** Providers whose instances live in this context, in the order in which they were asked for. */
   ownProviders(): readonly ProviderWrapper[] {
+    const asked = this.#others.size + this.#durable.size;
+    if (this.#ownOf !== asked) {
+      this.#own = this.#findOwn();
+      this.#ownOf = asked;
+    }
+    return this.#own;
+  }
+
+  #findOwn(): readonly ProviderWrapper[] {
     const own: ProviderWrapper[] = [];
     for (const [token, context] of this.#others) {
       if (context === this.id) own.push(...this.#index.find(token).filter((each) => !isDurable(each)));

@@ -115,6 +115,24 @@ export const consumeCases: readonly ConformanceCase[] = [
     },
     { facilities: ['disconnect'], extend: false },
   ),
+  consumeCase(
+    'acks of one moment settle what they name, and nothing that came before',
+    async (session) => {
+      await session.pushAll(['a', 'b', 'held', 'c', 'd']);
+      await consuming(session, 5, async (inbox, consumption) => {
+        const came: QueuedJob[] = [];
+        while (came.length < 5) came.push(jobOf(await inbox.next()));
+        const done = came.filter((job) => textOf(job) !== 'held');
+        await Promise.all(done.map((job) => session.connection.settler.ack(job)));
+        // Asked behind the acks, on their channel: an answer says that they have arrived.
+        await consumption.stop();
+        await session.disconnect();
+      });
+      expectSame(textOf(await session.take()), 'held', 'the job that nobody acknowledged');
+      await session.expectNothing('the others were acknowledged');
+    },
+    { facilities: ['disconnect'], extend: false },
+  ),
   concern('consume')(
     'is refused where the backend has to be asked',
     async (session) => {

@@ -46,6 +46,14 @@ export function faultLedger(): LedgerWriter {
   return new LedgerWriter(faultVariable('FAULT_FOLDER'), faultVariable('FAULT_PROCESS'));
 }
 
+/** How many faults the trial has begun. */
+export function faultsBegun(): number {
+  return (
+    readFileSync(join(faultVariable('FAULT_FOLDER'), 'trial.ledger'), 'utf8').split('"kind":"fault"').length -
+    1
+  );
+}
+
 export function pushPlan(): PushPlan {
   return JSON.parse(readFileSync(join(faultVariable('FAULT_FOLDER'), PLAN_FILE), 'utf8')) as PushPlan;
 }

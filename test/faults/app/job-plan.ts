@@ -38,6 +38,18 @@ export interface PushPlan {
   readonly lanes: number;
   /** Longest pause of a lane between two pushes. */
   readonly pauseMs: number;
+  /** How many faults are aimed at pushes. */
+  readonly pushFaults: number;
+}
+
+const KEPT_FOR_A_FAULT = 25;
+
+/**
+ * How many jobs may be pushed when so many faults have begun. All pushes take half a second: without some that wait for it,
+ * the fault of a trial that was kept from running would come after the last.
+ */
+export function pushesAllowed({ jobs, pushFaults }: PushPlan, faults: number): number {
+  return jobs.length - KEPT_FOR_A_FAULT * Math.max(0, pushFaults - faults);
 }
 
 /** The text that a job carries: whoever runs it can tell whether it came as it went. */

@@ -10,16 +10,17 @@ import {
   ServerRefused,
 } from '@kinetis/nestjs-queue';
 import { withFailingCalls } from './failing-calls.js';
-import { faultConnection, faultLedger, pushPlan } from './fault-environment.js';
+import { faultConnection, faultLedger, faultsBegun, pushPlan } from './fault-environment.js';
 import { FaultJob } from './fault.job.js';
-import { type JobPlan, payloadOf } from './job-plan.js';
+import { type JobPlan, payloadOf, pushesAllowed } from './job-plan.js';
 import { watchLoopLag } from './loop-lag.js';
 import { StrangerJob } from './stranger.job.js';
 
 const RETRY_MS = 50;
 
 const ledger = faultLedger();
-const { jobs, lanes, pauseMs } = pushPlan();
+const pushes = pushPlan();
+const { jobs, lanes, pauseMs } = pushes;
 
 @Module({
   imports: [
@@ -39,6 +40,7 @@ await app.close();
 
 async function pushInTurn(): Promise<void> {
   for (let plan = waiting.shift(); plan !== undefined; plan = waiting.shift()) {
+    while (plan.job >= pushesAllowed(pushes, faultsBegun())) await sleep(RETRY_MS);
     while (!(await isPushed(plan))) await sleep(RETRY_MS);
     await sleep((plan.payloadBytes % 8) * (pauseMs / 8));
   }

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import type { TargetName } from '../target.js';
 import { isClean } from './field.js';
 import { matrixOptions, USAGE } from './matrix-options.js';
-import { printTable } from './print.js';
+import { printFailures, printTable } from './print.js';
 import { reliabilityPage } from './reliability-page.js';
 import { runMatrix } from './run-matrix.js';
 
@@ -19,6 +19,7 @@ export async function main(
   const startedAt = performance.now();
   const fields = await runMatrix(options, missing);
   printTable(fields);
+  printFailures(fields);
   if (options.writesDocs) writeFileSync('docs/reliability.md', reliabilityPage(fields, options));
   const results = fields.flatMap((field) => field.results);
   const passed = results.filter(isClean).length;

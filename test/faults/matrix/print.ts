@@ -67,3 +67,11 @@ export function printTable(fields: readonly Field[]): void {
   }
   for (const [reason, where] of reasons) console.log(`  ${reason}: ${where.join(', ')}`);
 }
+
+/** What failed, once more: of a long log the end is what is read. */
+export function printFailures(fields: readonly Field[]): void {
+  for (const { cell, target, results, errors } of fields) {
+    for (const result of results) if (!isClean(result)) printTrial(result);
+    for (const error of errors) console.log(`FAILED ${cell.name} on ${target.name}: ${error}`);
+  }
+}

@@ -75,13 +75,14 @@ async function hold({ field, seed }: Turn): Promise<void> {
   try {
     for (let next = seed; ; next += OTHER_SEED) {
       const result = await runTrial({ cell, target, seed: next });
-      printTrial(result);
       // A fault that hit nothing, on a busy machine, shows nothing either way: it is made again, at other moments.
       const isLast = next >= seed + MISSES * OTHER_SEED;
       if (!missed(result) || isLast) {
+        printTrial(result);
         results.push(result);
         return;
       }
+      console.log(`again  ${cell.name} on ${target.name}, seed ${next}: its fault hit nothing`);
     }
   } catch (error) {
     errors.push(String(error));

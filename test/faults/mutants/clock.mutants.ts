@@ -20,8 +20,8 @@ export const clockMutants: SourceMutants = {
       },
       {
         file: 'lib/backends/redis/reserve-jobs.ts',
-        find: "const token = randomBytes(12).toString('base64url');",
-        replace: "const token = `${randomBytes(12).toString('base64url')}@${Date.now()}`;",
+        find: "const token = randomText(12, 'base64url');",
+        replace: "const token = `${randomText(12, 'base64url')}@${Date.now()}`;",
       },
     ],
     caughtBy: caughtBy('redis'),
@@ -50,8 +50,8 @@ export const clockMutants: SourceMutants = {
       },
       {
         file: 'lib/backends/sql/dialects/mysql-reserve.ts',
-        find: '{ seqs, token, leaseSeconds }',
-        replace: '{ seqs, token, leaseSeconds, now: Date.now() }',
+        find: 'seqsOf(rows), token, leaseSeconds }',
+        replace: 'seqsOf(rows), token, leaseSeconds, now: Date.now() }',
       },
     ],
     caughtBy: caughtBy('mariadb'),

@@ -70,7 +70,7 @@ export const mysqlMutants: SourceMutants = {
     caughtBy: caughtBy('concurrency: two consumers that reserve 7 at a time never share a delivery'),
   },
   'mariadb promotes without locks': {
-    patches: [statement('pick-due', 'limit :limit\nfor update skip locked;', 'limit :limit;')],
+    patches: [statement('pick-due', '\nfor update skip locked;', ';')],
     caughtBy: caughtWhileHeld(
       'is left to it where a delay ended: the promoter does not bring it back again',
       'is left to it where a lease ended: the promoter does not bring it back again',

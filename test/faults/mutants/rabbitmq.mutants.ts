@@ -36,6 +36,7 @@ export const rabbitMqMutants: SourceMutants = {
         'channel.consume(name, take, { noAck: false })',
         'channel.consume(name, take, { noAck: true })',
       ),
+      code('delivery-channel', 'this.channel.ack(last.message, true)', '{}'),
       code(
         'delivery-channel',
         'this.settled(message, () => this.channel.ack(message))',
@@ -59,6 +60,16 @@ export const rabbitMqMutants: SourceMutants = {
     patches: [code('delivery-channel', 'this.channel.ack(message))', 'this.channel.ack(message, true))')],
     caughtBy: caughtBy('lost: an ack settles no delivery that came before it'),
   },
+  'rabbitmq acks up to a delivery with one before it that goes on': {
+    patches: [code('delivery-channel', 'if (ack === undefined) break;', 'if (ack === undefined) continue;')],
+    caughtBy: caughtBy('consume: acks of one moment settle what they name, and nothing that came before'),
+  },
+  'rabbitmq acks the first of several that are done, and calls all settled': {
+    patches: [
+      code('delivery-channel', 'this.channel.ack(last.message, true)', 'this.channel.ack(last.message)'),
+    ],
+    caughtBy: caughtBy('consume: acks of one moment settle what they name, and nothing that came before'),
+  },
   'rabbitmq settles on whatever channel is open': {
     patches: [
       code(
@@ -76,11 +87,7 @@ export const rabbitMqMutants: SourceMutants = {
         'this.settled(message, () => this.channel.ack(message))',
         'this.settled(message, () => newest?.ack(message))',
       ),
-      code(
-        'delivery-channel',
-        'if (this.closed || !this.unsettled.delete(message)) return false;',
-        'if (!this.unsettled.delete(message)) return false;',
-      ),
+      code('delivery-channel', 'if (this.closed || !this.unsettled.delete(', 'if (!this.unsettled.delete('),
       code(
         'rabbitmq-receipt',
         'if (this.claimed || this.channel.closed) return false;',
@@ -123,10 +130,10 @@ export const rabbitMqMutants: SourceMutants = {
       code(
         'settle-jobs',
         '  let isStored = false;\n',
-        '  let isStored = false;\n  const acked = channel.ack(message);\n',
+        '  let isStored = false;\n  const acked = await channel.ack(message);\n',
       ),
       code('settle-jobs', 'if (!isStored) channel.requeue(message);', ''),
-      code('settle-jobs', 'if (channel.ack(message)) return APPLIED;', 'if (acked) return APPLIED;'),
+      code('settle-jobs', 'if (await channel.ack(message)) return APPLIED;', 'if (acked) return APPLIED;'),
     ],
     caughtBy: caughtBy('silence: a release whose request is lost is unknown, and the job comes again'),
   },
@@ -134,7 +141,7 @@ export const rabbitMqMutants: SourceMutants = {
     patches: [
       code(
         'settle-jobs',
-        'if (channel.ack(message)) return APPLIED;',
+        'if (await channel.ack(message)) return APPLIED;',
         'if (channel.requeue(message)) return APPLIED;',
       ),
     ],
@@ -142,11 +149,15 @@ export const rabbitMqMutants: SourceMutants = {
   },
   'rabbitmq repeats a push whose confirmation did not come': {
     patches: [
-      code('send-message', "again: published.status !== 'unknown' };", 'again: true };'),
       code(
         'send-message',
-        'if (!first.again || performance.now() >= giveUpAt || !isWanted()) return first.sent;',
-        'if (!first.again) return first.sent;',
+        "if (status === 'unknown') return null;",
+        "if (status === 'unknown') return 'at once';",
+      ),
+      code(
+        'send-message',
+        "if (last.again !== 'at once' || isOver()) return last.sent;",
+        "if (last.again !== 'at once') return last.sent;",
       ),
     ],
     caughtBy: caughtBy('silence: a push whose answer is lost rejects, and never as if nothing had been sent'),

@@ -22,8 +22,8 @@ export const redisMutants: SourceMutants = {
     patches: [
       script(
         'reserve',
-        '  if start then\n    own_lease = own\n',
-        '  if start then\n    own_lease = own\n    delivery = read(member)[10]\n',
+        "local delivery = token .. '.' .. n .. holds",
+        'local delivery = read(member)[10] .. holds',
       ),
     ],
     caughtBy: { suite: 'redis', cases: ['stale: ack after a reclaim is stale and changes nothing'] },
@@ -82,15 +82,15 @@ export const redisMutants: SourceMutants = {
     caughtBy: { suite: 'redis', cases: ['stale: ack after a release is stale and changes nothing'] },
   },
   'redis acknowledges a job as if it held nothing': {
-    patches: [script('reserve', " delivery = delivery .. 'h' end", ' delivery = delivery end')],
+    patches: [script('reserve', " or unique ~= '') and 'h' or ''", " or unique ~= '') and '' or ''")],
     caughtBy: { suite: 'redis', cases: ['unique: an ack frees the key'] },
   },
   'redis leases a job in the place of another delivery': {
     patches: [
       script(
         'reserve',
-        "redis.call('ZADD', LEASED, 'NX', end_of(own_lease), delivery) == 0",
-        "redis.call('ZADD', LEASED, end_of(own_lease), delivery) == 2",
+        "redis.call('ZADD', LEASED, 'NX', unpack(leases)) < #members",
+        "redis.call('ZADD', LEASED, unpack(leases)) > #members",
       ),
     ],
     caughtBy: {
@@ -111,8 +111,8 @@ export const redisMutants: SourceMutants = {
     patches: [
       script(
         'reserve',
-        "  if not lease(pending[i]) then break end\n  redis.call('RPOP', PENDING)\n",
-        "  redis.call('RPOP', PENDING)\n  if not lease(pending[i]) then break end\n",
+        "if #members > 0 and lease(members) then redis.call('LTRIM', PENDING, 0, -#members - 1) end",
+        "if #members > 0 then redis.call('LTRIM', PENDING, 0, -#members - 1) lease(members) end",
       ),
     ],
     caughtBy: LOST_MIDWAY,
@@ -138,16 +138,12 @@ export const redisMutants: SourceMutants = {
     },
   },
   'redis leaves a prioritized job where it was when it leases it': {
-    patches: [script('reserve', "    redis.call('ZREM', PRIORITIZED, member)\n", '')],
+    patches: [script('reserve', " then redis.call('ZREM', PRIORITIZED, unpack(members)) end", ' then end')],
     caughtBy: { suite: 'redis', cases: ['priority: higher priorities come first'] },
   },
   'redis gives a retried job the receipts that it had': {
     patches: [
-      script(
-        'reserve',
-        "local delivery, own_lease, body = token .. '.' .. #answer",
-        "local delivery, own_lease, body = '0.' .. LEASED_SIZE + #answer",
-      ),
+      script('reserve', "local delivery = token .. '.' .. n", "local delivery = '0.' .. LEASED_SIZE + n"),
     ],
     caughtBy: { suite: 'redis', cases: ['failed: a retry starts over with the same job'] },
   },
@@ -213,8 +209,8 @@ export const redisMutants: SourceMutants = {
     patches: [
       script(
         'reserve',
-        '  if start then\n    own_lease = own\n',
-        '  if not start then limit = 0 return false end\n  if start then\n    own_lease = own\n',
+        '    local led, own, holds, body = lead_out(member)\n',
+        '    local led, own, holds, body = lead_out(member)\n    if not read(member) then limit = 0 return false end\n',
       ),
     ],
     caughtBy: {
@@ -225,7 +221,7 @@ export const redisMutants: SourceMutants = {
   'redis takes a settlement without an answer for applied': {
     patches: [
       {
-        file: 'lib/backends/redis/settle-jobs.ts',
+        file: 'lib/contract/failed-outcomes.ts',
         find: "return { status: error.code === 'QUEUE_SERVER_REFUSED' ? 'refused' : 'unknown', error };",
         replace:
           "return error.code === 'QUEUE_SERVER_REFUSED' ? { status: 'refused', error } : { status: 'applied' };",

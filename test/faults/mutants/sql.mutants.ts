@@ -41,7 +41,7 @@ export const sqlMutants: SourceMutants = {
   'sql takes a settlement without an answer for applied': {
     patches: [
       {
-        file: 'lib/backends/sql/settle-batches.ts',
+        file: 'lib/contract/failed-outcomes.ts',
         find: "return { status: error.code === 'QUEUE_SERVER_REFUSED' ? 'refused' : 'unknown', error };",
         replace:
           "return error.code === 'QUEUE_SERVER_REFUSED' ? { status: 'refused', error } : { status: 'applied' };",

@@ -96,8 +96,8 @@ export const workerMutants: SourceMutants = {
       ),
       code(
         'sweeps',
-        'timeoutMs: limits.lookMs, signal }',
-        'timeoutMs: limits.lookMs, signal: new AbortController().signal }',
+        'limits.lookMs : 0, signal }',
+        'limits.lookMs : 0, signal: new AbortController().signal }',
       ),
     ],
     caughtBy: caughtBy('stop', 'a stop lets what runs finish and settle, and takes nothing new'),

@@ -16,6 +16,8 @@ import { onlyAddress, openWays } from './ways.js';
 const PROTOCOL: Protocol = { requests: sqlRequests, answersSettlements: true };
 /** A silent server is given up on soon, so that a trial ends in seconds. */
 const COMMAND_TIMEOUT_MS = 1_500;
+/** A worker that is frozen within a transaction keeps its rows for so long, and a trial waits for them. */
+const FROZEN_TIMEOUT_MS = 10_000;
 
 interface SqlServer {
   readonly name: 'postgres' | 'mariadb';
@@ -66,7 +68,7 @@ async function open(
   const optionsAt = ({ host, port }: Pick<ServerAddress, 'host' | 'port'>): SqlOptions => ({
     connection: { driver: driver.name, ...address, host, port, database },
     leaseSeconds,
-    ...(needs.server || needs.proxy ? { commandTimeoutMs: COMMAND_TIMEOUT_MS } : {}),
+    commandTimeoutMs: needs.server || needs.proxy ? COMMAND_TIMEOUT_MS : FROZEN_TIMEOUT_MS,
   });
   const direct = optionsAt(address);
   if (direct.connection !== undefined) await migrateSqlQueue(direct.connection);

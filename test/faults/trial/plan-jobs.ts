@@ -2,7 +2,7 @@ import type { JobKind, JobPlan, PushPlan } from '../app/job-plan.js';
 import type { FaultCell } from '../cell.js';
 import type { Random } from '../random.js';
 
-const LANES = 4;
+export const LANES = 4;
 const PAUSE_MS = 24;
 
 /** Mostly quick work, some of it slow enough to be hit, some with what every queue has: a throw, a deferral. */
@@ -20,5 +20,5 @@ export function planJobs(cell: FaultCell, random: Random, count: number): PushPl
     ...ordinary(random, job),
     ...cell.plan?.(random, job),
   }));
-  return { jobs, lanes: LANES, pauseMs: PAUSE_MS };
+  return { jobs, lanes: LANES, pauseMs: PAUSE_MS, pushFaults: cell.pushFaults ?? 0 };
 }

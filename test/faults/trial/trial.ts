@@ -1,3 +1,6 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { PLAN_FILE, pushesAllowed, type PushPlan } from '../app/job-plan.js';
 import type { StartWorkerOptions } from './start-worker-options.js';
 import { waitFor } from '../../support/eventually.js';
 import type { FaultEntry, FaultName, HandleEntry } from '../ledger/entries.js';
@@ -47,6 +50,7 @@ export class Trial {
   slowJobs: ReadonlySet<number> = new Set();
   /** No process is started any more. */
   isStopping = false;
+  #pushes: PushPlan | null = null;
   #faults = 0;
   #workers = 0;
 
@@ -82,7 +86,16 @@ export class Trial {
     });
   }
 
-  startPusher(): TrialProcess {
+  /** The pusher has pushed all that it may before the next fault. */
+  get pusherWaits(): boolean {
+    return (
+      this.#pushes !== null && this.ledger.of('push-ok').length >= pushesAllowed(this.#pushes, this.#faults)
+    );
+  }
+
+  startPusher(pushes: PushPlan): TrialProcess {
+    this.#pushes = pushes;
+    writeFileSync(join(this.folder, PLAN_FILE), JSON.stringify(pushes));
     const { pusherEnvironment: environment, preload } = this.options;
     this.pusher = this.#start('pusher', 'pusher', 'pusher', { args: [], environment, preload });
     return this.pusher;

@@ -32,15 +32,11 @@ it('a header that was published is read as it was, over the wire', () => {
   );
 });
 
-it('a job without a lease of its own has no header for it', () => {
+it('a job has no header for what is as it is taken where it is missing', () => {
   const sent = newHeader({ leaseSeconds: null, priority: 7, uniqueKey: null });
   expect(newHeaders({ id, header: sent })).toEqual({
     id,
     v: 1,
-    serial: 0,
-    attempts: 0,
-    deferrals: 0,
-    graceRounds: 0,
     priority: 7,
   });
 });

@@ -1,9 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import type { Cluster, Redis } from 'ioredis';
-import { headOf } from '../../../lib/backends/redis/member.js';
 import { queueKey } from '../../../lib/backends/redis/queue-keys.js';
 import { REDIS_CAPABILITIES } from '../../../lib/backends/redis/redis.capabilities.js';
-import type { QueueBackend } from '../../../lib/contract/index.js';
+import type { JobHeader, QueueBackend } from '../../../lib/contract/index.js';
 import { redis, type RedisOptions } from '../../../lib/redis.js';
 import { type ConformanceHarness, type RawItem, testBackendContext } from '../../../lib/testing.js';
 import { startRedisCluster } from '../private-redis-cluster.js';
@@ -132,6 +131,18 @@ function harnessOn({ name, prefix, options, foreign, lose }: Store): Conformance
   };
 }
 
+const HEADER_FIELDS = [
+  'v',
+  'serial',
+  'attempts',
+  'deferrals',
+  'graceRounds',
+  'leaseSeconds',
+  'priority',
+  'rank',
+  'uniqueKey',
+] as const satisfies readonly (keyof JobHeader)[];
+
 /** Pushes what no push would, as a foreign writer that knows the places of a queue. */
 async function pushRaw(
   client: Redis | Cluster,
@@ -139,7 +150,8 @@ async function pushRaw(
   { queue, header, body }: RawItem,
 ): Promise<void> {
   const id = randomBytes(16).toString('hex');
-  const head = header === null ? '' : `q1|${headOf(header, id)}|${Date.now()}|||`;
+  const fields = HEADER_FIELDS.map((field) => String(header?.[field] ?? ''));
+  const head = header === null ? '' : `q1|${[...fields, id].join('|')}|${Date.now()}|||`;
   await client.lpush(
     queueKey(prefix, queue, 'pending'),
     Buffer.concat([Buffer.from(head), Buffer.from(body)]),

@@ -15,7 +15,7 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   promote: { limit: 500 },
   reserve: {},
   insert: {},
-  insertKeyless: {},
+  insertAlike: {},
   remove: held,
   next: { seq: HELD, tokens: held.token },
   return: {
@@ -64,7 +64,7 @@ interface PlanNode {
   readonly Plans?: readonly PlanNode[];
 }
 
-const INSERTS: readonly StatementName[] = ['insert', 'insertKeyless'];
+const INSERTS: readonly StatementName[] = ['insert', 'insertAlike'];
 
 /** Runs a prepared statement, undone, and says what of its plan grows with the backlog. `mode`: a plan_cache_mode. */
 export async function growsOnPostgresql(

@@ -8,22 +8,18 @@ import {
 import { carriedHeaders, type MessageHeaders } from './carried-headers.js';
 import type { QueueType } from './topology-settings.js';
 
+const ZERO_WHERE_MISSING = ['serial', 'attempts', 'deferrals', 'graceRounds', 'priority'] as const;
+
 /**
- * The headers of a job that is pushed. A job without a lease of its own has none; the rank is not among them, it is the
- * message's priority and so ends with the delivery; unique keys are refused before.
+ * The headers of a job that is pushed: its id, the version, and of the rest what is not as `readHeader()` takes it where it is
+ * missing, since broker and workers handle a header at each delivery. The rank is not among them, it is the message's priority
+ * and so ends with the delivery; unique keys are refused before.
  */
 export function newHeaders({ id, header }: Pick<NewJob, 'id' | 'header'>): MessageHeaders {
-  const { v, serial, attempts, deferrals, graceRounds, priority, leaseSeconds } = header;
-  return {
-    id,
-    v,
-    serial,
-    attempts,
-    deferrals,
-    graceRounds,
-    priority,
-    ...(leaseSeconds === null ? {} : { leaseSeconds }),
-  };
+  const headers: Record<string, unknown> = { id, v: header.v };
+  for (const name of ZERO_WHERE_MISSING) if (header[name] !== 0) headers[name] = header[name];
+  if (header.leaseSeconds !== null) headers['leaseSeconds'] = header.leaseSeconds;
+  return headers;
 }
 
 function isCount(value: unknown): value is number {

@@ -17,7 +17,6 @@ local commands = {
   { 'EXISTS', PENDING },
   { 'LPUSH', PENDING, '' },
   { 'RPUSH', PENDING, '' },
-  { 'RPOP', PENDING },
   { 'LLEN', PENDING },
   { 'LRANGE', PENDING, '0', '0' },
   { 'LTRIM', PENDING, '0', '0' },

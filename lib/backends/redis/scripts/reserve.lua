@@ -1,7 +1,7 @@
 -- One sweep of a queue: brings due jobs and expired leases back (at most 100 each), then leases up to a limit. A member
--- is written to its new place before it leaves the old one, each alone.
+-- is written to its new place before it leaves the old one.
 -- KEYS: pending, delayed, leased, running, prioritized, bodies, place, paused
--- ARGV: limit, lease in ms of a job that names none, token of this reserve, then tokens of deliveries that end: they are
+-- ARGV: limit (at most 1000: a command of Lua takes no more arguments than 8000), lease in ms of a job that names none, token of this reserve, then tokens of deliveries that end: they are
 -- acknowledged last, so that an error says that none is.
 -- Result: ms until the next job falls due (-1: none, or not looked for), then three for each job: the token of its
 -- delivery, with an 'h' at its end when the job holds a unique key or a body, its member, and that body; then for each
@@ -50,53 +50,67 @@ for i = #lost - 1, 1, -2 do
   end_delivery(lost[i])
 end
 
+-- In whole ms, which a small sorted set compares many times faster, and never sooner than the lease ends.
 local ends = {}
 local function end_of(own)
   if not ends[own] then
     local seconds = string.find(own, '^[%d.eE+-]+$') and tonumber(own)
-    ends[own] = ms(now + (seconds and seconds > 0 and seconds * 1000 or tonumber(ARGV[2])))
+    local length = seconds and seconds > 0 and seconds * 1000 or tonumber(ARGV[2])
+    ends[own] = string.format('%.0f', math.ceil(now + length))
   end
   return ends[own]
 end
 
 -- The fields of parts/member.lua, of which a lease raises the serial and makes the priority the rank.
 local HEAD = '^(q1|[^|]*|)([^|]*)(|[^|]*|[^|]*|[^|]*|([^|]*)|([^|]*)|)[^|]*()|([^|]*)|[^|]*|[^|]*|[^|]*|([^|]*)|'
+-- Most jobs were never leased and hold nothing: these need no look at each field.
+local NEW, LEASED_ONCE, REST = 'q1|1|0|0|0|0||0|0||', 'q1|1|1|0|0|0||0|0||', '^[^|]*|[^|]*|||'
 
--- False when the token is taken: a delivery never takes the place of another.
-local function lease(member)
-  local delivery, own_lease, body = token .. '.' .. #answer, '', ''
-  local start, serial, middle, own, priority, rest, unique, ref = string.match(member, HEAD)
-  if start then
-    own_lease = own
-    if ref ~= '' then body = redis.call('HGET', BODIES, ref) or '' end
-    if ref ~= '' or unique ~= '' then delivery = delivery .. 'h' end
-    member = start .. one_more(serial) .. middle .. priority .. string.sub(member, rest)
+-- The member as its delivery holds it, the lease that it names, what its token ends in, and the body that is not in it.
+local function lead_out(member)
+  if string.sub(member, 1, #NEW) == NEW and string.find(member, REST, #NEW + 1) then
+    return LEASED_ONCE .. string.sub(member, #NEW + 1), '', '', ''
   end
-  if redis.call('ZADD', LEASED, 'NX', end_of(own_lease), delivery) == 0 then
+  local start, serial, middle, own, priority, rest, unique, ref = string.match(member, HEAD)
+  if not start then return member, '', '', '' end
+  local body = ref ~= '' and redis.call('HGET', BODIES, ref) or ''
+  member = start .. one_more(serial) .. middle .. priority .. string.sub(member, rest)
+  return member, own, (ref ~= '' or unique ~= '') and 'h' or '', body
+end
+
+-- False when a token is taken: a delivery never takes the place of another. Those without a member are no deliveries.
+local function lease(members)
+  local leases, deliveries, n = {}, {}, #answer
+  for i, member in ipairs(members) do
+    local led, own, holds, body = lead_out(member)
+    local delivery = token .. '.' .. n .. holds
+    leases[2 * i - 1], leases[2 * i] = end_of(own), delivery
+    deliveries[2 * i - 1], deliveries[2 * i] = delivery, led
+    answer[n + 1], answer[n + 2], answer[n + 3] = delivery, led, body
+    n = n + 3
+  end
+  if redis.call('ZADD', LEASED, 'NX', unpack(leases)) < #members then
+    for i = n, n - 3 * #members + 1, -1 do answer[i] = nil end
     limit = 0
     return false
   end
-  redis.call('HSET', RUNNING, delivery, member)
-  local n = #answer
-  answer[n + 1], answer[n + 2], answer[n + 3] = delivery, member, body
-  limit = limit - 1
+  redis.call('HSET', RUNNING, unpack(deliveries))
+  limit = limit - #members
   return true
 end
 
 local has_ranks = PRIORITIZED_SIZE + #due + #lost > 0
 local function lease_prioritized(from, to)
   if limit < 1 or not has_ranks then return end
-  for _, member in ipairs(redis.call('ZRANGEBYSCORE', PRIORITIZED, from, to, 'LIMIT', 0, limit)) do
-    if not lease(member) then return end
-    redis.call('ZREM', PRIORITIZED, member)
-  end
+  local members = redis.call('ZRANGEBYSCORE', PRIORITIZED, from, to, 'LIMIT', 0, limit)
+  if #members > 0 and lease(members) then redis.call('ZREM', PRIORITIZED, unpack(members)) end
 end
 
 lease_prioritized('-inf', '(0')
-local pending = limit > 0 and redis.call('LRANGE', PENDING, -limit, -1) or {}
-for i = #pending, 1, -1 do
-  if not lease(pending[i]) then break end
-  redis.call('RPOP', PENDING)
+if limit > 0 then
+  local members = redis.call('LRANGE', PENDING, -limit, -1)
+  for i = 1, #members / 2 do members[i], members[#members + 1 - i] = members[#members + 1 - i], members[i] end
+  if #members > 0 and lease(members) then redis.call('LTRIM', PENDING, 0, -#members - 1) end
 end
 lease_prioritized('0', '+inf')
 

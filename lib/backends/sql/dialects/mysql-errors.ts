@@ -8,8 +8,8 @@ const BY_NUMBER: ReadonlyMap<number, SqlFailure> = new Map<number, SqlFailure>([
   ...[1021, 1037, 1038, 1040, 1041, 1114, 1203, 1226, 1290, 1317, 1792, 1836, 1969, 3024].map(
     (number) => [number, 'refused'] as const,
   ),
-  // No such table, column or database
-  ...[1049, 1054, 1146].map((number) => [number, 'schema'] as const),
+  // No such table, column, database or index
+  ...[1049, 1054, 1146, 1176].map((number) => [number, 'schema'] as const),
   ...[1044, 1142, 1143, 1227, 1370].map((number) => [number, 'forbidden'] as const),
   // Server shutdown, connection killed, disconnected by the server
   ...[1053, 1152, 1158, 1159, 1160, 1161, 1927, 4031].map((number) => [number, 'unknown'] as const),

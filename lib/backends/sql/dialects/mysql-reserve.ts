@@ -1,5 +1,6 @@
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { inOrder, isTrue } from './common-dialect.js';
+import { isTrue } from './common-dialect.js';
+import type { FullQueues } from './full-queues.js';
 import type { MysqlStatements } from './mysql.dialect.js';
 import type { ReserveRequest } from './sql-dialect.js';
 import { all, first, run } from './statement.js';
@@ -11,6 +12,7 @@ const PROMOTION_BATCH_SIZE = 500;
 export async function reserveOnMysql(
   session: SqlSession,
   sql: MysqlStatements,
+  full: FullQueues,
   request: ReserveRequest,
 ): Promise<readonly SqlRow[]> {
   const open: string[] = [];
@@ -21,17 +23,33 @@ export async function reserveOnMysql(
     if (!isTrue(probe?.['paused']) && (isDue || isTrue(probe?.['ready']))) open.push(queue);
   }
   if (open.length === 0) return [];
-  const rows = await lease(session, sql, request, open);
+  full.looked(request.queues);
+  let rows = await lease(session, sql, request, open);
   // What others had in hand is passed over, and they may have taken all that was first in line.
-  return inOrder(rows.length > 0 ? rows : await lease(session, sql, request, open), request.queues);
+  if (rows.length === 0) rows = await lease(session, sql, request, open);
+  full.reserved(request.queues, rows.length === request.limit);
+  return rows;
+}
+
+/** The same for whoever goes on with a queue: one that was full a moment ago is not looked at first. */
+export async function reserveMoreOnMysql(
+  session: SqlSession,
+  sql: MysqlStatements,
+  full: FullQueues,
+  request: ReserveRequest,
+): Promise<readonly SqlRow[]> {
+  if (!full.has(request.queues)) return reserveOnMysql(session, sql, full, request);
+  const rows = await lease(session, sql, request, request.queues);
+  full.reserved(request.queues, rows.length === request.limit);
+  return rows;
 }
 
 function promote(session: SqlSession, sql: MysqlStatements, queue: string): Promise<void> {
   return session.atomically(async () => {
     const seqs: number[] = [];
     for (const state of [1, 2]) {
-      const due = await all(session, sql.pickDue, { queue, state, limit: PROMOTION_BATCH_SIZE });
-      seqs.push(...due.map((row) => Number(row['seq'])));
+      const due = await all(session, sql.findDue, { queue, state, limit: PROMOTION_BATCH_SIZE });
+      if (due.length > 0) seqs.push(...seqsOf(await all(session, sql.pickDue, { seqs: seqsOf(due) })));
     }
     if (seqs.length > 0) await run(session, sql.promote, { seqs });
   });
@@ -50,11 +68,14 @@ function lease(
       rows.push(...(await all(session, sql.pickReady, { queue, limit: limit - rows.length })));
     }
     if (rows.length === 0) return rows;
-    const seqs = rows.map((row) => Number(row['seq']));
-    await run(session, sql.reserve, { seqs, token, leaseSeconds });
+    await run(session, sql.reserve, { seqs: seqsOf(rows), token, leaseSeconds });
     // The rows were read before the step that raises their serial.
     return rows.map((row) => ({ ...row, serial: raised(row['serial']) }));
   });
+}
+
+function seqsOf(rows: readonly SqlRow[]): number[] {
+  return rows.map((row) => Number(row['seq']));
 }
 
 /** As the statement raises it: what is no count stays as it is, for the decoder to refuse. */

@@ -6,7 +6,7 @@ import { printable } from '../stored-body.js';
 import type { MysqlStatements } from './mysql.dialect.js';
 import { groupsOf, type SettlementGroups } from './settlement-groups.js';
 import type { FencedSettlement } from './sql-dialect.js';
-import { all, first, run, type Statement } from './statement.js';
+import { all, first, run, type Statement, type StatementValues } from './statement.js';
 
 /** How many failed jobs above the retention one failure removes at most. */
 const PRUNE_BATCH_SIZE = 500;
@@ -30,7 +30,7 @@ export async function settleOnMysql(
     const current = entries.filter(({ receipt }) => held.has(receipt.key));
     const { removals, failures, returns, extensions } = groupsOf(current, retention !== null);
     if (retention !== null && failures.length > 0) await keepFailed(session, sql, failures, retention);
-    await removeAll(session, sql, [...removals, ...failures]);
+    await withList(session, sql.removeAll, seqsOf([...removals, ...failures]));
     await withList(
       session,
       sql.return,
@@ -50,20 +50,17 @@ function isRemoval({ settlement }: FencedSettlement, retention: FailedJobsRetent
 }
 
 async function heldOf(session: SqlSession, sql: MysqlStatements, entries: Group): Promise<Set<string>> {
-  const rows = await all(session, sql.pickHeld, { seqs: seqsOf(entries) });
+  const rows = await all(session, sql.pickHeld, { given: JSON.stringify(seqsOf(entries)) });
   return new Set(rows.map((row) => `${String(row['seq'])}:${String(row['token'])}`));
 }
 
+/** Rising, so that all workers take locks in one order. */
 function seqsOf(group: Group): number[] {
-  return group.map(({ receipt }) => receipt.seq);
-}
-
-async function removeAll(session: SqlSession, sql: MysqlStatements, group: Group): Promise<void> {
-  if (group.length > 0) await run(session, sql.removeAll, { seqs: seqsOf(group) });
+  return group.map(({ receipt }) => receipt.seq).sort((one, other) => one - other);
 }
 
 /** Runs a statement that takes its rows from a JSON list. */
-async function withList(session: SqlSession, statement: Statement, given: readonly object[]): Promise<void> {
+async function withList(session: SqlSession, statement: Statement, given: readonly unknown[]): Promise<void> {
   if (given.length > 0) await run(session, statement, { given: JSON.stringify(given) });
 }
 
@@ -92,11 +89,15 @@ async function prune(
   queues: ReadonlySet<string>,
   { maxAgeSeconds, maxCount }: FailedJobsRetention,
 ): Promise<void> {
-  const limit = PRUNE_BATCH_SIZE;
-  await run(session, sql.pruneOldFailed, { maxAgeMs: maxAgeSeconds * 1_000, limit });
+  const remove = async (pick: Statement, values: StatementValues): Promise<void> => {
+    const rows = await all(session, pick, { ...values, limit: PRUNE_BATCH_SIZE });
+    const seqs = rows.map((row) => Number(row['seq']));
+    await withList(session, sql.removeAllFailed, seqs);
+  };
+  await remove(sql.pickOldFailed, { maxAgeMs: maxAgeSeconds * 1_000 });
   for (const queue of queues) {
     const last = await first(session, sql.lastKept, { queue, offset: maxCount });
     if (last === null) continue;
-    await run(session, sql.pruneManyFailed, { queue, seq: Number(last['seq']), limit });
+    await remove(sql.pickManyFailed, { queue, seq: Number(last['seq']) });
   }
 }

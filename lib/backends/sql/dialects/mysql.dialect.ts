@@ -3,9 +3,10 @@ import type { SqlSession } from '../executor/sql-executor.js';
 import { MYSQL_STATEMENTS } from '../mysql-statements.generated.js';
 import { quotedSchema, type TableNames } from '../tables.js';
 import { commonDialect } from './common-dialect.js';
+import { FullQueues } from './full-queues.js';
 import { classifyMysql, isDuplicateKey } from './mysql-errors.js';
 import { insertOnMysql } from './mysql-insert.js';
-import { reserveOnMysql } from './mysql-reserve.js';
+import { reserveMoreOnMysql, reserveOnMysql } from './mysql-reserve.js';
 import { settleOnMysql } from './mysql-settle.js';
 import { mysqlDurability } from './mysql-durability.js';
 import type { SqlDialect } from './sql-dialect.js';
@@ -25,14 +26,22 @@ export function mysqlDialect(names: TableNames, retention: FailedJobsRetention |
   const sql: MysqlStatements = statementsOn(MYSQL_STATEMENTS, tables);
   const common = commonDialect(sql);
   const insert = insertOnMysql(sql);
+  const full = new FullQueues();
   return {
     name: 'mysql',
     ...common,
     hint: null,
-    next: null,
+    // What may wait for a lock comes first, while the transaction holds no ready row.
+    next: (session, request, removals, committing) =>
+      session.atomically(async () => {
+        const removed = await settleOnMysql(session, sql, removals, retention);
+        const rows = await reserveMoreOnMysql(session, sql, full, request);
+        committing();
+        return { removed, rows };
+      }),
     failed: { ...common.failed, retry: (session, seq) => retryFailed(session, sql, seq) },
     insert,
-    reserve: (session, request) => reserveOnMysql(session, sql, request),
+    reserve: (session, request) => reserveOnMysql(session, sql, full, request),
     settle: (session, entries) => settleOnMysql(session, sql, entries, retention),
     async presentVersion(session) {
       const found = await first(session, sql.findSchema, {

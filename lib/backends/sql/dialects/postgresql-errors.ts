@@ -10,8 +10,8 @@ const BY_STATE: readonly (readonly [state: RegExp, failure: SqlFailure])[] = [
   [/^42501$/, 'forbidden'],
   // cannot_connect_now
   [/^57P03$/, 'unreachable'],
-  // connection exceptions; admin_shutdown, crash_shutdown and their like come in the middle of a statement
-  [/^(08|57P)/, 'unknown'],
+  // connection exceptions; admin_shutdown, crash_shutdown, the end of an idle transaction and their like come at any time
+  [/^(08|57P|25P03$)/, 'unknown'],
   // resources, query_canceled, read_only_sql_transaction, system and internal errors; the plan or the name of a
   // prepared statement that is gone, which another connection has again
   [/^(53|57014$|25006$|58|XX|0A000$|26000$)/, 'refused'],

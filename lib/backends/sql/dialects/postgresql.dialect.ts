@@ -1,8 +1,9 @@
+import { areAlike } from '../../../contract/alike-jobs.js';
 import type { FailedJobsRetention, NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession, SqlValue } from '../executor/sql-executor.js';
 import { columnsOf, delayMsOf, type JobColumns, returnOf } from '../job-row.js';
 import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
-import { printable } from '../stored-body.js';
+import { encodeStoredBody, printable } from '../stored-body.js';
 import { type TableNames, quotedSchema } from '../tables.js';
 import { commonDialect, inOrder, isTrue } from './common-dialect.js';
 import { classifyPostgresql } from './postgresql-errors.js';
@@ -41,7 +42,7 @@ export function postgresqlDialect(names: TableNames, retention: FailedJobsRetent
     hint: hints(sql, channel),
     insert: (session, jobs, tell = []) => insert(session, sql, jobs, { asciiOnly, tell: [...tell], channel }),
     reserve: (session, request) => reserve(session, sql, full, request),
-    next: (session, request, removals) => next(session, sql, full, request, removals),
+    next: (...step) => next(sql, full, ...step),
     settle: (session, entries) => settle(session, sql, entries, { retention, asciiOnly }),
     async presentVersion(session) {
       const table = `${tables.schema === null ? '' : `${tables.schema}.`}${tables.prefix}schema`;
@@ -84,13 +85,14 @@ async function insert(
   jobs: readonly NewJob[],
   { asciiOnly, tell, channel }: InsertOptions,
 ): Promise<readonly boolean[]> {
-  const columns = jobs.map((job) => columnsOf(job, { asciiOnly, without: SEPARATOR }));
-  const body = columns.map((column) => `${SEPARATOR}${column.body}`).join('');
-  const values = { ...listsOf(columns), body, tell, channel };
-  if (jobs.every(({ header }) => header.uniqueKey === null)) {
-    await all(session, sql.insertKeyless, values);
+  const bodyOptions = { asciiOnly, without: SEPARATOR };
+  const body = ['', ...jobs.map((job) => encodeStoredBody(job.body, bodyOptions))].join(SEPARATOR);
+  if (areAlike(jobs)) {
+    const id = jobs.map((job) => job.id);
+    await all(session, sql.insertAlike, { ...columnsOf(jobs[0]), id, body, tell, channel });
     return jobs.map(() => true);
   }
+  const values = { ...listsOf(jobs.map((job) => columnsOf(job))), body, tell, channel };
   const rows = await all(session, sql.insert, values);
   const stored = new Set(rows.map((row) => row['id']));
   return jobs.map(({ id }) => stored.has(id));
@@ -137,13 +139,12 @@ async function openOf(
 }
 
 async function next(
-  session: SqlSession,
   sql: Statements,
   full: FullQueues,
-  { queues, limit, token, leaseSeconds }: ReserveRequest,
-  removals: readonly FencedSettlement[],
+  ...[session, { queues, limit, token, leaseSeconds }, removals, committing]: Parameters<NextStep>
 ): ReturnType<NextStep> {
   const open = full.has(queues) ? queues : await openOf(session, sql, full, queues);
+  committing();
   const receipts = pairsOf(removals);
   const [queue] = open;
   if (queue === undefined) {
@@ -170,14 +171,20 @@ async function settle(
   entries: readonly FencedSettlement[],
   { retention, asciiOnly }: SettleOptions,
 ): Promise<readonly boolean[]> {
-  const { removals, failures, returns, extensions, areAlike } = groupsOf(entries, retention !== null);
+  const {
+    removals,
+    failures,
+    returns,
+    extensions,
+    areAlike: isOneKind,
+  } = groupsOf(entries, retention !== null);
   const statements = async (): Promise<readonly SqlRow[]> => [
     ...(removals.length === 0 ? [] : await all(session, sql.remove, pairsOf(removals))),
     ...(failures.length === 0 ? [] : await all(session, sql.fail, failedOf(failures, asciiOnly))),
     ...(returns.length === 0 ? [] : await all(session, sql.return, returnedOf(returns))),
     ...(extensions.length === 0 ? [] : await all(session, sql.extend, extendedOf(extensions))),
   ];
-  const applied = areAlike ? await statements() : await session.atomically(statements);
+  const applied = isOneKind ? await statements() : await session.atomically(statements);
   if (retention !== null && failures.length > 0) await prune(session, sql, failures, retention);
   const keys = keysOf(applied);
   return entries.map(({ receipt }) => keys.has(receipt.key));

@@ -35,11 +35,15 @@ export interface FencedSettlement {
   readonly receipt: SqlReceipt;
 }
 
-/** Ends deliveries for good and reserves in one step; `removed` answers each in order, as `settle()` does. */
+/**
+ * Ends deliveries for good and reserves in one step; `removed` answers each in order, as `settle()` does. It calls `committing`
+ * before it sends what makes them final: until then a failure has ended none.
+ */
 export type NextStep = (
   session: SqlSession,
   request: ReserveRequest,
   removals: readonly FencedSettlement[],
+  committing: () => void,
 ) => Promise<{ readonly rows: readonly SqlRow[]; readonly removed: readonly boolean[] }>;
 
 export interface CountRow {
@@ -103,7 +107,7 @@ export interface SqlDialect {
    * named, each in its own order. An error after something was leased ends the step with what is leased by then.
    */
   reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]>;
-  /** Of one queue; null where it would be no quicker than one behind the other. */
+  /** Of one queue; null where the two stay apart (ADR 0026). */
   readonly next: NextStep | null;
   /** Settles in order; false for one whose reservation no longer holds its row. No receipt comes twice. */
   settle(session: SqlSession, settlements: readonly FencedSettlement[]): Promise<readonly boolean[]>;

@@ -4,16 +4,18 @@ import { columnsOf, delayMsOf, returnOf } from '../job-row.js';
 import type { SqlReceipt } from '../sql-receipt.js';
 import { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import type { TableNames } from '../tables.js';
-import { type CommonStatements, commonDialect, inOrder } from './common-dialect.js';
+import { commonDialect, inOrder } from './common-dialect.js';
 import { sqliteDurability } from './sqlite-durability.js';
 import type { FencedSettlement, ReserveRequest, SqlDialect, SqlFailure } from './sql-dialect.js';
-import { all, first, run, statementsOn } from './statement.js';
+import { all, first, run, type Statement, statementsOn } from './statement.js';
 
 /** How many due rows one reserve brings back at most: SQLite has one writer, and the rest stays due for the next. */
 export const PROMOTION_BATCH_SIZE = 100;
 
 /** How many failed jobs above the retention one failure removes at most. */
 const PRUNE_BATCH_SIZE = 100;
+
+type Statements = { readonly [Name in keyof typeof SQLITE_STATEMENTS]: Statement };
 
 /**
  * SQLite from 3.42. Its clock is the machine's, which all processes on one file share. Without a retention a job that is
@@ -60,7 +62,7 @@ async function inOneStep<Entry, Result>(
 
 async function reserve(
   session: SqlSession,
-  sql: CommonStatements,
+  sql: Statements,
   { queues, limit, token, leaseSeconds }: ReserveRequest,
 ): Promise<readonly SqlRow[]> {
   const found: SqlRow[] = [];
@@ -80,7 +82,7 @@ async function reserve(
 
 async function reserveFrom(
   session: SqlSession,
-  sql: CommonStatements,
+  sql: Statements,
   request: Omit<ReserveRequest, 'queues'> & { readonly queue: string },
 ): Promise<readonly SqlRow[]> {
   const { queue } = request;
@@ -108,7 +110,7 @@ async function advice(session: SqlSession): Promise<string | null> {
 
 async function settle(
   session: SqlSession,
-  sql: CommonStatements,
+  sql: Statements,
   { settlement, receipt }: FencedSettlement,
   retention: FailedJobsRetention | null,
 ): Promise<boolean> {
@@ -133,7 +135,7 @@ async function settle(
 /** Copies the row to the failed store, and lets go there of what the retention no longer covers. */
 async function keepFailed(
   session: SqlSession,
-  sql: CommonStatements,
+  sql: Statements,
   { failure }: FailSettlement,
   { seq, token, queue }: SqlReceipt,
   { maxAgeSeconds, maxCount }: FailedJobsRetention,

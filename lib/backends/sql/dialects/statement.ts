@@ -9,7 +9,7 @@ export interface Statement {
 }
 
 /** What every dialect can say, in its own words. */
-export type StatementName = keyof typeof SQLITE_STATEMENTS;
+export type StatementName = Exclude<keyof typeof SQLITE_STATEMENTS, `prune${string}`>;
 
 export type StatementValues = { readonly [name: string]: SqlValue };
 

@@ -15,21 +15,26 @@ export interface KnexSqliteOptions {
   /** MikroORM's connection, and the knex instance that it has at the moment. */
   readonly connection: unknown;
   readonly knex: () => KnexLike;
+  /** The connection is the queue's alone: what is set on it may stay. */
+  readonly owned: boolean;
   readonly close: () => Promise<void>;
 }
 
 /** SQLite through MikroORM 6: knex lends its one connection, the statements go to better-sqlite3 itself. */
 export function knexSqliteExecutor(options: KnexSqliteOptions): SqlExecutor {
+  /** A connection of the queue's own whose wait for locks is shortened already. */
+  let limited: BetterSqliteHandle | undefined;
   const hold = async <T>(timeoutMs: number, work: (session: SqlSession) => Promise<T>): Promise<T> => {
     const { pool, handle } = await acquireFree(options.knex, timeoutMs);
     try {
       return await inTurn(handle.name, async () => {
-        const restore = limitBusyTimeout(handle);
+        const restore = handle === limited ? null : limitBusyTimeout(handle);
+        if (options.owned) limited = handle;
         try {
           const transaction = { begin: 'begin immediate', isOpen: () => handle.inTransaction };
           return await work(withTransactions(betterSqliteSession(handle), transaction));
         } finally {
-          restore();
+          if (!options.owned) restore?.();
         }
       });
     } finally {

@@ -10,6 +10,8 @@ export interface KyselySqliteOptions {
   /** MikroORM's connection, and the kysely instance that it has at the moment. */
   readonly connection: unknown;
   readonly kysely: () => KyselyLike;
+  /** The connection is the queue's alone: what is set on it may stay. */
+  readonly owned: boolean;
   readonly close: () => Promise<void>;
 }
 
@@ -25,7 +27,7 @@ export function kyselySqliteExecutor(options: KyselySqliteOptions): SqlExecutor 
       try {
         return await work(withTransactions(statements, { begin: 'begin immediate' }));
       } finally {
-        await restore();
+        if (!options.owned) await restore();
       }
     });
   let own: string | null = null;

@@ -7,21 +7,23 @@ import type { SqlExecutor } from './sql-executor.js';
 
 export interface SqliteExecutorOptions {
   readonly orm: MikroOrmLike;
+  /** The connection is the queue's alone: what is set on it may stay. */
+  readonly owned: boolean;
   readonly close: () => Promise<void>;
 }
 
 /** The executor for an application's MikroORM, whichever version it is. */
-export function sqliteExecutor({ orm, close }: SqliteExecutorOptions): SqlExecutor {
+export function sqliteExecutor({ orm, owned, close }: SqliteExecutorOptions): SqlExecutor {
   const connection = orm.em.getConnection();
   const knex = knexOf(connection);
   if (knex !== undefined) {
     if (knex.client.dialect !== 'sqlite3') refuse(knex.client.dialect);
-    return knexSqliteExecutor({ connection, knex: () => knexOf(connection) ?? knex, close });
+    return knexSqliteExecutor({ connection, knex: () => knexOf(connection) ?? knex, owned, close });
   }
   const kysely = kyselyOf(connection);
   if (kysely === undefined) refuse('a MikroORM of an unknown version');
   if (!isSqliteConnection(connection)) refuse('another database');
-  return kyselySqliteExecutor({ connection, kysely: () => kyselyOf(connection) ?? kysely, close });
+  return kyselySqliteExecutor({ connection, kysely: () => kyselyOf(connection) ?? kysely, owned, close });
 }
 
 function refuse(came: string): never {

@@ -1,3 +1,5 @@
+import { waitFor } from '../../../support/eventually.js';
+import { LANES } from '../../trial/plan-jobs.js';
 import type { FaultCell } from '../../cell.js';
 import type { Trial } from '../../trial/trial.js';
 import type { Role } from '../../target.js';
@@ -14,9 +16,12 @@ export const connectionCut: FaultCell = {
     { fault: 'cut', while: 'push', times: 1 },
     { fault: 'cut', while: 'delivery', times: 1 },
   ],
+  pushFaults: 1,
   reason: withoutWire,
   plan: steadyLoad,
   async inject(trial) {
+    await pushing(trial, trial.random.integer(5, 25));
+    await cutPushes(trial);
     for (let cut = 0; cut < CUTS; cut += 1) {
       await pushing(trial, trial.random.integer(5, 25));
       cutWire(trial, 'pusher');
@@ -27,6 +32,22 @@ export const connectionCut: FaultCell = {
     }
   },
 };
+
+/** A push is too short for a cut to meet it for sure: these are held on the wire until it comes. */
+async function cutPushes(trial: Trial): Promise<void> {
+  const wire = wireOf(trial, 'pusher');
+  wire.stall();
+  const number = trial.fault('stalled', 'pusher');
+  const unanswered = (): number =>
+    trial.ledger
+      .entries()
+      .filter(({ kind }) => kind.startsWith('push-'))
+      .reduce((open, { kind }) => open + (kind === 'push-try' ? 1 : -1), 0);
+  await waitFor('a push of each lane on the wire', () => unanswered() === LANES);
+  cutWire(trial, 'pusher');
+  wire.heal();
+  trial.healed(number);
+}
 
 function cutWire(trial: Trial, role: Role): void {
   trial.fault('cut', role);

@@ -1,8 +1,9 @@
+import { waitFor } from '../../../support/eventually.js';
 import type { EntryKind } from '../../ledger/entries.js';
 import type { FaultCell } from '../../cell.js';
 import type { Role } from '../../target.js';
 import type { Trial } from '../../trial/trial.js';
-import { delivering, pushing, steadyLoad, wireOf, withoutWire } from './network-cells.js';
+import { allBegun, delivering, pushing, steadyLoad, wireOf, withoutWire } from './network-cells.js';
 
 /** So much of it can only come over a connection that was made later: more than all slots and lanes had in hand. */
 const PROOF_OF_LIFE = 16;
@@ -17,6 +18,7 @@ export const halfOpen: FaultCell = {
     { fault: 'half-open', while: 'push', times: 1 },
     { fault: 'half-open', while: 'delivery', times: 1 },
   ],
+  pushFaults: 1,
   reason: withoutWire,
   plan: steadyLoad,
   async inject(trial) {
@@ -32,7 +34,11 @@ async function openHalf(trial: Trial, role: Role, sign: EntryKind): Promise<void
   const number = trial.fault('half-open', role);
   wire.halfOpen();
   const goal = trial.ledger.of(sign).length + PROOF_OF_LIFE;
-  await trial.ledger.seen(sign, goal, { deadlineMs: DEADLINE_MS });
+  await waitFor(
+    `${goal} × ${sign}`,
+    () => trial.ledger.of(sign).length >= goal || allBegun(trial),
+    DEADLINE_MS,
+  );
   wire.heal();
   trial.healed(number);
 }

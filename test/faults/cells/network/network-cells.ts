@@ -1,3 +1,4 @@
+import { waitFor } from '../../../support/eventually.js';
 import type { JobPlan } from '../../app/job-plan.js';
 import type { FaultProxy, FaultServer, Role, TargetKind } from '../../target.js';
 import type { Random } from '../../random.js';
@@ -24,13 +25,22 @@ export function wireOf({ target }: Trial, role: Role): FaultProxy {
   return target.proxies[role];
 }
 
-/** Waits until that many pushes more have been tried. */
+/** Waits until that many pushes more have been tried, or the rest waits for the next fault. */
 export async function pushing(trial: Trial, more: number): Promise<void> {
-  await trial.ledger.seen('push-try', trial.ledger.of('push-try').length + more);
+  const tried = (): number => trial.ledger.of('push-try').length;
+  const goal = tried() + more;
+  await waitFor(`${goal} × push-try`, () => tried() >= goal || trial.pusherWaits, 60_000);
 }
 
-/** Waits until that many deliveries more have begun, and one is under way. */
+/** No job is left to wait for. A fault that comes so late hits nothing, and its trial is held again. */
+export function allBegun({ ledger, jobs }: Trial): boolean {
+  return new Set(ledger.of('start').map(({ job }) => job)).size === jobs;
+}
+
+/** Waits until that many deliveries more have begun, and one of a slow job is under way. */
 export async function delivering(trial: Trial, more: number): Promise<void> {
-  await trial.started(trial.ledger.of('start').length + more);
-  await trial.busy();
+  const begun = (): number => trial.ledger.of('start').length;
+  const goal = begun() + more;
+  const isBusy = (): boolean => trial.busyNow().some(({ start }) => trial.slowJobs.has(start.job));
+  await waitFor(`${goal} × start`, () => (begun() >= goal && isBusy()) || allBegun(trial), 60_000);
 }

@@ -9,6 +9,7 @@ export const pushReplyLost: FaultCell = {
   title: 'lost reply of a push',
   needs: { server: false, proxy: true },
   bites: [{ fault: 'reply-dropped', while: 'push', times: LOSSES }],
+  pushFaults: LOSSES,
   reason: withoutWire,
   plan: steadyLoad,
   async inject(trial) {

@@ -11,6 +11,7 @@ export const serverKilled: FaultCell = {
     { fault: 'server-killed', while: 'push', times: 1 },
     { fault: 'server-killed', while: 'delivery', times: 1 },
   ],
+  pushFaults: 1,
   reason: (target) =>
     target.name === 'sqs' ? 'the emulator keeps nothing over a kill' : withoutWire(target),
   plan: steadyLoad,

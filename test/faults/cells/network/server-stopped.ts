@@ -12,6 +12,7 @@ export const serverStopped: FaultCell = {
     { fault: 'server-stopped', while: 'push', times: 1 },
     { fault: 'server-stopped', while: 'delivery', times: 1 },
   ],
+  pushFaults: 1,
   reason: withoutWire,
   plan: steadyLoad,
   async inject(trial) {

@@ -1,5 +1,5 @@
 import type { FaultCell } from '../../cell.js';
-import { delivering, steadyLoad, wireOf, withoutWire } from './network-cells.js';
+import { allBegun, delivering, steadyLoad, wireOf, withoutWire } from './network-cells.js';
 
 const LOSSES = 4;
 /** An ack that is not answered is told as sent a moment before it passes the wire, and its loss may come after that. */
@@ -19,6 +19,7 @@ export const settlementReplyLost: FaultCell = {
   async inject(trial) {
     for (let loss = 1; loss <= LOSSES; loss += 1) {
       await delivering(trial, trial.random.integer(3, 25));
+      if (allBegun(trial)) return;
       const number = trial.fault('reply-dropped', 'workers');
       await wireOf(trial, 'workers').dropReply();
       trial.healed(number);

@@ -12,6 +12,7 @@ export const slowWire: FaultCell = {
     { fault: 'slow', while: 'push', times: 1 },
     { fault: 'slow', while: 'delivery', times: 1 },
   ],
+  pushFaults: 1,
   reason: withoutWire,
   plan: steadyLoad,
   async inject(trial) {

@@ -25,11 +25,16 @@ export const workerStopped: FaultCell = {
   },
 };
 
-/** Until another worker has the job. Where nothing expires it may never: there, until two leases have passed. */
-async function takenOver({ ledger, target }: Trial, id: string, from: string): Promise<void> {
-  const end = target.rules.leases ? Infinity : performance.now() + 2_000 * target.leaseSeconds;
+/**
+ * Until another worker has the job. It may never where nothing expires, or where the job ended before the signal came: then,
+ * until two leases have passed.
+ */
+async function takenOver(trial: Trial, id: string, from: string): Promise<void> {
+  const { ledger, target } = trial;
+  const end = performance.now() + 2_000 * target.leaseSeconds;
   await waitFor('another worker to take the job over', () => {
     const isTaken = ledger.of('start').some((entry) => entry.id === id && entry.process !== from);
-    return isTaken || performance.now() > end;
+    const mustBe = target.rules.leases && trial.busyNow().some(({ start }) => start.id === id);
+    return isTaken || (!mustBe && performance.now() > end);
   });
 }

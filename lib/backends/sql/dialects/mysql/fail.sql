@@ -13,8 +13,7 @@ select
   end,
   jobs.queue, jobs.v, jobs.serial, jobs.attempts, jobs.deferrals, jobs.grace_rounds, jobs.lease_seconds, jobs.priority,
   jobs.unique_key, jobs.body, given.cause, given.error, given.message, given.stack, kinetis_now()
-from kinetis_queue_jobs jobs
-join json_table(
+from json_table(
   :given, '$[*]' columns (
     seq bigint path '$.seq',
     fresh_id varchar(64) path '$.freshId',
@@ -23,5 +22,6 @@ join json_table(
     message longtext character set utf8mb4 path '$.message',
     stack longtext character set utf8mb4 path '$.stack'
   )
-) as given on jobs.seq = given.seq
+) as given
+straight_join kinetis_queue_jobs jobs force index (primary) on jobs.seq = given.seq
 order by jobs.seq;

@@ -1,6 +1,4 @@
--- Rows of a queue that are due in this state, oldest first; what another promoter has in hand is left to it.
-select seq from kinetis_queue_jobs
-where queue = :queue and state = :state and due_at <= kinetis_now()
-order by due_at
-limit :limit
+-- Those of the rows that are still due; what another has in hand is left to it.
+select seq from kinetis_queue_jobs force index (primary)
+where seq in (:seqs) and state > 0 and due_at <= kinetis_now()
 for update skip locked;

@@ -1,6 +1,6 @@
 -- Leases rows that were picked. `rank` is kept until the job returns; from now on it has no effect.
 -- leaseSeconds: of a job that names none.
-update kinetis_queue_jobs
+update kinetis_queue_jobs force index (primary)
 set
   state = 2,
   token = :token,

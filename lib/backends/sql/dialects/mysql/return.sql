@@ -1,8 +1,7 @@
 -- Gives deliveries back that are known to be held, at their old places in the order.
 -- Without a new rank a job falls back to its priority: a rank counts for one round.
 -- given: a JSON list of { seq, state (0 or 1), delayMs, attempts, deferrals, graceRounds, rank }, null for no change.
-update kinetis_queue_jobs jobs
-join json_table(
+update json_table(
   :given, '$[*]' columns (
     seq bigint path '$.seq',
     state tinyint path '$.state',
@@ -12,7 +11,8 @@ join json_table(
     grace_rounds bigint path '$.graceRounds',
     `rank` integer path '$.rank'
   )
-) as given on jobs.seq = given.seq
+) as given
+straight_join kinetis_queue_jobs jobs force index (primary) on jobs.seq = given.seq
 set
   jobs.state = given.state,
   jobs.due_at = kinetis_now() + given.delay_ms,

@@ -11,6 +11,6 @@ where seq in (
     where queue = :queue and state > 0 and due_at <= kinetis_now() and seq > :seq
   )
   order by seq
-  limit :limit
+  limit +:limit
 )
 order by seq;

@@ -11,5 +11,5 @@ where seq in (
   select seq from kinetis_queue_jobs
   where queue = :queue and state > 0 and due_at <= kinetis_now()
   order by due_at
-  limit :limit
+  limit +:limit
 );

@@ -4,5 +4,5 @@ where seq in (
   select seq from kinetis_queue_failed_jobs
   where failed_at < kinetis_now() - :maxAgeMs
   order by failed_at
-  limit :limit
+  limit +:limit
 );

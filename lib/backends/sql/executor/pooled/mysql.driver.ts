@@ -9,6 +9,8 @@ const LOCK_WAIT_SECONDS = 5;
 
 /** A connection of mysql2, or of mariadb/callback, as far as it is used here. */
 interface MysqlConnection {
+  /** Of mysql2 alone. */
+  readonly config?: { readonly typeCast?: unknown };
   query(
     options: object,
     values: unknown[],
@@ -27,20 +29,26 @@ const SHAPE = {
   nestTables: false,
   namedPlaceholders: false,
   bigIntAsNumber: true,
-  // Not `true`, which mysql2 takes and mariadb calls.
-  typeCast: (_column: unknown, cast: () => unknown) => cast(),
 };
+
+/** How a client is told to read values in its own way. A function is dear, but nothing else displaces one in mysql2. */
+function typeCastOf({ config }: MysqlConnection): unknown {
+  if (config === undefined) return null;
+  return typeof config.typeCast === 'function' ? (_column: unknown, cast: () => unknown) => cast() : true;
+}
 
 /** MySQL and MariaDB through mysql2 or mariadb. Both bind an array as the list in `in (?)`. */
 export const mysqlDriver: PooledDriver = {
-  begin: 'begin',
+  begin: () => 'begin',
   identity: 'select database() as a, @@hostname as b, @@port as c, @@datadir as d',
   statements: (raw) => mysqlStatements(raw as MysqlConnection),
-  async setUp({ run }) {
+  async setUp({ run }, silenceMs) {
     await run('set session transaction isolation level read committed');
     // A definite mode: strict, so that nothing is cut to fit, and with backslash escapes, which mysql2 counts on.
     await run(
-      `set session sql_mode = 'STRICT_TRANS_TABLES,NO_ENGINE_SUBSTITUTION', session innodb_lock_wait_timeout = ${LOCK_WAIT_SECONDS}`,
+      `set session sql_mode = 'STRICT_TRANS_TABLES,NO_ENGINE_SUBSTITUTION', session innodb_lock_wait_timeout = ${LOCK_WAIT_SECONDS}` +
+        // To MySQL, which has no such setting, this is a comment.
+        ` /*M! , session idle_transaction_timeout = ${Math.ceil(silenceMs / 1_000)} */`,
     );
   },
   async assertSafe({ all }) {
@@ -69,9 +77,10 @@ function hangUp(raw: object): void {
 }
 
 function mysqlStatements(connection: MysqlConnection): Statements {
+  const typeCast = typeCastOf(connection);
   const query = (sql: string, values: readonly SqlValue[] = []): Promise<MysqlResult | readonly SqlRow[]> =>
     new Promise((resolve, reject) => {
-      connection.query({ sql, ...SHAPE }, values.map(bindable), (error, result) => {
+      connection.query({ sql, typeCast, ...SHAPE }, values.map(bindable), (error, result) => {
         if (error === null || error === undefined) resolve(result);
         else reject(error);
       });

@@ -18,7 +18,8 @@ interface PgResult {
 /** PostgreSQL through pg. `prepare` keeps statements with values prepared on each connection. */
 export function pgDriver({ prepare }: { readonly prepare: boolean }): PooledDriver {
   return {
-    begin: 'begin isolation level read committed',
+    begin: (silenceMs) =>
+      `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${Math.ceil(silenceMs)}`,
     // The server's start, to the microsecond, tells servers apart; the port those that were started together.
     identity:
       `select current_database() as a, extract(epoch from pg_postmaster_start_time())::text as b, ` +
@@ -62,10 +63,10 @@ function last(result: PgResult | PgResult[]): PgResult {
 }
 
 /**
- * Errors of the server have an SQLSTATE, those of the transport have none. Class 08 and 57P are the end of a connection.
+ * Errors of the server have an SQLSTATE, those of the transport have none. Class 08, 57P and 25P03 are the end of a connection.
  * 0A000 and 26000 are said of a prepared statement that a migration or a proxy took away: a new connection has it again.
  */
 function endsConnection(error: unknown): boolean {
   if (!(error instanceof Error) || !('severity' in error) || !('code' in error)) return true;
-  return /^(08|57P|0A000$|26000$)/.test(String(error.code));
+  return /^(08|57P|25P03$|0A000$|26000$)/.test(String(error.code));
 }

@@ -2,13 +2,17 @@ import type { Statements } from '../transaction.js';
 
 /** What differs between the client libraries, on one of their raw connections. */
 export interface PooledDriver {
-  /** Opens a transaction in which each statement sees what was committed before it. */
-  readonly begin: string;
+  /**
+   * Opens a transaction in which each statement sees what was committed before it. By this or by `setUp()` the server ends one
+   * that hears nothing for `silenceMs`: the rows that a frozen or vanished worker has locked would be nobody's for hours.
+   * MySQL cannot; MariaDB can.
+   */
+  begin(silenceMs: number): string;
   /** Answers one row that is the same wherever it is asked in one database, and differs between databases. */
   readonly identity: string;
   statements(raw: object): Statements;
   /** Settings of a connection of the queue's own; run once for each. */
-  setUp(statements: Statements): Promise<void>;
+  setUp(statements: Statements, silenceMs: number): Promise<void>;
   /**
    * Throws where a session of the application is set up so that the client library would not keep values and statement
    * apart.

@@ -25,13 +25,17 @@ const PLANS_LAST_MS = 1_000;
 export function lender({ pool, driver, commandTimeoutMs }: LenderOptions): Lender {
   /** The connections that were set up, and when each last made its plans. */
   const known = new WeakMap<object, number>();
+  const begin = driver.begin(commandTimeoutMs);
 
   async function take(timeoutMs: number): Promise<object> {
     const raw = await acquireRaw(pool, timeoutMs);
     if (known.has(raw)) return raw;
     listenToErrors(raw);
     try {
-      await driver.setUp(watch(driver.statements(raw), driver, commandTimeoutMs).statements);
+      await driver.setUp(
+        watch(driver.statements(raw), driver, commandTimeoutMs).statements,
+        commandTimeoutMs,
+      );
     } catch (error) {
       pool.discard(raw, error);
       throw lost(error);
@@ -58,7 +62,7 @@ export function lender({ pool, driver, commandTimeoutMs }: LenderOptions): Lende
     const raw = await take(acquireTimeoutMs);
     const watched = watch(driver.statements(raw), driver, commandTimeoutMs);
     try {
-      return await work(withTransactions(watched.statements, { begin: driver.begin }));
+      return await work(withTransactions(watched.statements, { begin }));
     } finally {
       watched.end();
       const failure = watched.failure();

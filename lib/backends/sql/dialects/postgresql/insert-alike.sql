@@ -1,0 +1,16 @@
+-- Stores jobs that differ in nothing but id and body, in the order of the lists. None has a unique key, so that none can be
+-- left out: nothing need be looked up before, nor told behind.
+-- state: 0 or 1. body: the bodies, a record separator (U+001E) before each.
+with
+  stored as (
+    insert into kinetis_queue_jobs (
+      id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, stored_at, body
+    )
+    select
+      unnest(:id::text[]), :queue::text, :state::smallint, clock.now + :delayMs::bigint, :rank::integer, :v::bigint,
+      :serial::bigint, :attempts::bigint, :deferrals::bigint, :graceRounds::bigint, :leaseSeconds::double precision,
+      :priority::integer, clock.now, unnest((string_to_array(:body, e'\x1e'))[2:])
+    from (select kinetis_now() as now offset 0) as clock
+  ),
+  told as materialized (select pg_notify(:channel, queue) from unnest(:tell::text[]) as tell (queue))
+select count(*) as told from told;

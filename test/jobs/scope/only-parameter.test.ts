@@ -1,0 +1,62 @@
+import { Injectable, type InjectionToken, type Provider, Scope } from '@nestjs/common';
+import { ContextIdFactory, REQUEST } from '@nestjs/core';
+import { describe, expect, it } from 'vitest';
+import { JobDelivery } from '../../../lib/jobs/index.js';
+import { listJob } from '../../../lib/jobs/scope/index.js';
+import { hostsByContext } from '../../../lib/jobs/scope/nest-container.js';
+import { ProviderIndex } from '../../../lib/jobs/scope/provider-index.js';
+import { aModule, cleanUpAfterEach, define, start } from './application.js';
+
+@Injectable()
+class Clock {}
+
+@Injectable({ scope: Scope.REQUEST })
+class UnitOfWork {
+  disposals = 0;
+
+  [Symbol.dispose](): void {
+    this.disposals += 1;
+  }
+}
+
+class Echo {
+  handle(...args: unknown[]): unknown[] {
+    return args;
+  }
+}
+
+/** What `handle()` gets of providers that stand in another module, between two that have the same token. */
+async function argumentsOf(inject: InjectionToken[], ...providers: Provider[]): Promise<unknown[]> {
+  const stranger = () => aModule('Stranger', { providers: [{ provide: UnitOfWork, useValue: 'strange' }] });
+  const imports = [aModule('Shared', { providers, exports: providers })];
+  const feature = aModule('Feature', { imports, providers: [listJob(define(Echo, { inject }))] });
+  return (await start(stranger(), feature, stranger())).deliver<unknown[]>(Echo);
+}
+
+describe('the only parameter that is made for a delivery', () => {
+  cleanUpAfterEach();
+
+  it('is the one that its module sees, stands at its place, and is disposed', async () => {
+    const args = await argumentsOf([Clock, UnitOfWork, JobDelivery], Clock, UnitOfWork);
+    expect(args).toEqual([expect.any(Clock), { disposals: 1 }, expect.any(JobDelivery)]);
+  });
+
+  it('leaves no REQUEST in the container, though it never asked for one', async () => {
+    const providers = [UnitOfWork, listJob(define(Echo, { inject: [JobDelivery, UnitOfWork] }))];
+    const application = await start(aModule('Feature', { providers }));
+    const [delivery] = await application.deliver<[JobDelivery]>(Echo);
+    const context = ContextIdFactory.getByRequest(delivery);
+    const requests = new ProviderIndex(application.modules).find(REQUEST);
+    expect(requests.map((request) => hostsByContext(request)?.has(context))).toEqual([false]);
+  });
+
+  it('may be a factory that answers null', async () => {
+    const user = { provide: 'user', scope: Scope.REQUEST, useFactory: () => null };
+    expect(await argumentsOf(['user'], user)).toEqual([null]);
+  });
+
+  it('has the value of a promise beside it', async () => {
+    const late = { provide: 'late', useValue: Promise.resolve(7) };
+    expect(await argumentsOf(['late', UnitOfWork], late, UnitOfWork)).toEqual([7, { disposals: 1 }]);
+  });
+});
