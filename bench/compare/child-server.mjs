@@ -31,8 +31,8 @@ async function answers(port, withinMs) {
   return false;
 }
 
-/** Starts a server that listens on a port of its own; answers the port and how to end it. */
-export async function startServer(command, argsOf) {
+/** Starts a server that listens on a port of its own; answers the port and how to end it, by `signal`. */
+export async function startServer(command, argsOf, signal = 'SIGKILL') {
   const port = await freePort();
   const child = spawn(command, argsOf(port), { stdio: 'ignore' });
   const failed = once(child, 'error').then(([error]) => {
@@ -43,7 +43,9 @@ export async function startServer(command, argsOf) {
   return {
     port,
     async end() {
-      child.kill('SIGKILL');
+      // An interrupt in a terminal reaches the server as well.
+      if (child.exitCode !== null || child.signalCode !== null) return;
+      child.kill(signal);
       await once(child, 'exit');
     },
   };

@@ -2,7 +2,7 @@
 import { measurements } from './measurements.mjs';
 
 const { driver, where, options } = JSON.parse(process.argv[2]);
-const { open } = await import(driver);
+const { open, how } = await import(driver);
 const contestant = await open(where, options);
 
 process.on('message', async ({ call, command, args }) => {
@@ -13,4 +13,4 @@ process.on('message', async ({ call, command, args }) => {
   }
 });
 process.on('disconnect', () => process.exit());
-process.send({ call: 'ready' });
+process.send({ call: 'ready', answer: how });

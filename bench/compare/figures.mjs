@@ -2,12 +2,29 @@
 const sorted = (values) => values.toSorted((a, b) => a - b);
 const quantile = (values, share) =>
   sorted(values)[Math.min(values.length - 1, Math.floor(share * values.length))];
-const median = (values) => {
+export const median = (values) => {
   const all = sorted(values);
   const half = all.length >> 1;
   return all.length % 2 === 1 ? all[half] : (all[half - 1] + all[half]) / 2;
 };
-const spreadOf = (values) => ({ min: Math.min(...values), max: Math.max(...values) });
+
+/** Median, smallest and largest of what was measured; null where nothing was. */
+export function figureOf(values) {
+  const measured = values.filter((value) => value !== undefined);
+  if (measured.length === 0) return null;
+  return { median: median(measured), min: Math.min(...measured), max: Math.max(...measured) };
+}
+
+/** Of the rounds in which both of `pairOf(round)` were measured. */
+const ofPairs = (rounds, pairOf, join) =>
+  figureOf(
+    rounds
+      .map(pairOf)
+      .filter((pair) => !pair.includes(undefined))
+      .map(([a, b]) => join(a, b)),
+  );
+export const ratioOf = (rounds, pairOf) => ofPairs(rounds, pairOf, (a, b) => a / b);
+const differenceOf = (rounds, pairOf) => ofPairs(rounds, pairOf, (a, b) => a - b);
 
 /** The latency samples of a round become two figures. */
 function flat(figures) {
@@ -19,35 +36,33 @@ function flat(figures) {
 /** Where less is better, the best peer is the smallest. */
 const lessIsBetter = (name) => !name.startsWith('drain') && !name.startsWith('enqueue');
 
-function ratio(rounds, ours, other, name) {
-  const ratios = rounds
-    .filter((round) => round[ours]?.[name] !== undefined && round[other]?.[name] !== undefined)
-    .map((round) => round[ours][name] / round[other][name]);
-  return ratios.length === 0 ? null : { median: median(ratios), ...spreadOf(ratios) };
-}
-
 function leaf(rounds, contestants, name) {
-  const valuesOf = ({ name: who }) =>
-    rounds.map((round) => round[who]?.[name]).filter((value) => value !== undefined);
-  const figureOf = (contestant) => {
-    const values = valuesOf(contestant);
-    return values.length === 0 ? null : { median: median(values), ...spreadOf(values) };
-  };
-  const of = (kind) => contestants.filter((contestant) => contestant.kind === kind);
-  const measured = (kind) => of(kind).filter((contestant) => valuesOf(contestant).length > 0);
-  const order = lessIsBetter(name) ? 1 : -1;
-  const [best] = measured('peer').toSorted((a, b) => order * (median(valuesOf(a)) - median(valuesOf(b))));
-  const [ours] = of('ours');
+  const valuesOf = (contestant) => rounds.map((round) => round[contestant?.name]?.[name]);
+  const figures = (contestant) => figureOf(valuesOf(contestant));
+  const measured = (kind) =>
+    contestants.filter((contestant) => contestant.kind === kind && figures(contestant) !== null);
+  const [ours] = measured('ours');
+  const [scoped] = measured('scoped');
   const [bare] = measured('bare');
-  return {
-    ours: figureOf(ours),
-    oursRequestScoped: figureOf(of('scoped')[0]),
-    peers: Object.fromEntries(measured('peer').map((peer) => [peer.name, figureOf(peer)])),
-    bare: bare === undefined ? null : figureOf(bare),
+  const peers = measured('peer');
+  const pairWith = (who, other) => (round) => [round[who?.name]?.[name], round[other?.name]?.[name]];
+  const ratioTo = (other) => ratioOf(rounds, pairWith(ours, other));
+  const order = lessIsBetter(name) ? 1 : -1;
+  const [best] = peers.toSorted((a, b) => order * (figures(a).median - figures(b).median));
+  const byName = (of) => Object.fromEntries(peers.map((peer) => [peer.name, of(peer)]));
+  const summary = {
+    ours: figures(ours),
+    oursRequestScoped: figures(scoped),
+    peers: byName(figures),
+    bare: figures(bare),
     bestPeer: best?.name ?? null,
-    ratioToBestPeer: best === undefined ? null : ratio(rounds, ours.name, best.name, name),
-    ratioToBare: bare === undefined ? null : ratio(rounds, ours.name, bare.name, name),
+    ratioToBestPeer: ratioTo(best),
+    ratioToPeers: byName(ratioTo),
+    ratioToBare: ratioTo(bare),
   };
+  if (!name.startsWith('cpuMicrosPerJob')) return summary;
+  const aboveBare = (who) => differenceOf(rounds, pairWith(who, bare));
+  return { ...summary, aboveBare: { ours: aboveBare(ours), oursRequestScoped: aboveBare(scoped) } };
 }
 
 /** `{ enqueue: { one, … }, drain: { c1, … }, latency: { p50, p99 }, … }`, each leaf with medians, spreads and ratios. */

@@ -1,16 +1,22 @@
 // What a process of a contestant measures. A driver is { push(payload), pushMany(payloads), work(concurrency, onJob), close() };
 // onJob is what the handler of a job does, and gets its payload.
 import { setTimeout as pause } from 'node:timers/promises';
+import { monotonicMs } from './monotonic-ms.mjs';
 import { payloadOf } from './payload.mjs';
 import { startProfile } from './profile.mjs';
 
 const BULK = 1_000;
+const BULK_BYTES = 4_000_000;
 const now = () => performance.now();
 const payloads = (from, count, bytes) =>
   Array.from({ length: count }, (_, index) => payloadOf(from + index, bytes));
 
+let worked = null;
+let endProfile = null;
+
 /** Pushes by one loop for some time; `ms` begin when the first `warmMs` are over. */
 async function pushFor({ push, loops, step, warmMs, ms }) {
+  const stopProfile = await startProfile(`push-${loops}-by-${step}`);
   const start = now();
   let [counted, from, until] = [0, 0, 0];
   let n = 0;
@@ -24,7 +30,9 @@ async function pushFor({ push, loops, step, warmMs, ms }) {
     }
   };
   await Promise.all(Array.from({ length: loops }, loop));
-  return { perSecond: (counted / (now() - from)) * 1_000 };
+  const perSecond = (counted / (now() - from)) * 1_000;
+  await stopProfile();
+  return { perSecond };
 }
 
 export const measurements = {
@@ -36,18 +44,28 @@ export const measurements = {
     return pushFor({ push: many, loops: 1, step: BULK, warmMs, ms });
   },
 
-  async fill(contestant, { count, bytes }) {
-    for (let n = 0; n < count; n += BULK) {
-      await contestant.pushMany(payloads(n, Math.min(BULK, count - n), bytes));
-    }
+  /** Pushes a backlog by `inFlight` loops, in calls of a thousand jobs or of some megabytes, and tells the parent of each. */
+  async fill(contestant, { count, bytes, inFlight = 1 }) {
+    const step = Math.max(1, Math.min(BULK, Math.floor(BULK_BYTES / bytes)));
+    let next = 0;
+    const loop = async () => {
+      while (next < count) {
+        const from = next;
+        const pushed = Math.min(count - from, step);
+        next += pushed;
+        await contestant.pushMany(payloads(from, pushed, bytes));
+        process.send({ pushed });
+      }
+    };
+    await Promise.all(Array.from({ length: inFlight }, loop));
     return null;
   },
 
   /**
-   * Drains a backlog of `count`: the rate from the moment when `warmMs` have gone since the first job, to the last job
-   * or the end of the time.
+   * Drains a backlog of `count`: the rate from the moment when `warmMs` have gone since the first job, or `warmJobs` are
+   * done, half of the backlog if nothing is said, to the last job or the end of the time.
    */
-  async drain(contestant, { concurrency, count, warmMs, ms }) {
+  async drain(contestant, { concurrency, count, warmMs, warmJobs = count / 2, ms }) {
     let done = 0;
     let [first, from, doneFrom, at] = [0, 0, 0, 0];
     let cpu = null;
@@ -57,13 +75,13 @@ export const measurements = {
       if (done > count) return;
       at = now();
       if (first === 0) first = at;
-      else if (from === 0 && at - first >= warmMs) {
+      else if (from === 0 && (at - first >= warmMs || done > warmJobs)) {
         [from, doneFrom] = [at, done];
         cpu = process.cpuUsage();
       }
       if (done === count || (from > 0 && at - from >= ms)) finished.resolve();
     };
-    const stopProfile = await startProfile(`drain-${concurrency}-${process.pid}`);
+    const stopProfile = await startProfile(`drain.c${concurrency}`);
     await contestant.work(concurrency, onJob);
     await Promise.race([finished.promise, pause(ms + warmMs + 20_000, null, { ref: false })]);
     const [to, doneTo] = [at, done];
@@ -78,18 +96,43 @@ export const measurements = {
     };
   },
 
-  /** Works at concurrency 1 and tells the parent when each job starts. */
-  async listen(contestant) {
-    await contestant.work(1, ({ invoice }) =>
-      process.send({ started: invoice, at: String(process.hrtime.bigint()) }),
-    );
+  /** Works on, for `countBetween`. */
+  async work(contestant, { concurrency }) {
+    worked = { from: Infinity, to: 0, jobs: 0, lastAt: 0 };
+    await contestant.work(concurrency, () => {
+      const at = monotonicMs();
+      if (at < worked.from || at >= worked.to) return;
+      worked.jobs += 1;
+      worked.lastAt = at;
+    });
     return null;
   },
 
+  /** Jobs between two moments of the machine's clock, which its processes share, and when the last of them was. */
+  async countBetween(_contestant, { from, to }) {
+    if (monotonicMs() >= from) throw new Error('the time to count had begun when it was told');
+    Object.assign(worked, { from, to });
+    await pause(to - monotonicMs() + 20);
+    return { jobs: worked.jobs, lastAt: worked.lastAt };
+  },
+
+  /** Works at concurrency 1 and tells the parent when each job starts. */
+  async listen(contestant) {
+    await contestant.work(1, ({ invoice }) => process.send({ started: invoice, at: monotonicMs() }));
+    return null;
+  },
+
+  /** Begins a profile of this process, which `endProfile` writes. */
+  async beginProfile(_contestant, { name }) {
+    endProfile = await startProfile(name);
+  },
+
+  endProfile: () => endProfile(),
+
   async ping(contestant, { n, bytes }) {
-    const at = process.hrtime.bigint();
+    const at = monotonicMs();
     await contestant.push(payloadOf(n, bytes));
-    return String(at);
+    return at;
   },
 
   async close(contestant) {

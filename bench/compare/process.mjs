@@ -1,32 +1,57 @@
 // The parent's side of a contestant's process.
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
+import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 
 const script = fileURLToPath(new URL('child.mjs', import.meta.url));
+const CLOSE_MS = 10_000;
 
 export class ContestantProcess {
+  static #running = new Set();
+  static #stopped = false;
+
   #child;
   #calls = new Map();
   #next = 0;
+  #ended = null;
   /** Called with what a listening process tells of a job. */
   onStarted = () => {};
+  /** Called with how many jobs a filling process has pushed by one more call. */
+  onPushed = () => {};
+  /** Called when the process ends by itself. */
+  onFailed = () => {};
 
-  static async start({ driver, options = {}, node }, where) {
+  /** Starts a process; `contestant.how` then says how its driver is set. */
+  static async start(contestant, where) {
+    if (ContestantProcess.#stopped) throw new Error('the run is being stopped');
+    const { name, driver, options = {}, node } = contestant;
     const started = new ContestantProcess();
-    const execPath = node ?? process.execPath;
     const child = fork(script, [JSON.stringify({ driver, where, options })], {
-      execPath,
+      execPath: node ?? process.execPath,
+      env: { ...process.env, KINETIS_BENCH_CONTESTANT: name },
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
     });
     started.#child = child;
+    ContestantProcess.#running.add(started);
     child.on('message', (message) => started.#receive(message));
-    child.on('exit', (code) => started.#failAll(new Error(`the process of ${driver} ended with ${code}`)));
-    await started.#answer('ready');
+    child.on('error', (error) => started.#failAll(error));
+    child.on('exit', (code, signal) => {
+      ContestantProcess.#running.delete(started);
+      started.#failAll(new Error(`the process of ${name} ended with ${code ?? signal}`));
+    });
+    contestant.how = await started.#answer('ready');
     return started;
   }
 
+  /** Ends all processes, and starts no more. */
+  static async stopAll() {
+    ContestantProcess.#stopped = true;
+    await Promise.all([...ContestantProcess.#running].map((running) => running.end({ kill: true })));
+  }
+
   ask(command, args = {}) {
+    if (this.#ended !== null) return Promise.reject(this.#ended);
     const call = (this.#next += 1);
     const answer = this.#answer(call);
     this.#child.send({ call, command, args });
@@ -35,9 +60,10 @@ export class ContestantProcess {
 
   /** Ends the process. One that measured a part of a backlog is not asked to finish it. */
   async end({ kill = false } = {}) {
-    const exit = this.#child.exitCode === null ? once(this.#child, 'exit') : Promise.resolve();
-    if (!kill) await this.ask('close').catch(() => {});
-    this.#calls.clear();
+    if (!kill) await Promise.race([this.ask('close').catch(() => {}), pause(CLOSE_MS, null, { ref: false })]);
+    const { pid, exitCode, signalCode } = this.#child;
+    if (pid === undefined || exitCode !== null || signalCode !== null) return;
+    const exit = once(this.#child, 'exit');
     this.#child.kill('SIGKILL');
     await exit;
   }
@@ -48,6 +74,7 @@ export class ContestantProcess {
 
   #receive(message) {
     if (message.started !== undefined) return this.onStarted(message);
+    if (message.pushed !== undefined) return this.onPushed(message.pushed);
     const waiting = this.#calls.get(message.call);
     this.#calls.delete(message.call);
     if (message.error === undefined) waiting?.resolve(message.answer);
@@ -55,7 +82,9 @@ export class ContestantProcess {
   }
 
   #failAll(error) {
+    this.#ended ??= error;
     for (const { reject } of this.#calls.values()) reject(error);
     this.#calls.clear();
+    this.onFailed(error);
   }
 }

@@ -3,7 +3,7 @@ import { Session } from 'node:inspector/promises';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 
-/** Starts to profile; answers how to stop, which writes `<name>.cpuprofile`. */
+/** Starts to profile; answers how to stop, which writes `<contestant> <name>.cpuprofile`. */
 export async function startProfile(name, folder = process.env.KINETIS_BENCH_PROFILE) {
   if (folder === undefined) return async () => {};
   const session = new Session();
@@ -12,7 +12,8 @@ export async function startProfile(name, folder = process.env.KINETIS_BENCH_PROF
   await session.post('Profiler.start');
   return async () => {
     const { profile } = await session.post('Profiler.stop');
-    await writeFile(join(folder, `${name}.cpuprofile`), JSON.stringify(profile));
+    const file = `${process.env.KINETIS_BENCH_CONTESTANT} ${name}.cpuprofile`;
+    await writeFile(join(folder, file), JSON.stringify(profile));
     session.disconnect();
   };
 }

@@ -1,86 +1,105 @@
 // Measures every contestant in turn, round by round, so that what the machine does meanwhile meets all of them alike.
 import { setTimeout as pause } from 'node:timers/promises';
+import { fillAndDrain } from './backlog.mjs';
 import { ContestantProcess } from './process.mjs';
 
 const CONCURRENCIES = { c1: 1, c10: 10, c100: 100 };
+/** A worker that looks each second would take minutes for all samples: it gets fewer, never below a number. */
+const ENOUGH_MS = 15_000;
+const FEWEST = 10;
 const MODES = ['one', 'inFlight100', 'bulk'];
 
-/** @typedef {{ warmMs: number, ms: number, samples: number, bytes: number, memory: boolean }} Effort */
+/** @typedef {{ warmMs: number, ms: number, samples: number, bytes: number }} Effort */
 
 async function enqueue(place, contestant, mode, { warmMs, ms, bytes }) {
   const pusher = await ContestantProcess.start(contestant, await place.fresh(contestant));
   try {
-    return (await pusher.ask('enqueue', { mode, warmMs, ms, bytes })).perSecond;
+    return (await pusher.ask('enqueue', { mode, warmMs: warmMs / 2, ms, bytes })).perSecond;
   } finally {
     await pusher.end();
   }
 }
 
-/** A backlog is pushed by a process of its own, but for a store that is its process. */
-async function drain(place, contestant, concurrency, count, { warmMs, ms, bytes }) {
-  const where = await place.fresh(contestant);
-  const worker = await ContestantProcess.start(contestant, where);
-  try {
-    if (place.inProcess === true) await worker.ask('fill', { count, bytes });
-    else {
-      const pusher = await ContestantProcess.start(contestant, where);
-      await pusher.ask('fill', { count, bytes });
-      await pusher.end();
-    }
-    return await worker.ask('drain', { concurrency, count, warmMs, ms });
-  } finally {
-    // What is left of the backlog is thrown away with the place.
-    await worker.end({ kill: true });
-  }
+/** The moment when the listener starts its next job. */
+function nextStart(listener) {
+  const started = new Promise((resolve, reject) => {
+    const late = setTimeout(() => reject(new Error('no worker took a job within 30 s')), 30_000);
+    listener.onStarted = ({ at }) => {
+      clearTimeout(late);
+      resolve(at);
+    };
+    listener.onFailed = (error) => {
+      clearTimeout(late);
+      reject(error);
+    };
+  });
+  // Whoever waits for the push meanwhile hears of the same end.
+  started.catch(() => {});
+  return started;
 }
 
 /** From before the push to the start of the handler in an idle worker of another process, in milliseconds. */
 async function latencies(place, contestant, { samples, bytes }) {
   const where = await place.fresh(contestant);
   const listener = await ContestantProcess.start(contestant, where);
-  const pusher = await ContestantProcess.start(contestant, where);
+  let pusher = null;
   const millis = [];
   try {
+    pusher = await ContestantProcess.start(contestant, where);
     await listener.ask('listen');
+    await listener.ask('beginProfile', { name: 'latency-worker' });
+    await pusher.ask('beginProfile', { name: 'latency-pusher' });
     await pause(500);
-    for (let n = -20; n < samples; n += 1) {
-      const started = new Promise((resolve, reject) => {
-        const late = setTimeout(() => reject(new Error('no worker took a job within 30 s')), 30_000);
-        listener.onStarted = ({ at }) => {
-          clearTimeout(late);
-          resolve(at);
-        };
-      });
+    const enoughAt = performance.now() + ENOUGH_MS;
+    for (let n = -20; n < samples && (n < FEWEST || performance.now() < enoughAt); n += 1) {
+      const started = nextStart(listener);
       const pushedAt = await pusher.ask('ping', { n: n + 100, bytes });
       const startedAt = await started;
-      if (n >= 0) millis.push(Number(BigInt(startedAt) - BigInt(pushedAt)) / 1e6);
+      if (n >= 0) millis.push(startedAt - pushedAt);
       await pause(5 + Math.random() * 15);
     }
+    await Promise.all([listener.ask('endProfile'), pusher.ask('endProfile')]);
   } finally {
     await listener.end({ kill: true });
-    await pusher.end();
+    await pusher?.end();
   }
   return millis;
 }
 
-/** One contestant's figures of one round, by the name of the measurement. */
-export async function measureOnce(place, contestant, comparison, effort, only) {
-  const figures = {};
-  const wants = (name) => only === null || only.some((part) => name.startsWith(part));
+async function drain(place, contestant, name, { comparison, effort }) {
+  const count = comparison.backlog[name] / (contestant.slow === true ? 10 : 1);
+  const drained = await fillAndDrain(place, contestant, {
+    concurrency: CONCURRENCIES[name],
+    count,
+    ...effort,
+  });
+  return {
+    [`drain.${name}`]: drained.perSecond,
+    [`cpuMicrosPerJob.${name}`]: drained.cpuMicrosPerJob,
+    [`rssMb.${name}`]: drained.rssMb,
+  };
+}
+
+/**
+ * The figures of one round, by contestant and measurement. All take one measurement before any takes the next: what is
+ * compared is seconds apart. `measuring(contestant)(name, take)` takes those that are wanted.
+ */
+export async function measureAll({ place, contestants, comparison, effort, measuring }) {
+  const figures = Object.fromEntries(contestants.map(({ name }) => [name, {}]));
+  const inTurn = async (who, name, take) => {
+    for (const one of who) Object.assign(figures[one.name], await measuring(one)(name, () => take(one)));
+  };
+  // A push knows nothing of the scope in which its job will run.
+  const pushers = contestants.filter(({ kind }) => kind !== 'scoped');
   for (const mode of MODES) {
-    if (wants(`enqueue.${mode}`)) {
-      figures[`enqueue.${mode}`] = await enqueue(place, contestant, mode, effort);
-    }
+    const name = `enqueue.${mode}`;
+    await inTurn(pushers, name, async (one) => ({ [name]: await enqueue(place, one, mode, effort) }));
   }
-  for (const [name, concurrency] of Object.entries(CONCURRENCIES)) {
-    if (!wants(`drain.${name}`)) continue;
-    const count = contestant.slow === true ? comparison.backlog[name] / 10 : comparison.backlog[name];
-    const { perSecond, cpuMicrosPerJob, rssMb } = await drain(place, contestant, concurrency, count, effort);
-    figures[`drain.${name}`] = perSecond;
-    figures[`cpuMicrosPerJob.${name}`] = cpuMicrosPerJob;
-    figures[`rssMb.${name}`] = rssMb;
+  for (const name of Object.keys(CONCURRENCIES)) {
+    await inTurn(contestants, `drain.${name}`, (one) => drain(place, one, name, { comparison, effort }));
   }
-  if (wants('latency') && place.inProcess !== true)
-    figures.latency = await latencies(place, contestant, effort);
+  if (place.inProcess !== true) {
+    await inTurn(contestants, 'latency', async (one) => ({ latency: await latencies(place, one, effort) }));
+  }
   return figures;
 }

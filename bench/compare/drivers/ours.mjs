@@ -1,11 +1,13 @@
-// This package, whole: module, job class with an injected provider, serializer, worker, events. `scoped`: the provider is made for
-// each delivery.
 import 'reflect-metadata';
 import { Injectable, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import * as lib from '../../../dist/lib/index.js';
 
-const { Job, Handle, KinetisQueueModule, provideJobs, Queue } = lib;
+export const how =
+  'the whole package: module, job class with an injected provider, serializer, worker, a listener of each success, log lines made and discarded; ' +
+  'request-scoped: the provider is made for each delivery';
+
+const { Job, Handle, JobSucceeded, KinetisQueueModule, OnJobEvent, provideJobs, Queue } = lib;
 const SILENT = { log() {}, warn: console.warn, error: console.error, fatal: console.error };
 
 let handled = () => {};
@@ -17,6 +19,15 @@ class Static {
 Injectable()(Static);
 class Scoped extends Static {}
 Injectable({ scope: Scope.REQUEST })(Scoped);
+
+class Listener {
+  successes = 0;
+
+  succeeded() {
+    this.successes += 1;
+  }
+}
+OnJobEvent(JobSucceeded)(Listener.prototype, 'succeeded');
 
 function jobOver(provider) {
   class SendInvoice {
@@ -36,42 +47,41 @@ function jobOver(provider) {
   return SendInvoice;
 }
 
-async function backendOf({ name, options }) {
-  const { [name]: backend } = name === 'memory' ? lib : await import(`../../../dist/lib/${name}.js`);
-  return backend(options);
+/** A store in memory is its application's alone: there the one that pushes goes on, and lends it to the one that works. */
+async function connectionOf({ name, options }) {
+  if (name !== 'memory') {
+    const { [name]: backend } = await import(`../../../dist/lib/${name}.js`);
+    return { backend: backend(options), isLent: false };
+  }
+  const store = lib.memory(options)();
+  return { backend: () => store, isLent: true };
 }
 
-export async function open(where, { scoped = false, backlog = null }) {
+export async function open(where, { scoped = false }) {
   const SendInvoice = jobOver(scoped ? Scoped : Static);
   const job = ({ invoice, address, at, note }) => new SendInvoice(invoice, address, at, note);
-  const backend = await backendOf(where.ours);
+  const { backend, isLent } = await connectionOf(where.ours);
 
   async function application(worker) {
     class BenchModule {}
     const module = {
       module: BenchModule,
       imports: [KinetisQueueModule.forRoot({ connections: { default: backend }, worker })],
-      providers: [Static, Scoped, ...provideJobs(SendInvoice)],
+      providers: [Static, Scoped, Listener, ...provideJobs(SendInvoice)],
     };
     return NestFactory.createApplicationContext(module, { logger: SILENT });
   }
 
-  let app = null;
-  let queue = null;
-  const pushing = async () => {
-    app ??= await application();
-    queue ??= app.get(Queue);
-    return queue;
-  };
-  if (backlog === null) await pushing();
+  let app = await application();
+  const queue = app.get(Queue);
   return {
     push: (payload) => queue.push(job(payload)),
     pushMany: (payloads) => queue.pushMany(payloads.map(job)),
     async work(concurrency, onJob) {
       handled = onJob;
-      await app?.close();
+      if (!isLent) await app.close();
       app = await application({ concurrency, queues: ['default'] });
     },
-    close: () => app?.close(),
+    close: () => app.close(),
   };
 }

@@ -15,20 +15,25 @@ export async function openPlace() {
     // What our backend declares for a queue, and the queue of the others.
     for (const name of [
       `${prefix}-${cells}`,
-      `${prefix}-${cells}.default`,
-      `${prefix}-${cells}.default.dead`,
+      `${prefix}-${cells}default`,
+      `${prefix}-${cells}default.dead`,
     ]) {
       await channel.deleteQueue(name).catch(() => {});
     }
     await channel.close().catch(() => {});
   };
   return {
-    settings: `RabbitMQ ${version}, classic durable queues, persistent messages, confirmed`,
+    settings: `RabbitMQ ${version}, classic durable queues, persistent messages, confirmed, no levels of priority`,
     async fresh() {
       await removeLast();
       cells += 1;
       const name = `${prefix}-${cells}`;
-      return { url, queue: name, ours: { name: 'rabbitmq', options: { url, queuePrefix: name } } };
+      // No levels of priority, as the others have none: RabbitMQ's queues with levels take longer for each message.
+      return {
+        url,
+        queue: name,
+        ours: { name: 'rabbitmq', options: { url, queuePrefix: name, maxPriority: 0 } },
+      };
     },
     async close() {
       await removeLast();

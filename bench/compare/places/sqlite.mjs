@@ -13,7 +13,7 @@ export async function openPlace() {
       await rm(join(folder, `${cells}.sqlite`), { force: true });
       cells += 1;
       const file = join(folder, `${cells}.sqlite`);
-      const connection = { driver: 'sqlite', database: file };
+      const connection = { driver: 'sqlite', file };
       if (kind === 'ours' || kind === 'scoped') await migrateSqlQueue(connection);
       return { file, ours: { name: 'sql', options: { connection } } };
     },

@@ -19,10 +19,16 @@ export async function openPlace() {
       cells += 1;
       const prefix = `cell${cells}-`;
       const { QueueUrl } = await sqs.send(new CreateQueueCommand({ QueueName: `${prefix}default` }));
-      return { client, queueUrl: QueueUrl, ours: { name: 'sqs', options: { client, queuePrefix: prefix } } };
+      return {
+        client,
+        queueUrl: QueueUrl,
+        ours: { name: 'sqs', options: { ...client, queuePrefix: prefix } },
+      };
     },
     async close() {
       sqs.destroy();
+      // An interrupt in a terminal reaches the emulator as well.
+      if (emulator.exitCode !== null || emulator.signalCode !== null) return;
       emulator.kill('SIGKILL');
       await once(emulator, 'exit');
     },

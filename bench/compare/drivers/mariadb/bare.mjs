@@ -1,6 +1,9 @@
-// The client alone: rows reserved in a transaction as many at a time as the concurrency says, and deleted in one statement.
 import { setTimeout as pause } from 'node:timers/promises';
 import { createPool } from 'mariadb';
+
+export const how =
+  'the client alone: rows reserved in a transaction as many at a time as the concurrency says, and ' +
+  'deleted in one statement';
 
 export async function open({ server }) {
   const pool = createPool({ ...server, connectionLimit: 5, bulk: true, insertIdAsNumber: true });

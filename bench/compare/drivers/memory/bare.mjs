@@ -1,4 +1,5 @@
-// An array, and as many loops as the concurrency.
+export const how = 'an array, and as many loops as the concurrency';
+
 export async function open() {
   const waiting = [];
   return {

@@ -1,8 +1,10 @@
-// pg alone: a table with a state, reserved as many at a time as the concurrency says, and deleted in one statement; nine
-// connections at a concurrency of 100.
 import { peer } from '../../peers.mjs';
 
 const { Pool } = peer('pg');
+
+export const how =
+  'pg alone: a table with a state, reserved as many at a time as the concurrency says, and deleted in ' +
+  'one statement; nine connections at a concurrency of 100';
 
 const RESERVE = {
   name: 'reserve',

@@ -1,8 +1,9 @@
-// BullMQ over its PostgreSQL backend; jobs are removed when they are done.
 import { peer } from '../../peers.mjs';
 
 const { createPostgresBackend, withBackend } = peer('bullmq');
 const { Queue, Worker } = withBackend(createPostgresBackend);
+
+export const how = 'BullMQ over its PostgreSQL backend; jobs are removed when they are done';
 
 export async function open({ url }) {
   const connection = { connectionString: url, migrate: true };

@@ -1,8 +1,10 @@
-// As its page on performance advises for throughput: a local queue of 500 jobs, completions in batches, a pool that is
-// larger than the concurrency.
 import { peer } from '../../peers.mjs';
 
 const { Logger, makeWorkerUtils, run } = peer('graphile-worker');
+
+export const how =
+  'as its page on performance advises for throughput: a local queue of 500 jobs, completions in ' +
+  'batches, a pool that is larger than the concurrency';
 
 export async function open({ url }) {
   const logger = new Logger(() => (level, message) => {

@@ -1,7 +1,10 @@
-// Fetches in batches as large as the concurrency, without a pause while batches are full, and is woken by NOTIFY.
 import { esmPeer } from '../../peers.mjs';
 
 const { PgBoss } = await esmPeer('pg-boss');
+
+export const how =
+  'fetches in batches as large as the concurrency, without a pause while batches are full, and is woken ' +
+  'by NOTIFY';
 
 export async function open({ url }) {
   const boss = new PgBoss({ connectionString: url, max: 20, useListenNotify: true });

@@ -1,7 +1,10 @@
-// amqplib alone: a confirm channel, a consumer whose prefetch is the concurrency, each delivery acknowledged by itself.
 import { peer } from '../../peers.mjs';
 
 const amqp = peer('amqplib');
+
+export const how =
+  'amqplib alone: a confirm channel, a consumer whose prefetch is the concurrency, each delivery ' +
+  'acknowledged by itself';
 
 export async function open({ url, queue }) {
   const connection = await amqp.connect(url);

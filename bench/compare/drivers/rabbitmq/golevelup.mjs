@@ -1,10 +1,12 @@
-// @golevelup/nestjs-rabbitmq in a Nest application: its confirm channel, a subscriber with its own channel whose prefetch
-// is the concurrency.
 import 'reflect-metadata';
 import { esmPeer, peer } from '../../peers.mjs';
 
 const { NestFactory } = await esmPeer('@nestjs/core');
 const { RabbitMQModule, AmqpConnection } = peer('@golevelup/nestjs-rabbitmq');
+
+export const how =
+  '@golevelup/nestjs-rabbitmq in a Nest application: its confirm channel, a subscriber with its own ' +
+  'channel whose prefetch is the concurrency';
 
 export async function open({ url, queue }) {
   class BenchModule {}

@@ -1,8 +1,10 @@
-// ioredis alone: a list, and a sorted set of what is reserved. One script acknowledges a job and takes the next; as many
-// loops as the concurrency says.
 import { peer } from '../../peers.mjs';
 
 const { Redis } = peer('ioredis');
+
+export const how =
+  'ioredis alone: a list, and a sorted set of what is reserved; one script acknowledges a job and takes ' +
+  'the next, in as many loops as the concurrency says';
 
 const NEXT = `if ARGV[1] ~= '' then redis.call('zrem', KEYS[2], ARGV[1]) end
 local member = redis.call('rpop', KEYS[1])

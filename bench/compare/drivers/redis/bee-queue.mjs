@@ -1,7 +1,10 @@
-// Events off, jobs neither stored in the process nor kept when they succeeded, as its README advises for throughput.
 import { peer } from '../../peers.mjs';
 
 const BeeQueue = peer('bee-queue');
+
+export const how =
+  'events off, jobs neither stored in the process nor kept when they succeeded, as its README advises ' +
+  'for throughput';
 
 export async function open({ redis }) {
   const settings = { redis, getEvents: false, sendEvents: false, storeJobs: false, removeOnSuccess: true };

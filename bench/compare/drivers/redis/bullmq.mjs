@@ -1,7 +1,9 @@
-// Jobs are removed when they are done, as its documentation advises; concurrency is its own option.
 import { peer } from '../../peers.mjs';
 
 const { Queue, Worker } = peer('bullmq');
+
+export const how =
+  'jobs are removed when they are done, as its documentation advises; concurrency is its own option';
 
 export async function open({ redis: { host, port } }) {
   const connection = { host, port };

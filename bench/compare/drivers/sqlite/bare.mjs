@@ -1,8 +1,10 @@
-// better-sqlite3 alone: one statement reserves as many as the concurrency says, another removes them.
 import { setTimeout as pause } from 'node:timers/promises';
 import { peer } from '../../peers.mjs';
 
 const Database = peer('better-sqlite3');
+
+export const how =
+  'better-sqlite3 alone: one statement reserves as many as the concurrency says, another removes them';
 
 export async function open({ file }) {
   const database = new Database(file, { timeout: 5_000 });

@@ -1,9 +1,11 @@
-// Over better-sqlite3, with the journal and durability of the others. It has one job at a time a worker: as many workers
-// as the concurrency, and its shortest polling interval.
 import { peer } from '../../peers.mjs';
 
 const Database = peer('better-sqlite3');
 const { better, defineQueue, defineWorker } = peer('plainjob');
+
+export const how =
+  'over better-sqlite3, with the journal and durability of the others; it has one job at a time a ' +
+  'worker: as many workers as the concurrency, and its shortest polling interval';
 
 const silent = { error: console.error, warn() {}, info() {}, debug() {} };
 

@@ -1,8 +1,9 @@
-// The SDK alone: batches of ten, as many receives in flight as the concurrency has tens.
 import { peer } from '../../peers.mjs';
 import { sqsPusher } from './pusher.mjs';
 
 const { DeleteMessageBatchCommand, ReceiveMessageCommand } = peer('@aws-sdk/client-sqs');
+
+export const how = 'the SDK alone: batches of ten, as many receives in flight as the concurrency has tens';
 
 export async function open({ client, queueUrl: QueueUrl }) {
   const { sqs, push, pushMany } = sqsPusher(client, QueueUrl);

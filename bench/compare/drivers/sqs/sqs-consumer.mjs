@@ -1,9 +1,11 @@
-// Consumers that receive batches of ten, as many of them as the concurrency has tens; one receives one at a time at a
-// concurrency of 1. Pushes go by the SDK: the library consumes only.
 import { esmPeer } from '../../peers.mjs';
 import { sqsPusher } from './pusher.mjs';
 
 const { Consumer } = await esmPeer('sqs-consumer');
+
+export const how =
+  'consumers that receive batches of ten, as many of them as the concurrency has tens; one receives one ' +
+  'at a time at a concurrency of 1; pushes go by the SDK, as the library consumes only';
 
 export async function open({ client, queueUrl }) {
   const { sqs, push, pushMany } = sqsPusher(client, queueUrl);

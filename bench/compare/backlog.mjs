@@ -1,0 +1,36 @@
+// Jobs that wait before a measurement.
+import { ContestantProcess } from './process.mjs';
+
+/**
+ * Pushes `count` jobs by processes of their own, or, for a store that is its process, by the worker; `onPushed` is called
+ * with how many each call pushed.
+ */
+export async function fill({ place, contestant, where, worker }, { count, bytes, ...more }) {
+  const { processes = 1, inFlight = 1, onPushed = () => {} } = more;
+  if (place.inProcess === true) return worker.ask('fill', { count, bytes });
+  const share = Math.ceil(count / processes);
+  const pushers = Array.from({ length: processes }, async (_, index) => {
+    const pusher = await ContestantProcess.start(contestant, where);
+    pusher.onPushed = onPushed;
+    try {
+      await pusher.ask('fill', { count: Math.min(share, count - index * share), bytes, inFlight });
+    } finally {
+      await pusher.end();
+    }
+  });
+  await Promise.all(pushers);
+  return place.filled?.(where);
+}
+
+/** The figures of a drain of `count` jobs by a worker of its own. */
+export async function fillAndDrain(place, contestant, { count, bytes, ...drain }) {
+  const where = await place.fresh(contestant);
+  const worker = await ContestantProcess.start(contestant, where);
+  try {
+    await fill({ place, contestant, where, worker }, { count, bytes });
+    return await worker.ask('drain', { count, ...drain });
+  } finally {
+    // What is left of the backlog is thrown away with the place.
+    await worker.end({ kill: true });
+  }
+}

@@ -1,0 +1,36 @@
+// What a run found, as it is printed as JSON and kept.
+import { summarize } from './figures.mjs';
+import { summarizeScales } from './scales/summarize-scales.mjs';
+
+/** `ran`: what `runComparison` answers. Groups that were not measured are not there; `scales` is null then. */
+export function recordOf({ ran, backend, machine, contestants, plan, effort, versions, date }) {
+  const hows = Object.fromEntries(
+    contestants.filter(({ kind, how }) => kind !== 'scoped' && how).map(({ name, how }) => [name, how]),
+  );
+  const scales = summarizeScales(ran.scaleRounds, plan);
+  const rounds = ran.rounds.length;
+  const minutes = Number((process.uptime() / 60).toFixed(1));
+  return {
+    backend,
+    date,
+    machine,
+    server: ran.server,
+    versions,
+    hows,
+    bytes: effort.bytes,
+    rounds,
+    minutes,
+    ...summarize(ran.rounds, contestants),
+    scales: scales === null ? null : { date, rounds, minutes, ...scales },
+  };
+}
+
+const parts = ['enqueue', 'drain', 'cpuMicrosPerJob', 'rssMb', 'latency'];
+
+/** A run of one part only, the comparison or the scales, leaves the other as it was kept. */
+export function mergeRecords(kept, run) {
+  if (kept === null) return run;
+  if (run.scales === null) return { ...run, scales: kept.scales };
+  if (parts.some((part) => run[part] !== undefined)) return run;
+  return { ...kept, scales: run.scales };
+}
