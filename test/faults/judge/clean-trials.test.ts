@@ -1,14 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { FENCED_LEASES } from '../targets/delivery-rules.js';
-import { twoDone, WrittenTrial } from './written-trial.js';
-
-const ON_A_CHANNEL = {
-  ...FENCED_LEASES,
-  fenced: false,
-  leases: false,
-  silenceSeconds: 2,
-  answersAcks: false,
-};
+import { ON_A_CHANNEL, twoDone, WrittenTrial } from './written-trial.js';
 
 describe('the judge finds nothing in a trial', () => {
   it('in which each job ran once', () => {

@@ -31,7 +31,7 @@ export function deliveriesOf(entries: readonly LedgerEntry[]): readonly Delivery
     const key = `${entry.process} ${entry.id} ${entry.attempt}`;
     const own = known.get(key) ?? [];
     known.set(key, own);
-    const delivery = own.find((candidate) => belongsTo(entry, candidate));
+    const delivery = ownerOf(entry, own);
     const last = own.at(-1);
     if (delivery !== undefined) add(delivery, entry);
     else if (last !== undefined && isSettlement(entry)) last.again = [...last.again, entry];
@@ -42,6 +42,19 @@ export function deliveriesOf(entries: readonly LedgerEntry[]): readonly Delivery
     }
   }
   return deliveries;
+}
+
+/**
+ * Events do not say which delivery of an attempt they are about, and answers overtake each other: an ack of RabbitMQ waits
+ * for nothing, the return before it for a confirmation. So an answer goes to a delivery that ended the way it says; and
+ * an ack that was carried out to the last of those, which leaves the earlier ones to explain why there was another.
+ */
+function ownerOf(entry: HandleEntry | SettleEntry, own: readonly Delivery[]): Delivery | undefined {
+  const open = own.filter((candidate) => belongsTo(entry, candidate));
+  if (!isSettlement(entry)) return open[0];
+  const isAck = entry.operation === 'ack';
+  const fitting = open.filter(({ end }) => isAck === (end !== null));
+  return fitting.at(isAck && entry.kind === 'settle-ok' ? -1 : 0) ?? open[0];
 }
 
 function belongsTo(entry: HandleEntry | SettleEntry, { end, threw, settled }: Delivery): boolean {

@@ -6,6 +6,15 @@ import type { Verdict } from './verdict.js';
 
 const LEASE_SECONDS = 2;
 
+/** RabbitMQ's rules: a delivery lasts as long as its channel. */
+export const ON_A_CHANNEL = {
+  ...FENCED_LEASES,
+  fenced: false,
+  leases: false,
+  silenceSeconds: 2,
+  answersAcks: false,
+};
+
 /** A trial of three jobs that a test writes line by line, each a millisecond after the one before it. */
 export class WrittenTrial {
   readonly entries: LedgerEntry[] = [];
