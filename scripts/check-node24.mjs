@@ -77,7 +77,9 @@ async function runPart({ file, args }, { place, node }) {
 }
 
 async function checkParts(installed) {
-  const { present, absent } = await findBackends(testBackends.filter(({ name }) => name !== 'memory'));
+  const { present, absent } = await findBackends(
+    testBackends.filter(({ name }) => parts.some(({ backend }) => backend === name)),
+  );
   for (const { name, missing } of absent) console.log(`skipped backend ${name}: ${missing}`);
   const count = { passed: 0, failed: 0, skipped: absent.length };
   for (const part of parts.filter(({ backend }) => present.includes(backend))) {

@@ -12,6 +12,8 @@ export const testBackends = [
   { name: 'sqlite', server: null },
   { name: 'postgres', server: { variable: 'KINETIS_TEST_POSTGRES_URL', port: 5432 } },
   { name: 'mariadb', server: { variable: 'KINETIS_TEST_MARIADB_URL', port: 3306 } },
+  // Beside MariaDB, which has MySQL's own port.
+  { name: 'mysql', server: { variable: 'KINETIS_TEST_MYSQL_URL', port: 3307 } },
   { name: 'redis', server: { variable: 'KINETIS_TEST_REDIS_URL', port: 6379 } },
   { name: 'redis-cluster', server: null, program: 'redis-server' },
   {

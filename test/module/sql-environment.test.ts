@@ -215,7 +215,7 @@ describe('a database that the environment describes', () => {
 /** A user with a password, and a schema of the queue's own that belongs to it: what an operator would hand over. */
 async function handedOver(driver: ServerDriver): Promise<{ database: string; schema: string; user: string }> {
   const database = await newDatabase(driver);
-  const user = `${database}_user`;
+  const user = `${database}_u`;
   if (driver.name === 'postgresql') {
     await administer(driver, `create role ${user} login password 'pass-word'`);
     onTestFinished(() => administer(driver, `drop role ${user}`));
@@ -231,7 +231,7 @@ async function handedOver(driver: ServerDriver): Promise<{ database: string; sch
   return { database, schema, user };
 }
 
-describe.each(testedDrivers())('$name from the environment', (driver) => {
+describe.each(testedDrivers())('$name at $server from the environment', (driver) => {
   test.each(['parts', 'an address'])(
     'a worker runs what was pushed; the server is given as %s',
     async (form) => {
@@ -284,6 +284,7 @@ describe.each(testedDrivers())('$name from the environment', (driver) => {
     const variables = {
       DB_DRIVER: driver.name,
       DB_HOST: driver.address.host,
+      DB_PORT: String(driver.address.port),
       DB_DATABASE: database,
       DB_SSL: 'true',
     };

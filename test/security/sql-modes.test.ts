@@ -25,7 +25,7 @@ const SETTINGS: { readonly [backend in ServerDriver['backend']]: readonly string
 };
 
 const cases = testedDrivers().flatMap((driver) =>
-  SETTINGS[driver.backend].map((setting) => ({ driver, name: driver.name, setting })),
+  SETTINGS[driver.backend].map((setting) => ({ driver, name: driver.name, server: driver.server, setting })),
 );
 
 const TEXTS = [
@@ -38,7 +38,7 @@ const TEXTS = [
 ];
 
 describe.each(cases)(
-  '$name, in a transaction of an application that did: $setting',
+  '$name at $server, in a transaction of an application that did: $setting',
   ({ driver, setting }) => {
     test('what is pushed is data: it comes back as it was, and what was there stays', async () => {
       const connection = await newQueueDatabase(driver);
@@ -81,9 +81,9 @@ describe.each(cases)(
 const UNSAFE = ['NO_BACKSLASH_ESCAPES', 'ANSI,NO_BACKSLASH_ESCAPES,PIPES_AS_CONCAT'];
 const mysqls = testedDrivers()
   .filter(({ backend }) => backend === 'mariadb')
-  .flatMap((driver) => UNSAFE.map((modes) => ({ driver, name: driver.name, modes })));
+  .flatMap((driver) => UNSAFE.map((modes) => ({ driver, name: driver.name, server: driver.server, modes })));
 
-describe.each(mysqls)('$name, in a transaction with sql_mode $modes', ({ driver, modes }) => {
+describe.each(mysqls)('$name at $server, in a transaction with sql_mode $modes', ({ driver, modes }) => {
   test('a push is refused before a value is sent, for it could become a statement', async () => {
     const connection = await newQueueDatabase(driver);
     const orm = await openServerOrm(driver, connection.database ?? '');
@@ -114,7 +114,7 @@ describe.each(mysqls)('$name, in a transaction with sql_mode $modes', ({ driver,
   });
 });
 
-describe.each(testedDrivers())('$name: an error of the database', (driver) => {
+describe.each(testedDrivers())('$name at $server: an error of the database', (driver) => {
   test('is told without the values of its statement', async () => {
     const connection = await newQueueDatabase(driver);
     const backend = await sql({ connection })(bareContext());

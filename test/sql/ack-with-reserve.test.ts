@@ -13,7 +13,7 @@ function seqOf(item: ReservedItem | undefined): number {
   return (item.receipt as SqlReceipt).seq;
 }
 
-describe.each(testedDrivers())('$name: an ack and the reserve of the same turn', (driver) => {
+describe.each(testedDrivers())('$name at $server: an ack and the reserve of the same turn', (driver) => {
   /** A connected backend, a queue that holds jobs, and the steps that the backend runs from then on. */
   async function opened(count = 2) {
     const orm = await openServerOrm(driver, await newDatabase(driver));

@@ -37,7 +37,7 @@ const kinds: { readonly [backend in ServerDriver['backend']]: readonly Kind[] } 
 };
 
 const databases = testedDrivers().flatMap((driver) =>
-  kinds[driver.backend].map((kind) => ({ driver, name: driver.name, ...kind })),
+  kinds[driver.backend].map((kind) => ({ driver, name: driver.name, server: driver.server, ...kind })),
 );
 
 const texts: readonly (readonly [string, string])[] = [
@@ -61,7 +61,7 @@ async function prepared({ driver, how }: Kind & { readonly driver: ServerDriver 
   return { orm, backend: await openBackend({ connection }) };
 }
 
-describe.each(databases)('$name, a database in $what', (database) => {
+describe.each(databases)('$name at $server, a database in $what', (database) => {
   const { asciiOnly } = database;
 
   it('gives bodies back as they were pushed, within a transaction too', async () => {
@@ -160,7 +160,7 @@ describe.each(databases)('$name, a database in $what', (database) => {
 
 const mysqlLike = testedDrivers().filter(({ backend }) => backend === 'mariadb');
 
-describe.each(mysqlLike)('$name, an application whose connections are in latin1', (driver) => {
+describe.each(mysqlLike)('$name at $server, an application whose connections are in latin1', (driver) => {
   it('keeps emoji that the queue pushes over connections of its own', async () => {
     const name = await newDatabase(driver, 'character set latin1');
     const orm = await openServerOrm(driver, name, { driverOptions: { connection: { charset: 'latin1' } } });
@@ -179,7 +179,7 @@ describe.each(mysqlLike)('$name, an application whose connections are in latin1'
   });
 });
 
-describe.each(mysqlLike)('$name, an application that reads values in its own way', (driver) => {
+describe.each(mysqlLike)('$name at $server, an application that reads values in its own way', (driver) => {
   it.each([
     ['by a function', () => 'its own'],
     ['as bytes', false],

@@ -8,7 +8,7 @@ import { newQueueDatabase } from '../support/server-queue.js';
 import { SETTLEMENTS } from '../support/settlements.js';
 import { gateOf, newJob, openBackend } from '../support/sql-files.js';
 import { isLockAwaited } from '../support/sql-lock-waits.js';
-import { driverNamed, openServerOrm } from '../support/sql-servers.js';
+import { driverOfEachServer, openServerOrm } from '../support/sql-servers.js';
 import { isTested } from '../support/servers.js';
 
 const reserve: Work<unknown> = (session, dialect) =>
@@ -34,9 +34,7 @@ async function freezeIn(step: Work<unknown>, options: SqlOptions): Promise<() =>
   };
 }
 
-describe.each(['postgresql', 'mariadb'] as const)('on %s', (name) => {
-  const driver = driverNamed(name);
-
+describe.each(driverOfEachServer())('on $server', (driver) => {
   /** The worker that does not stand still. */
   async function another(more: SqlOptions = {}) {
     const connection = await newQueueDatabase(driver);
@@ -46,13 +44,13 @@ describe.each(['postgresql', 'mariadb'] as const)('on %s', (name) => {
     async function statusesOf(settlements: readonly Settlement[]): Promise<ReadonlySet<string>> {
       let statuses: string[] | undefined;
       void backend.settle(settlements).then((outcomes) => (statuses = outcomes.map(({ status }) => status)));
-      await waitFor('it to end or to wait', async () => statuses ?? isLockAwaited(orm, name));
+      await waitFor('it to end or to wait', async () => statuses ?? isLockAwaited(orm, driver));
       return new Set(statuses ?? ['waits for a lock']);
     }
     return { options, backend, statusesOf };
   }
 
-  describe.runIf(isTested(driver.backend))('a worker that stands still within a transaction', () => {
+  describe.runIf(isTested(driver.server))('a worker that stands still within a transaction', () => {
     // A planner treats a table of a few rows differently, and a reserve that wants more than there is reads to the end.
     describe.each([
       { running: 2, ready: 1, due: 0 },
@@ -89,6 +87,9 @@ describe.each(['postgresql', 'mariadb'] as const)('on %s', (name) => {
         expect(await statusesOf(settlements)).toEqual(new Set(['applied']));
       },
     );
+
+    // MySQL has no timeout for a silent transaction (docs/sql.md).
+    if (driver.server === 'mysql') return;
 
     it('loses what it has picked when its command timeout is over, and takes that for trouble of the server', async () => {
       const { options, backend } = await another();

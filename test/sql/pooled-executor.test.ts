@@ -26,7 +26,7 @@ async function open(orm: ServerOrm, poolSize = 2): Promise<PooledDatabase> {
 async function prepared(driver: ServerDriver, poolSize?: number, options: object = {}) {
   const name = await newDatabase(driver);
   const orm = await openServerOrm(driver, name, options);
-  const longText = driver.name === 'postgresql' ? 'text' : 'longtext';
+  const longText = driver.name === 'postgresql' ? 'text' : 'longtext character set utf8mb4';
   await orm.em.getConnection().execute(`create table notes (id bigint primary key, body ${longText} null)`);
   const { executor, listen } = await open(orm, poolSize);
   const notes = (): Promise<unknown[]> =>
@@ -48,7 +48,7 @@ async function idOf(session: SqlSession, driver: ServerDriver): Promise<number> 
   return Number((await session.all(driver.ownId))[0]?.['id']);
 }
 
-describe.each(testedDrivers())('the executor over the pool of $name', (driver) => {
+describe.each(testedDrivers())('the executor over the pool of $name at $server', (driver) => {
   it('says how many rows a statement changed, and gives rows by column name', async () => {
     const { executor, insert } = await prepared(driver);
     await executor.session(patient, async (session) => {
@@ -222,7 +222,7 @@ describe.each(testedDrivers())('the executor over the pool of $name', (driver) =
 });
 
 describe.each(testedDrivers().filter(({ name }) => name === 'postgresql'))(
-  'the listener of $name',
+  'the listener of $name at $server',
   (driver) => {
     it('hears what is sent, and again after its connection was ended', async () => {
       const { listen, executor } = await prepared(driver);

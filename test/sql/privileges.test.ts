@@ -142,7 +142,7 @@ async function workThrough(backend: SqlBackend): Promise<void> {
   expect(await backend.clear('mail')).toBe(1);
 }
 
-describe.each(testedDrivers())('the grants of docs/sql.md on $name', (driver) => {
+describe.each(testedDrivers())('the grants of docs/sql.md on $name at $server', (driver) => {
   it('let the migrator make the tables, and look again', async () => {
     expect((await granted(driver)).versions).toEqual([SCHEMA_VERSION, SCHEMA_VERSION]);
   });

@@ -107,7 +107,7 @@ describe.each(['postgresql', 'mariadb'] as const)('a deadlock on %s', (name) => 
         await lock('state = 0');
         await lock('seq = ?', middle?.seq);
         settling = backend.settle(items.map(({ receipt }) => ({ operation: 'ack', receipt, followUps: [] })));
-        await waitFor('the queue to wait for a lock', () => isLockAwaited(orm, name));
+        await waitFor('the queue to wait for a lock', () => isLockAwaited(orm, driver));
         // Whichever of the two the queue has taken before the middle, this waits for it.
         await lock('seq = ?', first?.seq);
         await lock('seq = ?', last?.seq);

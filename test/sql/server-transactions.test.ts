@@ -39,80 +39,85 @@ async function ordersOf({ orm }: Shop): Promise<number[]> {
 
 const applied = { status: 'applied' } as const;
 
-describe.each(testedDrivers())('a push in a transaction of the application, over $name', (driver) => {
-  it('is there with the commit, and not before', async () => {
-    const shop = await openShop(driver);
-    await shop.orm.em.transactional(async (em) => {
-      await order(em, 1);
-      expect(await shop.backend.store([newJob()], { transaction: em })).toEqual([applied]);
-      expect(await shop.backend.reserve(['mail'], 1)).toEqual([]);
+describe.each(testedDrivers())(
+  'a push in a transaction of the application, over $name at $server',
+  (driver) => {
+    it('is there with the commit, and not before', async () => {
+      const shop = await openShop(driver);
+      await shop.orm.em.transactional(async (em) => {
+        await order(em, 1);
+        expect(await shop.backend.store([newJob()], { transaction: em })).toEqual([applied]);
+        expect(await shop.backend.reserve(['mail'], 1)).toEqual([]);
+      });
+      expect(await shop.backend.reserve(['mail'], 2)).toHaveLength(1);
+      expect(await ordersOf(shop)).toEqual([1]);
     });
-    expect(await shop.backend.reserve(['mail'], 2)).toHaveLength(1);
-    expect(await ordersOf(shop)).toEqual([1]);
-  });
 
-  it('is gone with a rollback', async () => {
-    const shop = await openShop(driver);
-    const failing = shop.orm.em.transactional(async (em) => {
-      await order(em, 1);
-      await shop.backend.store([newJob(), newJob()], { transaction: em });
-      throw new Error('the card was declined');
+    it('is gone with a rollback', async () => {
+      const shop = await openShop(driver);
+      const failing = shop.orm.em.transactional(async (em) => {
+        await order(em, 1);
+        await shop.backend.store([newJob(), newJob()], { transaction: em });
+        throw new Error('the card was declined');
+      });
+      await expect(failing).rejects.toThrow('the card was declined');
+      expect(await shop.backend.count('mail')).toMatchObject({ ready: 0, delayed: 0 });
+      expect(await ordersOf(shop)).toEqual([]);
     });
-    await expect(failing).rejects.toThrow('the card was declined');
-    expect(await shop.backend.count('mail')).toMatchObject({ ready: 0, delayed: 0 });
-    expect(await ordersOf(shop)).toEqual([]);
-  });
 
-  it('that is refused takes back what it stored, and the application may go on and commit', async () => {
-    const shop = await openShop(driver);
-    const tooLarge = newJob({ header: { serial: Number.MAX_VALUE } });
-    await shop.orm.em.transactional(async (em) => {
-      await order(em, 1);
-      await expect(shop.backend.store([newJob(), tooLarge], { transaction: em })).rejects.toThrow();
-      await order(em, 2);
-      await shop.backend.store([newJob({ queue: 'later' })], { transaction: em });
+    it('that is refused takes back what it stored, and the application may go on and commit', async () => {
+      const shop = await openShop(driver);
+      const tooLarge = newJob({ header: { serial: Number.MAX_VALUE } });
+      await shop.orm.em.transactional(async (em) => {
+        await order(em, 1);
+        await expect(shop.backend.store([newJob(), tooLarge], { transaction: em })).rejects.toThrow();
+        await order(em, 2);
+        await shop.backend.store([newJob({ queue: 'later' })], { transaction: em });
+      });
+      expect(await ordersOf(shop)).toEqual([1, 2]);
+      expect(await shop.backend.queues()).toEqual(['later']);
     });
-    expect(await ordersOf(shop)).toEqual([1, 2]);
-    expect(await shop.backend.queues()).toEqual(['later']);
-  });
 
-  it('tells of a unique key that is taken', async () => {
-    const shop = await openShop(driver);
-    const uniqueKey = 'a'.repeat(64);
-    await shop.backend.store([newJob({ uniqueKey })]);
-    const outcomes = await shop.orm.em.transactional((em) =>
-      shop.backend.store([newJob({ uniqueKey }), newJob(), newJob({ uniqueKey })], { transaction: em }),
-    );
-    expect(outcomes).toEqual([{ status: 'duplicate' }, applied, { status: 'duplicate' }]);
-    expect(await shop.backend.count('mail')).toMatchObject({ ready: 2 });
-  });
+    it('tells of a unique key that is taken', async () => {
+      const shop = await openShop(driver);
+      const uniqueKey = 'a'.repeat(64);
+      await shop.backend.store([newJob({ uniqueKey })]);
+      const outcomes = await shop.orm.em.transactional((em) =>
+        shop.backend.store([newJob({ uniqueKey }), newJob(), newJob({ uniqueKey })], { transaction: em }),
+      );
+      expect(outcomes).toEqual([{ status: 'duplicate' }, applied, { status: 'duplicate' }]);
+      expect(await shop.backend.count('mail')).toMatchObject({ ready: 2 });
+    });
 
-  it('over another MikroORM on the same database is stored, and on another database refused', async () => {
-    const shop = await openShop(driver);
-    const sibling = await openServerOrm(driver, shop.database);
-    await sibling.em.transactional((em) => shop.backend.store([newJob()], { transaction: em }));
-    expect(await shop.backend.count('mail')).toMatchObject({ ready: 1 });
-    const foreign = await openServerOrm(driver, await newDatabase(driver));
-    const refused = foreign.em.transactional((em) => shop.backend.store([newJob()], { transaction: em }));
-    await expect(refused).rejects.toBeInstanceOf(InvalidQueueArgumentException);
-    await expect(refused).rejects.toThrow(/on the queue's database, came a transaction on another database/);
-  });
+    it('over another MikroORM on the same database is stored, and on another database refused', async () => {
+      const shop = await openShop(driver);
+      const sibling = await openServerOrm(driver, shop.database);
+      await sibling.em.transactional((em) => shop.backend.store([newJob()], { transaction: em }));
+      expect(await shop.backend.count('mail')).toMatchObject({ ready: 1 });
+      const foreign = await openServerOrm(driver, await newDatabase(driver));
+      const refused = foreign.em.transactional((em) => shop.backend.store([newJob()], { transaction: em }));
+      await expect(refused).rejects.toBeInstanceOf(InvalidQueueArgumentException);
+      await expect(refused).rejects.toThrow(
+        /on the queue's database, came a transaction on another database/,
+      );
+    });
 
-  it('waits for no connection but its own: the application may hold all of its pool', async () => {
-    const database = await newDatabase(driver);
-    const orm = await openServerOrm(driver, database, { pool: { min: 0, max: 1 } });
-    await migrateSqlQueue(orm);
-    const backend = await openBackend({ orm, acquireTimeoutMs: 2_000 });
-    await orm.em.transactional(async (em) => {
-      await backend.store([newJob()], { transaction: em });
-      expect(await backend.store([newJob()])).toEqual([applied]);
+    it('waits for no connection but its own: the application may hold all of its pool', async () => {
+      const database = await newDatabase(driver);
+      const orm = await openServerOrm(driver, database, { pool: { min: 0, max: 1 } });
+      await migrateSqlQueue(orm);
+      const backend = await openBackend({ orm, acquireTimeoutMs: 2_000 });
+      await orm.em.transactional(async (em) => {
+        await backend.store([newJob()], { transaction: em });
+        expect(await backend.store([newJob()])).toEqual([applied]);
+        expect(await backend.reserve(['mail'], 5)).toHaveLength(1);
+      });
       expect(await backend.reserve(['mail'], 5)).toHaveLength(1);
     });
-    expect(await backend.reserve(['mail'], 5)).toHaveLength(1);
-  });
-});
+  },
+);
 
-describe.each(testedDrivers())('pushes in flight together, over $name', (driver) => {
+describe.each(testedDrivers())('pushes in flight together, over $name at $server', (driver) => {
   it('become few steps, and one that is refused does not take the others down', async () => {
     const { backend } = await openShop(driver);
     await backend.store([newJob()]);

@@ -7,7 +7,12 @@ import { isTested } from '../support/servers.js';
 import { SETTLEMENTS } from '../support/settlements.js';
 import { newJob, openBackend } from '../support/sql-files.js';
 import { isLockAwaited } from '../support/sql-lock-waits.js';
-import { driverNamed, openServerOrm, type ServerDriver, type ServerOrm } from '../support/sql-servers.js';
+import {
+  driverOfEachServer,
+  openServerOrm,
+  type ServerDriver,
+  type ServerOrm,
+} from '../support/sql-servers.js';
 
 const LATER_MS = 9_000_000_000_000;
 
@@ -17,15 +22,15 @@ const TAKES = `update kinetis_queue_jobs set state = 2, token = 'another', due_a
 /** A queue's database, its backend, and another session, which says how far it goes. */
 class Bench {
   private constructor(
-    private readonly name: 'postgresql' | 'mariadb',
+    private readonly driver: ServerDriver,
     readonly backend: SqlBackend,
     private readonly orm: ServerOrm,
   ) {}
 
-  static async open(driver: ServerDriver, name: 'postgresql' | 'mariadb'): Promise<Bench> {
+  static async open(driver: ServerDriver): Promise<Bench> {
     const connection = await newQueueDatabase(driver);
     const orm = await openServerOrm(driver, connection.database ?? '');
-    return new Bench(name, await openBackend({ connection }), orm);
+    return new Bench(driver, await openBackend({ connection }), orm);
   }
 
   rows(sql: string, ...values: readonly unknown[]): Promise<{ readonly [column: string]: unknown }[]> {
@@ -46,7 +51,10 @@ class Bench {
       async (em) => {
         await em.getConnection().execute(sql, values, 'run', em.getTransactionContext());
         running = step().finally(() => (ended = true));
-        await waitFor('the step to end or to wait', async () => ended || isLockAwaited(this.orm, this.name));
+        await waitFor(
+          'the step to end or to wait',
+          async () => ended || isLockAwaited(this.orm, this.driver),
+        );
         return !ended;
       },
       { isolationLevel: IsolationLevel.READ_COMMITTED },
@@ -55,12 +63,10 @@ class Bench {
   }
 }
 
-describe.each(['postgresql', 'mariadb'] as const)('on %s', (name) => {
-  const driver = driverNamed(name);
-
-  describe.runIf(isTested(driver.backend))('what another session has in hand', () => {
+describe.each(driverOfEachServer())('on $server', (driver) => {
+  describe.runIf(isTested(driver.server))('what another session has in hand', () => {
     it('is passed over by a reserve that is asked for together with an ack', async () => {
-      const bench = await Bench.open(driver, name);
+      const bench = await Bench.open(driver);
       const { backend } = bench;
       await backend.connect();
       await backend.store([newJob(), newJob(), newJob()]);
@@ -79,7 +85,7 @@ describe.each(['postgresql', 'mariadb'] as const)('on %s', (name) => {
       ['delay', 1],
       ['lease', 2],
     ])('is left to it where a %s ended: the promoter does not bring it back again', async (_what, state) => {
-      const bench = await Bench.open(driver, name);
+      const bench = await Bench.open(driver);
       await bench.backend.store([newJob()]);
       const [row] = await bench.rows('select seq from kinetis_queue_jobs');
       await bench.rows('update kinetis_queue_jobs set state = ?, due_at = 0', state);
@@ -94,7 +100,7 @@ describe.each(['postgresql', 'mariadb'] as const)('on %s', (name) => {
     });
 
     it.each(Object.entries(SETTLEMENTS))('is no longer settled by %s', async (operation, settlement) => {
-      const bench = await Bench.open(driver, name);
+      const bench = await Bench.open(driver);
       await bench.backend.store([newJob(), newJob()]);
       const items = await bench.backend.reserve(['mail'], 2);
       const [first] = await bench.rows('select * from kinetis_queue_jobs order by seq');
@@ -113,7 +119,7 @@ describe.each(['postgresql', 'mariadb'] as const)('on %s', (name) => {
     });
 
     it('is not retried a second time', async () => {
-      const bench = await Bench.open(driver, name);
+      const bench = await Bench.open(driver);
       const job = newJob();
       await bench.backend.store([job]);
       const [item] = await bench.backend.reserve(['mail'], 1);

@@ -38,7 +38,7 @@ const families = [
   { name: 'mysql', statements: MYSQL_STATEMENTS, clock: clocks.mysql },
 ];
 
-describe.each(families)('the statements of $name', ({ statements, clock }) => {
+describe.each(families)('the statements of $name at $server', ({ statements, clock }) => {
   it('know one clock, which has no zone', () => {
     const texts = Object.values(statements).map(({ sql }) => sql);
     expect(texts.filter((sql) => sql.includes(clock)).length).toBeGreaterThan(10);
@@ -54,7 +54,7 @@ async function numberOf(orm: ServerOrm, sql: string, context?: object): Promise<
 
 const named = (name: ServerDriver['backend']) => testedDrivers().filter(({ backend }) => backend === name);
 
-describe.each(named('postgres'))('the clock of $name', (driver) => {
+describe.each(named('postgres'))('the clock of $name at $server', (driver) => {
   it.each(['UTC', 'Europe/Berlin', 'America/St_Johns'])('is the same in %s', async (zone) => {
     const orm = await openServerOrm(driver, 'postgres', { pool: { min: 1, max: 1 } });
     await orm.em.getConnection().execute(`set timezone to '${zone}'`);
@@ -66,7 +66,7 @@ describe.each(named('postgres'))('the clock of $name', (driver) => {
   });
 });
 
-describe.each(named('mariadb'))('the clock of $name', (driver) => {
+describe.each(named('mariadb'))('the clock of $name at $server', (driver) => {
   // Berlin is one of the last two; a server has names of zones only where somebody loaded them.
   it.each(['SYSTEM', '+00:00', '+01:00', '+02:00'])(
     'gives jobs the same times in a session whose zone is %s',
@@ -109,7 +109,7 @@ async function inBerlin(driver: ServerDriver, leaseSeconds = 90) {
   return { orm, now: () => numberOf(orm, clock), backend: await openBackend({ orm, leaseSeconds }) };
 }
 
-describe.each(testedDrivers())('$name and a worker in Berlin', (driver) => {
+describe.each(testedDrivers())('$name at $server and a worker in Berlin', (driver) => {
   beforeEach(() => {
     vi.stubEnv('TZ', 'Europe/Berlin');
   });

@@ -27,7 +27,7 @@ export interface PrivateServerOptions {
   readonly removeFiles: () => void;
 }
 
-const START_DEADLINE_MS = 60_000;
+const START_DEADLINE_MS = 120_000;
 
 /** The server that a command starts. */
 export function privateServer(options: PrivateServerOptions): PrivateServer {

@@ -30,10 +30,13 @@ function addressIn(variable: string, otherwise: ServerAddress): ServerAddress {
 
 const POSTGRES = addressIn('KINETIS_TEST_POSTGRES_URL', { host: '127.0.0.1', port: 5432, user: 'postgres' });
 const MARIADB = addressIn('KINETIS_TEST_MARIADB_URL', { host: '127.0.0.1', port: 3306, user: 'root' });
+const MYSQL = addressIn('KINETIS_TEST_MYSQL_URL', { host: '127.0.0.1', port: 3307, user: 'root' });
 
 /** How a test reaches a server: the ORM's driver, the server that must be there, and the statements of its dialect. */
 export interface ServerDriver {
   readonly name: 'postgresql' | 'mariadb' | 'mysql';
+  readonly server: 'postgres' | 'mariadb' | 'mysql';
+  /** Whose dialect the server speaks. */
   readonly backend: 'postgres' | 'mariadb';
   readonly address: ServerAddress;
   /** The number of the connection that asks. */
@@ -51,6 +54,7 @@ export type ServerOrm = MikroORM<AbstractSqlDriver>;
 const COMMON = { entities: [], discovery: { warnWhenNoEntities: false } };
 
 const ofMysql = {
+  server: 'mariadb',
   backend: 'mariadb',
   address: MARIADB,
   ownId: 'select connection_id() as id',
@@ -58,10 +62,20 @@ const ofMysql = {
   kill: (id: number) => `kill ${id}`,
 } as const;
 
+/** MySQL itself, which refuses some of what MariaDB takes. */
+export const mysqlServer: ServerDriver = {
+  name: 'mysql',
+  ...ofMysql,
+  server: 'mysql',
+  address: MYSQL,
+  open: (options) => MySqlOrm.init({ ...COMMON, ...MYSQL, ...options }),
+};
+
 /** MariaDB is reached through the drivers of both MariaDB and MySQL. */
 const drivers: readonly ServerDriver[] = [
   {
     name: 'postgresql',
+    server: 'postgres',
     backend: 'postgres',
     address: POSTGRES,
     ownId: 'select pg_backend_pid() as id',
@@ -83,7 +97,12 @@ const drivers: readonly ServerDriver[] = [
 
 /** The drivers whose server this run tests. */
 export function testedDrivers(): readonly ServerDriver[] {
-  return drivers.filter(({ backend }) => isTested(backend));
+  return [...drivers, mysqlServer].filter(({ server }) => isTested(server));
+}
+
+/** One driver for each server, whether it is there or not. */
+export function driverOfEachServer(): readonly ServerDriver[] {
+  return [driverNamed('postgresql'), driverNamed('mariadb'), mysqlServer];
 }
 
 /** That driver, whether its server is there or not. */

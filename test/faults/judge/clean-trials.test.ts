@@ -1,5 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import { FENCED_LEASES } from '../targets/delivery-rules.js';
 import { ON_A_CHANNEL, twoDone, WrittenTrial } from './written-trial.js';
 
 describe('the judge finds nothing in a trial', () => {

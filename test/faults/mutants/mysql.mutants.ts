@@ -77,7 +77,7 @@ export const mysqlMutants: SourceMutants = {
     ),
   },
   'mariadb settles what it read without a lock': {
-    patches: [statement('pick-held', ' for update', '')],
+    patches: [statement('pick-held', ' for update /*!80001 of jobs */', '')],
     caughtBy: caughtWhileHeld(
       'is no longer settled by ack',
       'is no longer settled by release',

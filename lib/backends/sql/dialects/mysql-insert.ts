@@ -8,8 +8,8 @@ import { all } from './statement.js';
 const MAX_ROWS = 500;
 const MAX_CHARACTERS = 1_000_000;
 
-/** Leaves a row alone whose unique key is there already. */
-const UNLESS_TAKEN = '\non duplicate key update seq = seq';
+/** Leaves a row alone whose unique key is there already. Not `seq`: MySQL refuses that for a row of the same statement (1869). */
+const UNLESS_TAKEN = '\non duplicate key update id = id';
 
 /** Stores jobs by statements of many rows. */
 export function insertOnMysql(
