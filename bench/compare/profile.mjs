@@ -1,11 +1,12 @@
 // A CPU profile of a part of this process, when KINETIS_BENCH_PROFILE names a folder.
 import { Session } from 'node:inspector/promises';
-import { writeFile } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 
 /** Starts to profile; answers how to stop, which writes `<contestant> <name>.cpuprofile`. */
 export async function startProfile(name, folder = process.env.KINETIS_BENCH_PROFILE) {
   if (folder === undefined) return async () => {};
+  await mkdir(folder, { recursive: true });
   const session = new Session();
   session.connect();
   await session.post('Profiler.enable');
