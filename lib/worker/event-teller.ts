@@ -50,18 +50,21 @@ export class EventTeller {
   async tell(event: AnyJobEvent, scope: DeliveryScope | null, job: QueuedJob | null): Promise<void> {
     for (const listener of this.#listeners.get(event.constructor as JobEventClass) ?? []) {
       try {
-        const instance =
-          scope === null ? await this.#static(listener) : await scope.resolve(listener.provider);
-        await Reflect.apply(Reflect.get(instance, listener.method), instance, [event]);
+        const found = this.#instanceOf(listener, scope);
+        const instance: object = found instanceof Promise ? await found : found;
+        const returned: unknown = Reflect.apply(Reflect.get(instance, listener.method), instance, [event]);
+        // Most listeners are static and count or log: each await for nothing would be paid for each job.
+        if (returned !== undefined) await returned;
       } catch (error) {
         this.#log.observerFailed(`${listener.provider.name}.${String(listener.method)}`, error, job);
       }
     }
   }
 
-  #static(listener: JobEventListener): object {
+  #instanceOf(listener: JobEventListener, scope: DeliveryScope | null): object | Promise<object> {
     const instance = this.#scopes.staticInstance?.(listener.provider);
     if (instance !== undefined) return instance;
+    if (scope !== null) return scope.resolve(listener.provider);
     throw new TypeError(
       `Expected ${listener.provider.name} to be a static provider, came one that is made per delivery: this event has ` +
         'no delivery. Listen for it in a provider of the default scope.',
