@@ -4,17 +4,35 @@ import { sendMessage } from '../../lib/backends/rabbitmq/send-message.js';
 import { messageOf } from '../../lib/backends/rabbitmq/store-jobs.js';
 import { newJob } from '../support/new-job.js';
 
+const NACK = { status: 'unknown', cause: new Error('message nacked') };
+
+function quorumParts(publish: () => Promise<unknown>): RabbitMqBackendParts {
+  const topology = { queueType: 'quorum', prefix: '', delays: 'hold', holdGranularityMs: 1_000 };
+  const declarations = { work: vi.fn(), wait: () => performance.now() };
+  return {
+    settings: { confirmTimeoutMs: 60_000, topology },
+    publishing: { session: async () => ({ declarations, direct: { publish } }) },
+  } as unknown as RabbitMqBackendParts;
+}
+
 test('the copy of a delivery that is lost while a quorum queue starts is not published again', async () => {
   let isHeld = true;
   const publish = vi.fn(async () => {
     setTimeout(() => (isHeld = false));
-    return { status: 'unknown', cause: new Error('message nacked') };
+    return NACK;
   });
-  const parts = {
-    settings: { confirmTimeoutMs: 60_000, topology: { queueType: 'quorum', prefix: '' } },
-    publishing: { session: async () => ({ declarations: { work: vi.fn() }, direct: { publish } }) },
-  } as unknown as RabbitMqBackendParts;
-  const sent = await sendMessage(parts, 'release()', messageOf(newJob(), null), () => isHeld);
+  const sent = await sendMessage(quorumParts(publish), 'release()', messageOf(newJob(), null), () => isHeld);
   expect(sent.status).toBe('refused');
+  expect(publish).toHaveBeenCalledTimes(1);
+});
+
+test('what a hold queue refuses may be stored: it is classic beside quorum queues too', async () => {
+  const publish = vi.fn(async () => NACK);
+  const sent = await sendMessage(
+    quorumParts(publish),
+    'push()',
+    messageOf(newJob({ delaySeconds: 5 }), null),
+  );
+  expect(sent.status).toBe('unknown');
   expect(publish).toHaveBeenCalledTimes(1);
 });

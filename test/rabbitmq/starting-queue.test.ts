@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Broker } from '../../lib/backends/rabbitmq/broker.js';
 import { PublishChannel } from '../../lib/backends/rabbitmq/publish-channel.js';
+import { tierQueueName } from '../../lib/backends/rabbitmq/topology/names.js';
 import type { ReservedItem } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
 import { idOf, newJob } from '../support/new-job.js';
@@ -8,7 +9,16 @@ import { openRabbitMq } from '../support/rabbitmq-queue.js';
 import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
 
-const options = { queueType: 'quorum', queuePrefix: 'test-' } as const;
+const options = {
+  queueType: 'quorum',
+  queuePrefix: 'test-',
+  delays: 'ladder',
+  confirmTimeoutMs: 50_000,
+} as const;
+const impatient = { ...options, confirmTimeoutMs: 5_000 };
+
+/** The try that finds the process running: more than a second behind the first, as on a broker with a busy disk. */
+const LATE_TRY = 6;
 
 describe.runIf(isTested('rabbitmq'))('a quorum queue whose process does not run yet', () => {
   let vhost: TestVhost;
@@ -26,13 +36,13 @@ describe.runIf(isTested('rabbitmq'))('a quorum queue whose process does not run 
     return async () => void expect(await tell('restart_server')).toContain('ok');
   }
 
-  /** The process starts when a second connection is asked for, which is behind the end of the first. */
-  function startAtSecondSession(start: () => Promise<void>): { readonly asked: number } {
+  /** The process starts when the connection of that try is asked for, which is behind the end of those before. */
+  function startAtLateSession(start: () => Promise<void>): { readonly asked: number } {
     const { session } = Broker.prototype;
     const sessions = { asked: 0 };
     const spy = vi.spyOn(Broker.prototype, 'session').mockImplementation(async function (this: Broker) {
       sessions.asked += 1;
-      if (sessions.asked === 2) await start();
+      if (sessions.asked === LATE_TRY) await start();
       return session.call(this);
     });
     onTestFinished(() => spy.mockRestore());
@@ -43,18 +53,18 @@ describe.runIf(isTested('rabbitmq'))('a quorum queue whose process does not run 
     const backend = await openRabbitMq(vhost.url, options);
     const job = newJob({ queue: 'reserved' });
     await backend.store([job]);
-    const sessions = startAtSecondSession(await stopProcessOf('reserved'));
+    const sessions = startAtLateSession(await stopProcessOf('reserved'));
 
     const ids = backend.reserve(['reserved'], 1).then((items) => items.map(idOf));
     await expect(ids).resolves.toEqual([job.id]);
-    expect(sessions.asked).toBe(2);
+    expect(sessions.asked).toBe(LATE_TRY);
   });
 
   it('is asked again by a consumer', async () => {
     const backend = await openRabbitMq(vhost.url, options);
     const job = newJob({ queue: 'consumed' });
     await backend.store([job]);
-    const sessions = startAtSecondSession(await stopProcessOf('consumed'));
+    const sessions = startAtLateSession(await stopProcessOf('consumed'));
 
     const came: ReservedItem[] = [];
     const consumption = await backend.consume('consumed', {
@@ -64,15 +74,32 @@ describe.runIf(isTested('rabbitmq'))('a quorum queue whose process does not run 
     });
     await waitFor('the job', () => came.length === 1);
     expect(came.map(idOf)).toEqual([job.id]);
-    expect(sessions.asked).toBe(2);
+    expect(sessions.asked).toBe(LATE_TRY);
     await consumption.stop();
   });
 
-  it('is pushed to again, until its process runs', async () => {
+  it('is cleared when it runs, and what was removed before is counted', async () => {
+    const backend = await openRabbitMq(vhost.url, options);
+    await backend.store([newJob({ queue: 'cleared' }), newJob({ queue: 'cleared', delaySeconds: 64 })]);
+    const sessions = startAtLateSession(await stopProcessOf('cleared'));
+
+    expect(await backend.clear('cleared')).toBe(2);
+    expect(sessions.asked).toBe(LATE_TRY);
+  });
+
+  it.each([
+    { what: 'a queue of jobs', queue: 'pushed', delaySeconds: 0, starting: 'pushed' },
+    {
+      what: 'a tier of the ladder',
+      queue: 'delayed',
+      delaySeconds: 64,
+      starting: tierQueueName('delayed', 64),
+    },
+  ])('is pushed to again, until its process runs: $what', async ({ queue, delaySeconds, starting }) => {
     const backend = await openRabbitMq(vhost.url, options);
     // Only the first publish of a connection to a quorum queue asks whether it runs.
-    await (await openRabbitMq(vhost.url, options)).store([newJob({ queue: 'pushed' })]);
-    const start = await stopProcessOf('pushed');
+    await (await openRabbitMq(vhost.url, options)).store([newJob({ queue, delaySeconds })]);
+    const start = await stopProcessOf(starting);
     const { publish } = PublishChannel.prototype;
     let refused = 0;
     const spy = vi.spyOn(PublishChannel.prototype, 'publish').mockImplementation(async function (
@@ -80,19 +107,20 @@ describe.runIf(isTested('rabbitmq'))('a quorum queue whose process does not run 
       message,
     ) {
       const published = await publish.call(this, message);
-      if (published.status === 'unknown' && (refused += 1) === 2) await start();
+      if (published.status === 'unknown' && (refused += 1) === LATE_TRY - 1) await start();
       return published;
     });
     onTestFinished(() => spy.mockRestore());
 
-    const job = newJob({ queue: 'pushed' });
+    const job = newJob({ queue, delaySeconds });
     expect(await backend.store([job])).toEqual([{ status: 'applied' }]);
-    expect(refused).toBe(2);
-    expect((await backend.reserve(['pushed'], 2)).map(idOf)).toContain(job.id);
+    expect(refused).toBe(LATE_TRY - 1);
+    // That of the other connection, and one copy of this one.
+    expect(await backend.clear(queue)).toBe(2);
   });
 
   it('says of a push that it does not take that nothing was stored', async () => {
-    const backend = await openRabbitMq(vhost.url, options);
+    const backend = await openRabbitMq(vhost.url, impatient);
     await (await openRabbitMq(vhost.url, options)).store([newJob({ queue: 'untaken' })]);
     const start = await stopProcessOf('untaken');
 
@@ -106,7 +134,7 @@ describe.runIf(isTested('rabbitmq'))('a quorum queue whose process does not run 
   });
 
   it('is told in the words of the broker where it does not start', async () => {
-    const backend = await openRabbitMq(vhost.url, options);
+    const backend = await openRabbitMq(vhost.url, impatient);
     await backend.store([newJob({ queue: 'stays' })]);
     const start = await stopProcessOf('stays');
 

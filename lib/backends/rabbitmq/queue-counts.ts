@@ -1,15 +1,14 @@
 import type { QueueCounts } from '../../contract/index.js';
 import type { PassiveChannel } from './passive-channel.js';
 import type { RabbitMqBackendParts } from './rabbitmq-backend-parts.js';
+import { whenStarted } from './starting-queue.js';
 import { deadQueueName, ladderQueues, workQueueName } from './topology/index.js';
 
 /** Reads what a queue and those beside it hold, one after the other; nothing is declared. */
-export async function countQueue(
-  { settings: { topology, failedJobs }, delivering }: RabbitMqBackendParts,
-  queue: string,
-): Promise<QueueCounts> {
+export async function countQueue(parts: RabbitMqBackendParts, queue: string): Promise<QueueCounts> {
+  const { topology, failedJobs } = parts.settings;
   const name = workQueueName(topology.prefix, queue);
-  return (await delivering.session()).passively(async (channel) => {
+  return passively(parts, async (channel) => {
     const ready = (await channel.ready(name)) ?? 0;
     const tiers = topology.delays === 'ladder' ? await tiersThatAreThere(channel, name) : null;
     const failed = failedJobs ? ((await channel.ready(deadQueueName(name))) ?? 0) : null;
@@ -25,20 +24,23 @@ export async function countQueue(
 }
 
 /** Removes what waits and what is ready; resolves with how many messages that were. */
-export async function clearQueue(
-  { settings: { topology }, delivering }: RabbitMqBackendParts,
-  queue: string,
-): Promise<number> {
-  const name = workQueueName(topology.prefix, queue);
-  return (await delivering.session()).passively(async (channel) => {
+export async function clearQueue(parts: RabbitMqBackendParts, queue: string): Promise<number> {
+  const name = workQueueName(parts.settings.topology.prefix, queue);
+  // Of all tries.
+  let removed = 0;
+  return passively(parts, async (channel) => {
     const tiers = await tiersThatAreThere(channel, name);
-    let removed = 0;
     // From the top down: what moves on meanwhile is met further down.
     for (const part of [...tiers.map((tier) => tier.name).toReversed(), name]) {
       removed += (await channel.purge(part)) ?? 0;
     }
     return removed;
   });
+}
+
+/** A count ends no connection, but shares it with the reserves that do. */
+function passively<T>(parts: RabbitMqBackendParts, ask: (channel: PassiveChannel) => Promise<T>): Promise<T> {
+  return whenStarted(parts, (session) => session.passively(ask));
 }
 
 interface Tier {

@@ -1,15 +1,16 @@
-import { setTimeout as pause } from 'node:timers/promises';
 import { ConnectionFailed, PublishNotConfirmedException, QueueException } from '../../contract/index.js';
 import type { BrokerSession } from './broker-session.js';
 import { brokerText, NOT_FOUND, replyCodeOf, translateError } from './broker-errors.js';
 import type { Published } from './confirmed-writes.js';
 import type { RabbitMqBackendParts } from './rabbitmq-backend-parts.js';
+import { pauseForStart } from './starting-queue.js';
 import {
   deadQueueName,
   type MessageHeaders,
   publishProperties,
   type Route,
   routeOf,
+  type TopologySettings,
   workQueueName,
 } from './topology/index.js';
 
@@ -37,9 +38,6 @@ export type Sent =
  */
 type Attempt = Published | { readonly status: 'untaken'; readonly cause: unknown };
 
-/** How long the process of a quorum queue that was just declared is given to start, each time in milliseconds. */
-const STARTS_MS = [50, 200, 800];
-
 /**
  * Declares what the message needs on its way, publishes it, and waits for the confirmation. What was certainly not stored
  * is published once more, while `isWanted`: a queue that was deleted is declared again, a connection that was lost is
@@ -54,10 +52,8 @@ export async function sendMessage(
   const giveUpAt = performance.now() + parts.settings.confirmTimeoutMs;
   const isOver = (): boolean => performance.now() >= giveUpAt || !isWanted();
   let last = await sendOnce(parts, action, message);
-  for (const startsMs of STARTS_MS) {
-    if (last.again !== 'when it runs' || isOver()) break;
-    await pause(startsMs);
-    if (isOver()) break;
+  for (let tries = 1; last.again === 'when it runs' && !isOver(); tries += 1) {
+    if (!(await pauseForStart(tries, giveUpAt)) || isOver()) break;
     last = await sendOnce(parts, action, message);
   }
   if (last.again !== 'at once' || isOver()) return last.sent;
@@ -119,16 +115,21 @@ async function publishOver(
     properties: (messageId) =>
       publishProperties({ messageId, headers, level, ...(contentType === undefined ? {} : { contentType }) }),
   });
-  const isOfQuorum =
-    settings.topology.queueType === 'quorum' && message.to === 'work' && route.exchange === '';
-  if (!isOfQuorum || published.status !== 'unknown' || !isNack(published.cause)) return published;
-  return { status: 'untaken', cause: published.cause };
+  if (published.status !== 'unknown' || !isNack(published.cause)) return published;
+  return entersQuorumQueue(settings.topology, message)
+    ? { status: 'untaken', cause: published.cause }
+    : published;
 }
 
-function routeFor(
-  topology: RabbitMqBackendParts['settings']['topology'],
-  { queue, to, delaySeconds }: MessageToSend,
-): Route {
+/** The tiers of the ladder are of the type of their queue; hold queues and dead letters are always classic. */
+function entersQuorumQueue(
+  { queueType, delays }: TopologySettings,
+  { to, delaySeconds }: MessageToSend,
+): boolean {
+  return queueType === 'quorum' && to === 'work' && (delaySeconds === 0 || delays === 'ladder');
+}
+
+function routeFor(topology: TopologySettings, { queue, to, delaySeconds }: MessageToSend): Route {
   if (to === 'work') return routeOf(topology, queue, delaySeconds);
   const routingKey = deadQueueName(workQueueName(topology.prefix, queue));
   return { exchange: '', routingKey, waits: [], confirmWithinMs: null };

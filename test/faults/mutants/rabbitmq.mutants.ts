@@ -47,9 +47,7 @@ export const rabbitMqMutants: SourceMutants = {
     judged: { cell: 'process/worker-killed', target: 'rabbitmq', seed: 1, rules: ['lost'] },
   },
   'rabbitmq takes a queue that just starts for trouble': {
-    patches: [
-      code('declared-queue', 'if (isSecond || !(isDeleted || isEnded))', 'if (isSecond || !isDeleted)'),
-    ],
+    patches: [code('starting-queue', '!== INTERNAL_ERROR) throw error;', '=== INTERNAL_ERROR) throw error;')],
     caughtBy: {
       file: 'test/rabbitmq/starting-queue.test.ts',
       backend: 'rabbitmq',
