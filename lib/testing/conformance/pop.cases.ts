@@ -13,12 +13,19 @@ interface Waiting {
   readonly abort: () => void;
 }
 
-function waitingPop(session: Session, timeoutSeconds: number, queues = [session.queue]): Waiting {
+function waitingPop(
+  session: Session,
+  timeoutSeconds: number,
+  queues = [session.queue],
+  connection = session.connection,
+): Waiting {
   const controller = new AbortController();
   let ended = false;
-  const answer = session.connection.pop(timeoutSeconds, queues, controller.signal).finally(() => {
+  const answer = connection.pop(timeoutSeconds, queues, controller.signal).finally(() => {
     ended = true;
   });
+  // A case that fails before it looks at the answer is not to fail the next one with an unhandled rejection.
+  answer.catch(() => undefined);
   return { answer, ended: () => ended, abort: () => controller.abort() };
 }
 
@@ -104,9 +111,7 @@ const timeouts: readonly ConformanceCase[] = [
   popCase(
     'a push by another process is found by a waiting pop',
     async (session) => {
-      const other = await session.second();
-      const controller = new AbortController();
-      const answer = other.pop(20, [session.queue], controller.signal);
+      const { answer } = waitingPop(session, 20, [session.queue], await session.second());
       await untilWaiting(session);
       const id = await session.push('late');
       expectSame((await answer)?.id, id, 'the job that was pushed during the wait of another process');
