@@ -29,6 +29,17 @@ export interface PrivateServerOptions {
 
 const START_DEADLINE_MS = 120_000;
 
+/** Starts a server that has no owner yet. One that does not come up is removed: its processes would keep this one alive. */
+export async function started<Server extends PrivateServer>(server: Server): Promise<Server> {
+  try {
+    await server.start();
+    return server;
+  } catch (error) {
+    await server.remove();
+    throw error;
+  }
+}
+
 /** The server that a command starts. */
 export function privateServer(options: PrivateServerOptions): PrivateServer {
   const { name, port, command, ready, removeFiles } = options;

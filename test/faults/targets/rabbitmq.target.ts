@@ -12,6 +12,7 @@ import {
 import { rabbitmq, type RabbitMqOptions } from '../../../lib/rabbitmq.js';
 import { amqpConfirmations, amqpRequests } from '../../support/amqp-requests.js';
 import { newPrivateRabbitmq } from '../../support/private-rabbitmq.js';
+import { started } from '../../support/private-server.js';
 import { declare } from '../../support/rabbitmq-declare.js';
 import { rabbitmqTestUrl } from '../../support/rabbitmq-servers.js';
 import { type DeliveryRules, FAULT_QUEUE, type OpenTargetOptions, type TargetKind } from '../target.js';
@@ -60,8 +61,7 @@ async function open(
   kind: Pick<TargetKind, 'name' | 'rules'>,
   { needs, leaseSeconds }: OpenTargetOptions,
 ) {
-  const server = needs.server ? await newPrivateRabbitmq() : null;
-  await server?.start();
+  const server = needs.server ? await started(await newPrivateRabbitmq()) : null;
   const url = server?.url ?? rabbitmqTestUrl();
   const queuePrefix = `${newTestName()}-`;
   const optionsAt = ({ host, port }: Address): RabbitMqOptions => ({

@@ -1,7 +1,7 @@
 import { migrateSqlQueue, sql, type SqlOptions } from '../../../lib/sql.js';
 import { newPrivateMariadb } from '../../support/private-mariadb.js';
 import { newPrivatePostgres } from '../../support/private-postgres.js';
-import type { PrivateServer } from '../../support/private-server.js';
+import { type PrivateServer, started } from '../../support/private-server.js';
 import { sqlRequests } from '../../support/sql-requests.js';
 import { driverNamed, type ServerAddress, type ServerDriver } from '../../support/sql-servers.js';
 import type { OpenTargetOptions, Role, TargetKind } from '../target.js';
@@ -58,8 +58,7 @@ async function open(
   kind: Pick<TargetKind, 'name' | 'rules'>,
   { needs, leaseSeconds }: OpenTargetOptions,
 ) {
-  const server = needs.server ? await newServer() : null;
-  await server?.start();
+  const server = needs.server ? await started(await newServer()) : null;
   const address: ServerAddress =
     server === null ? driver.address : { host: '127.0.0.1', port: server.port, user: driver.address.user };
   const database = newTestName();

@@ -1,6 +1,6 @@
 import { fileURLToPath } from 'node:url';
 import { sqs, type SqsOptions } from '../../../lib/sqs.js';
-import { privateServer } from '../../support/private-server.js';
+import { privateServer, started } from '../../support/private-server.js';
 import { freePort } from '../../support/server-child.js';
 import { sqsRequests } from '../../support/sqs-requests.js';
 import { FAULT_QUEUE, type FaultServer, type Leftovers, type TargetKind } from '../target.js';
@@ -28,7 +28,7 @@ export const sqsTarget: TargetKind = {
       ready: /ready to take requests/,
       removeFiles: () => undefined,
     });
-    await emulator.start();
+    await started(emulator);
     const address = { host: '127.0.0.1', port };
     const optionsAt = ({ host, port: at }: Address) =>
       ({
