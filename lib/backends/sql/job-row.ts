@@ -27,8 +27,9 @@ export interface NewJobColumns extends JobColumns {
   readonly body: string;
 }
 
-/** The values of a new job, by the names that the insert statements have for them. */
-export function columnsOf({ id, queue, delaySeconds, header, body }: NewJob): NewJobColumns {
+/** The values of a new job, by the names that the insert statements have for them; `body` as it is stored. */
+export function columnsOf(job: NewJob, body = encodeStoredBody(job.body)): NewJobColumns {
+  const { id, queue, delaySeconds, header } = job;
   const { rank, v, serial, attempts, deferrals, graceRounds, leaseSeconds, priority, uniqueKey } = header;
   const delayMs = delayMsOf(delaySeconds);
   return {
@@ -45,7 +46,7 @@ export function columnsOf({ id, queue, delaySeconds, header, body }: NewJob): Ne
     leaseSeconds,
     priority,
     uniqueKey,
-    body: encodeStoredBody(body),
+    body,
   };
 }
 

@@ -86,13 +86,14 @@ async function insert(
   { asciiOnly, tell, channel }: InsertOptions,
 ): Promise<readonly boolean[]> {
   const bodyOptions = { asciiOnly, without: SEPARATOR };
-  const body = ['', ...jobs.map((job) => encodeStoredBody(job.body, bodyOptions))].join(SEPARATOR);
+  const bodies = jobs.map((job) => encodeStoredBody(job.body, bodyOptions));
+  const body = ['', ...bodies].join(SEPARATOR);
   if (areAlike(jobs)) {
     const id = jobs.map((job) => job.id);
-    await all(session, sql.insertAlike, { ...columnsOf(jobs[0]), id, body, tell, channel });
+    await all(session, sql.insertAlike, { ...columnsOf(jobs[0], body), id, tell, channel });
     return jobs.map(() => true);
   }
-  const values = { ...listsOf(jobs.map((job) => columnsOf(job))), body, tell, channel };
+  const values = { ...listsOf(jobs.map((job, index) => columnsOf(job, bodies[index]))), body, tell, channel };
   const rows = await all(session, sql.insert, values);
   const stored = new Set(rows.map((row) => row['id']));
   return jobs.map(({ id }) => stored.has(id));
