@@ -74,12 +74,26 @@ describe('the executor for MikroORM 7', () => {
     expect(texts()).toEqual(['begin immediate', 'broken', 'rollback', 'begin immediate', 'whole', 'commit']);
   });
 
+  it('lets one connection of the process into a file at a time', async () => {
+    const steps: string[] = [];
+    const work = async (): Promise<void> => {
+      steps.push('in');
+      await new Promise((resolve) => setImmediate(resolve));
+      steps.push('out');
+    };
+    await Promise.all(
+      [oneConnection(), oneConnection()].map(({ executor }) => executor.session(patient, work)),
+    );
+    expect(steps).toEqual(['in', 'out', 'in', 'out']);
+  });
+
   it('gives the application back its busy_timeout', async () => {
     const { executor, sent } = oneConnection();
     await expect(executor.session(patient, (session) => session.run('broken'))).rejects.toThrow('broken');
     expect(sent.map(({ sql }) => sql)).toEqual([
       'pragma busy_timeout',
       'pragma busy_timeout = 100',
+      'pragma database_list',
       'broken',
       'pragma busy_timeout = 5000',
     ]);

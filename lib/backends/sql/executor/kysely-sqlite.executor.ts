@@ -1,5 +1,6 @@
 import { AcquireFailed } from './acquire-failed.js';
 import { LOCK_SLICE_MS } from './busy-timeout.js';
+import { inTurn } from './file-turns.js';
 import type { KyselyConnectionLike, KyselyLike } from './mikro-orm.js';
 import { kyselyStatements } from './kysely-statements.js';
 import { fileOf, isSqliteConnection } from './same-file.js';
@@ -20,17 +21,21 @@ const FILE_TIMEOUT_MS = 5_000;
 
 /** SQLite through MikroORM 7: kysely lends its one connection. */
 export function kyselySqliteExecutor(options: KyselySqliteOptions): SqlExecutor {
+  /** The file of the connection, once it was asked; null for a database in memory. */
+  let own: string | null | undefined;
   const hold = <T>(timeoutMs: number, work: (session: SqlSession) => Promise<T>): Promise<T> =>
     holdConnection(options.kysely(), timeoutMs, async (connection) => {
       const statements = kyselyStatements(connection);
       const restore = await limitBusyTimeout(statements);
       try {
-        return await work(withTransactions(statements, { begin: 'begin immediate' }));
+        if (own === undefined) own = await fileOf(statements);
+        return await inTurn(own ?? ':memory:', () =>
+          work(withTransactions(statements, { begin: 'begin immediate' })),
+        );
       } finally {
         if (!options.owned) await restore();
       }
     });
-  let own: string | null = null;
   const isOwnFile = async (connection: unknown, theirs: Statements): Promise<boolean> => {
     if (!isSqliteConnection(connection)) return false;
     own ??= await hold(FILE_TIMEOUT_MS, fileOf);
