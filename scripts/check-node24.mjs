@@ -28,7 +28,9 @@ const parts = [
   ['mariadb', 'conformance', 'mariadb', 'connection'],
   ['mariadb', 'application', 'mariadb'],
   ['mariadb', 'processes', 'mariadb'],
-  ['mariadb', 'application', 'mysql'],
+  ['mysql', 'conformance', 'mysql', 'orm'],
+  ['mysql', 'application', 'mysql'],
+  ['mysql', 'processes', 'mysql'],
 ].map(([backend, file, ...args]) => ({ backend, file, args }));
 
 async function timed(what, body) {

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Backlog, openBacklog } from '../support/plans/backlog.js';
-import { growsOnMysql, MYSQL_PLANS } from '../support/plans/mysql-plans.js';
+import { growsOnMariadb, growsOnMysql, MYSQL_PLANS } from '../support/plans/mysql-plans.js';
 import { growsOnPostgresql, POSTGRESQL_PLANS } from '../support/plans/postgresql-plans.js';
 import { isTested } from '../support/servers.js';
 
@@ -45,17 +45,23 @@ describe.runIf(isTested('postgres'))('the plans of the statements on PostgreSQL'
   });
 });
 
-describe.runIf(isTested('mariadb'))('the plans of the statements on MariaDB', () => {
+const ofMysql = [
+  { server: 'mariadb', growsOn: growsOnMariadb, hidden: 'ignored', shown: 'not ignored' },
+  { server: 'mysql', growsOn: growsOnMysql, hidden: 'invisible', shown: 'visible' },
+] as const;
+const tested = ofMysql.filter(({ server }) => isTested(server));
+
+describe.each(tested)('the plans of the statements on $server', ({ server, growsOn, hidden, shown }) => {
   let backlog: Backlog;
   beforeAll(async () => {
-    backlog = await openBacklog('mariadb');
+    backlog = await openBacklog(server);
   });
   afterAll(() => backlog.close());
 
   const cases = namesOf(MYSQL_PLANS).map((name) => ({ name }));
 
   it.each(cases)('$name: no backlog is walked or sorted (no statistics)', async ({ name }) => {
-    expect(await growsOnMysql(backlog, name)).toEqual([]);
+    expect(await growsOn(backlog, name)).toEqual([]);
   });
 
   describe('with statistics', () => {
@@ -66,7 +72,7 @@ describe.runIf(isTested('mariadb'))('the plans of the statements on MariaDB', ()
     it.each([...cases, { name: 'queues' as const }])(
       '$name: no backlog is walked or sorted',
       async ({ name }) => {
-        expect(await growsOnMysql(backlog, name)).toEqual([]);
+        expect(await growsOn(backlog, name)).toEqual([]);
       },
     );
   });
@@ -75,9 +81,9 @@ describe.runIf(isTested('mariadb'))('the plans of the statements on MariaDB', ()
     { name: 'findJob', index: 'kinetis_queue_jobs_id' },
     { name: 'findDue', index: 'kinetis_queue_jobs_due' },
   ] as const)('$name without its index is found out', async ({ name, index }) => {
-    await backlog.all(`alter table kinetis_queue_jobs alter index ${index} ignored`);
-    const grows = await growsOnMysql(backlog, name);
-    await backlog.all(`alter table kinetis_queue_jobs alter index ${index} not ignored`);
+    await backlog.all(`alter table kinetis_queue_jobs alter index ${index} ${hidden}`);
+    const grows = await growsOn(backlog, name);
+    await backlog.all(`alter table kinetis_queue_jobs alter index ${index} ${shown}`);
     expect(grows).not.toEqual([]);
   });
 });

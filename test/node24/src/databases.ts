@@ -37,13 +37,10 @@ interface Server {
 
 const ofMysql = {
   dialect: 'mysql',
-  variable: 'KINETIS_TEST_MARIADB_URL',
-  url: 'mysql://root@127.0.0.1:3306/',
   maintenance: 'mysql',
   drop: (database: string) => `drop database ${database}`,
 } as const;
 
-/** MariaDB is reached through the drivers of both MariaDB and MySQL. */
 const SERVERS = {
   postgresql: {
     dialect: 'postgresql',
@@ -53,8 +50,18 @@ const SERVERS = {
     drop: (database) => `drop database ${database} with (force)`,
     init: (options) => PostgreSqlOrm.init({ ...COMMON, ...options }),
   },
-  mariadb: { ...ofMysql, init: (options) => MariaDbOrm.init({ ...COMMON, ...options }) },
-  mysql: { ...ofMysql, init: (options) => MySqlOrm.init({ ...COMMON, ...options }) },
+  mariadb: {
+    ...ofMysql,
+    variable: 'KINETIS_TEST_MARIADB_URL',
+    url: 'mysql://root@127.0.0.1:3306/',
+    init: (options) => MariaDbOrm.init({ ...COMMON, ...options }),
+  },
+  mysql: {
+    ...ofMysql,
+    variable: 'KINETIS_TEST_MYSQL_URL',
+    url: 'mysql://root@127.0.0.1:3307/',
+    init: (options) => MySqlOrm.init({ ...COMMON, ...options }),
+  },
 } as const satisfies { readonly [name: string]: Server };
 
 type ServerName = keyof typeof SERVERS;

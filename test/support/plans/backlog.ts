@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { migrateSqlQueue } from '../../../lib/sql.js';
-import { administer, driverNamed, type ServerDriver, type ServerOrm } from '../sql-servers.js';
+import { administer, driverNamed, mysqlServer, type ServerDriver, type ServerOrm } from '../sql-servers.js';
 
 /** Waiting jobs in the table. */
 export const BACKLOG = 200_000;
@@ -16,6 +16,20 @@ export interface Backlog {
   /** Drops the database. */
   close(): Promise<void>;
 }
+
+const OF_MYSQL = {
+  now: `(timestampdiff(microsecond, '1970-01-01', utc_timestamp(3)) div 1000)`,
+  text: (prefix: string) => `concat('${prefix}', numbers.seq)`,
+  queue: `concat('q', numbers.seq % 5)`,
+  first: [
+    'set session transaction isolation level read committed',
+    'alter table kinetis_queue_jobs stats_auto_recalc = 0',
+    'alter table kinetis_queue_failed_jobs stats_auto_recalc = 0',
+  ],
+  last: [],
+  overriding: '',
+  rank: '`rank`',
+};
 
 /**
  * The numbers 1 to 200,000 as rows of five queues, `seq` the number itself: half of them delayed, a thousand of these
@@ -35,19 +49,12 @@ const FILL = {
     overriding: 'overriding system value',
     rank: 'rank',
   },
-  mariadb: {
-    numbers: (count: number) => `seq_1_to_${count} as numbers`,
-    now: `(timestampdiff(microsecond, '1970-01-01', utc_timestamp(3)) div 1000)`,
-    text: (prefix: string) => `concat('${prefix}', numbers.seq)`,
-    queue: `concat('q', numbers.seq % 5)`,
-    first: [
-      'set session transaction isolation level read committed',
-      'alter table kinetis_queue_jobs stats_auto_recalc = 0',
-      'alter table kinetis_queue_failed_jobs stats_auto_recalc = 0',
-    ],
-    last: [],
-    overriding: '',
-    rank: '`rank`',
+  mariadb: { ...OF_MYSQL, numbers: (count: number) => `seq_1_to_${count} as numbers` },
+  mysql: {
+    ...OF_MYSQL,
+    first: [...OF_MYSQL.first, `set session cte_max_recursion_depth = ${BACKLOG}`],
+    numbers: (count: number) =>
+      `(with recursive up (seq) as (select 1 union all select seq + 1 from up where seq < ${count}) table up) as numbers`,
   },
 };
 
@@ -84,7 +91,7 @@ function fillOf(name: keyof typeof FILL): string[] {
 
 /** Makes a database whose tables hold the backlog and have no statistics. */
 export async function openBacklog(name: keyof typeof FILL): Promise<Backlog> {
-  const driver = driverNamed(name);
+  const driver = name === 'mysql' ? mysqlServer : driverNamed(name);
   const dbName = `kinetis_test_plans_${randomBytes(6).toString('hex')}`;
   await administer(driver, `create database ${dbName}`);
   const orm = await driver.open({ dbName, pool: { min: 1, max: 1 } });

@@ -55,13 +55,28 @@ interface TableNode {
 }
 
 /** Runs a statement, undone, and says what of its plan grows with the backlog. */
+export async function growsOnMariadb(backlog: Backlog, name: StatementName): Promise<string[]> {
+  const [row] = await backlog.undone(() => backlog.all(`analyze format=json ${textOf(name)}`));
+  return growing(JSON.parse((row as { ANALYZE: string }).ANALYZE));
+}
+
+/** The same by the session's counters: MySQL analyzes no update or delete of a single table. */
 export async function growsOnMysql(backlog: Backlog, name: StatementName): Promise<string[]> {
+  const readSoFar = async (): Promise<number> => {
+    const counters = (await backlog.all("show session status like 'Handler_read%'")) as { Value: string }[];
+    return counters.reduce((sum, { Value }) => sum + Number(Value), 0);
+  };
+  const before = await readSoFar();
+  await backlog.undone(() => backlog.all(textOf(name)));
+  const rows = (await readSoFar()) - before;
+  return rows > MOST_ROWS ? [`${rows} rows read`] : [];
+}
+
+function textOf(name: StatementName): string {
   const { sql, names } = MYSQL_STATEMENTS[name];
   const values: PlanValues = { ...VALUES, ...MYSQL_PLANS[name] };
   let place = 0;
-  const text = sql.replaceAll('?', () => literal(values[names[place++] ?? ''] ?? null));
-  const [row] = await backlog.undone(() => backlog.all(`analyze format=json ${text}`));
-  return growing(JSON.parse((row as { ANALYZE: string }).ANALYZE));
+  return sql.replaceAll('?', () => literal(values[names[place++] ?? ''] ?? null));
 }
 
 function literal(value: PlanValue): string {
