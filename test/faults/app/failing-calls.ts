@@ -9,6 +9,7 @@ import {
 } from '@kinetis/nestjs-queue';
 import type { LedgerWriter } from '../ledger/ledger-writer.js';
 import { Random } from '../random.js';
+import { withMethods } from './with-methods.js';
 
 /** How a call is made to fail: refused, or never sent, or carried out without an answer. */
 type Way = 'refused' | 'not-sent' | 'not-answered';
@@ -20,13 +21,10 @@ export function withFailingCalls(factory: BackendFactory, ledger: LedgerWriter):
   return async (context) => {
     const backend = await factory(context);
     const calls = new FailingCalls(backend, ledger, share);
-    return new Proxy(backend, {
-      get(target, key) {
-        if (key === 'store' || key === 'settle') return calls.answering(key);
-        if (key === 'reserve') return calls.reserve;
-        const value: unknown = Reflect.get(target, key, target);
-        return typeof value === 'function' ? value.bind(target) : value;
-      },
+    return withMethods(backend, {
+      store: calls.answering('store'),
+      settle: calls.answering('settle'),
+      reserve: calls.reserve,
     });
   };
 }

@@ -7,8 +7,10 @@ import { FaultJob } from './fault.job.js';
 import { withFailingCalls } from './failing-calls.js';
 import { watchLoopLag } from './loop-lag.js';
 import { OutcomesListener } from './outcomes.listener.js';
+import { SentSettlements } from './sent-settlements.js';
 
 const ledger = faultLedger();
+const sent = new SentSettlements();
 
 @Injectable()
 class Up implements OnApplicationBootstrap {
@@ -21,6 +23,7 @@ class Up implements OnApplicationBootstrap {
 @Module({
   providers: [
     { provide: LedgerWriter, useValue: ledger },
+    { provide: SentSettlements, useValue: sent },
     FaultActs,
     OutcomesListener,
     Up,
@@ -32,7 +35,9 @@ class FaultModule {}
 @Module({
   imports: [
     FaultModule,
-    KinetisQueueModule.forRoot({ connections: { default: withFailingCalls(faultConnection(), ledger) } }),
+    KinetisQueueModule.forRoot({
+      connections: { default: sent.watching(withFailingCalls(faultConnection(), ledger)) },
+    }),
   ],
 })
 export class WorkerModule {}

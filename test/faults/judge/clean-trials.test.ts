@@ -67,14 +67,22 @@ describe('the judge finds nothing in a trial', () => {
   });
 
   it('in which a job that never began where it was given back ran elsewhere before that was written down', () => {
-    const trial = twoDone()
-      .fault('told-to-stop', 'worker-1')
-      .start('worker-2', 0)
-      .end('worker-2', 0)
-      .pass(0.1);
-    trial.settle('worker-1', 0, { operation: 'defer' }).settle('worker-2', 0).exit('worker-1', 0);
+    const trial = twoDone().fault('told-to-stop', 'worker-1');
+    const sentUs = trial.nowUs;
+    trial.start('worker-2', 0).end('worker-2', 0).pass(0.1);
+    trial.settle('worker-1', 0, { operation: 'defer', sentUs }).settle('worker-2', 0).exit('worker-1', 0);
     expect(trial.judged()).toMatchObject({ violations: [], causes: { returned: 1 } });
   });
+
+  it.each([0.02, 5])(
+    'in which a job was done elsewhere %s s before its give-back was confirmed',
+    (seconds) => {
+      const trial = twoDone({ rules: ON_A_CHANNEL }).fault('told-to-stop', 'worker-1');
+      const sentUs = trial.nowUs;
+      trial.run('worker-2', 0).pass(seconds).settle('worker-1', 0, { operation: 'defer', sentUs });
+      expect(trial.exit('worker-1', 0).judged()).toMatchObject({ violations: [], causes: { returned: 1 } });
+    },
+  );
 
   it('in which a worker was killed when the job that threw had gone back', () => {
     const trial = twoDone().start('worker-1', 0).threw('worker-1', 0).fault('killed', 'worker-1');

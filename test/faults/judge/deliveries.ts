@@ -13,7 +13,7 @@ export interface Delivery {
   readonly settled: SettleEntry | null;
   /** What was answered to whoever settled it once more. */
   readonly again: readonly SettleEntry[];
-  /** The first that is known of it. */
+  /** The first that is known of it: of one that never began, when its settlement was sent. */
   readonly fromUs: number;
 }
 
@@ -84,7 +84,7 @@ function newDelivery(entry: HandleEntry | SettleEntry): Mutable<Delivery> {
     threw: null,
     settled: null,
     again: [],
-    fromUs: atUs,
+    fromUs: isSettlement(entry) ? (entry.sentUs ?? atUs) : atUs,
   };
   add(delivery, entry);
   return delivery;

@@ -106,6 +106,12 @@ describe('the judge rejects, of P4,', () => {
     expect(trial.broken()).not.toEqual([]);
   });
 
+  it('a job that was given back when it had begun elsewhere', () => {
+    const trial = twoDone({ rules: ON_A_CHANNEL }).start('worker-2', 0).pass(0.1);
+    trial.settle('worker-1', 0, { operation: 'defer', sentUs: trial.nowUs });
+    expect(trial.end('worker-2', 0).settle('worker-2', 0).broken()).toEqual(['unexplained-duplicate']);
+  });
+
   it('a third copy of a job whose worker was killed while it went back', () => {
     const trial = twoDone({ rules: ON_A_CHANNEL }).start('worker-1', 0).threw('worker-1', 0);
     trial.fault('killed', 'worker-1').exit('worker-1', null, 'SIGKILL');

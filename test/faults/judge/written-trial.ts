@@ -33,6 +33,10 @@ export class WrittenTrial {
     };
   }
 
+  get nowUs(): number {
+    return this.#nowUs;
+  }
+
   write(process: string, entry: NewEntry): this {
     this.#nowUs += 1_000;
     this.entries.push({ atUs: this.#nowUs, process, ...entry });
@@ -68,10 +72,11 @@ export class WrittenTrial {
       readonly operation?: SettledOperation;
       readonly attempt?: number;
       readonly id?: string;
+      readonly sentUs?: number;
     } = {},
   ): this {
-    const { kind = 'settle-ok', operation = 'ack', attempt = 1, id = `id-${job}` } = options;
-    return this.write(process, { kind, id, attempt, operation });
+    const { kind = 'settle-ok', operation = 'ack', attempt = 1, id = `id-${job}`, sentUs } = options;
+    return this.write(process, { kind, id, attempt, operation, sentUs });
   }
 
   /** Started, ended and acknowledged. */

@@ -64,6 +64,8 @@ export interface SettleEntry extends EntryFields {
   readonly id: string;
   readonly attempt: number;
   readonly operation: SettledOperation;
+  /** When it was handed to the backend, where it was. `atUs` is when the answer had come. */
+  readonly sentUs?: number | undefined;
   /** Of a fail: why it was given up on. */
   readonly cause?: string;
 }

@@ -1,0 +1,59 @@
+import type {
+  BackendFactory,
+  ConsumeOptions,
+  ConsumingBackend,
+  QueueBackend,
+  ReservedItem,
+  Settlement,
+  WaitOptions,
+} from '@kinetis/nestjs-queue';
+import { nowUs } from '../ledger/ledger-writer.js';
+import { withMethods } from './with-methods.js';
+
+/**
+ * When settlements were handed to the backend. Events tell only when they were answered, and a job that was given back may
+ * be done elsewhere by then.
+ */
+export class SentSettlements {
+  readonly #idOfReceipt = new Map<unknown, string>();
+  readonly #sentUsOfId = new Map<string, number>();
+
+  watching(factory: BackendFactory): BackendFactory {
+    return async (context) => this.#watched(await factory(context));
+  }
+
+  /** Of the last settlement of a job, once: a later delivery may end without one. */
+  takeSentUs(id: string): number | undefined {
+    const sentUs = this.#sentUsOfId.get(id);
+    this.#sentUsOfId.delete(id);
+    return sentUs;
+  }
+
+  #watched(backend: QueueBackend): QueueBackend {
+    return withMethods(backend, {
+      reserve: async (queues: readonly string[], limit: number) =>
+        (await backend.reserve(queues, limit)).map(this.#noted),
+      waitForWork: async (queues: readonly string[], options: WaitOptions) =>
+        (await backend.waitForWork(queues, options)).map(this.#noted),
+      consume: (queue: string, options: ConsumeOptions) =>
+        (backend as ConsumingBackend).consume(queue, {
+          ...options,
+          onItem: (item) => options.onItem(this.#noted(item)),
+        }),
+      settle: (settlements: readonly Settlement[]) => {
+        for (const { operation, receipt } of settlements) {
+          const id = this.#idOfReceipt.get(receipt);
+          if (id !== undefined && operation !== 'extend') this.#sentUsOfId.set(id, nowUs());
+        }
+        return backend.settle(settlements);
+      },
+    });
+  }
+
+  readonly #noted = (item: ReservedItem): ReservedItem => {
+    // Not parsed: some trials store bytes that are no job.
+    const id = /"id":"([0-9a-f]{32})"/.exec(Buffer.from(item.body).toString())?.[1];
+    if (id !== undefined) this.#idOfReceipt.set(item.receipt, id);
+    return item;
+  };
+}
