@@ -1,6 +1,9 @@
 /** The version of the envelope that this code writes. */
 export const ENVELOPE_VERSION = 1;
 
+/** Of a broker's message that says nothing of its version: whoever else writes to the queue need not know of it. */
+export const FIRST_VERSION = 1;
+
 /** The `rank` of a deferred job: above every priority, for one round. */
 export const DEFERRED_RANK = 1_000;
 

@@ -2,6 +2,8 @@ import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   deadHeaders,
+  headersWithId,
+  messageIdOf,
   newHeaders,
   readDeath,
   readHeader,
@@ -190,11 +192,14 @@ describe('a message of SQS', () => {
 describe('the headers of an AMQP message', () => {
   const kept = ({ uniqueKey: _uniqueKey, rank: _rank, ...header }: JobHeader) => header;
 
+  const pushed = (id: string, header: JobHeader) =>
+    headersWithId(overTheWire(newHeaders(header)), messageIdOf('token', id));
+
   it('give back what a push wrote', () => {
     fc.assert(
       fc.property(jobHeader, jobBody, queueType, (header, { id }, type) => {
-        const headers = overTheWire(newHeaders({ id, header }));
-        expect(headers['id']).toBe(id);
+        const headers = pushed(id, header);
+        expect(headers?.['id']).toBe(id);
         expect(readHeader(headers, type)).toMatchObject(kept(header));
       }),
       MANY,
@@ -208,7 +213,7 @@ describe('the headers of an AMQP message', () => {
     );
     fc.assert(
       fc.property(jobHeader, jobBody, queueType, changes, (header, { id }, type, changed) => {
-        const returned = overTheWire(returnedHeaders(overTheWire(newHeaders({ id, header })), type, changed));
+        const returned = overTheWire(returnedHeaders(pushed(id, header), type, changed));
         const expected = { ...kept(header), ...changed, serial: header.serial + 1 };
         expect(readHeader(returned, type)).toMatchObject(expected);
         expect(returned['id']).toBe(id);
@@ -233,7 +238,7 @@ describe('the headers of an AMQP message', () => {
         fc.record({ failure, failedAt }),
         (header, body: JobBody, type, death) => {
           const { id } = body;
-          const received = overTheWire(newHeaders({ id, header }));
+          const received = pushed(id, header);
           const dead = overTheWire(deadHeaders(received, type, { queue: 'mail', id, ...death }));
           expect(readDeath(dead, 'mail')).toEqual({ id, ...death });
           const again = readHeader(overTheWire(retriedHeaders(dead)), type);

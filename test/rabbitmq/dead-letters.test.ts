@@ -3,7 +3,7 @@ import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backe
 import type { RabbitMqOptions } from '../../lib/rabbitmq.js';
 import { waitFor } from '../support/eventually.js';
 import { idOf, newJob } from '../support/new-job.js';
-import { drain, openRabbitMq, plainChannel, settleOne } from '../support/rabbitmq-queue.js';
+import { drain, nextItem, openRabbitMq, plainChannel, settleOne } from '../support/rabbitmq-queue.js';
 import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
 
@@ -70,6 +70,17 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
     const keeping = await open({ queuePrefix: 'test-ttl-', messageTtl: 50 });
     expect(await keeping.retryFailed(job.id, 'q')).toBe('retried');
     await waitFor('its second death', async () => (await backend.findFailed(job.id, 'q')) !== null);
+  });
+
+  it('have the id of their push, which needs no header, after a wait and a release too', async () => {
+    const backend = await open({ queuePrefix: 'test-id-' });
+    const job = newJob({ queue: 'q', delaySeconds: 1 });
+    await backend.store([job]);
+    const { receipt } = await nextItem(backend, 'q');
+    await settleOne(backend, { operation: 'release', receipt, delaySeconds: 0, changes: {} });
+    const again = await nextItem(backend, 'q');
+    await settleOne(backend, { operation: 'fail', receipt: again.receipt, failure: FAILURE });
+    expect((await backend.listFailed(all)).jobs).toMatchObject([{ id: job.id }]);
   });
 
   it('that strangers put there have an id to forget them by', async () => {

@@ -1,5 +1,4 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { newHeaders } from '../../lib/backends/rabbitmq/topology/index.js';
 import { newJob } from '../support/new-job.js';
 import { nextItem, openRabbitMq, plainChannel, settleOne } from '../support/rabbitmq-queue.js';
 import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
@@ -21,7 +20,7 @@ describe.runIf(isTested('rabbitmq'))('a job with large headers of a stranger', (
     const declared = await nextItem(backend, 'test-large');
     await settleOne(backend, { operation: 'ack', receipt: declared.receipt, followUps: [] });
     const channel = await plainChannel(vhost.url);
-    const headers = { baggage: 'x'.repeat(20_000), ...newHeaders(job), traceparent: '00-ab-cd-01' };
+    const headers = { baggage: 'x'.repeat(20_000), id: job.id, traceparent: '00-ab-cd-01' };
     channel.sendToQueue('test-large', Buffer.from(job.body), { headers });
 
     const { receipt } = await nextItem(backend, 'test-large');

@@ -1,5 +1,4 @@
 import type { ConfirmChannel } from 'amqplib';
-import { randomText } from '../../contract/random-text.js';
 import type { PublishProperties } from './topology/index.js';
 
 /** One message on its way. */
@@ -9,8 +8,7 @@ export interface Outgoing {
   readonly content: Buffer;
   /** When the confirmation has to be here at the latest, on the monotonic clock. */
   readonly confirmBy: number;
-  /** Everything about the message; its id is that of this one publish. */
-  properties(messageId: string): PublishProperties;
+  readonly properties: PublishProperties;
 }
 
 /**
@@ -27,7 +25,6 @@ export type Published =
 
 interface Write {
   readonly message: Outgoing;
-  readonly messageId: string;
   sent: boolean;
   end(published: Published): void;
   fail(error: Error): void;
@@ -63,7 +60,6 @@ export class ConfirmedWrites {
       const timer = setTimeout(() => write.end(overtime(write)), leftMs);
       const write: Write = {
         message,
-        messageId: randomText(6, 'base64url'),
         sent: false,
         end(published) {
           clearTimeout(timer);
@@ -91,12 +87,11 @@ export class ConfirmedWrites {
   }
 
   private send(write: Write): void {
-    const { exchange, routingKey, content } = write.message;
-    const options = write.message.properties(write.messageId);
+    const { exchange, routingKey, content, properties } = write.message;
     const confirmed = (error: unknown): void => write.end(this.outcomeOf(write, error));
     try {
       write.sent = true;
-      this.draining = !this.channel.publish(exchange, routingKey, content, options, confirmed);
+      this.draining = !this.channel.publish(exchange, routingKey, content, properties, confirmed);
     } catch (cause) {
       write.sent = false;
       if (cause instanceof TypeError || cause instanceof RangeError) write.fail(cause);
@@ -105,7 +100,7 @@ export class ConfirmedWrites {
   }
 
   private outcomeOf(write: Write, error: unknown): Published {
-    const isReturned = this.returned.delete(write.messageId);
+    const isReturned = this.returned.delete(write.message.properties.messageId);
     if (error !== null) return { status: 'unknown', cause: this.lastError ?? error };
     if (isReturned) return { status: 'returned' };
     // The timer may be late itself.

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { Message } from 'amqplib';
 import type { StoredFailedJob } from '../../contract/index.js';
+import { receivedContent } from './received-content.js';
 import { textOf } from './reserved-message.js';
 import { readDeath, readHeader } from './topology/index.js';
 
@@ -14,7 +15,7 @@ function madeUpId({ properties, content }: Message): string {
 
 /** A dead letter of a queue as the layers above know it. `workQueue` is the broker's name of the queue. */
 export function failedJobIn(queue: string, workQueue: string, message: Message): StoredFailedJob {
-  const { headers } = message.properties;
+  const { headers } = receivedContent(message);
   const death = readDeath(headers, workQueue);
   return {
     id: death.id ?? madeUpId(message),

@@ -1,5 +1,5 @@
 import type { Message } from 'amqplib';
-import type { MessageHeaders } from './topology/index.js';
+import { headersWithId, type MessageHeaders } from './topology/index.js';
 
 /** What goes along when a received message is published again: its bytes, and what it says of them. */
 export interface ReceivedContent {
@@ -11,5 +11,9 @@ export interface ReceivedContent {
 
 export function receivedContent({ content, properties }: Message): ReceivedContent {
   const { contentType, headers } = properties as { contentType?: unknown; headers?: MessageHeaders };
-  return { content, contentType: typeof contentType === 'string' ? contentType : null, headers };
+  return {
+    content,
+    contentType: typeof contentType === 'string' ? contentType : null,
+    headers: headersWithId(headers, properties.messageId),
+  };
 }

@@ -1,4 +1,5 @@
 import { ConnectionFailed, PublishNotConfirmedException, QueueException } from '../../contract/index.js';
+import { randomText } from '../../contract/random-text.js';
 import type { BrokerSession } from './broker-session.js';
 import { brokerText, NOT_FOUND, replyCodeOf, translateError } from './broker-errors.js';
 import type { Published } from './confirmed-writes.js';
@@ -7,6 +8,7 @@ import { pauseForStart } from './starting-queue.js';
 import {
   deadQueueName,
   type MessageHeaders,
+  messageIdOf,
   publishProperties,
   type Route,
   routeOf,
@@ -20,7 +22,9 @@ export interface MessageToSend {
   readonly to: 'work' | 'dead';
   readonly delaySeconds: number;
   readonly content: Buffer;
-  readonly headers: MessageHeaders;
+  /** Where the headers do not name the job. */
+  readonly jobId?: string;
+  readonly headers: MessageHeaders | undefined;
   readonly level: number | undefined;
   /** null for bytes of which nothing is known. */
   readonly contentType?: string | null;
@@ -96,7 +100,7 @@ async function publishOver(
   session: BrokerSession,
   message: MessageToSend,
 ): Promise<Attempt> {
-  const { queue, level, headers, contentType } = message;
+  const { queue, jobId, level, headers, contentType } = message;
   const route = routeFor(settings.topology, message);
   let declaredAt = Infinity;
   if (message.to === 'dead') await session.declarations.dead(queue);
@@ -106,14 +110,14 @@ async function publishOver(
     performance.now() + settings.confirmTimeoutMs,
     declaredAt + (route.confirmWithinMs ?? Infinity),
   );
+  const messageId = messageIdOf(randomText(6, 'base64url'), jobId);
   const channel = route.exchange === '' ? session.direct : session.delayed;
   const published = await channel.publish({
     exchange: route.exchange,
     routingKey: route.routingKey,
     content: message.content,
     confirmBy,
-    properties: (messageId) =>
-      publishProperties({ messageId, headers, level, ...(contentType === undefined ? {} : { contentType }) }),
+    properties: publishProperties({ messageId, headers, level, contentType }),
   });
   if (published.status !== 'unknown' || !isNack(published.cause)) return published;
   return entersQuorumQueue(settings.topology, message)

@@ -18,7 +18,8 @@ export function messageOf(job: NewJob, maxPriority: number | null): MessageToSen
     to: 'work',
     delaySeconds: job.delaySeconds,
     content: Buffer.from(job.body),
-    headers: newHeaders(job),
+    jobId: job.id,
+    headers: newHeaders(job.header),
     level: levelOf(job.header, maxPriority),
   };
 }

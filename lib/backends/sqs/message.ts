@@ -1,6 +1,5 @@
 import type { MessageAttributeValue, SendMessageBatchRequestEntry } from '@aws-sdk/client-sqs';
-import type { NewJob } from '../../contract/index.js';
-import { FIRST_VERSION } from './read-message.js';
+import { FIRST_VERSION, type NewJob } from '../../contract/index.js';
 
 export type MessageAttributes = Readonly<Record<string, MessageAttributeValue>>;
 

@@ -1,11 +1,8 @@
 import type { Message, MessageAttributeValue } from '@aws-sdk/client-sqs';
-import type { RawHeader } from '../../contract/index.js';
+import { FIRST_VERSION, type RawHeader } from '../../contract/index.js';
 
 /** The attributes of a message that the header is read from. */
 export const HEADER_ATTRIBUTES = ['v', 'leaseSeconds'];
-
-/** Of an envelope that says nothing of its version: whoever else writes to the queue need not know of it. */
-export const FIRST_VERSION = 1;
 
 /**
  * The header of a received message. SQS keeps no counters of ours: each receive is an attempt and a transition. A message

@@ -54,7 +54,7 @@ class Bench {
     const header = newHeader({ leaseSeconds: null, priority, uniqueKey: null });
     const { mandatory, ...properties } = publishProperties({
       messageId: randomUUID(),
-      headers: newHeaders({ id, header }),
+      headers: { id, ...newHeaders(header) },
       level: levelOf({ rank, priority }, this.settings.maxPriority),
     });
     this.channel.publish(exchange, routingKey, Buffer.from(text), { mandatory, ...properties });

@@ -3,6 +3,8 @@ import { expect, it } from 'vitest';
 import { type HeaderChanges, type JobHeader, newHeader } from '../../../lib/contract/index.js';
 import {
   carriedHeaders,
+  headersWithId,
+  messageIdOf,
   newHeaders,
   readHeader,
   returnedHeaders,
@@ -27,18 +29,24 @@ const queueType = fc.constantFrom('classic' as const, 'quorum' as const);
 it('a header that was published is read as it was, over the wire', () => {
   fc.assert(
     fc.property(header, queueType, (sent, type) => {
-      expect(readHeader(overTheWire(newHeaders({ id, header: sent })), type)).toEqual(sent);
+      expect(readHeader(overTheWire(newHeaders(sent)), type)).toEqual(sent);
     }),
   );
 });
 
 it('a job has no header for what is as it is taken where it is missing', () => {
   const sent = newHeader({ leaseSeconds: null, priority: 7, uniqueKey: null });
-  expect(newHeaders({ id, header: sent })).toEqual({
-    id,
-    v: 1,
-    priority: 7,
-  });
+  expect(newHeaders(sent)).toEqual({ priority: 7 });
+  expect(newHeaders({ ...sent, v: 2 })).toEqual({ v: 2, priority: 7 });
+  expect(newHeaders({ ...sent, priority: 0 })).toBeUndefined();
+});
+
+it('the id of a job is read from the message-id of its push, and from no other', () => {
+  expect(headersWithId(undefined, messageIdOf('token', id))).toEqual({ id });
+  expect(headersWithId({ id: 'own', a: 1 }, messageIdOf('token', id))).toEqual({ id: 'own', a: 1 });
+  for (const other of [messageIdOf('token', undefined), id, `x${id}.token`, 7, undefined]) {
+    expect(headersWithId({ a: 1 }, other)).toEqual({ a: 1 });
+  }
 });
 
 it.each([[undefined], [{}], [{ attempts: undefined }]])(
@@ -82,7 +90,7 @@ const changes: fc.Arbitrary<Omit<HeaderChanges, 'rank'>> = fc.record(
 it('a return raises the serial and makes the changes, nothing else', () => {
   fc.assert(
     fc.property(header, changes, queueType, (sent, wanted, type) => {
-      const received = overTheWire(newHeaders({ id, header: sent }));
+      const received = headersWithId(overTheWire(newHeaders(sent)), messageIdOf('token', id));
       const returned = overTheWire(returnedHeaders(received, type, wanted));
       expect(returned['id']).toBe(id);
       expect(readHeader(returned, type)).toEqual({ ...sent, ...wanted, serial: sent.serial + 1 });
@@ -117,7 +125,7 @@ it('what is an order to the broker or its own record is not published again', ()
 });
 
 it("headers that would not fit beside others are left behind, the library's own are not", () => {
-  const own = newHeaders({ id, header: newHeader({ leaseSeconds: 5, priority: 7, uniqueKey: null }) });
+  const own = { id, ...newHeaders(newHeader({ leaseSeconds: 5, priority: 7, uniqueKey: null })) };
   const carried = carriedHeaders({ huge: 'x'.repeat(60_000), tenant: 'a', ...own });
   expect(carried).toEqual({ ...own, tenant: 'a' });
 });

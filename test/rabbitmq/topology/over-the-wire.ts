@@ -12,7 +12,7 @@ const require = createRequire(import.meta.url);
 const codec = require(join(dirname(require.resolve('amqplib')), 'lib/codec.js')) as Codec;
 
 /** The headers as a consumer gets them: encoded and decoded by the client library, in the space that it has for them. */
-export function overTheWire(headers: MessageHeaders): MessageHeaders {
+export function overTheWire(headers: MessageHeaders = {}): MessageHeaders {
   const bytes = Buffer.alloc(65_536);
   const length = codec.encodeTable(bytes, headers, 0);
   return codec.decodeFields(bytes.subarray(4, length));

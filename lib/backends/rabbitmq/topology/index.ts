@@ -6,6 +6,7 @@ export * from './declarations.js';
 export * from './hold.js';
 export * from './ladder.js';
 export * from './message-headers.js';
+export * from './message-id.js';
 export * from './names.js';
 export * from './priority-levels.js';
 export * from './publish-properties.js';

@@ -1,8 +1,7 @@
 import {
-  ENVELOPE_VERSION,
+  FIRST_VERSION,
   type HeaderChanges,
   type JobHeader,
-  type NewJob,
   type RawHeader,
 } from '../../../contract/index.js';
 import { carriedHeaders, type MessageHeaders } from './carried-headers.js';
@@ -11,14 +10,16 @@ import type { QueueType } from './topology-settings.js';
 const ZERO_WHERE_MISSING = ['serial', 'attempts', 'deferrals', 'graceRounds', 'priority'] as const;
 
 /**
- * The headers of a job that is pushed: its id, the version, and of the rest what is not as `readHeader()` takes it where it is
- * missing, since broker and workers handle a header at each delivery. The rank is not among them, it is the message's priority
- * and so ends with the delivery; unique keys are refused before.
+ * The headers of a job that is pushed: what is not as `readHeader()` takes it where it is missing, since broker and workers
+ * handle a header at each delivery. The id is in the `message-id`. The rank is the message's priority, and so ends with the
+ * delivery; unique keys are refused before.
  */
-export function newHeaders({ id, header }: Pick<NewJob, 'id' | 'header'>): MessageHeaders {
-  const headers: Record<string, unknown> = { id, v: header.v };
-  for (const name of ZERO_WHERE_MISSING) if (header[name] !== 0) headers[name] = header[name];
-  if (header.leaseSeconds !== null) headers['leaseSeconds'] = header.leaseSeconds;
+export function newHeaders(header: JobHeader): MessageHeaders | undefined {
+  let headers: MessageHeaders | undefined;
+  if (header.v !== FIRST_VERSION) headers = { v: header.v };
+  for (const name of ZERO_WHERE_MISSING)
+    if (header[name] !== 0) headers = { ...headers, [name]: header[name] };
+  if (header.leaseSeconds !== null) headers = { ...headers, leaseSeconds: header.leaseSeconds };
   return headers;
 }
 
@@ -43,7 +44,7 @@ export function readHeader(headers: unknown, queueType: QueueType): NonNullable<
   const priority = read('priority', 0);
   const attempts = read('attempts', 0);
   return {
-    v: read('v', ENVELOPE_VERSION),
+    v: read('v', FIRST_VERSION),
     serial: read('serial', 0),
     // Elsewhere the count is a leftover of another queue.
     attempts: queueType === 'quorum' ? withDeliveries(attempts, fields['x-delivery-count']) : attempts,

@@ -11,16 +11,16 @@ export interface PublishProperties {
   readonly messageId: string;
   /** Left out where the queue has no levels. */
   readonly priority?: number;
-  readonly headers: MessageHeaders;
+  readonly headers: MessageHeaders | undefined;
 }
 
 export function publishProperties(message: {
   readonly messageId: string;
-  readonly headers: MessageHeaders;
+  readonly headers: MessageHeaders | undefined;
   /** What `levelOf()` says. */
   readonly level: number | undefined;
   /** Default `application/json`; null for bytes of which nothing is known. */
-  readonly contentType?: string | null;
+  readonly contentType?: string | null | undefined;
 }): PublishProperties {
   const { messageId, headers, level, contentType = 'application/json' } = message;
   return {
