@@ -59,11 +59,19 @@ describe('the judge finds nothing in a trial', () => {
     expect(trial.exit('worker-1', null, 'SIGKILL').run('worker-2', 0, 2).broken()).toEqual([]);
   });
 
-  it('in which a job that a forced stop gave back began elsewhere before its worker wrote that down', () => {
+  it.each([
+    ['goes on', false, false],
+    ['ends before the answer', true, false],
+    ['ends behind the answer', false, true],
+  ])('in which a forced stop hears late that it gave back a job whose handler %s', (_, before, behind) => {
     const trial = twoDone().start('worker-1', 0).fault('told-to-stop', 'worker-1');
-    trial.fault('forced-to-stop', 'worker-1').pass(1).start('worker-2', 0);
-    trial.settle('worker-1', 0, { operation: 'defer' }).end('worker-2', 0).settle('worker-2', 0);
-    expect(trial.exit('worker-1', 1).broken()).toEqual([]);
+    const sentUs = trial.fault('forced-to-stop', 'worker-1').pass(1).nowUs;
+    trial.start('worker-2', 0).pass(1);
+    if (before) trial.end('worker-1', 0);
+    trial.settle('worker-1', 0, { operation: 'defer', sentUs });
+    if (behind) trial.end('worker-1', 0);
+    trial.end('worker-2', 0).settle('worker-2', 0).exit('worker-1', 1);
+    expect(trial.judged()).toMatchObject({ violations: [], causes: { returned: 1 } });
   });
 
   it('in which a job that never began where it was given back ran elsewhere before that was written down', () => {

@@ -51,18 +51,22 @@ export function deliveriesOf(entries: readonly LedgerEntry[]): readonly Delivery
  */
 function ownerOf(entry: HandleEntry | SettleEntry, own: readonly Delivery[]): Delivery | undefined {
   const open = own.filter((candidate) => belongsTo(entry, candidate));
-  if (!isSettlement(entry)) return open[0];
+  if (!isSettlement(entry)) return open.find(({ settled }) => settled === null) ?? open[0];
   const isAck = entry.operation === 'ack';
   const fitting = open.filter(({ end }) => isAck === (end !== null));
   return fitting.at(isAck && entry.kind === 'settle-ok' ? -1 : 0) ?? open[0];
 }
 
 function belongsTo(entry: HandleEntry | SettleEntry, { end, threw, settled }: Delivery): boolean {
-  if (entry.kind === 'start' || settled !== null) return false;
-  if (!isSettlement(entry)) return end === null && threw === null;
-  // A forced stop settles what still runs.
-  if (end === null && threw === null) return entry.operation !== 'ack';
-  return (entry.operation === 'ack') === (end !== null) || entry.kind !== 'settle-ok';
+  if (entry.kind === 'start') return false;
+  // A forced stop settles what still runs, and its handler may end at any time after that.
+  const handled = end ?? threw;
+  if (!isSettlement(entry)) return handled === null;
+  if (settled !== null) return false;
+  const isAck = entry.operation === 'ack';
+  if (handled === null) return !isAck;
+  if (!isAck && (entry.sentUs ?? Infinity) < handled.atUs) return true;
+  return isAck === (end !== null) || entry.kind !== 'settle-ok';
 }
 
 function isOfDelivery(entry: LedgerEntry): entry is HandleEntry | SettleEntry {

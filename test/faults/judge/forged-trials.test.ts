@@ -207,6 +207,14 @@ describe('the judge rejects, of P5,', () => {
     expect(trial.broken()).toEqual(['late-settlement-applied']);
   });
 
+  it('a late give-back that was applied', () => {
+    const trial = twoDone().start('worker-1', 0).fault('stopped', 'worker-1').pass(2.1);
+    trial.start('worker-2', 0, 2).healed().fault('forced-to-stop', 'worker-1');
+    trial.settle('worker-1', 0, { operation: 'defer', sentUs: trial.nowUs }).exit('worker-1', 1);
+    trial.end('worker-2', 0, 2).settle('worker-2', 0, { attempt: 2 });
+    expect(trial.broken()).toEqual(['late-settlement-applied']);
+  });
+
   it('an effect of a stale release: the job came once more than it may', () => {
     const trial = twoDone()
       .start('worker-1', 0)

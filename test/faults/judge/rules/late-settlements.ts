@@ -1,6 +1,5 @@
 import type { Case } from '../case.js';
 import { wasFrozen } from '../causes.js';
-import { LATE_US } from '../fault-spans.js';
 import { type Delivery, isFinal, linesOf } from '../deliveries.js';
 import { overlaps, touches } from '../fault-spans.js';
 import type { Violation } from '../verdict.js';
@@ -45,8 +44,8 @@ function isSettledAgain({ faults }: Case, { process, settled, again }: Delivery)
 function appliedLate(found: Case, delivery: Delivery, all: readonly Delivery[]): readonly Violation[] {
   const { settled, end, threw } = delivery;
   if (settled?.kind !== 'settle-ok') return [];
-  // What is given back while its handler runs says only when it was answered, and the job may have gone on by then.
-  const sentUs = (end ?? threw)?.atUs ?? settled.atUs - LATE_US;
+  // A forced stop gives back before the handler ends, and the job may have gone on when that is answered.
+  const sentUs = Math.min((end ?? threw)?.atUs ?? Infinity, settled.sentUs ?? settled.atUs);
   // In the order of the backend: a frozen worker may begin what it lost long ago.
   const overtaken = all
     .slice(all.indexOf(delivery) + 1)
