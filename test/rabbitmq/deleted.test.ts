@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { deadQueueName } from '../../lib/backends/rabbitmq/topology/index.js';
 import type { RabbitMqOptions } from '../../lib/rabbitmq.js';
 import { waitFor } from '../support/eventually.js';
-import { newJob } from '../support/new-job.js';
+import { idOf, newJob } from '../support/new-job.js';
 import { openRabbitMq, plainChannel, settleOne } from '../support/rabbitmq-queue.js';
 import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
@@ -27,7 +27,7 @@ async function arrivedOn(channel: Channel, queue: string): Promise<Set<string>> 
   for (;;) {
     const message = await channel.get(queue);
     if (message === false) break;
-    ids.add(String(message.properties.headers?.['id']));
+    ids.add(idOf({ body: message.content }));
   }
   channel.nackAll(true);
   return ids;
