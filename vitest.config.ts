@@ -16,6 +16,12 @@ export default defineConfig({
     // That leg has its own Node and its own runner.
     exclude: [...configDefaults.exclude, 'test/node24/**'],
     setupFiles: ['test/support/setup.ts'],
+    tags: [
+      {
+        name: 'release',
+        description: 'Slow, or dependent on the speed of the machine. Only `npm run test:release` runs it.',
+      },
+    ],
     testTimeout: 60_000,
     hookTimeout: 60_000,
     // Test files share the modules that their process has loaded: importing Nest and the ORM anew for each of them took
