@@ -1,35 +1,13 @@
 // npm start: the sample application. Builds what is out of date, migrates the SQLite file, then runs the web application
 // and a worker as two processes until one of them ends or a signal comes.
 import { spawn } from 'node:child_process';
-import { existsSync, readdirSync, statSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { ensureBuilt } from './build.mjs';
 import { root, runNode } from './run.mjs';
-
-const SOURCES = [
-  'lib',
-  'sample',
-  'migrations',
-  'tsconfig.base.json',
-  'tsconfig.lib.json',
-  'tsconfig.build.json',
-];
-const BUILT = ['dist/lib/index.js', 'dist/main.js', 'dist/worker.js', 'dist/migrate.js'];
 
 /** One Ctrl-C reaches this process twice under npm: from the terminal and from npm, which forwards it. */
 const SAME_SIGNAL_MS = 500;
-
-function newest(path) {
-  const stats = statSync(path);
-  if (!stats.isDirectory()) return stats.mtimeMs;
-  return Math.max(stats.mtimeMs, ...readdirSync(path).map((name) => newest(join(path, name))));
-}
-
-function isBuilt() {
-  const built = BUILT.map((file) => join(root, file));
-  if (!built.every((file) => existsSync(file))) return false;
-  const oldest = Math.min(...built.map((file) => statSync(file).mtimeMs));
-  return SOURCES.every((source) => newest(join(root, source)) <= oldest);
-}
 
 /** What a script of the sample ends with when a setting does not fit: it has said so. */
 const USAGE = 64;
@@ -128,11 +106,7 @@ function stopWithNpm(children) {
 
 async function main() {
   if (!existsSync(join(root, 'node_modules'))) throw new Error('Nothing is installed yet: run npm ci first.');
-  if (!isBuilt()) {
-    process.stdout.write('Building, which takes a moment ...\n');
-    await step('Building the library', 'scripts/build-lib.mjs');
-    await step('Building the sample', 'scripts/build-sample.mjs');
-  }
+  await ensureBuilt('sample');
   await step('Migrating the database', 'dist/migrate.js');
   const children = new Children();
   const ended = children.wait();

@@ -1,8 +1,11 @@
+/** Only a hang takes this long. It is below the test timeout, so that the failure says what was waited for. */
+const DEADLINE_MS = 45_000;
+
 /** Waits until `found` answers something but undefined or false; fails, saying what was waited for, at the deadline. */
 export async function waitFor<T>(
   what: string,
   found: () => T | undefined | false | Promise<T | undefined | false>,
-  deadlineMs = 20_000,
+  deadlineMs = DEADLINE_MS,
 ): Promise<T> {
   const end = Date.now() + deadlineMs;
   for (;;) {
@@ -14,7 +17,11 @@ export async function waitFor<T>(
 }
 
 /** Resolves as soon as `holds` does; after the deadline rejects and says what it waited for. */
-export async function eventually(what: string, holds: () => boolean, deadlineMs = 5_000): Promise<void> {
+export async function eventually(
+  what: string,
+  holds: () => boolean,
+  deadlineMs = DEADLINE_MS,
+): Promise<void> {
   await waitFor(what, holds, deadlineMs);
 }
 

@@ -1,0 +1,103 @@
+// npm run build: builds the library and the sample, or the targets that are named as arguments.
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join, relative } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { binOf, root, runNode } from './run.mjs';
+
+const LIB = ['lib', 'migrations', 'scripts/embed-sources.mjs', 'tsconfig.lib.json'];
+const COMMON = ['tsconfig.base.json', 'package-lock.json'];
+const STAMPS = join(root, 'build/stamps');
+
+/** What can be built. Every other target compiles against `lib`. */
+const TARGETS = {
+  lib: { title: 'the library', sources: [], output: 'dist/lib/index.js', build: buildLib },
+  sample: {
+    title: 'the sample',
+    sources: ['sample', 'tsconfig.build.json'],
+    output: 'dist/main.js',
+    build: () => node(binOf('@nestjs/cli', 'nest'), 'build'),
+  },
+  fixtures: {
+    title: 'the applications that tests start',
+    sources: ['test/support/apps'],
+    output: 'build/apps',
+    build: () => tsc('test/support/apps'),
+  },
+  faults: {
+    title: 'the application of the fault runs',
+    sources: ['test/faults', 'scripts/bundle-fault-app.mjs'],
+    output: 'build/faults/app',
+    build: () => tsc('test/faults/app').then(() => node('scripts/bundle-fault-app.mjs')),
+  },
+};
+
+async function node(...args) {
+  const { code, output } = await runNode(args, { capture: true });
+  if (code !== 0) throw new Error(`${output.trimEnd()}\nThe build failed.`);
+}
+
+function tsc(project, ...args) {
+  return node(binOf('typescript', 'tsc'), '-p', project, ...args);
+}
+
+/** Compiles into a new folder, so that removed files do not stay in the package and an error keeps the last build. */
+async function buildLib() {
+  const [target, fresh] = [join(root, 'dist/lib'), join(root, `dist/lib.new-${process.pid}`)];
+  await node('scripts/embed-sources.mjs');
+  try {
+    await tsc('tsconfig.lib.json', '--outDir', fresh, '--noEmitOnError');
+    rmSync(target, { recursive: true, force: true });
+    renameSync(fresh, target);
+  } finally {
+    rmSync(fresh, { recursive: true, force: true });
+  }
+}
+
+function filesOf(source) {
+  const path = join(root, source);
+  if (/\.(json|mjs)$/.test(source)) return [path];
+  return readdirSync(path, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile() && !entry.name.includes('.generated.'))
+    .map((entry) => join(entry.parentPath, entry.name));
+}
+
+function hashOf({ sources }) {
+  const hash = createHash('sha256');
+  for (const file of [...COMMON, ...LIB, ...sources].flatMap(filesOf).toSorted()) {
+    hash.update(relative(root, file)).update(readFileSync(file));
+  }
+  return hash.digest('hex');
+}
+
+async function build(names, { force }) {
+  for (const name of new Set(['lib', ...names])) {
+    const target = TARGETS[name];
+    if (target === undefined) {
+      throw new Error(`Unknown build target "${name}". Use one of: ${Object.keys(TARGETS).join(', ')}.`);
+    }
+    const [stamp, hash] = [join(STAMPS, name), hashOf(target)];
+    const isBuilt = existsSync(join(root, target.output)) && existsSync(stamp);
+    if (isBuilt && readFileSync(stamp, 'utf8') === hash && !(force && names.includes(name))) continue;
+    console.log(`Building ${target.title} ...`);
+    rmSync(stamp, { force: true });
+    await target.build();
+    mkdirSync(STAMPS, { recursive: true });
+    writeFileSync(stamp, hash);
+  }
+}
+
+/** Builds the library and the named targets, unless their sources are unchanged since the last build. */
+export function ensureBuilt(...names) {
+  return build(names, { force: false });
+}
+
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  const names = process.argv.slice(2);
+  try {
+    await build(names.length > 0 ? names : ['lib', 'sample'], { force: true });
+  } catch (error) {
+    console.error(error.message);
+    process.exitCode = 1;
+  }
+}
