@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
 import { type PrivateServer, privateServer } from './private-server.js';
 import { freePorts } from './private-redis.js';
@@ -15,6 +15,8 @@ const BIN = process.env['KINETIS_TEST_RABBITMQ_BIN'] ?? '/usr/lib/rabbitmq/bin';
 export interface PrivateRabbitmq extends PrivateServer {
   readonly url: URL;
   readonly control: Control;
+  /** The variables with which a plain `rabbitmqctl` reaches this server. */
+  readonly environment: Readonly<Record<string, string>>;
 }
 
 interface Ports {
@@ -28,6 +30,11 @@ interface Ports {
  * rabbitmq.conf.
  */
 export async function newPrivateRabbitmq(settings: readonly string[] = []): Promise<PrivateRabbitmq> {
+  if (!existsSync(join(BIN, 'rabbitmq-server'))) {
+    throw new Error(
+      `This test needs rabbitmq-server in ${BIN}. Install it, or set KINETIS_TEST_RABBITMQ_BIN.`,
+    );
+  }
   const [amqp = 0, distribution = 0, epmd = 0] = await freePorts(3);
   const folder = temporaryFolder();
   const environment = environmentOf(folder.path, { amqp, distribution, epmd });
@@ -49,6 +56,7 @@ export async function newPrivateRabbitmq(settings: readonly string[] = []): Prom
   return {
     ...server,
     url: new URL(`amqp://guest:guest@127.0.0.1:${amqp}`),
+    environment: { ...environment, PATH: `${BIN}${delimiter}${process.env['PATH']}` },
     async control(...args) {
       const env = { ...process.env, ...environment };
       return (await promisify(execFile)(join(BIN, 'rabbitmqctl'), ['-q', ...args], { env })).stdout;

@@ -1,8 +1,7 @@
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { promisify } from 'node:util';
-
-const run = promisify(execFile);
+import { connect } from 'amqplib';
 
 /** Where the shared server of the tests is. */
 export function rabbitmqTestUrl(): URL {
@@ -12,8 +11,14 @@ export function rabbitmqTestUrl(): URL {
 /** Asks a server's own command; answers what it printed. */
 export type Control = (...args: readonly string[]) => Promise<string>;
 
-/** `rabbitmqctl` of the shared server. */
-export const rabbitmqctl: Control = async (...args) => (await run('rabbitmqctl', ['-q', ...args])).stdout;
+/**
+ * `rabbitmqctl` of the shared server. That program ignores the URL of the tests: it reaches the local node, or the node
+ * that KINETIS_TEST_RABBITMQ_NODE names. No command runs until that node is known to be the server behind the URL.
+ */
+export const rabbitmqctl: Control = async (...args) => {
+  if (!verified.has(target())) await evalOnTestServer('ok');
+  return run(...args);
+};
 
 /** A virtual host of a test's own. */
 export interface TestVhost {
@@ -27,8 +32,12 @@ export interface TestVhost {
 export async function newVhost(): Promise<TestVhost> {
   const name = `kinetis_test_${randomBytes(6).toString('hex')}`;
   const url = Object.assign(rabbitmqTestUrl(), { pathname: `/${name}` });
-  await rabbitmqctl('add_vhost', name);
-  await rabbitmqctl('set_permissions', '-p', name, decodeURIComponent(url.username), '.*', '.*', '.*');
+  const [vhost, user, all] = [name, decodeURIComponent(url.username) || 'guest', '.*'].map(binary);
+  // One call instead of three, because each call starts an Erlang VM.
+  await evalOnTestServer(
+    `ok = rabbit_vhost:add(${vhost}, ${user}), ` +
+      `ok = rabbit_auth_backend_internal:set_permissions(${user}, ${vhost}, ${all}, ${all}, ${all}, ${user})`,
+  );
   return {
     name,
     url,
@@ -36,4 +45,55 @@ export async function newVhost(): Promise<TestVhost> {
       await rabbitmqctl('delete_vhost', name);
     },
   };
+}
+
+/** The pairs of URL and node that were shown to be the same server. */
+const verified = new Set<string>();
+
+function target(): string {
+  return `${rabbitmqTestUrl().href} ${testNode()}`;
+}
+
+function testNode(): string {
+  return process.env['KINETIS_TEST_RABBITMQ_NODE'] ?? '';
+}
+
+/** Opens a connection with a random name to the URL, and evaluates the Erlang only on a node that has that connection. */
+async function evalOnTestServer(expression: string): Promise<void> {
+  const url = rabbitmqTestUrl();
+  const name = `kinetis test probe ${randomBytes(12).toString('hex')}`;
+  const probe = await connect(url.href, { clientProperties: { connection_name: name } });
+  probe.on('error', () => undefined);
+  const property = `{${binary('connection_name')}, longstr, ${binary(name)}}`;
+  const matches =
+    '[found || [{client_properties, P}] <- rabbit_networking:connection_info_all([client_properties]), ' +
+    `is_list(P), lists:member(${property}, P)]`;
+  const printed = await run(
+    'eval',
+    `case ${matches} of [] -> other_server; _ -> ${expression}, same_server end.`,
+  ).finally(() => probe.close().catch(() => undefined));
+  if (!printed.includes('same_server')) {
+    throw new Error(
+      `rabbitmqctl reaches ${testNode() || 'its default node'}, which is not the RabbitMQ at ${url.host}. Nothing was ` +
+        'changed. Set KINETIS_TEST_RABBITMQ_NODE to the node behind KINETIS_TEST_RABBITMQ_URL, such as rabbit@host.',
+    );
+  }
+  verified.add(target());
+}
+
+async function run(...args: readonly string[]): Promise<string> {
+  const node = testNode() === '' ? [] : ['-n', testNode()];
+  // One scheduler that does not spin takes a quarter less CPU time.
+  const env = { RABBITMQ_CTL_ERL_ARGS: '+S 1 +sbwt none +sbwtdcpu none +sbwtdio none', ...process.env };
+  try {
+    return (await promisify(execFile)('rabbitmqctl', ['-q', ...node, ...args], { env })).stdout;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+    throw new Error('The RabbitMQ tests need rabbitmqctl on the PATH.', { cause: error });
+  }
+}
+
+/** An Erlang binary written as bytes, which needs no quoting. */
+function binary(text: string): string {
+  return `<<${Buffer.from(text).join(',')}>>`;
 }
