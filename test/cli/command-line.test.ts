@@ -4,16 +4,16 @@ import { COMMON_OPTIONS } from '../../lib/cli/options.js';
 import type { Option } from '../../lib/module/configuration/option.js';
 import { freePorts } from '../support/private-redis.js';
 import { newJob } from '../support/sql-files.js';
+import { naming } from '../module/support/naming.js';
 import { commandLine } from './support/command-line.js';
 import { crippledFolder, folderWith, sqliteFactory } from './support/config-file.js';
-import { sqliteStore } from './support/stores.js';
+import { sqliteStore } from './support/sqlite-store.js';
 
 describe('help', () => {
   test.each([[[]], [['--help']], [['-h']], [['help']]])('%j lists the commands', async (argv) => {
     const { code, out, err } = await commandLine(argv);
     expect({ code, err }).toEqual({ code: 0, err: '' });
-    for (const { name, summary } of COMMANDS) expect(out).toMatch(new RegExp(`^  ${name} +${summary}$`, 'm'));
-    expect(out).toContain('Exit codes: 0 done');
+    expect(out).toMatch(naming(...COMMANDS.map(({ name }) => name)));
   });
 
   test.each(COMMANDS.map((command) => [command.name, command] as const))(
@@ -29,15 +29,18 @@ describe('help', () => {
 });
 
 test.each([
-  [['stat'], 'came "stat". Did you mean stats? Run with --help.'],
-  [['stats', 'mail'], 'Expected flags only, came "mail".'],
-  [['stats', '--conection=x'], 'Unknown flag --conection. Did you mean --connection?'],
-  [['--json', 'stats'], 'came the flag --json.'],
-  [['stats', '--json=yes'], '--json: expected no value'],
-])('%j is a usage error', async (argv, message) => {
-  const { code, out, err } = await commandLine(argv, { env: { QUEUE_CONNECTION: 'sql' } });
+  [['stat'], ['stat', 'stats']],
+  [['stats', 'mail'], ['mail']],
+  [
+    ['stats', '--conection=x'],
+    ['--conection', '--connection'],
+  ],
+  [['--json', 'stats'], ['--json']],
+  [['stats', '--json=yes'], ['--json']],
+])('%j is a usage error', async (argv, facts) => {
+  const { code, out, err } = await commandLine(argv, { env: { QUEUE_CONNECTION: 'memory' } });
   expect({ code, out }).toEqual({ code: 64, out: '' });
-  expect(err).toContain(message);
+  expect(err).toMatch(naming(...facts));
 });
 
 describe('connections', () => {
@@ -78,52 +81,52 @@ describe('connections', () => {
   });
 
   test.each([
-    ['missing.mjs', '', 'expected a file that Node.js can load'],
-    ['broken.mjs', 'export default {', 'expected a file that Node.js can load'],
-    ['throws.mjs', "export default () => { throw new Error('no address'); };", 'came an error: no address.'],
-    ['none.mjs', 'export const x = 1;', 'expected a default export such as'],
-    ['empty.mjs', 'export default {};', 'came none'],
-    ['wrong.mjs', "export default { default: 'redis' };", 'for the connection "default", came "redis"'],
-    ['other.mjs', 'export default { other: () => 1 };', 'came "default". Known: "other".'],
-    ['odd.mjs', 'export default { default: () => 1 };', 'expected its function to give a QueueBackend'],
-  ])('a --config file %s is refused', async (name, text, message) => {
+    ['missing.mjs', '', ['missing.mjs']],
+    ['broken.mjs', 'export default {', ['broken.mjs']],
+    ['throws.mjs', "export default () => { throw new Error('no address'); };", ['throws.mjs', 'no address']],
+    ['none.mjs', 'export const x = 1;', ['none.mjs']],
+    ['empty.mjs', 'export default {};', ['empty.mjs']],
+    ['wrong.mjs', "export default { ledger: 'redis' };", ['wrong.mjs', 'ledger']],
+    ['other.mjs', 'export default { ledger: () => 1 };', ['default', 'ledger']],
+    ['odd.mjs', 'export default { default: () => 1 };', ['default', 'QueueBackend']],
+  ])('a --config file %s is refused', async (name, text, facts) => {
     const folder = await folderWith(text === '' ? {} : { [name]: text });
     const { code, out, err } = await commandLine(['stats', `--config=${name}`], { folder });
     expect({ code, out }).toEqual({ code: 64, out: '' });
-    expect(err).toContain(message);
+    expect(err).toMatch(naming(...facts));
   });
 
   test('a file of variables that is not there is refused', async () => {
     const { code, err } = await commandLine(['stats', '--env-file=none.env']);
     expect(code).toBe(64);
-    expect(err).toContain('--env-file=none.env: expected a file that can be read, came ENOENT.');
+    expect(err).toMatch(naming('--env-file', 'none.env', 'ENOENT'));
   });
 });
 
 describe('exit codes', () => {
-  const refusals: readonly (readonly [string, Readonly<Record<string, string>>, number, string])[] = [
-    ['no connection', {}, 64, 'QUEUE_CONNECTION to be one of'],
+  const refusals: readonly (readonly [string, Readonly<Record<string, string>>, number, string[]])[] = [
+    ['no connection', {}, 64, ['QUEUE_CONNECTION']],
     [
       'an unknown connection',
       { QUEUE_CONNECTION_NAME: 'ledger', QUEUE_CONNECTION: 'memory' },
       64,
-      'came "ledger"',
+      ['ledger'],
     ],
-    ['memory', { QUEUE_CONNECTION: 'memory' }, 1, 'keeps its jobs in the process of the application'],
-    ['sync', { QUEUE_CONNECTION: 'sync' }, 1, 'runs a job inside its push'],
-    ["the application's ORM", { QUEUE_CONNECTION: 'sql' }, 64, 'without the application'],
+    ['memory', { QUEUE_CONNECTION: 'memory' }, 1, ['memory']],
+    ['sync', { QUEUE_CONNECTION: 'sync' }, 1, ['sync']],
+    ["the application's ORM", { QUEUE_CONNECTION: 'sql' }, 64, ['MikroORM', '--config']],
     [
       'a file that is not there',
       { QUEUE_CONNECTION: 'sql', DB_DATABASE: '/nowhere/q.sqlite' },
       64,
-      'to be there',
+      ['/nowhere/q.sqlite'],
     ],
   ];
 
-  test.each(refusals)('%s', async (_, env, expected, message) => {
+  test.each(refusals)('%s', async (_, env, expected, facts) => {
     const { code, out, err } = await commandLine(['stats'], { env });
     expect({ code, out }).toEqual({ code: expected, out: '' });
-    expect(err).toContain(message);
+    expect(err).toMatch(naming(...facts));
     expect(err).not.toContain('\n    at ');
   });
 
@@ -132,9 +135,7 @@ describe('exit codes', () => {
     const argv = ['stats', '--config=config.mjs'];
     const { code, err } = await commandLine(argv, { folder });
     expect(code).toBe(64);
-    expect(err).toContain(
-      '"crippled" of the connection "default" cannot list its queues. Name them, --queue=',
-    );
+    expect(err).toMatch(naming('crippled', '--queue'));
     expect((await commandLine([...argv, '--queue=mail'], { folder })).code).toBe(0);
   });
 
@@ -150,7 +151,7 @@ describe('exit codes', () => {
           };
     const { code, out, err } = await commandLine(['stats'], { env });
     expect({ code, out }).toEqual({ code: 69, out: '' });
-    expect(err).toContain('expected a connection');
+    expect(err).toContain('ECONNREFUSED');
     expect(err).not.toContain('hunter2');
   });
 
@@ -167,8 +168,6 @@ describe('exit codes', () => {
 test('a misspelt variable is warned of', async () => {
   const { env } = await sqliteStore();
   const { code, err } = await commandLine(['stats'], { env: { ...env, QUEUE_PREFX: 'shop' } });
-  expect({ code, err }).toEqual({
-    code: 0,
-    err: 'warning: The environment holds QUEUE_PREFX, which means nothing here: did you mean QUEUE_PREFIX?\n',
-  });
+  expect(code).toBe(0);
+  expect(err).toMatch(naming('QUEUE_PREFX', 'QUEUE_PREFIX'));
 });

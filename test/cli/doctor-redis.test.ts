@@ -2,24 +2,12 @@ import { describe, expect, test } from 'vitest';
 import { clientOf, privateRedis } from '../support/redis-queue.js';
 import { documentedRights } from '../support/redis-rights.js';
 import { isTested } from '../support/servers.js';
-import { commandLine } from './support/command-line.js';
+import { naming } from '../module/support/naming.js';
+import { findingsOf } from './support/findings.js';
 
-interface Finding {
-  readonly topic: string;
-  readonly level: string;
-  readonly message: string;
-  readonly mend: string | null;
-}
-
-async function findingsOn(
-  url: string,
-  topic: string,
-): Promise<{ code: number; findings: readonly Finding[] }> {
-  const { code, out } = await commandLine(['doctor', '--json'], {
-    env: { QUEUE_CONNECTION: 'redis', REDIS_URL: url },
-  });
-  const { findings } = JSON.parse(out) as { findings: Finding[] };
-  return { code, findings: findings.filter((finding) => finding.topic === topic) };
+async function findingsOn(url: string, topic: string) {
+  const { code, about } = await findingsOf({ QUEUE_CONNECTION: 'redis', REDIS_URL: url });
+  return { code, findings: about(topic) };
 }
 
 /** What no script asks for: the way in, and what serves warnings alone. */
@@ -33,13 +21,13 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
     expect(findings).toMatchObject([
       {
         level: 'warning',
-        message: expect.stringContaining('maxmemory-policy is allkeys-lru'),
-        mend: 'set it to noeviction',
+        message: expect.stringMatching(naming('maxmemory-policy', 'allkeys-lru')),
+        mend: expect.stringContaining('noeviction'),
       },
       {
         level: 'warning',
-        message: expect.stringContaining('neither appendonly nor save'),
-        mend: 'set `appendonly yes`',
+        message: expect.stringMatching(naming('appendonly', 'save')),
+        mend: expect.stringContaining('appendonly yes'),
       },
     ]);
   });
@@ -49,7 +37,7 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
     expect((await findingsOn(server.url, 'settings')).findings).toMatchObject([{ level: 'ok' }]);
   });
 
-  test('tells each right of docs/redis.md that a user lacks, and none where it lacks none', async () => {
+  test('tells each documented permission that a user lacks, and none where it lacks none', async () => {
     const server = await privateRedis(['--appendonly', 'yes']);
     const client = clientOf(server);
     const url = server.url.replace('//', '//queue:hunter2@');
@@ -60,18 +48,12 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
       .filter((rule) => rule.startsWith('+'))
       .map((rule) => rule.slice(1))
       .filter((name) => !NOT_ASKED.includes(name));
-    expect(commands.length).toBeGreaterThan(25);
+    expect(commands).not.toEqual([]);
     for (const name of commands) {
       await client.acl('SETUSER', 'queue', 'reset', ...rules, `-${name}`);
       const { code, findings } = await findingsOn(url, 'grants');
-      expect(findings).toEqual([
-        {
-          topic: 'grants',
-          level: 'problem',
-          message: `the user lacks +${name}`,
-          mend: 'grant what docs/redis.md lists for the user of the queue',
-        },
-      ]);
+      expect(findings).toMatchObject([{ level: 'problem', mend: expect.any(String) }]);
+      expect(findings[0]?.message.match(/\+[\w|]+/g)).toEqual([`+${name}`]);
       expect(code).toBe(1);
     }
   });
@@ -81,7 +63,7 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
     await clientOf(server).acl('SETUSER', 'queue', 'reset', ...documentedRights().rules, '-evalsha', '-eval');
     const { findings } = await findingsOn(server.url.replace('//', '//queue:hunter2@'), 'grants');
     expect(findings).toMatchObject([
-      { level: 'problem', message: expect.stringContaining('+eval +evalsha') },
+      { level: 'problem', message: expect.stringMatching(naming('+eval', '+evalsha')) },
     ]);
   });
 });

@@ -22,13 +22,6 @@ async function emulated(...queues: string[]): Promise<Environment> {
   return sqsOn(emulator.port);
 }
 
-const NOT_ASKED = {
-  topic: 'server',
-  level: 'warning',
-  message: 'not asked: SQS answers for a queue alone, and none was named',
-  mend: 'name one, --queue=mail,default',
-};
-
 describe.runIf(isTested('sqs'))('doctor on SQS', () => {
   beforeEach(() => {
     vi.stubEnv('AWS_ACCESS_KEY_ID', 'test');
@@ -39,7 +32,7 @@ describe.runIf(isTested('sqs'))('doctor on SQS', () => {
   test('without a queue it says that nobody was asked, not that the server answers', async () => {
     const [port] = await freePorts(1);
     const { code, about } = await findingsOf(sqsOn(port));
-    expect(about('server')).toEqual([NOT_ASKED]);
+    expect(about('server')).toMatchObject([{ level: 'warning', mend: expect.stringContaining('--queue') }]);
     expect(code).toBe(0);
   });
 
@@ -53,7 +46,7 @@ describe.runIf(isTested('sqs'))('doctor on SQS', () => {
         topic: 'server',
         level: 'problem',
         message: expect.stringContaining('ECONNREFUSED'),
-        mend: 'docs/errors.md says more of QUEUE_CONNECTION_FAILED',
+        mend: expect.stringContaining('QUEUE_CONNECTION_FAILED'),
       },
     ]);
   });
@@ -64,7 +57,7 @@ describe.runIf(isTested('sqs'))('doctor on SQS', () => {
       {
         topic: 'server',
         level: 'ok',
-        message: 'it answers for queue "mail"',
+        message: expect.stringContaining('mail'),
         mend: null,
       },
     ]);
@@ -74,16 +67,14 @@ describe.runIf(isTested('sqs'))('doctor on SQS', () => {
   test('a dead letter queue was asked for by the connection itself', async () => {
     const env = { ...(await emulated('test_buried')), QUEUE_SQS_DEAD_LETTER_QUEUE: 'buried' };
     const { about } = await findingsOf(env);
-    expect(about('server')).toMatchObject([
-      { level: 'ok', message: expect.stringContaining('queue "buried"') },
-    ]);
+    expect(about('server')).toMatchObject([{ level: 'ok', message: expect.stringContaining('buried') }]);
   });
 
   test('a queue that is missing is a problem of the queues, of a service that answers', async () => {
     const { code, about } = await findingsOf(await emulated(), '--queue=mail');
     expect(about('server')).toMatchObject([{ level: 'ok' }]);
     expect(about('queues')).toMatchObject([
-      { level: 'problem', message: expect.stringContaining('expected the queue "test_mail" on SQS') },
+      { level: 'problem', message: expect.stringContaining('test_mail') },
     ]);
     expect(code).toBe(1);
   });

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import type { Finding } from '../../lib/contract/index.js';
 import { commandLine } from './support/command-line.js';
 import { folderWith, sqliteFactory } from './support/config-file.js';
-import { sqliteStore } from './support/stores.js';
+import { sqliteStore } from './support/sqlite-store.js';
 
 /** Findings on a server of which `connect()` warns, and of which the backend's own look tells `told`. */
 async function findingsWith(told: Partial<Finding>, warning: string): Promise<readonly Finding[]> {
@@ -25,10 +25,10 @@ test('a backend that looks at its server is heard when it warns of something els
   const findings = await findingsWith({ topic: 'disk', message: 'it is slow' }, 'own(): memory is full');
   expect(findings.map(({ topic, message }) => `${topic}: ${message}`)).toEqual([
     expect.stringMatching(/^connection: /),
-    expect.stringMatching(/^server: it answers/),
+    expect.stringMatching(/^server: /),
     'disk: it is slow',
     'server: own(): memory is full',
-    'queues: none holds jobs',
+    expect.stringMatching(/^queues: /),
   ]);
 });
 

@@ -3,22 +3,11 @@ import { COMMANDS } from '../../lib/cli/commands.js';
 import { encodeBody, keepsFailedJobs, type NewJob, type QueueBackend } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
 import { freePorts } from '../support/private-redis.js';
-import { newJob } from '../support/redis-queue.js';
-import { isTested } from '../support/servers.js';
-import { commandLine } from './support/command-line.js';
-import { rabbitmqStore, sqsStore } from './support/brokers.js';
-import { sqliteStore, type Store, STORES } from './support/stores.js';
-import { Transcript } from './support/transcript.js';
-
-/**
- * Every command on every backend, with what it printed: `KINETIS_TRANSCRIPT=1 npx vitest run test/cli/every-command.test.ts`
- * prints it all, and test/cli/transcripts/ keeps it.
- */
-const BACKENDS: readonly (readonly [name: string, open: () => Promise<Store>])[] = [
-  ...STORES.map(([name, open]) => [name, () => open()] as const),
-  ...(isTested('rabbitmq') ? [['rabbitmq', rabbitmqStore] as const] : []),
-  ...(isTested('sqs') ? [['sqs', () => sqsStore('mail', 'reports', 'imports')] as const] : []),
-];
+import { newJob } from '../support/new-job.js';
+import { commandLine, jsonOf } from './support/command-line.js';
+import { BROKERS } from './support/brokers.js';
+import { sqliteStore, type Store } from './support/sqlite-store.js';
+import { STORES } from './support/stores.js';
 
 /** Jobs that can be told apart, the same at each run. */
 function reportJob(n: number): NewJob {
@@ -54,58 +43,88 @@ async function giveUp(backend: QueueBackend, ...jobs: readonly NewJob[]): Promis
 }
 
 const COUNTED = '--queue=imports,mail,reports';
-const SECOND = reportJob(2).id;
+const [SECOND, THIRD] = [reportJob(2).id, reportJob(3).id];
 
-async function everyCommand({ backend, env }: Store): Promise<Transcript> {
-  const ledger = await sqliteStore('ledger');
-  const told = new Transcript({ ...ledger.env, ...env, QUEUE_CONNECTIONS: 'default,ledger' });
-  await giveUp(backend, reportJob(1), reportJob(2), reportJob(3));
-  await backend.store([newJob(), newJob(), newJob({ delaySeconds: 600 }), newJob({ queue: 'imports' })]);
-  await waitFor('the jobs to be counted', async () => (await backend.count('imports')).ready === 1);
+test.each([...STORES, ...BROKERS])(
+  'every command does its work on %s, or exits with 1 if it cannot',
+  async (name, open) => {
+    const store = await open();
+    const { backend } = store;
+    const env = { ...(await sqliteStore('ledger')).env, ...store.env, QUEUE_CONNECTIONS: 'default,ledger' };
+    const isBroker = name === 'rabbitmq' || name === 'sqs';
+    const isSqs = name === 'sqs';
+    await giveUp(backend, reportJob(1), reportJob(2), reportJob(3));
+    await backend.store([newJob(), newJob(), newJob({ delaySeconds: 600 }), newJob({ queue: 'imports' })]);
+    await waitFor('the jobs to be counted', async () => (await backend.count('imports')).ready === 1);
 
-  await told.run('stats');
-  await told.run(`stats ${COUNTED}`);
-  await told.run('stats --queue=mail --watch --rounds=2 --interval=0.05');
-  await told.run('pause --queue=imports');
-  await told.run(`doctor ${COUNTED} --observe=0.05`);
-  await told.run('resume --queue=imports');
+    const lines: string[] = [];
+    const run = async (line: string, code: number, json?: object): Promise<void> => {
+      lines.push(line);
+      expect(await jsonOf(line.split(' '), { env }), line).toMatchObject({ code, json });
+    };
+    const runUnless = (isRefused: boolean, line: string, code: number, json?: object): Promise<void> =>
+      isRefused ? run(line, 1) : run(line, code, json);
 
-  await told.run('failed list');
-  await told.run('failed list --queue=reports');
-  await told.run(`failed show --queue=reports --id=${SECOND}`);
-  await told.run(`failed retry --queue=reports --id=${SECOND}`);
-  await told.run(`failed forget --queue=reports --id=${reportJob(3).id}`);
-  await told.run('failed forget --queue=reports --id=none');
-  await told.run('failed retry --queue=reports --all');
-  await giveUp(backend, reportJob(4));
-  await told.run('failed flush --queue=reports');
-  await told.run('failed flush --queue=reports --force');
+    const total = {
+      ready: 3,
+      delayed: 1,
+      reserved: name === 'rabbitmq' ? null : 0,
+      failed: isSqs ? null : 3,
+    };
+    await (isBroker ? run('stats', 64) : run('stats', 0, { total }));
+    await run(`stats ${COUNTED}`, 0, { total });
+    const watched = await commandLine(['stats', COUNTED, '--watch', '--rounds=2', '--interval=0.01'], {
+      env,
+    });
+    expect(watched.code).toBe(0);
+    expect(watched.out).toMatch(/^mail +2 +1 /m);
+    expect(watched.out).not.toMatch(/null|undefined|NaN/);
 
-  await told.run('clear --queue=imports');
-  await told.run('clear --queue=imports --force');
-  await told.run('move --from=default --to=ledger --queue=mail');
-  await told.run('stats --connection=ledger');
-  await told.run('migrate --check');
-  await told.run('migrate');
+    await runUnless(isBroker, 'pause --queue=imports', 0, { paused: ['imports'] });
+    // A broker does not know the age of a job, so any job that no worker takes is a problem.
+    const finding = expect.objectContaining({
+      topic: 'queue imports',
+      level: isBroker ? 'problem' : 'warning',
+    });
+    await run(`doctor ${COUNTED} --waited=3600 --observe=0.01`, isBroker ? 1 : 0, {
+      findings: expect.arrayContaining([finding]),
+    });
+    await runUnless(isBroker, 'resume --queue=imports', 0, { resumed: ['imports'] });
 
-  await told.run('stats --queue=no.name');
-  await told.run('stats --connection=other');
-  await told.run('failed retry');
-  await told.run('move --from=default --to=default');
-  return told;
-}
+    const ids = isBroker ? [reportJob(1).id, SECOND, THIRD] : [THIRD, SECOND, reportJob(1).id];
+    const jobs = ids.map((id) => ({ id, class: 'BuildReport', attempts: 1, cause: 'exhausted' }));
+    await (name === 'rabbitmq' ? run('failed list', 64) : runUnless(isSqs, 'failed list', 0, { jobs }));
+    const failed = (line: string, code: number, json?: object) =>
+      runUnless(isSqs, `failed ${line} --queue=reports`, code, json);
+    await failed('list', 0, { jobs });
+    await failed(`show --id=${SECOND}`, 0, {
+      jobs: [{ id: SECOND, argumentBytes: { month: 9, apiKey: 11 } }],
+    });
+    await failed(`retry --id=${SECOND}`, 0, { jobs: [{ id: SECOND, outcome: 'retried' }] });
+    await failed(`forget --id=${THIRD}`, 0, { jobs: [{ id: THIRD, forgotten: true }] });
+    await failed('forget --id=none', 1, { jobs: [{ id: 'none', forgotten: false }] });
+    await failed('retry --all', 0, { retried: 1, duplicates: 0 });
+    await giveUp(backend, reportJob(4));
+    await failed('flush', 1);
+    await failed('flush --force', 0, { flushed: 1 });
 
-test.each(BACKENDS)('every command on %s prints what is kept of it', async (name, open) => {
-  const store = await open();
-  const told = await everyCommand(store);
-  if (process.env['KINETIS_TRANSCRIPT'] === '1')
-    process.stdout.write(`\n===== ${name} =====\n\n${told.text}`);
-  await expect(told.text).toMatchFileSnapshot(`transcripts/${name}.txt`);
-  const used = new Set(
-    COMMANDS.map((command) => command.name).filter((each) => told.text.includes(`queue ${each}`)),
-  );
-  expect([...used].sort()).toEqual(COMMANDS.map((command) => command.name).sort());
-});
+    await run('clear --queue=imports', 1);
+    await runUnless(isSqs, 'clear --queue=imports --force', 0, {
+      cleared: [{ queue: 'imports', removed: 1 }],
+    });
+    // A broker cannot list its delayed jobs, so they stay.
+    const delayed = isBroker ? 0 : 1;
+    await run('move --from=default --to=ledger --queue=mail', 0, {
+      queues: [{ moved: 2 + delayed, delayed }],
+    });
+    await run('stats --connection=ledger', 0, { total: { ready: 2, delayed } });
+    const hasNoTables = isBroker || name === 'redis';
+    await runUnless(hasNoTables, 'migrate --check', 0, { isCurrent: true });
+    await runUnless(hasNoTables, 'migrate', 0, { connection: 'default' });
+
+    expect(COMMANDS.filter((command) => !lines.some((line) => line.startsWith(command.name)))).toEqual([]);
+  },
+);
 
 /** How each kind of server is described, at a port of this machine. */
 const NOT_REACHED: readonly (readonly [name: string, env: (port: number) => Store['env']])[] = [

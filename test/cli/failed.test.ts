@@ -1,14 +1,14 @@
 import { describe, expect, test } from 'vitest';
 import { encodeBody, type NewJob } from '../../lib/contract/index.js';
-import { newJob } from '../support/redis-queue.js';
-import { commandLine } from './support/command-line.js';
+import { newJob } from '../support/new-job.js';
+import { naming } from '../module/support/naming.js';
+import { commandLine, jsonOf } from './support/command-line.js';
 import { crippledFolder } from './support/config-file.js';
 import { failJob } from './support/fail-job.js';
-import { sqliteStore, STORES } from './support/stores.js';
+import { sqliteStore } from './support/sqlite-store.js';
+import { STORES } from './support/stores.js';
 
 const SECRET = 'hunter2-in-the-payload';
-
-const withoutTimes = (text: string): string => text.replaceAll(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, '<time>');
 
 /** A job of a known id, with a secret among its arguments. */
 function mailJob(n: number, queue = 'mail', uniqueKey: string | null = null): NewJob {
@@ -36,12 +36,13 @@ describe.each(STORES)('on %s', (_, open) => {
     await failJob(backend, mailJob(2, 'reports'), 'a long text '.repeat(9));
     const { code, out, err } = await commandLine(['failed', 'list'], { env });
     expect({ code, err }).toEqual({ code: 0, err: '' });
-    expect(withoutTimes(out)).toMatchInlineSnapshot(`
-      "id                                queue    class     attempts  failed at                 cause      error
-      00000000000000000000000000000002  reports  SendMail         1  <time>  exhausted  TemplateError: a long text a long text a long text a long t…
-      00000000000000000000000000000001  mail     SendMail         1  <time>  exhausted  TemplateError: no such template
-      "
-    `);
+    const [, ...rows] = out.trimEnd().split('\n');
+    expect(rows).toEqual([
+      expect.stringMatching(naming(mailJob(2).id, 'reports', 'SendMail', 'exhausted', 'a long text')),
+      expect.stringMatching(naming(ID, 'mail', 'SendMail', 'TemplateError', 'no such template')),
+    ]);
+    expect(out).not.toContain('a long text '.repeat(8));
+    expect(out).not.toContain(SECRET);
     const one = await commandLine(['failed', 'list', '--queue=reports', '--json'], { env });
     expect(one.out).not.toContain(SECRET);
     expect(JSON.parse(one.out)).toMatchObject({
@@ -54,7 +55,7 @@ describe.each(STORES)('on %s', (_, open) => {
     const { env, backend } = await open();
     for (const n of [1, 2, 3]) await failJob(backend, mailJob(n));
     const first = await commandLine(['failed', 'list', '--limit=2'], { env });
-    const cursor = /^more: (--cursor=\S+)\n$/.exec(first.err)?.[1] ?? '';
+    const cursor = /--cursor=\S+/.exec(first.err)?.[0] ?? '';
     const second = await commandLine(['failed', 'list', '--limit=2', cursor, '--json'], { env });
     expect(JSON.parse(second.out)).toMatchObject({ jobs: [{ id: ID }], cursor: null });
   });
@@ -64,30 +65,31 @@ describe.each(STORES)('on %s', (_, open) => {
     await failJob(backend, mailJob(1));
     const { code, out, err } = await commandLine(['failed', 'show', `--id=${ID}`], { env });
     expect({ code, err }).toEqual({ code: 0, err: '' });
-    expect(out.replace(/(failedAt: +).*/, '$1<time>')).toMatchInlineSnapshot(`
-      "id:            00000000000000000000000000000001
-      queue:         mail
-      class:         SendMail
-      attempts:      1
-      maxAttempts:   3
-      priority:      0
-      pushedAt:      2026-01-02T03:04:05.678Z
-      failedAt:      <time>
-      cause:         exhausted
-      error:         TemplateError
-      message:       no such template
-      stack:         –
-      metadata:      {
-                       "tenant": "acme"
-                     }
-      bodyBytes:     219
-      argumentBytes: {
-                       "to": 17,
-                       "token": 24
-                     }
-
-      "
-    `);
+    expect(out).toMatch(naming(ID, 'SendMail', 'TemplateError', 'no such template', 'acme', 'token', 24));
+    expect(out).not.toContain(SECRET);
+    const shown = await jsonOf(['failed', 'show', `--id=${ID}`], { env });
+    expect(shown.json).toMatchObject({
+      jobs: [
+        {
+          id: ID,
+          queue: 'mail',
+          class: 'SendMail',
+          attempts: 1,
+          maxAttempts: 3,
+          priority: 0,
+          pushedAt: '2026-01-02T03:04:05.678Z',
+          failedAt: expect.any(String),
+          cause: 'exhausted',
+          error: 'TemplateError',
+          message: 'no such template',
+          stack: null,
+          metadata: { tenant: 'acme' },
+          bodyBytes: 219,
+          argumentBytes: { to: 17, token: 24 },
+        },
+      ],
+    });
+    expect(JSON.stringify(shown.json)).not.toContain(SECRET);
     const all = await commandLine(['failed', 'show', `--id=${ID}`, '--show-args', '--json'], { env });
     expect(JSON.parse(all.out)).toMatchObject({ jobs: [{ args: { to: 'ada@example.com', token: SECRET } }] });
   });
@@ -99,12 +101,16 @@ describe.each(STORES)('on %s', (_, open) => {
     await failJob(backend, mailJob(2, 'mail', key));
     await backend.store([mailJob(3, 'mail', key)]);
     const ok = await commandLine(['failed', 'retry', `--id=${ID}`], { env });
-    expect(ok).toEqual({ code: 0, out: `${ID}: went back to its queue\n`, err: '' });
-    const not = await commandLine(['failed', 'retry', `--id=${mailJob(2).id},none`], { env });
-    expect(not.code).toBe(1);
-    expect(not.out).toBe(
-      `${mailJob(2).id}: stays: another job holds its unique key\nnone: no such failed job\n`,
-    );
+    expect(ok).toEqual({ code: 0, out: expect.stringContaining(ID), err: '' });
+    expect(await jsonOf(['failed', 'retry', `--id=${mailJob(2).id},none`], { env })).toEqual({
+      code: 1,
+      json: {
+        jobs: [
+          { id: mailJob(2).id, outcome: 'duplicate' },
+          { id: 'none', outcome: 'missing' },
+        ],
+      },
+    });
     expect(await backend.count('mail')).toMatchObject({ ready: 2, failed: 1 });
   });
 
@@ -112,17 +118,20 @@ describe.each(STORES)('on %s', (_, open) => {
     const { env, backend } = await open();
     for (const n of [1, 2, 3]) await failJob(backend, mailJob(n, n < 3 ? 'mail' : 'reports'));
     const some = await commandLine(['failed', 'retry', '--all', '--queue=mail'], { env });
-    expect(some).toEqual({ code: 0, out: '2 jobs went back\n', err: '' });
+    expect(some).toMatchObject({ code: 0, out: expect.stringMatching(naming(2)) });
     expect(await backend.count('mail')).toMatchObject({ ready: 2, failed: 0 });
-    expect((await commandLine(['failed', 'retry', '--all'], { env })).out).toBe('1 job went back\n');
+    expect((await jsonOf(['failed', 'retry', '--all'], { env })).json).toEqual({ retried: 1, duplicates: 0 });
   });
 
   test('failed forget deletes by id', async () => {
     const { env, backend } = await open();
     await failJob(backend, mailJob(1));
     const { code, out } = await commandLine(['failed', 'forget', `--id=${ID}`, '--id=none'], { env });
-    expect({ code, out }).toEqual({ code: 1, out: `${ID}: deleted\nnone: no such failed job\n` });
-    expect((await commandLine(['failed', 'list'], { env })).out).toBe('no failed jobs\n');
+    expect({ code, out }).toEqual({ code: 1, out: expect.stringMatching(naming(ID, 'none')) });
+    expect(await commandLine(['failed', 'list'], { env })).toMatchObject({
+      code: 0,
+      out: expect.not.stringContaining(ID),
+    });
   });
 
   test('failed flush deletes all with --force, and nothing without', async () => {
@@ -130,12 +139,10 @@ describe.each(STORES)('on %s', (_, open) => {
     for (const n of [1, 2, 3]) await failJob(backend, mailJob(n, n < 3 ? 'mail' : 'reports'));
     const refused = await commandLine(['failed', 'flush', '--queue=mail'], { env });
     expect({ code: refused.code, out: refused.out }).toEqual({ code: 1, out: '' });
-    expect(refused.err).toBe(
-      'failed flush: expected --force, came none: it would delete the failed jobs of "mail" for good. Nothing was changed.\n',
-    );
+    expect(refused.err).toMatch(naming('--force', 'mail'));
     expect((await backend.count('mail')).failed).toBe(2);
     const some = await commandLine(['failed', 'flush', '--queue=mail', '--force'], { env });
-    expect(some).toEqual({ code: 0, out: 'deleted 2 jobs\n', err: '' });
+    expect(some).toMatchObject({ code: 0, out: expect.stringMatching(naming(2)) });
     const rest = await commandLine(['failed', 'flush', '--force', '--json'], { env });
     expect(JSON.parse(rest.out)).toEqual({ connection: 'default', flushed: 1 });
   });
@@ -145,7 +152,10 @@ test('bytes that do not decode are shown as such, and themselves only with --sho
   const { env, backend } = await sqliteStore();
   await failJob(backend, { ...mailJob(1), body: `not JSON, ${SECRET}` });
   const { out } = await commandLine(['failed', 'show', `--id=${ID}`], { env });
-  expect(out).toMatch(/^class: +–$/m);
+  expect(out).toContain(ID);
+  expect((await jsonOf(['failed', 'show', `--id=${ID}`], { env })).json).toMatchObject({
+    jobs: [{ class: null }],
+  });
   expect(out).not.toContain(SECRET);
   const all = await commandLine(['failed', 'show', `--id=${ID}`, '--show-args'], { env });
   expect(all.out).toContain(`not JSON, ${SECRET}`);
@@ -160,29 +170,41 @@ test('an error that would steer the terminal is shown without its power', async 
 
 test('an id that is not there is named, and ends failed show with 1', async () => {
   const { env } = await sqliteStore();
-  expect(await commandLine(['failed', 'show', '--id=none'], { env })).toEqual({
+  expect(await commandLine(['failed', 'show', '--id=4711'], { env })).toEqual({
     code: 1,
     out: '',
-    err: 'none: no such failed job\n',
+    err: expect.stringContaining('4711'),
   });
 });
 
 test.each([
-  [['failed'], 'failed: expected one of list, show, retry, forget, flush, came nothing.'],
-  [['failed', 'lst'], 'came "lst". Did you mean list?'],
-  [['failed', 'show'], '--id: expected the id of a failed job, came nothing.'],
-  [['failed', 'forget'], '--id: expected the id of a failed job, came nothing.'],
-  [['failed', 'retry'], 'failed retry: expected --id=… or --all, came neither.'],
-  [['failed', 'retry', '--id=1', '--all'], 'failed retry: expected --id=… or --all, came both.'],
-  [['failed', 'retry', '--id=1', '--queue=a,b'], '--queue: expected one queue beside --id'],
-  [['failed', 'list', '--cursor=1', '--queue=a,b'], '--cursor: expected one queue beside it'],
-  [['failed', 'list', '--cursor=x'], 'cursor: expected the cursor of an earlier page'],
-  [['failed', 'list', '--limit=0'], '--limit: expected an integer of 1 or more'],
-])('%j is a usage error', async (argv, message) => {
+  [['failed'], ['list', 'show', 'retry', 'forget', 'flush']],
+  [
+    ['failed', 'lst'],
+    ['lst', 'list'],
+  ],
+  [['failed', 'show'], ['--id']],
+  [['failed', 'forget'], ['--id']],
+  [
+    ['failed', 'retry'],
+    ['--id', '--all'],
+  ],
+  [
+    ['failed', 'retry', '--id=1', '--all'],
+    ['--id', '--all'],
+  ],
+  [
+    ['failed', 'retry', '--id=1', '--queue=a,b'],
+    ['--queue', '--id'],
+  ],
+  [['failed', 'list', '--cursor=1', '--queue=a,b'], ['--cursor']],
+  [['failed', 'list', '--cursor=x'], ['cursor']],
+  [['failed', 'list', '--limit=0'], ['--limit']],
+])('%j is a usage error', async (argv, facts) => {
   const { env } = await sqliteStore();
   const { code, out, err } = await commandLine(argv, { env });
   expect({ code, out }).toEqual({ code: 64, out: '' });
-  expect(err).toContain(message);
+  expect(err).toMatch(naming(...facts));
 });
 
 test.each([['list'], ['show', '--id=1'], ['retry', '--all'], ['forget', '--id=1'], ['flush', '--force']])(
@@ -191,7 +213,7 @@ test.each([['list'], ['show', '--id=1'], ['retry', '--all'], ['forget', '--id=1'
     const folder = await crippledFolder(await sqliteStore(), { failedJobs: 'no' });
     const { code, err } = await commandLine(['failed', ...argv, '--config=config.mjs'], { folder });
     expect(code).toBe(1);
-    expect(err).toContain('"crippled" of connection "default" keeps no failed jobs');
+    expect(err).toMatch(naming('crippled', 'default'));
   },
 );
 
@@ -208,8 +230,6 @@ test.each([
   const folder = await crippledFolder(store, { failedJobs: 'scan' });
   const { code, err } = await commandLine(['failed', ...argv, '--config=config.mjs'], { folder });
   expect(code).toBe(64);
-  expect(err).toMatch(
-    /^--queue: expected the name of a queue, came nothing: the backend "crippled".* Name it, --queue=/,
-  );
+  expect(err).toMatch(naming('--queue', 'crippled'));
   expect((await store.backend.count('mail')).failed).toBe(1);
 });

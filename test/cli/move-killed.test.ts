@@ -1,15 +1,15 @@
 import { expect, test } from 'vitest';
 import type { QueueBackend } from '../../lib/contract/index.js';
-import { waitFor } from '../support/eventually.js';
-import { idOf, newJob } from '../support/redis-queue.js';
+import { idOf, newJob } from '../support/new-job.js';
 import { isTested } from '../support/servers.js';
+import { openOrm } from '../support/sql-files.js';
 import { folderWith } from './support/config-file.js';
 import { kinetisQueue } from './support/kinetis-queue.js';
-import { redisStore, sqliteStore } from './support/stores.js';
+import { sqliteStore } from './support/sqlite-store.js';
+import { redisStore } from './support/stores.js';
 
 /** Jobs that the mover takes at a time. */
 const STEP = 100;
-const LEASE_SECONDS = 2;
 
 /** The ids of all jobs of a queue, taken as a worker takes them. */
 async function drained(backend: QueueBackend): Promise<string[]> {
@@ -33,7 +33,7 @@ function killsIn(step: number): string {
   return Object.create(backend, { settle: { value: settle } });`;
 }
 
-const move = ['move', '--from=default', '--to=target'];
+const move = ['move', '--from=default', '--to=target', '--json'];
 
 interface Killed {
   readonly jobs: number;
@@ -42,7 +42,7 @@ interface Killed {
   readonly target?: string;
 }
 
-/** Moves from SQLite to Redis, kills the mover in a step, and starts it again when the leases of that step have ended. */
+/** Moves from SQLite to Redis, kills the mover in a step, expires the leases of that step, and starts it again. */
 async function killedAndAgain({ jobs: count, killedIn, target: changed = 'return backend;' }: Killed) {
   const source = await sqliteStore();
   const target = await redisStore('target');
@@ -50,7 +50,7 @@ async function killedAndAgain({ jobs: count, killedIn, target: changed = 'return
   for (let from = 0; from < count; from += 500) await source.backend.store(jobs.slice(from, from + 500));
   const lib = `${process.cwd()}/dist/lib`;
   const connection = { driver: 'sqlite', file: source.env['DB_DATABASE'] };
-  const sqlite = JSON.stringify({ connection, leaseSeconds: LEASE_SECONDS });
+  const sqlite = JSON.stringify({ connection, leaseSeconds: 3_600 });
   const redis = JSON.stringify({
     url: target.env['REDIS_TARGET_URL'],
     prefix: target.env['QUEUE_TARGET_PREFIX'],
@@ -72,29 +72,36 @@ async function killedAndAgain({ jobs: count, killedIn, target: changed = 'return
   const ready = count - killedIn * STEP;
   expect(await source.backend.count('mail')).toMatchObject({ ready, reserved: STEP });
   expect(await target.backend.count('mail')).toMatchObject({ ready: killedIn * STEP });
-  const isBack = async () => (await source.backend.count('mail')).reserved === 0;
-  await waitFor('the leases of the killed mover to end', isBack);
+  const orm = await openOrm(connection.file ?? '');
+  await orm.em
+    .getConnection()
+    .execute('update kinetis_queue_jobs set due_at = 0 where due_at > ?', [Date.now()]);
   const again = await kinetisQueue([...move, '--config=config.mjs'], { folder });
   expect(await source.backend.count('mail')).toMatchObject({ ready: 0, delayed: 0, reserved: 0 });
   return {
-    killed,
     again,
     sent: jobs.map(({ id }) => id).sort(),
     arrived: (await drained(target.backend)).sort(),
   };
 }
 
+async function expectEachOnce(jobs: number, killedIn: number): Promise<void> {
+  const { again, sent, arrived } = await killedAndAgain({ jobs, killedIn });
+  expect(again.code).toBe(0);
+  expect(JSON.parse(again.out)).toMatchObject({
+    queues: [{ moved: jobs - killedIn * STEP, alreadyThere: STEP }],
+  });
+  expect(arrived).toEqual(sent);
+}
+
 test.runIf(isTested('redis'))(
-  '10,000 jobs from SQLite to Redis, the mover killed half way and started again: each arrives once',
-  async () => {
-    const { killed, again, sent, arrived } = await killedAndAgain({ jobs: 10_000, killedIn: 50 });
-    expect(killed.err).toContain('mail: 4,000 of 10,000 (40 %)');
-    expect({ code: again.code, out: again.out }).toEqual({
-      code: 0,
-      out: '"mail": moved 5,000 jobs\n  moved before: 100 jobs\n',
-    });
-    expect(arrived).toEqual(sent);
-  },
+  'from SQLite to Redis, the mover killed half way and started again: each job arrives once',
+  () => expectEachOnce(500, 3),
+);
+
+// Release: volume.
+test.runIf(isTested('redis'))('each of 10,000 jobs arrives once', { tags: ['release'] }, () =>
+  expectEachOnce(10_000, 50),
 );
 
 test.runIf(isTested('redis'))(

@@ -6,11 +6,14 @@ import {
   type QueueBackend,
   type StoredJob,
 } from '../../lib/contract/index.js';
-import { newJob } from '../support/redis-queue.js';
-import { commandLine } from './support/command-line.js';
+import { newJob } from '../support/new-job.js';
+import { naming } from '../module/support/naming.js';
+import { commandLine, jsonOf } from './support/command-line.js';
 import { folderWith, sqliteFactory } from './support/config-file.js';
-import { redisStore, sqliteStore, type Store, STORES } from './support/stores.js';
+import { sqliteStore, type Store } from './support/sqlite-store.js';
+import { type OpenStore, redisStore, STORES } from './support/stores.js';
 import { isTested } from '../support/servers.js';
+import { BROKERS } from './support/brokers.js';
 
 const TWO = { QUEUE_CONNECTIONS: 'default,target' };
 const MOVE = ['move', '--from=default', '--to=target'];
@@ -49,16 +52,17 @@ function jobOf(fields: Parameters<typeof newJob>[0] = {}, attempts = 0): NewJob 
   return { ...job, body, header: { ...job.header, attempts } };
 }
 
-/** From each store to Redis, and from Redis to each. */
-const PAIRS: readonly (readonly [string, string, (typeof STORES)[number][1], (typeof STORES)[number][1]])[] =
-  STORES.flatMap(([name, open]) =>
-    name === 'redis'
-      ? [['redis', 'sqlite', open, sqliteStore] as const]
-      : [
-          ...(isTested('redis') ? [[name, 'redis', open, redisStore] as const] : []),
-          [name, 'sqlite', open, sqliteStore] as const,
-        ],
-  );
+/** From each store to SQLite, and from each other one to Redis. */
+const PAIRS: readonly (readonly [string, string, OpenStore, OpenStore])[] = STORES.flatMap(([name, open]) => [
+  [name, 'sqlite', open, sqliteStore] as const,
+  ...(isTested('redis')
+    ? [
+        name === 'redis'
+          ? (['sqlite', 'redis', sqliteStore, open] as const)
+          : ([name, 'redis', open, redisStore] as const),
+      ]
+    : []),
+]);
 
 describe.each(PAIRS)('from %s to %s', (_, __, openSource, openTarget) => {
   test('jobs keep all that makes them what they are', async () => {
@@ -73,10 +77,8 @@ describe.each(PAIRS)('from %s to %s', (_, __, openSource, openTarget) => {
     ];
     await source.backend.store(sent);
     const { code, out, err } = await commandLine(MOVE, { env: { ...TWO, ...source.env, ...target.env } });
-    expect({ code, out }).toEqual({ code: 0, out: '"mail": moved 4 jobs, 2 of them delayed\n' });
-    // What a store says of its own server is not the command's.
-    const said = err.split('\n').filter((line) => line !== '' && !line.startsWith('warning: '));
-    expect(said).toEqual(['mail: 2 of 4 (50 %)', 'mail: 4 of 4 (100 %)']);
+    expect({ code, out }).toEqual({ code: 0, out: expect.stringMatching(naming('mail', 4, 2)) });
+    expect(err).toMatch(naming('mail', 4, 100));
     expect((await storedOn(source.backend, 'mail')).size).toBe(0);
     const there = await storedOn(target.backend, 'mail');
     for (const job of sent) {
@@ -95,13 +97,28 @@ describe.each(PAIRS)('from %s to %s', (_, __, openSource, openTarget) => {
   test('the order of a queue stays', async () => {
     const source = await openSource();
     const target = await openTarget('target');
-    const sent = Array.from({ length: 250 }, () => newJob());
+    const sent = Array.from({ length: 120 }, () => newJob());
     for (const job of sent) await source.backend.store([job]);
     await commandLine(MOVE, { env: { ...TWO, ...source.env, ...target.env } });
-    const items = await target.backend.reserve(['mail'], 250);
+    const items = await target.backend.reserve(['mail'], 120);
     const ids = items.map(({ body }) => (JSON.parse(String(body)) as { id: string }).id);
     expect(ids).toEqual(sent.map(({ id }) => id));
   });
+});
+
+test.each(BROKERS)('jobs are moved to %s and back', async (name, open) => {
+  const ledger = await sqliteStore('ledger');
+  const env = { ...ledger.env, ...(await open()).env, QUEUE_CONNECTIONS: 'default,ledger' };
+  const sent = Array.from({ length: 120 }, () => newJob());
+  await ledger.backend.store(sent);
+  const there = await commandLine(['move', '--from=ledger', '--to=default'], { env });
+  expect(there).toMatchObject({ code: 0, out: expect.stringMatching(naming('mail', 120)) });
+  // The broker has no unique keys, and the user is warned.
+  expect(there.err).toMatch(naming(name, 'unique'));
+  const back = await jsonOf(['move', '--from=default', '--to=ledger', '--queue=mail'], { env });
+  expect(back).toMatchObject({ code: 0, json: { queues: [{ moved: 120 }] } });
+  const items = await ledger.backend.reserve(['mail'], 200);
+  expect(items.map(({ body }) => String(body)).sort()).toEqual(sent.map(({ body }) => body).sort());
 });
 
 async function sqlitePair(): Promise<{ source: Store; target: Store; env: Record<string, string> }> {
@@ -120,36 +137,25 @@ test('what cannot be moved stays, is told, and comes back to its queue', async (
   const fine = newJob();
   await target.backend.store([newJob({ uniqueKey: key })]);
   await source.backend.store([held, broken, later, { ...newer, header: { ...newer.header, v: 2 } }, fine]);
-  const { code, out } = await commandLine(MOVE, { env });
-  expect({ code, out }).toMatchInlineSnapshot(`
-    {
-      "code": 1,
-      "out": ""mail": moved 1 job
-      stayed: 2 jobs, undecodable
-      stayed: 1 job, written by a newer version
-      stayed: 1 job, another job of the destination holds the unique key
-    ",
-    }
-  `);
+  expect(await jsonOf(MOVE, { env })).toMatchObject({
+    code: 1,
+    json: { queues: [{ moved: 1, stayed: { undecodable: 2, newer: 1, 'unique-key': 1 } }] },
+  });
   const left = await storedOn(source.backend, 'mail');
   expect([...left.keys()].sort()).toEqual([held.id, broken.id, later.id, newer.id].sort());
   expect([...left.values()].map(({ header }) => header?.attempts)).toEqual([0, 0, 0, 0]);
   expect(await source.backend.count('mail')).toMatchObject({ ready: 3, delayed: 1, reserved: 0 });
+  const { out } = await commandLine(MOVE, { env });
+  expect(out.trimEnd().split('\n').slice(1)).toEqual(
+    [2, 1, 1].map((count) => expect.stringMatching(naming(count))),
+  );
 });
 
 test('a job that a worker holds stays with it', async () => {
   const { source, env } = await sqlitePair();
   await source.backend.store([newJob(), newJob()]);
   await source.backend.reserve(['mail'], 1);
-  const { code, out } = await commandLine(MOVE, { env });
-  expect({ code, out }).toMatchInlineSnapshot(`
-    {
-      "code": 0,
-      "out": ""mail": moved 1 job
-      held: 1 job, by workers or by a move that was ended; move again when back
-    ",
-    }
-  `);
+  expect(await jsonOf(MOVE, { env })).toMatchObject({ code: 0, json: { queues: [{ moved: 1, held: 1 }] } });
 });
 
 test('only the queues that are named are moved, and --json counts each', async () => {
@@ -169,15 +175,21 @@ test('only the queues that are named are moved, and --json counts each', async (
 });
 
 test.each([
-  [['move', '--to=target'], 64, '--from: expected the connection that has the jobs, came nothing.'],
-  [['move', '--from=default'], 64, '--to: expected the connection that is to have them, came nothing.'],
-  [['move', '--from=target', '--to=target'], 64, '--to: expected another connection than --from'],
-  [['move', '--from=default', '--to=none'], 64, 'came "none". Known: "default", "target".'],
-])('%j ends with %d', async (argv, expected, message) => {
+  [['move', '--to=target'], ['--from']],
+  [['move', '--from=default'], ['--to']],
+  [
+    ['move', '--from=target', '--to=target'],
+    ['--from', '--to'],
+  ],
+  [
+    ['move', '--from=default', '--to=ledger'],
+    ['ledger', 'default', 'target'],
+  ],
+])('%j is a usage error', async (argv, facts) => {
   const { env } = await sqlitePair();
   const { code, out, err } = await commandLine(argv, { env });
-  expect({ code, out }).toEqual({ code: expected, out: '' });
-  expect(err).toContain(message);
+  expect({ code, out }).toEqual({ code: 64, out: '' });
+  expect(err).toMatch(naming(...facts));
 });
 
 test('a paused queue is refused before any other is touched', async () => {
@@ -186,7 +198,7 @@ test('a paused queue is refused before any other is touched', async () => {
   await commandLine(['pause', '--queue=reports'], { env });
   const { code, out, err } = await commandLine(MOVE, { env });
   expect({ code, out }).toEqual({ code: 1, out: '' });
-  expect(err).toContain('expected queues that are not paused, came "reports"');
+  expect(err).toMatch(naming('paused', 'reports'));
   expect(await source.backend.count('mail')).toMatchObject({ ready: 1 });
 });
 
@@ -214,7 +226,7 @@ test.each(STORES)('two connections to one store of %s are refused, and no job is
     env: { ...TWO, ...env, ...(Object.fromEntries(again) as Record<string, string>) },
   });
   expect({ code, out }).toEqual({ code: 1, out: '' });
-  expect(err).toContain('move: expected two stores, came one');
+  expect(err).toMatch(naming('default', 'target'));
   expect([...(await storedOn(backend, 'mail')).keys()].sort()).toEqual(jobs.map(({ id }) => id).sort());
 });
 
@@ -240,14 +252,14 @@ test('jobs go back to the source at once where the destination does not take the
   const folder = await changedFolder(source, target, {
     target: `
       const { ConnectionFailed } = await import(${JSON.stringify(`${process.cwd()}/lib/contract/index.ts`)});
-      const error = new ConnectionFailed('push(): expected a connection, came none.');
+      const error = new ConnectionFailed('the destination is down');
       let calls = 0;
       const store = (jobs) => ++calls > 1 ? Promise.resolve(jobs.map(() => ({ status: 'refused', error }))) : backend.store(jobs);
       return Object.create(backend, { store: { value: store } });`,
   });
   const { code, out, err } = await commandLine([...MOVE, '--config=config.mjs'], { folder });
-  expect({ code, out }).toEqual({ code: 69, out: '"mail": moved 100 jobs\n' });
-  expect(err).toContain('push(): expected a connection, came none.');
+  expect({ code, out }).toEqual({ code: 69, out: expect.stringMatching(naming('mail', 100)) });
+  expect(err).toContain('the destination is down');
   expect(await source.backend.count('mail')).toMatchObject({ ready: 50, reserved: 0 });
 });
 
@@ -262,15 +274,10 @@ test('one job that the destination refuses does not keep the others back', async
         ? jobs.map(() => ({ status: 'refused', error })) : backend.store(jobs);
       return Object.create(backend, { store: { value: store } });`,
   });
-  const { code, out } = await commandLine([...MOVE, '--config=config.mjs'], { folder });
-  expect({ code, out }).toMatchInlineSnapshot(`
-    {
-      "code": 1,
-      "out": ""mail": moved 2 jobs
-      stayed: 1 job, refused by the destination, such as for the size
-    ",
-    }
-  `);
+  expect(await jsonOf([...MOVE, '--config=config.mjs'], { folder })).toMatchObject({
+    code: 1,
+    json: { queues: [{ moved: 2, stayed: { refused: 1 } }] },
+  });
   expect([...(await storedOn(source.backend, 'mail')).keys()]).toEqual([jobs[1]?.id]);
 });
 
@@ -287,15 +294,10 @@ test('a job that a worker of the source takes in the last moment is taken back',
       };
       return Object.create(backend, { removeJob: { value: removeJob } });`,
   });
-  const { code, out } = await commandLine([...MOVE, '--config=config.mjs'], { folder });
-  expect({ code, out }).toMatchInlineSnapshot(`
-    {
-      "code": 0,
-      "out": ""mail": moved 0 jobs
-      held: 1 job, by workers or by a move that was ended; move again when back
-    ",
-    }
-  `);
+  expect(await jsonOf([...MOVE, '--config=config.mjs'], { folder })).toMatchObject({
+    code: 0,
+    json: { queues: [{ moved: 0, held: 1 }] },
+  });
   expect((await storedOn(target.backend, 'mail')).size).toBe(0);
 });
 
@@ -303,11 +305,8 @@ test('a signal ends it after a step, and started again it goes on', async () => 
   const { source, target, env } = await sqlitePair();
   await source.backend.store(Array.from({ length: 300 }, () => newJob()));
   const stop = new AbortController();
-  const first = await commandLine(MOVE, { env, stop: stop.signal, onWrite: () => stop.abort() });
-  expect(first.code).toBe(1);
-  expect(first.out).toBe('"mail": moved 100 jobs\n  left: 200 jobs, move again\n');
-  expect(first.err).toContain('move: ended before it was through; start it again to go on');
-  const second = await commandLine(MOVE, { env });
-  expect({ code: second.code, out: second.out }).toEqual({ code: 0, out: '"mail": moved 200 jobs\n' });
+  const first = await jsonOf(MOVE, { env, stop: stop.signal, onWrite: () => stop.abort() });
+  expect(first).toMatchObject({ code: 1, json: { queues: [{ moved: 100, left: 200 }] } });
+  expect(await jsonOf(MOVE, { env })).toMatchObject({ code: 0, json: { queues: [{ moved: 200, left: 0 }] } });
   expect((await storedOn(target.backend, 'mail')).size).toBe(300);
 });

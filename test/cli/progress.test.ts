@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { Progress } from '../../lib/cli/output/progress.js';
 import { Terminal } from '../../lib/cli/output/terminal.js';
+import { naming } from '../module/support/naming.js';
 
 function progressOn(isTTY: boolean, total: number) {
   const written: string[] = [];
@@ -8,23 +9,23 @@ function progressOn(isTTY: boolean, total: number) {
   return { written, progress: new Progress(new Terminal(stream, stream), 'mail', total) };
 }
 
+const shows = (...numbers: number[]): unknown => expect.stringMatching(naming('mail', ...numbers));
+
 test('a bar is drawn over itself on a terminal, and taken away in the end', () => {
   const { written, progress } = progressOn(true, 4_000);
   progress.at(1_000);
   progress.at(4_000);
   progress.end();
-  expect(written).toEqual([
-    '\r\x1b[2Kmail [######------------------] 1,000 of 4,000 (25 %)',
-    '\r\x1b[2Kmail [########################] 4,000 of 4,000 (100 %)',
-    '\r\x1b[2K',
-  ]);
+  const erase = '\r\x1b[2K';
+  expect(written.join('').split(erase)).toEqual(['', shows(1_000, 4_000, 25), shows(4_000, 100), '']);
+  expect(written.join('')).not.toContain('\n');
 });
 
 test('elsewhere it is a line for each tenth', () => {
   const { written, progress } = progressOn(false, 40);
   for (const done of [1, 2, 4, 5, 7, 30, 40, 41]) progress.at(done);
   progress.end();
-  expect(written).toEqual(['mail: 4 of 40 (10 %)\n', 'mail: 30 of 40 (75 %)\n', 'mail: 40 of 40 (100 %)\n']);
+  expect(written).toEqual([shows(4, 40, 10), shows(30, 40, 75), shows(40, 100)]);
 });
 
 test('nothing to do shows nothing', () => {
@@ -44,5 +45,5 @@ test('work that takes its time is asked how much is left', async () => {
     if (asked === 2) end('done');
     return asked === 1 ? 5 : 0;
   });
-  expect({ result, written }).toEqual({ result: 'done', written: ['mail: 5 of 10 (50 %)\n'] });
+  expect({ result, written }).toEqual({ result: 'done', written: [shows(5, 10, 50)] });
 });

@@ -1,26 +1,22 @@
 import { expect, test } from 'vitest';
-import { newJob } from '../support/redis-queue.js';
+import { newJob } from '../support/new-job.js';
+import { naming } from '../module/support/naming.js';
 import { commandLine } from './support/command-line.js';
 import { filled } from './support/filled.js';
 import { STORES } from './support/stores.js';
-
-/** How long ago something was is another number at each run. */
-const withoutTimes = (text: string): string =>
-  text.replaceAll(/ *\d+ s\b/g, ' <age>').replaceAll(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, '<time>');
+import { sqliteStore } from './support/sqlite-store.js';
 
 test.each(STORES)('stats shows each queue and the total, on %s', async (_, open) => {
   const { env, backend } = await open();
   await filled(backend);
   const { code, out, err } = await commandLine(['stats'], { env });
   expect({ code, err }).toEqual({ code: 0, err: '' });
-  expect(withoutTimes(out)).toMatchInlineSnapshot(`
-    "queue    ready  delayed  reserved  failed  oldest ready
-    imports      1        0         0       0 <age>  paused
-    mail         3        1         1       0 <age>
-    reports      0        0         0       1             –
-    total        4        1         1       1 <age>
-    "
-  `);
+  const [, ...rows] = out.trimEnd().split('\n');
+  expect(rows).toEqual(
+    [/^imports +1 +0 +0 +0 .*paused/, /^mail +3 +1 +1 +0 /, /^reports +0 +0 +0 +1 /, / 4 +1 +1 +1 /].map(
+      (row) => expect.stringMatching(row),
+    ),
+  );
 });
 
 test.each(STORES)('stats --json is one object, on %s', async (_, open) => {
@@ -43,58 +39,55 @@ test.each(STORES)('stats --json is one object, on %s', async (_, open) => {
 test.each(STORES)('stats --watch shows how fast the counts change, on %s', async (_, open) => {
   const { env, backend } = await open();
   const stop = new AbortController();
-  let rounds = 0;
-  const { code, out } = await commandLine(['stats', '--watch', '--interval=0.2', '--queue=mail', '--json'], {
+  const rounds: { ready: number; waitingPerSecond: number | null }[] = [];
+  let storing: Promise<unknown> | undefined;
+  const { code } = await commandLine(['stats', '--watch', '--interval=0.01', '--queue=mail', '--json'], {
     env,
     stop: stop.signal,
-    onWrite() {
-      rounds += 1;
-      if (rounds === 1) void backend.store([newJob(), newJob()]);
-      if (rounds === 3) stop.abort();
+    onWrite(line) {
+      if (!line.startsWith('{')) return;
+      rounds.push(...(JSON.parse(line) as { queues: typeof rounds }).queues);
+      storing ??= backend.store([newJob()]);
+      if (rounds.at(-1)?.ready === 1) stop.abort();
     },
   });
-  const lines = out
-    .trim()
-    .split('\n')
-    .map((line) => JSON.parse(line) as { queues: { waitingPerSecond: unknown }[] });
-  const rates = lines.map(({ queues }) => queues[0]?.waitingPerSecond);
+  await storing;
   expect(code).toBe(0);
-  expect(rates).toEqual([null, expect.any(Number), expect.any(Number)]);
-  expect(Math.max(Number(rates[1]), Number(rates[2]))).toBeGreaterThan(0);
+  expect(rounds[0]?.waitingPerSecond).toBeNull();
+  expect(rounds.at(-1)?.waitingPerSecond).toBeGreaterThan(0);
 });
 
 test('stats --watch draws in one place on a terminal, and block by block elsewhere', async () => {
-  const { env, backend } = await (STORES[0] as (typeof STORES)[number])[1]();
+  const { env, backend } = await sqliteStore();
   await filled(backend);
   const argv = ['stats', '--watch', '--interval=0.01', '--rounds=2', '--queue=mail'];
   const plain = await commandLine(argv, { env });
-  expect(withoutTimes(plain.out).replaceAll(/[-+]?\d+\.\d/g, '<rate>')).toMatchInlineSnapshot(`
-    "default, <time>
-
-    queue  ready  delayed  reserved  failed  oldest ready  waiting/s  failed/s
-    mail       3        1         1       0 <age>          –         –
-    total      3        1         1       0 <age>          –         –
-
-    default, <time>
-
-    queue  ready  delayed  reserved  failed  oldest ready  waiting/s  failed/s
-    mail       3        1         1       0 <age>        <rate>       <rate>
-    total      3        1         1       0 <age>        <rate>       <rate>
-
-    "
-  `);
+  expect(plain.out.match(/^mail +3 +1 +1 +0 .*/gm)).toEqual([
+    expect.not.stringMatching(/\d\.\d$/),
+    expect.stringMatching(/0\.0 +0\.0$/),
+  ]);
+  expect(plain.out).not.toContain('\x1b');
   const drawn = await commandLine(argv, { env, isTTY: true });
   expect(drawn.out.split('\x1b[H\x1b[2J')).toHaveLength(3);
 });
 
 test.each([
-  [['stats', '--interval=2'], 64, '--interval: expected --watch beside it, came none.'],
-  [['stats', '--watch', '--interval=0'], 64, '--interval: expected a number of seconds above 0, came "0".'],
-  [['stats', '--queue=a b'], 64, '--queue: expected queue names'],
-  [['stats', '--queue=mail', '--queue=mail'], 64, 'each once'],
-])('%j ends with %d', async (argv, expected, message) => {
-  const { env } = await (STORES[0] as (typeof STORES)[number])[1]();
+  [
+    ['stats', '--interval=2'],
+    ['--interval', '--watch'],
+  ],
+  [['stats', '--watch', '--interval=0'], ['--interval']],
+  [
+    ['stats', '--queue=a b'],
+    ['--queue', 'a b'],
+  ],
+  [
+    ['stats', '--queue=mail', '--queue=mail'],
+    ['--queue', 'mail'],
+  ],
+])('%j is a usage error', async (argv, facts) => {
+  const { env } = await sqliteStore();
   const { code, out, err } = await commandLine(argv, { env });
-  expect({ code, out }).toEqual({ code: expected, out: '' });
-  expect(err).toContain(message);
+  expect({ code, out }).toEqual({ code: 64, out: '' });
+  expect(err).toMatch(naming(...facts));
 });

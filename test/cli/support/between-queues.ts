@@ -1,6 +1,6 @@
 import { onTestFinished } from 'vitest';
 import { folderWith, sqliteFactory } from './config-file.js';
-import type { Store } from './stores.js';
+import type { Store } from './sqlite-store.js';
 
 type Operation = 'flushFailed' | 'retryAllFailed' | 'clear';
 

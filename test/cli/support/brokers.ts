@@ -4,10 +4,11 @@ import { sqs } from '../../../lib/sqs.js';
 import { bareContext } from '../../support/bare-context.js';
 import { newVhost } from '../../support/rabbitmq-servers.js';
 import { SqsEmulator } from '../../support/sqs-emulator.js';
-import type { Store } from './stores.js';
+import { isTested } from '../../support/servers.js';
+import type { Store } from './sqlite-store.js';
 
 /** A virtual host of the test's own, as the connection `default`. */
-export async function rabbitmqStore(): Promise<Store> {
+async function rabbitmqStore(): Promise<Store> {
   const vhost = await newVhost();
   onTestFinished(() => vhost.remove());
   const backend = await rabbitmq({ url: vhost.url.href })(bareContext());
@@ -16,7 +17,7 @@ export async function rabbitmqStore(): Promise<Store> {
 }
 
 /** An emulator with these queues, as the connection `default`. */
-export async function sqsStore(...queues: readonly string[]): Promise<Store> {
+async function sqsStore(...queues: readonly string[]): Promise<Store> {
   const emulator = await SqsEmulator.start();
   onTestFinished(() => emulator.stop());
   for (const queue of queues) await emulator.createQueue(`test_${queue}`, {});
@@ -35,3 +36,9 @@ export async function sqsStore(...queues: readonly string[]): Promise<Store> {
   };
   return { env, backend };
 }
+
+/** The brokers that this run tests the commands on. */
+export const BROKERS: readonly (readonly [name: string, open: () => Promise<Store>])[] = [
+  ...(isTested('rabbitmq') ? [['rabbitmq', rabbitmqStore] as const] : []),
+  ...(isTested('sqs') ? [['sqs', () => sqsStore('mail', 'reports', 'imports')] as const] : []),
+];

@@ -41,3 +41,12 @@ export async function commandLine(
   });
   return { code, out, err };
 }
+
+/** Runs a command line with --json. `json` is undefined if it printed nothing. */
+export async function jsonOf(
+  argv: readonly string[],
+  options: CommandLineOptions,
+): Promise<{ readonly code: number; readonly json: unknown }> {
+  const { code, out } = await commandLine([...argv, '--json'], options);
+  return { code, json: out === '' ? undefined : JSON.parse(out) };
+}

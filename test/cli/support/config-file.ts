@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
 import type { Capabilities } from '../../../lib/contract/index.js';
-import type { Store } from './stores.js';
+import type { Store } from './sqlite-store.js';
 
 /** A folder of the test's own with these files, removed when the test ends. */
 export async function folderWith(files: Readonly<Record<string, string>>): Promise<string> {
