@@ -1,13 +1,13 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { afterAll, afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
 import { parseFlags } from '../../lib/module/configuration/flags.js';
 import type { Queue } from '../../lib/queue/index.js';
 import { Work } from '../support/apps/work.job.js';
 import { waitFor } from '../support/eventually.js';
 import { ProcessBench } from '../support/process-bench.js';
 import { temporaryFolder } from '../support/sqlite-queue.js';
-import { hasProcessOne, ProcessOne } from './process-one.js';
+import { ProcessOne, requireNamespaces } from './process-one.js';
 
 // Processes that start on a machine that is busy with other tests.
 vi.setConfig({ testTimeout: 90_000 });
@@ -75,13 +75,10 @@ async function startInJob(command: readonly string[], cwd?: string): Promise<Pro
   return started;
 }
 
-// What a kernel and a shell do, which a machine that allows no namespaces does not change: no reason to fail there.
-if (!hasProcessOne)
-  console.log('not tested here: commands as process 1, for which unshare needs user namespaces');
+// Needs unshare, a shell and npm.
+describe('as process 1, in the middle of a job', { tags: ['release'] }, () => {
+  beforeAll(requireNamespaces);
 
-const describeThere = hasProcessOne ? describe : null;
-
-describeThere?.('as process 1, in the middle of a job', () => {
   test('node gets SIGTERM: the job ends, and the exit code is 0', async () => {
     const one = await startInJob(worker);
     one.signal('SIGTERM');

@@ -4,8 +4,12 @@ import { readFileSync } from 'node:fs';
 
 const NAMESPACE = ['--user', '--map-root-user', '--pid', '--fork', '--mount-proc', '--kill-child'];
 
-/** Whether this machine lets a test make a process 1. */
-export const hasProcessOne = spawnSync('unshare', [...NAMESPACE, 'true']).status === 0;
+/** Throws if this machine does not let a test start a process 1. */
+export function requireNamespaces(): void {
+  const { error, status, stderr } = spawnSync('unshare', [...NAMESPACE, 'true'], { encoding: 'utf8' });
+  if (status !== 0)
+    throw new Error(`These tests need unshare and user namespaces: ${error?.message ?? stderr}`);
+}
 
 /**
  * A command that is process 1 of a namespace of its own, as in a container: what it has no reaction to, it ignores, and

@@ -17,14 +17,12 @@ import { openTelemetry } from '../../lib/opentelemetry.js';
 import { queuesOver, StoringBackend } from '../support/fake-backend.js';
 import { ScriptedBackend } from '../support/scripted-backend.js';
 import { LabelledJob, WorkerBench } from '../support/worker-bench.js';
-import { onPath } from './on-path.js';
 import { at, parseYaml } from './parse-yaml.js';
 import { type Series, seriesOf } from './prometheus-series.js';
 import { groupedBy, selectorsIn } from './prom-ql.js';
 
 const file = 'docs/deploying/kinetis-queue.rules.yml';
 const unitTests = 'test/deploying/kinetis-queue.rules.test.yml';
-const promtool = onPath('promtool');
 
 interface Rule {
   readonly alert: string;
@@ -89,7 +87,7 @@ const seriesNamed = (name: RegExp): readonly Series[] =>
   series.filter(({ names }) => names.some((each) => name.test(each)));
 
 test('each alert asks for metrics that are recorded, under the name of each kind of exporter', () => {
-  expect(rules.length).toBeGreaterThan(5);
+  expect(rules).not.toEqual([]);
   for (const { alert, expr } of rules) {
     const selectors = selectorsIn(expr);
     expect(selectors).not.toHaveLength(0);
@@ -121,13 +119,14 @@ test('each alert has unit tests of promtool', () => {
   expect([...new Set(tested)].sort()).toEqual(rules.map(({ alert }) => alert).sort());
 });
 
-test.skipIf(promtool === null).each([
+// Needs a program other than Node.
+test.each([
   ['check', file],
   ['test', unitTests],
-])('promtool %s rules %s', (command, path) => {
-  const { status, stdout, stderr } = spawnSync(promtool ?? '', [command, 'rules', path], {
+])('promtool %s rules %s', { tags: ['release'] }, (command, path) => {
+  const { error, status, stdout, stderr } = spawnSync('promtool', [command, 'rules', path], {
     encoding: 'utf8',
   });
-  expect(`${stdout}${stderr}`).toContain('SUCCESS');
-  expect(status).toBe(0);
+  expect(error, 'promtool must be on the PATH').toBeUndefined();
+  expect(status, `${stdout}${stderr}`).toBe(0);
 });

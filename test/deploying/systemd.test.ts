@@ -5,13 +5,11 @@ import { expect, onTestFinished, test } from 'vitest';
 import { parseFlags } from '../../lib/module/configuration/flags.js';
 import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
 import { temporaryFolder } from '../support/sqlite-queue.js';
-import { onPath } from './on-path.js';
 
 const unit = readFileSync('docs/deploying/shop-worker@.service', 'utf8');
 const settings = new Map(
   [...unit.matchAll(/^(\w+)=(.*)$/gm)].map(([, name = '', value = '']) => [name, value]),
 );
-const analyze = onPath('systemd-analyze');
 
 test('the unit starts node itself, with flags that a worker takes', () => {
   const [node, script, ...flags] = (settings.get('ExecStart') ?? '').split(' ');
@@ -31,12 +29,16 @@ test('the unit is started again after each exit code but the one that a restart 
   expect(settings.get('RestartPreventExitStatus')).toBe('64');
 });
 
-test.skipIf(analyze === null)('systemd accepts the unit', () => {
+// Needs a program other than Node.
+test('systemd accepts the unit', { tags: ['release'] }, () => {
   const folder = temporaryFolder();
   onTestFinished(() => folder.remove());
   const file = join(folder.path, 'shop-worker@.service');
   // The only thing that it looks for on this machine.
   writeFileSync(file, unit.replace('/usr/bin/node', process.execPath));
-  const { status, stderr } = spawnSync(analyze ?? '', ['verify', '--man=no', file], { encoding: 'utf8' });
+  const { error, status, stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', file], {
+    encoding: 'utf8',
+  });
+  expect(error, 'systemd-analyze must be on the PATH').toBeUndefined();
   expect({ status, stderr }).toEqual({ status: 0, stderr: '' });
 });

@@ -1,5 +1,5 @@
 import { Test, type TestingModule } from '@nestjs/testing';
-import { KinetisQueueModule, Queue } from '@kinetis/nestjs-queue';
+import { KinetisQueueModule, Queue, QueueAdmin } from '@kinetis/nestjs-queue';
 import { QueueHealthIndicator } from '@kinetis/nestjs-queue/health';
 import { sql } from '@kinetis/nestjs-queue/sql';
 import { afterEach, beforeEach, describe, expect, it, test } from 'vitest';
@@ -38,10 +38,14 @@ describe('the examples of the guide, run', () => {
 
   it('refuse a duplicate, push many, run a chain in order', async () => {
     const receipts = app.get(Receipts);
+    const admin = await app.resolve(QueueAdmin);
+    await admin.pause('orders'); // so that the first job still holds its unique key
     expect(await receipts.send(1)).toBe(true);
     expect(await receipts.send(1)).toBe(false);
     expect(await receipts.sendMany(2, 1)).toEqual([expect.any(String), null]);
     expect(await receipts.bookAndSend(3)).toHaveLength(2);
+    await app.get(Support).hurry('orders');
+    await admin.resume('orders');
     await written('receipt 1 of acme');
     await written('receipt 2 of nobody');
     await written('receipt 3 of nobody');
@@ -128,7 +132,7 @@ test('a job pushed in a transaction that is rolled back is not there', async () 
     const queue = app.get(Queue);
     await placeOrder(orm.em.fork(), queue, 1);
     expect(await queue.size('orders')).toBe(1);
-    await expect(placeOrder(orm.em.fork(), queue, 1)).rejects.toThrow();
+    await expect(placeOrder(orm.em.fork(), queue, 1)).rejects.toThrow(/unique constraint/i);
     expect(await queue.size('orders')).toBe(1);
   } finally {
     await app.close();

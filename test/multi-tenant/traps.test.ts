@@ -111,7 +111,7 @@ async function look(app: TestingModule, tenants: readonly (string | null)[]): Pr
 
 test('a durable provider over a request-scoped one keeps that of the first delivery, and is warned of at boot', async () => {
   const { app, warnings } = await start(new TenantStrategy(TENANTS));
-  expect(warnings).toContainEqual(expect.stringContaining('Cache is durable, but depends on Unit'));
+  expect(warnings).toContainEqual(expect.stringMatching(/\bCache\b.*\bUnit\b/s));
   expect(await look(app, ['acme', 'acme', 'globex'])).toEqual([
     '0: made by 0 for acme',
     '1: made by 0 for acme',

@@ -1,47 +1,43 @@
-// node scripts/package/getting-started/check.mjs [11|12]: follows docs/getting-started.md as a check of the package
+// node scripts/package/getting-started/check.mjs [11|12]: follows the walkthrough in docs/ as a check of the package
 // does, and prints each command with what it printed. It takes the library as it was last built.
-import { copyFile, mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
+import { copyFile, mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { root } from '../../run.mjs';
 import { pack } from '../pack.mjs';
-import { readPage } from './read-page.mjs';
-import { openServers } from './servers.mjs';
+import { readWalkthrough } from './read-page.mjs';
+import { openServers, serverNames } from './servers.mjs';
 import { Walk } from './walk.mjs';
 
 /** A stranger's first job takes fewer commands than this. */
 const TOO_MANY = 10;
-const SERVER_SECTION = 'A server';
 
 function nodeCondition() {
   const [major, minor] = process.versions.node.split('.').map(Number);
   return major > 22 || (major === 22 && minor >= 17) ? 'node 22' : 'node 20';
 }
 
-/** Steps before, within and after the section that is followed once for each server. */
+/** Steps before, within and after the section that has steps for a server. It is followed once for each server. */
 function partsOf(steps) {
-  const first = steps.findIndex(({ section }) => section === SERVER_SECTION);
-  const last = steps.findLastIndex(({ section }) => section === SERVER_SECTION);
-  if (first === -1) throw new Error(`expected a section "${SERVER_SECTION}"`);
+  const forServer = steps.find(({ conditions }) => conditions.some((name) => serverNames.includes(name)));
+  if (forServer === undefined) throw new Error(`expected steps on ${serverNames.join(' or ')}`);
+  const first = steps.findIndex(({ section }) => section === forServer.section);
+  const last = steps.findLastIndex(({ section }) => section === forServer.section);
   return [steps.slice(0, first), steps.slice(first, last + 1), steps.slice(last + 1)];
 }
 
 async function followAll(walk, steps, nest) {
   const holding = [`nest ${nest}`, nodeCondition()];
   const [before, onServer, after] = partsOf(steps);
-  const sections = [...new Set(before.map(({ section }) => section))];
-  for (const section of sections) {
-    await walk.follow(
-      before.filter((step) => step.section === section),
-      holding,
+  // The first job has run when the application is first stopped.
+  const firstStop = before.findIndex(({ verb }) => verb === 'stop');
+  await walk.follow(before.slice(0, firstStop), holding);
+  if (walk.commands.length >= TOO_MANY) {
+    throw new Error(
+      `expected the first job after fewer than ${TOO_MANY} commands; it took ${walk.commands.length}`,
     );
-    if (section === 'In memory' && walk.commands.length >= TOO_MANY) {
-      throw new Error(
-        `expected the first job after fewer than ${TOO_MANY} commands; it took ${walk.commands.length}`,
-      );
-    }
   }
+  await walk.follow(before.slice(firstStop), holding);
   const servers = await openServers();
   try {
     for (const { name, env } of servers) await walk.follow(onServer, [...holding, name], env);
@@ -57,7 +53,7 @@ export async function followPage(nest, { tarball }, folder) {
   const place = join(folder, `nest-new-${nest}`);
   await mkdir(place);
   await copyFile(tarball, join(place, basename(tarball)));
-  const steps = readPage(await readFile(join(root, 'docs/getting-started.md'), 'utf8'));
+  const steps = await readWalkthrough();
   const walk = new Walk(place, { commonJs: nest === 11 });
   try {
     await followAll(walk, steps, nest);

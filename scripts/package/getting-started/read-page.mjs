@@ -1,18 +1,25 @@
-// What docs/getting-started.md says to do, in order. A comment before a block says what it is for:
+// What the walkthrough says to do, in order. A comment before a block says what it is for:
 //   <!-- run -->                   commands that end
 //   <!-- start: worker -->         a command that goes on, in a terminal of this name
 //   <!-- stop: worker -->          Ctrl-C there; no block
 //   <!-- prints -->                what the commands before it print, or <!-- prints: worker --> that terminal
-//   <!-- file: .env -->            a whole file of the new project
+//   <!-- file: test/getting-started/<stage>/a.ts -->   an example, which becomes src/a.ts of the new project
+//   <!-- write: .env -->           any other whole file of the new project
 //   <!-- adds to: a.json -->       members of a JSON file that is there
 // With ", on nest 11" or ", on postgres and node 20" it is done only there.
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { root } from '../../run.mjs';
+
 const examples = 'test/getting-started/';
-const comment = /^<!-- (run|start|stop|prints|file|adds to)(?:: (\S+?))?(?:, on (.+))? -->$/;
+const comment = /^<!-- (run|start|stop|prints|file|write|adds to)(?:: (\S+?))?(?:, on (.+))? -->$/;
+/** Markers of the checks in test/docs. */
+const otherComment = /^<!-- (\/?generated|external names|not compiled|prettier-ignore)/;
 const fence = /^```\w*$/;
 
-/** The path in the new project of a file of the examples; any other file is where the page says. */
+/** The path in the new project of a file of the examples. */
 function placeOf(file) {
-  return file.startsWith(examples) ? file.slice(examples.length).replace(/^[^/]+\//, 'src/') : file;
+  return file.slice(examples.length).replace(/^[^/]+\//, 'src/');
 }
 
 /** The first block after a line: its text. */
@@ -32,9 +39,11 @@ export function readPage(page) {
     if (line.startsWith('## ')) section = line.slice(3);
     const [, verb, name, on] = comment.exec(line) ?? [];
     if (verb === undefined) {
-      if (line.startsWith('<!--')) throw new Error(`expected a step, got ${line}`);
+      if (line.startsWith('<!--') && !otherComment.test(line))
+        throw new Error(`expected a step, got ${line}`);
       continue;
     }
+    if (verb === 'file' && !name.startsWith(examples)) continue;
     steps.push({
       verb,
       name: verb === 'file' ? placeOf(name) : name,
@@ -44,4 +53,14 @@ export function readPage(page) {
     });
   }
   return steps;
+}
+
+/** The steps of the walkthrough: the one page below docs/ that has `run` steps. */
+export async function readWalkthrough() {
+  const docs = join(root, 'docs');
+  const files = (await readdir(docs, { recursive: true })).filter((file) => file.endsWith('.md'));
+  const pages = await Promise.all(files.map((file) => readFile(join(docs, file), 'utf8')));
+  const found = pages.filter((page) => /^<!-- run\b/m.test(page));
+  if (found.length !== 1) throw new Error(`expected one page with <!-- run --> steps, got ${found.length}`);
+  return readPage(found[0]);
 }

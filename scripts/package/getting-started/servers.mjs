@@ -51,6 +51,8 @@ async function postgres() {
 
 const open = { redis, postgres };
 
+export const serverNames = Object.keys(open);
+
 /** The servers that the page names and that answer: `{ name, env, close }`, `env` being what is other than on the page. */
 export async function openServers() {
   const wanted = testBackends.filter(({ name }) => name in open);

@@ -66,6 +66,7 @@ export class Walk {
       case 'prints':
         return this.#prints(step);
       case 'file':
+      case 'write':
         return this.#write(step);
       default:
         return addMembers(this.#folder, step);

@@ -11,6 +11,8 @@ test.runIf(isTested('redis'))('the nightly script pushes one job a day, however 
   vi.stubEnv('REDIS_URL', url);
   vi.stubEnv('SHOP_PREFIX', prefix);
   onTestFinished(() => void vi.unstubAllEnvs());
+  vi.setSystemTime(Date.now()); // both runs are on the same day, even at midnight
+  onTestFinished(() => void vi.useRealTimers());
   for (let run = 1; run <= 2; run += 1) {
     vi.resetModules();
     await import('./nightly.js');

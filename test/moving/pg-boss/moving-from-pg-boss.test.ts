@@ -123,7 +123,7 @@ test.runIf(isTested('postgres'))('a row and its job are committed together, or n
   const queue = app.get(Queue);
   expect(await uploads.store('a.csv', 'north')).toBe(true);
   expect(await uploads.store('b.csv', 'north')).toBe(false);
-  await expect(uploads.store('a.csv', 'south')).rejects.toThrow(); // the file is there already
+  await expect(uploads.store('a.csv', 'south')).rejects.toThrow(/uploads_pkey/); // the file is there already
   expect(await queue.size('orders')).toBe(1);
   expect(await execute('select count(*) as n from uploads')).toEqual([{ n: '1' }]);
   const ofOneTransaction = 'select count(*) as n from uploads join kinetis_queue_jobs using (written_by)';

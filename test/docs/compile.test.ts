@@ -1,0 +1,67 @@
+import { relative, resolve } from 'node:path';
+import ts from 'typescript';
+import { expect, test } from 'vitest';
+import { codeBlocks, pages } from './pages.js';
+
+const EXTENSIONS: Readonly<Record<string, string>> = {
+  ts: 'mts',
+  typescript: 'mts',
+  js: 'mjs',
+  javascript: 'mjs',
+  mjs: 'mjs',
+};
+
+/** The TypeScript files that pages show, and the unmarked blocks, each as a module named after its page and line. */
+function examples(): { files: string[]; inline: Map<string, string> } {
+  const files: string[] = [];
+  const inline = new Map<string, string>();
+  for (const { path, text } of pages) {
+    for (const { language, code, line, marker } of codeBlocks(text)) {
+      const file = /^file: ([^#]+)/.exec(marker)?.[1];
+      const extension = EXTENSIONS[language];
+      if (file !== undefined) {
+        if (/\.[cm]?ts$/.test(file)) files.push(resolve(file));
+      } else if (extension !== undefined && !/^not compiled: \S/.test(marker)) {
+        inline.set(resolve(`${path}.line-${line}.${extension}`), code);
+      }
+    }
+  }
+  return { files, inline };
+}
+
+function compilerOptions(): ts.CompilerOptions {
+  const { config } = ts.readConfigFile('tsconfig.base.json', (path) => ts.sys.readFile(path));
+  return {
+    ...ts.convertCompilerOptionsFromJson(config.compilerOptions, '.').options,
+    noEmit: true,
+    allowJs: true,
+    checkJs: true,
+    noUnusedLocals: false,
+    noUnusedParameters: false,
+    paths: {
+      '@kinetis/nestjs-queue': [resolve('lib/index.ts')],
+      '@kinetis/nestjs-queue/*': [resolve('lib/*.ts')],
+    },
+  };
+}
+
+test('every example compiles against the library', { timeout: 300_000 }, () => {
+  const { files, inline } = examples();
+  expect(files).not.toEqual([]);
+  const options = compilerOptions();
+  const host = ts.createCompilerHost(options);
+  host.readFile = (path) => inline.get(path) ?? ts.sys.readFile(path);
+  const program = ts.createProgram([...files, ...inline.keys()], options, host);
+  // The examples and the files they import. The library has its own type check.
+  const checked = program
+    .getSourceFiles()
+    .filter(({ fileName }) => !/^lib\/|node_modules\//.test(relative('.', fileName)));
+  const errors = [
+    ...program.getOptionsDiagnostics(),
+    ...checked.flatMap((file) => [
+      ...program.getSyntacticDiagnostics(file),
+      ...program.getSemanticDiagnostics(file),
+    ]),
+  ];
+  expect(ts.formatDiagnostics(errors, host)).toBe('');
+});

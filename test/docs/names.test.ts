@@ -1,0 +1,110 @@
+import { describe, expect, test } from 'vitest';
+import { BOARD_OPTIONS } from '../../lib/bull-board/check-board-options.js';
+import { COMMANDS } from '../../lib/cli/commands.js';
+import { COMMON_OPTIONS } from '../../lib/cli/options.js';
+import * as events from '../../lib/events/index.js';
+import { QUEUED_EVENT_OPTIONS } from '../../lib/listeners/queued-event-options.js';
+import { CONNECTION_OPTIONS } from '../../lib/module/configuration/connection-options.js';
+import type { Option } from '../../lib/module/configuration/option.js';
+import { ALL_SERVER_OPTIONS } from '../../lib/module/configuration/server-options.js';
+import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
+import { librarySources, matches, pages, withoutCodeBlocks } from './pages.js';
+
+/** The changelog documents nothing, and it may name what was removed. */
+const docs = pages.filter(({ path }) => path !== 'CHANGELOG.md');
+const sources = librarySources();
+
+const COMMAND_LINE = /(?:npx kinetis-queue|dist\/worker\S*) ([^`|#\n]*)/g;
+
+const inLibrary = (pattern: RegExp, within = 'lib/'): string[] =>
+  sources.filter(({ path }) => path.startsWith(within)).flatMap(({ text }) => matches(text, pattern));
+
+const options: readonly Option<unknown>[] = [
+  ...Object.values(CONNECTION_OPTIONS),
+  ...ALL_SERVER_OPTIONS,
+  ...Object.values(WORKER_OPTIONS),
+  ...Object.values(COMMON_OPTIONS),
+  ...COMMANDS.flatMap((command) => Object.values<Option<unknown>>(command.options)),
+];
+const errorCodes = inLibrary(/readonly code(?:: string)? = '([A-Z]+_[A-Z_]+)'/g);
+const variables = options.flatMap(({ variable }) => variable ?? []);
+const flags = options.flatMap(({ flag }) => (flag === null ? [] : `--${flag}`));
+const commands = COMMANDS.map(({ name }) => name);
+const logEvents = inLibrary(/'((?:job|worker)\.[a-z]+(?:-[a-z]+)*)'/g);
+const telemetryNames = inLibrary(/'((?:messaging|kinetis_queue|error)\.[\w.]+)'/g, 'lib/telemetry/');
+
+describe('the docs mention', () => {
+  const text = docs.map((page) => page.text).join('\n');
+  const quoted = matches(withoutCodeBlocks(text), /`[^`\n]+`|^#+ .*/gm).join('\n');
+  const commandLines = matches(text, COMMAND_LINE).join('\n');
+  const mentions = (name: string) =>
+    new RegExp(`(?<![\\w.-])${name.replaceAll('.', '\\.')}(?![\\w-]|\\.\\w)`).test(
+      `${quoted}\n${commandLines}`,
+    );
+
+  test.each(
+    Object.entries({
+      'error code': errorCodes,
+      'log event': logEvents,
+      'environment variable': variables,
+      flag: flags,
+      'CLI command': commands,
+      'metric and attribute': telemetryNames,
+      'event class': Object.keys(events).filter((name) => name.startsWith('Job') && name !== 'JobEvent'),
+      'failure cause': inLibrary(/type FailureCause =([^;]+);/g).flatMap((union) =>
+        matches(union, /'([a-z-]+)'/g),
+      ),
+      'option of the dashboard': BOARD_OPTIONS,
+      'option of a queued listener': QUEUED_EVENT_OPTIONS,
+      'option of OpenTelemetry': inLibrary(/readonly (\w+)\?:/g, 'lib/telemetry/open-telemetry.options.ts'),
+    }),
+  )('every %s', (_, names: readonly string[]) => {
+    expect(names).not.toEqual([]);
+    expect([...new Set(names)].filter((name) => !mentions(name))).toEqual([]);
+  });
+});
+
+describe('the library has', () => {
+  const external = docs
+    .flatMap(({ text }) => matches(text, /<!-- external names: (.*) -->/g))
+    .flatMap((list) => list.split(' '));
+
+  /** What `find` finds in the pages, except known names and those in any `<!-- external names: … -->`. */
+  function unknown(find: (text: string) => string[], known: readonly string[]): string[] {
+    return docs.flatMap(({ path, text }) => {
+      return [...new Set(find(text))]
+        .filter((name) => !known.includes(name) && !external.includes(name))
+        .map((name) => `${path}: ${name}`);
+    });
+  }
+  const inProse = (pattern: RegExp) => (text: string) => matches(withoutCodeBlocks(text), pattern);
+
+  test('every error code and environment variable that the docs mention', () => {
+    const ofConnection = options.flatMap(({ variableOfConnection: name }) =>
+      name === null ? [] : new RegExp(`^${name.replace('<NAME>', '\\w+')}$`),
+    );
+    const find = (text: string) =>
+      inProse(/(?:`|^#+ )([A-Z]+(?:_[A-Z]+)+)(?=[`=]|$)/gm)(text).filter(
+        (name) =>
+          !/^(KINETIS|SAMPLE|NODE|AWS)_/.test(name) && !ofConnection.some((pattern) => pattern.test(name)),
+      );
+    expect(unknown(find, [...errorCodes, ...variables])).toEqual([]);
+  });
+
+  test('every log event that the docs mention', () => {
+    expect(unknown(inProse(/`((?:job|worker)\.(?![jt]s`)[a-z-]+)`/g), logEvents)).toEqual([]);
+  });
+
+  test('every metric and attribute that the docs mention', () => {
+    expect(unknown(inProse(/`((?:messaging|kinetis_queue)\.[\w.]+)`/g), telemetryNames)).toEqual([]);
+  });
+
+  test('every command and flag on the command lines of the docs', () => {
+    const firstWords = commands.map((name) => name.replace(/ .*/, ''));
+    const find = (text: string) => [
+      ...matches(text, /npx kinetis-queue ([a-z][\w:-]*)/g),
+      ...matches(text, COMMAND_LINE).flatMap((line) => matches(line, /--[a-z-]+/g)),
+    ];
+    expect(unknown(find, [...firstWords, ...flags, '--help'])).toEqual([]);
+  });
+});

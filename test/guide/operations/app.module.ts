@@ -1,0 +1,1 @@
+export { AppModule } from '../../../sample/readme/app.module.js';
