@@ -1,18 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import { MikroORM } from '@mikro-orm/postgresql';
 import { Redis } from 'ioredis';
-import { findBackends, testBackends } from '../../test-backends.mjs';
+import { requireBackends } from '../../test-backends.mjs';
 
 const uniqueName = () => `kinetis_test_${randomBytes(6).toString('hex')}`;
 
-function addressIn(name) {
-  const { server } = testBackends.find((backend) => backend.name === name);
-  return process.env[server.variable];
-}
-
 /** Keys of our own on the server of the tests. */
 function redis() {
-  const url = addressIn('redis') || 'redis://127.0.0.1:6379';
+  const url = process.env.KINETIS_TEST_REDIS_URL || 'redis://127.0.0.1:6379';
   const prefix = uniqueName();
   return {
     name: 'redis',
@@ -28,7 +23,7 @@ function redis() {
 
 /** A database of our own on the server of the tests. */
 async function postgres() {
-  const url = new URL(addressIn('postgres') || 'postgresql://postgres@127.0.0.1:5432');
+  const url = new URL(process.env.KINETIS_TEST_POSTGRES_URL || 'postgresql://postgres@127.0.0.1:5432');
   const name = uniqueName();
   const orm = await MikroORM.init({
     clientUrl: url.href,
@@ -53,12 +48,8 @@ const open = { redis, postgres };
 
 export const serverNames = Object.keys(open);
 
-/** The servers that the page names and that answer: `{ name, env, close }`, `env` being what is other than on the page. */
+/** The servers that the page names: `{ name, env, close }`, `env` being what is other than on the page. */
 export async function openServers() {
-  const wanted = testBackends.filter(({ name }) => name in open);
-  const { present, absent } = await findBackends(wanted);
-  const missing = absent.map(({ name, missing: why }) => `${name}: ${why}`).join('; ');
-  if (missing !== '' && process.env.KINETIS_TEST_REQUIRE === 'all') throw new Error(missing);
-  if (missing !== '') console.log(`skipped on the way: ${missing}`);
-  return Promise.all(present.map((name) => open[name]()));
+  await requireBackends(serverNames);
+  return Promise.all(serverNames.map((name) => open[name]()));
 }
