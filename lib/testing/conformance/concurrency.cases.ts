@@ -167,7 +167,8 @@ const settlements: readonly ConformanceCase[] = [
       };
       const consume = async (): Promise<void> => {
         while (done.length < total) {
-          const job = await session.connection.pop(5, [session.queue], new AbortController().signal);
+          const { signal } = new AbortController();
+          const job = await session.connection.pop(5 + session.patienceMs / 1_000, [session.queue], signal);
           if (job === null) return;
           await session.connection.settler.ack(job);
           done.push(job.id);

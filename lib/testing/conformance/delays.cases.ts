@@ -18,7 +18,7 @@ const floors: readonly ConformanceCase[] = [
       async (session) => {
         const end = session.now + delaySeconds;
         await session.push('later', { delaySeconds });
-        await session.expectNothingBefore(end, 'not at once');
+        if (!(await session.expectNothingBefore(end, 'not at once'))) return;
         await session.pass(Math.ceil(delaySeconds) - 1);
         if (!(await session.expectNothingBefore(end, 'not a moment before it is over'))) return;
         await session.pass(1 + session.slackSeconds);

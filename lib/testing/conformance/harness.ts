@@ -79,5 +79,10 @@ export interface ConformanceHarness {
   readonly realLeaseSeconds?: number;
   /** How long a case looks for a job that must be there by now, in milliseconds (3,000). */
   readonly patienceMs?: number;
+  /**
+   * How long a case waits before it concludes that a queue is empty, in milliseconds. It applies only to a backend without
+   * `keepsOrder` or `exactCounts`. Passing cases spend this time in full, unlike `patienceMs`. Defaults to `patienceMs`.
+   */
+  readonly quietMs?: number;
   open(options: OpenOptions): Promise<OpenedStore>;
 }

@@ -91,11 +91,15 @@ const lengths: readonly ConformanceCase[] = [
     expectSame((await session.take()).leaseSeconds, SHORT_LEASE_SECONDS, 'the lease of a job is its own');
   }),
   leaseCase('a job’s own shorter lease ends sooner', async (session) => {
-    await session.push(new ShortLeaseNote('short'));
+    // The short lease starts last and its job is then acknowledged, so it does not matter when it really ends.
     await session.push('plain');
-    await session.takeMany(2);
+    await session.take();
+    await session.push(new ShortLeaseNote('short'));
+    await session.take();
     await session.pass(SHORT_LEASE_SECONDS + session.slackSeconds);
-    expectSame(textOf(await session.take()), 'short', 'the job with the shorter lease comes first');
+    const job = await session.take();
+    expectSame(textOf(job), 'short', 'the job with the shorter lease comes first');
+    await session.connection.settler.ack(job);
     await session.expectNothing('the connection’s lease goes on');
   }),
   leaseCase(

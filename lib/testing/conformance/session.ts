@@ -155,7 +155,7 @@ export class Session {
   async rest(limit: number, connection: QueueConnection = this.connection): Promise<ReserveAnswer[]> {
     const { keepsOrder, exactCounts } = this.harness.capabilities;
     if (keepsOrder && exactCounts) return connection.reserve([this.queue], limit);
-    const look = { limit, timeoutMs: this.patienceMs, signal: NEVER };
+    const look = { limit, timeoutMs: this.harness.quietMs ?? this.patienceMs, signal: NEVER };
     return [...(await connection.next([this.queue], look)).answers];
   }
 

@@ -68,11 +68,11 @@ async function isLeftOpen(settling: Promise<void>): Promise<void> {
   });
 }
 
-/** What is in the queue by now, and is taken out of it. */
-async function rest(session: Session): Promise<string[]> {
+/** Empties the queue and returns the ids that were in it. Waits for the first `atLeast` jobs, which must arrive. */
+async function rest(session: Session, atLeast = 0): Promise<string[]> {
   const ids: string[] = [];
   for (;;) {
-    const [item] = await session.rest(1);
+    const [item] = ids.length < atLeast ? [await session.look([session.queue])] : await session.rest(1);
     if (item === undefined) return ids;
     assert.ok('handle' in item, 'what is left is a job');
     ids.push(item.id);
@@ -94,7 +94,7 @@ const silences: readonly ConformanceCase[] = (['request', 'answer'] as const).fl
       });
       assert.ok((await rest(session)).length <= 1, 'it is there once or not at all');
       const id = await session.push('b');
-      expectSame(await rest(session), [id], 'the next push is none of it');
+      expectSame(await rest(session, 1), [id], 'the next push is none of it');
     },
   ),
   ...(['release', 'defer'] as const).map((operation) =>
@@ -106,7 +106,7 @@ const silences: readonly ConformanceCase[] = (['request', 'answer'] as const).fl
         await session.silence(part);
         await isLeftOpen(session.connection.settler[operation](job));
         await session.expireLease();
-        const ids = await rest(session);
+        const ids = await rest(session, 1);
         assert.ok(ids.length >= 1, 'it is not lost');
         expectSame(new Set(ids), new Set([id]), 'only that job comes again');
       },
@@ -122,8 +122,8 @@ const silences: readonly ConformanceCase[] = (['request', 'answer'] as const).fl
       await session.expireLease();
       const { backend } = session;
       const kept = keepsFailedJobs(backend) && (await backend.findFailed(id, session.queue)) !== null;
-      const again = (await rest(session)).includes(id);
-      assert.ok(kept || again || (part === 'answer' && !keepsFailedJobs(backend)), 'it is not lost');
+      const mayBeGone = kept || (part === 'answer' && !keepsFailedJobs(backend));
+      assert.ok(mayBeGone || (await rest(session, 1)).includes(id), 'it is not lost');
     },
   ),
 ]);
