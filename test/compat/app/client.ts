@@ -1,0 +1,48 @@
+// A producer and operator. The test calls its operations by message.
+import 'reflect-metadata';
+import { NestFactory } from '@nestjs/core';
+import { type PushOptions, Queue, QueueAdmin, QueueConsumer } from '@kinetis/nestjs-queue';
+import { AppModule, type Behaviour, Report } from './app.module.js';
+import { PAYLOAD } from './payload.js';
+
+const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error'] });
+const queues = app.get(Queue);
+const admin = await app.resolve(QueueAdmin);
+const consumer = await app.resolve(QueueConsumer);
+
+function entry(queue: string, label: string, behaviour: Behaviour = 'succeed') {
+  return { job: new Report(label, behaviour, PAYLOAD.date, PAYLOAD.data), queue, metadata: PAYLOAD.metadata };
+}
+
+const operations = {
+  async push(queue: string, label: string, options: PushOptions & { behaviour?: Behaviour } = {}) {
+    const { behaviour, ...rest } = options;
+    const { job, ...common } = entry(queue, label, behaviour);
+    return queues.push(job, { ...common, ...rest });
+  },
+  chain: (queue: string, labels: string[]) => queues.chain(labels.map((label) => entry(queue, label))),
+  /** Reserves a job and never settles it. */
+  async reserve(queue: string, leaseSeconds?: number) {
+    const job = await consumer.pop(300, [queue]);
+    if (job !== null && leaseSeconds !== undefined) await consumer.extend(job, { seconds: leaseSeconds });
+  },
+  pause: (queue: string) => admin.pause(queue),
+  resume: (queue: string) => admin.resume(queue),
+  promote: (queue: string, id: string) => admin.browse.promote(queue, id),
+  retry: (queue: string, id: string) => admin.failed.retry(id, { queue }),
+  counts: (queue: string) => queues.counts(queue),
+  failed: async (queue: string) => (await admin.failed.list({ queue })).jobs,
+  browse: async (queue: string, state: 'ready' | 'delayed' | 'reserved') =>
+    (await admin.browse.list({ queue, state })).jobs,
+};
+
+export type Operations = typeof operations;
+
+process.once('disconnect', () => process.exit(1));
+process.on('message', ([name, ...args]: [keyof Operations, ...unknown[]]) => {
+  (operations[name] as (...args: unknown[]) => Promise<unknown>)(...args).then(
+    (result) => process.send?.({ result }),
+    (error: unknown) => process.send?.({ error }),
+  );
+});
+process.send?.({ result: 'ready' });

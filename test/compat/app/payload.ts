@@ -1,0 +1,10 @@
+/** What every job carries, and what every handler must receive. */
+export const PAYLOAD = {
+  date: new Date('2026-01-02T03:04:05.678Z'),
+  data: {
+    text: 'Zoë 日本語 🚀 "quoted" \\ \n',
+    numbers: [0, -1.5, Number.MAX_SAFE_INTEGER],
+    nested: { none: null },
+  },
+  metadata: { tenant: 'acme' },
+};

@@ -1,0 +1,132 @@
+// The breaks of `npm run test:compat -- --self-test`. Each one edits the installed copy of the current package. They
+// match released names and stored formats, not file names, so that they survive a refactoring of lib/.
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+
+const names = (title) => ['names.test', '-t', title];
+
+const HARMFUL_MIGRATION = {
+  version: 999,
+  name: '0999_harmful',
+  statements: ['delete from kinetis_queue_paused_queues', 'insert into kinetis_queue_schema values (999, 0)'],
+};
+
+/** `check` selects the tests to run, and `evidence` must appear in the message of a failed test. */
+export const BREAKS = [
+  {
+    name: 'a renamed export',
+    replace: [/\bMAX_FAILED_SCAN\b/g, 'MAX_SCAN'],
+    check: names('exported values'),
+    evidence: 'MAX_FAILED_SCAN',
+  },
+  {
+    name: 'a renamed type',
+    replace: [/\bRedisClusterOptions\b/g, 'RedisNodes'],
+    check: names('exported types'),
+    evidence: 'RedisClusterOptions',
+  },
+  {
+    name: 'a removed option',
+    replace: [/readonly prepareStatements\?: boolean;/g, ''],
+    check: names('exported types'),
+    evidence: 'prepareStatements',
+  },
+  {
+    name: 'a narrowed option',
+    replace: [/ssl\?: boolean \| object/g, 'ssl?: boolean'],
+    check: names('exported types'),
+    evidence: '.ssl',
+  },
+  {
+    name: 'an option that became required',
+    replace: [/\bheartbeatSeconds\?:/g, 'heartbeatSeconds:'],
+    check: names('exported types'),
+    evidence: 'heartbeatSeconds',
+  },
+  {
+    name: 'a new required option',
+    replace: [/readonly poolSize\?: number;/g, '$& readonly owner: string;'],
+    check: names('exported types'),
+    evidence: '.owner',
+  },
+  {
+    name: 'a renamed command',
+    replace: [/'doctor'/g, "'diagnose'"],
+    check: names('commands'),
+    evidence: 'doctor',
+  },
+  {
+    name: 'a renamed command flag',
+    replace: [/'show-args'/g, "'with-args'"],
+    check: names('commands'),
+    evidence: '--show-args',
+  },
+  {
+    name: 'a renamed worker flag',
+    replace: [/'max-memory'/g, "'memory'"],
+    check: names('worker flags'),
+    evidence: '--max-memory',
+  },
+  {
+    name: 'a renamed variable',
+    replace: [/'REDIS_<NAME>_TLS'/g, "'REDIS_<NAME>_SSL'"],
+    check: names('variables'),
+    evidence: 'REDIS_OTHER_TLS',
+  },
+  {
+    name: 'a renamed error code',
+    replace: [/\bLEASE_LOST\b/g, 'LEASE_EXPIRED'],
+    check: names('error codes'),
+    evidence: 'LEASE_LOST',
+  },
+  {
+    name: 'a renamed log event',
+    replace: [/'job\.lease-lost'/g, "'job.lease-expired'"],
+    check: names('log event'),
+    evidence: 'job.lease-lost',
+  },
+  {
+    name: 'a method that the guide calls is gone at run time',
+    replace: [/async pushMany\(/g, 'async pushAll('],
+    check: ['programs.test', '-t', 'guide examples'],
+    evidence: 'pushMany',
+  },
+  {
+    name: 'a renamed Redis key',
+    replace: [/"unique"(?=,?\n)/g, '"uniques"'],
+    check: ['data.test', '-t', 'redis'],
+    evidence: 'unique key',
+  },
+  {
+    name: 'a renamed RabbitMQ queue',
+    replace: [/\}\.dead`/g, '}.failed`'],
+    check: ['data.test', '-t', 'rabbitmq'],
+    evidence: 'failed jobs',
+  },
+  {
+    name: 'a migration that drops the paused queues',
+    replace: [/"sqlite": \[[^]*?(?=\n {4}\])/, `$&, ${JSON.stringify(HARMFUL_MIGRATION)}`],
+    check: ['data.test', '-t', 'sqlite'],
+    evidence: 'paused queue',
+  },
+  {
+    name: 'jobs in a format that the release cannot read',
+    replace: [/ENVELOPE_VERSION = 1\b/g, 'ENVELOPE_VERSION = 2'],
+    check: ['rolling-deploy.test', '-t', 'postgres'],
+    evidence: 'released version failed',
+  },
+];
+
+/** Applies a break to the code and the declarations in `folder`. */
+export function applyBreak(folder, { name, replace }) {
+  let isApplied = false;
+  for (const file of readdirSync(folder, { recursive: true }).filter((path) => /\.(js|d\.ts)$/.test(path))) {
+    const text = readFileSync(join(folder, file), 'utf8');
+    const broken = text.replace(...replace);
+    if (broken === text) continue;
+    writeFileSync(join(folder, file), broken);
+    isApplied = true;
+  }
+  if (!isApplied)
+    throw new Error(`The break "${name}" matches nothing. Update it in test/compat/breaks.mjs.`);
+}

@@ -1,0 +1,196 @@
+// Compares the declarations of both versions member by member. Assignability alone is not enough: it accepts a type
+// that lost an optional property, and it rejects every class that has private fields.
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import ts from 'typescript';
+import { current, entryPoints, released, type Version } from './versions.js';
+
+/** Lists the released exports, members and values that the current declarations lack, and new required inputs. */
+export function brokenTypes(): string[] {
+  const files = [released, current].map(writeImports);
+  const program = ts.createProgram(files, { strict: true, module: ts.ModuleKind.NodeNext, types: ['node'] });
+  const checker = program.getTypeChecker();
+  const [before, now] = files.map((file) => exportsOf(checker, program.getSourceFile(file)!));
+  const comparison = new Comparison(checker, new Set(before!.values()));
+  return [...before!].flatMap(([name, symbol]) => comparison.exports(symbol, now!.get(name), name));
+}
+
+function writeImports({ folder }: Version): string {
+  const file = join(folder, 'entry-points.ts');
+  writeFileSync(file, entryPoints.map((specifier) => `import '${specifier}';`).join('\n'));
+  return file;
+}
+
+function exportsOf(checker: ts.TypeChecker, file: ts.SourceFile): Map<string, ts.Symbol> {
+  const found = new Map<string, ts.Symbol>();
+  for (const { moduleSpecifier } of file.statements.filter(ts.isImportDeclaration)) {
+    const module = checker.getSymbolAtLocation(moduleSpecifier);
+    if (module === undefined)
+      throw new Error(`${moduleSpecifier.getText()} has no types in ${file.fileName}.`);
+    for (const symbol of checker.getExportsOfModule(module)) {
+      const target = symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
+      found.set(`${moduleSpecifier.getText()} ${symbol.name}`, target);
+    }
+  }
+  return found;
+}
+
+const isOptional = (symbol: ts.Symbol) => (symbol.flags & ts.SymbolFlags.Optional) !== 0;
+const isClass = (type: ts.Type) => ((type.getSymbol()?.flags ?? 0) & ts.SymbolFlags.Class) !== 0;
+const membersOf = (type: ts.Type) => (type.isUnion() ? type.types : [type]);
+
+function isFromRelease(symbol: ts.Symbol | undefined): boolean {
+  return (symbol?.declarations ?? []).some((node) =>
+    node.getSourceFile().fileName.startsWith(released.folder),
+  );
+}
+
+function isPublic(member: ts.Symbol): boolean {
+  const declaration = member.valueDeclaration;
+  const flags = declaration === undefined ? 0 : ts.getCombinedModifierFlags(declaration);
+  const isInternal = member.getJsDocTags().some(({ name }) => name === 'internal');
+  return !/^(#|__@|prototype$)/.test(member.name) && (flags & ts.ModifierFlags.Private) === 0 && !isInternal;
+}
+
+/** In each method, `isInput` says that the application supplies the value, so nothing new may be required of it. */
+class Comparison {
+  /** The pairs that are being compared, so that a recursive type ends. */
+  readonly #open: (readonly [ts.Type, ts.Type])[] = [];
+
+  constructor(
+    private readonly checker: ts.TypeChecker,
+    private readonly exported: ReadonlySet<ts.Symbol>,
+  ) {}
+
+  exports(before: ts.Symbol, now: ts.Symbol | undefined, path: string): string[] {
+    const meanings = [
+      [ts.SymbolFlags.Value, (symbol: ts.Symbol) => this.checker.getTypeOfSymbol(symbol)],
+      [ts.SymbolFlags.Type, (symbol: ts.Symbol) => this.checker.getDeclaredTypeOfSymbol(symbol)],
+    ] as const;
+    return meanings.flatMap(([meaning, typeOf]) => {
+      if (!(before.flags & meaning)) return [];
+      if (now === undefined || !(now.flags & meaning)) return [`${path} is not exported`];
+      return this.#types(typeOf(before), typeOf(now), path, false);
+    });
+  }
+
+  /** Each member of a released union needs a counterpart. An optional property is a union with `undefined`. */
+  #types(before: ts.Type, now: ts.Type, path: string, isInput: boolean): string[] {
+    const candidates = membersOf(this.#bound(now));
+    return membersOf(this.#bound(before)).flatMap((member) => {
+      let closest: string[] | undefined;
+      for (const candidate of candidates) {
+        const broken = this.#member(member, candidate, path, isInput);
+        if (broken?.length === 0) return [];
+        if (broken !== null && broken.length < (closest?.length ?? Infinity)) closest = broken;
+      }
+      return closest ?? [`${path} no longer allows ${this.checker.typeToString(member)}`];
+    });
+  }
+
+  /** Returns null if the two types are of different kinds. */
+  #member(before: ts.Type, now: ts.Type, path: string, isInput: boolean): string[] | null {
+    if (before === now || now.flags & (ts.TypeFlags.Any | ts.TypeFlags.Unknown)) return [];
+    if (this.#isInternal(before) || this.#open.some(([a, b]) => a === before && b === now)) return [];
+    if (!(before.flags & ts.TypeFlags.StructuredType))
+      return this.checker.isTypeAssignableTo(before, now) ? [] : null;
+    if (!(now.flags & ts.TypeFlags.StructuredType)) return null;
+    this.#open.push([before, now]);
+    try {
+      return this.#objects(before, now, path, isInput);
+    } finally {
+      this.#open.pop();
+    }
+  }
+
+  #objects(before: ts.Type, now: ts.Type, path: string, isInput: boolean): string[] | null {
+    const { target } = before as Partial<ts.TypeReference>;
+    const isForeign = !isFromRelease(before.getSymbol());
+    // A generic type of another package, such as Promise or Array.
+    if (isForeign && target !== undefined && target === (now as ts.TypeReference).target) {
+      const [a, b] = [before, now].map((type) => this.checker.getTypeArguments(type as ts.TypeReference));
+      return a!.flatMap((argument, index) => this.#types(argument, b![index]!, path, isInput));
+    }
+    if (
+      isForeign &&
+      this.checker.isTypeAssignableTo(before, now) &&
+      !before.getProperties().some(isFromRelease)
+    ) {
+      return [];
+    }
+    const [a, b] = [before.getStringIndexType(), now.getStringIndexType()];
+    return [
+      ...this.#properties(before, now, path, isInput),
+      ...(a === undefined ? [] : this.#types(a, b ?? this.checker.getNeverType(), `${path}[]`, isInput)),
+      ...this.#overloads(before.getCallSignatures(), now.getCallSignatures(), path, isInput),
+      ...this.#overloads(before.getConstructSignatures(), now.getConstructSignatures(), path, isInput),
+    ];
+  }
+
+  #properties(before: ts.Type, now: ts.Type, path: string, isInput: boolean): string[] {
+    const lost = before
+      .getProperties()
+      .filter(isPublic)
+      .flatMap((property) => {
+        const [kept, where] = [now.getProperty(property.name), `${path}.${property.name}`];
+        if (kept === undefined) return [`${where} is missing`];
+        return this.#types(
+          this.checker.getTypeOfSymbol(property),
+          this.checker.getTypeOfSymbol(kept),
+          where,
+          isInput,
+        );
+      });
+    const added = isInput && !isClass(before) ? now.getProperties().filter(isPublic) : [];
+    const required = added.filter((property) => !isOptional(property) && !before.getProperty(property.name));
+    return [...lost, ...required.map(({ name }) => `${path}.${name} is new and required`)];
+  }
+
+  #overloads(
+    before: readonly ts.Signature[],
+    now: readonly ts.Signature[],
+    path: string,
+    isInput: boolean,
+  ): string[] {
+    return before.flatMap((signature) => {
+      // The constructor of a provider that only the module can create.
+      if (signature.parameters.some((_, at) => this.#isInternal(signature.getTypeParameterAtPosition(at))))
+        return [];
+      const results = now.map((candidate) => this.#signatures(signature, candidate, path, isInput));
+      return results.toSorted((a, b) => a.length - b.length)[0] ?? [`${path} is not callable`];
+    });
+  }
+
+  #signatures(before: ts.Signature, now: ts.Signature, path: string, isInput: boolean): string[] {
+    const required = ({ declaration }: ts.Signature) =>
+      (declaration as ts.SignatureDeclaration | undefined)?.parameters.filter(
+        (parameter) => !parameter.questionToken && !parameter.dotDotDotToken,
+      ).length ?? 0;
+    const parameters = before.parameters.flatMap((parameter, at) => {
+      const [kept, where] = [now.parameters[at], `${path}(${parameter.name})`];
+      if (kept === undefined) return [`${where} is missing`];
+      return this.#types(
+        this.checker.getTypeOfSymbol(parameter),
+        this.checker.getTypeOfSymbol(kept),
+        where,
+        !isInput,
+      );
+    });
+    return [
+      ...parameters,
+      ...(!isInput && required(now) > required(before) ? [`${path} has a new required parameter`] : []),
+      ...this.#types(before.getReturnType(), now.getReturnType(), `${path}()`, isInput),
+    ];
+  }
+
+  /** A class that appears in the declarations but is not exported may change freely. */
+  #isInternal(type: ts.Type): boolean {
+    return isClass(type) && isFromRelease(type.symbol) && !this.exported.has(type.symbol);
+  }
+
+  /** A type parameter is compared by its constraint. */
+  #bound(type: ts.Type): ts.Type {
+    const isGeneric = membersOf(type).some(({ flags }) => flags & ts.TypeFlags.InstantiableNonPrimitive);
+    return isGeneric ? (this.checker.getBaseConstraintOfType(type) ?? this.checker.getUnknownType()) : type;
+  }
+}

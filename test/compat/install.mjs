@@ -1,0 +1,62 @@
+// Both versions are installed as copies under build/, where they find their dependencies in this project's node_modules.
+import {
+  cpSync,
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import ts from 'typescript';
+import { binOf, mustRun, root, run } from '../../scripts/run.mjs';
+
+/** Extracts `commit` from git into `folder` and builds its library, unless the folder exists. Returns the folder. */
+export async function buildRelease(commit, folder) {
+  if (existsSync(folder)) return folder;
+  const { code } = await run('git', ['cat-file', '-e', `${commit}^{commit}`], { capture: true });
+  if (code !== 0) {
+    throw new Error(
+      `The released commit ${commit} is not in this clone. Run "git fetch --unshallow", or clone the full history.`,
+    );
+  }
+  console.log(`Building release ${commit} ...`);
+  const fresh = mkdtempSync(`${folder}.new-`);
+  try {
+    await mustRun('git', ['archive', `--output=${join(fresh, 'source.tar')}`, commit]);
+    await mustRun('tar', ['-xf', 'source.tar'], { cwd: fresh });
+    await mustRun(process.execPath, ['scripts/embed-sources.mjs'], { cwd: fresh });
+    await mustRun(process.execPath, [binOf('typescript', 'tsc'), '-p', 'tsconfig.lib.json', '--noCheck'], {
+      cwd: fresh,
+    });
+    renameSync(fresh, folder);
+  } finally {
+    rmSync(fresh, { recursive: true, force: true });
+  }
+  return folder;
+}
+
+/** Creates an application from app/ in `folder`, with the published files of `project`. Returns the package's folder. */
+export function installApplication(folder, project) {
+  const { name, files } = JSON.parse(readFileSync(join(project, 'package.json'), 'utf8'));
+  const installed = join(folder, 'node_modules', name);
+  for (const file of ['package.json', ...files.filter((pattern) => !pattern.startsWith('!'))]) {
+    cpSync(join(project, file), join(installed, file), { recursive: true });
+  }
+  // Without a manifest here, the package's name would resolve to the repository itself.
+  writeFileSync(join(folder, 'package.json'), JSON.stringify({ private: true, type: 'module' }));
+  const sources = join(root, 'test/compat/app');
+  const compilerOptions = {
+    target: 'es2022',
+    module: 'es2022',
+    experimentalDecorators: true,
+    emitDecoratorMetadata: true,
+  };
+  for (const file of readdirSync(sources)) {
+    const { outputText } = ts.transpileModule(readFileSync(join(sources, file), 'utf8'), { compilerOptions });
+    writeFileSync(join(folder, file.replace(/\.ts$/, '.js')), outputText);
+  }
+  return installed;
+}

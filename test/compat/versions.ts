@@ -1,0 +1,68 @@
+import { execFile } from 'node:child_process';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+
+export const PACKAGE = '@kinetis/nestjs-queue';
+
+export type Environment = Readonly<Record<string, string>>;
+
+function folderIn(variable: string): string {
+  const folder = process.env[variable];
+  if (folder === undefined) throw new Error('Run these tests with "npm run test:compat".');
+  return folder;
+}
+
+/** The source tree of the released commit. */
+export const releasedSource = folderIn('KINETIS_COMPAT_RELEASE');
+
+/** An application folder in which one version of the package is installed. */
+export class Version {
+  readonly folder: string;
+  readonly packageFolder: string;
+  readonly manifest: { readonly bin: Record<string, string>; readonly exports: object };
+
+  constructor(readonly name: 'released' | 'current') {
+    this.folder = join(folderIn('KINETIS_COMPAT_RUN'), name);
+    this.packageFolder = join(this.folder, 'node_modules', PACKAGE);
+    this.manifest = JSON.parse(readFileSync(join(this.packageFolder, 'package.json'), 'utf8'));
+  }
+
+  /** Runs Node with only the variables in `env`, and returns its output. Rejects unless the exit code is 0. */
+  node(args: readonly string[], env: Environment = {}): Promise<string> {
+    return new Promise((resolve, reject) => {
+      execFile(process.execPath, args, { cwd: this.folder, env }, (error, stdout) => {
+        if (error === null) resolve(stdout);
+        else reject(new Error(`${this.name}: ${error.message}\n${stdout}`));
+      });
+    });
+  }
+
+  /** Runs the `kinetis-queue` command. */
+  cli(args: readonly string[], env: Environment = {}): Promise<string> {
+    const bin = join(this.packageFolder, String(this.manifest.bin['kinetis-queue']));
+    // Without "--", Node takes --env-file for itself.
+    return this.node(['--', bin, ...args], env);
+  }
+}
+
+export const released = new Version('released');
+export const current = new Version('current');
+
+/** The import specifiers of the release, such as `@kinetis/nestjs-queue/sql`. */
+export const entryPoints = Object.keys(released.manifest.exports)
+  .filter((subpath) => !subpath.endsWith('.json'))
+  .map((subpath) => PACKAGE + subpath.slice(1));
+
+/** The first group of every match. Throws if there is none, because a check of an empty list cannot fail. */
+export function findAll(text: string, pattern: RegExp): string[] {
+  const found = [...text.matchAll(pattern)].map((match) => String(match[1]));
+  if (found.length === 0) throw new Error(`Found no match for ${pattern}.`);
+  return [...new Set(found)];
+}
+
+/** The text of the files with that extension in a folder and its subfolders. */
+export function readAll(folder: string, extension: string): string[] {
+  return readdirSync(folder, { recursive: true, encoding: 'utf8' })
+    .filter((file) => file.endsWith(extension))
+    .map((file) => readFileSync(join(folder, file), 'utf8'));
+}
