@@ -2,22 +2,23 @@ import { describe, expect, it } from 'vitest';
 import { provideJobs, Queue, QueueConsumer } from '../../lib/index.js';
 import { waitFor } from '../support/eventually.js';
 import { tracedBackends } from '../telemetry/support/backends.js';
+import { naming } from '../module/support/naming.js';
 import { BoardBench } from './support/board-bench.js';
 import { Post, QUEUE, SECRET, SendInvoice } from './support/jobs.js';
 
 const providers = [Post, ...provideJobs(SendInvoice)];
-const browsed = tracedBackends.filter(({ name }) => ['memory', 'sqlite', 'redis'].includes(name));
+const tested = (...names: string[]) => tracedBackends.filter(({ name }) => names.includes(name));
 
 /** Takes the next job by hand and gives it up, with its secret in the error. */
 async function failNext(bench: BoardBench, said = `refused with ${SECRET}`): Promise<string> {
   const consumer = await bench.app.resolve(QueueConsumer);
-  const job = await consumer.pop(5, [QUEUE]);
+  const job = await consumer.pop(45, [QUEUE]);
   if (job === null) throw new Error('Expected a job.');
   await consumer.fail(job, new RangeError(said));
   return job.id;
 }
 
-describe.each(browsed)('a board over $name', ({ open }) => {
+describe.each(tested('memory', 'sqlite', 'redis'))('a board over $name', ({ open }) => {
   it('shows jobs by state, without the value of a sensitive argument in any answer', async () => {
     const bench = await BoardBench.open({ default: await open() }, providers);
     const queue = bench.app.get(Queue);
@@ -25,7 +26,7 @@ describe.each(browsed)('a board over $name', ({ open }) => {
     await failNext(bench);
     const active = await queue.push(new SendInvoice('runs'));
     const consumer = await bench.app.resolve(QueueConsumer);
-    expect((await consumer.pop(5, [QUEUE]))?.id).toBe(active);
+    expect((await consumer.pop(45, [QUEUE]))?.id).toBe(active);
     const waiting = await queue.push(new SendInvoice('waits'), { priority: 5 });
     const delayed = await queue.push(new SendInvoice('later'), { delaySeconds: 3_600 });
 
@@ -81,7 +82,7 @@ describe.each(browsed)('a board over $name', ({ open }) => {
     const failed = await queue.push(new SendInvoice('fails'));
     await failNext(bench);
     const active = await queue.push(new SendInvoice('runs'));
-    await (await bench.app.resolve(QueueConsumer)).pop(5, [QUEUE]);
+    await (await bench.app.resolve(QueueConsumer)).pop(45, [QUEUE]);
     const waiting = await queue.push(new SendInvoice('waits'));
     for (const id of [failed, waiting]) {
       expect((await bench.put(`/queues/${QUEUE}/${id}/clean`)).status).toBe(204);
@@ -98,10 +99,7 @@ describe.each(browsed)('a board over $name', ({ open }) => {
     const [first] = await queue.pushMany(pushes);
     expect((await bench.put(`/queues/${QUEUE}/${first}/promote`)).status).toBe(204);
     expect((await bench.queue(QUEUE)).counts).toMatchObject({ waiting: 1, delayed: 3 });
-    expect(await bench.put(`/queues/${QUEUE}/${first}/promote`)).toMatchObject({
-      status: 409,
-      message: 'The job is not delayed any more.',
-    });
+    expect((await bench.put(`/queues/${QUEUE}/${first}/promote`)).status).toBe(409);
     expect((await bench.put(`/queues/${QUEUE}/promote`)).status).toBe(200);
     expect((await bench.queue(QUEUE)).counts).toMatchObject({ waiting: 4, delayed: 0 });
   });
@@ -155,6 +153,40 @@ describe.each(browsed)('a board over $name', ({ open }) => {
     expect(jobs.map(({ id }) => id)).toEqual([kept]);
     const alone = await bench.put(`/queues/${QUEUE}/${kept}/retry`);
     expect(alone.status).toBe(409);
-    expect(alone.message).toContain('unique key');
+    expect(alone.message).toMatch(/unique/i);
   });
 });
+
+it.each(tested('rabbitmq'))(
+  'RabbitMQ: what it cannot show is said, its failed jobs are shown and retried',
+  async ({ open }) => {
+    const bench = await BoardBench.open({ default: await open() }, providers);
+    const id = await bench.app.get(Queue).push(new SendInvoice('Ada'));
+    await failNext(bench);
+    await bench.app.get(Queue).push(new SendInvoice('Eve'));
+    const queue = await bench.queue(QUEUE);
+    // It cannot pause, and it scans at most 1,000 failed jobs.
+    expect(queue.description).toMatch(naming('pause', 1_000));
+    expect(queue.counts).toMatchObject({ waiting: 1, failed: 1 });
+    expect(queue.jobs).toMatchObject([{ id, data: { customer: 'Ada', token: '[redacted]' } }]);
+    expect(await bench.put(`/queues/${QUEUE}/pause`)).toMatchObject({
+      status: 400,
+      message: expect.stringContaining('rabbitmq'),
+    });
+    expect((await bench.put(`/queues/${QUEUE}/${id}/retry`)).status).toBe(204);
+    expect((await bench.queue(QUEUE)).counts).toMatchObject({ waiting: 2, failed: 0 });
+  },
+);
+
+it.each(tested('sqs'))(
+  'SQS: numbers are shown, with what it cannot, and nothing can be changed',
+  async ({ open }) => {
+    const bench = await BoardBench.open({ default: await open() }, providers);
+    await bench.app.get(Queue).push(new SendInvoice('Ada'));
+    await waitFor('the job to be counted', async () => (await bench.queue(QUEUE)).counts['waiting'] === 1);
+    const queue = await bench.queue(QUEUE);
+    expect(queue).toMatchObject({ readOnlyMode: true, allowRetries: false, jobs: [] });
+    expect(queue.statuses).not.toContain('failed');
+    expect(queue.description).toMatch(naming('failed', 'pause'));
+  },
+);

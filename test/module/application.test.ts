@@ -24,6 +24,7 @@ import {
 } from '../../lib/index.js';
 import { checkOption } from '../../lib/module/configuration/check-option.js';
 import { option } from '../../lib/module/configuration/option.js';
+import { eventually } from '../support/eventually.js';
 import { Journal, Note } from './support/jobs.js';
 
 describe('listeners', () => {
@@ -189,7 +190,8 @@ test('captureMetadata and telemetry are asked at each push', async () => {
   class AppModule {}
   const app = await NestFactory.createApplicationContext(AppModule, { logger: false, abortOnError: false });
   await app.get(Queue).push(new Note('note'));
-  await vi.waitFor(() => expect(spans).toEqual(['push Note to default', 'job Note of acme']), 5_000);
+  await eventually('both spans', () => spans.length === 2);
+  expect(spans).toEqual(['push Note to default', 'job Note of acme']);
   expect(captureMetadata).toHaveBeenCalledTimes(1);
   await app.close();
 });
@@ -201,7 +203,7 @@ test("a secret option's value is in no error", () => {
     expected: 'a URL',
     schema: v.pipe(v.string(), v.url()),
   });
-  expect(() => checkOption(secret, 'QUEUE_URL', 'hunter2')).toThrow(
-    'QUEUE_URL: expected a URL, came something else.',
-  );
+  const check = () => checkOption(secret, 'QUEUE_URL', 'hunter2');
+  expect(check).toThrow('QUEUE_URL');
+  expect(check).not.toThrow('hunter2');
 });

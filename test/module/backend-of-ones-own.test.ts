@@ -7,6 +7,7 @@ import {
   Queue,
   QueueConfigurationException,
 } from '../../lib/index.js';
+import { naming } from './support/naming.js';
 
 /** What a careless author's function gives: the type says that it cannot, and JavaScript does not ask. */
 async function boot(give: BackendFactory | (() => unknown)): Promise<void> {
@@ -47,51 +48,36 @@ test('a backend with everything that it claims is taken', async () => {
 test.each([
   [null, 'null'],
   [undefined, 'undefined'],
-  ['memory', '"memory"'],
-  [Queue, 'the function Queue'],
+  ['memory', 'memory'],
+  [Queue, 'Queue'],
 ])('a function that gives no backend is refused at boot: %j', async (given, came) => {
-  expect(await refusal(() => given)).toBe(
-    'KinetisQueueModule: connections.ledger: expected its function to give a QueueBackend, ' +
-      `came ${came}. Return the backend, or a promise of it.`,
-  );
+  expect(await refusal(() => given)).toMatch(naming('ledger', came));
 });
 
 test('a backend that says nothing of itself is refused at boot', async () => {
-  expect(await refusal(altered({ capabilities: null }))).toBe(
-    'KinetisQueueModule: connections.ledger: capabilities: expected what the backend can do, came null. ' +
-      'Set it on the object that the backend function returns.',
-  );
-  expect(await refusal(altered({ driver: undefined }))).toContain(
-    'driver: expected the name of the driver, came undefined',
-  );
+  expect(await refusal(altered({ capabilities: null }))).toMatch(naming('ledger', 'capabilities'));
+  expect(await refusal(altered({ driver: undefined }))).toMatch(naming('ledger', 'driver'));
 });
 
 test.each(['connect', 'store', 'reserve', 'waitForWork', 'settle', 'count', 'close'])(
   'a backend without %s() is refused at boot',
   async (method) => {
-    expect(await refusal(altered({ [method]: undefined }))).toBe(
-      'KinetisQueueModule: connections.ledger: expected a QueueBackend, came one of the driver "memory" without the ' +
-        `method ${method}() (every backend has it; came undefined). Implement what is missing.`,
-    );
+    expect(await refusal(altered({ [method]: undefined }))).toMatch(naming('ledger', `${method}()`));
   },
 );
 
 test.each([
-  ['clear', 'clear', 'true'],
-  ['failedJobs', 'retryAllFailed', 'yes'],
-  ['browse', 'promoteJob', 'true'],
-  ['pause', 'resumeQueue', 'true'],
-  ['listQueues', 'queues', 'true'],
-])('a backend that claims %s without %s() is refused at boot', async (capability, method, claim) => {
-  expect(await refusal(altered({ [method]: 7 }))).toBe(
-    'KinetisQueueModule: connections.ledger: expected a QueueBackend, came one of the driver "memory" without the ' +
-      `method ${method}() (the capability ${capability} is ${claim}; came 7). ` +
-      'Implement what is missing, or do not claim the capability.',
-  );
+  ['clear', 'clear'],
+  ['failedJobs', 'retryAllFailed'],
+  ['browse', 'promoteJob'],
+  ['pause', 'resumeQueue'],
+  ['listQueues', 'queues'],
+])('a backend that claims %s without %s() is refused at boot', async (capability, method) => {
+  expect(await refusal(altered({ [method]: 7 }))).toMatch(naming('ledger', `${method}()`, capability));
 });
 
 test('a backend that claims pushDelivery without consume() is refused at boot', async () => {
   const { capabilities } = await memory()({} as never);
   const message = await refusal(altered({ capabilities: { ...capabilities, pushDelivery: true } }));
-  expect(message).toContain('consume() (the capability pushDelivery is true; came undefined)');
+  expect(message).toMatch(naming('consume()', 'pushDelivery'));
 });

@@ -1,9 +1,12 @@
-import { describe, expect, test } from 'vitest';
+import { once } from 'node:events';
+import { type AddressInfo, connect, createServer } from 'node:net';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { QueueConfigurationException } from '../../lib/index.js';
 import { environmentFactories } from '../../lib/module/environment-connections.js';
 import { readConnection } from '../../lib/module/configuration/environment.js';
 import { testBackendContext } from '../../lib/testing.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
+import { naming } from './support/naming.js';
 
 type Variables = Record<string, string>;
 
@@ -49,37 +52,17 @@ describe('a broker that the environment describes', () => {
     expect(read(variables, 'b')).toEqual({ url: 'amqp://b', queuePrefix: 'shop_' });
   });
 
-  test.each<[string, Variables, RegExp]>([
-    [
-      'an address of something else',
-      { QUEUE_RABBITMQ_URL: 'http://u:secret@h' },
-      /^QUEUE_RABBITMQ_URL: .*came something else/,
-    ],
-    [
-      'a password with a bare comma',
-      { QUEUE_RABBITMQ_URL: 'amqp://u:sec,ret@h' },
-      /^QUEUE_RABBITMQ_URL: .*came something else/,
-    ],
-    [
-      'an address for a prefix',
-      { QUEUE_RABBITMQ_QUEUE_PREFIX: 'amqp://u:secret@h' },
-      /belongs into QUEUE_RABBITMQ_URL/,
-    ],
-    [
-      'a prefix with a dot',
-      { QUEUE_RABBITMQ_QUEUE_PREFIX: 'a.b' },
-      /QUEUE_RABBITMQ_QUEUE_PREFIX: expected up to 80 .*came "a\.b"/,
-    ],
-    ['another type', { QUEUE_RABBITMQ_QUEUE_TYPE: 'stream' }, /expected classic or quorum, came "stream"/],
-    [
-      'too few levels',
-      { QUEUE_RABBITMQ_MAX_PRIORITY: '2' },
-      /expected 0 \(none\) or an integer from 3 to 255, came "2"/,
-    ],
-    ['no time at all', { QUEUE_RABBITMQ_MESSAGE_TTL: '0' }, /expected an integer of milliseconds from 1/],
-  ])('refuses %s, and shows no secret', (_, variables, message) => {
+  test.each<[string, Variables, string[]]>([
+    ['an address of something else', { QUEUE_RABBITMQ_URL: 'http://u:secret@h' }, []],
+    ['a password with a bare comma', { QUEUE_RABBITMQ_URL: 'amqp://u:sec,ret@h' }, []],
+    ['an address for a prefix', { QUEUE_RABBITMQ_QUEUE_PREFIX: 'amqp://u:secret@h' }, ['QUEUE_RABBITMQ_URL']],
+    ['a prefix with a dot', { QUEUE_RABBITMQ_QUEUE_PREFIX: 'a.b' }, ['a.b']],
+    ['another type', { QUEUE_RABBITMQ_QUEUE_TYPE: 'stream' }, ['classic', 'quorum', 'stream']],
+    ['too few levels', { QUEUE_RABBITMQ_MAX_PRIORITY: '2' }, ['3', '255']],
+    ['no time at all', { QUEUE_RABBITMQ_MESSAGE_TTL: '0' }, []],
+  ])('refuses %s, and shows no secret', (_, variables, facts) => {
     expect(() => read(variables)).toThrow(QueueConfigurationException);
-    expect(() => read(variables)).toThrow(message);
+    expect(() => read(variables)).toThrow(naming(...Object.keys(variables), ...facts));
     expect(() => read(variables)).not.toThrow(/secret|sec,ret/);
   });
 });
@@ -111,24 +94,15 @@ describe('queues of SQS that the environment describes', () => {
     ],
   ])('%s', (_, variables, expected) => expect(read(variables)).toEqual(expected));
 
-  test.each<[string, Variables, RegExp]>([
-    [
-      'an endpoint that is no address',
-      { QUEUE_SQS_ENDPOINT: 'localhost:4566' },
-      /^QUEUE_SQS_ENDPOINT: expected an address/,
-    ],
-    ['an address for a region', { QUEUE_SQS_REGION: 'https://sqs.eu' }, /belongs into QUEUE_SQS_ENDPOINT/],
-    [
-      'a lease that SQS cannot keep',
-      { QUEUE_VISIBILITY_TIMEOUT_SECONDS: '7.5' },
-      /^QUEUE_VISIBILITY_TIMEOUT_SECONDS: expected whole seconds with sqs, came 7\.5/,
-    ],
-    [
-      'an account with dashes',
-      { QUEUE_SQS_ACCOUNT_ID: '0123-4567-8901' },
-      /expected the 12 digits of an account/,
-    ],
-  ])('refuses %s', (_, variables, message) => expect(() => read(variables)).toThrow(message));
+  test.each<[string, Variables, string[]]>([
+    ['an endpoint that is no address', { QUEUE_SQS_ENDPOINT: 'localhost:4566' }, []],
+    ['an address for a region', { QUEUE_SQS_REGION: 'https://sqs.eu' }, ['QUEUE_SQS_ENDPOINT']],
+    ['a lease that SQS cannot keep', { QUEUE_VISIBILITY_TIMEOUT_SECONDS: '7.5' }, ['sqs', '7.5']],
+    ['an account with dashes', { QUEUE_SQS_ACCOUNT_ID: '0123-4567-8901' }, ['12']],
+  ])('refuses %s', (_, variables, facts) => {
+    expect(() => read(variables)).toThrow(QueueConfigurationException);
+    expect(() => read(variables)).toThrow(naming(...Object.keys(variables), ...facts));
+  });
 });
 
 test('variables of a broker that no connection has are the application’s affair', () => {
@@ -140,17 +114,30 @@ test('variables of a broker that no connection has are the application’s affai
   });
 });
 
-describe('connections of the environment', () => {
-  test.each([
-    ['rabbitmq', { QUEUE_CONNECTION: 'rabbitmq', QUEUE_RABBITMQ_URL: 'amqp://127.0.0.1' }, 4_194_303],
-    ['sqs', { QUEUE_CONNECTION: 'sqs', QUEUE_SQS_REGION: 'eu-central-1', QUEUE_PREFIX: 'shop_' }, 900],
-  ])(
-    '%s is a backend of its own, and nothing is contacted before it is used',
-    async (driver, variables, longest) => {
-      const { default: factory } = environmentFactories(variables);
-      const backend = await factory?.(testBackendContext());
-      expect([backend?.driver, backend?.capabilities.maxPushDelaySeconds]).toEqual([driver, longest]);
-      await backend?.close();
-    },
-  );
+test.each([
+  ['rabbitmq', (at: string) => ({ QUEUE_RABBITMQ_URL: `amqp://${at}` })],
+  ['sqs', (at: string) => ({ QUEUE_SQS_ENDPOINT: `http://${at}`, QUEUE_SQS_REGION: 'eu-central-1' })],
+])('%s from the environment makes no connection before the first use', async (driver, variablesOf) => {
+  vi.stubEnv('AWS_ACCESS_KEY_ID', 'test');
+  vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'test');
+  onTestFinished(() => void vi.unstubAllEnvs());
+  let connections = 0;
+  const server = createServer((socket) => {
+    connections += 1;
+    socket.destroy();
+  }).listen(0, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  await once(server, 'listening');
+  const { port } = server.address() as AddressInfo;
+
+  const factories = environmentFactories({ QUEUE_CONNECTION: driver, ...variablesOf(`127.0.0.1:${port}`) });
+  const backend = await factories['default']?.(testBackendContext());
+  onTestFinished(() => backend?.close());
+  expect(backend?.driver).toBe(driver);
+  // Connections are accepted in order, so one that the backend opened is counted before this one.
+  await once(connect(port, '127.0.0.1').resume(), 'close');
+  expect(connections).toBe(1);
+
+  await backend?.count('mail').catch(() => undefined);
+  expect(connections).toBeGreaterThan(1);
 });

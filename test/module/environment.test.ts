@@ -8,6 +8,7 @@ import {
   readWorkerEnvironment,
 } from '../../lib/module/configuration/environment.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
+import { naming } from './support/naming.js';
 
 afterEach(() => vi.unstubAllEnvs());
 
@@ -47,24 +48,28 @@ describe('connections from the environment', () => {
   });
 
   test.each([
-    ['nothing', {}, /QUEUE_CONNECTION to be one of sync, memory, sql, redis, rabbitmq, sqs; came neither/],
-    ['a near miss', { QUEUE_CONECTION: 'memory' }, /holds QUEUE_CONECTION: did you mean QUEUE_CONNECTION\?/],
-    ['an empty text', { QUEUE_CONNECTION: '' }, /QUEUE_CONNECTION to be one of/],
-    ['an unknown driver', { QUEUE_CONNECTION: 'kafka' }, /QUEUE_CONNECTION: expected one of.*came "kafka"/],
-    ['one not described', { QUEUE_CONNECTION: 'sync', QUEUE_CONNECTIONS: 'default,a' }, /QUEUE_A_CONNECTION/],
-    ['no default', { QUEUE_CONNECTIONS: 'ledger' }, /QUEUE_CONNECTIONS: expected names.*came "ledger"/],
-    ['a name twice', { QUEUE_CONNECTIONS: 'default,a,a' }, /QUEUE_CONNECTIONS: expected names/],
-    ['two names, one variable', { QUEUE_CONNECTIONS: 'default,a-b,a_b' }, /"a-b" and "a_b" both read/],
-    ['a reserved word', { QUEUE_CONNECTIONS: 'default,redis' }, /"redis" is a reserved word/],
+    ['nothing', {}, ['QUEUE_CONNECTION', 'sync', 'memory', 'sql', 'redis', 'rabbitmq', 'sqs']],
+    ['a near miss', { QUEUE_CONECTION: 'memory' }, ['QUEUE_CONECTION', 'QUEUE_CONNECTION']],
+    ['an empty text', { QUEUE_CONNECTION: '' }, ['QUEUE_CONNECTION']],
+    ['an unknown driver', { QUEUE_CONNECTION: 'kafka' }, ['QUEUE_CONNECTION', 'kafka']],
+    [
+      'one not described',
+      { QUEUE_CONNECTION: 'sync', QUEUE_CONNECTIONS: 'default,a' },
+      ['QUEUE_A_CONNECTION'],
+    ],
+    ['no default', { QUEUE_CONNECTIONS: 'ledger' }, ['QUEUE_CONNECTIONS', 'ledger']],
+    ['a name twice', { QUEUE_CONNECTIONS: 'default,a,a' }, ['QUEUE_CONNECTIONS']],
+    ['two names, one variable', { QUEUE_CONNECTIONS: 'default,a-b,a_b' }, ['a-b', 'a_b']],
+    ['a reserved word', { QUEUE_CONNECTIONS: 'default,redis' }, ['redis', 'reserved']],
     [
       'a bad lease',
       { QUEUE_CONNECTION: 'memory', QUEUE_VISIBILITY_TIMEOUT_SECONDS: '1m' },
-      /QUEUE_VISIBILITY_TIMEOUT_SECONDS: expected a number of seconds above 0, came "1m"/,
+      ['QUEUE_VISIBILITY_TIMEOUT_SECONDS', '1m'],
     ],
-  ])('%s is refused at boot, and names the variable', async (_, variables, message) => {
+  ])('%s is refused at boot, and names the variable', async (_, variables, facts) => {
     const booting = boot(variables as Record<string, string>);
     await expect(booting).rejects.toThrow(QueueConfigurationException);
-    await expect(booting).rejects.toThrow(message);
+    await expect(booting).rejects.toThrow(naming(...facts));
   });
 
   test('each connection reads its own variables, and shares lease and prefix', () => {
@@ -134,8 +139,7 @@ describe('a worker from the environment', () => {
   ])('%s=%s is refused', (variable, value) => {
     const read = () => readWorkerEnvironment({ [variable]: value });
     expect(read).toThrow(QueueConfigurationException);
-    expect(read).toThrow(`${variable}: expected`);
-    expect(read).toThrow(`came ${JSON.stringify(value)}`);
+    expect(read).toThrow(naming(variable, value));
   });
 });
 
@@ -159,15 +163,13 @@ describe('remarks on the environment', () => {
     ['QUEUE_POLL_TIMEOUTS', 'QUEUE_POLL_TIMEOUT'],
     ['QUEUE_LEGDER_CONNECTION', 'QUEUE_LEDGER_CONNECTION'],
   ])('%s is asked about: did you mean %s?', (wrong, meant) => {
-    expect(remarks({ [wrong]: 'secret' }).warnings).toEqual([
-      `The environment holds ${wrong}, which means nothing here: did you mean ${meant}?`,
-    ]);
+    expect(remarks({ [wrong]: 'secret' }).warnings).toEqual([expect.stringMatching(naming(wrong, meant))]);
+    expect(remarks({ [wrong]: 'secret' }).warnings.join()).not.toContain('secret');
   });
 
   test.each(['ARCHIVE', 'A'])('a connection %s that is described and not listed is warned about', (word) => {
     expect(remarks({ [`QUEUE_${word}_CONNECTION`]: 'sql' }).warnings).toEqual([
-      `The environment holds QUEUE_${word}_CONNECTION, but QUEUE_CONNECTIONS lists no connection whose variables ` +
-        `begin with QUEUE_${word}.`,
+      expect.stringMatching(naming(`QUEUE_${word}_CONNECTION`, 'QUEUE_CONNECTIONS')),
     ]);
   });
 

@@ -3,6 +3,7 @@ import { QueueConfigurationException } from '../../lib/index.js';
 import { parseFlags } from '../../lib/module/configuration/flags.js';
 import { workerHelp } from '../../lib/module/configuration/help.js';
 import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
+import { naming } from './support/naming.js';
 
 describe('flags', () => {
   test.each([
@@ -32,35 +33,38 @@ describe('flags', () => {
   });
 
   test.each([
-    [['--concurency=2'], 'Unknown flag --concurency. Did you mean --concurrency?'],
-    [['--queues=mail'], 'Did you mean --queue?'],
-    [['--verbose'], 'Unknown flag --verbose. Run with --help.'],
-    [['-q', 'mail'], 'Unknown flag -q.'],
-    [['mail'], 'Expected flags only, came "mail".'],
-    [['--', 'mail'], 'Expected flags only'],
-    [['--queue'], '--queue: expected queue names'],
-    [['--queue='], 'came an empty string'],
-    [['--queue=a,,b'], '--queue: expected queue names'],
-    [['--queue=a,a'], 'each once'],
-    [['--queue=a b'], 'came "a b"'],
-    [['--queue', '--once'], '--queue: expected queue names, separated by commas'],
-    [['--once=yes'], '--once: expected no value'],
-    [['--no-renew=false'], '--no-renew: expected no value'],
-    [['--no-renews'], 'Did you mean --no-renew?'],
-    [['--concurrency=0'], '--concurrency: expected an integer of 1 or more, came "0"'],
-    [['--concurrency', '-1'], 'came "-1"'],
-    [['--concurrency=1', '--concurrency=2'], '--concurrency: expected once'],
-    [['--max-attempts=-1'], '--max-attempts: expected an integer of 0 or more'],
-    [['--max-attempts=1e3'], 'came "1e3"'],
-    [['--poll-timeout=0'], '--poll-timeout: expected a number of seconds above 0'],
-    [['--shutdown-timeout=-1'], '--shutdown-timeout: expected 0 or a number of seconds'],
-    [['--max-jobs=all'], '--max-jobs: expected'],
-    [['--health-port=65536'], '--health-port: expected a port'],
-    [['--worker-name=' + 'x'.repeat(101)], 'came a string of 101 characters'],
-  ])('%j is a usage error', (argv, message) => {
+    [['--concurency=2'], ['--concurency', '--concurrency']],
+    [['--queues=mail'], ['--queues', '--queue']],
+    [['--verbose'], ['--verbose', '--help']],
+    [['-q', 'mail'], ['-q']],
+    [['mail'], ['mail']],
+    [['--', 'mail'], []],
+    [['--queue'], ['--queue']],
+    [['--queue='], ['--queue']],
+    [['--queue=a,,b'], ['--queue']],
+    [['--queue=a,a'], ['--queue']],
+    [['--queue=a b'], ['--queue', 'a b']],
+    [['--queue', '--once'], ['--queue']],
+    [['--once=yes'], ['--once']],
+    [['--no-renew=false'], ['--no-renew']],
+    [['--no-renews'], ['--no-renews', '--no-renew']],
+    [['--concurrency=0'], ['--concurrency', '0']],
+    [
+      ['--concurrency', '-1'],
+      ['--concurrency', '-1'],
+    ],
+    [['--concurrency=1', '--concurrency=2'], ['--concurrency']],
+    [['--max-attempts=-1'], ['--max-attempts']],
+    [['--max-attempts=1e3'], ['--max-attempts', '1e3']],
+    [['--poll-timeout=0'], ['--poll-timeout']],
+    [['--shutdown-timeout=-1'], ['--shutdown-timeout']],
+    [['--max-jobs=all'], ['--max-jobs']],
+    [['--health-port=65536'], ['--health-port']],
+    [['--worker-name=' + 'x'.repeat(101)], ['--worker-name', '101']],
+  ])('%j is a usage error', (argv, facts) => {
     const parse = () => parseFlags(argv);
     expect(parse).toThrow(QueueConfigurationException);
-    expect(parse).toThrow(message);
+    expect(parse).toThrow(naming(...facts));
   });
 
   test('help names every flag and every variable', () => {

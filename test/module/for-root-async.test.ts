@@ -10,6 +10,7 @@ import {
   QueueConfigurationException,
   type QueueConnectionsFactory,
 } from '../../lib/index.js';
+import { naming } from './support/naming.js';
 
 @Injectable()
 class Settings {
@@ -90,55 +91,47 @@ describe('forRootAsync', () => {
     );
 
   test.each([
-    ['a missing connection', ['default', 'ledger'], { default: memory() }, /Missing: "ledger"/],
-    [
-      'an extra connection',
-      ['default'],
-      { default: memory(), ledger: memory() },
-      /Not listed in `connections`: "ledger"/,
-    ],
-    ['no default', ['ledger'], { ledger: memory() }, /expected "default" among them/],
-    ['a repeated name', ['default', 'a', 'a'], { default: memory(), a: memory() }, /came "a" twice/],
-  ])('%s is refused at boot', async (_, connections, given, message) => {
+    ['a missing connection', ['default', 'ledger'], { default: memory() }, 'ledger'],
+    ['an extra connection', ['default'], { default: memory(), ledger: memory() }, 'ledger'],
+    ['no default', ['ledger'], { ledger: memory() }, 'default'],
+    ['a repeated name', ['default', 'audit', 'audit'], { default: memory(), audit: memory() }, 'audit'],
+  ])('%s is refused at boot', async (_, connections, given, name) => {
     const booting = loose(connections, given as Record<string, BackendFactory>);
     await expect(booting).rejects.toThrow(QueueConfigurationException);
-    await expect(booting).rejects.toThrow(message);
-  });
-
-  test('what a boot would refuse does not compile', () => {
-    // Never called: the compiler reads it, and an error that it does not find is an error.
-    const refused = () => {
-      KinetisQueueModule.forRootAsync({
-        connections: ['default', 'ledger'],
-        // @ts-expect-error ledger is missing
-        useFactory: () => ({ default: memory() }),
-      });
-      KinetisQueueModule.forRootAsync({
-        connections: ['default'],
-        // @ts-expect-error ledger is one too many
-        useFactory: () => ({ default: memory(), ledger: memory() }),
-      });
-      KinetisQueueModule.forRootAsync({
-        // @ts-expect-error default is missing
-        connections: ['ledger'],
-        useFactory: () => ({ ledger: memory() }),
-      });
-      KinetisQueueModule.forRootAsync({
-        connections: ['default'],
-        inject: [Settings],
-        // @ts-expect-error the factory gets Settings
-        useFactory: (settings: Connections) => ({
-          default: memory({ leaseSeconds: settings.settings.leaseSeconds }),
-        }),
-      });
-      KinetisQueueModule.forRootAsync({
-        connections: ['default', 'other'],
-        // @ts-expect-error the class does not make "other"
-        useClass: Connections,
-      });
-      // @ts-expect-error default is missing
-      KinetisQueueModule.forRoot({ connections: { ledger: memory() } });
-    };
-    expect(refused).toBeTypeOf('function');
+    await expect(booting).rejects.toThrow(naming(name));
   });
 });
+
+/** Never called. The type checker must reject each of these, as a boot would. */
+export function doesNotCompile(): void {
+  KinetisQueueModule.forRootAsync({
+    connections: ['default', 'ledger'],
+    // @ts-expect-error ledger is missing
+    useFactory: () => ({ default: memory() }),
+  });
+  KinetisQueueModule.forRootAsync({
+    connections: ['default'],
+    // @ts-expect-error ledger is one too many
+    useFactory: () => ({ default: memory(), ledger: memory() }),
+  });
+  KinetisQueueModule.forRootAsync({
+    // @ts-expect-error default is missing
+    connections: ['ledger'],
+    useFactory: () => ({ ledger: memory() }),
+  });
+  KinetisQueueModule.forRootAsync({
+    connections: ['default'],
+    inject: [Settings],
+    // @ts-expect-error the factory gets Settings
+    useFactory: (settings: Connections) => ({
+      default: memory({ leaseSeconds: settings.settings.leaseSeconds }),
+    }),
+  });
+  KinetisQueueModule.forRootAsync({
+    connections: ['default', 'other'],
+    // @ts-expect-error the class does not make "other"
+    useClass: Connections,
+  });
+  // @ts-expect-error default is missing
+  KinetisQueueModule.forRoot({ connections: { ledger: memory() } });
+}

@@ -15,10 +15,13 @@ import {
   memory,
   provideJobs,
   Queue,
+  QueueConfigurationException,
   sync,
 } from '../../lib/index.js';
 import { InAppWorker } from '../../lib/module/worker/in-app-worker.js';
+import { eventually } from '../support/eventually.js';
 import { Gate, Journal, Mail, Note, Slow } from './support/jobs.js';
+import { naming } from './support/naming.js';
 
 /** A database as an imported module has it. */
 @Injectable()
@@ -121,7 +124,7 @@ describe('the worker inside the application', () => {
     };
     const app = await application({}, broken);
     const worker = app.get(InAppWorker, { strict: false });
-    await vi.waitFor(() => expect(worker.running).toBe(false), 5_000);
+    await eventually('the worker to stop', () => !worker.running);
     expect(worker.result).toMatchObject({ exitCode: 70 });
     await app.close();
     expect(exit).not.toHaveBeenCalled();
@@ -135,11 +138,13 @@ describe('the worker inside the application', () => {
   });
 
   test.each([
-    [{ concurrency: 0 }, 'KinetisQueueModule: worker.concurrency: expected an integer of 1 or more, came 0.'],
-    [{ queues: [] }, 'KinetisQueueModule: worker.queues: expected queue names'],
-    [{ connection: 'ledger' }, 'expected one of the application\'s, "default"; came "ledger"'],
-    [{ concurency: 2 } as InAppWorkerOptions, 'KinetisQueueModule: worker: unknown option concurency'],
-  ])('%j is refused at boot', async (worker, message) => {
-    await expect(application(worker)).rejects.toThrow(message);
+    [{ concurrency: 0 }, ['worker.concurrency']],
+    [{ queues: [] }, ['worker.queues']],
+    [{ connection: 'ledger' }, ['default', 'ledger']],
+    [{ concurency: 2 } as InAppWorkerOptions, ['concurency']],
+  ])('%j is refused at boot', async (worker, facts) => {
+    const booting = application(worker);
+    await expect(booting).rejects.toThrow(QueueConfigurationException);
+    await expect(booting).rejects.toThrow(naming(...facts));
   });
 });

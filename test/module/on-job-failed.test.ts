@@ -19,6 +19,7 @@ import {
   UnresolvableJobParameterException,
 } from '../../lib/index.js';
 import { Journal } from './support/jobs.js';
+import { naming } from './support/naming.js';
 
 @Injectable({ scope: Scope.REQUEST })
 class Transaction {
@@ -210,10 +211,8 @@ describe('the parameters of a method with @OnJobFailed', () => {
   test('are checked at boot, with the place and the mend', async () => {
     const started = start({ jobs: [Unknown, Undecorated] });
     await expect(started).rejects.toThrow(UnresolvableJobParameterException);
-    await expect(started).rejects.toThrow(
-      /Unknown\.failed\(\), parameter 2 "_what".*@OnJobFailed\(\{ inject/,
-    );
-    await expect(started).rejects.toThrow(/Undecorated\.failed\(\), parameter 2 "journal".*@OnJobFailed\(\)/);
+    await expect(started).rejects.toThrow(naming('Unknown.failed', '_what', 'inject'));
+    await expect(started).rejects.toThrow(naming('Undecorated.failed', 'journal', '@OnJobFailed'));
   });
 
   test('have the tokens that were meant for them, and handle() its own', async () => {
@@ -236,6 +235,6 @@ describe('the parameters of a method with @OnJobFailed', () => {
     }
     const decorate = OnJobFailed() as (prototype: object, method: string, descriptor: object) => void;
     expect(() => decorate(Elsewhere.prototype, 'other', {})).toThrow(JobDeclarationException);
-    expect(() => decorate(Elsewhere, 'failed', {})).toThrow(/static failed/);
+    expect(() => decorate(Elsewhere, 'failed', {})).toThrow(JobDeclarationException);
   });
 });

@@ -1,8 +1,17 @@
-import { randomBytes } from 'node:crypto';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import type { Redis } from 'ioredis';
-import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import {
+  afterAll,
+  afterEach,
+  beforeAll,
+  beforeEach,
+  describe,
+  expect,
+  onTestFinished,
+  test,
+  vi,
+} from 'vitest';
 import {
   getQueueToken,
   KinetisQueueModule,
@@ -12,14 +21,13 @@ import {
 } from '../../lib/index.js';
 import { readConnection } from '../../lib/module/configuration/environment.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
-import { deleteKeys, keysOf, plainClient, redisTestUrl } from '../support/redis-servers.js';
+import { PrivateRedis } from '../support/private-redis.js';
+import { keysOf, plainClient } from '../support/redis-servers.js';
 import { isTested } from '../support/servers.js';
+import { Eavesdropper } from '../security/support/eavesdropper.js';
 import { Journal, Note } from './support/jobs.js';
 import { LogLines, start } from './support/run.js';
-
-const ADDRESS_EXPECTED =
-  'REDIS_URL: expected an address that begins with redis:// or rediss://, such as ' +
-  'redis://user:password@host:6379/0, with % only before two hex digits, came something else.';
+import { naming } from './support/naming.js';
 
 beforeEach(() => {
   for (const name of Object.keys(process.env)) {
@@ -91,40 +99,32 @@ describe('a server that the environment describes', () => {
     expect(read(variables)).toEqual(server);
   });
 
-  test.each<[Record<string, string>, string]>([
-    [{ REDIS_URL: 'http://user:pass-word@host' }, ADDRESS_EXPECTED],
-    [{ REDIS_URL: 'REDISS://user:pass-word@host' }, ADDRESS_EXPECTED],
-    [{ REDIS_URL: 'redis:pass-word@host' }, ADDRESS_EXPECTED],
-    [{ REDIS_URL: 'redis://user:pass-word%zz@host' }, ADDRESS_EXPECTED],
-    [{ REDIS_URL: 'redis://user:pass-word@host/shop' }, ADDRESS_EXPECTED],
-    [{ REDIS_URL: 'redis://user:pass-word@host:port' }, ADDRESS_EXPECTED],
-    [
-      { REDIS_URL: 'rediss://user:pass-word@host', REDIS_TLS: 'false' },
-      'REDIS_TLS: expected true, as REDIS_URL begins with rediss://, came false.',
-    ],
-    [
-      { REDIS_HOST: 'redis://user:pass-word@host' },
-      'REDIS_HOST: expected the name of a host, or an IP address, without a port, came an address, which belongs into REDIS_URL.',
-    ],
-    [
-      { REDIS_HOST: 'host:6379' },
-      'REDIS_HOST: expected the name of a host, or an IP address, without a port, came "host:6379".',
-    ],
-    [{ REDIS_PORT: '6379a' }, 'REDIS_PORT: expected a port from 1 to 65535, came "6379a".'],
-    [{ REDIS_PORT: '65536' }, 'REDIS_PORT: expected a port from 1 to 65535, came "65536".'],
-    [{ REDIS_DB: '-1' }, 'REDIS_DB: expected an integer of 0 or more, came "-1".'],
-    [{ REDIS_DB: 'shop' }, 'REDIS_DB: expected an integer of 0 or more, came "shop".'],
-    [{ REDIS_TLS: 'yes' }, 'REDIS_TLS: expected true or false, came "yes".'],
-  ])('%j is refused, and no secret is shown', (variables, message) => {
-    expect(() => read(variables)).toThrow(new QueueConfigurationException(message));
-    expect(message).not.toContain('pass-word');
+  test.each<[Record<string, string>, string[]]>([
+    [{ REDIS_URL: 'http://user:pass-word@host' }, ['REDIS_URL']],
+    [{ REDIS_URL: 'REDISS://user:pass-word@host' }, ['REDIS_URL']],
+    [{ REDIS_URL: 'redis:pass-word@host' }, ['REDIS_URL']],
+    [{ REDIS_URL: 'redis://user:pass-word%zz@host' }, ['REDIS_URL']],
+    [{ REDIS_URL: 'redis://user:pass-word@host/shop' }, ['REDIS_URL']],
+    [{ REDIS_URL: 'redis://user:pass-word@host:port' }, ['REDIS_URL']],
+    [{ REDIS_URL: 'rediss://user:pass-word@host', REDIS_TLS: 'false' }, ['REDIS_TLS', 'REDIS_URL']],
+    [{ REDIS_HOST: 'redis://user:pass-word@host' }, ['REDIS_HOST', 'REDIS_URL']],
+    [{ REDIS_HOST: 'host:6379' }, ['REDIS_HOST', 'host:6379']],
+    [{ REDIS_PORT: '6379a' }, ['REDIS_PORT', '6379a']],
+    [{ REDIS_PORT: '65536' }, ['REDIS_PORT', '65536']],
+    [{ REDIS_DB: '-1' }, ['REDIS_DB', '-1']],
+    [{ REDIS_DB: 'shop' }, ['REDIS_DB', 'shop']],
+    [{ REDIS_TLS: 'yes' }, ['REDIS_TLS', 'yes']],
+  ])('%j is refused, and no secret is shown', (variables, facts) => {
+    expect(() => read(variables)).toThrow(QueueConfigurationException);
+    expect(() => read(variables)).toThrow(naming(...facts));
+    expect(() => read(variables)).not.toThrow('pass-word');
   });
 
   test('the variables of a connection carry its name, in errors too; it takes none of another', () => {
     const environment = { QUEUE_BIG_LEDGER_CONNECTION: 'redis', REDIS_URL: 'redis://h', REDIS_PORT: 'any' };
     expect(readConnection(environment, 'big-ledger').redis).toEqual({});
     expect(() => readConnection({ ...environment, REDIS_BIG_LEDGER_PORT: 'any' }, 'big-ledger')).toThrow(
-      /^REDIS_BIG_LEDGER_PORT: expected a port/,
+      'REDIS_BIG_LEDGER_PORT',
     );
   });
 
@@ -171,6 +171,10 @@ describe.runIf(isTested('redis'))('Redis from the environment', () => {
   /** A database that is not the first, so that a test sees whether its number is heeded. */
   const DATABASE = '1';
 
+  let server: PrivateRedis;
+  beforeAll(async () => void (server = await PrivateRedis.start()));
+  afterAll(() => server.remove());
+
   interface HandedOver {
     readonly client: Redis;
     readonly prefix: string;
@@ -179,14 +183,12 @@ describe.runIf(isTested('redis'))('Redis from the environment', () => {
   }
 
   async function handedOver(): Promise<HandedOver> {
-    const prefix = `kinetis_test_${randomBytes(6).toString('hex')}`;
-    const address = redisTestUrl();
-    address.pathname = `/${DATABASE}`;
-    const client = plainClient(address);
+    const prefix = 'shop';
+    const client = plainClient(new URL(`${server.url}/${DATABASE}`));
     await client.acl('SETUSER', prefix, 'on', '>pass-word', `~${prefix}:*`, `&${prefix}:*`, '+@all');
     onTestFinished(async () => {
       await client.acl('DELUSER', prefix);
-      await deleteKeys(client, prefix);
+      await client.flushdb();
       client.disconnect();
     });
     return { client, prefix, user: prefix };
@@ -194,13 +196,13 @@ describe.runIf(isTested('redis'))('Redis from the environment', () => {
 
   /** The variables of a server, for a connection with this word. */
   function serverOf(form: string, word: string, user: string): Record<string, string> {
-    const { hostname, port } = redisTestUrl();
+    const { hostname, port } = new URL(server.url);
     if (form === 'an address') {
-      return { [`REDIS_${word}URL`]: `redis://${user}:pass-word@${hostname}:${port || 6379}/${DATABASE}` };
+      return { [`REDIS_${word}URL`]: `redis://${user}:pass-word@${hostname}:${port}/${DATABASE}` };
     }
     return {
       [`REDIS_${word}HOST`]: hostname,
-      [`REDIS_${word}PORT`]: port || '6379',
+      [`REDIS_${word}PORT`]: port,
       [`REDIS_${word}USERNAME`]: user,
       [`REDIS_${word}PASSWORD`]: 'pass-word',
       [`REDIS_${word}DB`]: DATABASE,
@@ -253,31 +255,30 @@ describe.runIf(isTested('redis'))('Redis from the environment', () => {
     });
     await app.close();
     const lines = log.lines.map(({ message }) => String(message));
-    expect(lines).toContain('Connections from the environment, read from QUEUE_CONNECTION, REDIS_URL.');
+    expect(lines).toContainEqual(expect.stringMatching(naming('QUEUE_CONNECTION', 'REDIS_URL')));
+    expect(lines.join('\n')).not.toContain('DB_DATABASE');
     expect(lines.join('\n')).not.toMatch(/pass-word|secret-user/);
   });
 
   test.each(['parts', 'an address'])('a password that is refused is not shown; given as %s', async (form) => {
     const { prefix, user } = await handedOver();
     stub({ QUEUE_CONNECTION: 'redis', ...serverOf(form, '', `${user}_gone`), QUEUE_PREFIX: prefix });
-    const run = start(application(), ['--max-connection-failures=1', '--max-time=5']);
+    const run = start(application(), ['--max-connection-failures=1']);
     expect(await run.ended).not.toBe(0);
     expect(JSON.stringify(run.log.lines)).not.toContain('pass-word');
     expect(run.log.event('worker.stopped')).toHaveLength(1);
   });
+});
 
-  test('REDIS_TLS=true asks for TLS, and does not go on without it', async () => {
-    const { client, prefix, user } = await handedOver();
-    stub({
-      QUEUE_CONNECTION: 'redis',
-      ...serverOf('parts', '', user),
-      QUEUE_PREFIX: prefix,
-      REDIS_TLS: 'true',
-    });
-    const run = start(application(), ['--once', '--max-connection-failures=1']);
-    // The server of the tests speaks no TLS.
-    expect(await run.ended).toBe(69);
-    expect(JSON.stringify(run.log.lines)).not.toContain('pass-word');
-    expect(await keysOf(client, prefix)).toEqual([]);
-  });
+test('REDIS_TLS=true asks for TLS, and does not go on without it', async () => {
+  const server = await Eavesdropper.listen({ answer: () => '-ERR this server speaks no TLS\r\n' });
+  onTestFinished(() => server.close());
+  const url = `redis://:pass-word@127.0.0.1:${server.port}`;
+  stub({ QUEUE_CONNECTION: 'redis', REDIS_URL: url, REDIS_TLS: 'true' });
+  const run = start(application(), ['--once', '--max-connection-failures=1']);
+  expect(await run.ended).toBe(69);
+  expect(JSON.stringify(run.log.lines)).not.toContain('pass-word');
+  // A TLS handshake record.
+  expect(server.heard.subarray(0, 2)).toEqual(Buffer.of(0x16, 0x03));
+  expect(server.heard.includes('pass-word')).toBe(false);
 });

@@ -1,6 +1,6 @@
 import { Inject, Injectable, Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import {
   type BackendFactory,
   ClearableQueue,
@@ -15,10 +15,13 @@ import {
   QueueAdmin,
   QueueConfigurationException,
   QueueConsumer,
+  QueueNotAdministrableException,
   QueueNotConsumableException,
   sync,
 } from '../../lib/index.js';
+import { eventually } from '../support/eventually.js';
 import { Journal, Mail, Note } from './support/jobs.js';
+import { naming } from './support/naming.js';
 
 function counted(factory: BackendFactory): { factory: BackendFactory; built: () => number } {
   let built = 0;
@@ -73,9 +76,7 @@ describe('KinetisQueueModule', () => {
 
   test('an option that it does not know is refused, with the one that was probably meant', () => {
     const options = { connections: { default: memory() }, conections: {} };
-    expect(() => KinetisQueueModule.forRoot(options)).toThrow(
-      'unknown option conections. Did you mean connections?',
-    );
+    expect(() => KinetisQueueModule.forRoot(options)).toThrow(naming('conections', 'connections'));
     expect(() => KinetisQueueModule.forRoot(options)).toThrow(QueueConfigurationException);
   });
 
@@ -84,7 +85,7 @@ describe('KinetisQueueModule', () => {
     (given) => {
       const build = () => memory({ leaseSeconds: given as number });
       expect(build).toThrow(QueueConfigurationException);
-      expect(build).toThrow(/memory\(\): leaseSeconds: expected a positive finite number, came/);
+      expect(build).toThrow(naming('memory()', 'leaseSeconds'));
     },
   );
 
@@ -99,7 +100,7 @@ describe('KinetisQueueModule', () => {
       providers: provideJobs(Book),
     })
     class AppModule {}
-    await expect(create(AppModule)).rejects.toThrow('expected one of "default", "ledger", came "legder"');
+    await expect(create(AppModule)).rejects.toThrow(naming('default', 'ledger', 'legder'));
   });
 
   test('two applications in one process share neither connections nor jobs', async () => {
@@ -137,7 +138,7 @@ describe('KinetisQueueModule', () => {
     const before = { handles: process.getActiveResourcesInfo(), signals: signals() };
     for (let round = 0; round < 20; round += 1) await cycle();
     // The test runner's own timers come and go.
-    await vi.waitFor(() => expect(newHandles(before.handles)).toEqual([]), 5_000);
+    await eventually('the new handles to close', () => newHandles(before.handles).length === 0);
     expect(signals()).toBe(before.signals);
   });
 
@@ -224,7 +225,7 @@ describe('tokens', () => {
       providers: [provider()],
     })
     class Wrong {}
-    await expect(create(Wrong)).rejects.toThrow(/came "nowhere"\. Known: "default", "ledger"/);
+    await expect(create(Wrong)).rejects.toThrow(naming('nowhere', 'default', 'ledger'));
   });
 
   function constructed() {
@@ -277,7 +278,7 @@ describe('tokens', () => {
   test('only what asks for a view meets the refusal of a backend that lacks it', async () => {
     const app = await create(KinetisQueueModule.forRoot({ connections: { default: sync() } }));
     await expect(app.resolve(QueueConsumer)).rejects.toThrow(QueueNotConsumableException);
-    await expect(app.resolve(QueueAdmin)).rejects.toThrow(/administr|keep failed jobs/i);
+    await expect(app.resolve(QueueAdmin)).rejects.toThrow(QueueNotAdministrableException);
     await app.close();
   });
 });
@@ -287,10 +288,10 @@ describe('connections given in code', () => {
     create(KinetisQueueModule.forRoot({ connections } as { connections: { default: BackendFactory } }));
 
   test.each([
-    ['none', {}, /expected "default" among them/],
-    ['no default', { ledger: memory() }, /expected "default" among them.*came "ledger"/],
-    ['a bad name', { default: memory(), 'a b': memory() }, /came "a b"/],
-    ['no function', { default: 'redis' }, /connections\.default: expected a backend.*came "redis"/],
+    ['none', {}, naming('default')],
+    ['no default', { ledger: memory() }, naming('default', 'ledger')],
+    ['a bad name', { default: memory(), 'a b': memory() }, naming('a b')],
+    ['no function', { default: 'redis' }, naming('connections.default', 'redis')],
   ])('%s is refused at boot', async (_, connections, message) => {
     const booting = boot(connections);
     await expect(booting).rejects.toThrow(QueueConfigurationException);

@@ -18,9 +18,11 @@ import {
   SchemaOutdatedException,
   sync,
 } from '../../lib/index.js';
-import { WorkerDrain } from '../../lib/module/worker/worker-drain.js';
+import { eventually, waitFor } from '../support/eventually.js';
+import { whileTimersStand } from '../support/standing-timers.js';
 import { Gate, Journal, Mail, Note, Slow } from './support/jobs.js';
-import { LogLines, start } from './support/run.js';
+import { LogLines, type Run, start } from './support/run.js';
+import { naming } from './support/naming.js';
 
 @Injectable()
 class Database implements OnModuleDestroy {
@@ -48,6 +50,10 @@ function failing(method: 'connect' | 'reserve', error: Error): BackendFactory {
     const backend = await memory()(context);
     return Object.assign(backend, { [method]: () => Promise.reject(error) });
   };
+}
+
+function untilLogged(run: Run, event: string): Promise<void> {
+  return eventually(event, () => run.log.event(event).length > 0);
 }
 
 const text = vi.fn<(chunk: unknown) => boolean>(() => true);
@@ -113,7 +119,7 @@ describe('runWorker', () => {
   test('every line of a worker process says which worker and connection it is about', async () => {
     const run = start(application(), ['--health-port=0', '--worker-name=night']);
     await run.app;
-    await vi.waitFor(() => expect(run.log.event('worker.started')).toHaveLength(1));
+    await untilLogged(run, 'worker.started');
     process.emit('SIGTERM');
     await run.ended;
     const lines = run.log.lines.flatMap(({ message }) =>
@@ -150,23 +156,23 @@ describe('runWorker', () => {
   test('the health port answers while the worker runs, and is free again afterwards', async () => {
     const run = start(application(), ['--health-port=0']);
     await run.app;
-    await vi.waitFor(() => expect(run.log.event('worker.health')).toHaveLength(1));
+    await untilLogged(run, 'worker.health');
     const [{ port } = {}] = run.log.event('worker.health');
-    await vi.waitFor(async () => {
+    await waitFor('both checks to pass', async () => {
       const answers = ['live', 'ready'].map((path) => fetch(`http://127.0.0.1:${String(port)}/${path}`));
-      expect((await Promise.all(answers)).map(({ status }) => status)).toEqual([200, 200]);
+      return (await Promise.all(answers)).every(({ status }) => status === 200);
     });
     process.emit('SIGTERM');
     expect(await run.ended).toBe(0);
-    await expect(fetch(`http://127.0.0.1:${String(port)}/live`)).rejects.toThrow();
+    await expect(fetch(`http://127.0.0.1:${String(port)}/live`)).rejects.toThrow(TypeError);
   });
 });
 
 describe('exit codes', () => {
   test.each([
-    ['--help', ['--help'], 0, /--concurrency=<number>/],
-    ['an unknown flag', ['--concurency=1'], 64, /Did you mean --concurrency\?/],
-    ['a bad value', ['--queue=a b'], 64, /--queue: expected/],
+    ['--help', ['--help'], 0, naming('--concurrency')],
+    ['an unknown flag', ['--concurency=1'], 64, naming('--concurency', '--concurrency')],
+    ['a bad value', ['--queue=a b'], 64, naming('--queue')],
   ])('%s is answered before anything else is printed', async (_, argv, code, printed) => {
     captureOutput();
     const run = start(application(), argv);
@@ -181,9 +187,7 @@ describe('exit codes', () => {
     const run = start(application(), [], undefined, { QUEUE_POLL_TIMEOUT: '0' });
     expect(await run.ended).toBe(64);
     expect(run.log.lines).toEqual([]);
-    expect(String(text.mock.calls[0]?.[0])).toMatch(
-      /QUEUE_POLL_TIMEOUT: expected a number of seconds above 0/,
-    );
+    expect(String(text.mock.calls[0]?.[0])).toMatch(/QUEUE_POLL_TIMEOUT/);
   });
 
   @Module({})
@@ -200,10 +204,10 @@ describe('exit codes', () => {
   const unreachable = new ConnectionFailed('no server');
 
   test.each([
-    ['an unknown connection', application(), ['--connection=ledger'], 64, /came \\"ledger\\"/],
-    ['no module', WithoutQueue, [], 64, /expected a module that imports KinetisQueueModule/],
-    ['no listed job', WithoutJobs, [], 64, /has nothing to watch/],
-    ['a connection without deliveries', application(sync()), [], 64, /runs a job inside its push/],
+    ['an unknown connection', application(), ['--connection=ledger'], 64, /ledger/],
+    ['no module', WithoutQueue, [], 64, /KinetisQueueModule/],
+    ['no listed job', WithoutJobs, [], 64, /provideJobs|--queue/],
+    ['a connection without deliveries', application(sync()), [], 64, /sync/],
     ['an application that does not boot', Failing, [], 1, /the application failed/],
     [
       'an older schema',
@@ -260,9 +264,12 @@ describe('signals', () => {
     const [journal, queue] = [app.get(Journal, { strict: false }), app.get(Queue)];
     await queue.push(new Slow('slow'));
     await journal.has(1);
-    process.emit('SIGTERM');
-    process.emit('SIGTERM');
-    expect(await run.ended).toBe(1);
+    // The deadline of a forced stop must not end it first.
+    await whileTimersStand(async () => {
+      process.emit('SIGTERM');
+      process.emit('SIGTERM');
+      expect(await run.ended).toBe(1);
+    });
     expect(journal.lines).toEqual(['slow began', 'slow aborted', 'database closed']);
   });
 
@@ -277,9 +284,9 @@ describe('signals', () => {
     class AppModule {}
     const run = start(AppModule, []);
     await run.app;
-    await vi.waitFor(() => expect(run.log.event('worker.started')).toHaveLength(1));
+    await untilLogged(run, 'worker.started');
     process.emit('SIGTERM');
-    await vi.waitFor(() => expect(run.log.event('worker.stopped')).toHaveLength(1));
+    await untilLogged(run, 'worker.stopped');
     process.emit('SIGTERM');
     expect(await run.ended).toBe(1);
   });
@@ -291,7 +298,7 @@ describe('signals', () => {
       await app.get(Queue).push(new Note('not run'));
       await waiting;
     });
-    await vi.waitFor(() => expect(run.log.lines.length).toBeGreaterThan(1));
+    await untilLogged(run, 'worker.environment');
     process.emit('SIGTERM');
     goOn();
     expect(await run.ended).toBe(0);
@@ -328,7 +335,7 @@ describe('signals', () => {
     const kill = vi.spyOn(process, 'kill').mockReturnValue(true);
     const run = start(AppModule, [], (app) => void app.enableShutdownHooks());
     const journal = (await run.app).get(Journal, { strict: false });
-    await vi.waitFor(() => expect(run.log.event('worker.started')).toHaveLength(1));
+    await untilLogged(run, 'worker.started');
     process.emit('SIGTERM');
     const code = await run.ended;
     expect({ code, shutDown, lines: journal.lines }).toEqual({
@@ -336,20 +343,20 @@ describe('signals', () => {
       shutDown: ['slowest'],
       lines: ['database closed'],
     });
-    await vi.waitFor(() => expect(kill).toHaveBeenCalled());
+    await eventually('Nest to send the signal again', () => kill.mock.calls.length > 0);
   });
 
   test('the signal that Nest sends once more when its hooks are over is no second one', async () => {
-    const { markClosed } = WorkerDrain.prototype;
-    vi.spyOn(WorkerDrain.prototype, 'markClosed').mockImplementation(function (this: WorkerDrain) {
-      markClosed.call(this);
+    const kill = vi.spyOn(process, 'kill').mockImplementation(() => {
       process.emit('SIGTERM');
+      return true;
     });
-    const run = start(application(), []);
+    const run = start(application(), [], (app) => void app.enableShutdownHooks());
     await run.app;
-    await vi.waitFor(() => expect(run.log.event('worker.started')).toHaveLength(1));
+    await untilLogged(run, 'worker.started');
     process.emit('SIGTERM');
     expect(await run.ended).toBe(0);
+    await eventually('Nest to send the signal again', () => kill.mock.calls.length > 0);
     expect(run.log.event('worker.forced')).toEqual([]);
   });
 

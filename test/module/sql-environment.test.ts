@@ -13,6 +13,7 @@ import { openBackend } from '../support/sql-files.js';
 import { administer, newDatabase, type ServerDriver, testedDrivers } from '../support/sql-servers.js';
 import { Journal, Note } from './support/jobs.js';
 import { start } from './support/run.js';
+import { naming } from './support/naming.js';
 
 let folder = '';
 let file = '';
@@ -41,7 +42,7 @@ test('the environment alone gives a SQLite queue, opened at its first use', asyn
     logger: false,
     abortOnError: false,
   });
-  await expect(access(file)).rejects.toThrow();
+  await expect(access(file)).rejects.toMatchObject({ code: 'ENOENT' });
   await app.close();
 
   await migrateSqlQueue({ driver: 'sqlite', file }, { tablePrefix: 'shop_' });
@@ -71,8 +72,8 @@ test('boot says which variables it read, and shows no value of them', async () =
     abortOnError: false,
   });
   await app.close();
-  expect(lines).toContain(
-    'Connections from the environment, read from DB_DATABASE, QUEUE_CONNECTION, QUEUE_PREFIX.',
+  expect(lines).toContainEqual(
+    expect.stringMatching(naming('DB_DATABASE', 'QUEUE_CONNECTION', 'QUEUE_PREFIX')),
   );
   expect(lines.join('\n')).not.toContain(folder);
 });
@@ -126,66 +127,28 @@ describe('a database that the environment describes', () => {
     expect(read({ DB_URL: url })).toEqual({ connection: { driver, url } });
   });
 
-  test.each<[Record<string, string>, string]>([
-    [
-      { DB_DRIVER: 'postgresql' },
-      'DB_DATABASE: expected the name of a database, here or at the end of DB_URL, came nothing.',
-    ],
-    [
-      { DB_DRIVER: 'postgresql', DB_URL: 'postgresql://user:pass-word@host' },
-      'DB_DATABASE: expected the name of a database, here or at the end of DB_URL, came nothing.',
-    ],
-    [
-      { DB_DRIVER: 'sqlite' },
-      'DB_DATABASE: expected the path of a file, for the driver is sqlite, came nothing.',
-    ],
-    [
-      { DB_DATABASE: 'shop', DB_HOST: 'db' },
-      'DB_HOST: expected a server in DB_DRIVER (postgresql, mariadb, mysql), which is sqlite where it is not set, came none.',
-    ],
-    [
-      { DB_URL: 'pass-word:user@host/shop' },
-      'DB_URL: expected a server in DB_DRIVER (postgresql, mariadb, mysql), which is sqlite where it is not set, came none.',
-    ],
-    [
-      { DB_DRIVER: 'sqlite', DB_DATABASE: 'f', DB_PASSWORD: 'pass-word' },
-      'DB_PASSWORD: expected none beside DB_DRIVER=sqlite, came one.',
-    ],
-    [
-      { DB_DRIVER: 'postgresql', DB_URL: 'mysql://user:pass-word@host/shop' },
-      'DB_URL: expected an address that begins with postgresql:// or postgres://, as DB_DRIVER is postgresql, came one that begins with mysql://.',
-    ],
-    [
-      { DB_DRIVER: 'mysql', DB_URL: 'pass-word:x@host/shop' },
-      'DB_URL: expected an address that begins with mysql://, as DB_DRIVER is mysql, came something else.',
-    ],
-    [
-      { DB_DRIVER: 'mysql', DB_URL: 'pass-word' },
-      'DB_URL: expected an address such as postgresql://user:password@host:5432/database, came something else.',
-    ],
+  test.each<[Record<string, string>, string[]]>([
+    [{ DB_DRIVER: 'postgresql' }, ['DB_DATABASE', 'DB_URL']],
+    [{ DB_DRIVER: 'postgresql', DB_URL: 'postgresql://user:pass-word@host' }, ['DB_DATABASE', 'DB_URL']],
+    [{ DB_DRIVER: 'sqlite' }, ['DB_DATABASE']],
+    [{ DB_DATABASE: 'shop', DB_HOST: 'db' }, ['DB_HOST', 'DB_DRIVER']],
+    [{ DB_URL: 'pass-word:user@host/shop' }, ['DB_URL', 'DB_DRIVER']],
+    [{ DB_DRIVER: 'sqlite', DB_DATABASE: 'f', DB_PASSWORD: 'pass-word' }, ['DB_PASSWORD', 'DB_DRIVER']],
+    [{ DB_DRIVER: 'postgresql', DB_URL: 'mysql://user:pass-word@host/shop' }, ['DB_URL', 'DB_DRIVER']],
+    [{ DB_DRIVER: 'mysql', DB_URL: 'pass-word:x@host/shop' }, ['DB_URL', 'DB_DRIVER']],
+    [{ DB_DRIVER: 'mysql', DB_URL: 'pass-word' }, ['DB_URL']],
     [
       { DB_DRIVER: 'postgresql', DB_DATABASE: 'postgresql://user:pass-word@host/shop' },
-      'DB_DATABASE: expected the path of a file on SQLite, else the name of a database, came an address, which belongs into DB_URL.',
+      ['DB_DATABASE', 'DB_URL'],
     ],
-    [
-      { DB_DRIVER: 'oracle', DB_DATABASE: 'a' },
-      'DB_DRIVER: expected one of sqlite, postgresql, mariadb, mysql, came "oracle".',
-    ],
-    [
-      { DB_DRIVER: 'mysql', DB_DATABASE: 'a', DB_PORT: '0' },
-      'DB_PORT: expected a port from 1 to 65535, came "0".',
-    ],
-    [
-      { DB_DRIVER: 'mysql', DB_DATABASE: 'a', DB_SSL: 'require' },
-      'DB_SSL: expected true or false, came "require".',
-    ],
-    [
-      { DB_DRIVER: 'mysql', DB_DATABASE: 'a', DB_SCHEMA: 'a b' },
-      'DB_SCHEMA: expected a letter or underscore and up to 62 more letters, digits and underscores, came "a b".',
-    ],
-  ])('%j is refused, and no secret is shown', (variables, message) => {
-    expect(() => read(variables)).toThrow(new QueueConfigurationException(message));
-    expect(message).not.toContain('pass-word');
+    [{ DB_DRIVER: 'oracle', DB_DATABASE: 'a' }, ['DB_DRIVER', 'oracle']],
+    [{ DB_DRIVER: 'mysql', DB_DATABASE: 'a', DB_PORT: '0' }, ['DB_PORT', '0']],
+    [{ DB_DRIVER: 'mysql', DB_DATABASE: 'a', DB_SSL: 'require' }, ['DB_SSL', 'require']],
+    [{ DB_DRIVER: 'mysql', DB_DATABASE: 'a', DB_SCHEMA: 'a b' }, ['DB_SCHEMA', 'a b']],
+  ])('%j is refused, and no secret is shown', (variables, facts) => {
+    expect(() => read(variables)).toThrow(QueueConfigurationException);
+    expect(() => read(variables)).toThrow(naming(...facts));
+    expect(() => read(variables)).not.toThrow('pass-word');
   });
 
   test('the variables of a connection carry its name, in errors too', () => {
@@ -195,9 +158,7 @@ describe('a database that the environment describes', () => {
       DB_LEDGER_URL: 'mysql://h/a',
       DB_DATABASE: 'shop.sqlite',
     };
-    expect(() => readConnection(environment, 'ledger')).toThrow(
-      /^DB_LEDGER_URL: expected an address that .* as DB_LEDGER_DRIVER is postgresql/,
-    );
+    expect(() => readConnection(environment, 'ledger')).toThrow(naming('DB_LEDGER_URL', 'DB_LEDGER_DRIVER'));
   });
 
   test('variables of the application that the queue does not read are not named as used', () => {

@@ -91,6 +91,8 @@ const TRICKS: readonly Readonly<Record<string, string>>[] = [
   {},
   { Authorization: 'Basic' },
   { Authorization: 'Basic Og==' },
+  { Authorization: `Basic ${Buffer.from('board:').toString('base64')}` },
+  { Authorization: `Basic ${Buffer.from(`x:${PASSWORD}`).toString('base64')}` },
   { Authorization: `Bearer ${Buffer.from(`board:${PASSWORD}`).toString('base64')}` },
   { Authorization: `Basic ${Buffer.from(`board:${PASSWORD}x`).toString('base64')}` },
   { Authorization: `Basic ${Buffer.from(`board:${PASSWORD}\0`).toString('base64')}` },

@@ -1,56 +1,71 @@
+import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 import { folderWith } from '../cli/support/config-file.js';
 import { commandLine } from '../cli/support/command-line.js';
-import { kinetisQueue } from '../cli/support/kinetis-queue.js';
 
 /** Leaves a trace where it is run. */
 const LEAVES_TRACE = "import { writeFileSync } from 'node:fs'; writeFileSync('ran', ''); export default {};";
 
-/** What a loader of modules, or a shell, would take for more than the name of a file. */
-const NO_FILES = [
-  `data:text/javascript,${encodeURIComponent(LEAVES_TRACE)}`,
-  'node:child_process',
-  'https://127.0.0.1:1/config.mjs',
-  'file:///etc/passwd',
-  '$(touch ran)',
-  '; touch ran',
-  'config.mjs?x',
-  'config.mjs#x',
-  '%63onfig.mjs',
-  '../../../../etc/passwd',
-];
+/** Runs `stats --config=<name>` in each folder, all in one process of the built code: Vitest has a module loader of its own. */
+async function withConfigs(cases: readonly { readonly name: string; readonly folder: string }[]) {
+  const script = `
+    import { runCommand } from ${JSON.stringify(pathToFileURL('dist/lib/cli/run-command.js').href)};
+    const results = [];
+    for (const { name, folder } of ${JSON.stringify(cases)}) {
+      process.chdir(folder);
+      let text = '';
+      const out = { write: (more) => (text += more) };
+      const argv = ['stats', '--config=' + name];
+      const code = await runCommand({ argv, env: {}, folder, out, err: out, stop: new AbortController().signal });
+      results.push({ code, text });
+    }
+    console.log(JSON.stringify(results));`;
+  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', script]);
+  const results = JSON.parse(stdout) as { code: number; text: string }[];
+  return cases.map(({ name, folder }, at) => ({
+    name,
+    ...results[at],
+    ran: existsSync(join(folder, 'ran')),
+  }));
+}
 
-// By the built command: the runner of these tests loads modules in its own way.
-test.each(NO_FILES)('--config=%j is the name of a file that is not there, and nothing else', async (name) => {
+test('--config is the name of a file, and nothing else', async () => {
   const folder = await folderWith({ 'config.mjs': LEAVES_TRACE });
-  const { code, err } = await kinetisQueue(['stats', `--config=${name}`], { folder });
-  expect(code).toBe(64);
-  expect(err).toContain(`--config=${name}: expected`);
-  expect(existsSync(join(folder, 'ran'))).toBe(false);
+  // What a loader of modules, or a shell, would take for more than the name of a file.
+  const names = [
+    `data:text/javascript,${encodeURIComponent(LEAVES_TRACE)}`,
+    pathToFileURL(join(folder, 'config.mjs')).href,
+    'node:os',
+    '$(touch ran)',
+    '; touch ran',
+    'config.mjs?x',
+    'config.mjs#x',
+    '%63onfig.mjs',
+  ];
+  expect(await withConfigs(names.map((name) => ({ name, folder })))).toEqual(
+    names.map((name) => ({ name, code: 64, text: expect.stringContaining(name), ran: false })),
+  );
 });
 
-test.each(['co nfig.mjs', "con'fig$(x).mjs", 'config%2e.mjs', 'config#1?.mjs'])(
-  'a file is loaded by its very name: %j',
-  async (name) => {
-    const folder = await folderWith({ [name]: LEAVES_TRACE });
-    const { err } = await kinetisQueue(['stats', `--config=${name}`], { folder });
-    expect(err).toContain('a default export such as');
-    expect(existsSync(join(folder, 'ran'))).toBe(true);
-  },
-);
+test('a file is loaded by its very name', async () => {
+  const names = ['co nfig.mjs', "con'fig$(x).mjs", 'config%2e.mjs', 'config#1?.mjs'];
+  const cases = names.map(async (name) => ({ name, folder: await folderWith({ [name]: LEAVES_TRACE }) }));
+  expect(await withConfigs(await Promise.all(cases))).toMatchObject(
+    names.map((name) => ({ name, ran: true })),
+  );
+});
 
-test.each(['\0', '$(touch ran)', 'https://127.0.0.1:1/.env', '/dev/null/x'])(
-  '--env-file=%j is a name too',
-  async (name) => {
-    const folder = await folderWith({});
-    const { code, err } = await commandLine(['stats', `--env-file=${name}`], { folder });
-    expect(code).toBe(64);
-    expect(err).toContain('expected a file that can be read');
-    expect(existsSync(join(folder, 'ran'))).toBe(false);
-  },
-);
+test.each(['\0', '$(touch ran)', 'data:,A=1', '.env/x'])('--env-file=%j is a name too', async (name) => {
+  const folder = await folderWith({ '.env': '' });
+  const { code, err } = await commandLine(['stats', `--env-file=${name}`], { folder });
+  expect(code).toBe(64);
+  expect(err).toContain('--env-file');
+  expect(existsSync(join(folder, 'ran'))).toBe(false);
+});
 
 test('a file of variables changes no prototype, and no variable that is set', async () => {
   const folder = await folderWith({

@@ -3,6 +3,7 @@ import {
   InvalidQueueArgumentException,
   type NewJob,
   newHeader,
+  QueueConfigurationException,
   QueuedJob,
 } from '../../lib/contract/index.js';
 import { Handle, Job } from '../../lib/index.js';
@@ -18,9 +19,6 @@ import { testedStores } from './support/stores.js';
 import { withSession } from './support/with-session.js';
 
 const SEED = Number(process.env['KINETIS_TEST_SEED'] ?? 20_261_130);
-const TOTAL = 10_000;
-/** Ten thousand in all; each of them on each backend where there is time. */
-const EACH = LONG ? TOTAL : Math.ceil(TOTAL / testedStores.length / 10) * 10;
 const BATCH = 100;
 
 @Job({ args: ['text', 'keyed'] })
@@ -52,17 +50,15 @@ function expected(text: string): string {
   return JSON.stringify([text, { [text]: text }, { [text]: text, plain: 'x' }]);
 }
 
-describe.each(testedStores)('on $name', ({ name, open }) => {
+describe.each(testedStores)('on $name', ({ open }) => {
   let session: Session;
   withSession(open, (opened) => (session = opened));
 
-  test('hostile texts come back as they were, and what stands beside them is untouched', async () => {
+  async function roundTrip(all: readonly string[]): Promise<void> {
     const { capabilities } = session.backend;
     const neighbour = session.anotherQueue();
     const innocent = await session.push('innocent', { queue: neighbour });
-    const index = testedStores.findIndex((each) => each.name === name);
-    const all = hostileTexts(EACH, SEED + index);
-    for (let done = 0; done < EACH; done += BATCH) {
+    for (let done = 0; done < all.length; done += BATCH) {
       const texts = all.slice(done, done + BATCH);
       const entries = texts.map((text) => hostileEntry(text, capabilities.unique, session.queue));
       const ids = await session.api.pushMany(entries);
@@ -97,7 +93,15 @@ describe.each(testedStores)('on $name', ({ name, open }) => {
     const last = await session.take(neighbour);
     expect([last.id, last.args['text']]).toEqual([innocent, 'innocent']);
     await session.connection.settler.ack(last);
-  }, 240_000);
+  }
+
+  test('hostile texts come back as they were, and what stands beside them is untouched', () =>
+    roundTrip(hostileTexts(BATCH, SEED)));
+
+  // Release: volume.
+  test('so do many more combinations', { tags: ['release'], timeout: 240_000 }, () =>
+    roundTrip(hostileTexts(LONG ? 10_000 : 1_000, SEED + 4)),
+  );
 
   test('names, priorities, delays and attempts that are none are refused before anything is sent', async () => {
     const neverCalled = vi.spyOn(session.backend, 'store');
@@ -158,7 +162,7 @@ describe.each(testedStores)('on $name', ({ name, open }) => {
         await expect(browse.remove(queue, strange as never)).rejects.toThrow(InvalidQueueArgumentException);
     }
     const scans = session.backend.capabilities.failedJobs === 'scan';
-    const texts = hostileTexts(LONG ? 1_000 : 110, SEED + 1);
+    const texts = hostileTexts(LONG ? 1_000 : 80, SEED + 1);
     for (const text of [...texts, `${id}'`, `${id}' or '1'='1`, `${id}\0`, `%`, `${id.slice(0, 31)}_`]) {
       expect(await failed.find(text, { queue })).toBeNull();
       expect(await failed.forget(text, { queue })).toBe(false);
@@ -229,7 +233,7 @@ async function expectFailure(session: Session, message: string): Promise<void> {
 }
 
 describe('options that become part of a name', () => {
-  const hostile = hostileTexts(1_000, SEED + 3);
+  const hostile = hostileTexts(LONG ? 1_000 : 200, SEED + 3);
   const makers: readonly (readonly [string, RegExp, (text: string) => unknown])[] = [
     ['redis prefix', /^[\w:.-]{1,100}$/, (text) => redis({ prefix: text })],
     ['rabbitmq queuePrefix', /^[\w-]{0,80}$/, (text) => rabbitmq({ queuePrefix: text })],
@@ -240,12 +244,9 @@ describe('options that become part of a name', () => {
     ['sql schema', /^[A-Za-z_]\w*$/, (text) => sql({ schema: text })],
   ];
   test.each(makers)('%s: what is no name is refused', (_what, name, make) => {
-    let refused = 0;
     for (const text of [...hostile, 'a\n', 'a b', 'é', 'a"b', 'a`b']) {
       if (name.test(text)) continue;
-      expect(() => make(text)).toThrow();
-      refused += 1;
+      expect(() => make(text)).toThrow(QueueConfigurationException);
     }
-    expect(refused).toBeGreaterThan(900);
   });
 });

@@ -19,8 +19,6 @@ import { testedStores } from './support/stores.js';
 import { withSession } from './support/with-session.js';
 
 const SEED = Number(process.env['KINETIS_TEST_SEED'] ?? 20_261_130);
-const TOTAL = 10_000;
-const EACH = LONG ? TOTAL : Math.ceil(TOTAL / testedStores.length / 100) * 100;
 
 const KEYS = [
   '__proto__',
@@ -111,15 +109,16 @@ const METADATA = '{"__proto__":"polluted","constructor":"polluted","polluted":"t
 
 describe.each(testedStores)('keys that name prototypes, on $name,', ({ open }) => {
   let session: Session;
+  let stored = 0;
   withSession(open, (opened) => (session = opened));
 
-  test('stay own data of a payload and of metadata, and touch no prototype', async () => {
-    const random = seeded(SEED);
+  async function roundTrip(count: number, seed: number): Promise<void> {
+    const random = seeded(seed);
     const before = snapshot();
-    for (let done = 0; done < EACH; done += 100) {
+    for (let done = 0; done < count; done += 100) {
       const payloads = Array.from({ length: 100 }, () => hostileJson(random, 1 + Math.floor(random() * 6)));
-      const jobs = payloads.map((payload, at) => ({
-        ...storedWith(`{"payload":${payload}}`, METADATA, done + at),
+      const jobs = payloads.map((payload) => ({
+        ...storedWith(`{"payload":${payload}}`, METADATA, (stored += 1)),
         queue: session.queue,
       }));
       await session.backend.store(jobs);
@@ -140,14 +139,23 @@ describe.each(testedStores)('keys that name prototypes, on $name,', ({ open }) =
     }
     expect(Reflect.get({}, 'polluted')).toBeUndefined();
     expect(snapshot()).toEqual(before);
-  }, 120_000);
+  }
+
+  test('stay own data of a payload and of metadata, and touch no prototype', () => roundTrip(100, SEED));
+
+  // Release: volume.
+  test('do so in many more payloads', { tags: ['release'], timeout: 240_000 }, () =>
+    roundTrip(LONG ? 10_000 : 1_000, SEED + 2),
+  );
 
   test('stay arguments of their own, for which the class refuses the job', async () => {
     const args = '{"payload":1,"__proto__":{"polluted":true}}';
     await session.backend.store([{ ...storedWith(args, METADATA, 0xffff), queue: session.queue }]);
     const job = await session.take();
     expect(JSON.stringify(job.args)).toBe(args);
-    expect(() => rebuildJob(definition, job.args)).toThrow('"__proto__"');
+    expect(() => rebuildJob(definition, job.args)).toThrow(
+      expect.objectContaining({ reason: 'extra-argument', message: expect.stringContaining('__proto__') }),
+    );
     await session.connection.settler.ack(job);
   });
 
@@ -241,10 +249,14 @@ describe('a class name that nobody listed', () => {
     '{"payload":1,"__proto__":1}',
     '{"payload":1,"toString":1}',
   ])('arguments that a class does not have are refused: %s', (json) => {
-    expect(() => rebuildJob(definition, JSON.parse(json) as Record<string, WireValue>)).toThrow(/argument/);
+    expect(() => rebuildJob(definition, JSON.parse(json) as Record<string, WireValue>)).toThrow(
+      expect.objectContaining({ reason: expect.stringMatching(/^(missing|extra)-argument$/) }),
+    );
   });
 
   test('an argument that is not stored is not taken from what every object inherits', () => {
-    expect(() => rebuildJob(jobDefinition(Odd), { other: 1 })).toThrow('no argument "valueOf" is stored');
+    expect(() => rebuildJob(jobDefinition(Odd), { other: 1 })).toThrow(
+      expect.objectContaining({ reason: 'missing-argument' }),
+    );
   });
 });

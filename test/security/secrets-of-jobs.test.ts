@@ -126,7 +126,7 @@ describe.each(testedStores)('jobs that fail on $name', ({ open }) => {
   afterAll(() => store.close());
 
   test('leave no secret in logs, health, traces, metrics, the failed store’s errors and the board', async () => {
-    const opened = await store.harness.open({ leaseSeconds: 60 });
+    const opened = await store.harness.open({ leaseSeconds: 600 });
     const telemetry = new TelemetryBench();
     const log = new LogLines();
     const { backend } = opened;
@@ -152,7 +152,7 @@ describe.each(testedStores)('jobs that fail on $name', ({ open }) => {
     const metadata = { customer: SECRETS.metadata };
     await queue.push(newPay(), { metadata, ...(unique ? { uniqueKey: SECRETS.uniqueKey } : {}) });
     await queue.push(new Gone(SECRETS.forged), { metadata });
-    await waitFor('both to fail', () => log.event('job.failed').length >= 2, 60_000);
+    await waitFor('both to fail', () => log.event('job.failed').length >= 2);
     const said = [everythingIn(log.lines)];
     if (failedJobs !== 'no') {
       const { failed } = await app.resolve(QueueAdmin);
@@ -187,5 +187,5 @@ describe.each(testedStores)('jobs that fail on $name', ({ open }) => {
     }
     // All begin so: nor is the beginning of one there where a text was cut.
     expect(whereIs('planted', text)).toBe('nowhere');
-  }, 90_000);
+  });
 });

@@ -97,7 +97,7 @@ describe.each(mysqls)('$name at $server, in a transaction with sql_mode $modes',
         for (const text of TEXTS.slice(0, 4)) {
           const pushing = queue.push(new Note(text), { queue: 'hostile', transaction });
           await expect(pushing).rejects.toThrow(InvalidQueueArgumentException);
-          await expect(pushing).rejects.toThrow(/without the sql_mode NO_BACKSLASH_ESCAPES/);
+          await expect(pushing).rejects.toThrow('NO_BACKSLASH_ESCAPES');
         }
       });
       expect(await queue.size('innocent')).toBe(1);

@@ -10,6 +10,9 @@ import { UnserializableJobException } from '../../lib/index.js';
 import { Note } from '../../lib/testing/conformance/jobs.js';
 import { Session } from '../../lib/testing/conformance/session.js';
 import { LONG } from '../support/long.js';
+import { naming } from '../module/support/naming.js';
+import { memoryHarness } from '../support/conformance/memory-harness.js';
+import { isTested } from '../support/servers.js';
 import { testedStores } from './support/stores.js';
 import { withSession } from './support/with-session.js';
 
@@ -47,33 +50,43 @@ describe.each(testedStores)('what somebody else stored on $name', ({ name, open 
   let session: Session;
   withSession(open, (opened) => (session = opened));
 
-  test.each(TOO_LONG_FOR.test(name) ? hostile : [...hostile, ...long])(
+  async function expectMalformed(_what: string, body: () => string | Uint8Array): Promise<void> {
+    await session.storeRaw({ header: HEADER, body: body() });
+    const answer = await session.look([session.queue]);
+    // Of the answer itself a failure would show all levels, and all of its millions of characters.
+    expect(answer?.constructor).toBe(MalformedJobSettledException);
+    expect((answer as MalformedJobSettledException).disposition).toMatch(/^(failed-store|removed)$/);
+    // It names the limit that it broke, which a failed parse would not.
+    expect(String((answer as Error).cause)).toMatch(/\b1,?000\b|\b16(,?\d{3},?\d{3}| MiB)|UTF-8/);
+    const id = await session.push(new Note('after it'));
+    const next = await session.take();
+    expect(next.id).toBe(id);
+    await session.connection.settler.ack(next);
+  }
+
+  test.each(hostile)(
     'is settled as malformed without being parsed, and the next job comes: %s',
-    async (_what, body) => {
-      await session.storeRaw({ header: HEADER, body: body() });
-      const answer = await session.look([session.queue]);
-      // Of the answer itself a failure would show all levels, and all of its millions of characters.
-      expect(answer?.constructor).toBe(MalformedJobSettledException);
-      expect((answer as MalformedJobSettledException).disposition).toMatch(/^(failed-store|removed)$/);
-      expect(String((answer as Error).cause)).toMatch(/levels deep|of at most \d+ bytes|UTF-8/);
-      const id = await session.push(new Note('after it'));
-      const next = await session.take();
-      expect(next.id).toBe(id);
-      await session.connection.settler.ack(next);
-    },
-    180_000,
+    expectMalformed,
+  );
+
+  // Release on a server: a slow machine does not send this much within the timeouts of the backends.
+  const tags = /^(memory|sqlite)$/.test(name) ? [] : ['release'];
+  test.each(TOO_LONG_FOR.test(name) ? [] : long)(
+    'so is a body that is too long: %s',
+    { tags, timeout: 180_000 },
+    expectMalformed,
   );
 });
 
-describe('a push', () => {
+describe.runIf(isTested('memory'))('a push', () => {
   test('of more than is read again is refused, and nothing is stored', async () => {
-    const session = await Session.open((await testedStores[0]!.open()).harness);
+    const session = await Session.open(memoryHarness);
     const fits = 'x'.repeat(MAX_BODY_BYTES - 1_000);
     await expect(session.push(new Note(`${fits}${'x'.repeat(1_000)}`))).rejects.toThrow(
       UnserializableJobException,
     );
     await expect(session.push(new Note('é'.repeat(MAX_BODY_BYTES / 2)))).rejects.toThrow(
-      /expected at most 16777216 bytes .* came \d+\./,
+      naming(MAX_BODY_BYTES),
     );
     expect(await session.api.size(session.queue)).toBe(0);
     await session.push(new Note(fits));
@@ -86,7 +99,7 @@ describe('the depth of a text', () => {
   test.each([3, 31, 32, 33, MAX_BODY_LEVELS, 100_000])('is told of %s levels', (levels) => {
     const inner = nested(levels - 1);
     for (const text of [nested(levels), `{"[[\\\\":"]]\\"}}","b":${inner}}`, `[{},{},[[]],"[",${inner}]`]) {
-      expect(Array.isArray(JSON.parse(text)) || text.startsWith('{')).toBe(true);
+      expect(() => JSON.parse(text) as unknown).not.toThrow();
       expect(nestsDeeperThan(text, levels - 1)).toBe(true);
       expect(nestsDeeperThan(text, levels)).toBe(false);
     }

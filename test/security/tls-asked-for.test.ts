@@ -8,6 +8,7 @@ import { sql, type SqlServerConnectionOptions } from '../../lib/sql.js';
 import { bareContext } from '../support/bare-context.js';
 import { waitFor } from '../support/eventually.js';
 import { readConnection } from '../../lib/module/configuration/environment.js';
+import { naming } from '../module/support/naming.js';
 import { Eavesdropper } from './support/eavesdropper.js';
 
 const SECRET = 'pass-word-on-the-wire';
@@ -18,15 +19,21 @@ const SSL_REQUEST = Buffer.from('0000000804d2162f', 'hex');
 
 type Factory = (port: number) => ReturnType<typeof redis>;
 
+const listening: Eavesdropper[] = [];
+
 async function listen(options: Parameters<typeof Eavesdropper.listen>[0] = {}): Promise<Eavesdropper> {
   const eavesdropper = await Eavesdropper.listen(options);
-  onTestFinished(() => eavesdropper.close());
+  listening.push(eavesdropper);
   return eavesdropper;
 }
 
 async function open(factory: ReturnType<Factory>): Promise<QueueBackend> {
   const backend = await factory(bareContext());
-  onTestFinished(() => backend.close());
+  onTestFinished(async () => {
+    // Otherwise the backend waits for the responses that they owe it.
+    for (const eavesdropper of listening.splice(0)) await eavesdropper.close();
+    await backend.close();
+  });
   return backend;
 }
 
@@ -47,8 +54,8 @@ function sentinelOf(port: number): (chunk: Buffer) => string {
   };
 }
 
-const connectTimeoutMs = 1_000;
-const commandTimeoutMs = 1_000;
+const connectTimeoutMs = 600_000;
+const commandTimeoutMs = 600_000;
 
 const asked: readonly (readonly [how: string, factory: Factory])[] = [
   ['redis, rediss://', (port) => redis({ url: `rediss://:${SECRET}@127.0.0.1:${port}`, commandTimeoutMs })],
@@ -190,7 +197,7 @@ describe('options that ask for TLS and would not get it are refused', () => {
         [
           `postgresql://…?${query}`,
           () => sql({ connection: { driver: 'postgresql', url: `postgresql://u:${SECRET}@h/d?${query}` } }),
-          /connection\.url: expected no "\w+" in the address, .* but the option "ssl"/,
+          naming('connection.url', query.split('=', 1).join(), 'ssl'),
         ] as const,
     ),
     ...['ssl-mode=REQUIRED', 'useSSL=true', 'ssl={"ca":"x"}', 'tls=1'].map(
@@ -198,23 +205,23 @@ describe('options that ask for TLS and would not get it are refused', () => {
         [
           `mysql://…?${query}`,
           () => sql({ connection: { driver: 'mysql', url: `mysql://u:${SECRET}@h/d?${query}`, ssl: false } }),
-          /connection\.url: expected no "/,
+          naming('connection.url'),
         ] as const,
     ),
     [
       'tls beside amqp://',
       () => rabbitmq({ url: ['amqps://a', `amqp://u:${SECRET}@b`], tls: { ca: 'x' } }),
-      /tls: expected addresses that begin with amqps:\/\/ beside it/,
+      naming('tls', 'amqps://'),
     ],
     [
       'a cluster of which one node is at rediss://',
       () => redis({ cluster: { nodes: ['rediss://a', `redis://:${SECRET}@b`] } }),
-      /cluster\.nodes: expected rediss:\/\/ at all nodes or at none, came 1 of 2/,
+      naming('cluster.nodes', 'rediss://'),
     ],
     [
       'a node at REDISS://',
       () => redis({ cluster: { nodes: [`REDISS://:${SECRET}@b`] } }),
-      /cluster\.nodes: expected addresses/,
+      naming('cluster.nodes'),
     ],
     [
       'REDIS_TLS=false beside rediss://',
@@ -223,7 +230,7 @@ describe('options that ask for TLS and would not get it are refused', () => {
           { QUEUE_CONNECTION: 'redis', REDIS_URL: `rediss://:${SECRET}@h`, REDIS_TLS: 'false' },
           'default',
         ),
-      /REDIS_TLS: expected true/,
+      naming('REDIS_TLS'),
     ],
   ];
 

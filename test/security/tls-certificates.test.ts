@@ -8,10 +8,10 @@ import { migrateSqlQueue, sql, type SqlServerConnectionOptions } from '../../lib
 import { sqs } from '../../lib/sqs.js';
 import { bareContext } from '../support/bare-context.js';
 import { newJob } from '../support/new-job.js';
-import { hasMariadbPrograms, newPrivateMariadb } from '../support/private-mariadb.js';
-import { newPrivatePostgres, postgresPrograms } from '../support/private-postgres.js';
+import { newPrivateMariadb } from '../support/private-mariadb.js';
+import { newPrivatePostgres } from '../support/private-postgres.js';
 import type { PrivateServer } from '../support/private-server.js';
-import { newVhost } from '../support/rabbitmq-servers.js';
+import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
 import { newPrefix } from '../support/redis-queue.js';
 import { redisTestUrl } from '../support/redis-servers.js';
 import { runToEnd } from '../support/server-child.js';
@@ -25,12 +25,13 @@ import { type Place, TlsEnd } from './support/tls-end.js';
 /** Whom a connection trusts: nobody it was told of, one certificate, or whoever comes. */
 type Trust = 'default' | { readonly ca: string } | 'anybody';
 
-const folder = temporaryFolder();
+let folder: ReturnType<typeof temporaryFolder>;
 /** For the name and the address by which the tests come. */
 let right: Certificate;
 /** For another name. */
 let wrong: Certificate;
 beforeAll(() => {
+  folder = temporaryFolder();
   right = makeCertificate(folder.path, 'right', ['DNS:localhost', 'IP:127.0.0.1']);
   wrong = makeCertificate(folder.path, 'wrong', ['DNS:elsewhere.example']);
 });
@@ -103,7 +104,7 @@ describe.runIf(isTested('redis'))('redis over TLS', () => {
         redis({
           url: `rediss://localhost:${end.port}`,
           prefix,
-          commandTimeoutMs: 2_000,
+          commandTimeoutMs: 45_000,
           ...(trust === 'default' ? {} : { options: { tls: tlsOptions(trust) } }),
         })(bareContext());
     },
@@ -111,17 +112,23 @@ describe.runIf(isTested('redis'))('redis over TLS', () => {
 });
 
 describe.runIf(isTested('rabbitmq'))('rabbitmq over TLS', () => {
+  let vhost: TestVhost;
+  beforeAll(async () => void (vhost = await newVhost()));
+  afterAll(() => vhost.remove());
+
   certificateCases({
     async through(certificate) {
-      const vhost = await newVhost();
-      onTestFinished(() => vhost.remove());
       const end = await tlsEnd(certificate, {
         host: vhost.url.hostname,
         port: Number(vhost.url.port) || 5672,
       });
-      const url = `amqps://guest:guest@localhost:${end.port}/${vhost.name}`;
+      const url = `amqps://${vhost.url.username}:${vhost.url.password}@localhost:${end.port}/${vhost.name}`;
       return async (trust) =>
-        rabbitmq({ url, ...(trust === 'default' ? {} : { tls: tlsOptions(trust) }) })(bareContext());
+        rabbitmq({
+          url,
+          connectTimeoutMs: 45_000,
+          ...(trust === 'default' ? {} : { tls: tlsOptions(trust) }),
+        })(bareContext());
     },
   });
 });
@@ -177,7 +184,7 @@ function databaseCases(
   });
 }
 
-describe.runIf(isTested('postgres') && postgresPrograms() !== null)('PostgreSQL over TLS', () => {
+describe.runIf(isTested('postgres'))('PostgreSQL over TLS', () => {
   databaseCases(['postgresql'], async ({ certFile, keyFile }) => {
     // The server takes no key that others may read.
     chmodSync(keyFile, 0o600);
@@ -186,7 +193,7 @@ describe.runIf(isTested('postgres') && postgresPrograms() !== null)('PostgreSQL 
   });
 });
 
-describe.runIf(isTested('mariadb') && hasMariadbPrograms())('MariaDB over TLS', () => {
+describe.runIf(isTested('mariadb'))('MariaDB over TLS', () => {
   databaseCases(['mariadb', 'mysql'], ({ certFile, keyFile }) => {
     chmodSync(keyFile, 0o644);
     return newPrivateMariadb([`--ssl-cert=${certFile}`, `--ssl-key=${keyFile}`]);

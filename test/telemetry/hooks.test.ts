@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { memory, type QueueTelemetry } from '../../lib/index.js';
+import { memory, PushManyException, type QueueTelemetry } from '../../lib/index.js';
 import { queuesOver, StoringBackend } from '../support/fake-backend.js';
 import { WorkerBench, LabelledJob } from '../support/worker-bench.js';
 import { startApplication } from './support/start-application.js';
@@ -20,7 +20,9 @@ test('a telemetry without startPushMany has a span for each job, which ends with
     }),
   };
   const queue = queuesOver({ default: backend }, { telemetry }).default;
-  await expect(queue.pushMany([new LabelledJob('a'), new LabelledJob('b')])).rejects.toThrow();
+  await expect(queue.pushMany([new LabelledJob('a'), new LabelledJob('b')])).rejects.toThrow(
+    PushManyException,
+  );
   expect(ended).toEqual([
     [undefined, ['applied']],
     [expect.any(RangeError), ['refused']],

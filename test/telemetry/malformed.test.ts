@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { memory } from '../../lib/index.js';
 import { bareContext } from '../support/bare-context.js';
-import { newJob } from '../support/redis-queue.js';
+import { newJob } from '../support/new-job.js';
 import { WorkerBench } from '../support/worker-bench.js';
 import { tracedBackends } from './support/backends.js';
 import { TelemetryBench } from './support/telemetry-bench.js';

@@ -1,17 +1,20 @@
 import { context, metrics, propagation, trace } from '@opentelemetry/api';
 import { expect, test } from 'vitest';
+import { QueueException } from '../../lib/index.js';
 import { openTelemetry } from '../../lib/opentelemetry.js';
+import { naming } from '../module/support/naming.js';
 
 test.each([
-  [{ recordException: true }, 'unknown option "recordException". Known: tracerProvider,'],
-  [{ follows: 'child' }, "follows: expected 'parent' or 'link', came \"child\""],
-  [{ recordExceptions: 'yes' }, 'recordExceptions: expected true or false, came "yes"'],
-  [{ measureWatchedQueues: 1 }, 'measureWatchedQueues: expected true or false, came 1'],
-  [{ measureQueues: 'mail' }, 'measureQueues: expected lists of queues by connection, came "mail"'],
-  [{ measureQueues: { default: ['a.b'] } }, 'measureQueues.default: expected 1 to 80'],
-  [{ measureQueues: { default: 'mail' } }, 'measureQueues.default: expected an array of queue names'],
-])('openTelemetry(%o) is refused', (options, message) => {
-  expect(() => openTelemetry(options as never)).toThrow(message);
+  [{ recordException: true }, ['recordException', 'recordExceptions']],
+  [{ follows: 'child' }, ['follows', 'parent', 'link']],
+  [{ recordExceptions: 'yes' }, ['recordExceptions']],
+  [{ measureWatchedQueues: 1 }, ['measureWatchedQueues']],
+  [{ measureQueues: 'mail' }, ['measureQueues']],
+  [{ measureQueues: { default: ['a.b'] } }, ['measureQueues.default']],
+  [{ measureQueues: { default: 'mail' } }, ['measureQueues.default']],
+])('openTelemetry(%o) is refused', (options, facts) => {
+  expect(() => openTelemetry(options as never)).toThrow(QueueException);
+  expect(() => openTelemetry(options as never)).toThrow(naming(...facts));
 });
 
 test('without an SDK it records nothing and disturbs nothing', async () => {

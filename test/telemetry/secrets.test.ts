@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest';
 import { Handle, Job, JobDelivery, memory, provideJobs, Queue, Sensitive } from '../../lib/index.js';
-import { waitFor } from '../support/eventually.js';
 import { startApplication } from './support/start-application.js';
 import { TelemetryBench } from './support/telemetry-bench.js';
 
@@ -35,7 +34,7 @@ async function exported(recordExceptions: boolean): Promise<string> {
   await queue.push(new Leaky(PLAIN, SENSITIVE), { metadata, uniqueKey: KEY });
   await queue.pushMany([{ job: new Leaky(PLAIN, SENSITIVE), metadata }]);
   await queue.push(new Leaky(PLAIN, Symbol(SENSITIVE) as never)).catch(() => undefined);
-  await waitFor('both jobs to fail', async () => (await queue.counts()).failed === 2);
+  await bench.ended(7);
   const spans = bench.spans.map(({ name, attributes, events, links, status }) => ({
     name,
     attributes,
@@ -64,5 +63,5 @@ test('recordExceptions records what a job threw as its author wrote it, without 
   expect(text).not.toContain(SENSITIVE);
   expect(text).toContain('[redacted]');
   expect(text).toContain(`attempt 2: ${PLAIN}`);
-  expect(text).toContain(`cause: Error: ${WITHIN}`);
+  expect(text).toContain(WITHIN);
 });

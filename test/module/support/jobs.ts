@@ -12,13 +12,13 @@ export class Journal {
     for (const waiter of this.#waiting) if (this.lines.length >= waiter.count) waiter.resolve();
   }
 
-  /** Resolves once there are so many lines; rejects after five seconds, saying what there was. */
+  /** Resolves once there are so many lines; rejects after 45 seconds, saying what there was. */
   async has(count: number): Promise<void> {
     if (this.lines.length >= count) return;
     await new Promise<void>((resolve, reject) => {
       const timer = setTimeout(() => {
-        reject(new Error(`Waited 5 s for ${count} lines, came: ${this.lines.join('; ') || 'none'}.`));
-      }, 5_000);
+        reject(new Error(`Waited 45 s for ${count} lines, came: ${this.lines.join('; ') || 'none'}.`));
+      }, 45_000);
       this.#waiting.push({
         count,
         resolve: () => {

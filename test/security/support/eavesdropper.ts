@@ -27,7 +27,7 @@ export class Eavesdropper {
         });
       }),
     );
-    eavesdropper.server.listen(0);
+    eavesdropper.server.listen(0, '127.0.0.1');
     await once(eavesdropper.server, 'listening');
     return eavesdropper;
   }

@@ -32,7 +32,15 @@ const OPEN: Readonly<Record<string, () => Promise<TestStore>>> = {
   sqs: openSqsHarness,
 };
 
+/** No test here waits for a lease to end or for a job not to come, so both limits are out of reach. */
+function patient(store: TestStore): TestStore {
+  return {
+    harness: { ...store.harness, patienceMs: 45_000, realLeaseSeconds: 600 },
+    close: () => store.close(),
+  };
+}
+
 /** The stores that this run has, by name; each is opened by its own tests. */
 export const testedStores = Object.entries(OPEN)
   .filter(([name]) => isTested(name.split(' ', 1)[0] as string))
-  .map(([name, open]) => ({ name, open }));
+  .map(([name, open]) => ({ name, open: async () => patient(await open()) }));

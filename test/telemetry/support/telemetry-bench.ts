@@ -21,12 +21,6 @@ import { openTelemetry, type OpenTelemetryOptions } from '../../../lib/opentelem
 import type { QueueTelemetry } from '../../../lib/index.js';
 import { waitFor } from '../../support/eventually.js';
 
-// What every SDK registers globally; the providers are the bench's own.
-context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
-propagation.setGlobalPropagator(
-  new CompositePropagator({ propagators: [new W3CTraceContextPropagator(), new W3CBaggagePropagator()] }),
-);
-
 /** What was measured under one set of attributes. */
 export interface Measured {
   readonly attributes: Readonly<Record<string, unknown>>;
@@ -63,6 +57,11 @@ export class TelemetryBench {
 
   /** Where metrics are cumulative, the SDK goes on to export the last value of a gauge that nobody observes any more. */
   constructor(temporality = AggregationTemporality.CUMULATIVE) {
+    // What every SDK registers globally; the providers are the bench's own. Another test may have removed it.
+    context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+    propagation.setGlobalPropagator(
+      new CompositePropagator({ propagators: [new W3CTraceContextPropagator(), new W3CBaggagePropagator()] }),
+    );
     const exporter = new InMemoryMetricExporter(temporality);
     this.#metrics = exporter;
     this.#reader = new PeriodicExportingMetricReader({ exporter, exportIntervalMillis: 3_600_000 });
