@@ -1,9 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { queueKey } from '../../lib/backends/redis/queue-keys.js';
 import { RedisReceipt } from '../../lib/backends/redis/redis-receipt.js';
-import type { Scripts } from '../../lib/backends/redis/scripts.js';
 import type { Receipt, SettleOutcome } from '../../lib/contract/index.js';
-import { newJob, newPrefix, openRedis, scriptsRunBy } from '../support/redis-queue.js';
+import { newJob, newPrefix, openRedis, recordScripts, spyOnScripts } from '../support/redis-queue.js';
 import { isTested } from '../support/servers.js';
 
 async function opened(count = 2) {
@@ -19,24 +18,24 @@ describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the sa
   it('are one script', async () => {
     const { backend, ack } = await opened(3);
     const [one, two] = await backend.reserve(['mail'], 2);
-    const ran = scriptsRunBy(backend);
+    const ran = recordScripts();
     const acked = Promise.all([ack(one?.receipt), ack(two?.receipt)]);
     const next = await backend.reserve(['mail'], 2);
     expect(await acked).toEqual([{ status: 'applied' }, { status: 'applied' }]);
     expect(next).toHaveLength(1);
-    expect(ran).toEqual(['reserve']);
+    expect(ran()).toEqual(['reserve']);
     expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 1 });
   });
 
   it('are one script too where the reserve comes some promises later', async () => {
     const { backend, ack } = await opened();
     const [one] = await backend.reserve(['mail'], 1);
-    const ran = scriptsRunBy(backend);
+    const ran = recordScripts();
     const acked = ack(one?.receipt);
     await new Promise<void>((resolve) => process.nextTick(resolve));
     await backend.reserve(['mail'], 1);
     expect(await acked).toEqual({ status: 'applied' });
-    expect(ran).toEqual(['reserve']);
+    expect(ran()).toEqual(['reserve']);
   });
 
   it('are answered each for itself', async () => {
@@ -79,10 +78,7 @@ describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the sa
   it('acknowledge although the reserve could not be made', async () => {
     const { backend, ack } = await opened();
     const [one] = await backend.reserve(['mail'], 1);
-    const scripts = Reflect.get(backend, 'parts').scripts as Scripts;
-    const run = scripts.run.bind(scripts);
-    scripts.run = (name, ...rest) =>
-      name === 'reserve' ? Promise.reject(new TypeError('a defect')) : run(name, ...rest);
+    spyOnScripts().mockRejectedValueOnce(new TypeError('a defect'));
     const acked = ack(one?.receipt);
     await expect(backend.reserve(['mail'], 1)).rejects.toThrow('a defect');
     expect(await acked).toEqual({ status: 'applied' });
@@ -92,22 +88,22 @@ describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the sa
     const { backend, ack } = await opened(0);
     await backend.store([newJob({ uniqueKey: 'a'.repeat(64) })]);
     const [one] = await backend.reserve(['mail'], 1);
-    const ran = scriptsRunBy(backend);
+    const ran = recordScripts();
     const acked = ack(one?.receipt);
     await backend.reserve(['mail'], 1);
     expect(await acked).toEqual({ status: 'applied' });
-    expect(ran).toEqual(['settle', 'reserve']);
+    expect(ran()).toEqual(['settle', 'reserve']);
   });
 
   it('do not take a release along, which would come back a look later', async () => {
     const { backend } = await opened(1);
     const [one] = await backend.reserve(['mail'], 1);
-    const ran = scriptsRunBy(backend);
+    const ran = recordScripts();
     const released = backend.settle([
       { operation: 'release', receipt: one?.receipt, changes: {}, delaySeconds: 0 },
     ]);
     expect(await backend.reserve(['mail'], 1)).toHaveLength(1);
     expect(await released).toEqual([{ status: 'applied' }]);
-    expect(ran).toEqual(['settle', 'reserve']);
+    expect(ran()).toEqual(['settle', 'reserve']);
   });
 });

@@ -32,7 +32,7 @@ describe.runIf(isTested('redis'))('a body', () => {
     'of %s comes back byte for byte, whatever becomes of the job',
     async (_, body) => {
       const { prefix, client } = newPrefix();
-      const backend = await openRedis({ prefix, leaseSeconds: 0.1 });
+      const backend = await openRedis({ prefix, leaseSeconds: 0.001 });
       const job = { ...newJob({ priority: 3 }), body };
       await backend.store([job]);
       const take = async (): Promise<ReservedItem> => {

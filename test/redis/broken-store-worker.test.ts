@@ -1,54 +1,55 @@
-import type { Redis } from 'ioredis';
+import type { ChainableCommander, Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { queueKey } from '../../lib/backends/redis/queue-keys.js';
 import { Work } from '../support/apps/work.job.js';
 import { waitFor } from '../support/eventually.js';
-import { clientOf, openRedis, privateRedis } from '../support/redis-queue.js';
+import { clientOf, LONG_TIMEOUT, openRedis, privateRedis } from '../support/redis-queue.js';
 import { ServerBench } from '../support/server-bench.js';
 import { queueOver } from '../support/server-queue.js';
 import { isTested } from '../support/servers.js';
 
-/** Long enough to break the store before the job falls due. */
-const DELAY_SECONDS = 0.5;
+const DELAYED = queueKey('kinetis_queue', 'work', 'delayed');
 const PENDING = queueKey('kinetis_queue', 'work', 'pending');
 
 const troubles: readonly {
   readonly what: string;
   readonly code: string;
-  begin(client: Redis): Promise<unknown>;
+  begin(transaction: ChainableCommander): ChainableCommander;
   end(client: Redis): Promise<unknown>;
 }[] = [
   {
     what: 'a key of the wrong type',
     code: 'WRONGTYPE',
-    begin: (client) => client.sadd(PENDING, 'a stranger'),
+    begin: (transaction) => transaction.sadd(PENDING, 'a stranger'),
     end: (client) => client.del(PENDING),
   },
   {
     what: 'the memory limit',
     code: 'OOM',
-    begin: (client) => client.config('SET', 'maxmemory', '1'),
+    begin: (transaction) => transaction.config('SET', 'maxmemory', '1'),
     end: (client) => client.config('SET', 'maxmemory', '0'),
   },
 ];
 
-describe.runIf(isTested('redis-cluster'))('a worker process', () => {
-  it('outlasts a broken store, and runs what is due after the mend', { timeout: 60_000 }, async () => {
+describe.runIf(isTested('redis'))('a worker process', () => {
+  it('outlasts a broken store, and runs what is due after the mend', async () => {
     const server = await privateRedis(['--appendonly', 'yes']);
     const client = clientOf(server);
     const queue = queueOver(await openRedis({ url: server.url }));
-    const bench = new ServerBench({ driver: 'redis', url: server.url }, 90);
+    const bench = new ServerBench({ driver: 'redis', url: server.url, ...LONG_TIMEOUT }, 90);
     onTestFinished(() => bench.close());
     const worker = bench.startWorker();
     await queue.push(new Work(0, 'quick'));
     await bench.ledger.seen('JobSucceeded', 1);
     for (const [index, { what, code, begin, end }] of troubles.entries()) {
-      await queue.push(new Work(index + 1, 'quick'), { delaySeconds: DELAY_SECONDS });
-      await begin(client);
+      await queue.push(new Work(index + 1, 'quick'), { delaySeconds: 3_600 });
+      // The job becomes due and the store breaks in one transaction, so the worker cannot get in between.
+      const [member = ''] = await client.zrangeBuffer(DELAYED, '0', '0');
+      await begin(client.multi().zadd(DELAYED, 'XX', 1, member)).exec();
       await waitFor(`the worker to meet ${what}`, () =>
-        bench.logged('error').some((line) => JSON.stringify(line).includes(`(${code})`)),
+        bench.logged('error').some((line) => JSON.stringify(line).includes(code)),
       );
-      expect(await client.zcard(queueKey('kinetis_queue', 'work', 'delayed')), 'it is where it was').toBe(1);
+      expect(await client.zcard(DELAYED), 'it is where it was').toBe(1);
       expect(bench.ledger.count('start')).toBe(index + 1);
       await end(client);
       await bench.ledger.seen('JobSucceeded', index + 2);

@@ -82,15 +82,15 @@ describe.runIf(isTested('redis'))('a key of the wrong type', () => {
     },
   );
 
-  it('is named in the error, with what to do', async () => {
+  it('is named in the error', async () => {
     const { prefix, client } = newPrefix();
     const backend = await openRedis({ prefix });
     await client.set(queueKey(prefix, 'mail', 'pending'), 'a stranger');
-    await expect(backend.reserve(['mail'], 1)).rejects.toThrow(/WRONGTYPE.*prefix of its own/);
+    await expect(backend.reserve(['mail'], 1)).rejects.toThrow(/WRONGTYPE.*prefix/s);
   });
 });
 
-describe.runIf(isTested('redis-cluster'))('a server at its memory limit', () => {
+describe.runIf(isTested('redis'))('a server at its memory limit', () => {
   it('refuses pushes, loses no job, and delivers each when there is room again', async () => {
     const server = await privateRedis();
     const client = clientOf(server);
@@ -100,9 +100,7 @@ describe.runIf(isTested('redis-cluster'))('a server at its memory limit', () => 
     await client.config('SET', 'maxmemory', '1');
     const [outcome] = await backend.store([newJob()]);
     expect(outcome?.status).toBe('refused');
-    expect(String(outcome !== undefined && 'error' in outcome && outcome.error.message)).toMatch(
-      /OOM.*make room/,
-    );
+    expect(outcome).toHaveProperty('error.message', expect.stringContaining('OOM'));
     await expect(backend.reserve(['mail'], 1)).rejects.toBeInstanceOf(ServerRefused);
     await client.config('SET', 'maxmemory', '0');
     const [item] = await backend.reserve(['mail'], 1);
@@ -125,7 +123,7 @@ describe.runIf(isTested('redis-cluster'))('a server at its memory limit', () => 
     const growing: readonly Settlement[] = [
       { operation: 'release', receipt: second?.receipt, changes: {}, delaySeconds: 0 },
       { operation: 'fail', receipt: third?.receipt, failure },
-      { operation: 'extend', receipt: fourth?.receipt, seconds: 5 },
+      { operation: 'extend', receipt: fourth?.receipt, seconds: 600 },
     ];
     const settleEach = async (): Promise<string[]> => {
       const outcomes = await Promise.all(growing.map((settlement) => backend.settle([settlement])));

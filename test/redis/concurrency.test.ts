@@ -1,3 +1,5 @@
+// @module-tag release
+// A load test with short leases.
 import { setTimeout as pause } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { RedisOptions } from '../../lib/redis.js';
@@ -40,7 +42,7 @@ describe.each(stores)('three reservers, two pushers and a promoter on %s', (name
       await pause(SECONDS * 1_000);
       load.stopPushing();
       await Promise.all(pushers);
-      await waitFor('the end of every job', () => load.open === 0, 40_000).finally(() => load.stop());
+      await waitFor('the end of every job', () => load.open === 0).finally(() => load.stop());
       await Promise.all(others);
       console.log(`${name}: ${load.pushed} jobs, ${JSON.stringify(load.tally)}`);
       expect(load.errors).toEqual([]);

@@ -1,3 +1,5 @@
+// @module-tag release
+// It kills the server many times under load.
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { deliveriesOf } from '../support/deliveries.js';
 import { waitFor } from '../support/eventually.js';
@@ -13,10 +15,8 @@ const LEASE_SECONDS = 2;
 /** Jobs that are done between two crashes at least. */
 const BETWEEN_CRASHES = 50;
 const MOST_WAITING = 200;
-/** A worker is back at work within this. */
-const BACK_MS = 10_000;
 
-describe.runIf(isTested('redis-cluster'))(`a Redis that is killed ${CRASHES} times under load`, () => {
+describe.runIf(isTested('redis'))(`a Redis that is killed ${CRASHES} times under load`, () => {
   it(
     'with appendfsync always: nothing that was accepted is lost, nothing that was done comes again',
     { timeout: (CRASHES * 20 + 60) * 1_000 },
@@ -36,7 +36,7 @@ describe.runIf(isTested('redis-cluster'))(`a Redis that is killed ${CRASHES} tim
       for (let crash = 0; crash < CRASHES; crash += 1) {
         await server.kill();
         await server.start();
-        await bench.ledger.seen('JobSucceeded', done() + BETWEEN_CRASHES, BACK_MS);
+        await bench.ledger.seen('JobSucceeded', done() + BETWEEN_CRASHES);
       }
       stop.abort();
       await pushing;

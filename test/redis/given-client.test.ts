@@ -79,7 +79,7 @@ describe.runIf(isTested('redis-cluster'))('a cluster client of the application',
       redisOptions: { maxRetriesPerRequest: null, keyPrefix: 'theirs:' },
     });
     onTestFinished(() => theirs.disconnect());
-    const backend = await openRedis({ client: theirs, prefix: 'kinetis_test', commandTimeoutMs: 2_000 });
+    const backend = await openRedis({ client: theirs, prefix: 'kinetis_test' });
     await useAll(backend);
     const queues = ['a', 'b', 'c', 'd', 'e', 'f'];
     const jobs = queues.map((queue) => newJob({ queue }));

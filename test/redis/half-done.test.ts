@@ -55,7 +55,7 @@ async function leftOf(client: Redis): Promise<string[]> {
   return (await keysOf(client, 'kinetis_queue:{mail}')).filter((key) => !/:(place|failed)$/.test(key));
 }
 
-describe.runIf(isTested('redis-cluster')).each(WRITING)('a script that ends midway, at %s', (lacking) => {
+describe.runIf(isTested('redis')).each(WRITING)('a script that ends midway, at %s', (lacking) => {
   it('loses no job that it was to lease or to bring back, and leaves nothing behind for ever', async () => {
     const { client, whole, lame } = await openBoth(lacking);
     const sweep = (): Promise<unknown> => lame.reserve(['mail'], 1).catch(() => undefined);

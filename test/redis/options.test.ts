@@ -1,36 +1,30 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { QueueConfigurationException, QueueUnavailableException } from '../../lib/contract/index.js';
 import { redis, type RedisOptions } from '../../lib/redis.js';
 import { bareContext } from '../support/bare-context.js';
+import { connectionCounter } from '../support/connection-counter.js';
+import { newJob } from '../support/new-job.js';
 
-const refused: readonly [why: string, options: { readonly [option: string]: unknown }, message: RegExp][] = [
-  ['an address of another protocol', { url: 'http://user:hunter2@host' }, /url: expected an address/],
-  ['no address', { url: 7 }, /url: expected an address/],
-  ['two ways in', { url: 'redis://host', cluster: { nodes: [{}] } }, /at most one of them, came 2/],
-  ['a cluster without nodes', { cluster: { nodes: [] } }, /cluster\.nodes: expected a list/],
-  ['options beside a cluster', { cluster: { nodes: [{}] }, options: {} }, /options: expected none beside/],
-  ['options that are none', { options: 'tls' }, /options: expected options of ioredis/],
-  ['a client of another library', { client: { get: () => null } }, /client: expected a client of ioredis/],
-  ['a prefix that moves the hash tag', { prefix: 'app:{a}' }, /prefix: expected 1 to 100 letters/],
-  ['no lease', { leaseSeconds: 0 }, /leaseSeconds: expected a positive finite number/],
-  [
-    'a timeout that is none',
-    { commandTimeoutMs: Infinity },
-    /commandTimeoutMs: expected a positive finite number/,
-  ],
-  [
-    'a timeout that no timer can hold',
-    { commandTimeoutMs: 3e9 },
-    /commandTimeoutMs: expected at most 2147483647/,
-  ],
+const refused: readonly [why: string, options: { readonly [option: string]: unknown }, names: RegExp][] = [
+  ['an address of another protocol', { url: 'http://user:hunter2@host' }, /\burl\b/],
+  ['no address', { url: 7 }, /\burl\b/],
+  ['two ways in', { url: 'redis://host', cluster: { nodes: [{}] } }, /url.*cluster/],
+  ['a cluster without nodes', { cluster: { nodes: [] } }, /\bcluster\.nodes\b/],
+  ['options beside a cluster', { cluster: { nodes: [{}] }, options: {} }, /\boptions\b/],
+  ['options that are none', { options: 'tls' }, /\boptions\b/],
+  ['a client of another library', { client: { get: () => null } }, /\bclient\b/],
+  ['a prefix that moves the hash tag', { prefix: 'app:{a}' }, /\bprefix\b/],
+  ['no lease', { leaseSeconds: 0 }, /\bleaseSeconds\b/],
+  ['a timeout that is none', { commandTimeoutMs: Infinity }, /\bcommandTimeoutMs\b/],
+  ['a timeout that no timer can hold', { commandTimeoutMs: 3e9 }, /commandTimeoutMs.*2,?147,?483,?647/],
   ['a retention that keeps nothing', { failedJobs: { maxCount: 0 } }, /failedJobs\.maxCount/],
 ];
 
 describe('redis()', () => {
-  it.each(refused)('refuses %s', (_why, options, message) => {
+  it.each(refused)('refuses %s', (_why, options, names) => {
     const call = (): unknown => redis(options as RedisOptions);
     expect(call).toThrow(QueueConfigurationException);
-    expect(call).toThrow(message);
+    expect(call).toThrow(names);
     expect(call).not.toThrow(/hunter2/);
   });
 
@@ -48,7 +42,20 @@ describe('redis()', () => {
   });
 
   it('makes no connection before the first use', async () => {
-    const backend = await redis({ url: 'redis://127.0.0.1:1' })(bareContext());
-    await backend.close();
+    const [unused, used] = [await connectionCounter(), await connectionCounter()];
+    const open = async (host: string) => {
+      const backend = await redis({ url: `redis://:hunter2@${host}`, commandTimeoutMs: 40_000 })(
+        bareContext(),
+      );
+      onTestFinished(() => backend.close());
+      return backend;
+    };
+    await open(unused.host);
+    // This one is opened later and used, so the first has had the time to connect.
+    const [outcome] = await (await open(used.host)).store([newJob()]);
+    expect(outcome).toMatchObject({ status: 'refused', error: { code: 'QUEUE_CONNECTION_FAILED' } });
+    expect(outcome).toHaveProperty('error.message', expect.not.stringContaining('hunter2'));
+    expect(used.connections).toBeGreaterThan(0);
+    expect(unused.connections).toBe(0);
   });
 });

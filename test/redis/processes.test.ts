@@ -1,3 +1,5 @@
+// @module-tag release
+// A volume test with six processes.
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { Work } from '../support/apps/work.job.js';
 import { LONG } from '../support/long.js';

@@ -1,3 +1,5 @@
+// @module-tag release
+// It repeats a real race 1,000 times. tokens.test.ts checks stale receipts without a race.
 import { describe, expect, it } from 'vitest';
 import type { RedisBackend } from '../../lib/backends/redis/redis.backend.js';
 import { waitFor } from '../support/eventually.js';

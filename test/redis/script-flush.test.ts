@@ -1,3 +1,5 @@
+// @module-tag release
+// A load test. wire.test.ts checks a flushed script cache without load.
 import type { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { RedisOptions } from '../../lib/redis.js';
@@ -18,9 +20,10 @@ interface Store {
   readonly masters: readonly Redis[];
 }
 
-const stores: readonly [name: string, open: () => Promise<Store>][] = [
+const stores: readonly [name: string, backend: string, open: () => Promise<Store>][] = [
   [
     'one server',
+    'redis',
     async () => {
       const server = await privateRedis(PERSISTENT);
       return { options: { url: server.url }, masters: [clientOf(server)] };
@@ -28,6 +31,7 @@ const stores: readonly [name: string, open: () => Promise<Store>][] = [
   ],
   [
     'a cluster',
+    'redis-cluster',
     async () => {
       const cluster = await startRedisCluster(PERSISTENT);
       onTestFinished(() => cluster.remove());
@@ -44,33 +48,30 @@ async function forgetScripts(masters: readonly Redis[], signal: AbortSignal): Pr
   return times;
 }
 
-describe.runIf(isTested('redis-cluster')).each(stores)(
-  'on %s that forgets every script again and again',
-  (name, open) => {
-    it(`a worker runs ${JOBS} jobs once each and nobody notices`, { timeout: 60_000 }, async () => {
-      const { options, masters } = await open();
-      const queue = queueOver(await openRedis(options));
-      const bench = new ServerBench({ driver: 'redis', ...options }, 90);
-      onTestFinished(() => bench.close());
-      bench.startWorker('--concurrency=10');
-      const stop = new AbortController();
-      const forgetting = forgetScripts(masters, stop.signal);
-      for (let n = 0; n < JOBS; n += PUSH_SIZE) {
-        await queue.pushMany(Array.from({ length: PUSH_SIZE }, (_, index) => new Work(n + index, 'quick')));
-      }
-      await bench.ledger.seen('JobSucceeded', JOBS, 40_000);
-      stop.abort();
-      const times = await forgetting;
-      expect(await bench.stop()).toEqual([0]);
-      const started = bench.ledger.of('start');
-      console.log(`${name}: scripts were forgotten ${times} times while ${started.length} jobs ran`);
-      expect(times).toBeGreaterThan(100);
-      expect(started).toHaveLength(JOBS);
-      expect(new Set(started.map(({ n }) => n)).size).toBe(JOBS);
-      expect(bench.ledger.count('JobSucceeded')).toBe(JOBS);
-      expect(bench.logged('warn', 'error', 'fatal')).toEqual([]);
-      expect(bench.printed()).toEqual([]);
-      expect(await queue.counts('work')).toMatchObject({ ready: 0, delayed: 0, reserved: 0, failed: 0 });
-    });
-  },
-);
+describe.each(stores)('on %s that forgets every script again and again', (name, backend, open) => {
+  it.runIf(isTested(backend))(`a worker runs ${JOBS} jobs once each and nobody notices`, async () => {
+    const { options, masters } = await open();
+    const queue = queueOver(await openRedis(options));
+    const bench = new ServerBench({ driver: 'redis', ...options }, 90);
+    onTestFinished(() => bench.close());
+    bench.startWorker('--concurrency=10');
+    const stop = new AbortController();
+    const forgetting = forgetScripts(masters, stop.signal);
+    for (let n = 0; n < JOBS; n += PUSH_SIZE) {
+      await queue.pushMany(Array.from({ length: PUSH_SIZE }, (_, index) => new Work(n + index, 'quick')));
+    }
+    await bench.ledger.seen('JobSucceeded', JOBS);
+    stop.abort();
+    const times = await forgetting;
+    expect(await bench.stop()).toEqual([0]);
+    const started = bench.ledger.of('start');
+    console.log(`${name}: scripts were forgotten ${times} times while ${started.length} jobs ran`);
+    expect(times).toBeGreaterThan(100);
+    expect(started).toHaveLength(JOBS);
+    expect(new Set(started.map(({ n }) => n)).size).toBe(JOBS);
+    expect(bench.ledger.count('JobSucceeded')).toBe(JOBS);
+    expect(bench.logged('warn', 'error', 'fatal')).toEqual([]);
+    expect(bench.printed()).toEqual([]);
+    expect(await queue.counts('work')).toMatchObject({ ready: 0, delayed: 0, reserved: 0, failed: 0 });
+  });
+});

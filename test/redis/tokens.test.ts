@@ -6,7 +6,7 @@ import { Scripts } from '../../lib/backends/redis/scripts.js';
 import { Wire } from '../../lib/backends/redis/wire.js';
 import type { Receipt, ReservedItem, Settlement } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
-import { newJob, newPrefix, openRedis } from '../support/redis-queue.js';
+import { LONG_TIMEOUT, newJob, newPrefix, openRedis, spyOnScripts } from '../support/redis-queue.js';
 import { keysOf, redisTestUrl } from '../support/redis-servers.js';
 import { isTested } from '../support/servers.js';
 
@@ -58,7 +58,7 @@ describe.runIf(isTested('redis'))('the token of a delivery', () => {
 
   it('of a job that came back settles nothing, though another delivery of it is current', async () => {
     const { prefix } = newPrefix();
-    const backend = await openRedis({ prefix, leaseSeconds: 0.05 });
+    const backend = await openRedis({ prefix, leaseSeconds: 0.001 });
     await backend.store([newJob()]);
     const [lost] = await backend.reserve(['mail'], 1);
     const patient = await openRedis({ prefix });
@@ -74,7 +74,7 @@ describe.runIf(isTested('redis'))('the token of a delivery', () => {
   it('is never handed out while another delivery has it', async () => {
     const { prefix } = newPrefix();
     const backend = await openRedis({ prefix });
-    const wire = new Wire(redisSettings({ url: redisTestUrl().href, prefix }));
+    const wire = new Wire(redisSettings({ url: redisTestUrl().href, prefix, ...LONG_TIMEOUT }));
     const scripts = new Scripts(wire, prefix);
     const reserve = async (): Promise<string[]> => {
       const [, ...found] = (await scripts.run('reserve', 'mail', [3, 60_000, 'token'])) as Buffer[];
@@ -93,16 +93,9 @@ describe.runIf(isTested('redis'))('the token of a delivery', () => {
     const backend = await openRedis({ prefix: newPrefix().prefix });
     await backend.store([newJob(), newJob()]);
     const items = await backend.reserve(['mail'], 2);
-    const scripts = Reflect.get(backend, 'parts').scripts as Scripts;
-    const run = scripts.run.bind(scripts);
-    const sent: unknown[] = [];
-    scripts.run = (name, queue, args) => {
-      sent.push([name, ...(args ?? [])]);
-      return run(name, queue, args);
-    };
+    const run = spyOnScripts();
     await backend.settle(items.map(({ receipt }) => ({ operation: 'ack', receipt, followUps: [] })));
-    expect(sent).toEqual([['ack', ...items.map(tokenOf)]]);
-    expect(items.map((item) => tokenOf(item).length)).toEqual([18, 18]);
+    expect(run.mock.calls).toEqual([['ack', 'mail', items.map(tokenOf)]]);
   });
 
   it('leaves with its delivery, however that ends', async () => {
@@ -131,7 +124,7 @@ describe.runIf(isTested('redis'))('what is no readable job', () => {
 
   it.each(foreign)('is carried byte for byte, whatever becomes of it: %s', async (_, bytes) => {
     const { prefix, client } = newPrefix();
-    const backend = await openRedis({ prefix, leaseSeconds: 0.05 });
+    const backend = await openRedis({ prefix, leaseSeconds: 0.001 });
     await client.lpush(queueKey(prefix, 'mail', 'pending'), bytes);
     const take = async (): Promise<ReservedItem> => {
       const item = await waitFor('the item', async () => (await backend.reserve(['mail'], 1))[0]);

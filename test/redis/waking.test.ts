@@ -4,13 +4,13 @@ import { waitFor } from '../support/eventually.js';
 import type { RedisBackend } from '../../lib/backends/redis/redis.backend.js';
 import { hintsChannel } from '../../lib/backends/redis/queue-keys.js';
 import type { ReservedItem } from '../../lib/contract/index.js';
+import type { RedisOptions } from '../../lib/redis.js';
 import { startRedisCluster } from '../support/private-redis-cluster.js';
 import { clientOf, idOf, newJob, openRedis, privateRedis } from '../support/redis-queue.js';
 import { isTested } from '../support/servers.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 import { whileTimersStand } from '../support/standing-timers.js';
 
-/** Far beyond the pause, so that a wait which ends was ended. */
 const LONG = { timeoutMs: 60_000, limit: 1, signal: new AbortController().signal };
 
 /** Sweeps and waits, as an idle worker does, until something comes. */
@@ -20,6 +20,24 @@ async function next(backend: RedisBackend): Promise<ReservedItem> {
     if (item !== undefined) return item;
     await backend.waitForWork(['mail'], LONG);
   }
+}
+
+/** Starts the subscription of a worker. */
+async function listen(worker: RedisBackend): Promise<void> {
+  await worker.waitForWork(['mail'], { ...LONG, timeoutMs: 1 });
+}
+
+/** A push of another process ends the wait of a worker. Timers stand still, so the worker cannot find the job by polling. */
+async function expectWoken(worker: RedisBackend, options: RedisOptions): Promise<void> {
+  const pusher = await openRedis(options);
+  await pusher.connect();
+  const job = newJob();
+  onTestFinished(() => void vi.useRealTimers());
+  await whileTimersStand(async () => {
+    expect(await worker.reserve(['mail'], 1)).toEqual([]);
+    await Promise.all([worker.waitForWork(['mail'], LONG), pusher.store([job])]);
+  });
+  expect((await worker.reserve(['mail'], 1)).map(idOf)).toEqual([job.id]);
 }
 
 /** How many listen for hints. */
@@ -32,17 +50,15 @@ async function setUp() {
   const server = await privateRedis();
   const client = clientOf(server);
   const [pusher, worker] = [await openRedis({ url: server.url }), await openRedis({ url: server.url })];
-  return { client, pusher, worker, listeners: () => listenersOn(client) };
+  return { url: server.url, client, pusher, worker, listeners: () => listenersOn(client) };
 }
 
-describe.runIf(isTested('redis-cluster'))('an idle worker', () => {
+describe.runIf(isTested('redis'))('an idle worker', () => {
   it('hears of a push of another process', async () => {
-    const { pusher, worker, listeners } = await setUp();
-    const coming = next(worker);
+    const { url, worker, listeners } = await setUp();
+    await listen(worker);
     await waitFor('the worker to listen', async () => (await listeners()) === 1);
-    const job = newJob();
-    await pusher.store([job]);
-    expect(idOf(await coming)).toBe(job.id);
+    await expectWoken(worker, { url });
   });
 
   it('runs a delayed job when it is due, with nothing else pushed', async () => {
@@ -50,24 +66,22 @@ describe.runIf(isTested('redis-cluster'))('an idle worker', () => {
     const coming = next(worker);
     await waitFor('the worker to listen', async () => (await listeners()) === 1);
     const job = newJob({ delaySeconds: 0.3 });
+    const pushedAt = Date.now();
     await pusher.store([job]);
-    expect(await worker.reserve(['mail'], 1)).toEqual([]);
     expect(idOf(await coming)).toBe(job.id);
+    expect(Date.now() - pushedAt).toBeGreaterThanOrEqual(299);
   });
 
   it('goes on when the connection that hears was killed, and hears again', async () => {
-    const { client, pusher, worker, listeners } = await setUp();
-    const first = next(worker);
+    const { url, client, pusher, worker, listeners } = await setUp();
+    const coming = next(worker);
     await waitFor('the worker to listen', async () => (await listeners()) === 1);
     await client.call('client', 'KILL', 'TYPE', 'pubsub');
     const job = newJob();
     await pusher.store([job]);
-    expect(idOf(await first)).toBe(job.id);
-    const second = next(worker);
+    expect(idOf(await coming)).toBe(job.id);
     await waitFor('the worker to listen again', async () => (await listeners()) === 1);
-    const delayed = newJob({ delaySeconds: 0.2 });
-    await pusher.store([delayed]);
-    expect(idOf(await second)).toBe(delayed.id);
+    await expectWoken(worker, { url });
   });
 
   it.each(['request', 'answer'] as const)(
@@ -83,16 +97,13 @@ describe.runIf(isTested('redis-cluster'))('an idle worker', () => {
       onTestFinished(() => wire.close());
       const worker = await openRedis({ url: `redis://127.0.0.1:${wire.port}` });
       const listens = async (): Promise<boolean> => (await listenersOn(client)) === 1;
-      await worker.waitForWork(['mail'], { ...LONG, timeoutMs: 1 });
+      await listen(worker);
       await waitFor('the worker to listen', listens);
       const lost = wire.lose(part);
       wire.cut();
       await lost;
       await waitFor('the worker to listen again', listens);
-      const coming = next(worker);
-      const job = newJob();
-      await (await openRedis({ url: server.url })).store([job]);
-      expect(idOf(await coming)).toBe(job.id);
+      await expectWoken(worker, { url: server.url });
     },
   );
 
@@ -100,15 +111,15 @@ describe.runIf(isTested('redis-cluster'))('an idle worker', () => {
     const { client, worker } = await setUp();
     const subscriptions = async (): Promise<number> =>
       Number(/cmdstat_subscribe:calls=(\d+)/.exec(await client.info('commandstats'))?.[1] ?? 0);
-    const wait = () => worker.waitForWork(['mail'], { ...LONG, timeoutMs: 1 });
-    await wait();
+    await listen(worker);
     await waitFor('the worker to listen', async () => (await subscriptions()) === 1);
-    await wait();
-    const later = performance.now() + 10_000;
+    const later = performance.now() + 60_000;
     vi.spyOn(performance, 'now').mockImplementation(() => later);
     onTestFinished(() => void vi.restoreAllMocks());
-    await wait();
-    await waitFor('another subscription', async () => (await subscriptions()) === 2);
+    await waitFor('another subscription', async () => {
+      await listen(worker);
+      return (await subscriptions()) >= 2;
+    });
   });
 
   it('hears few hints of one queue, however many jobs are pushed, and none of a job for later', async () => {
@@ -126,21 +137,21 @@ describe.runIf(isTested('redis-cluster'))('an idle worker', () => {
     listener.disconnect();
     expect(heard).toEqual(['mail', 'last']);
   });
+});
 
-  it('of a cluster hears again when the connection that hears was killed', async () => {
+describe.runIf(isTested('redis-cluster'))('an idle worker of a cluster', () => {
+  it('hears again when the connection that hears was killed', async () => {
     const cluster = await startRedisCluster();
     onTestFinished(() => cluster.remove());
     await cluster.client.ping();
     const masters = cluster.client.nodes('master');
     const worker = await openRedis({ cluster: { nodes: cluster.nodes } });
-    const coming = next(worker);
+    await listen(worker);
     const listening = async (): Promise<boolean> =>
       (await Promise.all(masters.map(listenersOn))).reduce((sum, count) => sum + count) === 1;
     await waitFor('the worker to listen', listening);
     for (const master of masters) await master.call('client', 'KILL', 'TYPE', 'pubsub');
     await waitFor('the worker to listen again', listening);
-    const job = newJob();
-    await (await openRedis({ cluster: { nodes: cluster.nodes } })).store([job]);
-    expect(idOf(await coming)).toBe(job.id);
+    await expectWoken(worker, { cluster: { nodes: cluster.nodes } });
   });
 });

@@ -47,7 +47,7 @@ async function startSentinel(master: number): Promise<number> {
   return port;
 }
 
-describe.runIf(isTested('redis-cluster'))('the queue', () => {
+describe.runIf(isTested('redis'))('the queue', () => {
   it('speaks TLS', async () => {
     const { cert, key } = certificateIn(testFolder());
     const [port = 0] = await freePorts(1);
@@ -62,38 +62,43 @@ describe.runIf(isTested('redis-cluster'))('the queue', () => {
     expect((await suspicious.store([newJob()]))[0]?.status, 'a stranger’s certificate').toBe('refused');
   });
 
-  it('finds the master through Sentinel, and the next one after a failover', async () => {
-    const first = await privateRedis();
-    const second = await privateRedis(['--replicaof', '127.0.0.1', String(first.port)]);
-    const sentinel = await startSentinel(first.port);
-    const watch = new Redis(sentinel, { lazyConnect: true });
-    watch.on('error', () => undefined);
-    onTestFinished(() => watch.disconnect());
-    await waitFor('Sentinel to know the replica', async () => {
-      const replicas = await watch.call('sentinel', 'replicas', 'main').catch(() => []);
-      return (
-        Array.isArray(replicas) &&
-        replicas.some((replica) => String(replica).includes('master-link-status,ok'))
+  // Sentinel decides by real time that a master is down, and suspends failovers after a stall.
+  it(
+    'finds the master through Sentinel, and the next one after a failover',
+    { tags: ['release'] },
+    async () => {
+      const first = await privateRedis();
+      const second = await privateRedis(['--replicaof', '127.0.0.1', String(first.port)]);
+      const sentinel = await startSentinel(first.port);
+      const watch = new Redis(sentinel, { lazyConnect: true });
+      watch.on('error', () => undefined);
+      onTestFinished(() => watch.disconnect());
+      await waitFor('Sentinel to know the replica', async () => {
+        const replicas = await watch.call('sentinel', 'replicas', 'main').catch(() => []);
+        return (
+          Array.isArray(replicas) &&
+          replicas.some((replica) => String(replica).includes('master-link-status,ok'))
+        );
+      });
+      const backend = await openRedis({
+        options: { sentinels: [{ host: '127.0.0.1', port: sentinel }], name: 'main' },
+        commandTimeoutMs: 1_000,
+      });
+      const before = newJob();
+      await backend.store([before]);
+      await waitFor('the replica to have it', async () => {
+        const replica = new Redis(second.port);
+        const length = await replica.llen('kinetis_queue:{mail}:pending');
+        replica.disconnect();
+        return length === 1;
+      });
+      await first.kill();
+      const after = newJob();
+      await waitFor(
+        'a push to the new master',
+        async () => (await backend.store([after]))[0]?.status === 'applied',
       );
-    });
-    const backend = await openRedis({
-      options: { sentinels: [{ host: '127.0.0.1', port: sentinel }], name: 'main' },
-      commandTimeoutMs: 1_000,
-    });
-    const before = newJob();
-    await backend.store([before]);
-    await waitFor('the replica to have it', async () => {
-      const replica = new Redis(second.port);
-      const length = await replica.llen('kinetis_queue:{mail}:pending');
-      replica.disconnect();
-      return length === 1;
-    });
-    await first.kill();
-    const after = newJob();
-    await waitFor(
-      'a push to the new master',
-      async () => (await backend.store([after]))[0]?.status === 'applied',
-    );
-    expect((await backend.reserve(['mail'], 5)).map(idOf)).toEqual([before.id, after.id]);
-  });
+      expect((await backend.reserve(['mail'], 5)).map(idOf)).toEqual([before.id, after.id]);
+    },
+  );
 });

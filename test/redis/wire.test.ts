@@ -1,12 +1,12 @@
 import { EventEmitter } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { Command, type Redis } from 'ioredis';
+import type { Command, Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { ConnectionFailed, OutcomeUnknown, type StoreOutcome } from '../../lib/contract/index.js';
-import { Gate } from '../../lib/backends/redis/gate.js';
 import { redisSettings } from '../../lib/backends/redis/redis.options.js';
 import { Wire } from '../../lib/backends/redis/wire.js';
 import { waitFor } from '../support/eventually.js';
+import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
 import { freePorts } from '../support/private-redis.js';
 import { startRedisCluster } from '../support/private-redis-cluster.js';
 import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../support/redis-queue.js';
@@ -35,16 +35,17 @@ describe.runIf(isTested('redis'))('a push', () => {
     expect(outcome?.status).toBe('refused');
     const error = errorOf(outcome);
     expect(error).toBeInstanceOf(ConnectionFailed);
-    expect(error?.message).toMatch(/ECONNREFUSED.*Nothing was sent/);
+    expect(error?.message).toMatch(/ECONNREFUSED/);
     expect(error?.message).not.toContain('hunter2');
   });
 
   it('to a server that takes the connection and says nothing is given up on, and never sent later', async () => {
     const { prefix, client } = newPrefix();
     const { wire, url } = await wireToServer();
+    const timeouts = manualTimeouts();
     wire.stall();
-    const backend = await openRedis({ url, prefix, commandTimeoutMs: 200 });
-    const [outcome] = await backend.store([newJob()]);
+    const backend = await openRedis({ url, prefix, commandTimeoutMs: MANUAL_TIMEOUT_MS });
+    const [outcome] = await timeouts.expireDuring(backend.store([newJob()]));
     expect(errorOf(outcome)).toBeInstanceOf(ConnectionFailed);
     wire.resume();
     await waitFor(
@@ -57,10 +58,11 @@ describe.runIf(isTested('redis'))('a push', () => {
   it('that was sent and not answered is of unknown outcome, and is not sent again', async () => {
     const { prefix } = newPrefix();
     const { wire, url } = await wireToServer();
-    const backend = await openRedis({ url, prefix, commandTimeoutMs: 300 });
+    const timeouts = manualTimeouts();
+    const backend = await openRedis({ url, prefix, commandTimeoutMs: MANUAL_TIMEOUT_MS });
     await backend.store([newJob()]);
     wire.stall();
-    const [outcome] = await backend.store([newJob()]);
+    const [outcome] = await timeouts.expireDuring(backend.store([newJob()]));
     expect(outcome?.status).toBe('unknown');
     expect(errorOf(outcome)).toBeInstanceOf(OutcomeUnknown);
     wire.resume();
@@ -118,48 +120,55 @@ describe.runIf(isTested('redis'))('a command that was given up on', () => {
     const { prefix, client } = newPrefix();
     const { wire: between, url } = await wireToServer();
     between.stall();
-    const wire = new Wire(redisSettings({ url, prefix, commandTimeoutMs: 200 }));
+    const timeouts = manualTimeouts();
+    const wire = new Wire(redisSettings({ url, prefix, commandTimeoutMs: MANUAL_TIMEOUT_MS }));
     onTestFinished(() => wire.close());
-    await expect(wire.send('set', [`${prefix}:late`, 1])).rejects.toMatchObject({ sent: false });
+    await expect(timeouts.expireDuring(wire.send('set', [`${prefix}:late`, 1]))).rejects.toMatchObject({
+      sent: false,
+    });
     between.resume();
     await waitFor('the wire', () => wire.send('set', [`${prefix}:next`, 1]).catch(() => false));
     expect(await client.exists(`${prefix}:late`)).toBe(0);
   });
 
   it('makes way for a PING when ioredis writes it after all, so that replies stay in step', async () => {
-    const wire = new Wire(redisSettings({ commandTimeoutMs: 20 }));
-    const { kept } = standIn(wire, 'ready');
-    await expect(wire.send('set', ['late', 1])).rejects.toMatchObject({ sent: false });
+    const timeouts = manualTimeouts();
+    const { wire, kept } = standIn('ready');
+    await expect(timeouts.expireDuring(wire.send('set', ['late', 1]))).rejects.toMatchObject({ sent: false });
     expect(kept[0]?.toWritable({})).toBe('*1\r\n$4\r\nPING\r\n');
     const sent = wire.send('set', ['in time', 1]);
     await waitFor('the command', () => kept.length === 2);
     expect(kept[1]?.toWritable({})).toContain('in time');
-    await expect(sent).rejects.toMatchObject({ sent: true });
+    await expect(timeouts.expireDuring(sent)).rejects.toMatchObject({ sent: true });
     await wire.close();
   });
 
   it('is not kept for as long as the server is away', async () => {
-    const wire = new Wire(redisSettings({ commandTimeoutMs: 20 }));
-    const { client, kept } = standIn(wire, 'connecting');
-    await expect(wire.send('set', ['late', 1])).rejects.toMatchObject({ sent: false });
+    const timeouts = manualTimeouts();
+    const { wire, client, kept } = standIn('connecting');
+    await expect(timeouts.expireDuring(wire.send('set', ['late', 1]))).rejects.toMatchObject({ sent: false });
     const inTime = wire.send('set', ['in time', 1]);
     await nextTurn();
     client.emit('ready');
-    await expect(inTime).rejects.toMatchObject({ sent: false });
+    await expect(timeouts.expireDuring(inTime)).rejects.toMatchObject({ sent: false });
     expect(kept.map(({ args }) => args[0])).toEqual(['in time']);
     await wire.close();
   });
 });
 
-/** Puts a client that keeps what it is told to send in the place of a wire's own. */
-function standIn(wire: Wire, status: string): { readonly client: EventEmitter; readonly kept: Command[] } {
+/** A wire whose client only keeps what it is told to send. */
+function standIn(status: string): {
+  readonly wire: Wire;
+  readonly client: EventEmitter;
+  readonly kept: Command[];
+} {
   const kept: Command[] = [];
   const client = Object.assign(new EventEmitter(), {
     status,
     sendCommand: (command: Command) => void kept.push(command),
     disconnect: () => undefined,
   });
-  const gate = new Gate(client as unknown as Redis);
-  Reflect.set(wire, 'opening', Promise.resolve({ client, gate, ioredis: { Command } }));
-  return { client, kept };
+  const given = { duplicate: () => client } as unknown as Redis;
+  const wire = new Wire(redisSettings({ client: given, commandTimeoutMs: MANUAL_TIMEOUT_MS }));
+  return { wire, client, kept };
 }

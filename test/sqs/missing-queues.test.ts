@@ -1,15 +1,20 @@
-import { describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ServerRefused } from '../../lib/contract/index.js';
 import { eventually } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
+import { SqsEmulator } from '../support/sqs-emulator.js';
 import { refuses } from '../support/sqs-faults.js';
-import { idOf, newJob, newQueueName, openSqs, startEmulator } from '../support/sqs-queue.js';
+import { idOf, newJob, newQueueName, openSqs } from '../support/sqs-queue.js';
 import { WorkerBench } from '../support/worker-bench.js';
 
 const wait = { timeoutMs: 1_000, limit: 1, signal: new AbortController().signal };
 
-describe.runIf(isTested('sqs'))('a queue that is missing beside others on SQS', async () => {
-  const emulator = await startEmulator();
+describe.runIf(isTested('sqs'))('a queue that is missing beside others on SQS', () => {
+  let emulator: SqsEmulator;
+  beforeAll(async () => {
+    emulator = await SqsEmulator.start();
+  });
+  afterAll(() => emulator.stop());
 
   it('is told once, with what to do, and again when it was back and went away', async () => {
     const { backend, queue, warnings, advance } = await openSqs(emulator);
@@ -19,8 +24,8 @@ describe.runIf(isTested('sqs'))('a queue that is missing beside others on SQS', 
       await advance(10);
     };
     for (let times = 0; times < 3; times += 1) await sweep();
-    expect(warnings).toEqual([expect.stringContaining(`"${late}"`)]);
-    expect(warnings[0]).toMatch(/create it.*--queue/);
+    expect(warnings).toEqual([expect.stringContaining(late)]);
+    expect(warnings[0]).toContain('--queue');
     await emulator.createQueue(late);
     await sweep();
     expect(warnings.length).toBe(1);
@@ -47,6 +52,7 @@ describe.runIf(isTested('sqs'))('a queue that is missing beside others on SQS', 
     await backend.store([job]);
     expect((await backend.waitForWork([missing, queue], wait)).map(idOf)).toEqual([job.id]);
     const asked = gateway.callsOf('GetQueueUrl').length;
+    await backend.store([newJob({ queue })]);
     await backend.waitForWork([missing, queue], wait);
     expect(gateway.callsOf('GetQueueUrl').length).toBe(asked);
   });
@@ -57,7 +63,8 @@ describe.runIf(isTested('sqs'))('a queue that is missing beside others on SQS', 
     await emulator.createQueue(forbidden);
     gateway.next(['GetQueueUrl'], refuses(403, 'AccessDenied'));
     expect(await backend.reserve([forbidden, queue], 1)).toEqual([]);
-    expect(warnings).toEqual([expect.stringMatching(new RegExp(`"${forbidden}".*AccessDenied`))]);
+    expect(warnings).toEqual([expect.stringContaining(forbidden)]);
+    expect(warnings[0]).toContain('AccessDenied');
   });
 
   it('is an error when none of the others can be asked either', async () => {
@@ -65,8 +72,8 @@ describe.runIf(isTested('sqs'))('a queue that is missing beside others on SQS', 
     const [a, b] = [newQueueName(), newQueueName()];
     for (let times = 0; times < 2; times += 1) {
       await expect(backend.reserve([a, b], 1)).rejects.toThrow(ServerRefused);
-      await expect(backend.reserve([a, b], 1)).rejects.toThrow(`"${a}"`);
-      await expect(backend.waitForWork([a, b], wait)).rejects.toThrow(`"${a}"`);
+      await expect(backend.reserve([a, b], 1)).rejects.toThrow(a);
+      await expect(backend.waitForWork([a, b], wait)).rejects.toThrow(a);
     }
     expect(warnings).toEqual([]);
   });

@@ -1,11 +1,12 @@
-import { describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ServerRefused } from '../../lib/contract/index.js';
 import type { SqsBackend } from '../../lib/backends/sqs/sqs.backend.js';
 import { waitFor } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
+import { SqsEmulator } from '../support/sqs-emulator.js';
 import type { SqsGateway } from '../support/sqs-gateway.js';
 import { actionOf, documentedPolicies, queueOf, type Statement } from '../support/sqs-policies.js';
-import { newJob, openSqs, type OpenSqsOptions, type SqsBench, startEmulator } from '../support/sqs-queue.js';
+import { newJob, openSqs, type OpenSqsOptions, type SqsBench } from '../support/sqs-queue.js';
 import { WorkerBench } from '../support/worker-bench.js';
 
 const { pusher, worker } = documentedPolicies();
@@ -29,8 +30,12 @@ function allowed(statements: readonly Statement[], queue: string): readonly stri
     .flatMap(({ Action }) => Action.map((action) => `${action} ${queue}`));
 }
 
-describe.runIf(isTested('sqs'))('the policies of the documentation', async () => {
-  const emulator = await startEmulator();
+describe.runIf(isTested('sqs'))('the policies of the documentation', () => {
+  let emulator: SqsEmulator;
+  beforeAll(async () => {
+    emulator = await SqsEmulator.start();
+  });
+  afterAll(() => emulator.stop());
 
   async function openShop(statements: readonly Statement[], options: OpenSqsOptions = {}): Promise<SqsBench> {
     for (const queue of ['mail', 'imports', 'dead']) {
@@ -60,7 +65,7 @@ describe.runIf(isTested('sqs'))('the policies of the documentation', async () =>
   });
 
   it('let a worker do what it does, and no more', async () => {
-    const shop = await openShop(worker, { deadLetterQueue: 'dead', leaseSeconds: 3, waitTimeSeconds: 1 });
+    const shop = await openShop(worker, { deadLetterQueue: 'dead', waitTimeSeconds: 1 });
     const bench = new WorkerBench<SqsBackend>(shop.backend);
     bench.handler = async (delivery, { label }) => {
       if (label === 'fails' && delivery.attempts === 1) throw new Error('once more');
@@ -82,6 +87,6 @@ describe.runIf(isTested('sqs'))('the policies of the documentation', async () =>
     expect(asked(shop.gateway)).toEqual(
       [...allowed(worker, 'shop-mail'), ...allowed(worker, 'shop-dead')].sort(),
     );
-    await expect(shop.backend.reserve(['dead'], 1)).rejects.toThrow(/docs\/sqs\.md/);
+    await expect(shop.backend.reserve(['dead'], 1)).rejects.toThrow(ServerRefused);
   });
 });

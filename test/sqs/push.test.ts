@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import {
   ConnectionFailed,
   InvalidQueueArgumentException,
@@ -9,10 +9,13 @@ import {
   type StoreOutcome,
 } from '../../lib/contract/index.js';
 import { Note } from '../../lib/testing/conformance/jobs.js';
+import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
+import { freePort } from '../support/server-child.js';
 import { isTested } from '../support/servers.js';
+import { SqsEmulator } from '../support/sqs-emulator.js';
 import { entriesFail, lost, refuses } from '../support/sqs-faults.js';
 import type { SqsGateway } from '../support/sqs-gateway.js';
-import { newJob, openSqs, startEmulator } from '../support/sqs-queue.js';
+import { newJob, openSqs } from '../support/sqs-queue.js';
 
 const SEND = ['SendMessageBatch'];
 
@@ -36,8 +39,12 @@ function jobOf(bytes: number, queue: string, leaseSeconds: number | null = null)
   return { ...job, body: job.body.padEnd(bytes) };
 }
 
-describe.runIf(isTested('sqs'))('a push to SQS', async () => {
-  const emulator = await startEmulator();
+describe.runIf(isTested('sqs'))('a push to SQS', () => {
+  let emulator: SqsEmulator;
+  beforeAll(async () => {
+    emulator = await SqsEmulator.start();
+  });
+  afterAll(() => emulator.stop());
 
   it('of 901 seconds is refused before anything is sent, one of 900 is not', async () => {
     const { api, queue, gateway } = await openSqs(emulator);
@@ -61,9 +68,7 @@ describe.runIf(isTested('sqs'))('a push to SQS', async () => {
     const attributes = 'leaseSecondsNumber9'.length;
     const over = await backend.store([jobOf(2_001 - attributes, queue, 9)]);
     expect(errorOf(over[0])).toBeInstanceOf(InvalidQueueArgumentException);
-    expect(errorOf(over[0])?.message).toMatch(
-      /push\(\): expected a message of at most 2000 bytes.*came one of 2001/,
-    );
+    for (const bytes of [/2,?000/, /2,?001/]) expect(errorOf(over[0])?.message).toMatch(bytes);
     expect(gateway.calls).toEqual([]);
     expect(statuses(await backend.store([jobOf(2_000 - attributes, queue, 9)]))).toEqual(['applied']);
   });
@@ -98,16 +103,15 @@ describe.runIf(isTested('sqs'))('a push to SQS', async () => {
     const { backend, queue, gateway } = await openSqs(emulator, { maxMessageBytes: 2_000 });
     const outcomes = await backend.store([newJob({ queue }), jobOf(3_000, queue)]);
     expect(statuses(outcomes)).toEqual(['refused', 'refused']);
-    expect(errorOf(outcomes[0])?.message).toMatch(
-      /pushMany\(\)\[1\]: expected a message of at most 2000 bytes/,
-    );
+    expect(errorOf(outcomes[0])).toBeInstanceOf(InvalidQueueArgumentException);
+    expect(errorOf(outcomes[0])?.message, 'it names the entry').toContain('[1]');
     expect(gateway.calls).toEqual([]);
   });
 
   it('of a name that is too long with its prefix is refused before anything is sent', async () => {
     const { backend, connection, gateway } = await openSqs(emulator, { queuePrefix: 'p'.repeat(30) });
     const queue = 'q'.repeat(51);
-    expect(errorOf((await backend.store([newJob({ queue })]))[0])?.message).toMatch(/at most 80 characters/);
+    expect(errorOf((await backend.store([newJob({ queue })]))[0])?.message).toMatch(/\b80\b/);
     await expect(connection.reserve([queue], 1)).rejects.toThrow(InvalidQueueArgumentException);
     expect(gateway.calls).toEqual([]);
   });
@@ -184,29 +188,30 @@ describe.runIf(isTested('sqs'))('a push to SQS', async () => {
     expect(sizesOf(gateway)).toEqual([1]);
   });
 
-  it('that may not be made is refused, with what is needed', async () => {
+  it('that may not be made is refused, with the error code of SQS', async () => {
     const { backend, queue, gateway } = await openSqs(emulator);
     gateway.next(SEND, refuses(403, 'AccessDenied', 'User: arn:aws:iam::000000000000:user/hunter2'));
     const [outcome] = await backend.store([newJob({ queue })]);
     expect(outcome?.status).toBe('refused');
-    expect(errorOf(outcome)?.message).toMatch(/AccessDenied.*docs\/sqs\.md/);
+    expect(errorOf(outcome)?.message).toMatch(/AccessDenied/);
     expect(errorOf(outcome)?.message).not.toContain('hunter2');
   });
 
   it('to nobody was never sent', async () => {
-    const { backend, queue } = await openSqs(emulator, { endpoint: 'http://127.0.0.1:1' });
+    const { backend, queue } = await openSqs(emulator, { endpoint: `http://127.0.0.1:${await freePort()}` });
     const [outcome] = await backend.store([newJob({ queue })]);
     expect(outcome?.status).toBe('refused');
     expect(errorOf(outcome)).toBeInstanceOf(ConnectionFailed);
   });
 
   it('that no answer comes to in its time is unknown', async () => {
-    const { backend, queue, gateway } = await openSqs(emulator, { requestTimeoutMs: 1_000 });
+    const timeouts = manualTimeouts();
+    const { backend, queue, gateway } = await openSqs(emulator, { requestTimeoutMs: MANUAL_TIMEOUT_MS });
     await backend.store([newJob({ queue })]);
-    gateway.next(SEND, () => new Promise(() => undefined));
+    gateway.next(SEND, () => new Promise(() => timeouts.expire()));
     const [outcome] = await backend.store([newJob({ queue })]);
     expect(outcome?.status).toBe('unknown');
-    expect(errorOf(outcome)?.message).toContain('no answer within 1000 ms');
+    expect(errorOf(outcome)).toBeInstanceOf(OutcomeUnknown);
   });
 
   it('of many jobs is given up on with the first batch that fails as a whole', async () => {

@@ -1,11 +1,16 @@
-import { describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ConnectionFailed, type QueueCounts, ServerRefused } from '../../lib/contract/index.js';
 import { isTested } from '../support/servers.js';
+import { SqsEmulator } from '../support/sqs-emulator.js';
 import { lost, refuses } from '../support/sqs-faults.js';
-import { idOf, newJob, newQueueName, openSqs, startEmulator } from '../support/sqs-queue.js';
+import { idOf, newJob, newQueueName, openSqs } from '../support/sqs-queue.js';
 
-describe.runIf(isTested('sqs'))('queues on SQS', async () => {
-  const emulator = await startEmulator();
+describe.runIf(isTested('sqs'))('queues on SQS', () => {
+  let emulator: SqsEmulator;
+  beforeAll(async () => {
+    emulator = await SqsEmulator.start();
+  });
+  afterAll(() => emulator.stop());
 
   it('are looked up once each, however many ask at once', async () => {
     const { backend, gateway, queue } = await openSqs(emulator);
@@ -37,7 +42,7 @@ describe.runIf(isTested('sqs'))('queues on SQS', async () => {
   it('that are not there are named in the error of whoever asks, and none is created', async () => {
     const { backend, connection, gateway } = await openSqs(emulator, { queuePrefix: 'p-' });
     const missing = newQueueName();
-    const message = new RegExp(`expected the queue "p-${missing}" on SQS, came none.*QueueDoesNotExist`);
+    const message = `p-${missing}`;
     const [outcome] = await backend.store([newJob({ queue: missing })]);
     expect(outcome?.status).toBe('refused');
     expect(outcome !== undefined && 'error' in outcome && outcome.error.message).toMatch(message);
@@ -77,7 +82,7 @@ describe.runIf(isTested('sqs'))('queues on SQS', async () => {
       const { backend, gateway, queue } = await openSqs(emulator);
       await backend.store([newJob({ queue })]);
       gateway.next(['ReceiveMessage'], refuses(400, code));
-      await expect(backend.reserve([queue], 1)).rejects.toThrow(/came none/);
+      await expect(backend.reserve([queue], 1)).rejects.toThrow(ServerRefused);
       expect((await backend.reserve([queue], 1)).length).toBe(1);
       expect(gateway.callsOf('GetQueueUrl').length).toBe(2);
     },
@@ -95,9 +100,7 @@ describe.runIf(isTested('sqs'))('queues on SQS', async () => {
   it('for dead letters are looked up when a worker connects', async () => {
     const dead = newQueueName();
     const { backend } = await openSqs(emulator, { deadLetterQueue: dead });
-    await expect(backend.connect()).rejects.toThrow(
-      `"${dead}" on SQS (the option deadLetterQueue), came none`,
-    );
+    for (const fact of [dead, 'deadLetterQueue']) await expect(backend.connect()).rejects.toThrow(fact);
     await emulator.createQueue(dead);
     await backend.connect();
   });

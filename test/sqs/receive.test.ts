@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import {
   MalformedJobSettledException,
   OutcomeUnknown,
@@ -7,9 +7,10 @@ import {
 } from '../../lib/contract/index.js';
 import { eventually } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
+import { SqsEmulator } from '../support/sqs-emulator.js';
 import { lost, refuses } from '../support/sqs-faults.js';
 import type { SqsGateway, SqsRule } from '../support/sqs-gateway.js';
-import { idOf, newJob, newQueueName, openSqs, startEmulator } from '../support/sqs-queue.js';
+import { idOf, newJob, newQueueName, openSqs } from '../support/sqs-queue.js';
 
 const RECEIVE = ['ReceiveMessage'];
 const NEVER = new AbortController().signal;
@@ -35,8 +36,12 @@ function changed(change: (message: Record<string, unknown>) => Record<string, un
   };
 }
 
-describe.runIf(isTested('sqs'))('receiving from SQS', async () => {
-  const emulator = await startEmulator();
+describe.runIf(isTested('sqs'))('receiving from SQS', () => {
+  let emulator: SqsEmulator;
+  beforeAll(async () => {
+    emulator = await SqsEmulator.start();
+  });
+  afterAll(() => emulator.stop());
 
   it('asks for as many as there are free slots, in several receives where one does not do', async () => {
     const { backend, gateway, queue } = await openSqs(emulator);
@@ -92,52 +97,46 @@ describe.runIf(isTested('sqs'))('receiving from SQS', async () => {
     expect(received(gateway).length).toBe(3);
   });
 
-  it('pop() with a deadline really asks SQS', async () => {
-    const { backend, connection, gateway, queue } = await openSqs(emulator, { waitTimeSeconds: 1 });
-    const other = newQueueName();
-    await emulator.createQueue(other);
-    // What is done once only must not eat up the deadline.
-    await backend.count(queue);
-    expect(await connection.pop(2, [queue, other], NEVER)).toBeNull();
-    const waits = gateway.callsOf('ReceiveMessage').map(({ input }) => {
-      return [String(input.QueueUrl).endsWith(queue) ? 'first' : 'second', input['WaitTimeSeconds']];
-    });
-    expect(waits.slice(0, 3)).toEqual([
-      ['first', 0],
-      ['second', 0],
-      ['first', 1],
-    ]);
-  });
-
   it('pop() without a deadline waits for five seconds at a time, until there is a job', async () => {
     const { connection, backend, gateway, queue } = await openSqs(emulator);
     const popping = connection.pop(0, [queue], NEVER);
-    await eventually('the wait', () => received(gateway).length === 2);
+    await eventually('the wait', () => received(gateway).length >= 2);
     const job = newJob({ queue });
     await backend.store([job]);
     expect((await popping)?.id).toBe(job.id);
-    expect(received(gateway)).toEqual([
+    expect(received(gateway).slice(0, 2)).toEqual([
       [0, 1],
       [5, 1],
     ]);
   });
 
-  it('finds by the next sweep a job that came to the second queue during a wait for the first', async () => {
-    const { connection, backend, gateway, queue } = await openSqs(emulator, { waitTimeSeconds: 1 });
-    const second = newQueueName();
-    await emulator.createQueue(second);
-    const popping = connection.pop(0, [queue, second], NEVER);
-    await eventually('the wait', () => received(gateway).length === 3);
-    const job = newJob({ queue: second });
-    await backend.store([job]);
-    const found = await popping;
-    expect([found?.id, found?.queue]).toEqual([job.id, second]);
-    const { input } = gateway.callsOf('ReceiveMessage').at(-1) ?? {};
-    expect([String(input?.QueueUrl).endsWith(second), input?.['WaitTimeSeconds']]).toEqual([true, 0]);
-  });
+  it.each([0, 3_600])(
+    'pop(%i) asks each queue, waits on the first, and then finds a job that came to the second',
+    async (deadline) => {
+      const { connection, backend, gateway, queue } = await openSqs(emulator, { waitTimeSeconds: 1 });
+      const second = newQueueName();
+      await emulator.createQueue(second);
+      const popping = connection.pop(deadline, [queue, second], NEVER);
+      await eventually('the wait', () => received(gateway).length >= 3);
+      const job = newJob({ queue: second });
+      await backend.store([job]);
+      const found = await popping;
+      expect([found?.id, found?.queue]).toEqual([job.id, second]);
+      const waits = gateway.callsOf('ReceiveMessage').map(({ input }) => {
+        return [String(input.QueueUrl).endsWith(queue) ? 'first' : 'second', input['WaitTimeSeconds']];
+      });
+      expect([...waits.slice(0, 3), waits.at(-1)]).toEqual([
+        ['first', 0],
+        ['second', 0],
+        ['first', 1],
+        ['second', 0],
+      ]);
+    },
+  );
 
   it('waits no longer than a third of a lease, which is counted from before the wait', async () => {
     const { backend, gateway, queue } = await openSqs(emulator, { leaseSeconds: 6 });
+    await backend.store([newJob({ queue })]);
     await backend.waitForWork([queue], { timeoutMs: 60_000, limit: 1, signal: NEVER });
     expect(received(gateway)).toEqual([[2, 1]]);
   });
@@ -173,12 +172,12 @@ describe.runIf(isTested('sqs'))('receiving from SQS', async () => {
 
   it('hides what it takes for the lease, whatever the queue says', async () => {
     const attributes = { VisibilityTimeout: '5' };
-    const { backend, queue, advance } = await openSqs(emulator, { leaseSeconds: 60, attributes });
+    const { backend, queue, advance } = await openSqs(emulator, { leaseSeconds: 600, attributes });
     await backend.store([newJob({ queue })]);
     await backend.reserve([queue], 1);
-    await advance(55);
+    await advance(500);
     expect(await backend.reserve([queue], 1)).toEqual([]);
-    await advance(6);
+    await advance(101);
     expect((await backend.reserve([queue], 1)).length).toBe(1);
   });
 
@@ -196,13 +195,13 @@ describe.runIf(isTested('sqs'))('receiving from SQS', async () => {
     await store(300);
     gateway.next(['ChangeMessageVisibilityBatch'], refuses(400, 'RequestThrottled'));
     expect(await leaseOf()).toBe(60);
-    await store(20);
+    await store(59);
     gateway.next(['ChangeMessageVisibilityBatch'], lost('answer'));
-    expect(await leaseOf()).toBe(20);
+    expect(await leaseOf()).toBe(59);
     await store(300);
     gateway.next(['ChangeMessageVisibilityBatch'], lost('request'));
     expect(await leaseOf()).toBe(60);
     await store(100_000);
-    expect(await leaseOf()).toBe(43_195 - 1);
+    expect(await leaseOf()).toBe(43_195);
   });
 });

@@ -1,23 +1,30 @@
-import { describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ClearableQueue, QueueAdmin } from '../../lib/queue/index.js';
 import { Note } from '../../lib/testing/conformance/jobs.js';
 import { isTested } from '../support/servers.js';
-import { openSqs, startEmulator } from '../support/sqs-queue.js';
+import { SqsEmulator } from '../support/sqs-emulator.js';
+import { openSqs } from '../support/sqs-queue.js';
 
-describe.runIf(isTested('sqs'))('what SQS cannot do', async () => {
-  const emulator = await startEmulator();
+function naming(code: string, fact: string): Error {
+  return expect.objectContaining({ code, message: expect.stringContaining(fact) });
+}
+
+describe.runIf(isTested('sqs'))('what SQS cannot do', () => {
+  let emulator: SqsEmulator;
+  beforeAll(async () => {
+    emulator = await SqsEmulator.start();
+  });
+  afterAll(() => emulator.stop());
 
   it('clearing is refused, and the error says why', async () => {
     const { api, gateway } = await openSqs(emulator);
-    expect(() => new ClearableQueue(api)).toThrow(
-      /"sqs" cannot\. PurgeQueue of SQS deletes what workers hold.*Use a/,
-    );
+    expect(() => new ClearableQueue(api)).toThrow(naming('QUEUE_NOT_CLEARABLE', 'PurgeQueue'));
     expect(gateway.calls).toEqual([]);
   });
 
   it('looking after failed jobs is refused, and the error says where they are', async () => {
     const { api } = await openSqs(emulator, { deadLetterQueue: 'dead' });
-    expect(() => new QueueAdmin(api)).toThrow(/SQS shows a message only by receiving it.*deadLetterQueue/);
+    expect(() => new QueueAdmin(api)).toThrow(naming('QUEUE_NOT_ADMINISTRABLE', 'deadLetterQueue'));
   });
 
   it.each([

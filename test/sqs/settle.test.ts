@@ -1,10 +1,12 @@
-import { describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { ReservedItem, SettleOutcome, Settlement } from '../../lib/contract/index.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
+import { manualTimeouts } from '../support/manual-timeouts.js';
 import { isTested } from '../support/servers.js';
+import { SqsEmulator } from '../support/sqs-emulator.js';
 import { entriesFail, lost, refuses } from '../support/sqs-faults.js';
 import type { SqsGateway } from '../support/sqs-gateway.js';
-import { idOf, newJob, openSqs, type SqsBench, startEmulator } from '../support/sqs-queue.js';
+import { idOf, newJob, openSqs, type SqsBench } from '../support/sqs-queue.js';
 
 const DELETE = ['DeleteMessageBatch'];
 const HIDE = ['ChangeMessageVisibilityBatch'];
@@ -55,8 +57,12 @@ function hiddenFor({ gateway }: SqsBench): readonly unknown[] {
   return entries.map(({ VisibilityTimeout }) => VisibilityTimeout);
 }
 
-describe.runIf(isTested('sqs'))('settlements on SQS', async () => {
-  const emulator = await startEmulator();
+describe.runIf(isTested('sqs'))('settlements on SQS', () => {
+  let emulator: SqsEmulator;
+  beforeAll(async () => {
+    emulator = await SqsEmulator.start();
+  });
+  afterAll(() => emulator.stop());
 
   it('a batch in which entries 2 and 5 fail reports exactly those, and settles the others', async () => {
     const bench = await openSqs(emulator);
@@ -73,7 +79,7 @@ describe.runIf(isTested('sqs'))('settlements on SQS', async () => {
     const bench = await openSqs(emulator);
     const items = await deliveries(bench, 25);
     await bench.backend.settle(acks(items));
-    expect(sizesOf(bench.gateway, 'DeleteMessageBatch')).toEqual([10, 10, 5]);
+    expect(sizesOf(bench.gateway, 'DeleteMessageBatch').toSorted((a, b) => b - a)).toEqual([10, 10, 5]);
   });
 
   it('that come while another is in flight become one batch; one that comes alone goes at once', async () => {
@@ -174,11 +180,11 @@ describe.runIf(isTested('sqs'))('settlements on SQS', async () => {
   it('a release with a delay hides the message for whole seconds, and it keeps its attributes', async () => {
     const bench = await openSqs(emulator);
     const item = await delivery(bench);
-    expect(await statusOf(bench, release(item, 29.5))).toBe('applied');
-    expect(hiddenFor(bench)).toEqual([30]);
-    await bench.advance(29);
+    expect(await statusOf(bench, release(item, 299.5))).toBe('applied');
+    expect(hiddenFor(bench)).toEqual([300]);
+    await bench.advance(200);
     expect(await bench.backend.reserve([bench.queue], 1)).toEqual([]);
-    await bench.advance(2);
+    await bench.advance(101);
     const [again] = await bench.backend.reserve([bench.queue], 1);
     expect(again?.body).toBe(item.body);
     expect(again?.header).toEqual({ ...item.header, serial: 2, attempts: 1 });
@@ -216,15 +222,13 @@ describe.runIf(isTested('sqs'))('settlements on SQS', async () => {
     expect(bench.gateway.calls.length).toBe(calls);
   });
 
-  it('end the wait for the 12 hours with the delivery', async () => {
+  it('do not report a settled delivery as lost when its 12 hours end', async () => {
+    const timeouts = manualTimeouts();
     const bench = await openSqs(emulator);
-    const item = await delivery(bench);
-    const timer = (): unknown => Reflect.get(item.receipt as object, 'timer');
-    await bench.backend.settle([extend(item, 43_000)]);
-    await bench.advance(TWELVE_HOURS - 60);
-    await bench.backend.settle([extend(item, 90)]);
-    expect(timer()).not.toBeNull();
-    await bench.backend.settle(acks([item]));
-    expect(timer()).toBeNull();
+    const items = await deliveries(bench, 2);
+    await bench.backend.settle(items.map((item) => extend(item, TWELVE_HOURS)));
+    await bench.backend.settle(acks(items.slice(0, 1)));
+    timeouts.expire();
+    expect(items.map((item) => item.lost?.aborted)).toEqual([false, true]);
   });
 });

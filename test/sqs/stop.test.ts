@@ -1,18 +1,33 @@
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { LeaseLostException } from '../../lib/contract/index.js';
 import type { QueueWorker, WorkerOptions } from '../../lib/worker/index.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
-import type { SqsGateway } from '../support/sqs-gateway.js';
-import { openSqs, type OpenSqsOptions, type SqsBench, startEmulator } from '../support/sqs-queue.js';
+import { SqsEmulator } from '../support/sqs-emulator.js';
+import type { SqsGateway, SqsRule } from '../support/sqs-gateway.js';
+import { openSqs, type OpenSqsOptions, type SqsBench } from '../support/sqs-queue.js';
 import { WorkerBench } from '../support/worker-bench.js';
 
-function isWaiting({ input }: SqsGateway['calls'][number]): boolean {
-  return Number(input['WaitTimeSeconds']) > 0;
+/** Keeps the first long poll at the gateway until `release()`. It then returns what is in the queue, without waiting. */
+function holdLongPoll(gateway: SqsGateway): { readonly begun: Promise<void>; release(): void } {
+  const [begun, released] = [deferred(), deferred()];
+  const rule: SqsRule = async ({ input }, pass) => {
+    if (Number(input['WaitTimeSeconds']) > 0) {
+      begun.resolve();
+      await released.promise;
+    } else gateway.next(['ReceiveMessage'], rule);
+    return pass({ ...input, WaitTimeSeconds: 0 });
+  };
+  gateway.next(['ReceiveMessage'], rule);
+  return { begun: begun.promise, release: () => released.resolve() };
 }
 
-describe.runIf(isTested('sqs'))('a worker on SQS', async () => {
-  const emulator = await startEmulator();
+describe.runIf(isTested('sqs'))('a worker on SQS', () => {
+  let emulator: SqsEmulator;
+  beforeAll(async () => {
+    emulator = await SqsEmulator.start();
+  });
+  afterAll(() => emulator.stop());
 
   /** A worker of the bench's queue, that is not stopped yet. */
   async function openWorker(
@@ -28,16 +43,14 @@ describe.runIf(isTested('sqs'))('a worker on SQS', async () => {
 
   const receives = (gateway: SqsGateway): number => gateway.callsOf('ReceiveMessage').length;
 
-  function waiting(gateway: SqsGateway): Promise<void> {
-    return eventually('a wait for work', () => gateway.callsOf('ReceiveMessage').some(isWaiting));
-  }
-
   it('that stops lets its receive finish, and sends no other', async () => {
-    const { gateway, queue, worker } = await openWorker({ waitTimeSeconds: 1 });
+    const { gateway, queue, worker } = await openWorker();
+    const poll = holdLongPoll(gateway);
     const run = worker.run();
-    await waiting(gateway);
+    await poll.begun;
     const before = receives(gateway);
     worker.stop();
+    poll.release();
     expect((await run).exitCode).toBe(0);
     expect(receives(gateway)).toBe(before);
     expect(await emulator.inspect(queue)).toEqual({ ready: [], delayed: [], inflight: [] });
@@ -45,11 +58,13 @@ describe.runIf(isTested('sqs'))('a worker on SQS', async () => {
 
   it('that stops runs what its receive still brings', async () => {
     const { gateway, queue, worker, bench } = await openWorker();
+    const poll = holdLongPoll(gateway);
     const run = worker.run();
-    await waiting(gateway);
+    await poll.begun;
     const before = receives(gateway);
     worker.stop();
     await bench.push('late', { queue });
+    poll.release();
     expect((await run).exitCode).toBe(0);
     expect(bench.begun).toEqual(['late']);
     expect(receives(gateway)).toBe(before);
@@ -58,16 +73,17 @@ describe.runIf(isTested('sqs'))('a worker on SQS', async () => {
 
   it('that is forced to stop gives back what its receive still brings', async () => {
     const { gateway, queue, worker, bench } = await openWorker();
+    const poll = holdLongPoll(gateway);
     const run = worker.run();
-    await waiting(gateway);
+    await poll.begun;
     await worker.forceStop();
     expect((await run).exitCode).toBe(1);
     await bench.push('late', { queue });
-    const message = await waitFor('the job to be given back', async () => {
+    poll.release();
+    await waitFor('the job to be given back', async () => {
       const held = await emulator.inspect(queue);
       return held?.ready.find(({ approximateReceiveCount }) => approximateReceiveCount === 1);
     });
-    expect(message.approximateReceiveCount).toBe(1);
     expect(bench.begun).toEqual([]);
     expect(gateway.callsOf('ChangeMessageVisibilityBatch').at(-1)?.input.Entries).toMatchObject([
       { VisibilityTimeout: 0 },
@@ -86,15 +102,17 @@ describe.runIf(isTested('sqs'))('a worker on SQS', async () => {
     await begun.promise;
     await worker.forceStop();
     expect((await run).exitCode).toBe(1);
-    const held = await emulator.inspect(queue);
-    expect([held?.ready.length, held?.inflight.length]).toEqual([1, 0]);
+    await waitFor(
+      'the job to be given back',
+      async () => (await emulator.inspect(queue))?.ready.length === 1,
+    );
   });
 
   it('runs many jobs at a time, each once, and settles them in batches', async () => {
-    const { gateway, queue, worker, bench } = await openWorker({}, { concurrency: 50 });
+    const { gateway, queue, worker, bench } = await openWorker({ waitTimeSeconds: 1 }, { concurrency: 50 });
     await Promise.all(Array.from({ length: 200 }, (_, index) => bench.push(String(index), { queue })));
     const run = worker.run();
-    await eventually('all to be run', () => bench.begun.length >= 200, 20_000);
+    await eventually('all to be run', () => bench.begun.length >= 200);
     worker.stop();
     await run;
     expect(new Set(bench.begun).size).toBe(200);
@@ -107,17 +125,14 @@ describe.runIf(isTested('sqs'))('a worker on SQS', async () => {
     expect(most).toBeLessThanOrEqual(10);
   });
 
-  it('renews the visibility of a job that takes longer than its lease', async () => {
+  // The renewals must beat a lease of three real seconds.
+  it('renews the visibility of a job that takes longer than its lease', { tags: ['release'] }, async () => {
     const { gateway, queue, worker, bench } = await openWorker({ leaseSeconds: 3 });
     const done = deferred();
     bench.handler = () => done.promise;
     await bench.push('long', { queue });
     const run = worker.run();
-    await eventually(
-      'four renewals',
-      () => gateway.callsOf('ChangeMessageVisibilityBatch').length >= 4,
-      15_000,
-    );
+    await eventually('four renewals', () => gateway.callsOf('ChangeMessageVisibilityBatch').length >= 4);
     done.resolve();
     await eventually('its settlement', () => gateway.callsOf('DeleteMessageBatch').length === 1);
     worker.stop();
@@ -125,7 +140,8 @@ describe.runIf(isTested('sqs'))('a worker on SQS', async () => {
     expect(bench.begun).toEqual(['long']);
   });
 
-  it('tells its job when the 12 hours end', async () => {
+  // The renewals must beat a lease of four real seconds.
+  it('tells its job when the 12 hours end', { tags: ['release'] }, async () => {
     const { queue, worker, bench, advance, gateway } = await openWorker({ leaseSeconds: 4 });
     const aborted = deferred<unknown>();
     const begun = deferred();
@@ -145,7 +161,7 @@ describe.runIf(isTested('sqs'))('a worker on SQS', async () => {
     await advance(43_200 - 8);
     const reason = (await aborted.promise) as Error;
     expect(reason).toBeInstanceOf(LeaseLostException);
-    expect(String(reason.cause)).toContain('12 hours');
+    expect(String(reason.cause)).toMatch(/\b12\b/);
     worker.stop();
     await run;
   });

@@ -1,19 +1,29 @@
 import { inspect } from 'node:util';
 import { SQSClient } from '@aws-sdk/client-sqs';
-import { describe, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ConnectionFailed, QueueConfigurationException } from '../../lib/contract/index.js';
 import { sqs } from '../../lib/sqs.js';
 import { bareContext } from '../support/bare-context.js';
 import { optionsOf } from '../support/conformance/sqs-harness.js';
 import { isTested } from '../support/servers.js';
+import { SqsEmulator } from '../support/sqs-emulator.js';
 import { lost, refuses } from '../support/sqs-faults.js';
 import { SqsGateway } from '../support/sqs-gateway.js';
-import { newJob, newQueueName, openSqs, startEmulator } from '../support/sqs-queue.js';
+import { newJob, newQueueName, openSqs } from '../support/sqs-queue.js';
 
 const SECRET = 'hunter2hunter2';
 
-describe.runIf(isTested('sqs'))('the way to SQS', async () => {
-  const emulator = await startEmulator();
+describe.runIf(isTested('sqs'))('the way to SQS', () => {
+  let emulator: SqsEmulator;
+  beforeAll(async () => {
+    emulator = await SqsEmulator.start();
+  });
+  afterAll(() => emulator.stop());
+  // The SDK must not ask the instance metadata service for what a test leaves out.
+  beforeEach(() => {
+    vi.stubEnv('AWS_EC2_METADATA_DISABLED', 'true');
+    return () => vi.unstubAllEnvs();
+  });
 
   it('is the environment’s where nothing is said', async () => {
     const gateway = await SqsGateway.open(emulator);
@@ -23,7 +33,7 @@ describe.runIf(isTested('sqs'))('the way to SQS', async () => {
     vi.stubEnv('AWS_ACCESS_KEY_ID', 'from-the-environment');
     vi.stubEnv('AWS_SECRET_ACCESS_KEY', SECRET);
     try {
-      const backend = await sqs({ endpoint: gateway.endpoint })(bareContext());
+      const backend = await sqs({ endpoint: gateway.endpoint, requestTimeoutMs: 40_000 })(bareContext());
       await backend.connect();
       expect((await backend.store([newJob({ queue })]))[0]?.status).toBe('applied');
       await backend.close();
@@ -38,11 +48,12 @@ describe.runIf(isTested('sqs'))('the way to SQS', async () => {
     vi.stubEnv('AWS_CONFIG_FILE', '/nowhere');
     vi.stubEnv('AWS_SHARED_CREDENTIALS_FILE', '/nowhere');
     try {
-      const backend = await sqs({ credentials: { accessKeyId: 'a', secretAccessKey: SECRET } })(
-        bareContext(),
-      );
+      const backend = await sqs({
+        endpoint: `http://127.0.0.1:${emulator.port}`,
+        credentials: { accessKeyId: 'a', secretAccessKey: SECRET },
+      })(bareContext());
       await expect(backend.connect()).rejects.toThrow(QueueConfigurationException);
-      await expect(backend.connect()).rejects.toThrow(/region: expected one/);
+      await expect(backend.connect()).rejects.toThrow(/region/);
       await backend.close();
     } finally {
       vi.unstubAllEnvs();

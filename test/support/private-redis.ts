@@ -50,7 +50,11 @@ export class PrivateRedis {
       '--save',
       '',
     ];
-    this.child = spawn('redis-server', [...fixed, ...this.options], { stdio: 'ignore' });
+    const child = spawn('redis-server', [...fixed, ...this.options], { stdio: 'ignore' });
+    await once(child, 'spawn').catch((cause: unknown) => {
+      throw new Error('This test needs redis-server on the PATH.', { cause });
+    });
+    this.child = child;
     await waitFor('the private Redis to answer', async () => {
       const client = new Redis(this.port, { lazyConnect: true, retryStrategy: null });
       client.on('error', () => undefined);
@@ -69,7 +73,7 @@ export class PrivateRedis {
   async kill(): Promise<void> {
     const { child } = this;
     this.child = null;
-    if (child === null) return;
+    if (child === null || child.exitCode !== null || child.signalCode !== null) return;
     const ended = once(child, 'exit');
     child.kill('SIGKILL');
     await ended;

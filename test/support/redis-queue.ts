@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import type { Redis } from 'ioredis';
-import { onTestFinished } from 'vitest';
+import { type MockInstance, onTestFinished, vi } from 'vitest';
 import type { RedisBackend } from '../../lib/backends/redis/redis.backend.js';
-import type { Scripts } from '../../lib/backends/redis/scripts.js';
+import { Scripts } from '../../lib/backends/redis/scripts.js';
 import { redis, type RedisOptions } from '../../lib/redis.js';
 import { bareContext } from './bare-context.js';
 import { PrivateRedis } from './private-redis.js';
@@ -21,11 +21,14 @@ export function newPrefix(): { readonly prefix: string; readonly client: Redis }
   return { prefix, client };
 }
 
+/** Only a hang takes this long. The default of five seconds can pass on a busy machine. */
+export const LONG_TIMEOUT = { commandTimeoutMs: 40_000 } as const;
+
 /** A backend of its own, as another process would have it; closed when the test ends. */
 export async function openRedis(options: RedisOptions): Promise<RedisBackend> {
   const isSomewhere = options.url ?? options.options ?? options.cluster ?? options.client;
   const where = isSomewhere === undefined ? { url: redisTestUrl().href } : {};
-  const backend = (await redis({ ...where, ...options })(bareContext())) as RedisBackend;
+  const backend = (await redis({ ...where, ...LONG_TIMEOUT, ...options })(bareContext())) as RedisBackend;
   onTestFinished(() => backend.close());
   return backend;
 }
@@ -45,14 +48,15 @@ export function clientOf(server: PrivateRedis): Redis {
   return client;
 }
 
-/** Names of the scripts that a backend runs from now on. */
-export function scriptsRunBy(backend: RedisBackend): string[] {
-  const scripts = Reflect.get(backend, 'parts').scripts as Scripts;
-  const run = scripts.run.bind(scripts);
-  const ran: string[] = [];
-  scripts.run = (name, ...rest) => {
-    ran.push(name);
-    return run(name, ...rest);
-  };
-  return ran;
+/** Watches the scripts that backends run from now on, until the test ends. */
+export function spyOnScripts(): MockInstance<Scripts['run']> {
+  const spy = vi.spyOn(Scripts.prototype, 'run');
+  onTestFinished(() => spy.mockRestore());
+  return spy;
+}
+
+/** Returns a function that lists the names of the scripts that were run since this call. */
+export function recordScripts(): () => string[] {
+  const spy = spyOnScripts();
+  return () => spy.mock.calls.map(([name]) => name);
 }

@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto';
-import { afterAll, onTestFinished } from 'vitest';
+import { onTestFinished } from 'vitest';
 import { SqsBackend } from '../../lib/backends/sqs/sqs.backend.js';
 import { type SqsOptions, sqsSettings } from '../../lib/backends/sqs/sqs.options.js';
 import { ConnectionDirectory, Queue, QueueConnection } from '../../lib/queue/index.js';
 import { optionsOf } from './conformance/sqs-harness.js';
-import { SqsEmulator } from './sqs-emulator.js';
+import type { SqsEmulator } from './sqs-emulator.js';
 import { SqsGateway } from './sqs-gateway.js';
 
 export { idOf, newJob } from './new-job.js';
@@ -20,20 +20,13 @@ export interface SqsBench {
   readonly queue: string;
   /** What the backend has warned of. */
   readonly warnings: readonly string[];
-  /** Moves the time of the emulator and that of the backend. */
+  /** Moves the time of the emulator and that of the backend, whose clock otherwise stands still. */
   advance(seconds: number): Promise<void>;
 }
 
 export interface OpenSqsOptions extends SqsOptions {
   /** Attributes of the queue, as SQS names them. */
   readonly attributes?: Readonly<Record<string, string>>;
-}
-
-/** An emulator for all tests of a file. */
-export async function startEmulator(): Promise<SqsEmulator> {
-  const emulator = await SqsEmulator.start();
-  afterAll(() => emulator.stop());
-  return emulator;
 }
 
 export function newQueueName(): string {
@@ -47,10 +40,14 @@ export async function openSqs(emulator: SqsEmulator, options: OpenSqsOptions = {
   const queue = newQueueName();
   await emulator.createQueue((own.queuePrefix ?? '') + queue, attributes);
   let passedMs = 0;
-  const settings = sqsSettings({ ...(own.client === undefined ? optionsOf(gateway) : {}), ...own });
+  const settings = sqsSettings({
+    requestTimeoutMs: 40_000,
+    ...(own.client === undefined ? optionsOf(gateway) : {}),
+    ...own,
+  });
   const warnings: string[] = [];
   const warn = (message: string): void => void warnings.push(message);
-  const backend = new SqsBackend(settings, warn, () => performance.now() + passedMs);
+  const backend = new SqsBackend(settings, warn, () => passedMs);
   onTestFinished(async () => {
     await backend.close();
     await gateway.close();

@@ -7,7 +7,7 @@ function script(name: string, find: string, replace: string): SourcePatch {
 const LOST_MIDWAY: CaughtBy = {
   file: 'test/redis/half-done.test.ts',
   tests: ['loses no job that it was to lease or to bring back, and leaves nothing behind for ever'],
-  backend: 'redis-cluster',
+  backend: 'redis',
 };
 
 const ackedWithReserve = (test: string): CaughtBy => ({
