@@ -7,7 +7,12 @@ import { Test } from '@nestjs/testing';
 // A worker process that starts on a machine that is busy with other tests.
 vi.setConfig({ testTimeout: 120_000 });
 
-test('the example of the README runs: what one process pushes, its worker does in another', async () => {
+test('the example in the README runs its job', async () => {
+  const { env } = await sampleFolder();
+  await new SampleProcess(env, 'dist/readme/quick-start.js').printed(/Welcome, ada@example\.com/);
+});
+
+test('a worker process runs a job that another process pushed', async () => {
   const { env } = await sampleFolder();
   expect(await new SampleProcess(env, 'dist/readme/migrate.js').exit()).toBe(0);
   vi.stubEnv('QUEUE_FILE', env['QUEUE_FILE']);
