@@ -3,7 +3,6 @@ import { NestFactory } from '@nestjs/core';
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import {
   type BackendFactory,
@@ -19,19 +18,21 @@ import {
   provideJobs,
   Queue,
 } from '../../lib/index.js';
-import { migrateSqlQueue, sql } from '../../lib/sql.js';
+import { sql } from '../../lib/sql.js';
 import { deferred, eventually } from '../support/eventually.js';
-import { temporaryFolder } from '../support/sqlite-queue.js';
+import { migrated } from '../support/sql-files.js';
 
-const RETRY_AFTER_SECONDS = 2;
+const RETRY_AFTER_SECONDS = 600;
+/** Outlasts the time that the test skips. */
+const LEASE_SECONDS = 3_600;
 const BACKLOG = 100;
 
-/** Answers 429 first, then 500, then 200, and keeps when it was asked. */
+/** Answers 429 first, then 500, then 200. */
 class LimitedApi {
-  readonly askedAt: number[] = [];
+  #requests = 0;
   readonly #server: Server = createServer((_request, response) => {
-    this.askedAt.push(performance.now());
-    const status = [429, 500][this.askedAt.length - 1] ?? 200;
+    this.#requests += 1;
+    const status = [429, 500][this.#requests - 1] ?? 200;
     if (status === 429) response.setHeader('Retry-After', String(RETRY_AFTER_SECONDS));
     response.writeHead(status).end();
   });
@@ -122,12 +123,27 @@ async function application(backend: BackendFactory): Promise<INestApplicationCon
   return app;
 }
 
-async function sqliteFile(): Promise<BackendFactory> {
-  const folder = temporaryFolder();
-  onTestFinished(() => folder.remove());
-  const connection = { driver: 'sqlite', file: join(folder.path, 'queue.sqlite') } as const;
-  await migrateSqlQueue(connection);
-  return sql({ connection });
+interface Store {
+  readonly backend: BackendFactory;
+  /** Lets that much time pass for the stored jobs. */
+  skip(seconds: number): Promise<unknown>;
+}
+
+async function inMemory(): Promise<Store> {
+  let skippedMs = 0;
+  return {
+    backend: memory({ leaseSeconds: LEASE_SECONDS, clock: { now: () => Date.now() + skippedMs } }),
+    skip: async (seconds) => (skippedMs += seconds * 1_000),
+  };
+}
+
+async function sqliteFile(): Promise<Store> {
+  const { orm } = await migrated();
+  return {
+    backend: sql({ orm, leaseSeconds: LEASE_SECONDS }),
+    skip: (seconds) =>
+      orm.em.getConnection().execute('update kinetis_queue_jobs set due_at = due_at - ?', [seconds * 1_000]),
+  };
 }
 
 let api: LimitedApi;
@@ -144,11 +160,12 @@ afterEach(() => api.close());
 const priorityOf = (index: number): number => (index % 2 === 0 ? 1 + (index % 100) : -(index % 50));
 
 describe.each([
-  ['memory', async () => memory()],
+  ['memory', inMemory],
   ['SQLite', sqliteFile],
-] as const)('on %s, a handler that is answered 429 with Retry-After', (_, backend) => {
+] as const)('on %s, a handler that is answered 429 with Retry-After', (_, openStore) => {
   it('comes back after that time, before a backlog of any priority, for one round, and spends no attempt', async () => {
-    const app = await application(await backend());
+    const store = await openStore();
+    const app = await application(store.backend);
     const [queue, journal] = [app.get(Queue), app.get(Journal)];
     await queue.push(new Call(url));
     await eventually('the call to be deferred', () => journal.deferrals.length === 1);
@@ -161,20 +178,17 @@ describe.each([
         return { job: new Backlog(priority), priority };
       }),
     );
-    let delayed: number | null = 1;
-    while (delayed !== 0) {
-      ({ delayed } = await queue.counts('api'));
-      await new Promise((resolve) => setTimeout(resolve, 10));
-    }
+    await store.skip(RETRY_AFTER_SECONDS - 60);
+    expect(await queue.counts('api')).toMatchObject({ delayed: 1 });
+    await store.skip(60);
+    expect(await queue.counts('api')).toMatchObject({ delayed: 0 });
     expect(journal.begun).toHaveLength(2);
     journal.gate.resolve();
-    await eventually('everything to be begun', () => journal.begun.length === BACKLOG + 4, 15_000);
+    await eventually('everything to be begun', () => journal.begun.length === BACKLOG + 4);
 
     const [first, , second, ...rest] = journal.begun;
     expect(first).toEqual({ job: 'call', attempts: 1, deferrals: 0 });
     expect(second).toEqual({ job: 'call', attempts: 1, deferrals: 1 });
-    const [firstAsked = 0, secondAsked = 0] = api.askedAt;
-    expect(secondAsked - firstAsked).toBeGreaterThanOrEqual(RETRY_AFTER_SECONDS * 1_000);
     // An ordinary error spends an attempt and leaves the job its own priority: behind what is above it, before the rest.
     expect(journal.releases).toMatchObject([{ attempts: 1 }]);
     const third = rest.findIndex(({ job }) => job === 'call');

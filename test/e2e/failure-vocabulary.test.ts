@@ -155,7 +155,7 @@ async function start(factory: BackendFactory, options: { worker?: boolean; maxAt
   const queue = app.get(Queue);
   const { events } = app.get(Outcomes);
   const outcome = async (): Promise<AnyJobEvent | undefined> => {
-    await eventually('an outcome', () => events.length > 0, 10_000);
+    await eventually('an outcome', () => events.length > 0);
     return events[0];
   };
   return { app, queue, events, outcome, logger };
@@ -180,7 +180,7 @@ const left = async (queue: Queue) => {
 };
 const EMPTY = { ready: 0, delayed: 0, reserved: 0 };
 
-describe.each(backends)('the failure vocabulary on %s', (name, open) => {
+describe.each(backends)('the failure vocabulary on %s', (_, open) => {
   it('InvalidQueueArgumentException: propagates to the caller, nothing was sent', async () => {
     const { queue } = await start(await open(), { worker: false });
     await expect(queue.push(new Greet('a'), { queue: 'no name' })).rejects.toThrow(
@@ -234,7 +234,7 @@ describe.each(backends)('the failure vocabulary on %s', (name, open) => {
     const { queue, events, logger } = await start(await open());
     await storeBody(queue, () => '{"no":"job"}');
     await queue.push(new Greet('next'));
-    await eventually('both', () => events.length === 2, 10_000);
+    await eventually('both', () => events.length === 2);
     expect(events.map((event) => event.constructor.name).toSorted()).toEqual([
       'JobMalformed',
       'JobSucceeded',
@@ -247,7 +247,7 @@ describe.each(backends)('the failure vocabulary on %s', (name, open) => {
     const { app, queue } = await start(await open(), { worker: false });
     await storeBody(queue, () => 'no JSON');
     const consumer = await app.resolve(QueueConsumer);
-    await expect(consumer.pop(1, ['default'])).rejects.toMatchObject({ code: 'MALFORMED_JOB_SETTLED' });
+    await expect(consumer.pop(45, ['default'])).rejects.toMatchObject({ code: 'MALFORMED_JOB_SETTLED' });
     expect(await left(queue)).toEqual(EMPTY);
   });
 
@@ -264,7 +264,7 @@ describe.each(backends)('the failure vocabulary on %s', (name, open) => {
         maxAttempts: operation === 'release' ? 3 : 0,
       });
       await queue.push(operation === 'ack' ? new Greet('a') : new Refuse('its own error'));
-      await eventually('an outcome', () => events.length === 1, 10_000);
+      await eventually('an outcome', () => events.length === 1);
       expect(events[0]).toBeInstanceOf(JobSettlementLost);
       expect(events[0]).toMatchObject({
         operation,
@@ -275,7 +275,7 @@ describe.each(backends)('the failure vocabulary on %s', (name, open) => {
       });
       expect(logger.lines.some((line) => line.level === 'warn')).toBe(true);
       await queue.push(new Greet('next'));
-      await eventually('the next job', () => events.length === 2, 10_000);
+      await eventually('the next job', () => events.length === 2);
       expect(events[1]).toBeInstanceOf(JobSucceeded);
     },
   );
@@ -296,7 +296,7 @@ describe.each(backends)('the failure vocabulary on %s', (name, open) => {
     const factory = withSettle(await open(), () => () => Promise.reject(new TypeError('a defect')));
     const { queue, events, logger } = await start(factory);
     await queue.push(new Greet('a'));
-    await eventually('the end of the worker', () => logger.has('error', 'worker.stopped'), 10_000);
+    await eventually('the end of the worker', () => logger.has('error', 'worker.stopped'));
     const stopped = logger.lines.find(
       (line) => (line.message as { event?: string }).event === 'worker.stopped',
     );
@@ -309,7 +309,7 @@ describe.each(backends)('the failure vocabulary on %s', (name, open) => {
     const { queue, events } = await start(await open(), { maxAttempts: 2 });
     await queue.push(new Greet('a'));
     await queue.push(new Refuse('no'));
-    await eventually('three outcomes', () => events.length === 3, 10_000);
+    await eventually('three outcomes', () => events.length === 3);
     expect(events.map((event) => [event.constructor.name, (event as JobSucceeded).attempts])).toEqual([
       ['JobSucceeded', 1],
       ['JobReleased', 1],
@@ -317,6 +317,5 @@ describe.each(backends)('the failure vocabulary on %s', (name, open) => {
     ]);
     expect(events[2]).toMatchObject({ cause: 'exhausted', args: { why: 'no' } });
     expect(await left(queue)).toEqual(EMPTY);
-    expect(name).toBe(queue.connection.backend.driver === 'memory' ? 'memory' : 'sqlite');
   });
 });

@@ -1,25 +1,29 @@
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import { keepsFailedJobs } from '../../lib/contract/index.js';
 import type { Queue } from '../../lib/queue/index.js';
 import { Deaf, Exit, KILL_POINTS, Step } from '../support/apps/failing.jobs.js';
 import { ProcessBench } from '../support/process-bench.js';
+import { newPostgresBench } from '../support/server-queue.js';
+import { isTested } from '../support/servers.js';
 import type { WorkerProcess } from '../support/worker-process.js';
 import { waitFor } from '../support/eventually.js';
 
-const LEASE_SECONDS = 1;
+// Several processes start one after another, on a machine that may be busy.
+vi.setConfig({ testTimeout: 180_000 });
 
 let bench: ProcessBench;
 let queue: Queue;
+let leaseSeconds: number;
 
-beforeEach(async () => {
-  bench = new ProcessBench();
-  queue = await bench.open(LEASE_SECONDS);
-});
+async function open(opened: ProcessBench, lease: number): Promise<void> {
+  [bench, leaseSeconds] = [opened, lease];
+  queue = await bench.open(leaseSeconds);
+}
 
 afterEach(() => bench.close());
 
 const startWorker = (...args: string[]): WorkerProcess =>
-  bench.startWorker('failing-worker', { leaseSeconds: LEASE_SECONDS, args });
+  bench.startWorker('failing-worker', { leaseSeconds, args });
 
 /** Keeps so many workers alive, starting another for each that ended, until `done`; answers how many had ended. */
 async function supervise(
@@ -41,15 +45,17 @@ async function supervise(
   return bench.workers.filter((worker) => !alive(worker)).length;
 }
 
-describe('a chain whose worker is killed at every step', () => {
+// Release tier: it starts more than fifty processes, and waits for real leases.
+describe.runIf(isTested('sqlite'))('a chain whose worker is killed at every step', () => {
   const CHAINS = 5;
   const STEPS = 10;
   const KILLS = CHAINS * STEPS;
 
   it(
     `loses no step and runs none again after its ack, ${KILLS} kills long`,
-    { timeout: 270_000 },
+    { tags: ['release'], timeout: 270_000 },
     async () => {
+      await open(new ProcessBench(), 1);
       const ids = new Map<string, string>();
       for (let chain = 0; chain < CHAINS; chain += 1) {
         const steps = Array.from({ length: STEPS }, (_, step) => {
@@ -83,35 +89,37 @@ describe('a chain whose worker is killed at every step', () => {
   );
 });
 
-describe('a job that ends its worker each time', () => {
-  it('ends in the failed store after the crash allowance, with its cause', { timeout: 60_000 }, async () => {
+describe.runIf(isTested('postgres'))('a job that ends its worker each time', () => {
+  it('ends in the failed store after the crash allowance, with its cause', async () => {
+    await open(await newPostgresBench(), 90);
     const id = await queue.push(new Exit());
     const { backend } = queue.connection;
-    if (!keepsFailedJobs(backend)) throw new Error('Expected SQLite to keep failed jobs.');
-    await supervise(1, ['--queue=exits'], async () => (await backend.findFailed(id)) !== null);
+    if (!keepsFailedJobs(backend)) throw new Error('Expected the sql backend to keep failed jobs.');
+    // One attempt that the cap allows, and three crashes beyond it.
+    for (let crash = 0; crash < 4; crash += 1) {
+      expect(await startWorker('--queue=exits').exit()).toBe(1);
+      await bench.expireLeases();
+    }
+    startWorker('--queue=exits');
+    const [told] = await bench.seen('JobFailedPermanently');
     expect(await backend.findFailed(id)).toMatchObject({
       queue: 'exits',
       failure: { cause: 'crash-limit', error: 'MaxAttemptsExceededException' },
     });
-    // One attempt that the cap allows, and three crashes beyond it.
     expect(bench.lines('start').map((line) => line.attempt)).toEqual([1, 2, 3, 4]);
-    const [told] = await bench.seen('JobFailedPermanently');
     expect(told).toMatchObject({ id, cause: 'crash-limit' });
   });
 });
 
-describe('a handler that ignores its signal', () => {
-  it(
-    'is settled once, keeps its slot, and ends the worker with 1 when all slots are abandoned',
-    { timeout: 60_000 },
-    async () => {
-      await queue.pushMany([new Deaf(), new Deaf()]);
-      const worker = startWorker('--queue=deaf', '--concurrency=2');
-      await bench.seen('aborted', 2);
-      expect(await worker.exit()).toBe(1);
-      expect(bench.lines('start')).toHaveLength(2);
-      expect(bench.lines('JobFailedPermanently')).toHaveLength(2);
-      expect(await queue.counts('deaf')).toMatchObject({ ready: 0, reserved: 0, failed: 2 });
-    },
-  );
+describe.runIf(isTested('postgres'))('a handler that ignores its signal', () => {
+  it('is settled once, keeps its slot, and ends the worker with 1 when all slots are abandoned', async () => {
+    await open(await newPostgresBench(), 90);
+    await queue.pushMany([new Deaf(), new Deaf()]);
+    const worker = startWorker('--queue=deaf', '--concurrency=2');
+    await bench.seen('aborted', 2);
+    expect(await worker.exit()).toBe(1);
+    expect(bench.lines('start')).toHaveLength(2);
+    expect(bench.lines('JobFailedPermanently')).toHaveLength(2);
+    expect(await queue.counts('deaf')).toMatchObject({ ready: 0, reserved: 0, failed: 2 });
+  });
 });

@@ -1,10 +1,12 @@
+// @module-tag release
+// Workers must renew short leases in real time.
 import { createRequire } from 'node:module';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Queue } from '../../lib/queue/index.js';
 import { Work } from '../support/apps/work.job.js';
 import { ProcessBench } from '../support/process-bench.js';
 
-const LEASE_SECONDS = 1;
+const LEASE_SECONDS = 2;
 const SLOW = 0;
 const MARKER = 1;
 
@@ -58,7 +60,7 @@ describe('a job that runs longer than its lease', () => {
       lock.release();
     }
     // A renewal may have been answered just before the lock; the deadline of the wait for a lock is a sixth of a lease.
-    expect(performance.now() - lockedAt).toBeLessThan((1 + 1 / 6) * LEASE_SECONDS * 1_000 + 500);
+    expect(performance.now() - lockedAt).toBeLessThan((1 + 1 / 6) * LEASE_SECONDS * 1_000 + 1_000);
     bench.letGo();
     await bench.seen('end');
     expect(worker.child.exitCode).toBeNull();

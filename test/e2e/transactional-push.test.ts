@@ -19,7 +19,6 @@ import { waitFor } from '../support/eventually.js';
 const TRANSACTIONS = 100;
 /** The number of an order that has no row. */
 const OPENING = -1;
-const ACQUIRE_TIMEOUT_MS = 100;
 
 interface OrderRow {
   readonly n: number;
@@ -45,12 +44,12 @@ beforeEach(async () => {
 afterEach(() => bench.close());
 
 /** An application whose queue goes over the application's own connection. */
-async function application(worker: boolean): Promise<INestApplicationContext> {
+async function application(worker: boolean, acquireTimeoutMs = 15_000): Promise<INestApplicationContext> {
   const ledger = new Ledger(join(dirname(bench.databaseFile), 'ledger'));
   @Module({
     imports: [
       KinetisQueueModule.forRoot({
-        connections: { default: sql({ orm, acquireTimeoutMs: ACQUIRE_TIMEOUT_MS }) },
+        connections: { default: sql({ orm, acquireTimeoutMs }) },
         ...(worker ? { worker: { concurrency: 2, pollTimeoutSeconds: 1 } } : {}),
       }),
     ],
@@ -118,32 +117,24 @@ async function expectTheCommittedHalf(queue: Queue): Promise<void> {
 }
 
 describe('100 transactions of an application, half of them rolled back, that push with their transaction', () => {
-  it(
-    'have exactly the committed half delivered by a worker in a process of its own',
-    { timeout: 60_000 },
-    async () => {
-      const app = await application(false);
-      const worker = bench.startWorker('transaction-worker', { leaseSeconds: 90 });
-      const queue = app.get(Queue);
-      await opened(queue);
-      await transactAll(queue);
-      await expectTheCommittedHalf(queue);
-      expect(worker.child.exitCode).toBeNull();
-    },
-  );
+  it('have exactly the committed half delivered by a worker in a process of its own', async () => {
+    const app = await application(false);
+    const worker = bench.startWorker('transaction-worker', { leaseSeconds: 90 });
+    const queue = app.get(Queue);
+    await opened(queue);
+    await transactAll(queue);
+    await expectTheCommittedHalf(queue);
+    expect(worker.child.exitCode).toBeNull();
+  });
 
-  it(
-    'have exactly the committed half delivered by a worker on the same connection',
-    { timeout: 60_000 },
-    async () => {
-      const app = await application(true);
-      const queue = app.get(Queue);
-      await opened(queue);
-      await transactAll(queue);
-      await expectTheCommittedHalf(queue);
-      expect(app.get(InAppWorker, { strict: false }).running).toBe(true);
-    },
-  );
+  it('have exactly the committed half delivered by a worker on the same connection', async () => {
+    const app = await application(true);
+    const queue = app.get(Queue);
+    await opened(queue);
+    await transactAll(queue);
+    await expectTheCommittedHalf(queue);
+    expect(app.get(InAppWorker, { strict: false }).running).toBe(true);
+  });
 });
 
 /** Watches what the backend answers to settlements. */
@@ -155,42 +146,38 @@ function settleOutcomes(queue: Queue): () => readonly SettleOutcome[] {
 }
 
 describe('a push without `transaction` while a transaction of the application is open', () => {
-  it(
-    'is refused by name within its bound and never stored; settlements are tried again, and the worker goes on',
-    { timeout: 60_000 },
-    async () => {
-      const app = await application(true);
-      const queue = app.get(Queue);
-      const holdFile = join(dirname(bench.databaseFile), 'hold');
-      await queue.push(new Order(1, holdFile));
-      await bench.seen('start');
-      const outcomes = settleOutcomes(queue);
-      await orm.em.fork().transactional(async (em) => {
-        em.persist(em.create(orderRow, { n: 2 }));
-        await em.flush();
-        const refused = await queue.push(new Order(2)).catch((error: unknown) => error);
-        expect(refused).toBeInstanceOf(TransactionRequiredException);
-        expect(refused).toMatchObject({ message: expect.stringContaining('transaction: entityManager') });
-        // A job ends meanwhile: its ack waits for the connection longer than it may, and was certainly not sent.
-        writeFileSync(holdFile, '');
-        await waitFor('a settlement to be refused', () =>
-          outcomes().some(({ status }) => status === 'refused'),
-        );
-        expect(bench.lines('JobSucceeded')).toEqual([]);
-        await queue.push(new Order(3), { transaction: em });
-      });
-      await bench.seen('JobSucceeded', 2);
-      expect(bench.lines('start').map(({ n, attempt }) => [n, attempt])).toEqual([
-        [1, 1],
-        [3, 1],
-      ]);
-      expect(bench.lines('JobSettlementUnknown')).toEqual([]);
-      expect(await queue.counts('orders')).toMatchObject({ ready: 0, delayed: 0, reserved: 0, failed: 0 });
-      expect(await orm.em.fork().count(orderRow)).toBe(1);
-      await queue.push(new Order(4));
-      await bench.seen('JobSucceeded', 3);
-      expect(bench.lines('start').map(({ n }) => n)).toEqual([1, 3, 4]);
-      expect(app.get(InAppWorker, { strict: false })).toMatchObject({ running: true, result: null });
-    },
-  );
+  it('is refused by name within its bound and never stored; settlements are tried again, and the worker goes on', async () => {
+    const app = await application(true, 100);
+    const queue = app.get(Queue);
+    const holdFile = join(dirname(bench.databaseFile), 'hold');
+    await queue.push(new Order(1, holdFile));
+    await bench.seen('start');
+    const outcomes = settleOutcomes(queue);
+    await orm.em.fork().transactional(async (em) => {
+      em.persist(em.create(orderRow, { n: 2 }));
+      await em.flush();
+      const refused = await queue.push(new Order(2)).catch((error: unknown) => error);
+      expect(refused).toBeInstanceOf(TransactionRequiredException);
+      expect(refused).toMatchObject({ message: expect.stringMatching(/transaction[:`]/) });
+      // A job ends meanwhile: its ack waits for the connection longer than it may, and was certainly not sent.
+      writeFileSync(holdFile, '');
+      await waitFor('a settlement to be refused', () =>
+        outcomes().some(({ status }) => status === 'refused'),
+      );
+      expect(bench.lines('JobSucceeded')).toEqual([]);
+      await queue.push(new Order(3), { transaction: em });
+    });
+    await bench.seen('JobSucceeded', 2);
+    expect(bench.lines('start').map(({ n, attempt }) => [n, attempt])).toEqual([
+      [1, 1],
+      [3, 1],
+    ]);
+    expect(bench.lines('JobSettlementUnknown')).toEqual([]);
+    expect(await queue.counts('orders')).toMatchObject({ ready: 0, delayed: 0, reserved: 0, failed: 0 });
+    expect(await orm.em.fork().count(orderRow)).toBe(1);
+    await queue.push(new Order(4));
+    await bench.seen('JobSucceeded', 3);
+    expect(bench.lines('start').map(({ n }) => n)).toEqual([1, 3, 4]);
+    expect(app.get(InAppWorker, { strict: false })).toMatchObject({ running: true, result: null });
+  });
 });

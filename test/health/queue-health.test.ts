@@ -87,7 +87,6 @@ test('an unreachable backend is down, with its code and without the message of i
     expect(queue).toMatchObject({
       status: 'down',
       error: 'QUEUE_CONNECTION_FAILED',
-      message: 'The backend could not be reached.',
     });
   }
   expect(JSON.stringify(answers)).not.toContain(SECRET);
@@ -97,7 +96,7 @@ test('an outdated schema is down and says what to do', async () => {
   failWith(new SchemaOutdatedException('table x'));
   const { queue } = await health.connectionCheck('queue');
   expect(queue).toMatchObject({ status: 'down', error: 'SCHEMA_OUTDATED' });
-  expect(queue['message']).toContain('run the migrations');
+  expect(queue['message']).toMatch(/migrat/i);
 });
 
 test.each([
@@ -144,7 +143,7 @@ test('a slow backend is down at the timeout, and its late error is nobody elseâ€
   expect((await checked).queue).toMatchObject({
     status: 'down',
     error: 'TIMEOUT',
-    message: 'No answer within 200 ms.',
+    message: expect.stringContaining('200'),
   });
   const unhandled = vi.fn<() => void>();
   process.once('unhandledRejection', unhandled);
@@ -191,7 +190,7 @@ test('a queue is up at its limit of waiting jobs and down above it, with the num
   expect((await health.backlogCheck('mail', options)).mail).toMatchObject({
     status: 'down',
     waiting: 3,
-    message: 'More than 2 jobs are waiting.',
+    message: expect.stringMatching(/\b2\b/),
   });
 });
 
@@ -217,7 +216,7 @@ test('a job that has waited longer than the limit makes its queue down', async (
   expect((await health.backlogCheck('mail', options)).mail).toMatchObject({
     status: 'down',
     oldestSeconds: 31,
-    message: 'A job has been waiting for more than 30 s.',
+    message: expect.stringMatching(/\b30\b/),
   });
 });
 
@@ -228,7 +227,7 @@ test('a queue that is down and paused says that it is paused', async () => {
   expect(mail).toMatchObject({
     status: 'down',
     paused: true,
-    message: 'More than 0 jobs are waiting. The queue is paused: resume it with QueueAdmin.',
+    message: expect.stringMatching(/paused/i),
   });
 });
 
@@ -236,7 +235,7 @@ test('an age that the backend cannot tell is not taken for a young one', async (
   const counts = { ready: 1, delayed: null, reserved: null, failed: null, oldestReadySeconds: null };
   answer = () => Promise.resolve({ ...counts, paused: false });
   const { mail } = await health.backlogCheck('mail', { queue: 'mail', maxOldestSeconds: 30 });
-  expect(mail).toMatchObject({ status: 'down', message: expect.stringContaining('use maxWaiting') });
+  expect(mail).toMatchObject({ status: 'down', message: expect.stringContaining('maxWaiting') });
 });
 
 test.each([

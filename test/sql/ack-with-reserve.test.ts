@@ -1,11 +1,11 @@
-import { describe, expect, it, vi } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import type { NextStep, SqlDialect } from '../../lib/backends/sql/dialects/sql-dialect.js';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 import { SqlReceipt } from '../../lib/backends/sql/sql-receipt.js';
 import type { Receipt, ReservedItem, SettleOutcome } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import { gateOf, newJob, openBackend } from '../support/sql-files.js';
-import { newDatabase, openServerOrm, testedDrivers } from '../support/sql-servers.js';
+import { describeOnEachServer, newDatabase, openServerOrm } from '../support/sql-servers.js';
 import { whileTimersStand } from '../support/standing-timers.js';
 
 function seqOf(item: ReservedItem | undefined): number {
@@ -13,7 +13,7 @@ function seqOf(item: ReservedItem | undefined): number {
   return (item.receipt as SqlReceipt).seq;
 }
 
-describe.each(testedDrivers())('$name at $server: an ack and the reserve of the same turn', (driver) => {
+describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
   /** A connected backend, a queue that holds jobs, and the steps that the backend runs from then on. */
   async function opened(count = 2) {
     const orm = await openServerOrm(driver, await newDatabase(driver));
@@ -142,7 +142,7 @@ describe.each(testedDrivers())('$name at $server: an ack and the reserve of the 
     const [one] = await next(2);
     await orm.em.getConnection().execute('drop table kinetis_queue_paused_queues');
     const acked = ack(one?.receipt);
-    await expect(next()).rejects.toThrow(/migrat/);
+    await expect(next()).rejects.toMatchObject({ code: 'SCHEMA_OUTDATED' });
     expect(await acked).toEqual({ status: 'applied' });
   });
 

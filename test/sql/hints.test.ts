@@ -2,11 +2,13 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import { waitFor } from '../support/eventually.js';
+import { newQueueDatabase } from '../support/server-queue.js';
 import { isTested } from '../support/servers.js';
-import { newJob, openBackend } from '../support/sql-files.js';
+import { newJob, openBackend, stopTimers } from '../support/sql-files.js';
 import {
   administer,
   driverNamed,
+  mysqlServer,
   newDatabase,
   openServerOrm,
   type ServerOrm,
@@ -39,54 +41,54 @@ function listeners(orm: ServerOrm): Promise<{ pid: number }[]> {
     .execute("select pid from pg_stat_activity where datname = current_database() and query like 'listen %'");
 }
 
-async function untilListening({ orm, worker }: Two): Promise<void> {
+/** Ends the worker's first wait, during which it begins to listen. Only a hint can end a wait while timers stand. */
+async function untilListening({ worker }: Two): Promise<void> {
+  stopTimers();
   await worker.reserve(['mail'], 1);
-  void worker.waitForWork(['mail'], WAIT).catch(() => undefined);
-  await waitFor('a listening connection', async () => (await listeners(orm)).length === 1);
-}
-
-/** The queues that a backend is told of from now on. */
-function toldOf(backend: SqlBackend): string[] {
-  const queues: string[] = [];
-  const wakeUp = Reflect.get(backend, 'wakeUp') as { notify(queue: string): void };
-  vi.spyOn(wakeUp, 'notify').mockImplementation((queue) => void queues.push(queue));
-  return queues;
+  await worker.waitForWork(['mail'], WAIT);
+  await worker.reserve(['mail'], 1);
 }
 
 describe.runIf(isTested('postgres'))('hints between processes on PostgreSQL', () => {
   it('end the wait of a worker of another process', async () => {
     const two = await twoBackends();
     await untilListening(two);
-    const told = toldOf(two.worker);
+    const waiting = two.worker.waitForWork(['mail'], WAIT);
     await two.pusher.store([newJob()]);
-    await waitFor('the hint', () => told.includes('mail'));
+    await waiting;
     expect(await two.worker.reserve(['mail'], 10)).toHaveLength(1);
   });
 
   it('of a push in a transaction come with its commit', async () => {
     const two = await twoBackends();
     await untilListening(two);
-    const told = toldOf(two.worker);
+    const woken = vi.fn<() => void>();
+    const waiting = two.worker.waitForWork(['mail'], WAIT).then(woken);
     await two.orm.em.transactional(async (em) => {
       await two.pusher.store([newJob()], { transaction: em });
-      expect(told).toEqual([]);
+      await two.worker.count('mail');
+      expect(woken).not.toHaveBeenCalled();
     });
-    await waitFor('the hint', () => told.includes('mail'));
+    await waiting;
     expect(await two.worker.reserve(['mail'], 10)).toHaveLength(1);
   });
 
   it('are heard again after the connection that listens was lost', async () => {
     const two = await twoBackends();
     await untilListening(two);
+    vi.useRealTimers();
     const [lost] = await listeners(two.orm);
     await administer(driver, `select pg_terminate_backend(${lost?.pid})`);
     await waitFor('another listening connection', async () => {
       const [found] = await listeners(two.orm);
       return found !== undefined && found.pid !== lost?.pid;
     });
-    const told = toldOf(two.worker);
+    await two.worker.reserve(['mail'], 1);
+    stopTimers();
+    const waiting = two.worker.waitForWork(['mail'], WAIT);
     await two.pusher.store([newJob()]);
-    await waitFor('the hint', () => told.includes('mail'));
+    await waiting;
+    expect(await two.worker.reserve(['mail'], 10)).toHaveLength(1);
   });
 
   it('of one queue are few, however many jobs are pushed, and none is sent for a delayed job', async () => {
@@ -114,6 +116,23 @@ describe.runIf(isTested('postgres'))('hints between processes on PostgreSQL', ()
     expect(await listeners(two.orm)).toEqual([]);
     expect(await two.worker.reserve(['mail'], 10)).toHaveLength(1);
   });
+});
+
+describe.each([driverNamed('mariadb'), mysqlServer])('$server, which has no hints,', (other) => {
+  it.runIf(isTested(other.server))(
+    'ends a wait for work after 100 ms, so that the worker polls',
+    async () => {
+      const backend = await openBackend({ connection: await newQueueDatabase(other) });
+      await backend.reserve(['mail'], 1);
+      stopTimers();
+      const woken = vi.fn<() => void>();
+      void backend.waitForWork(['mail'], WAIT).then(woken);
+      await vi.advanceTimersByTimeAsync(99);
+      expect(woken).not.toHaveBeenCalled();
+      await vi.advanceTimersByTimeAsync(1);
+      expect(woken).toHaveBeenCalled();
+    },
+  );
 });
 
 /** Listens beside the backends. */

@@ -1,10 +1,12 @@
-import { describe, expect, it, onTestFinished } from 'vitest';
-import { waitFor } from '../support/eventually.js';
-import { newJob, openBackend } from '../support/sql-files.js';
+import type { Socket } from 'node:net';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { deferred, waitFor } from '../support/eventually.js';
+import { newJob, openBackend, stopTimers } from '../support/sql-files.js';
 import { newQueueDatabase } from '../support/server-queue.js';
-import { isTested } from '../support/servers.js';
-import { driverNamed } from '../support/sql-servers.js';
+import { describeWithEachDriver } from '../support/sql-servers.js';
 import { type Relay, TcpProxy, type Wire } from '../support/tcp-proxy.js';
+
+const COMMAND_TIMEOUT_MS = 40_000;
 
 /** Rejections that nobody heard of, which would end a worker. */
 function unheard(): readonly unknown[] {
@@ -16,13 +18,16 @@ function unheard(): readonly unknown[] {
 }
 
 /** Keeps back every answer to a push, and cuts whoever asks the server to end another's statement. */
-function silentAbout(kills: string[]): (wire: Wire) => Relay {
+function silentAbout(kills: string[], onPush: (client: Socket) => void): (wire: Wire) => Relay {
   return ({ client, server, cut }) => {
     let isSilent = false;
     return {
       fromClient(chunk) {
         const text = chunk.toString('latin1');
-        isSilent ||= text.includes('insert into');
+        if (text.includes('insert into')) {
+          isSilent = true;
+          onPush(client);
+        }
         if (!/\bKILL \d/.test(text)) return void server.write(chunk);
         kills.push(text);
         cut();
@@ -32,25 +37,26 @@ function silentAbout(kills: string[]): (wire: Wire) => Relay {
   };
 }
 
-for (const name of ['postgresql', 'mariadb', 'mysql'] as const) {
-  const driver = driverNamed(name);
-  describe.runIf(isTested(driver.backend))(`a statement through ${name} that is given up on`, () => {
-    it('closes its connection and asks the server for nothing more, which could fail where nobody hears of it', async () => {
-      const direct = await newQueueDatabase(driver);
-      const errors = unheard();
-      const kills: string[] = [];
-      const { host, port } = driver.address;
-      const wire = await TcpProxy.open({ host, port, relay: silentAbout(kills) });
-      onTestFinished(() => wire.close());
-      const connection = { ...direct, host: '127.0.0.1', port: wire.port };
-      const backend = await openBackend({ connection, commandTimeoutMs: 300 });
-      await backend.count('warm');
-      const connections = wire.connections;
-      const [outcome] = await backend.store([newJob()]);
-      expect(outcome).toMatchObject({ status: 'unknown' });
-      await waitFor('its connection to be closed', () => wire.connections < connections || kills.length > 0);
-      await backend.count('after');
-      expect([errors, kills]).toEqual([[], []]);
-    });
+describeWithEachDriver('a statement that is given up on', (driver) => {
+  it('closes its connection and asks the server for nothing more, which could fail where nobody hears of it', async () => {
+    const direct = await newQueueDatabase(driver);
+    const errors = unheard();
+    const kills: string[] = [];
+    const sent = deferred<Socket>();
+    const { host, port } = driver.address;
+    const wire = await TcpProxy.open({ host, port, relay: silentAbout(kills, sent.resolve) });
+    onTestFinished(() => wire.close());
+    const connection = { ...direct, host: '127.0.0.1', port: wire.port };
+    const backend = await openBackend({ connection, commandTimeoutMs: COMMAND_TIMEOUT_MS });
+    await backend.count('warm');
+    stopTimers();
+    const stored = backend.store([newJob()]);
+    const client = await sent.promise;
+    vi.advanceTimersByTime(COMMAND_TIMEOUT_MS);
+    vi.useRealTimers();
+    expect(await stored).toMatchObject([{ status: 'unknown' }]);
+    await waitFor('its connection to be closed', () => client.destroyed || kills.length > 0);
+    await backend.count('after');
+    expect([errors, kills]).toEqual([[], []]);
   });
-}
+});

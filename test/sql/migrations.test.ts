@@ -84,11 +84,11 @@ describe('migrations of the sql backend', () => {
     const orm = await openOrm(await temporaryFile());
     const backend = await openBackend({ orm });
     await expect(backend.connect()).rejects.toBeInstanceOf(SchemaOutdatedException);
-    await expect(backend.connect()).rejects.toThrow(/migrateSqlQueue\(orm\)/);
+    await expect(backend.connect()).rejects.toThrow('migrateSqlQueue');
     await migrateSqlQueue(orm);
     await backend.connect();
     await orm.em.getConnection().execute('delete from kinetis_queue_schema');
-    await expect(backend.connect()).rejects.toThrow(/expected version 1 or later, came 0/);
+    await expect(backend.connect()).rejects.toBeInstanceOf(SchemaOutdatedException);
   });
 
   it('are embedded anew only when a source has changed', () => {

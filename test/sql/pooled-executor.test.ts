@@ -2,18 +2,20 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { AcquireFailed } from '../../lib/backends/sql/executor/acquire-failed.js';
 import { openPooled, type PooledDatabase } from '../../lib/backends/sql/executor/pooled/open-pooled.js';
 import type { SqlSession } from '../../lib/backends/sql/executor/sql-executor.js';
-import { deferred, eventually } from '../support/eventually.js';
+import { deferred, eventually, waitFor } from '../support/eventually.js';
+import { freePort } from '../support/server-child.js';
+import { isTested } from '../support/servers.js';
 import {
   administer,
+  describeWithEachDriver,
   driverNamed,
   newDatabase,
   openServerOrm,
   type ServerDriver,
   type ServerOrm,
-  testedDrivers,
 } from '../support/sql-servers.js';
 
-const patient = { acquireTimeoutMs: 20_000 };
+const patient = { acquireTimeoutMs: 45_000 };
 
 async function open(orm: ServerOrm, poolSize = 2): Promise<PooledDatabase> {
   const database = await openPooled({ orm, own: false, poolSize, close: () => Promise.resolve() });
@@ -48,7 +50,7 @@ async function idOf(session: SqlSession, driver: ServerDriver): Promise<number> 
   return Number((await session.all(driver.ownId))[0]?.['id']);
 }
 
-describe.each(testedDrivers())('the executor over the pool of $name at $server', (driver) => {
+describeWithEachDriver('the executor over a pool', (driver) => {
   it('says how many rows a statement changed, and gives rows by column name', async () => {
     const { executor, insert } = await prepared(driver);
     await executor.session(patient, async (session) => {
@@ -96,7 +98,7 @@ describe.each(testedDrivers())('the executor over the pool of $name at $server',
         await insert(session, 1);
       }),
     );
-    await expect(failed).rejects.toThrow();
+    await expect(failed).rejects.toMatchObject({ code: expect.stringMatching(/^(23505|ER_DUP_ENTRY)$/) });
     expect(await notes()).toEqual([1]);
   });
 
@@ -138,7 +140,7 @@ describe.each(testedDrivers())('the executor over the pool of $name at $server',
       executor.within({ connection: em.getConnection(), context: em.getTransactionContext<object>() ?? {} }),
     );
     if (session === null) throw new Error('Expected a session, came null.');
-    await expect(insert(session, 1)).rejects.toThrow('The transaction has ended.');
+    await expect(insert(session, 1)).rejects.toThrow(/transaction/i);
     expect(await notes()).toEqual([]);
   });
 
@@ -199,7 +201,9 @@ describe.each(testedDrivers())('the executor over the pool of $name at $server',
     );
     broken.catch(() => undefined);
     await administer(driver, driver.kill(await id));
-    await expect(broken).rejects.toThrow();
+    // Drivers report it in many ways. It must not look like a statement that was never sent, or like a timeout.
+    await expect(broken).rejects.not.toBeInstanceOf(AcquireFailed);
+    await expect(broken).rejects.not.toHaveProperty('code', 'ETIMEDOUT');
     expect(await notes()).toEqual([]);
   });
 
@@ -207,8 +211,17 @@ describe.each(testedDrivers())('the executor over the pool of $name at $server',
     const { executor, notes } = await prepared(driver, 1);
     const id = await executor.session(patient, (session) => idOf(session, driver));
     await administer(driver, driver.kill(id));
-    // The end of the old one may not have come yet: then one statement meets it.
-    await notes().catch(() => undefined);
+    // The pool may not know yet that the old one has ended: then one statement meets it, and no more than one.
+    let failures = 0;
+    await waitFor('another connection', () =>
+      executor
+        .session(patient, (session) => idOf(session, driver))
+        .then(
+          (next) => next !== id,
+          () => void (failures += 1),
+        ),
+    );
+    expect(failures).toBeLessThanOrEqual(1);
     expect(await notes()).toEqual([]);
   });
 
@@ -221,42 +234,43 @@ describe.each(testedDrivers())('the executor over the pool of $name at $server',
   });
 });
 
-describe.each(testedDrivers().filter(({ name }) => name === 'postgresql'))(
-  'the listener of $name at $server',
-  (driver) => {
-    it('hears what is sent, and again after its connection was ended', async () => {
-      const { listen, executor } = await prepared(driver);
-      const heard: string[] = [];
-      let listening = 0;
-      const handle = listen?.({
-        channel: 'kinetis "test"',
-        onMessage: (payload) => void heard.push(payload),
-        onListening: () => void listening++,
-      });
-      const notify = (payload: string): Promise<number> =>
-        executor.session(patient, (session) =>
-          session.run('select pg_notify($1, $2)', ['kinetis "test"', payload]),
-        );
-      await eventually('the listener', () => listening === 1);
-      await notify('first');
-      await eventually('the first message', () => heard.includes('first'));
-      await executor.session(patient, (session) =>
-        session.run(
-          `select pg_terminate_backend(pid) from pg_stat_activity where datname = current_database() and query like 'listen%'`,
-        ),
-      );
-      await eventually('the listener again', () => listening === 2, 10_000);
-      await notify('second');
-      await eventually('the second message', () => heard.includes('second'));
-      await handle?.close();
+describe.runIf(isTested('postgres'))('the listener on PostgreSQL', () => {
+  it('hears what is sent, and again after its connection was ended', async () => {
+    const { listen, executor } = await prepared(driverNamed('postgresql'));
+    const heard: string[] = [];
+    let listening = 0;
+    const handle = listen?.({
+      channel: 'kinetis "test"',
+      onMessage: (payload) => void heard.push(payload),
+      onListening: () => void listening++,
     });
-  },
-);
+    const notify = (payload: string): Promise<number> =>
+      executor.session(patient, (session) =>
+        session.run('select pg_notify($1, $2)', ['kinetis "test"', payload]),
+      );
+    await eventually('the listener', () => listening === 1);
+    await notify('first');
+    await eventually('the first message', () => heard.includes('first'));
+    await executor.session(patient, (session) =>
+      session.run(
+        `select pg_terminate_backend(pid) from pg_stat_activity where datname = current_database() and query like 'listen%'`,
+      ),
+    );
+    await eventually('the listener again', () => listening === 2);
+    await notify('second');
+    await eventually('the second message', () => heard.includes('second'));
+    await handle?.close();
+  });
+});
 
 describe('a server that refuses connections', () => {
   it.each(['postgresql', 'mariadb', 'mysql'] as const)('is told at once, through %s', async (name) => {
     const driver = driverNamed(name);
-    const orm = await openServerOrm(driver, 'test', { port: 1, connect: false });
+    const orm = await openServerOrm(driver, 'test', {
+      host: '127.0.0.1',
+      port: await freePort(),
+      connect: false,
+    });
     const { executor } = await open(orm);
     const refused = executor.session({ acquireTimeoutMs: 600_000 }, (session) => session.all('select 1'));
     await expect(refused).rejects.toMatchObject({ name: 'AcquireFailed', reason: 'lost' });

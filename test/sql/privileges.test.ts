@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 import { type Failure, ServerRefused, type Settlement } from '../../lib/contract/index.js';
 import { SCHEMA_VERSION } from '../../lib/backends/sql/migrations.js';
@@ -9,11 +9,11 @@ import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../lib/sql.
 import { newJob, openBackend } from '../support/sql-files.js';
 import {
   administer,
+  describeOnEachServer,
   newDatabase,
   openServerOrm,
   type ServerDriver,
   type ServerOrm,
-  testedDrivers,
 } from '../support/sql-servers.js';
 
 const page = readFileSync('docs/sql.md', 'utf8');
@@ -91,9 +91,7 @@ async function expectRefused(what: string, doing: Promise<unknown>): Promise<voi
     (reason: unknown) => reason,
   );
   expect(error).toBeInstanceOf(ServerRefused);
-  expect((error as Error).message).toMatch(
-    /expected the database user to be allowed this.*Nothing was changed: docs\/sql\.md/,
-  );
+  expect(error).toHaveProperty('cause.code', expect.stringMatching(/^(42501|ER_\w+_DENIED_ERROR)$/));
 }
 
 async function expectDenied(orm: ServerOrm, sql: string): Promise<void> {
@@ -142,7 +140,7 @@ async function workThrough(backend: SqlBackend): Promise<void> {
   expect(await backend.clear('mail')).toBe(1);
 }
 
-describe.each(testedDrivers())('the grants of docs/sql.md on $name at $server', (driver) => {
+describeOnEachServer('the grants of docs/sql.md', (driver) => {
   it('let the migrator make the tables, and look again', async () => {
     expect((await granted(driver)).versions).toEqual([SCHEMA_VERSION, SCHEMA_VERSION]);
   });

@@ -2,33 +2,23 @@ import { describe, expect, it } from 'vitest';
 import type { StoreOutcome } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import { startSqlChild } from '../support/sql-child-process.js';
-import { migrated, newJob, openBackend, openOrm, temporaryFile } from '../support/sql-files.js';
+import { newJob, openBackend, openOrm, temporaryFile } from '../support/sql-files.js';
 
-/** Each process compiles the library for itself, which takes its time on a busy machine. */
-const timeout = 90_000;
-
-describe('several processes on one SQLite file', { timeout }, () => {
-  it('give each job to one of them', async () => {
-    const { file, backend } = await migrated();
-    const jobs = Array.from({ length: 600 }, () => newJob());
-    await backend.store(jobs);
-    const children = [1, 2, 3].map(() => startSqlChild({ driver: 'sqlite', file }));
-    const first = await Promise.all(children.map((child) => child.ask('take one')));
-    const rest = await Promise.all(children.map((child) => child.ask('take all')));
-    const codes = await Promise.all(children.map((child) => child.end()));
-    expect(first.map((taken) => (taken as string[]).length)).toEqual([1, 1, 1]);
+describe('two processes on one SQLite file', () => {
+  it('may migrate at once, and give each job to one of them', async () => {
+    const connection = { driver: 'sqlite', file: await temporaryFile() } as const;
+    const children = [1, 2].map(() => startSqlChild(connection));
+    const askBoth = (command: string) => Promise.all(children.map((child) => child.ask(command)));
+    await askBoth('ready');
+    expect(await askBoth('migrate')).toEqual([1, 1]);
+    const jobs = Array.from({ length: 200 }, () => newJob());
+    await (await openBackend({ connection })).store(jobs);
+    const first = await askBoth('take one');
+    const rest = await askBoth('take all');
+    expect(await Promise.all(children.map((child) => child.end()))).toEqual([0, 0]);
+    expect(first.map((taken) => (taken as string[]).length)).toEqual([1, 1]);
     const taken = [...first, ...rest].flat() as string[];
     expect(taken.toSorted()).toEqual(jobs.map(({ body }) => body).toSorted());
-    expect(codes).toEqual([0, 0, 0]);
-  });
-
-  it('may migrate at once', async () => {
-    const file = await temporaryFile();
-    const children = [1, 2].map(() => startSqlChild({ driver: 'sqlite', file }));
-    const versions = await Promise.all(children.map((child) => child.ask('migrate')));
-    expect(versions).toEqual([1, 1]);
-    const backend = await openBackend({ connection: { driver: 'sqlite', file } });
-    await backend.connect();
   });
 });
 

@@ -1,3 +1,5 @@
+// @module-tag release
+// Kills a database server repeatedly under load.
 import { setTimeout as pause } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Queue } from '../../lib/queue/index.js';
@@ -5,8 +7,8 @@ import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../lib/sql.
 import { Work } from '../support/apps/work.job.js';
 import { waitFor } from '../support/eventually.js';
 import { LONG } from '../support/long.js';
-import { hasMariadbPrograms, newPrivateMariadb } from '../support/private-mariadb.js';
-import { newPrivatePostgres, postgresPrograms } from '../support/private-postgres.js';
+import { newPrivateMariadb } from '../support/private-mariadb.js';
+import { newPrivatePostgres } from '../support/private-postgres.js';
 import { deliveriesOf } from '../support/deliveries.js';
 import { ServerBench } from '../support/server-bench.js';
 import { queueOver } from '../support/server-queue.js';
@@ -22,13 +24,13 @@ const MOST_WAITING = 500;
 const servers = [
   {
     name: 'postgresql',
-    isThere: isTested('postgres') && postgresPrograms() !== null,
+    isThere: isTested('postgres'),
     make: newPrivatePostgres,
     at: { driver: 'postgresql', user: 'postgres', database: 'postgres' },
   },
   {
     name: 'mariadb',
-    isThere: isTested('mariadb') && hasMariadbPrograms(),
+    isThere: isTested('mariadb'),
     make: newPrivateMariadb,
     at: { driver: 'mariadb', user: 'root', database: 'mysql' },
   },

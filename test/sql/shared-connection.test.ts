@@ -5,7 +5,7 @@ import {
   ServerRefused,
   TransactionRequiredException,
 } from '../../lib/contract/index.js';
-import { migrated, newJob, openOrm, temporaryFile } from '../support/sql-files.js';
+import { migrated, newJob, openOrm, stopTimers, temporaryFile } from '../support/sql-files.js';
 
 describe('the connection that the application and the queue share', () => {
   it('refuses a push that waits for a transaction of the application, and stores nothing later', async () => {
@@ -92,6 +92,7 @@ describe('a push within a transaction of the application', () => {
     const { backend, orm } = await migrated();
     expect(await backend.reserve(['mail'], 1)).toEqual([]);
     const { signal } = new AbortController();
+    stopTimers();
     let woken = false;
     const waiting = backend.waitForWork(['mail'], { timeoutMs: 60_000, limit: 1, signal }).then(() => {
       woken = true;
@@ -110,7 +111,9 @@ describe('a push within a transaction of the application', () => {
     const { backend, orm } = await migrated();
     const broken = newJob({ header: { priority: null as never } });
     await orm.em.transactional(async (em) => {
-      await expect(backend.store([newJob(), broken], { transaction: em })).rejects.toThrow(/constraint/);
+      await expect(backend.store([newJob(), broken], { transaction: em })).rejects.toMatchObject({
+        code: 'SQLITE_CONSTRAINT_NOTNULL',
+      });
     });
     expect((await backend.count('mail')).ready).toBe(0);
   });

@@ -1,14 +1,8 @@
+import { setTimeout as pause } from 'node:timers/promises';
 import { describe, expect, it, vi } from 'vitest';
-import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
-import { waitFor } from '../support/eventually.js';
-import { migrated, newJob, openBackend, openOrm } from '../support/sql-files.js';
+import { migrated, newJob, openBackend, openOrm, stopTimers } from '../support/sql-files.js';
 
 const WAIT = { timeoutMs: 20_000, signal: new AbortController().signal, limit: 1 };
-
-/** How often a backend is told from now on that there may be work; it would find it without being told, only later. */
-function toldOf(backend: SqlBackend) {
-  return vi.spyOn(Reflect.get(backend, 'wakeUp') as { notifyAll(): void }, 'notifyAll');
-}
 
 /** Two backends on one file, each with a connection of its own, as two processes would have them. */
 async function twoBackends(options: object = {}) {
@@ -17,29 +11,36 @@ async function twoBackends(options: object = {}) {
   return { pusher, worker };
 }
 
+// The stopped timers keep the worker from polling. They do not stop `pause()`, or the backend's watch of the file.
 describe('a worker that waits on SQLite', () => {
   it('hears of the jobs of another process', async () => {
     const { pusher, worker } = await twoBackends();
-    const told = toldOf(worker);
     await worker.reserve(['mail'], 1);
-    const waiting = worker.waitForWork(['mail'], WAIT);
-    // It begins to look while it waits: what was stored before that is found without.
-    await waitFor('word of a job', async () => {
+    stopTimers();
+    const woken = vi.fn<() => void>();
+    void worker.waitForWork(['mail'], WAIT).then(woken);
+    // The watch begins during the wait, so it may miss the first job.
+    for (let tries = 0; tries < 2_000 && woken.mock.calls.length === 0; tries += 1) {
       await pusher.store([newJob()]);
-      return told.mock.calls.length > 0;
-    });
-    await waiting;
+      await pause(10);
+    }
+    expect(woken).toHaveBeenCalled();
     expect(await worker.reserve(['mail'], 1)).toHaveLength(1);
   });
 
   it('does not look with notify: false, and the pause finds the job', async () => {
     const { pusher, worker } = await twoBackends({ notify: false });
-    const told = toldOf(worker);
     await worker.reserve(['mail'], 1);
-    const waiting = worker.waitForWork(['mail'], WAIT);
-    await pusher.store([newJob()]);
-    await waiting;
-    expect(told).not.toHaveBeenCalled();
+    stopTimers();
+    const woken = vi.fn<() => void>();
+    void worker.waitForWork(['mail'], WAIT).then(woken);
+    for (let tries = 0; tries < 10; tries += 1) {
+      await pusher.store([newJob()]);
+      await pause(10);
+    }
+    expect(woken).not.toHaveBeenCalled();
+    await vi.advanceTimersByTimeAsync(1_000);
+    expect(woken).toHaveBeenCalled();
     expect(await worker.reserve(['mail'], 1)).toHaveLength(1);
   });
 });

@@ -1,6 +1,8 @@
+// @module-tag release
+// The worker must renew short leases in real time.
 import { Injectable, Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import {
   Handle,
   Job,
@@ -20,8 +22,12 @@ import { sql } from '../../lib/sql.js';
 import { waitFor } from '../support/eventually.js';
 import { newQueueDatabase } from '../support/server-queue.js';
 import { openBackend } from '../support/sql-files.js';
-import { isTested } from '../support/servers.js';
-import { driverNamed, openServerOrm, type ServerDriver, type ServerOrm } from '../support/sql-servers.js';
+import {
+  describeOnEachServer,
+  openServerOrm,
+  type ServerDriver,
+  type ServerOrm,
+} from '../support/sql-servers.js';
 
 const LEASE_SECONDS = 1.5;
 const JOBS = 4;
@@ -93,10 +99,8 @@ async function startApplication(driver: ServerDriver, dbName: string, poolSize: 
   return { application, queue: app.get(Queue) };
 }
 
-describe.each(['postgresql', 'mariadb', 'mysql'] as const)('handlers over the driver of %s', (name) => {
-  const driver = driverNamed(name);
-
-  it.runIf(isTested(driver.backend)).each([
+describeOnEachServer('handlers', (driver) => {
+  it.each([
     ['every connection of the application’s pool for two leases', JOBS],
     ['two connections, for which four of them stand in line,', 2],
   ])('that hold %s lose no lease, and settle once', async (_what, poolSize) => {

@@ -1,14 +1,13 @@
 import { IsolationLevel } from '@mikro-orm/core';
-import { describe, expect, it } from 'vitest';
+import { expect, it } from 'vitest';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 import { waitFor } from '../support/eventually.js';
 import { newQueueDatabase } from '../support/server-queue.js';
-import { isTested } from '../support/servers.js';
 import { SETTLEMENTS } from '../support/settlements.js';
 import { newJob, openBackend } from '../support/sql-files.js';
 import { isLockAwaited } from '../support/sql-lock-waits.js';
 import {
-  driverOfEachServer,
+  describeOnEachServer,
   openServerOrm,
   type ServerDriver,
   type ServerOrm,
@@ -63,72 +62,70 @@ class Bench {
   }
 }
 
-describe.each(driverOfEachServer())('on $server', (driver) => {
-  describe.runIf(isTested(driver.server))('what another session has in hand', () => {
-    it('is passed over by a reserve that is asked for together with an ack', async () => {
-      const bench = await Bench.open(driver);
-      const { backend } = bench;
-      await backend.connect();
-      await backend.store([newJob(), newJob(), newJob()]);
-      const [first] = await backend.reserve(['mail'], 1);
-      const [row] = await bench.rows('select min(seq) as seq from kinetis_queue_jobs where state = 0');
-      const { came, waited } = await bench.besides([TAKES, row?.['seq']], async () => {
-        const acked = backend.settle([SETTLEMENTS.ack(first?.receipt)]);
-        const reserved = await backend.reserve(['mail'], 2);
-        return { acked: await acked, reserved: reserved.length };
-      });
-      expect(came).toEqual({ acked: [{ status: 'applied' }], reserved: 1 });
-      expect(waited).toBe(false);
+describeOnEachServer('what another session has in hand', (driver) => {
+  it('is passed over by a reserve that is asked for together with an ack', async () => {
+    const bench = await Bench.open(driver);
+    const { backend } = bench;
+    await backend.connect();
+    await backend.store([newJob(), newJob(), newJob()]);
+    const [first] = await backend.reserve(['mail'], 1);
+    const [row] = await bench.rows('select min(seq) as seq from kinetis_queue_jobs where state = 0');
+    const { came, waited } = await bench.besides([TAKES, row?.['seq']], async () => {
+      const acked = backend.settle([SETTLEMENTS.ack(first?.receipt)]);
+      const reserved = await backend.reserve(['mail'], 2);
+      return { acked: await acked, reserved: reserved.length };
     });
+    expect(came).toEqual({ acked: [{ status: 'applied' }], reserved: 1 });
+    expect(waited).toBe(false);
+  });
 
-    it.each([
-      ['delay', 1],
-      ['lease', 2],
-    ])('is left to it where a %s ended: the promoter does not bring it back again', async (_what, state) => {
-      const bench = await Bench.open(driver);
-      await bench.backend.store([newJob()]);
-      const [row] = await bench.rows('select seq from kinetis_queue_jobs');
-      await bench.rows('update kinetis_queue_jobs set state = ?, due_at = 0', state);
-      const { came, waited } = await bench.besides([TAKES, row?.['seq']], () =>
-        bench.backend.reserve(['mail'], 1),
-      );
-      expect(came).toEqual([]);
-      expect(await bench.rows('select state, token from kinetis_queue_jobs')).toMatchObject([
-        { state: 2, token: 'another' },
-      ]);
-      expect(waited).toBe(false);
-    });
+  it.each([
+    ['delay', 1],
+    ['lease', 2],
+  ])('is left to it where a %s ended: the promoter does not bring it back again', async (_what, state) => {
+    const bench = await Bench.open(driver);
+    await bench.backend.store([newJob()]);
+    const [row] = await bench.rows('select seq from kinetis_queue_jobs');
+    await bench.rows('update kinetis_queue_jobs set state = ?, due_at = 0', state);
+    const { came, waited } = await bench.besides([TAKES, row?.['seq']], () =>
+      bench.backend.reserve(['mail'], 1),
+    );
+    expect(came).toEqual([]);
+    expect(await bench.rows('select state, token from kinetis_queue_jobs')).toMatchObject([
+      { state: 2, token: 'another' },
+    ]);
+    expect(waited).toBe(false);
+  });
 
-    it.each(Object.entries(SETTLEMENTS))('is no longer settled by %s', async (operation, settlement) => {
-      const bench = await Bench.open(driver);
-      await bench.backend.store([newJob(), newJob()]);
-      const items = await bench.backend.reserve(['mail'], 2);
-      const [first] = await bench.rows('select * from kinetis_queue_jobs order by seq');
-      const { came } = await bench.besides([TAKES, first?.['seq']], () =>
-        bench.backend.settle(items.map(({ receipt }) => settlement(receipt))),
-      );
-      expect(came.map(({ status }) => status)).toEqual(['stale', 'applied']);
-      const [row] = await bench.rows('select * from kinetis_queue_jobs where seq = ?', first?.['seq']);
-      expect({ ...row, due_at: Number(row?.['due_at']) }).toEqual({
-        ...first,
-        token: 'another',
-        due_at: LATER_MS,
-      });
-      const failed = await bench.rows('select seq from kinetis_queue_failed_jobs');
-      expect(failed).toHaveLength(operation === 'fail' ? 1 : 0);
+  it.each(Object.entries(SETTLEMENTS))('is no longer settled by %s', async (operation, settlement) => {
+    const bench = await Bench.open(driver);
+    await bench.backend.store([newJob(), newJob()]);
+    const items = await bench.backend.reserve(['mail'], 2);
+    const [first] = await bench.rows('select * from kinetis_queue_jobs order by seq');
+    const { came } = await bench.besides([TAKES, first?.['seq']], () =>
+      bench.backend.settle(items.map(({ receipt }) => settlement(receipt))),
+    );
+    expect(came.map(({ status }) => status)).toEqual(['stale', 'applied']);
+    const [row] = await bench.rows('select * from kinetis_queue_jobs where seq = ?', first?.['seq']);
+    expect({ ...row, due_at: Number(row?.['due_at']) }).toEqual({
+      ...first,
+      token: 'another',
+      due_at: LATER_MS,
     });
+    const failed = await bench.rows('select seq from kinetis_queue_failed_jobs');
+    expect(failed).toHaveLength(operation === 'fail' ? 1 : 0);
+  });
 
-    it('is not retried a second time', async () => {
-      const bench = await Bench.open(driver);
-      const job = newJob();
-      await bench.backend.store([job]);
-      const [item] = await bench.backend.reserve(['mail'], 1);
-      await bench.backend.settle([SETTLEMENTS.fail(item?.receipt)]);
-      const { came } = await bench.besides(['delete from kinetis_queue_failed_jobs'], () =>
-        bench.backend.retryFailed(job.id),
-      );
-      expect(came).toBe('missing');
-      expect(await bench.rows('select seq from kinetis_queue_jobs')).toEqual([]);
-    });
+  it('is not retried a second time', async () => {
+    const bench = await Bench.open(driver);
+    const job = newJob();
+    await bench.backend.store([job]);
+    const [item] = await bench.backend.reserve(['mail'], 1);
+    await bench.backend.settle([SETTLEMENTS.fail(item?.receipt)]);
+    const { came } = await bench.besides(['delete from kinetis_queue_failed_jobs'], () =>
+      bench.backend.retryFailed(job.id),
+    );
+    expect(came).toBe('missing');
+    expect(await bench.rows('select seq from kinetis_queue_jobs')).toEqual([]);
   });
 });

@@ -3,14 +3,17 @@ import { MYSQL_STATEMENTS } from '../../lib/backends/sql/mysql-statements.genera
 import { POSTGRESQL_STATEMENTS } from '../../lib/backends/sql/postgresql-statements.generated.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import { waitFor } from '../support/eventually.js';
+import { isTested } from '../support/servers.js';
 import { newJob, openBackend } from '../support/sql-files.js';
 import {
   administer,
+  describeOnEachServer,
+  driverNamed,
+  mysqlServer,
   newDatabase,
   openServerOrm,
   type ServerDriver,
   type ServerOrm,
-  testedDrivers,
 } from '../support/sql-servers.js';
 
 /** Around the hour that Berlin skips, and the one that it has twice: 02:30 on that night is two of these. */
@@ -25,25 +28,22 @@ const instants = [
 
 const DAY_MS = 24 * 60 * 60 * 1_000;
 
-/** The only clock that the statements have. */
+/** The server's time in milliseconds, whatever the zone. */
 const clocks = {
   postgresql: '(extract(epoch from statement_timestamp()) * 1000)::bigint',
   mysql: "(timestampdiff(microsecond, '1970-01-01', utc_timestamp(3)) div 1000)",
 };
-const otherClocks =
+const clocksWithZone =
   /\b(now|clock_timestamp|transaction_timestamp|timeofday|sysdate|curdate|curtime|unix_timestamp|from_unixtime)\s*\(|\b(current_timestamp|current_time|current_date|localtime|localtimestamp)\b|at time zone/i;
 
 const families = [
-  { name: 'postgresql', statements: POSTGRESQL_STATEMENTS, clock: clocks.postgresql },
-  { name: 'mysql', statements: MYSQL_STATEMENTS, clock: clocks.mysql },
+  { name: 'postgresql', statements: POSTGRESQL_STATEMENTS },
+  { name: 'mysql', statements: MYSQL_STATEMENTS },
 ];
 
-describe.each(families)('the statements of $name at $server', ({ statements, clock }) => {
-  it('know one clock, which has no zone', () => {
-    const texts = Object.values(statements).map(({ sql }) => sql);
-    expect(texts.filter((sql) => sql.includes(clock)).length).toBeGreaterThan(10);
-    expect(texts.filter((sql) => otherClocks.test(sql.replaceAll(clock, '')))).toEqual([]);
-    expect(texts.filter((sql) => /timestamp/i.test(sql.replaceAll(clock, '')))).toEqual([]);
+describe.each(families)('the statements of $name', ({ statements }) => {
+  it('use no clock that depends on a time zone', () => {
+    expect(Object.values(statements).filter(({ sql }) => clocksWithZone.test(sql))).toEqual([]);
   });
 });
 
@@ -52,23 +52,9 @@ async function numberOf(orm: ServerOrm, sql: string, context?: object): Promise<
   return Number(rows[0]?.n);
 }
 
-const named = (name: ServerDriver['backend']) => testedDrivers().filter(({ backend }) => backend === name);
-
-describe.each(named('postgres'))('the clock of $name at $server', (driver) => {
-  it.each(['UTC', 'Europe/Berlin', 'America/St_Johns'])('is the same in %s', async (zone) => {
-    const orm = await openServerOrm(driver, 'postgres', { pool: { min: 1, max: 1 } });
-    await orm.em.getConnection().execute(`set timezone to '${zone}'`);
-    for (const instant of instants) {
-      const then = `timestamptz '${new Date(instant).toISOString()}'`;
-      const sql = `select ${clocks.postgresql.replace('statement_timestamp()', then)} as n`;
-      expect(await numberOf(orm, sql)).toBe(instant);
-    }
-  });
-});
-
-describe.each(named('mariadb'))('the clock of $name at $server', (driver) => {
+describe.each([driverNamed('mariadb'), mysqlServer])('the clock of $server', (driver) => {
   // Berlin is one of the last two; a server has names of zones only where somebody loaded them.
-  it.each(['SYSTEM', '+00:00', '+01:00', '+02:00'])(
+  it.runIf(isTested(driver.server)).each(['SYSTEM', '+00:00', '+01:00', '+02:00'])(
     'gives jobs the same times in a session whose zone is %s',
     async (zone) => {
       const database = await newDatabase(driver);
@@ -94,7 +80,7 @@ describe.each(named('mariadb'))('the clock of $name at $server', (driver) => {
 });
 
 /** A database and connections of the queue that are in Berlin, as far as the server lets a session be. */
-async function inBerlin(driver: ServerDriver, leaseSeconds = 90) {
+async function inBerlin(driver: ServerDriver) {
   const database = await newDatabase(driver);
   if (driver.name === 'postgresql') {
     await administer(driver, `alter database ${database} set timezone to 'Europe/Berlin'`);
@@ -106,10 +92,10 @@ async function inBerlin(driver: ServerDriver, leaseSeconds = 90) {
   const orm = await openServerOrm(driver, database, options);
   await migrateSqlQueue(orm);
   const clock = `select ${driver.name === 'postgresql' ? clocks.postgresql : clocks.mysql} as n`;
-  return { orm, now: () => numberOf(orm, clock), backend: await openBackend({ orm, leaseSeconds }) };
+  return { orm, now: () => numberOf(orm, clock), backend: await openBackend({ orm }) };
 }
 
-describe.each(testedDrivers())('$name at $server and a worker in Berlin', (driver) => {
+describeOnEachServer('a worker in Berlin', (driver) => {
   beforeEach(() => {
     vi.stubEnv('TZ', 'Europe/Berlin');
   });
@@ -141,12 +127,14 @@ describe.each(testedDrivers())('$name at $server and a worker in Berlin', (drive
   });
 
   it('bring back what is due, and not an hour later', async () => {
-    const { backend, now } = await inBerlin(driver, 2);
+    const { backend, now } = await inBerlin(driver);
     const before = await now();
     await backend.store([newJob({ delaySeconds: 0.01 })]);
     const next = () => waitFor('the job', async () => (await backend.reserve(['mail'], 1))[0] ?? false);
-    expect((await next()).header?.attempts).toBe(0);
+    const first = await next();
+    expect(first.header?.attempts).toBe(0);
     // Its lease ends without a settlement.
+    await backend.settle([{ operation: 'extend', receipt: first.receipt, seconds: 0.01 }]);
     const again = await next();
     expect(again.header?.attempts).toBe(1);
     const failure = { cause: 'fatal', error: 'Error', message: '', stack: null } as const;

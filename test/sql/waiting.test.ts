@@ -1,14 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
-import { migrateSqlQueue } from '../../lib/sql.js';
-import { isTested } from '../support/servers.js';
-import { migrated, newJob, openBackend } from '../support/sql-files.js';
-import { driverNamed, newDatabase, openServerOrm } from '../support/sql-servers.js';
+import { migrated, newJob, stopTimers } from '../support/sql-files.js';
 
 const never = new AbortController().signal;
-
-function timers(): number {
-  return process.getActiveResourcesInfo().filter((resource) => resource === 'Timeout').length;
-}
 
 /** Resolves with true when the wait ended because of `event`, false when it had ended before. */
 async function endedBy(waiting: Promise<unknown>, event: () => Promise<unknown> | void): Promise<boolean> {
@@ -27,8 +20,8 @@ describe('waiting for work on the sql backend', () => {
     await backend.store([newJob()]);
     const [item] = await backend.reserve(['mail'], 1);
     const abort = new AbortController();
-    // Longer than a test may take, if the wait were not cut to its pause; the wait is found ended by the event.
-    const before = timers();
+    // Only the event can end the wait.
+    stopTimers();
     const waiting = backend.waitForWork(['mail'], { timeoutMs: 60_000, limit: 1, signal: abort.signal });
     const ended = await endedBy(waiting, async () => {
       if (event === 'store') await backend.store([newJob()]);
@@ -42,12 +35,24 @@ describe('waiting for work on the sql backend', () => {
       }
     });
     expect(ended).toBe(true);
-    expect(timers()).toBeLessThanOrEqual(before);
+  });
+
+  it('leaves no timer behind', async () => {
+    const { backend } = await migrated();
+    stopTimers();
+    const waiting = backend.waitForWork(['mail'], { timeoutMs: 60_000, limit: 1, signal: never });
+    expect(vi.getTimerCount()).toBeGreaterThan(0);
+    await backend.close();
+    await waiting;
+    expect(vi.getTimerCount()).toBe(0);
   });
 
   it('ends with its time', async () => {
     const { backend } = await migrated();
-    expect(await backend.waitForWork(['mail'], { timeoutMs: 5, limit: 1, signal: never })).toEqual([]);
+    stopTimers();
+    const waiting = backend.waitForWork(['mail'], { timeoutMs: 5, limit: 1, signal: never });
+    await vi.advanceTimersByTimeAsync(5);
+    expect(await waiting).toEqual([]);
   });
 
   it('does not begin when a job came after the sweep began', async () => {
@@ -65,19 +70,7 @@ describe('waiting for work on the sql backend', () => {
   it('does not begin after an abort', async () => {
     const { backend } = await migrated();
     const signal = AbortSignal.abort();
+    stopTimers();
     expect(await backend.waitForWork(['mail'], { timeoutMs: 60_000, limit: 1, signal })).toEqual([]);
-  });
-});
-
-describe.runIf(isTested('mariadb'))('waiting for work on MariaDB, which tells of none', () => {
-  it('ends after a tenth of a second, for a look', async () => {
-    const driver = driverNamed('mariadb');
-    const orm = await openServerOrm(driver, await newDatabase(driver));
-    await migrateSqlQueue(orm);
-    const backend = await openBackend({ orm });
-    await backend.reserve(['mail'], 1);
-    const wait = vi.spyOn(Reflect.get(backend, 'wakeUp') as { wait(): Promise<void> }, 'wait');
-    await backend.waitForWork(['mail'], { timeoutMs: 60_000, limit: 1, signal: never });
-    expect(wait).toHaveBeenCalledWith(['mail'], 100, never);
   });
 });

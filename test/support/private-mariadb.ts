@@ -15,6 +15,7 @@ export function hasMariadbPrograms(): boolean {
 
 /** A MariaDB whose user `root` needs no password; `options` go to the server. It is not started. */
 export async function newPrivateMariadb(options: readonly string[] = []): Promise<PrivateServer> {
+  if (!hasMariadbPrograms()) throw new Error(`This test needs ${SERVER} and ${INSTALL}. Install MariaDB.`);
   const folder = temporaryFolder();
   chmodSync(folder.path, 0o777);
   const files = join(folder.path, 'data');

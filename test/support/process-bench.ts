@@ -1,8 +1,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 import type { Queue } from '../../lib/queue/index.js';
+import type { SqlConnectionOptions } from '../../lib/sql.js';
 import type { LedgerLine } from './apps/ledger.js';
-import { openSqliteQueue, temporaryFolder } from './sqlite-queue.js';
+import { gateOf } from './sql-files.js';
+import { openSqlQueue, temporaryFolder } from './sqlite-queue.js';
 import { waitFor } from './eventually.js';
 import { readLedger, WorkerProcess } from './worker-process.js';
 
@@ -11,21 +14,37 @@ export interface StartWorkerOptions {
   readonly args?: readonly string[];
   /** The file that lets this worker's jobs of kind "hold" go on. */
   readonly holdFile?: string;
-  readonly preload?: readonly string[];
   /** Variables of this fixture's own. */
   readonly env?: Readonly<Record<string, string>>;
 }
 
-/** A SQLite file, a queue over it in the test's own process, and workers in processes of theirs. */
+/** A SQL database, a queue over it in the test's own process, and workers in processes of theirs. */
 export class ProcessBench {
   readonly #folder = temporaryFolder();
   readonly workers: WorkerProcess[] = [];
   readonly databaseFile = join(this.#folder.path, 'queue.sqlite');
+  readonly connection: SqlConnectionOptions;
   #open: { readonly queue: Queue; close(): Promise<void> } | null = null;
 
+  /** The database defaults to the SQLite file `databaseFile`. */
+  constructor(connection?: SqlConnectionOptions) {
+    this.connection = connection ?? { driver: 'sqlite', file: this.databaseFile };
+  }
+
   async open(leaseSeconds: number): Promise<Queue> {
-    this.#open = await openSqliteQueue(this.databaseFile, leaseSeconds);
+    this.#open = await openSqlQueue(this.connection, leaseSeconds);
     return this.#open.queue;
+  }
+
+  /** Runs a statement, and returns the number of rows that it changed. */
+  execute(statement: string): Promise<number> {
+    const backend = this.#open?.queue.connection.backend as SqlBackend;
+    return gateOf(backend).session((session) => session.run(statement));
+  }
+
+  /** Ends the lease of every reserved job now, so that a test needs no short lease. */
+  async expireLeases(): Promise<void> {
+    await this.execute('update kinetis_queue_jobs set due_at = 0 where state = 2');
   }
 
   async close(): Promise<void> {
@@ -36,17 +55,16 @@ export class ProcessBench {
 
   /** Starts a compiled application of test/support/apps. */
   startWorker(app: string, options: StartWorkerOptions): WorkerProcess {
-    const { leaseSeconds, args = [], holdFile = 'hold', preload = [], env = {} } = options;
+    const { leaseSeconds, args = [], holdFile = 'hold', env = {} } = options;
     const worker = new WorkerProcess(app, {
       env: {
-        DATABASE_FILE: this.databaseFile,
+        DATABASE_CONNECTION: JSON.stringify(this.connection),
         LEDGER_FILE: join(this.#folder.path, 'ledger'),
         HOLD_FILE: join(this.#folder.path, holdFile),
         LEASE_SECONDS: String(leaseSeconds),
         ...env,
       },
       args: ['--poll-timeout=1', ...args],
-      preload,
     });
     this.workers.push(worker);
     return worker;

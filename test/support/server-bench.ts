@@ -3,13 +3,7 @@ import type { SqlServerConnectionOptions } from '../../lib/sql.js';
 import type { RedisConnection, SqsConnection } from './apps/fixture-environment.js';
 import { LedgerReader } from './ledger-reader.js';
 import { temporaryFolder } from './sqlite-queue.js';
-import { WorkerProcess } from './worker-process.js';
-
-/** A line that a worker logged. */
-export interface LoggedLine {
-  readonly level: string;
-  readonly message: { readonly event?: string; readonly [field: string]: unknown };
-}
+import { type LoggedLine, WorkerProcess } from './worker-process.js';
 
 /** Workers in processes of their own over a server, and the ledger that they write. */
 export class ServerBench {
@@ -44,9 +38,7 @@ export class ServerBench {
 
   /** What the workers logged at these levels. */
   logged(...levels: readonly string[]): readonly LoggedLine[] {
-    return this.workers
-      .flatMap(({ output }) => loggedIn(output))
-      .filter(({ level }) => levels.includes(level));
+    return this.workers.flatMap((worker) => worker.logged()).filter(({ level }) => levels.includes(level));
   }
 
   /** What the workers printed that is no log line. */
@@ -60,9 +52,4 @@ export class ServerBench {
     await Promise.all(this.workers.map((worker) => worker.kill()));
     this.#folder.remove();
   }
-}
-
-function loggedIn(output: string): LoggedLine[] {
-  const lines = output.split('\n').slice(0, -1);
-  return lines.filter((line) => line.startsWith('{')).map((line) => JSON.parse(line) as LoggedLine);
 }

@@ -1,13 +1,20 @@
 import type { QueueBackend } from '../../lib/contract/index.js';
 import { ConnectionDirectory, Queue, QueueConnection } from '../../lib/queue/index.js';
 import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../lib/sql.js';
-import { connectionTo, newDatabase, type ServerDriver } from './sql-servers.js';
+import { ProcessBench } from './process-bench.js';
+import { connectionTo, driverNamed, newDatabase, type ServerDriver } from './sql-servers.js';
 
 /** A database of its own with the queue's tables, dropped when the test ends. */
 export async function newQueueDatabase(driver: ServerDriver): Promise<SqlServerConnectionOptions> {
   const connection = connectionTo(driver, await newDatabase(driver));
   await migrateSqlQueue(connection);
   return connection;
+}
+
+/** Worker processes over a new PostgreSQL database. */
+export async function newPostgresBench(): Promise<ProcessBench> {
+  const driver = driverNamed('postgresql');
+  return new ProcessBench(connectionTo(driver, await newDatabase(driver)));
 }
 
 /** A queue over a backend, as an application would inject it, without the application. */

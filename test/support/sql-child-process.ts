@@ -14,9 +14,8 @@ export interface SqlChild {
 
 /** Starts another process on a database; it is killed when the test ends, if it is still there. */
 export function startSqlChild(connection: SqlConnectionOptions): SqlChild {
-  const loader = new URL('./typescript-loader.mjs', import.meta.url).href;
-  const script = fileURLToPath(new URL('./sql-child.ts', import.meta.url));
-  const child = spawn(process.execPath, ['--import', loader, script, JSON.stringify(connection)], {
+  const script = fileURLToPath(new URL('../../build/apps/sql-child.js', import.meta.url));
+  const child = spawn(process.execPath, [script, JSON.stringify(connection)], {
     stdio: ['pipe', 'pipe', 'inherit'],
   });
   onTestFinished(() => void child.kill('SIGKILL'));

@@ -2,7 +2,7 @@ import { MikroORM, BetterSqliteDriver } from '@mikro-orm/better-sqlite';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { onTestFinished } from 'vitest';
+import { onTestFinished, vi } from 'vitest';
 import type { BackendContext, JobHeader, NewJob, QueueBackend } from '../../lib/contract/index.js';
 import { newHeader } from '../../lib/contract/index.js';
 import { migrateSqlQueue, sql, type SqlOptions } from '../../lib/sql.js';
@@ -65,6 +65,12 @@ export async function migrated(
   const orm = await openOrm(file);
   await migrateSqlQueue(orm);
   return { file, orm, backend: await openBackend({ orm, ...options }) };
+}
+
+/** Until the test ends, a `setTimeout()` fires only when the test advances the fake timers. */
+export function stopTimers(): void {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'], shouldClearNativeTimers: true });
+  onTestFinished(() => void vi.useRealTimers());
 }
 
 let counter = 0;

@@ -3,7 +3,7 @@ import { MikroORM as MariaDbOrm } from '@mikro-orm/mariadb';
 import { MikroORM as MySqlOrm } from '@mikro-orm/mysql';
 import { type AbstractSqlDriver, MikroORM as PostgreSqlOrm } from '@mikro-orm/postgresql';
 import { randomUUID } from 'node:crypto';
-import { onTestFinished } from 'vitest';
+import { describe, onTestFinished } from 'vitest';
 import type { SqlServerConnectionOptions } from '../../lib/sql.js';
 import { isTested } from './servers.js';
 
@@ -100,9 +100,25 @@ export function testedDrivers(): readonly ServerDriver[] {
   return [...drivers, mysqlServer].filter(({ server }) => isTested(server));
 }
 
-/** One driver for each server, whether it is there or not. */
-export function driverOfEachServer(): readonly ServerDriver[] {
-  return [driverNamed('postgresql'), driverNamed('mariadb'), mysqlServer];
+type Suite = (driver: ServerDriver) => void;
+
+function describeFor(some: readonly ServerDriver[], title: string, suite: Suite): void {
+  for (const driver of some) {
+    const where = `${driver.server}, ${driver.name} driver`;
+    describe.runIf(isTested(driver.server))(`${title} (${where})`, () => {
+      suite(driver);
+    });
+  }
+}
+
+/** Describes a suite once for PostgreSQL, MariaDB and MySQL. It is skipped where the server is not part of the run. */
+export function describeOnEachServer(title: string, suite: Suite): void {
+  describeFor([driverNamed('postgresql'), driverNamed('mariadb'), mysqlServer], title, suite);
+}
+
+/** The same, plus MariaDB through the MySQL driver. Use it where the driver matters: connections, errors, the wire. */
+export function describeWithEachDriver(title: string, suite: Suite): void {
+  describeFor([...drivers, mysqlServer], title, suite);
 }
 
 /** That driver, whether its server is there or not. */

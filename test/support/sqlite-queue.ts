@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ConnectionDirectory, Queue, QueueConnection } from '../../lib/queue/index.js';
-import { migrateSqlQueue, sql } from '../../lib/sql.js';
+import { migrateSqlQueue, sql, type SqlConnectionOptions } from '../../lib/sql.js';
 import { bareContext } from './bare-context.js';
 
 export function temporaryFolder(): { readonly path: string; remove(): void } {
@@ -10,12 +10,11 @@ export function temporaryFolder(): { readonly path: string; remove(): void } {
   return { path, remove: () => rmSync(path, { recursive: true, force: true }) };
 }
 
-/** A queue over a SQLite file, as an application would inject it, without the application. */
-export async function openSqliteQueue(
-  file: string,
+/** A queue over a migrated database, as an application would inject it, without the application. */
+export async function openSqlQueue(
+  connectionOptions: SqlConnectionOptions,
   leaseSeconds: number,
 ): Promise<{ queue: Queue; close(): Promise<void> }> {
-  const connectionOptions = { driver: 'sqlite', file } as const;
   await migrateSqlQueue(connectionOptions);
   const backend = await sql({ connection: connectionOptions, leaseSeconds })(bareContext());
   const directory = new ConnectionDirectory();

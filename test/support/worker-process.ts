@@ -9,8 +9,12 @@ const APPS = join(process.cwd(), 'build/apps');
 export interface WorkerProcessOptions {
   readonly env: Readonly<Record<string, string>>;
   readonly args?: readonly string[];
-  /** Compiled modules to load before the worker, by name. */
-  readonly preload?: readonly string[];
+}
+
+/** A line that a worker logged. */
+export interface LoggedLine {
+  readonly level: string;
+  readonly message: { readonly event?: string; readonly [field: string]: unknown };
 }
 
 /** A worker in a process of its own, with what it printed. */
@@ -20,8 +24,7 @@ export class WorkerProcess {
   readonly #exited: Promise<number | null>;
 
   constructor(app: string, options: WorkerProcessOptions) {
-    const preloads = (options.preload ?? []).flatMap((name) => ['--import', join(APPS, `${name}.js`)]);
-    this.child = spawn(process.execPath, [...preloads, join(APPS, `${app}.js`), ...(options.args ?? [])], {
+    this.child = spawn(process.execPath, [join(APPS, `${app}.js`), ...(options.args ?? [])], {
       env: { ...process.env, ...options.env },
       stdio: ['ignore', 'pipe', 'pipe'],
     });
@@ -33,6 +36,16 @@ export class WorkerProcess {
 
   get pid(): number {
     return this.child.pid as number;
+  }
+
+  /** The complete log lines so far. */
+  logged(): readonly LoggedLine[] {
+    const lines = this.output.split('\n').slice(0, -1);
+    return lines.filter((line) => line.startsWith('{')).map((line) => JSON.parse(line) as LoggedLine);
+  }
+
+  hasLogged(event: string): boolean {
+    return this.logged().some(({ message }) => message.event === event);
   }
 
   signal(signal: NodeJS.Signals): void {

@@ -1,7 +1,7 @@
 // A process of its own over a database, whose connection is its argument as JSON. It is told what to do line by line on
 // standard input and answers each line with one line of JSON.
 import { createInterface } from 'node:readline';
-import { migrateSqlQueue, sql, type SqlConnectionOptions } from '../../lib/sql.js';
+import { migrateSqlQueue, sql, type SqlConnectionOptions } from '@kinetis/nestjs-queue/sql';
 
 const [, , given = ''] = process.argv;
 const connection = JSON.parse(given) as SqlConnectionOptions;
