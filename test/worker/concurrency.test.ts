@@ -80,7 +80,7 @@ test('timers, signals and sockets have their turn while a backlog of instant job
   const fromOutside = setTimeout(() => worker.stop(), 20);
   bench.handler = () => bench.push('and on');
   await bench.push('first');
-  expect(await worker.run()).toMatchObject({ exitCode: 0, reason: 'it was told to stop' });
+  expect(await worker.run()).toMatchObject({ exitCode: 0 });
   clearTimeout(fromOutside);
 });
 

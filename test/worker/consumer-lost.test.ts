@@ -8,7 +8,10 @@ import {
 import { JobSettlementLost, JobStarted, JobSucceeded } from '../../lib/events/index.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { SendingBackend } from '../support/sending-backend.js';
+import { useVirtualTime } from '../support/virtual-time.js';
 import { WorkerBench } from '../support/worker-bench.js';
+
+useVirtualTime();
 
 const EVENTS = [JobStarted, JobSucceeded, JobSettlementLost];
 const down = new ConnectionFailed('refused by 10.0.0.1');
@@ -104,7 +107,7 @@ test('a consumer that its server cancels leaves its deliveries: they are settled
   expect(bench.begun).toEqual(['a', 'b']);
   expect(backend.applied).toEqual(['ack', 'ack']);
   expect(bench.logged('worker.connection-lost')).toMatchObject([
-    { reason: expect.stringContaining('refuses') },
+    { error: expect.stringContaining('the queue was deleted') },
   ]);
 });
 

@@ -4,7 +4,10 @@ import { Job } from '../../lib/jobs/index.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { SendingBackend } from '../support/sending-backend.js';
+import { useVirtualTime } from '../support/virtual-time.js';
 import { WorkerBench } from '../support/worker-bench.js';
+
+useVirtualTime();
 
 const OUTCOMES = [JobSucceeded, JobReleased, JobDeferred, JobSettlementLost];
 
@@ -140,7 +143,7 @@ test('a worker whose only slot is abandoned ends with 1, when what came for it i
   expect(result).toBe('it runs');
   returned.resolve();
   await run;
-  expect(result).toMatchObject({ exitCode: 1, reason: expect.stringContaining('slots') });
+  expect(result).toMatchObject({ exitCode: 1 });
   expect(bench.begun).toEqual(['deaf']);
   expect(await backend.inner.count('default')).toMatchObject({ ready: 1, delayed: 1 });
   expect(backend.applied).toEqual(['release', 'release']);

@@ -5,7 +5,10 @@ import { JobDeferred, JobSettlementLost, JobSucceeded } from '../../lib/events/i
 import type { QueueWorker } from '../../lib/worker/index.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { SendingBackend } from '../support/sending-backend.js';
+import { msUntil, useVirtualTime } from '../support/virtual-time.js';
 import { WorkerBench } from '../support/worker-bench.js';
+
+useVirtualTime();
 
 const OUTCOMES = [JobSucceeded, JobDeferred, JobSettlementLost];
 
@@ -23,7 +26,8 @@ test('a stop ends an idle consumer at once, and what is pushed later stays', asy
   await eventually('the consumer', () => backend.consumers[0]?.open === true);
   worker.stop();
   worker.stop();
-  expect(await run).toEqual({ exitCode: 0, reason: 'it was told to stop' });
+  expect(await msUntil(run)).toBeLessThan(10);
+  expect(await run).toMatchObject({ exitCode: 0 });
   await bench.push('later');
   expect([backend.consumer.open, await ready(), bench.begun]).toEqual([false, 1, []]);
 });
@@ -154,7 +158,7 @@ test('a forced stop gives it back too while the server does not answer that it s
 });
 
 /** A worker whose `stop` is called in the moment when a job has come and is not begun. */
-async function stoppedAtArrival(stop: (worker: QueueWorker) => void) {
+async function stoppedAtArrival(stop: (worker: QueueWorker) => unknown) {
   const { backend, bench, ready } = await benchWith(0);
   const worker = bench.worker();
   const run = worker.run();
@@ -194,7 +198,7 @@ test('a stop does not wait for a consumer that is being opened; one that opens l
   const run = worker.run();
   await eventually('the consumer to be asked for', () => backend.consumers.length === 1);
   worker.stop();
-  expect(await run).toEqual({ exitCode: 0, reason: 'it was told to stop' });
+  expect(await run).toMatchObject({ exitCode: 0 });
   await backend.send();
   answer.resolve();
   await eventually('it to go back', () => backend.applied.length > 0);

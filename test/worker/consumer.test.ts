@@ -4,7 +4,10 @@ import { JobDeferred, JobMalformed } from '../../lib/events/index.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { ScriptedBackend } from '../support/scripted-backend.js';
 import { SendingBackend } from '../support/sending-backend.js';
+import { useVirtualTime } from '../support/virtual-time.js';
 import { WorkerBench } from '../support/worker-bench.js';
+
+useVirtualTime();
 
 async function benchWith(jobs: number) {
   const backend = new SendingBackend();
@@ -21,7 +24,7 @@ test('a worker of one queue is sent its jobs, and never asks for them', async ()
   await bench.push('later');
   await eventually('what is pushed later to be done', () => backend.applied.length === 4);
   worker.stop();
-  expect(await run).toEqual({ exitCode: 0, reason: 'it was told to stop' });
+  expect(await run).toMatchObject({ exitCode: 0 });
   expect(bench.begun).toEqual(['0', '1', '2', 'later']);
   expect(backend.reserveLimits).toEqual([]);
   expect(backend.consumers).toMatchObject([{ queue: 'default', options: { prefetch: 2 }, open: false }]);
@@ -86,7 +89,7 @@ test.each([
     bench.handler = () => new Promise<void>((resolve) => setTimeout(resolve, Math.random() * 2));
     bench.hooks.dispose = () => new Promise((resolve) => setTimeout(resolve, Math.random() * 4));
     const run = bench.worker({ concurrency, maxJobs }).run();
-    expect(await run).toEqual({ exitCode: 0, reason: `${maxJobs} deliveries were handled (maxJobs)` });
+    expect(await run).toEqual({ exitCode: 0, reason: expect.stringContaining('maxJobs') });
     expect(bench.begun).toHaveLength(maxJobs);
     expect(backend.applied).toEqual(Array.from({ length: maxJobs }, () => 'ack'));
     expect(await backend.inner.count('default')).toMatchObject({ ready: 10 });

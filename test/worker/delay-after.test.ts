@@ -70,6 +70,6 @@ test('a delay beyond what the backend keeps is cut to it, with a warning; an end
   for (const endless of [Infinity, 1e300]) {
     const { delaySeconds, warning } = checkedDelay(endless, Infinity, 'x');
     expect(new Date(Date.now() + delaySeconds * 1_000).getTime()).not.toBeNaN();
-    expect(warning).toContain('cut to');
+    expect(warning).toContain(String(delaySeconds));
   }
 });

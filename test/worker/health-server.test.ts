@@ -17,7 +17,8 @@ async function serve(worker: { readonly status: WorkerStatus }, leaseSeconds = 9
 }
 
 async function statusOf(url: string): Promise<number> {
-  const response = await fetch(url);
+  // A connection that is kept open could time out between two requests.
+  const response = await fetch(url, { headers: { connection: 'close' } });
   await response.json();
   return response.status;
 }
@@ -100,10 +101,10 @@ test('a port that is taken rejects, and closing ends kept connections and can be
   const first = new WorkerHealthServer(new WorkerBench().worker(), { port: 0, leaseSeconds: 90 });
   const port = await first.listen();
   const second = new WorkerHealthServer(new WorkerBench().worker(), { port, leaseSeconds: 90 });
-  await expect(second.listen()).rejects.toThrow(/EADDRINUSE/);
+  await expect(second.listen()).rejects.toMatchObject({ code: 'EADDRINUSE' });
   await second.close();
   await fetch(`http://127.0.0.1:${port}/live`, { headers: { connection: 'keep-alive' } });
   await first.close();
   await first.close();
-  await expect(fetch(`http://127.0.0.1:${port}/live`)).rejects.toThrow();
+  await expect(fetch(`http://127.0.0.1:${port}/live`)).rejects.toThrow(TypeError);
 });

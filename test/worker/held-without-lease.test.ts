@@ -3,7 +3,10 @@ import { DecodingDefectException } from '../../lib/contract/index.js';
 import type { OpenedStore } from '../../lib/testing.js';
 import { rabbitmqHarness } from '../support/crippled/crippled-harness.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
 import { LabelledJob, WorkerBench } from '../support/worker-bench.js';
+
+useVirtualTime();
 
 /** A store where nothing but its channel ends a delivery, and that stores follow-ups before the ack. */
 async function open(): Promise<{ store: OpenedStore; bench: WorkerBench<OpenedStore['backend']> }> {

@@ -18,6 +18,7 @@ beforeEach(() => {
 });
 
 afterEach(() => {
+  vi.restoreAllMocks();
   vi.useRealTimers();
 });
 
@@ -292,5 +293,4 @@ test('a job that blocks the event loop for more than a third of a lease is named
   expect(bench.logged('job.loop-blocked')).toMatchObject([
     { level: 'warn', job: 'LabelledJob', attempts: 1 },
   ]);
-  vi.restoreAllMocks();
 });

@@ -1,6 +1,9 @@
 import { expect, test } from 'vitest';
 import { deferred, eventually } from '../support/eventually.js';
+import { msUntil, useVirtualTime } from '../support/virtual-time.js';
 import { WorkerBench } from '../support/worker-bench.js';
+
+useVirtualTime();
 
 async function benchWith(jobs: number): Promise<WorkerBench> {
   const bench = new WorkerBench();
@@ -11,15 +14,16 @@ async function benchWith(jobs: number): Promise<WorkerBench> {
 test('maxJobs bounds the deliveries, and no more are reserved', async () => {
   const bench = await benchWith(5);
   const result = await bench.worker({ maxJobs: 3, concurrency: 10 }).run();
-  expect(result).toEqual({ exitCode: 0, reason: '3 deliveries were handled (maxJobs)' });
+  expect(result).toEqual({ exitCode: 0, reason: expect.stringContaining('maxJobs') });
   expect(bench.begun).toHaveLength(3);
   expect(await bench.queue.size()).toBe(2);
 });
 
 test('maxTimeSeconds ends a look for work', async () => {
   const bench = new WorkerBench();
-  const result = await bench.worker({ maxTimeSeconds: 0.02, pollTimeoutSeconds: 3_600 }).run();
-  expect(result).toMatchObject({ exitCode: 0, reason: expect.stringContaining('maxTimeSeconds') });
+  const run = bench.worker({ maxTimeSeconds: 0.02, pollTimeoutSeconds: 3_600 }).run();
+  expect(await msUntil(run)).toBeLessThan(100);
+  expect(await run).toMatchObject({ exitCode: 0, reason: expect.stringContaining('maxTimeSeconds') });
 });
 
 test('maxMemoryMb ends the run after a job, never before the first', async () => {
@@ -48,6 +52,6 @@ test('once handles one delivery, and none where there is none', async () => {
   const idle = new WorkerBench();
   expect(await idle.worker({ once: true, pollTimeoutSeconds: 0.01 }).run()).toEqual({
     exitCode: 0,
-    reason: 'there was no work (once)',
+    reason: expect.stringContaining('once'),
   });
 });

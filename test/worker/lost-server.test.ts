@@ -6,7 +6,10 @@ import {
   ServerRefused,
 } from '../../lib/contract/index.js';
 import { eventually } from '../support/eventually.js';
+import { msUntil, useVirtualTime } from '../support/virtual-time.js';
 import { WorkerBench } from '../support/worker-bench.js';
+
+useVirtualTime();
 
 const down = new ConnectionFailed('refused by 10.0.0.1');
 
@@ -56,6 +59,7 @@ test('a stop ends the pause between two tries at once', async () => {
   const run = worker.run();
   await eventually('the outage', () => bench.logged('worker.connection-lost').length === 1);
   worker.stop();
+  expect(await msUntil(run)).toBeLessThan(10);
   expect(await run).toMatchObject({ exitCode: 0 });
 });
 
@@ -96,6 +100,7 @@ test('failures that do not follow one another are not added up', async () => {
   };
   expect(await worker.run()).toMatchObject({ exitCode: 0 });
   expect(bench.begun).toEqual(['a', 'b']);
+  expect(bench.logged('worker.connection-lost')).toHaveLength(2);
 });
 
 test('an older schema ends with 64, and what is no trouble of the server with 70', async () => {

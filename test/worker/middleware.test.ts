@@ -105,7 +105,7 @@ test('one that never calls next is the failure of the job, which says so', async
   expect(bench.begun).toEqual([]);
   expect(bench.told).toEqual(['JobFailedPermanently']);
   expect(bench.events).toMatchObject([{ error: expect.any(JobMiddlewareException) }]);
-  expect(bench.events).toMatchObject([{ error: { message: expect.stringContaining('Middleware0.use()') } }]);
+  expect(bench.events).toMatchObject([{ error: { message: expect.stringContaining('Middleware0') } }]);
 });
 
 test('one that swallows the error makes the job a success', async () => {

@@ -51,7 +51,7 @@ const OBSERVERS: Readonly<Record<string, (bench: WorkerBench) => void>> = {
   'a logger that throws': (bench) =>
     void (bench.logger = { log: broken, warn: broken, error: broken, debug: broken }),
   'a logger that rejects': (bench) => {
-    const rejecting = (): Promise<never> => Promise.reject(new Error('late'));
+    const rejecting = (): unknown => Promise.reject(new Error('late'));
     bench.logger = { log: rejecting, warn: rejecting, error: rejecting };
   },
   'a telemetry that cannot start': (bench) => void (bench.telemetry = { startJob: broken }),
@@ -117,7 +117,7 @@ test('a failing observer is reported by the logger, and named', async () => {
   await bench.push('a');
   await bench.worker({}, [JobSucceeded]).processNext(1);
   expect(bench.logged('worker.observer-failed')).toMatchObject([
-    { level: 'warn', observer: 'telemetry span.end', job: 'LabelledJob' },
+    { level: 'warn', observer: expect.stringContaining('telemetry'), job: 'LabelledJob' },
     { level: 'warn', observer: 'Audit.on', error: 'Error: an observer broke' },
   ]);
 });

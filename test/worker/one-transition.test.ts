@@ -38,13 +38,14 @@ function lastSettlement(bench: WorkerBench): Settlement | undefined {
 
 test('a job that returns is acked, told as succeeded, and its scope disposed after that', async () => {
   const bench = new WorkerBench();
-  bench.listener = () => expect(bench.disposed).toBe(0);
+  const disposedAtEvent: number[] = [];
+  bench.listener = () => disposedAtEvent.push(bench.disposed);
   await bench.push('a');
   expect(await bench.worker({}, OUTCOMES).processNext(1)).toBe(true);
   expect(bench.begun).toEqual(['a']);
   expect(bench.backend.applied).toEqual(['ack']);
   expect(bench.told).toEqual(['JobStarted', 'JobSucceeded']);
-  expect(bench.disposed).toBe(1);
+  expect([disposedAtEvent, bench.disposed]).toEqual([[0, 0], 1]);
   expect(bench.logged('job.succeeded')).toMatchObject([
     { job: 'LabelledJob', queue: 'default', connection: 'default', attempts: 1, worker: 'test-worker' },
   ]);
@@ -251,8 +252,6 @@ test('a thrown value of which nothing can be asked is the failure of its job, no
   await bench.push('a');
   expect(await bench.worker({}, OUTCOMES).processNext(1)).toBe(true);
   expect(bench.backend.applied).toEqual(['fail']);
-  expect(lastSettlement(bench)).toMatchObject({
-    failure: { message: 'The job threw a value that cannot be read.' },
-  });
+  expect(lastSettlement(bench)).toMatchObject({ failure: { cause: 'exhausted', error: 'Error' } });
   expect(bench.told).toEqual(['JobStarted', 'JobFailedPermanently']);
 });

@@ -13,7 +13,10 @@ import {
   JobSucceeded,
 } from '../../lib/events/index.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
 import { WorkerBench } from '../support/worker-bench.js';
+
+useVirtualTime();
 
 const OUTCOMES = [JobSucceeded, JobReleased, JobFailedPermanently, JobSettlementLost, JobSettlementUnknown];
 const REFUSED = 'refused' as const;

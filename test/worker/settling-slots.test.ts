@@ -1,7 +1,10 @@
 import { expect, test } from 'vitest';
 import { ConnectionFailed, FailJobException } from '../../lib/contract/index.js';
 import { deferred, eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
 import { WorkerBench } from '../support/worker-bench.js';
+
+useVirtualTime();
 
 /** A worker with one slot, whose first settlement is not answered before the gate opens. */
 async function benchWith(settlesBeforeReserve: boolean, queues = ['default']) {

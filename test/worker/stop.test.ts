@@ -3,7 +3,11 @@ import { expect, test } from 'vitest';
 import { FailJobException } from '../../lib/contract/index.js';
 import { JobDeferred, JobFailedPermanently, JobReleased, JobSucceeded } from '../../lib/events/index.js';
 import { deferred, eventually } from '../support/eventually.js';
+import { mentions } from '../support/mentions.js';
+import { msUntil, useVirtualTime } from '../support/virtual-time.js';
 import { WorkerBench } from '../support/worker-bench.js';
+
+useVirtualTime();
 
 const OUTCOMES = [JobSucceeded, JobReleased, JobFailedPermanently, JobDeferred];
 
@@ -14,7 +18,8 @@ test('a stop ends the wait for work at once', async () => {
   await eventually('the worker to look for work', () => bench.backend.reserveLimits.length > 0);
   worker.stop();
   worker.stop();
-  expect(await run).toEqual({ exitCode: 0, reason: 'it was told to stop' });
+  expect(await msUntil(run)).toBeLessThan(10);
+  expect(await run).toMatchObject({ exitCode: 0 });
 });
 
 test('a stop lets what runs finish and settle, and takes nothing new', async () => {
@@ -102,10 +107,8 @@ test('a forced stop aborts the signal, gives the job back with its attempt unspe
   const run = worker.run();
   await eventually('a to run', () => bench.begun.length === 1);
   await worker.forceStop();
-  expect(await run).toEqual({
-    exitCode: 1,
-    reason: 'it was forced to stop; 1 of its handlers did not end when its signal told it to',
-  });
+  // The reason counts the handlers that ignored their signal.
+  expect(await run).toEqual({ exitCode: 1, reason: expect.stringMatching(mentions(1)) });
   expect(signal?.aborted).toBe(true);
   expect(bench.backend.settlements).toMatchObject([
     { operation: 'release', settlement: { changes: {}, delaySeconds: 0 }, answer: 'applied' },
@@ -164,6 +167,7 @@ test('a stop is forced when running jobs take longer than the shutdown timeout',
   const run = worker.run();
   await eventually('a to run', () => bench.begun.length === 1);
   worker.stop();
+  expect(await msUntil(run)).toBeLessThan(2_000);
   expect(await run).toMatchObject({ exitCode: 1 });
   expect(bench.backend.applied).toEqual(['release']);
 });

@@ -1,0 +1,37 @@
+import { setImmediate as nextIteration } from 'node:timers/promises';
+import { beforeEach, vi } from 'vitest';
+
+/**
+ * Gives each test of the file a fake clock that advances by one millisecond per event loop iteration. Timeouts then fire
+ * in the same order on any machine, and a wait of a second costs almost nothing. Do not use it in a test that waits for
+ * I/O, because the clock runs ahead in the meantime.
+ */
+export function useVirtualTime(): void {
+  beforeEach(() => {
+    vi.useFakeTimers({
+      toFake: ['setTimeout', 'clearTimeout', 'Date', 'performance'],
+      shouldClearNativeTimers: true,
+    });
+    const finished = new AbortController();
+    const clock = runClock(finished.signal);
+    return async () => {
+      finished.abort();
+      await clock;
+      vi.useRealTimers();
+    };
+  });
+}
+
+async function runClock(finished: AbortSignal): Promise<void> {
+  while (!finished.aborted) {
+    await nextIteration();
+    await vi.advanceTimersByTimeAsync(1);
+  }
+}
+
+/** Returns the milliseconds until the promise resolves. Only virtual time makes an upper bound on them reliable. */
+export async function msUntil(promise: Promise<unknown>): Promise<number> {
+  const start = performance.now();
+  await promise;
+  return performance.now() - start;
+}
