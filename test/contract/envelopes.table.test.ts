@@ -197,6 +197,6 @@ function expectMalformed(decoded: ReturnType<typeof decode>, place: string): voi
   expect(decoded.kind).toBe('malformed');
   if (decoded.kind !== 'malformed') return;
   expect(decoded.error).toBeInstanceOf(MalformedQueuedJobDataException);
-  expect(decoded.error.message).toContain(`Expected ${place} to be`);
+  expect(decoded.error.message.match(/\b(body|header)(\.\w+|\[\d+\])*/g)).toContain(place);
   expect(decoded.error.message).not.toContain('SECRET');
 }

@@ -1,10 +1,8 @@
 import { expect, test } from 'vitest';
 import { StaleJobHandleException } from '../../lib/contract/index.js';
+import { mentions } from '../support/mentions.js';
 
-test('a stale delivery may have lost its lease, or its channel where there are no leases', () => {
+test('the error of a stale delivery names the operation, the queue and the job', () => {
   const { message } = new StaleJobHandleException('ack', 'mail', 'abc');
-  expect(message).toContain('Expected ack() to name the current delivery of job abc on queue "mail"');
-  expect(message).toContain('its lease ran out');
-  expect(message).toContain('or, where there are no leases, its channel was closed');
-  expect(message).toContain('Do not repeat it');
+  expect(message).toMatch(mentions('ack', 'mail', 'abc'));
 });

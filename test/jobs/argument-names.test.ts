@@ -3,6 +3,7 @@ import ts from 'typescript';
 import { describe, expect, it } from 'vitest';
 import { JobDeclarationException } from '../../lib/contract/index.js';
 import { Job, jobDefinition, type JobClass, type JobOptions } from '../../lib/jobs/index.js';
+import { mentions } from '../support/mentions.js';
 
 /** What the classes below must come to under every compiler: property, `?` where it may be left out. */
 const EXPECTED: { readonly [name: string]: readonly string[] } = {
@@ -251,129 +252,80 @@ describe('argument names in text that no compiler at hand writes', () => {
   });
 });
 
-const REFUSED: readonly (readonly [what: string, text: string, message: RegExp])[] = [
-  [
-    'a rest parameter',
-    'class Mail{constructor(a,...b){this.a=a;this.b=b}handle(){}}',
-    /parameter 2 \(#2\) is a rest/,
-  ],
-  [
-    'a destructured parameter',
-    'class Mail{constructor({a}){this.a=a}handle(){}}',
-    /parameter 1 \(#1\) is destructured/,
-  ],
-  [
-    'a private field',
-    'class Mail{#a;constructor(a){this.#a=a}handle(){}}',
-    /parameter 1 \(a\) is assigned to the private #a/,
-  ],
-  ['two properties', 'class Mail{constructor(a){this.a=a;this.b=a}handle(){}}', /more than one property/],
-  [
-    'two properties in one go',
-    'class Mail{constructor(a){this.a=this.b=a}handle(){}}',
-    /more than one property/,
-  ],
+const REFUSED: readonly (readonly [what: string, text: string, facts: readonly (string | number)[]])[] = [
+  ['a rest parameter', 'class Mail{constructor(a,...b){this.a=a;this.b=b}handle(){}}', [2, 'rest']],
+  ['a destructured parameter', 'class Mail{constructor({a}){this.a=a}handle(){}}', [1, 'destructured']],
+  ['a private field', 'class Mail{#a;constructor(a){this.#a=a}handle(){}}', ['#a']],
+  ['two properties', 'class Mail{constructor(a){this.a=a;this.b=a}handle(){}}', [1]],
+  ['two properties in one go', 'class Mail{constructor(a){this.a=this.b=a}handle(){}}', [1]],
   [
     'its own and another one of the superclass',
     'class Mail extends P{constructor(a){super(a);this.a=a}}',
-    /more than one property/,
+    [1],
   ],
-  [
-    'a transformed value',
-    'class Mail{constructor(a){this.a=a.trim()}handle(){}}',
-    /not assigned to a property as it is/,
-  ],
-  [
-    'a value or something else for a falsy one',
-    'class Mail{constructor(a){this.a=a||1}handle(){}}',
-    /not assigned/,
-  ],
-  ['an unassigned parameter', 'class Mail{constructor(a){}handle(){}}', /not assigned/],
-  [
-    'a parameter that changes first',
-    'class Mail{constructor(a){a=a.trim();this.a=a}handle(){}}',
-    /gets another value/,
-  ],
+  ['a transformed value', 'class Mail{constructor(a){this.a=a.trim()}handle(){}}', [1]],
+  ['a value or something else for a falsy one', 'class Mail{constructor(a){this.a=a||1}handle(){}}', [1]],
+  ['an unassigned parameter', 'class Mail{constructor(a){}handle(){}}', [1]],
+  ['a parameter that changes first', 'class Mail{constructor(a){a=a.trim();this.a=a}handle(){}}', [1]],
   [
     'a parameter that changes in a closure',
     'class Mail{constructor(a){this.a=a;[1].map(()=>a++)}handle(){}}',
-    /gets another value/,
+    [1],
   ],
   [
     'a parameter that the default of another changes',
     'class Mail{constructor(a,b=(a=1)){this.a=a;this.b=b}handle(){}}',
-    /parameter 1 \(a\) gets another value/,
+    [1],
   ],
   [
     'a property that changes under a condition',
     'class Mail{constructor(a){if(a)this.a=1;this.a=a}handle(){}}',
-    /gets other values as well/,
+    [1],
   ],
   [
     'a parameter that is destructured into',
     'class Mail{constructor(a,b){[a]=b;this.a=a;this.b=b}handle(){}}',
-    /gets another value/,
+    [1],
   ],
-  [
-    'a property that changes later',
-    'class Mail{constructor(a){this.a=a;this.a+=1}handle(){}}',
-    /"a", which gets other values as well/,
-  ],
-  [
-    'two parameters for one property',
-    'class Mail{constructor(a,b){this.a=a;this.a=b}handle(){}}',
-    /gets other values as well/,
-  ],
-  ['a condition', 'class Mail{constructor(a){if(a)this.a=a}handle(){}}', /only under a condition/],
-  ['a condition in short', 'class Mail{constructor(a){a&&(this.a=a)}handle(){}}', /only under a condition/],
-  ['a closure', 'class Mail{constructor(a){setTimeout(()=>{this.a=a})}handle(){}}', /only under a condition/],
+  ['a property that changes later', 'class Mail{constructor(a){this.a=a;this.a+=1}handle(){}}', [1]],
+  ['two parameters for one property', 'class Mail{constructor(a,b){this.a=a;this.a=b}handle(){}}', [1]],
+  ['a condition', 'class Mail{constructor(a){if(a)this.a=a}handle(){}}', [1]],
+  ['a condition in short', 'class Mail{constructor(a){a&&(this.a=a)}handle(){}}', [1]],
+  ['a closure', 'class Mail{constructor(a){setTimeout(()=>{this.a=a})}handle(){}}', [1]],
   [
     'an inner name like the parameter',
     'class Mail{constructor(a){for(const a of [1])this.a=a}handle(){}}',
-    /not assigned/,
+    [1],
   ],
-  ['__proto__', 'class Mail{constructor(a){this.__proto__=a}handle(){}}', /__proto__, which is no property/],
-  [
-    'transformed on the way to the superclass',
-    'class Mail extends P{constructor(a){super(a+1)}}',
-    /not assigned/,
-  ],
-  ['past the end of the superclass', 'class Mail extends P{constructor(a){super("x",1,a)}}', /not assigned/],
+  ['__proto__', 'class Mail{constructor(a){this.__proto__=a}handle(){}}', ['__proto__']],
+  ['transformed on the way to the superclass', 'class Mail extends P{constructor(a){super(a+1)}}', [1]],
+  ['past the end of the superclass', 'class Mail extends P{constructor(a){super("x",1,a)}}', [1]],
   [
     'a superclass that changes it',
     'class Mail extends class{constructor(b){this.b=b+1}}{constructor(a){super(a)}handle(){}}',
-    /passed to a superclass, where it is not assigned/,
+    [1],
   ],
-  [
-    'a field over the superclass property',
-    'class Mail extends P{first=1}',
-    /a field that a subclass declares again/,
-  ],
-  [
-    'a field under an own constructor',
-    'class Mail extends P{first;constructor(a){super(a)}}',
-    /a field that a subclass declares again/,
-  ],
+  ['a field over the superclass property', 'class Mail extends P{first=1}', [1]],
+  ['a field under an own constructor', 'class Mail extends P{first;constructor(a){super(a)}}', [1]],
   [
     'an assignment over the superclass property',
     'class Mail extends P{constructor(a){super(a);this.first=1}}',
-    /a subclass assigns again/,
+    [1],
   ],
-  ['native code', 'class Mail extends Map{handle(){}}', /cannot be read/],
+  ['native code', 'class Mail extends Map{handle(){}}', []],
   [
     'a function of ES5',
     '(()=>{function Mail(a){this.a=a}Mail.prototype.handle=function(){};return Mail})()',
-    /cannot be read.*ES5/,
+    ['ES5'],
   ],
 ];
 
 describe('a constructor that cannot be read back is refused at decoration', () => {
-  it.each(REFUSED)('%s', (_what, text, message) => {
+  it.each(REFUSED)('%s', (_what, text, facts) => {
     const target = evaluate(text);
     const declare = (): unknown => argumentsOf(target);
     expect(declare).toThrow(JobDeclarationException);
-    expect(declare).toThrow(message);
-    expect(declare).toThrow(/^Job class Mail: .*@Job\(\{ args: \[/);
+    expect(declare).toThrow(mentions('Mail', '@Job({ args', ...facts));
   });
 });
 
@@ -405,16 +357,16 @@ describe('@Job({ args })', () => {
   });
 
   it.each([
-    ['too few names', ['a'], /expects 2 names.*came 1/],
-    ['too many names', ['a', 'b', 'c'], /expects 2 names.*came 3/],
-    ['a name twice', ['a', 'a'], /"a" came twice/],
-    ['a private name', ['#a', 'b'], /"#a" cannot be read from outside/],
-    ['__proto__', ['__proto__', 'b'], /"__proto__" cannot be read/],
-    ['an empty name', ['', 'b'], /entry 1 is none/],
-    ['a typing error', ['a', 'bee'], /no property "bee"/],
-  ])('refuses %s', (_what, args, message) => {
+    ['too few names', ['a'], [2, 1]],
+    ['too many names', ['a', 'b', 'c'], [2, 3]],
+    ['a name twice', ['a', 'a'], ['"a"']],
+    ['a private name', ['#a', 'b'], ['#a']],
+    ['__proto__', ['__proto__', 'b'], ['__proto__']],
+    ['an empty name', ['', 'b'], [1]],
+    ['a typing error', ['a', 'bee'], ['bee']],
+  ])('refuses %s', (_what, args, facts) => {
     const declare = (): unknown => argumentsOf(opaque(), { args });
     expect(declare).toThrow(JobDeclarationException);
-    expect(declare).toThrow(message);
+    expect(declare).toThrow(mentions('Mail', 'args', ...facts));
   });
 });

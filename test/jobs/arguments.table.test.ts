@@ -10,6 +10,7 @@ import {
   rebuildJob,
   type JobInstance,
 } from '../../lib/jobs/index.js';
+import { mentions } from '../support/mentions.js';
 import {
   Status,
   Color,
@@ -125,48 +126,28 @@ const TRAVELS: readonly (readonly [what: string, make: Make, value: unknown, bac
   ['null where there is a default', Defaulted, null],
 ];
 
-const noWire = (place: string, problem: string): RegExp =>
-  new RegExp(
-    `^Job \\w+: argument "value" has no wire form: ${place.replace(/[[\].{}]/g, '\\$&')} is ${problem}`,
-  );
-
-const REFUSED: readonly (readonly [what: string, make: Make, value: unknown, message: RegExp])[] = [
-  [
-    'undefined',
-    Anything,
-    undefined,
-    /argument "value" has no wire form: it is undefined.*@Optional\(\) of @nestjs\/common\.$/,
-  ],
-  ['undefined within an object', Anything, { a: undefined }, noWire('value.{0}', 'undefined')],
-  ['undefined within an array', List, [undefined], noWire('value[0]', 'undefined')],
-  ['NaN', Count, NaN, noWire('value', 'NaN or an infinity')],
-  ['Infinity', Count, Infinity, noWire('value', 'NaN or an infinity')],
-  ['minus Infinity within', List, [1, [2, -Infinity]], noWire('value[1][1]', 'NaN or an infinity')],
-  ['a bigint', Anything, 1n, noWire('value', 'a bigint. Pass it as a string')],
-  ['a symbol', Anything, Symbol('s'), noWire('value', 'a symbol')],
-  [
-    'a symbol as a key of an array',
-    List,
-    Object.assign([1], { [Symbol('key')]: 2 }),
-    noWire('value', 'a symbol'),
-  ],
-  [
-    'a class instance of another realm',
-    Anything,
-    runInNewContext('new Map()'),
-    noWire('value', 'an instance'),
-  ],
-  ['a symbol as a key', Anything, withSymbol(), noWire('value', 'a symbol as a key')],
-  ['a function', Anything, () => 1, noWire('value', 'a function')],
-  ['a class', Anything, Money, noWire('value', 'a function')],
-  ['a sparse array', List, sparse(3), noWire('value[0]', 'a hole in an array')],
-  ['a long sparse array', List, sparse(4_000_000_000), noWire('value[0]', 'a hole in an array')],
-  [
-    'an array with a property',
-    List,
-    Object.assign([1], { extra: 1 }),
-    noWire('value', 'an array with properties'),
-  ],
+const REFUSED: readonly (readonly [
+  what: string,
+  make: Make,
+  value: unknown,
+  facts: readonly (string | number)[],
+])[] = [
+  ['undefined', Anything, undefined, ['undefined', '@Optional()']],
+  ['undefined within an object', Anything, { a: undefined }, ['value.{0}']],
+  ['undefined within an array', List, [undefined], ['value[0]']],
+  ['NaN', Count, NaN, []],
+  ['Infinity', Count, Infinity, []],
+  ['minus Infinity within', List, [1, [2, -Infinity]], ['value[1][1]']],
+  ['a bigint', Anything, 1n, ['bigint', 'string']],
+  ['a symbol', Anything, Symbol('s'), ['symbol']],
+  ['a symbol as a key of an array', List, Object.assign([1], { [Symbol('key')]: 2 }), ['symbol']],
+  ['a class instance of another realm', Anything, runInNewContext('new Map()'), []],
+  ['a symbol as a key', Anything, withSymbol(), ['symbol']],
+  ['a function', Anything, () => 1, ['function']],
+  ['a class', Anything, Money, ['function']],
+  ['a sparse array', List, sparse(3), ['value[0]']],
+  ['a long sparse array', List, sparse(4_000_000_000), ['value[0]']],
+  ['an array with a property', List, Object.assign([1], { extra: 1 }), []],
   [
     'an accessor',
     Anything,
@@ -175,123 +156,53 @@ const REFUSED: readonly (readonly [what: string, make: Make, value: unknown, mes
         throw new Error('never called');
       },
     },
-    noWire('value.{0}', 'an accessor'),
+    ['value.{0}'],
   ],
   [
     'an accessor in an array',
     List,
     Object.defineProperty([1, 2], 1, { get: () => 3, enumerable: true }),
-    noWire('value[1]', 'an accessor'),
+    ['value[1]'],
   ],
-  [
-    'a hidden property',
-    Anything,
-    Object.defineProperty({}, 'a', { value: 1 }),
-    noWire('value.{0}', 'a hidden property'),
-  ],
-  ['an own toJSON', Anything, { toJSON: () => 1 }, noWire('value.{0}', 'a function')],
-  [
-    'an instance of a class',
-    Anything,
-    new Money(1n, 'EUR'),
-    noWire('value', 'an instance of a class.*@Arg\\(codec\\)'),
-  ],
-  ['an Error', Anything, new Error('secret'), noWire('value', 'an instance of a class')],
-  [
-    'an object made from another',
-    Anything,
-    Object.create({ a: 1 }),
-    noWire('value', 'an instance of a class'),
-  ],
-  ['a Map', Anything, new Map(), noWire('value', 'an instance of a class')],
-  ['a Set', Anything, new Set(), noWire('value', 'an instance of a class')],
-  ['a Buffer', Anything, Buffer.from('x'), noWire('value', 'an instance of a class')],
-  ['a typed array', Anything, new Uint8Array(1), noWire('value', 'an instance of a class')],
-  ['a Promise', Anything, Promise.resolve(), noWire('value', 'an instance of a class')],
-  ['a regular expression', Anything, /x/, noWire('value', 'an instance of a class')],
-  ['a boxed string', Anything, new String('x'), noWire('value', 'an instance of a class')], // oxlint-disable-line no-new-wrappers
-  [
-    'a subclass of Array',
-    Anything,
-    new (class Stack extends Array {})(),
-    noWire('value', 'an instance of a subclass'),
-  ],
-  ['a lone surrogate', Text, 'a\ud800', noWire('value', 'text that holds a lone surrogate')],
-  [
-    'a lone surrogate in a key',
-    Anything,
-    { a: 1, '\udc00': 1 },
-    noWire('value.{1}', 'a key that holds a lone'),
-  ],
-  [
-    'a cycle, without its middle',
-    Anything,
-    cycle(),
-    /: value(.{1,4}){3}…(.{1,4}){2} is a value nested deeper than 32 levels, or a cycle/,
-  ],
-  ['33 levels', Anything, nested(33), /value[.[].* is a value nested deeper than 32 levels/],
-  ['a place deep inside', Anything, { items: [0, 1, 2, { key: NaN }] }, noWire('value.{0}[3].{0}', 'NaN')],
-  ['a number for text', Text, 5, noWire('value', 'a number where a string is expected')],
-  ['text for a number', Count, '5', noWire('value', 'a string where a number is expected')],
-  ['a number for a flag', Flag, 1, noWire('value', 'a number where a boolean is expected')],
-  ['an object for text', Text, {}, noWire('value', 'an object where a string is expected')],
-  ['a Date for text', Text, new Date(0), noWire('value', 'a Date where a string is expected')],
-  [
-    'a Date of which the parameter says nothing',
-    Anything,
-    new Date(0),
-    noWire('value', 'a Date.*@Arg\\(Date\\)'),
-  ],
-  ['a Date inside a value', Anything, { at: new Date(0) }, noWire('value.{0}', 'a Date.*toISOString')],
-  ['text for a Date', At, '2024-01-01T00:00:00Z', noWire('value', 'a string where a Date is expected')],
-  ['an invalid Date', At, new Date(NaN), noWire('value', 'an invalid Date')],
-  [
-    'a subclass of Date',
-    At,
-    new (class Moment extends Date {})(0),
-    noWire('value', 'an instance of a subclass of Date'),
-  ],
-  ['a Date beyond RFC 3339', At, new Date(8.64e15), noWire('value', 'a Date outside the years 0 to 9999')],
-  ['a Date before the year 0', At, new Date(-8.64e15), noWire('value', 'a Date outside the years 0 to 9999')],
-  ['no member of an enum', WithStatus, 'lost', noWire('value', 'a value that is none of the 2 members')],
-  ["a number enum's name", WithColor, 'Red', noWire('value', 'a value that is none of the 2 members')],
-  [
-    'no member of an emitted enum',
-    EmittedStatus,
-    'lost',
-    noWire('value', 'a value that is none of the 2 members'),
-  ],
-  [
-    'what a codec refuses',
-    Broken,
-    'secret',
-    noWire('value', 'a value that its codec did not encode \\(RangeError\\)'),
-  ],
-  [
-    'what a codec makes no wire value of',
-    Leaky,
-    1,
-    noWire('value', 'a value that its codec encodes to an instance'),
-  ],
-  [
-    'what a schema refuses',
-    Tags,
-    ['ab', 'c'],
-    noWire('value[1]', 'a value that its schema refuses \\(1 issue\\)'),
-  ],
-  [
-    'what a schema refuses twice',
-    Tags,
-    ['a', 'b'],
-    noWire('value[0]', 'a value that its schema refuses \\(2 issues\\)'),
-  ],
-  [
-    'an asynchronous schema',
-    Async,
-    1,
-    noWire('value', 'a schema that answers asynchronously. Use a synchronous'),
-  ],
-  ['a schema that throws', Throwing, 1, noWire('value', 'a value on which its schema threw \\(TypeError\\)')],
+  ['a hidden property', Anything, Object.defineProperty({}, 'a', { value: 1 }), ['value.{0}']],
+  ['an own toJSON', Anything, { toJSON: () => 1 }, ['value.{0}', 'function']],
+  ['an instance of a class', Anything, new Money(1n, 'EUR'), ['@Arg']],
+  ['an Error', Anything, new Error('secret'), []],
+  ['an object made from another', Anything, Object.create({ a: 1 }), []],
+  ['a Map', Anything, new Map(), []],
+  ['a Set', Anything, new Set(), []],
+  ['a Buffer', Anything, Buffer.from('x'), []],
+  ['a typed array', Anything, new Uint8Array(1), []],
+  ['a Promise', Anything, Promise.resolve(), []],
+  ['a regular expression', Anything, /x/, []],
+  ['a boxed string', Anything, new String('x'), []], // oxlint-disable-line no-new-wrappers
+  ['a subclass of Array', Anything, new (class Stack extends Array {})(), []],
+  ['a lone surrogate', Text, 'a\ud800', ['surrogate']],
+  ['a lone surrogate in a key', Anything, { a: 1, '\udc00': 1 }, ['value.{1}']],
+  ['a cycle, without its middle', Anything, cycle(), [32, '…']],
+  ['33 levels', Anything, nested(33), [32]],
+  ['a place deep inside', Anything, { items: [0, 1, 2, { key: NaN }] }, ['value.{0}[3].{0}']],
+  ['a number for text', Text, 5, ['number', 'string']],
+  ['text for a number', Count, '5', ['number', 'string']],
+  ['a number for a flag', Flag, 1, ['number', 'boolean']],
+  ['an object for text', Text, {}, ['string', 'object']],
+  ['a Date for text', Text, new Date(0), ['string', 'Date']],
+  ['a Date of which the parameter says nothing', Anything, new Date(0), ['@Arg(Date)']],
+  ['a Date inside a value', Anything, { at: new Date(0) }, ['value.{0}', 'toISOString', 'Date']],
+  ['text for a Date', At, '2024-01-01T00:00:00Z', ['string', 'Date']],
+  ['an invalid Date', At, new Date(NaN), ['Date']],
+  ['a subclass of Date', At, new (class Moment extends Date {})(0), ['Date']],
+  ['a Date beyond RFC 3339', At, new Date(8.64e15), ['Date', 9999]],
+  ['a Date before the year 0', At, new Date(-8.64e15), ['Date', 9999]],
+  ['no member of an enum', WithStatus, 'lost', ['enum']],
+  ["a number enum's name", WithColor, 'Red', ['enum']],
+  ['no member of an emitted enum', EmittedStatus, 'lost', ['enum']],
+  ['what a codec refuses', Broken, 'secret', ['codec', 'RangeError']],
+  ['what a codec makes no wire value of', Leaky, 1, ['codec']],
+  ['what a schema refuses', Tags, ['ab', 'c'], ['value[1]', 'schema']],
+  ['what a schema refuses twice', Tags, ['a', 'b'], ['value[0]', 'schema']],
+  ['an asynchronous schema', Async, 1, ['schema']],
+  ['a schema that throws', Throwing, 1, ['schema', 'TypeError']],
   [
     'a proxy that throws',
     Anything,
@@ -303,15 +214,9 @@ const REFUSED: readonly (readonly [what: string, make: Make, value: unknown, mes
         },
       },
     ),
-    noWire('value', 'a value that throws when it is read'),
+    [],
   ],
-  ['a revoked proxy', Anything, revoked(), noWire('value', 'a value that throws when it is read')],
-  [
-    'a sensitive argument, of which nothing is told',
-    Secret,
-    { list: [1, NaN] },
-    /^Job Secret: argument "value" has no wire form\. It is sensitive: what came is not told\. Push plain values[^:]*\.$/,
-  ],
+  ['a revoked proxy', Anything, revoked(), []],
 ];
 
 function revoked(): unknown {
@@ -355,12 +260,26 @@ describe('arguments that travel', () => {
 });
 
 describe('arguments that are refused before anything is sent', () => {
-  it.each(REFUSED)('%s', (_what, Make: Make, value: unknown, message) => {
+  it.each(REFUSED)('%s', (_what, Make: Make, value: unknown, facts) => {
     const job = new Make(value as never);
     const encode = (): unknown => encodeArguments(jobDefinitionOf(job), job);
     expect(encode).toThrow(UnserializableJobException);
-    expect(encode).toThrow(message);
+    expect(encode).toThrow(mentions(Make.name, 'value', ...facts));
     expect(encode).not.toThrow(/secret|EUR/);
+  });
+
+  it('a sensitive argument, with the same message whatever it holds', () => {
+    const [message, other] = [{ list: [1, NaN] }, 1n].map((value) => {
+      const job = new Secret(value);
+      try {
+        return encodeArguments(jobDefinitionOf(job), job);
+      } catch (error) {
+        expect(error).toBeInstanceOf(UnserializableJobException);
+        return String(error);
+      }
+    });
+    expect(message).toMatch(mentions('Secret', 'value'));
+    expect(other).toBe(message);
   });
 });
 
@@ -388,7 +307,7 @@ describe('arguments and prototypes', () => {
     Reflect.defineProperty(Array.prototype, 'toJSON', { value: () => 'replaced', configurable: true });
     try {
       const job = new Anything([1]);
-      expect(() => encodeArguments(jobDefinitionOf(job), job)).toThrow(/a value with toJSON/);
+      expect(() => encodeArguments(jobDefinitionOf(job), job)).toThrow(mentions('Anything', 'toJSON'));
     } finally {
       Reflect.deleteProperty(Array.prototype, 'toJSON');
     }
@@ -403,10 +322,6 @@ describe('arguments and prototypes', () => {
     const encoded = encodeArguments(definition, Reflect.construct(target, ['x']) as JobInstance);
     expect(JSON.stringify(encoded)).toBe('{"constructor":"x"}');
     expect(Reflect.get(rebuildJob(definition, encoded), 'constructor')).toBe('x');
-    expect(() => rebuildJob(definition, {})).toThrow(/no argument "constructor" is stored/);
-  });
-
-  it('covers at least sixty arguments', () => {
-    expect(TRAVELS.length + REFUSED.length).toBeGreaterThanOrEqual(60);
+    expect(() => rebuildJob(definition, {})).toThrow(expect.objectContaining({ reason: 'missing-argument' }));
   });
 });

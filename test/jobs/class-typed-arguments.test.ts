@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { JobDeclarationException } from '../../lib/contract/index.js';
 import { encodeArguments, Handle, Job, type JobClass, jobDefinition } from '../../lib/jobs/index.js';
+import { mentions } from '../support/mentions.js';
 import { Money, money, Price } from './argument-jobs.js';
 
 class Address {
@@ -49,20 +50,14 @@ describe('an argument whose type is a class', () => {
     'is refused at decoration where nothing that fits has a wire form: %o',
     (type) => {
       expect(() => jobOf(type)).toThrow(JobDeclarationException);
-      expect(() => jobOf(type)).toThrow(
-        new RegExp(
-          `Job class SendLetter, argument "value": expected .* wire form, came ${type.name}\\..*@Arg\\(codec\\).*handle\\(\\)`,
-        ),
-      );
+      expect(() => jobOf(type)).toThrow(mentions('SendLetter', 'value', type.name, '@Arg', 'handle()'));
     },
   );
 
   it.each([Address, HomeAddress, Tags])(
     'carries a plain object of its shape, with a warning for the boot: %o',
     (type) => {
-      expect(warningOf(type)).toMatch(
-        new RegExp(`SendLetter, argument "value": its type is a class, ${type.name}, .* interface, .*@Arg`),
-      );
+      expect(warningOf(type)).toMatch(mentions('SendLetter', 'value', type.name, '@Arg'));
       const SendLetter = jobOf(type);
       const value = { street: 'Elm', zip: '1' };
       expect(encodeArguments(jobDefinition(SendLetter), new SendLetter(value))).toEqual({ value });

@@ -4,6 +4,7 @@ import { transformSync } from 'rolldown/utils';
 import ts from 'typescript';
 import { describe, expect, it } from 'vitest';
 import * as jobs from '../../lib/jobs/index.js';
+import { mentions } from '../support/mentions.js';
 
 type Compile = (source: string) => string;
 
@@ -123,9 +124,9 @@ describe.each(COMPILERS)('types as %s emits them', (_name, compile) => {
 
   it('refuse another primitive, and text for a Date', () => {
     const { Mixed } = evaluate(compile);
-    expect(() => roundTrip(Mixed, { text: 1 })).toThrow(/text is a number where a string is expected/);
-    expect(() => roundTrip(Mixed, { count: '1' })).toThrow(/count is a string where a number is expected/);
-    expect(() => roundTrip(Mixed, { at: 'now' })).toThrow(/at is a string where a Date is expected/);
+    expect(() => roundTrip(Mixed, { text: 1 })).toThrow(mentions('text', 'number', 'string'));
+    expect(() => roundTrip(Mixed, { count: '1' })).toThrow(mentions('count', 'string', 'number'));
+    expect(() => roundTrip(Mixed, { at: 'now' })).toThrow(mentions('at', 'string', 'Date'));
   });
 
   it('take anything where they say Object', () => {
@@ -138,7 +139,7 @@ describe.each(COMPILERS)('types as %s emits them', (_name, compile) => {
 describe('a Date | null', () => {
   it('is refused with the hint where the emitted type says nothing of Date', () => {
     const { Mixed } = evaluate(tsc(true));
-    expect(() => roundTrip(Mixed, { maybeAt: new Date(0) })).toThrow(/maybeAt is a Date.*@Arg\(Date\)/);
+    expect(() => roundTrip(Mixed, { maybeAt: new Date(0) })).toThrow(mentions('maybeAt', '@Arg(Date)'));
   });
 
   it('travels where the compiler drops the null', () => {
@@ -152,6 +153,6 @@ describe('a toolchain that emits no types', () => {
     const { Mixed } = evaluate(withoutMetadata);
     expect(Reflect.get(roundTrip(Mixed, { at: null, text: 5 }), 'text')).toBe(5);
     expect(Reflect.get(roundTrip(Mixed, { at: null }), 'declared')).toEqual(new Date(7));
-    expect(() => roundTrip(Mixed)).toThrow(/at is a Date.*@Arg\(Date\)/);
+    expect(() => roundTrip(Mixed)).toThrow(mentions('at', '@Arg(Date)'));
   });
 });

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { JobDeclarationException } from '../../lib/contract/index.js';
 import { Job, jobDefinition, JobRegistry, type JobClass, type JobOptions } from '../../lib/jobs/index.js';
+import { mentions } from '../support/mentions.js';
 
 function declare(name: string, options: JobOptions = {}): JobClass {
   const target = {
@@ -42,18 +43,20 @@ describe('JobRegistry', () => {
   ])('refuses two classes with %s, naming both', (_what, first, second, name) => {
     const add = (): unknown => registryOf(declare('Report', first), declare('Report', second));
     expect(add).toThrow(JobDeclarationException);
-    expect(add).toThrow(`Job classes Report and Report both answer to the name "${name}"`);
+    expect(add).toThrow(mentions('Report', name));
   });
 
   it('leaves nothing behind of a class that it refused', () => {
     const registry = registryOf(declare('Report'));
-    expect(() => registry.add(jobDefinition(declare('Other', { aliases: ['fresh', 'Report'] })))).toThrow();
+    expect(() => registry.add(jobDefinition(declare('Other', { aliases: ['fresh', 'Report'] })))).toThrow(
+      JobDeclarationException,
+    );
     expect(registry.find('fresh')).toBeNull();
     expect(registry.definitions()).toHaveLength(1);
   });
 
   it('refuses a name that a minifier made, unless it was given on purpose', () => {
-    expect(() => registryOf(declare('t'))).toThrow(/Job class "t".*minifier.*@Job\(\{ name/);
+    expect(() => registryOf(declare('t'))).toThrow(mentions('"t"', '@Job({ name'));
     expect(() => registryOf(declare('a1'))).toThrow(JobDeclarationException);
     expect(registryOf(declare('t', { name: 't' })).find('t')).not.toBeNull();
     expect(registryOf(declare('abc')).find('abc')).not.toBeNull();

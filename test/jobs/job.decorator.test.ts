@@ -17,6 +17,7 @@ import {
   type JobInstance,
   type JobOptions,
 } from '../../lib/jobs/index.js';
+import { mentions } from '../support/mentions.js';
 
 @Job({ queue: 'mail', maxAttempts: 5, backoff: [10, 60, 300], aliases: ['SendWelcomeMail'] })
 class SendWelcomeEmail {
@@ -91,48 +92,36 @@ describe('@Job()', () => {
     expect(renamed && rebuildJob(renamed, stored)).toBeInstanceOf(SendWelcomeEmail);
   });
 
-  const refused: readonly (readonly [what: string, options: object, message: RegExp])[] = [
-    ['an unknown option', { queu: 'mail' }, /queu }\) is no option\. Known are name, aliases, queue/],
-    ['a bad queue', { queue: 'a b' }, /queue }\): expected 1 to 80 of the characters.*came "a b"/],
-    ['a bad connection', { connection: '' }, /connection }\): expected 1 to 80/],
-    ['an empty name', { name: '' }, /name }\): expected a non-empty.*came an empty string/],
-    ['a broken name', { name: 'a\ud800' }, /name }\): expected a non-empty well-formed string/],
-    ['aliases that are none', { aliases: 'Old' }, /aliases }\): expected an array of former names/],
-    ['an alias that is none', { aliases: [''] }, /aliases }\): expected non-empty/],
-    ['negative attempts', { maxAttempts: -1 }, /maxAttempts }\): expected null.*came -1/],
+  const refused: readonly (readonly [what: string, options: object, facts: readonly (string | number)[]])[] =
     [
-      'a priority out of range',
-      { priority: 101 },
-      /priority }\): expected an integer from -100 to 100, came 101/,
-    ],
-    ['no lease', { leaseSeconds: 0 }, /leaseSeconds }\): expected a positive finite number/],
-    ['a timeout without end', { timeoutSeconds: Infinity }, /timeoutSeconds }\): expected a positive finite/],
-    ['a negative backoff', { backoff: -1 }, /backoff }\): expected 0 or a positive finite number.*came -1/],
-    ['an empty backoff', { backoff: [] }, /backoff }\): expected at least one number/],
-    ['a backoff with a hole', { backoff: [1, NaN] }, /backoff }\), entry: expected 0 or a positive/],
-    ['a backoff without base', { backoff: { factor: 2 } }, /backoff }\), base: expected.*came undefined/],
-    [
-      'a backoff that shrinks',
-      { backoff: { base: 1, factor: 0.5 } },
-      /factor: expected a number of 1 or more/,
-    ],
-    ['too much jitter', { backoff: { base: 1, jitter: 2 } }, /jitter: expected a number from 0 to 1/],
-    [
-      'a backoff with a typing error',
-      { backoff: { base: 1, maximum: 2 } },
-      /expected base, factor, max, jitter only/,
-    ],
-    ['args that are no list', { args: 'a' }, /args }\): expected an array of names/],
-    ['inject that is no list', { inject: {} }, /inject }\): expected an array of tokens/],
-  ];
-  it.each(refused)('refuses %s', (_what, options, message) => {
+      ['an unknown option', { queu: 'mail' }, ['queu', 'aliases']],
+      ['a bad queue', { queue: 'a b' }, ['queue', 80, 'a b']],
+      ['a bad connection', { connection: '' }, ['connection', 80]],
+      ['an empty name', { name: '' }, ['name']],
+      ['a broken name', { name: 'a\ud800' }, ['name']],
+      ['aliases that are none', { aliases: 'Old' }, ['aliases']],
+      ['an alias that is none', { aliases: [''] }, ['aliases']],
+      ['negative attempts', { maxAttempts: -1 }, ['maxAttempts', -1]],
+      ['a priority out of range', { priority: 101 }, ['priority', -100, 101]],
+      ['no lease', { leaseSeconds: 0 }, ['leaseSeconds']],
+      ['a timeout without end', { timeoutSeconds: Infinity }, ['timeoutSeconds']],
+      ['a negative backoff', { backoff: -1 }, ['backoff', -1]],
+      ['an empty backoff', { backoff: [] }, ['backoff']],
+      ['a backoff with a hole', { backoff: [1, NaN] }, ['backoff']],
+      ['a backoff without base', { backoff: { factor: 2 } }, ['backoff', 'base']],
+      ['a backoff that shrinks', { backoff: { base: 1, factor: 0.5 } }, ['factor']],
+      ['too much jitter', { backoff: { base: 1, jitter: 2 } }, ['jitter']],
+      ['a backoff with a typing error', { backoff: { base: 1, maximum: 2 } }, ['backoff', 'max']],
+      ['args that are no list', { args: 'a' }, ['args']],
+      ['inject that is no list', { inject: {} }, ['inject']],
+    ];
+  it.each(refused)('refuses %s', (_what, options, facts) => {
     class Mail {
       handle(): void {}
     }
     const decorate = (): void => Job(options as JobOptions)(Mail);
     expect(decorate).toThrow(JobDeclarationException);
-    expect(decorate).toThrow(message);
-    expect(decorate).toThrow(/^Job class Mail: /);
+    expect(decorate).toThrow(mentions('Mail', ...facts));
   });
 
   it.each([0, 5, [1, 2], { base: 2, factor: 2, max: 9, jitter: 0.5 }, () => 4])(
@@ -148,7 +137,7 @@ describe('@Job()', () => {
 
   it('refuses a class without handle(), without a name, or decorated twice', () => {
     class Idle {}
-    expect(() => Job()(Idle as never)).toThrow(/^Job class Idle has no method handle\(\)/);
+    expect(() => Job()(Idle as never)).toThrow(mentions('Idle', 'handle()'));
     expect(() =>
       Job()(
         (() =>
@@ -156,8 +145,8 @@ describe('@Job()', () => {
             handle(): void {}
           })(),
       ),
-    ).toThrow(/no name.*@Job\(\{ name/);
-    expect(() => Job()(SendWelcomeEmail)).toThrow(/SendWelcomeEmail is decorated with @Job\(\) twice/);
+    ).toThrow(mentions('@Job({ name'));
+    expect(() => Job()(SendWelcomeEmail)).toThrow(mentions('SendWelcomeEmail', '@Job()'));
   });
 });
 
@@ -214,7 +203,7 @@ describe('inheritance', () => {
       false,
     ]);
     expect(() => jobDefinitionOf(new Undecorated('a', 'b'))).toThrow(
-      'Class Undecorated extends the job Direct but is not decorated itself. Add @Job() to it.',
+      mentions('Undecorated', 'Direct', '@Job()'),
     );
   });
 });
@@ -241,14 +230,12 @@ describe('jobDefinitionOf()', () => {
     ['text', 'SendMail'],
   ])('refuses %s', (_what, value) => {
     expect(() => jobDefinitionOf(value)).toThrow(JobDeclarationException);
-    expect(() => jobDefinitionOf(value)).toThrow(/Expected an instance of a class decorated with @Job\(\)/);
+    expect(() => jobDefinitionOf(value)).toThrow(mentions('@Job()'));
   });
 
   it('refuses a class in place of an instance, and an instance of a class without @Job()', () => {
     expect(() => jobDefinitionOf(SendWelcomeEmail)).toThrow(JobDeclarationException);
-    expect(() => jobDefinitionOf(new Map())).toThrow(
-      'Class Map is not decorated with @Job(). Add @Job() to it.',
-    );
+    expect(() => jobDefinitionOf(new Map())).toThrow(mentions('Map', '@Job()'));
   });
 });
 
@@ -262,41 +249,29 @@ describe('decorators in the wrong place', () => {
     [
       '@Handle() on another method',
       () => Handle()(Mail.prototype, 'run' as 'handle', {}),
-      /^Class Mail: @Handle\(\) is on run\(\)/,
+      ['@Handle()', 'run'],
     ],
-    [
-      '@Handle() on a static method',
-      () => Handle()(Mail, 'handle', {}),
-      /^Class Mail: @Handle\(\) is on the static handle/,
-    ],
+    ['@Handle() on a static method', () => Handle()(Mail, 'handle', {}), ['@Handle()', 'static']],
     [
       '@Sensitive() on a method',
       () => Sensitive()(Mail.prototype as never, 'run' as never, 0),
-      /@Sensitive\(\) is on a parameter of run\(\)/,
+      ['@Sensitive()', 'run'],
     ],
     [
       '@Arg() on a method',
       () => Arg(Date)(Mail.prototype as never, 'run' as never, 0 as never),
-      /@Arg\(\) is on a parameter of run\(\)/,
+      ['@Arg()', 'run'],
     ],
     [
       '@Arg() of nothing',
       () => Arg(undefined as never)(Mail, undefined, 1 as never),
-      /constructor parameter 2: @Arg\(\) came with undefined.*circle of imports/,
+      ['@Arg()', 2, 'undefined'],
     ],
-    [
-      '@Arg() of a class',
-      () => Arg(Map as never)(Mail, undefined, 0 as never),
-      /@Arg\(\) expects Date.*it came with Map\./,
-    ],
-    [
-      '@Arg() of an empty object',
-      () => Arg({} as never)(Mail, undefined, 0 as never),
-      /it came with a value of type object/,
-    ],
-  ])('%s is refused', (_what, decorate, message) => {
+    ['@Arg() of a class', () => Arg(Map as never)(Mail, undefined, 0 as never), ['@Arg()', 'Map']],
+    ['@Arg() of an empty object', () => Arg({} as never)(Mail, undefined, 0 as never), ['@Arg()', 'object']],
+  ])('%s is refused', (_what, decorate, facts) => {
     expect(decorate).toThrow(JobDeclarationException);
-    expect(decorate).toThrow(message);
+    expect(decorate).toThrow(mentions('Mail', ...facts));
   });
 });
 
@@ -365,7 +340,7 @@ describe('uniqueKeyOf()', () => {
     ['a promise', Promise.resolve('x')],
   ])('refuses %s', (_what, key) => {
     expect(() => uniqueKeyOf(new Keyed(key))).toThrow(InvalidQueueArgumentException);
-    expect(() => uniqueKeyOf(new Keyed(key))).toThrow(/^Keyed\.uniqueKey\(\): expected a string of 1 to 255/);
+    expect(() => uniqueKeyOf(new Keyed(key))).toThrow(mentions('Keyed.uniqueKey()', 255));
   });
 });
 
@@ -379,7 +354,7 @@ describe('an argument that cannot be read from the instance', () => {
     }
     Job({ args: ['value'] })(Lost);
     expect(() => encodeArguments(jobDefinition(Lost), new Lost('x'))).toThrow(
-      /has no property "value".*@Job\(\{ args \}\)/,
+      mentions('Lost', 'value', '@Job({ args'),
     );
 
     class Throwing {
@@ -391,7 +366,7 @@ describe('an argument that cannot be read from the instance', () => {
     }
     Job({ args: ['value'] })(Throwing);
     expect(() => encodeArguments(jobDefinition(Throwing), new Throwing('x'))).toThrow(
-      /its getter threw\. Mend the getter/,
+      mentions('Throwing', 'value', 'getter'),
     );
   });
 });

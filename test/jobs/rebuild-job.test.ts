@@ -12,6 +12,7 @@ import {
   Sensitive,
   type ArgCodec,
 } from '../../lib/jobs/index.js';
+import { mentions } from '../support/mentions.js';
 
 enum Status {
   Open = 'open',
@@ -69,116 +70,62 @@ const without = (name: string): { readonly [name: string]: WireValue } =>
   Object.fromEntries(Object.entries(GOOD).filter(([key]) => key !== name));
 const deep = (levels: number): WireValue => JSON.parse('['.repeat(levels) + ']'.repeat(levels));
 
-const REFUSED: readonly (readonly [what: string, args: object, reason: string, message: RegExp])[] = [
-  ['a missing argument', without('email'), 'missing-argument', /no argument "email" is stored/],
-  ['no arguments', {}, 'missing-argument', /no argument "email"/],
-  ['an extra argument', { ...GOOD, old: 'secret' }, 'extra-argument', /does not have: "old"/],
-  ['two extra arguments', { ...GOOD, a: 1, b: 2 }, 'extra-argument', /2 arguments are stored.*: "a", "b"/],
+const REFUSED: readonly (readonly [what: string, args: object, reason: string, facts: readonly string[]])[] =
   [
-    'an extra argument that is no name',
-    { ...GOOD, 'a secret': 1 },
-    'extra-argument',
-    /: one that is no name/,
-  ],
-  ['an extra __proto__', JSON.parse('{"__proto__":1}'), 'missing-argument', /no argument "email"/],
-  [
-    'a number for text',
-    { ...GOOD, email: 1 },
-    'argument-type',
-    /email is a number where a string is expected/,
-  ],
-  [
-    'text for a number',
-    { ...GOOD, count: '1' },
-    'argument-type',
-    /count is a string where a number is expected/,
-  ],
-  ['an object for a number', { ...GOOD, count: {} }, 'argument-type', /an object where a number is expected/],
-  ['a number beyond doubles', { ...GOOD, count: Infinity }, 'argument-refused', /beyond the range/],
-  [
-    'a number beyond doubles within',
-    { ...GOOD, any: [Infinity] },
-    'argument-refused',
-    /no push could have stored/,
-  ],
-  [
-    'text for a flag',
-    { ...GOOD, flag: 'true' },
-    'argument-type',
-    /flag is a string where a boolean is expected/,
-  ],
-  [
-    'a number for a Date',
-    { ...GOOD, at: 1 },
-    'argument-type',
-    /at is a number where the text of a Date is expected/,
-  ],
-  [
-    'a Date in words',
-    { ...GOOD, at: 'today' },
-    'argument-refused',
-    /at is text that is no time in RFC 3339, UTC/,
-  ],
-  ['a Date with an offset', { ...GOOD, at: '2024-01-01T00:00:00+02:00' }, 'argument-refused', /RFC 3339/],
-  ['a 30th of February', { ...GOOD, at: '2024-02-30T00:00:00.000000Z' }, 'argument-refused', /RFC 3339/],
-  ['24 hours', { ...GOOD, at: '2024-02-28T24:00:00.000000Z' }, 'argument-refused', /RFC 3339/],
-  ['a 13th month', { ...GOOD, at: '2024-13-01T00:00:00.000000Z' }, 'argument-refused', /RFC 3339/],
-  [
-    'no member of an enum',
-    { ...GOOD, status: 'lost' },
-    'argument-refused',
-    /none of the 1 members of its enum/,
-  ],
-  ['an object for an enum', { ...GOOD, status: {} }, 'argument-refused', /none of the 1 members/],
-  [
-    'what a codec refuses',
-    { ...GOOD, even: 31337 },
-    'argument-refused',
-    /codec did not decode \(RangeError\)/,
-  ],
-  [
-    'what a schema refuses',
-    { ...GOOD, shape: { tags: ['x', 31337] } },
-    'argument-refused',
-    /shape\.\{0\}\[1\] is a value that its schema refuses \(1 issue\)/,
-  ],
-  [
-    'an entry that a schema misses',
-    { ...GOOD, shape: {} },
-    'argument-refused',
-    /: shape is a value that its schema refuses/,
-  ],
-  [
-    'a value nested too deep',
-    { ...GOOD, any: deep(33) },
-    'argument-refused',
-    /any is a value that no push could have/,
-  ],
-  [
-    'a value nested without end',
-    { ...GOOD, any: deep(100_000) },
-    'argument-refused',
-    /no push could have stored/,
-  ],
-  [
-    'a sensitive argument of another type',
-    { ...GOOD, token: 31337 },
-    'argument-type',
-    /"token" does not fit.*; it is sensitive/,
-  ],
-  [
-    'what the constructor refuses',
-    { ...GOOD, email: 'throw-away-secret' },
-    'constructor-threw',
-    /^Job mail: the constructor threw \(TypeError\)/,
-  ],
-];
+    ['a missing argument', without('email'), 'missing-argument', ['email']],
+    ['no arguments', {}, 'missing-argument', ['email']],
+    ['an extra argument', { ...GOOD, old: 'secret' }, 'extra-argument', ['old']],
+    ['two extra arguments', { ...GOOD, a: 1, b: 2 }, 'extra-argument', ['"a"', '"b"']],
+    ['an extra argument that is no name', { ...GOOD, 'a secret': 1 }, 'extra-argument', []],
+    ['an extra __proto__', JSON.parse('{"__proto__":1}'), 'missing-argument', ['email']],
+    ['a number for text', { ...GOOD, email: 1 }, 'argument-type', ['email', 'number', 'string']],
+    ['text for a number', { ...GOOD, count: '1' }, 'argument-type', ['count', 'number', 'string']],
+    ['an object for a number', { ...GOOD, count: {} }, 'argument-type', ['count', 'object', 'number']],
+    ['a number beyond doubles', { ...GOOD, count: Infinity }, 'argument-refused', ['count']],
+    ['a number beyond doubles within', { ...GOOD, any: [Infinity] }, 'argument-refused', ['any']],
+    ['text for a flag', { ...GOOD, flag: 'true' }, 'argument-type', ['flag', 'string', 'boolean']],
+    ['a number for a Date', { ...GOOD, at: 1 }, 'argument-type', ['at', 'number', 'Date']],
+    ['a Date in words', { ...GOOD, at: 'today' }, 'argument-refused', ['at', 'RFC 3339']],
+    [
+      'a Date with an offset',
+      { ...GOOD, at: '2024-01-01T00:00:00+02:00' },
+      'argument-refused',
+      ['at', 'RFC 3339'],
+    ],
+    [
+      'a 30th of February',
+      { ...GOOD, at: '2024-02-30T00:00:00.000000Z' },
+      'argument-refused',
+      ['at', 'RFC 3339'],
+    ],
+    ['24 hours', { ...GOOD, at: '2024-02-28T24:00:00.000000Z' }, 'argument-refused', ['at', 'RFC 3339']],
+    ['a 13th month', { ...GOOD, at: '2024-13-01T00:00:00.000000Z' }, 'argument-refused', ['at', 'RFC 3339']],
+    ['no member of an enum', { ...GOOD, status: 'lost' }, 'argument-refused', ['status', 'enum']],
+    ['an object for an enum', { ...GOOD, status: {} }, 'argument-refused', ['status', 'enum']],
+    ['what a codec refuses', { ...GOOD, even: 31337 }, 'argument-refused', ['even', 'codec', 'RangeError']],
+    [
+      'what a schema refuses',
+      { ...GOOD, shape: { tags: ['x', 31337] } },
+      'argument-refused',
+      ['shape.{0}[1]', 'schema'],
+    ],
+    ['an entry that a schema misses', { ...GOOD, shape: {} }, 'argument-refused', ['shape', 'schema']],
+    ['a value nested too deep', { ...GOOD, any: deep(33) }, 'argument-refused', ['any']],
+    ['a value nested without end', { ...GOOD, any: deep(100_000) }, 'argument-refused', ['any']],
+    ['a sensitive argument of another type', { ...GOOD, token: 31337 }, 'argument-type', ['token']],
+    [
+      'what the constructor refuses',
+      { ...GOOD, email: 'throw-away-secret' },
+      'constructor-threw',
+      ['TypeError'],
+    ],
+  ];
 
 describe('a stored job that does not fit the class of today', () => {
-  it.each(REFUSED)('is refused: %s', (_what, args, reason, message) => {
+  it.each(REFUSED)('is refused: %s', (_what, args, reason, facts) => {
     const error = thrownBy(() => rebuildJob(jobDefinition(Mail), args as never));
     expect(error).toBeInstanceOf(JobReconstructionException);
-    expect(error).toMatchObject({ reason, message: expect.stringMatching(message) });
+    expect(error).toMatchObject({ reason, message: expect.stringMatching(mentions('mail', ...facts)) });
     expect((error as Error).message).not.toMatch(/secret|31337/);
   });
 

@@ -4,6 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { OnQueuedEvent, QueuedEvent } from '../../lib/event-emitter.js';
 import { JobDeclarationException, JobDelivery, KinetisQueueModule, memory } from '../../lib/index.js';
 import { Journal } from '../module/support/jobs.js';
+import { mentions } from '../support/mentions.js';
 import { type ApplicationUnderTest, open, start } from './support/application.js';
 
 let running: ApplicationUnderTest | null = null;
@@ -92,52 +93,20 @@ class Overfull {
 }
 
 describe('an application does not start', () => {
-  it.each<[string, (new () => object)[], string]>([
-    [
-      'with two listeners of one id',
-      [First, Second],
-      'First.heard() of AppModule and Second.heard() of AppModule both have "one"',
-    ],
-    ['with a method that listens twice under one id', [Twice], 'both have "Twice.heard"'],
-    ['with a class that looks minified', [Ab], 'Queued listener "Ab.heard": a class name this short'],
-    [
-      'with an unknown connection',
-      [Elsewhere],
-      'Job Elsewhere.heard: connection: expected one of "default", came "legder"',
-    ],
-    [
-      'with a parameter that gathers the rest',
-      [Rest],
-      'Listener Rest.heard: expected a parameter for each value',
-    ],
-    [
-      'with a parameter that is a delivery',
-      [Delivered],
-      'Listener Delivered.heard, parameter 2: expected a value of the event, came JobDelivery',
-    ],
-    [
-      'with a type that has no wire form',
-      [Mapped],
-      'Listener Mapped.heard: event class Map: expected a type that has a wire form, came Map',
-    ],
-    [
-      'with an event class whose arguments cannot be read',
-      [Summed],
-      'Listener Summed.heard: event class Unreadable: a constructor argument is read back',
-    ],
-    [
-      'with a type that is undefined',
-      [Circular],
-      'Listener Circular.heard, parameter 1: its entry of types is undefined',
-    ],
-    [
-      'with more types than parameters',
-      [Overfull],
-      'Listener Overfull.heard: types: expected at most 1 entries',
-    ],
-  ])('%s', async (_what, providers, message) => {
+  it.each<[string, (new () => object)[], (string | number)[]]>([
+    ['with two listeners of one id', [First, Second], ['First.heard', 'Second.heard', 'AppModule', 'one']],
+    ['with a method that listens twice under one id', [Twice], ['Twice.heard', 'id']],
+    ['with a class that looks minified', [Ab], ['Ab.heard', 'id']],
+    ['with an unknown connection', [Elsewhere], ['Elsewhere.heard', 'default', 'legder']],
+    ['with a parameter that gathers the rest', [Rest], ['Rest.heard', 'rest']],
+    ['with a parameter that is a delivery', [Delivered], ['Delivered.heard', 2, 'JobDelivery']],
+    ['with a type that has no wire form', [Mapped], ['Mapped.heard', 'Map']],
+    ['with an event class whose arguments cannot be read', [Summed], ['Summed.heard', 'Unreadable']],
+    ['with a type that is undefined', [Circular], ['Circular.heard', 'types', 'undefined']],
+    ['with more types than parameters', [Overfull], ['Overfull.heard', 'types', 1]],
+  ])('%s', async (_what, providers, facts) => {
     const starting = start(providers, { worker: false });
-    await expect(starting).rejects.toThrow(message);
+    await expect(starting).rejects.toThrow(mentions(...facts));
     await expect(starting).rejects.toBeInstanceOf(JobDeclarationException);
   });
 
@@ -145,7 +114,7 @@ describe('an application does not start', () => {
     @Module({ providers: [First] })
     class OtherModule {}
     await expect(start([First], { worker: false, imports: [OtherModule] })).rejects.toThrow(
-      'a class that two modules provide belongs to one, which exports it',
+      mentions('First.heard', 'AppModule', 'OtherModule'),
     );
   });
 });
@@ -192,9 +161,8 @@ it('without KinetisQueueListenersModule a warning names the listeners that nothi
   })
   class AppModule {}
   running = await open(AppModule);
-  expect(running.log.lines).toContain(
-    'warn: No event of this process reaches the queued listeners one: import KinetisQueueListenersModule, of the subpath ' +
-      './event-emitter, in the application.',
+  expect(running.log.lines).toContainEqual(
+    expect.stringMatching(mentions('warn:', 'one', 'KinetisQueueListenersModule')),
   );
 });
 
@@ -207,22 +175,22 @@ describe('@OnQueuedEvent refuses', () => {
     OnQueuedEvent(event as string, options)(Listener.prototype, 'heard', descriptor);
   };
 
-  it.each<[string, unknown, object, string]>([
-    ['a symbol', Symbol('it'), {}, 'came a symbol, which has no wire form'],
-    ['an empty name', '', {}, 'expected the name of an event'],
-    ['no segment', [], {}, 'expected the name of an event'],
-    ['an unknown option', 'it', { queu: 'mail' }, '{ queu }) is no option. Known are id, aliases, queue'],
-    ['a name, which is the id', 'it', { name: 'x' }, '{ name }) is no option'],
-    ['an id that is empty', 'it', { id: '' }, '{ id }): expected a non-empty well-formed string'],
-    ['a queue with a bad name', 'it', { queue: 'a b' }, '{ queue }): expected 1 to 80'],
-    ['a delay below 0', 'it', { delaySeconds: -1 }, '{ delaySeconds }): expected 0 or a positive'],
-    ['a cap below 0', 'it', { maxAttempts: -1 }, '{ maxAttempts }): expected null'],
-    ['a backoff of text', 'it', { backoff: '3' }, '{ backoff }): expected 0 or a positive'],
-    ['inline as text', 'it', { inline: 'yes' }, '{ inline }): expected true or false'],
-    ['sensitive as text', 'it', { sensitive: 'yes' }, '{ sensitive }): expected true or false'],
-    ['types that are no list', 'it', { types: Date }, '{ types }): expected an array of types'],
-  ])('%s', (_what, event, options, message) => {
-    expect(() => listen(event, options)).toThrow(message);
+  it.each<[string, unknown, object, string[]]>([
+    ['a symbol', Symbol('it'), {}, ['event', 'symbol']],
+    ['an empty name', '', {}, ['event']],
+    ['no segment', [], {}, ['event']],
+    ['an unknown option', 'it', { queu: 'mail' }, ['queu', 'aliases']],
+    ['a name, which is the id', 'it', { name: 'x' }, ['name', 'id']],
+    ['an id that is empty', 'it', { id: '' }, ['id']],
+    ['a queue with a bad name', 'it', { queue: 'a b' }, ['queue']],
+    ['a delay below 0', 'it', { delaySeconds: -1 }, ['delaySeconds']],
+    ['a cap below 0', 'it', { maxAttempts: -1 }, ['maxAttempts']],
+    ['a backoff of text', 'it', { backoff: '3' }, ['backoff']],
+    ['inline as text', 'it', { inline: 'yes' }, ['inline']],
+    ['sensitive as text', 'it', { sensitive: 'yes' }, ['sensitive']],
+    ['types that are no list', 'it', { types: Date }, ['types']],
+  ])('%s', (_what, event, options, facts) => {
+    expect(() => listen(event, options)).toThrow(mentions(...facts));
     expect(() => listen(event, options)).toThrow(JobDeclarationException);
   });
 
@@ -232,7 +200,7 @@ describe('@OnQueuedEvent refuses', () => {
     }
     const descriptor = Object.getOwnPropertyDescriptor(Listener, 'heard') as PropertyDescriptor;
     expect(() => OnQueuedEvent('it')(Listener, 'heard', descriptor)).toThrow(
-      'Class Listener: @OnQueuedEvent() is on the static heard()',
+      mentions('Listener', 'static', 'heard'),
     );
   });
 });

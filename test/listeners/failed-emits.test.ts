@@ -5,6 +5,7 @@ import { OnQueuedEvent } from '../../lib/event-emitter.js';
 import { memory, OutcomeUnknown, sync, UnserializableJobException } from '../../lib/index.js';
 import { waitFor } from '../support/eventually.js';
 import { Journal } from '../module/support/jobs.js';
+import { mentions } from '../support/mentions.js';
 import { type ApplicationUnderTest, start, type Under } from './support/application.js';
 import { UserRegistered } from './support/events.js';
 
@@ -76,7 +77,7 @@ describe('a push that fails', () => {
     const { emitter, log } = await open([Users], { connections: broken(new OutcomeUnknown('Lost.')) });
     expect(emitter.emit('user.registered', user())).toBe(true);
     const line = await waitFor('a line', () => log.lines.find((each) => each.startsWith('error: ')));
-    expect(line).toBe('error: Listener Users.registered: its push failed for "user.registered". Lost.');
+    expect(line).toMatch(mentions('Users.registered', 'user.registered', 'Lost.'));
     await turns();
     expect(unhandled).toEqual([]);
   });
@@ -101,47 +102,45 @@ describe('a value without a wire form', () => {
     text(_text: string, _at: Date): void {}
   }
 
-  it.each<[string, string, readonly unknown[], string]>([
-    ['an instance for a plain type', 'any', [user()], 'payload is an instance of a class'],
-    ['a Date for a plain type', 'any', [new Date()], 'payload is a Date'],
-    ['a Date inside', 'any', [{ list: [1, new Date()] }], 'payload.{0}[1] is a Date'],
-    ['a function', 'any', [() => 1], 'payload is a function'],
-    ['a number for text', 'text', [1], 'payload is a number where a string is expected'],
-    ['text for a Date', 'text', ['a', 'b'], 'payload2 is a string where a Date is expected'],
-    [
-      'a plain object for an event class',
-      'user.registered',
-      [{ userId: 1 }],
-      'payload is an object where an instance of UserRegistered is expected',
-    ],
+  it.each<[string, string, readonly unknown[], string[]]>([
+    ['an instance for a plain type', 'any', [user()], ['payload']],
+    ['a Date for a plain type', 'any', [new Date()], ['payload', 'Date']],
+    ['a Date inside', 'any', [{ list: [1, new Date()] }], ['payload.{0}[1]', 'Date']],
+    ['a function', 'any', [() => 1], ['payload', 'function']],
+    ['a number for text', 'text', [1], ['payload', 'number', 'string']],
+    ['text for a Date', 'text', ['a', 'b'], ['payload2', 'string', 'Date']],
+    ['a plain object for an event class', 'user.registered', [{ userId: 1 }], ['payload', 'UserRegistered']],
     [
       'an instance of a subclass',
       'user.registered',
       [new (class Admin extends UserRegistered {})(1, 'a', new Date())],
-      'payload is an instance of a subclass where an instance of UserRegistered is expected',
+      ['payload', 'UserRegistered'],
     ],
-  ])('is refused: %s', async (_what, event, values, message) => {
+  ])('is refused: %s', async (_what, event, values, facts) => {
     const { emitter, queue } = await open([Users, Plain]);
     const emitting = emitter.emitAsync(event, ...values);
     await expect(emitting).rejects.toBeInstanceOf(UnserializableJobException);
-    await expect(emitting).rejects.toThrow(`${message}. Emit wire values, or an instance of the very class`);
+    await expect(emitting).rejects.toThrow(mentions('@OnQueuedEvent', ...facts));
     expect(await queue.size()).toBe(0);
   });
 
-  it.each<[string, unknown, string]>([
-    [
-      'an argument of an event class',
-      new UserRegistered(1, 'a', new Date(Number.NaN)),
-      'Job Users.registered, event class UserRegistered: argument "at" has no wire form: at is an invalid Date',
-    ],
-    [
-      'a sensitive one, without its place',
-      new UserRegistered(1, 'a', new Date(), undefined, { deep: [new Map()] } as unknown as string),
-      'argument "token" has no wire form. It is sensitive: what came is not told.',
-    ],
-  ])('is refused: %s', async (_what, event, message) => {
+  it('is refused: an argument of an event class', async () => {
     const { emitter } = await open([Users]);
-    await expect(emitter.emitAsync('user.registered', event)).rejects.toThrow(message);
+    const emitting = emitter.emitAsync('user.registered', new UserRegistered(1, 'a', new Date(Number.NaN)));
+    await expect(emitting).rejects.toBeInstanceOf(UnserializableJobException);
+    await expect(emitting).rejects.toThrow(mentions('Users.registered', 'UserRegistered', '"at"'));
+  });
+
+  it('is refused: a sensitive argument, without its place', async () => {
+    const { emitter } = await open([Users]);
+    const token = { deep: [new Map()] } as unknown as string;
+    const emitting = emitter.emitAsync(
+      'user.registered',
+      new UserRegistered(1, 'a', new Date(), undefined, token),
+    );
+    await expect(emitting).rejects.toBeInstanceOf(UnserializableJobException);
+    await expect(emitting).rejects.toThrow(mentions('token'));
+    await expect(emitting).rejects.not.toThrow(/deep|\[0\]/);
   });
 
   it('is refused with what helps where the event class has no decorator, and so no types', async () => {
@@ -158,8 +157,7 @@ describe('a value without a wire form', () => {
     }
     const { emitter } = await open([Late]);
     await expect(emitter.emitAsync('late', new Undecorated(new Date()))).rejects.toThrow(
-      'event class Undecorated: argument "at" has no wire form: at is a Date. No types were emitted for its constructor: ' +
-        'TypeScript emits them for a class with a decorator only. Put @Arg(Date) on a Date',
+      mentions('Undecorated', '"at"', 'decorator', '@Arg(Date)'),
     );
   });
 
@@ -172,9 +170,7 @@ describe('a value without a wire form', () => {
     const { emitter } = await open([Secret]);
     const event = new UserRegistered(1, 'a', new Date(Number.NaN));
     const emitting = emitter.emitAsync('user.registered', event);
-    await expect(emitting).rejects.toThrow(
-      /^Job Secret\.secret: argument "payload" has no wire form\. It is sensitive/,
-    );
+    await expect(emitting).rejects.toThrow(mentions('Secret.secret', 'payload'));
     await expect(emitting).rejects.not.toThrow('"at"');
   });
 });

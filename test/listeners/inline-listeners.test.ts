@@ -5,6 +5,7 @@ import { afterEach, expect, it } from 'vitest';
 import { KinetisQueueListenersModule, OnQueuedEvent, QueuedEvent } from '../../lib/event-emitter.js';
 import { waitFor } from '../support/eventually.js';
 import { Journal } from '../module/support/jobs.js';
+import { mentions } from '../support/mentions.js';
 import { type ApplicationUnderTest, open, start } from './support/application.js';
 
 let running: ApplicationUnderTest | null = null;
@@ -65,18 +66,20 @@ it('inline: the listener runs inside emitAsync(), with the very object, beside q
   expect(await queue.size()).toBe(0);
 });
 
+const FAILURE_LINE = mentions('error:', 'Inline.fails', 'by the listener');
+
 it('inline: what it throws rejects emitAsync(), and is logged', async () => {
   running = await start([Inline], { worker: false });
   const { emitter, log } = running;
   await expect(emitter.emitAsync('fails')).rejects.toThrow(new RangeError('by the listener'));
-  expect(log.lines).toContain('error: Listener Inline.fails failed on "fails". by the listener');
+  expect(log.lines).toContainEqual(expect.stringMatching(FAILURE_LINE));
 });
 
 it('inline: what it throws in emit() is logged only', async () => {
   running = await start([Inline], { worker: false });
   const { emitter, log } = running;
   emitter.emit('fails');
-  await waitFor('the line', () => log.lines.some((line) => line.includes('failed on "fails"')));
+  await waitFor('the line', () => log.lines.some((line) => FAILURE_LINE.test(line)));
 });
 
 it('without a KinetisQueueModule queued listeners run inside emit(), and a line says so', async () => {
@@ -91,8 +94,8 @@ it('without a KinetisQueueModule queued listeners run inside emit(), and a line 
   await emitter.emitAsync('request', 1);
   await emitter.emitAsync('request', 2, 'more');
   expect(journal.lines).toEqual(['any 5', '1: 1', '2: [2,"more"]']);
-  expect(log.lines).toContain(
-    'log: There is no KinetisQueueModule here: queued listeners run inside emit(): Queued.any, PerEvent.request_.',
+  expect(log.lines).toContainEqual(
+    expect.stringMatching(mentions('log:', 'KinetisQueueModule', 'Queued.any', 'PerEvent.request_')),
   );
 });
 
@@ -100,8 +103,5 @@ it('without an EventEmitter2 nothing is subscribed, and a warning says so', asyn
   @Module({ imports: [KinetisQueueListenersModule], providers: [Journal, Queued] })
   class AppModule {}
   running = await open(AppModule);
-  expect(running.log.lines).toContain(
-    'warn: There is no EventEmitter2 here: no event of this process reaches its queued listeners. Import ' +
-      'EventEmitterModule.forRoot() where events are emitted.',
-  );
+  expect(running.log.lines).toContainEqual(expect.stringMatching(mentions('warn:', 'EventEmitterModule')));
 });

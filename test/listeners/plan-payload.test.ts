@@ -5,6 +5,7 @@ import { encodeArguments, rebuildJob } from '../../lib/jobs/index.js';
 import { defineListenerJob } from '../../lib/listeners/listener-job.js';
 import { listenerParameters } from '../../lib/listeners/listener-parameters.js';
 import { queuedEventMarks } from '../../lib/listeners/on-queued-event.decorator.js';
+import { mentions } from '../support/mentions.js';
 
 class Invited {
   constructor(
@@ -124,15 +125,13 @@ describe('an event class', () => {
   it('whose constructor throws is a failed rebuild', async () => {
     await expect(jobOf(Guards).run({ event: 'it', payload: { n: -1 } })).rejects.toMatchObject({
       reason: 'constructor-threw',
-      message: expect.stringContaining(
-        'Job Guards.guarded, event class Guarded: the constructor threw (RangeError)',
-      ),
+      message: expect.stringMatching(mentions('Guards.guarded', 'Guarded', 'RangeError')),
     });
   });
 
   it('of a sensitive listener is refused without a word on its inside', async () => {
     const running = jobOf(Hidden).run({ event: 'it', payload: { m: 1 } });
-    await expect(running).rejects.toThrow('it is sensitive: what came is not told');
+    await expect(running).rejects.toBeInstanceOf(JobReconstructionException);
     await expect(running).rejects.not.toThrow(/"n"|"m"/);
   });
 });

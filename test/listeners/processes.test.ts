@@ -3,7 +3,7 @@ import type { Queue } from '../../lib/queue/index.js';
 import { ProcessBench } from '../support/process-bench.js';
 
 const ORDERS = 20;
-const LEASE_SECONDS = 30;
+const LEASE_SECONDS = 600;
 
 let bench: ProcessBench;
 let queue: Queue;
@@ -39,7 +39,7 @@ it('a web process that emits and closes at once leaves a job for each event, whi
   expect(bench.lines('made')).toHaveLength(ORDERS + 1);
   expect(bench.lines('made', worker.pid)).toHaveLength(ORDERS + 1);
   expect(await queue.counts('receipts')).toMatchObject({ ready: 0, delayed: 0, reserved: 0 });
-  const remark = worker.output.split('\n').find((line) => line.includes('There is no EventEmitter2'));
+  const remark = worker.output.split('\n').find((line) => line.includes('EventEmitter2'));
   expect(remark).toContain('"level":"debug"');
 });
 

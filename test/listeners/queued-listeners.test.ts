@@ -11,6 +11,7 @@ import {
   sync,
 } from '../../lib/index.js';
 import { Journal } from '../module/support/jobs.js';
+import { mentions } from '../support/mentions.js';
 import { type ApplicationUnderTest, start, type Under } from './support/application.js';
 import { OrderShipped, Plan, UserRegistered } from './support/events.js';
 
@@ -228,9 +229,10 @@ describe('a listener with a wildcard', () => {
 
   it('refuses a name with a symbol, which has no wire form', async () => {
     const { emitter, queue } = await open([Wild], { wildcard: true, worker: false });
-    await expect(emitter.emitAsync(['order', Symbol('paid')], 1)).rejects.toThrow(
-      'Job Wild.any: argument "event" has no wire form',
-    );
+    await expect(emitter.emitAsync(['order', Symbol('paid')], 1)).rejects.toMatchObject({
+      code: 'UNSERIALIZABLE_JOB',
+      message: expect.stringMatching(mentions('Wild.any', 'event')),
+    });
     expect(await queue.size()).toBe(0);
   });
 });

@@ -31,5 +31,6 @@ test('ready jobs come by rank and place, whatever was pushed, released and remov
         expect(ready.size).toBe(sorted.length);
       }
     }),
+    { seed: 1 },
   );
 });

@@ -1,3 +1,4 @@
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import { memory } from '../../lib/backends/memory/index.js';
 import { newHeader } from '../../lib/contract/index.js';
@@ -16,10 +17,6 @@ it('a wait on the memory backend ends at once when a job came between the sweep 
   const backend = await memory()(bareContext());
   expect(await backend.reserve(['mail'], 1)).toEqual([]);
   await backend.store([job]);
-  let waited = false;
   const wait = backend.waitForWork(['mail'], { timeoutMs: 60_000, limit: 1, signal: never });
-  const timer = setTimeout(() => (waited = true), 500);
-  await wait;
-  clearTimeout(timer);
-  expect(waited).toBe(false);
+  expect(await Promise.race([wait, nextIteration('still waiting')])).toEqual([]);
 });

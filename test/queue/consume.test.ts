@@ -1,5 +1,10 @@
 import { expect, test } from 'vitest';
-import { ConnectionFailed, MalformedJobSettledException, QueuedJob } from '../../lib/contract/index.js';
+import {
+  ConnectionFailed,
+  InvalidQueueArgumentException,
+  MalformedJobSettledException,
+  QueuedJob,
+} from '../../lib/contract/index.js';
 import { QueueConnection, type ReserveAnswer } from '../../lib/queue/index.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { ScriptedBackend } from '../support/scripted-backend.js';
@@ -90,7 +95,7 @@ test('an error of the opening is its own, and nothing is told beside it', async 
   const ends: Error[] = [];
   const options = { prefetch: 1, take: () => undefined, ended: (error: Error) => ends.push(error) };
   await expect(bench.connection.consume('default', options)).rejects.toBe(refused);
-  await expect(bench.connection.consume('no name', options)).rejects.toThrow(/queue/);
+  await expect(bench.connection.consume('no name', options)).rejects.toThrow(InvalidQueueArgumentException);
   await expect(bench.connection.consume('default', { ...options, prefetch: 0 })).rejects.toThrow(/prefetch/);
   expect(ends).toEqual([]);
 });

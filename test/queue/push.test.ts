@@ -10,6 +10,7 @@ import { Handle, Job } from '../../lib/jobs/index.js';
 import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/index.js';
 import type { PushOptions } from '../../lib/queue/index.js';
 import { queuesOver, StoringBackend } from '../support/fake-backend.js';
+import { mentions } from '../support/mentions.js';
 
 @Job({ queue: 'mail', maxAttempts: 4, priority: 2, leaseSeconds: 30 })
 class Send {
@@ -33,10 +34,15 @@ class Book {
   handle(): void {}
 }
 
+const invalid = (...facts: (string | number)[]) => ({
+  code: 'INVALID_QUEUE_ARGUMENT',
+  message: expect.stringMatching(mentions(...facts)),
+});
+
 const long = 'x'.repeat(81);
 const refusedOptions: readonly (readonly [string, unknown, string])[] = [
-  ['no object', 7, 'object of options'],
-  ['an unknown option', { delay: 3 }, 'unknown option "delay"'],
+  ['no object', 7, 'options'],
+  ['an unknown option', { delay: 3 }, 'delay'],
   ['an empty queue', { queue: '' }, 'queue'],
   ['a queue with a dot', { queue: 'a.b' }, 'queue'],
   ['a queue of 81 characters', { queue: long }, 'queue'],
@@ -45,7 +51,7 @@ const refusedOptions: readonly (readonly [string, unknown, string])[] = [
   ['a negative delay', { delaySeconds: -1 }, 'delaySeconds'],
   ['an infinite delay', { delaySeconds: Infinity }, 'delaySeconds'],
   ['a delay that is NaN', { delaySeconds: Number.NaN }, 'delaySeconds'],
-  ['a delay beyond what a Date can hold', { delaySeconds: 1e300 }, 'delaySeconds: expected at most'],
+  ['a delay beyond what a Date can hold', { delaySeconds: 1e300 }, 'delaySeconds'],
   ['a delay that is text', { delaySeconds: '3' }, 'delaySeconds'],
   ['negative attempts', { maxAttempts: -1 }, 'maxAttempts'],
   ['a fraction of an attempt', { maxAttempts: 1.5 }, 'maxAttempts'],
@@ -72,25 +78,25 @@ describe('push()', () => {
       // The argument is one that serialization would refuse: had it come that far, the error would be another.
       const pushed = queue.push(new Send(Number.NaN), options as PushOptions);
       await expect(pushed).rejects.toThrow(InvalidQueueArgumentException);
-      await expect(pushed).rejects.toThrow(place);
+      await expect(pushed).rejects.toThrow(mentions(place));
       expect(backend.stored).toEqual([]);
       expect(told).toBe(0);
     },
   );
 
   it.each([
-    ['a class', Send, 'came the class Send itself: pass new Send(…).'],
-    ['a class that is no job', Date, 'came the function Date.'],
-    ['a plain object', { handle: () => {} }, 'what came is an instance of no class of its own.'],
-    ['null', null, 'came null.'],
-    ['undefined', undefined, 'came undefined.'],
-    ['a text', 'Send', 'came "Send".'],
-    ['an instance of a class that is no job', new Date(), 'Class Date is not decorated with @Job().'],
-  ])('refuses %s in place of a job, and says what came', async (_title, job, said) => {
+    ['a class', Send, ['new Send']],
+    ['a class that is no job', Date, ['Date']],
+    ['a plain object', { handle: () => {} }, ['@Job()']],
+    ['null', null, ['null']],
+    ['undefined', undefined, ['undefined']],
+    ['a text', 'Send', ['Send']],
+    ['an instance of a class that is no job', new Date(), ['Date', '@Job()']],
+  ])('refuses %s in place of a job, and says what came', async (_title, job, facts) => {
     const backend = new StoringBackend();
     const pushed = queuesOver({ default: backend }).default.push(job as unknown as Send);
     await expect(pushed).rejects.toThrow(InvalidQueueArgumentException);
-    await expect(pushed).rejects.toThrow(said);
+    await expect(pushed).rejects.toThrow(mentions(...facts));
     expect(backend.stored).toEqual([]);
   });
 
@@ -103,9 +109,7 @@ describe('push()', () => {
 
   it('checks the key that a job makes itself, and never shows it', async () => {
     const pushed = queuesOver({ default: new StoringBackend() }).default.push(new Once());
-    await expect(pushed).rejects.toThrow(
-      'Once.uniqueKey(): expected a string of 1 to 255 characters, came a string of 400',
-    );
+    await expect(pushed).rejects.toMatchObject(invalid('Once.uniqueKey()', 255, 400));
     await expect(pushed).rejects.not.toThrow('kkk');
   });
 
@@ -144,10 +148,12 @@ describe('push()', () => {
     });
     const queue = queuesOver({ default: backend }).default;
     const job = new Send('a');
-    await expect(queue.push(job, { priority: 0, delaySeconds: 901 })).rejects.toThrow('at most 900');
-    await expect(queue.push(job, { priority: 1 })).rejects.toThrow('"storing" cannot order');
-    await expect(queue.push(job, { priority: 0, uniqueKey: 'a' })).rejects.toThrow(
-      '"storing" cannot refuse duplicates',
+    await expect(queue.push(job, { priority: 0, delaySeconds: 901 })).rejects.toMatchObject(
+      invalid('storing', 'delaySeconds', 900),
+    );
+    await expect(queue.push(job, { priority: 1 })).rejects.toMatchObject(invalid('storing', 'priority'));
+    await expect(queue.push(job, { priority: 0, uniqueKey: 'a' })).rejects.toMatchObject(
+      invalid('storing', 'uniqueKey'),
     );
     expect(backend.stored).toEqual([]);
   });
@@ -226,15 +232,13 @@ describe('a job that names a connection', () => {
       ledger: new StoringBackend(),
       third: new StoringBackend(),
     });
-    await expect(queues.third.push(new Book())).rejects.toThrow(
-      'declared for the connection "ledger", came to "third"',
-    );
-    await expect(queues.third.pushMany([new Book()])).rejects.toThrow('declared for the connection "ledger"');
+    await expect(queues.third.push(new Book())).rejects.toMatchObject(invalid('Book', 'ledger', 'third'));
+    await expect(queues.third.pushMany([new Book()])).rejects.toMatchObject(invalid('Book', 'ledger'));
   });
 
   it('is refused with the known names where there is no such connection', async () => {
     const queues = queuesOver({ default: new StoringBackend() });
-    await expect(queues.default.push(new Book())).rejects.toThrow('came "ledger". Known: "default"');
+    await expect(queues.default.push(new Book())).rejects.toMatchObject(invalid('ledger', 'default'));
   });
 });
 
@@ -255,26 +259,28 @@ describe('pushMany()', () => {
     const backend = new StoringBackend();
     const { default: queue } = queuesOver({ default: backend });
     const wrong = [new Send('a'), { job: new Send('b'), priority: 999 }];
-    await expect(queue.pushMany(wrong)).rejects.toThrow('pushMany()[1]: priority');
+    await expect(queue.pushMany(wrong)).rejects.toMatchObject(invalid('[1]', 'priority'));
     await expect(queue.pushMany([new Send('a'), new Send(Number.NaN)])).rejects.toThrow(
       UnserializableJobException,
     );
     expect(backend.stored).toEqual([]);
   });
 
-  it('refuses more than one step holds, with the advice to split', async () => {
+  it('refuses more than one step holds, and names the limit', async () => {
     const { default: queue } = queuesOver({ default: new StoringBackend() });
     const job = new Send('x'.repeat(1_024 * 1_024));
-    await expect(queue.pushMany(Array.from({ length: 10_001 }, () => new Send('a')))).rejects.toThrow(
-      'Split the list',
+    await expect(queue.pushMany(Array.from({ length: 10_001 }, () => new Send('a')))).rejects.toMatchObject(
+      invalid(10_000, 10_001),
     );
-    await expect(queue.pushMany(Array.from({ length: 8 }, () => job))).rejects.toThrow('8388608 bytes');
+    await expect(queue.pushMany(Array.from({ length: 8 }, () => job))).rejects.toMatchObject(
+      invalid(8_388_608),
+    );
   });
 
   it('refuses jobs of two connections', async () => {
     const queues = queuesOver({ default: new StoringBackend(), ledger: new StoringBackend() });
-    await expect(queues.default.pushMany([new Send('a'), new Book()])).rejects.toThrow(
-      'came jobs of "default" and "ledger"',
+    await expect(queues.default.pushMany([new Send('a'), new Book()])).rejects.toMatchObject(
+      invalid('default', 'ledger'),
     );
   });
 

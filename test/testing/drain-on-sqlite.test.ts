@@ -16,8 +16,8 @@ test('drain() works what a database holds, delayed jobs and retries by their tim
   try {
     app.useLogger(false);
     const { queue } = app.get(Shop);
-    await queue.push(new Archive(2), { delaySeconds: 3_000 });
-    await queue.push(new Charge(500), { delaySeconds: 5 });
+    await queue.push(new Archive(2), { delaySeconds: 30_000 });
+    await queue.push(new Charge(500), { delaySeconds: 500 });
     await queue.chain([mail(), new Archive(1)]);
     expect((await drain(app)).map(({ job }) => job)).toEqual(['SendMail', 'Archive']);
     const later = await drain(app, { delayed: true });

@@ -12,6 +12,7 @@ import {
   sync,
 } from '../../lib/index.js';
 import { drain, recordQueues } from '../../lib/testing.js';
+import { mentions } from '../support/mentions.js';
 import { Archive, Book, Charge, Journal, mail, Shop, ShopModule, shopWith, unreachable } from './shop.js';
 
 let app: TestingModule;
@@ -72,8 +73,8 @@ describe.each([
   test('leaves delayed jobs, or runs them by their times without waiting', async () => {
     await openApp();
     await queue.push(new Archive(3), { delaySeconds: 3_000 });
-    await queue.push(new Archive(2), { delaySeconds: 20, queue: 'zoo' });
-    await queue.push(new Book(1), { delaySeconds: 10 });
+    await queue.push(new Archive(2), { delaySeconds: 2_000, queue: 'zoo' });
+    await queue.push(new Book(1), { delaySeconds: 1_000 });
     expect(await drain(app)).toEqual([]);
     expect(await drain(app, { delayed: true })).toMatchObject([
       { job: 'Book' },
@@ -85,9 +86,9 @@ describe.each([
   test('retries released jobs to their end where delayed ones run', async () => {
     await openApp();
     await queue.push(new Charge(500));
-    expect(await drain(app)).toMatchObject([{ outcome: 'released', delaySeconds: 10 }]);
+    expect(await drain(app)).toMatchObject([{ outcome: 'released', delaySeconds: 600 }]);
     expect(await drain(app, { delayed: true })).toMatchObject([
-      { outcome: 'released', delaySeconds: 60, attempts: 2 },
+      { outcome: 'released', delaySeconds: 1_200, attempts: 2 },
       { outcome: 'failed', cause: 'exhausted', attempts: 3 },
     ]);
     expect(await queue.counts('default')).toMatchObject({ ready: 0, delayed: 0, failed: 1 });
@@ -104,13 +105,15 @@ describe.each([
     await queue.push(new Archive(0));
     const looping = drain(app, { maxJobs: 20 });
     await expect(looping).rejects.toThrow(AssertionError);
-    await expect(looping).rejects.toThrow(/after 20 deliveries, came more.*Archive on "default" \(21\)/s);
+    await expect(looping).rejects.toThrow(mentions(20, 'Archive', 'default', 21));
   });
 
   test('ends a job that defers itself without end', async () => {
     await openApp();
     await queue.push(new Charge(429));
-    await expect(drain(app, { maxJobs: 10, delayed: true })).rejects.toThrow(/Charge on "default" \(11\)/);
+    await expect(drain(app, { maxJobs: 10, delayed: true })).rejects.toThrow(
+      mentions('Charge', 'default', 11),
+    );
   });
 
   test('leaves a paused queue alone', async () => {
@@ -156,7 +159,7 @@ test('it is refused beside a worker of the application, and where there is nothi
   const worker = { pollTimeoutSeconds: 1 };
   const imports = [ShopModule, KinetisQueueModule.forRoot({ connections, worker })];
   await open(Test.createTestingModule({ imports }));
-  await expect(drain(app)).rejects.toThrow(/no worker on the connection "default"/);
+  await expect(drain(app)).rejects.toThrow(mentions('worker', 'default'));
   await expect(drain(app, { connection: 'ledger' })).rejects.toThrow(QueueNotConsumableException);
   await expect(drain(app, { connection: 'legder' })).rejects.toThrow(InvalidQueueArgumentException);
   await expect(drain(app, { maxJobs: 0 })).rejects.toThrow(InvalidQueueArgumentException);

@@ -10,8 +10,8 @@ import {
   QueueConfigurationException,
   type QueueConnectionsFactory,
 } from '../../lib/index.js';
-import { redis } from '../../lib/redis.js';
 import { drain, recordQueues, type RecordedQueues } from '../../lib/testing.js';
+import { mentions } from '../support/mentions.js';
 import { Archive, Book, mail, SendMail, Shop, ShopModule, unreachable } from './shop.js';
 
 let app: TestingModule | undefined;
@@ -54,11 +54,8 @@ const NAMES = ['default', 'ledger'] as const;
 
 const registrations: [string, () => ReturnType<typeof KinetisQueueModule.forRoot>][] = [
   [
-    'backends that would need a server',
-    () =>
-      KinetisQueueModule.forRoot({
-        connections: { default: redis({ url: 'redis://127.0.0.1:1' }), ledger: unreachable },
-      }),
+    'backends that must not be opened',
+    () => KinetisQueueModule.forRoot({ connections: { default: unreachable, ledger: unreachable } }),
   ],
   [
     'a factory that throws, and asks for what is not there',
@@ -124,7 +121,7 @@ test('a connection that the application does not name is refused as ever', async
     providers: [Misspelt],
   });
   recordQueues(builder);
-  await expect(builder.compile()).rejects.toThrow(/"legder".*Known: "default"/);
+  await expect(builder.compile()).rejects.toThrow(mentions('legder', 'default'));
 });
 
 test('connections beside those that the application names itself are refused', async () => {

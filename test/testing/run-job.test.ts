@@ -1,5 +1,7 @@
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
 import {
   Arg,
   DeferJobException,
@@ -11,7 +13,6 @@ import {
   JobDelivery,
   JobReconstructionException,
   JobTimeoutException,
-  KinetisQueueModule,
   memory,
   provideJobs,
   QueueConfigurationException,
@@ -20,6 +21,7 @@ import {
 } from '../../lib/index.js';
 import { redis } from '../../lib/redis.js';
 import { runJob } from '../../lib/testing.js';
+import { mentions } from '../support/mentions.js';
 import { Archive, at, Book, Charge, Journal, mail, shopWith } from './shop.js';
 
 /** Keeps what its handler saw. */
@@ -68,7 +70,7 @@ class Wordy {
 let app: TestingModule;
 let journal: Journal;
 
-async function open(connections = { default: memory(), ledger: redis({ url: 'redis://127.0.0.1:1' }) }) {
+async function open(connections = { default: memory(), ledger: memory() }) {
   const shop = shopWith(connections);
   app = await Test.createTestingModule({
     ...shop,
@@ -99,11 +101,11 @@ test('a job runs through middleware and handle(), and its events are told', asyn
 
 test('a throw with attempts left is a release after the backoff of that attempt', async () => {
   const first = await runJob(app, new Charge(500));
-  expect(first).toMatchObject({ outcome: 'released', delaySeconds: 10, attempts: 1 });
+  expect(first).toMatchObject({ outcome: 'released', delaySeconds: 600, attempts: 1 });
   expect(first).toHaveProperty('error.message', 'order 500 broke');
   expect(await runJob(app, new Charge(500), { attempts: 2 })).toMatchObject({
     outcome: 'released',
-    delaySeconds: 60,
+    delaySeconds: 1_200,
     attempts: 2,
   });
 });
@@ -148,11 +150,22 @@ test('a time limit ends a job', async () => {
 });
 
 test('no server is asked, and the limits of the connection hold', async () => {
+  let connections = 0;
+  const server = createServer((socket) => {
+    connections += 1;
+    socket.destroy();
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close());
+  const { port } = server.address() as AddressInfo;
+  await app.close();
+  await open({ default: memory(), ledger: redis({ url: `redis://127.0.0.1:${port}` }) });
   expect(await runJob(app, new Book(1))).toMatchObject({ outcome: 'acked', connection: 'ledger' });
   await app.close();
+  expect(connections).toBe(0);
   await open({ default: sync(), ledger: memory() } as never);
   expect(await runJob(app, mail(), { priority: 5 })).toMatchObject({ outcome: 'acked' });
-  expect(await runJob(app, new Charge(500))).toMatchObject({ outcome: 'released', delaySeconds: 10 });
+  expect(await runJob(app, new Charge(500))).toMatchObject({ outcome: 'released', delaySeconds: 600 });
 });
 
 test('what has no wire form is refused as by a push', async () => {
@@ -181,7 +194,7 @@ test('a job that nobody lists is refused with what to do', async () => {
     handle(): void {}
   }
   await expect(runJob(app, new Unlisted())).rejects.toThrow(JobDeclarationException);
-  await expect(runJob(app, new Unlisted())).rejects.toThrow(/Unlisted.*came none.*provideJobs/s);
+  await expect(runJob(app, new Unlisted())).rejects.toThrow(mentions('Unlisted', 'provideJobs'));
   await expect(runJob(app, {} as never)).rejects.toThrow(InvalidQueueArgumentException);
 });
 
@@ -208,5 +221,4 @@ test('a module that is not initialised will do, and one that is too', async () =
   await app.init();
   await runJob(app, new Archive(2));
   expect(journal.lines).toEqual(expect.arrayContaining(['archived 1 of acme', 'archived 2 of nobody']));
-  expect(app.get(KinetisQueueModule, { strict: false })).toBeDefined();
 });

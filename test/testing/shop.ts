@@ -41,7 +41,7 @@ export class SendMail {
   }
 }
 
-@Job({ maxAttempts: 3, backoff: [10, 60] })
+@Job({ maxAttempts: 3, backoff: [600, 1_200] })
 export class Charge {
   constructor(readonly order: number) {}
 

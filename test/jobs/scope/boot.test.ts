@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { UnresolvableJobParameterException } from '../../../lib/contract/index.js';
 import { Job, jobDefinition } from '../../../lib/jobs/index.js';
 import { listJob } from '../../../lib/jobs/scope/index.js';
+import { mentions } from '../../support/mentions.js';
 import { aModule, cleanUpAfterEach, define, jobs, start } from './application.js';
 
 const Handle = (): MethodDecorator => () => undefined;
@@ -58,7 +59,7 @@ describe("a job sees its module's providers", () => {
   it('and no other: one that another module keeps for itself fails at boot', async () => {
     const mail = aModule('MailModule', { providers: [Mailer] });
     const feature = aModule('FeatureModule', { imports: [mail], providers: jobs(MailJob) });
-    await expect(start(feature)).rejects.toThrow(/MailJob\.handle\(\).*Mailer|Mailer.*FeatureModule/s);
+    await expect(start(feature)).rejects.toThrow(mentions('Mailer', 'FeatureModule'));
   });
 
   it('and those that another module exports to it', async () => {
@@ -93,7 +94,12 @@ describe("a job sees its module's providers", () => {
   });
 
   it('a request-scoped parameter that is missing, or lacks something itself, fails at boot', async () => {
-    await expect(start(aModule('FeatureModule', { providers: jobs(ScopedMailJob) }))).rejects.toThrow();
+    await expect(start(aModule('FeatureModule', { providers: jobs(ScopedMailJob) }))).rejects.toThrow(
+      mentions('NeedsMailer'),
+    );
+    await expect(
+      start(aModule('FeatureModule', { providers: [NeedsMailer, ...jobs(ScopedMailJob)] })),
+    ).rejects.toThrow(mentions('NeedsMailer', 'Mailer'));
   });
 
   it('a transient provider of a job is not made at boot', async () => {
@@ -121,7 +127,7 @@ describe('listing', () => {
   it('two modules that list one class fail at boot, and the message names both', async () => {
     const one = aModule('OneModule', { providers: [Mailer, ...jobs(MailJob)] });
     const two = aModule('TwoModule', { providers: [Mailer, ...jobs(MailJob)] });
-    await expect(start(one, two)).rejects.toThrow(/MailJob; OneModule and TwoModule/);
+    await expect(start(one, two)).rejects.toThrow(mentions('MailJob', 'OneModule', 'TwoModule'));
   });
 
   it('one module may list a class twice', async () => {
@@ -146,7 +152,7 @@ describe('listing', () => {
     const app = await start(aModule('FeatureModule', { providers: [Mailer] }));
     const refused = app.deliver(MailJob);
     await expect(refused).rejects.toBeInstanceOf(UnresolvableJobParameterException);
-    await expect(refused).rejects.toThrow(/"MailJob".*provideJobs/);
+    await expect(refused).rejects.toThrow(mentions('MailJob', 'provideJobs'));
   });
 });
 
@@ -212,22 +218,20 @@ describe('parameters that name no provider', () => {
     const error = await start(module).catch((thrown: unknown) => thrown);
     expect(error).toBeInstanceOf(UnresolvableJobParameterException);
     const { message } = error as Error;
-    expect(message).toMatch(/InterfaceJob\.handle\(\), parameter 2 "_sender": its type is an interface/);
-    expect(message).toMatch(/ScalarJob\.handle\(\), parameter 1 "_count": its type is Number/);
-    expect(message).toMatch(/ScalarJob\.handle\(\), parameter 2 "_at": its type is Date/);
-    expect(message).toMatch(/ScalarJob\.handle\(\), parameter 3 "_colour"/);
-    expect(message).toMatch(/ScalarJob\.handle\(\), parameter 4 "_call": its type is a function/);
-    expect(message).toMatch(
-      /UndecoratedJob\.handle\(\), parameter 1 "mailer": .*@Handle\(\).*@Job\(\{ inject/,
-    );
-    expect(message).toMatch(/PropertyJob\.handle\(\): .*as a method/);
-    expect(message).toMatch(
-      /ShortInjectJob\.handle\(\), parameter 2 "_b": @Job\(\{ inject \}\) has 1 entries/,
-    );
-    expect(message).toMatch(
-      /TwoMethodsJob\.handle\(\), parameter 1 "_greeting": @Inject names another token/,
-    );
-    expect(message).not.toMatch(/parameter 1 "_mailer"/);
+    for (const facts of [
+      ['InterfaceJob', '_sender'],
+      ['ScalarJob', '_count', 'Number'],
+      ['ScalarJob', '_at', 'Date'],
+      ['ScalarJob', '_colour'],
+      ['ScalarJob', '_call'],
+      ['UndecoratedJob', 'mailer', '@Handle()', '@Job({ inject'],
+      ['PropertyJob'],
+      ['ShortInjectJob', '_b', 'inject'],
+      ['TwoMethodsJob', '_greeting', '@Inject'],
+    ]) {
+      expect(message.split('\n')).toContainEqual(expect.stringMatching(mentions(...facts)));
+    }
+    expect(message).not.toContain('_mailer');
   });
 
   it('are no error where they are optional and nothing has that type', async () => {
@@ -267,7 +271,7 @@ it('a durable provider over a request-scoped one is warned about at boot, and on
     }),
   );
   expect(app.discovered.warnings).toHaveLength(1);
-  expect(app.discovered.warnings[0]).toMatch(/PinningPool is durable, but depends on RequestLog/);
+  expect(app.discovered.warnings[0]).toMatch(mentions('PinningPool', 'RequestLog'));
 });
 
 class Parcel {
@@ -284,7 +288,7 @@ it('an argument whose type is a class that travels only as a plain object is war
   }
   const app = await start(aModule('FeatureModule', { providers: [listJob(jobDefinition(SendParcel))] }));
   expect(app.discovered.warnings).toHaveLength(1);
-  expect(app.discovered.warnings[0]).toMatch(/SendParcel, argument "parcel": its type is a class, Parcel/);
+  expect(app.discovered.warnings[0]).toMatch(mentions('SendParcel', 'parcel', 'Parcel'));
 });
 
 class BaseJob {

@@ -1,3 +1,5 @@
+// @module-tag release
+// Runs 200,000 deliveries and forces garbage collection in a process that other test files share.
 import { setImmediate as turn } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';

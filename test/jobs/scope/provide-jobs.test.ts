@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { JobDeclarationException } from '../../../lib/contract/index.js';
 import { Handle, Job, type JobClass, JobDelivery } from '../../../lib/jobs/index.js';
 import { provideJobs } from '../../../lib/module/provide-jobs.js';
+import { mentions } from '../../support/mentions.js';
 import { aModule, cleanUpAfterEach, start } from './application.js';
 
 @Injectable()
@@ -45,6 +46,6 @@ describe('provideJobs', () => {
     expect(() => provideJobs(Undecorated)).toThrow(JobDeclarationException);
     const missing: JobClass[] = [];
     missing.length = 1;
-    expect(() => provideJobs(SendMail, ...missing)).toThrow(/argument 2, came undefined/);
+    expect(() => provideJobs(SendMail, ...missing)).toThrow(mentions('provideJobs', 2, 'undefined'));
   });
 });

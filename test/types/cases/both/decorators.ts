@@ -14,6 +14,11 @@ enum Status {
   Closed = 'closed',
 }
 
+enum Color {
+  Red,
+  Green,
+}
+
 class Money {
   constructor(readonly cents: number) {}
 }
@@ -34,8 +39,12 @@ export class Bill {
     @Sensitive() readonly card: string,
     @Arg(Date) readonly due: Date | null,
     @Arg(Status) readonly status: Status,
+    @Arg(Color) readonly color: Color | null,
     @Arg(moneyCodec) readonly amount: Money,
     @Arg(v.pipe(v.string(), v.email())) readonly contact: string,
+    @Arg(v.array(v.string())) readonly tags: string[],
+    @Arg(Date) @Sensitive() readonly later?: Date,
+    @Arg(String) readonly note: string = 'none',
   ) {}
 
   @Handle()
@@ -55,6 +64,18 @@ export class Exponential {
 export class Chosen {
   constructor(readonly pause: number) {}
 
+  handle(): void {}
+}
+
+@Job({ backoff: (attempt, _error, job: Inferred) => attempt * job.pause, inject: [] })
+export class Inferred {
+  constructor(readonly pause: number) {}
+
+  handle(): void {}
+}
+
+@Job({ backoff: (attempt, error) => attempt + (error === null ? 1 : 0) })
+export class BackoffWithoutJob {
   handle(): void {}
 }
 
@@ -113,6 +134,10 @@ export class WrongArguments {
     @Arg(Date) readonly name: string,
     // @ts-expect-error the parameter takes any text, the enum two of them
     @Arg(Status) readonly status: string,
+    // @ts-expect-error the parameter is another enum
+    @Arg(Status) readonly color: Color,
+    // @ts-expect-error the class is not a codec
+    @Arg(Mailer) readonly mailer: Mailer,
     // @ts-expect-error the codec makes Money
     @Arg(moneyCodec) readonly amount: number,
     // @ts-expect-error the schema makes numbers
