@@ -22,6 +22,10 @@ export default defineConfig({
         description: 'Slow, or dependent on the speed of the machine. Only `npm run test:release` runs it.',
       },
     ],
+    // One line per file, and the output of failed tests only.
+    silent: 'passed-only',
+    slowTestThreshold: 20_000,
+    hideSkippedTests: true,
     testTimeout: 60_000,
     hookTimeout: 60_000,
     // Test files share the modules that their process has loaded: importing Nest and the ORM anew for each of them took

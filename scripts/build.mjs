@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { binOf, root, runNode } from './run.mjs';
+import { binOf, mustRun, root } from './run.mjs';
 
 const LIB = ['lib', 'migrations', 'scripts/embed-sources.mjs', 'tsconfig.lib.json'];
 const COMMON = ['tsconfig.base.json', 'package-lock.json'];
@@ -32,9 +32,8 @@ const TARGETS = {
   },
 };
 
-async function node(...args) {
-  const { code, output } = await runNode(args, { capture: true });
-  if (code !== 0) throw new Error(`${output.trimEnd()}\nThe build failed.`);
+function node(...args) {
+  return mustRun(process.execPath, args);
 }
 
 function tsc(project, ...args) {

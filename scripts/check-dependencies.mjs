@@ -1,9 +1,10 @@
 // npm run check:dependencies: licences of everything in the lock file, and known weaknesses of what an installation brings.
-// One line a check, then "N passed, N failed, N not checked". KINETIS_AUDIT=require: an audit that nobody
+// One line a check, then "N passed, N failed". KINETIS_AUDIT=require: an audit that nobody
 // answers fails. --offline asks nobody.
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { report } from './count-results.mjs';
 import { root, run } from './run.mjs';
 
 /** Ask for no more than that their notice is kept. */
@@ -98,28 +99,29 @@ export function licenceTroubles(packages, places, unusual = UNUSUAL) {
 
 /** What `npm audit` said, or that nobody answered it. */
 export function verdictOf({ code, output }) {
-  let report = {};
+  let audit = {};
   try {
-    report = JSON.parse(output.slice(output.indexOf('{'), output.lastIndexOf('}') + 1));
+    audit = JSON.parse(output.slice(output.indexOf('{'), output.lastIndexOf('}') + 1));
   } catch {
     return { status: 'not checked', why: 'npm audit answered what is no report' };
   }
-  if (report.metadata?.vulnerabilities === undefined) {
+  if (audit.metadata?.vulnerabilities === undefined) {
     return {
       status: 'not checked',
-      why: `the registry does not answer audits (${report.message ?? report.error?.summary ?? 'no reason given'})`,
+      why: `the registry does not answer audits (${audit.message ?? audit.error?.summary ?? 'no reason given'})`,
     };
   }
-  const { high = 0, critical = 0 } = report.metadata.vulnerabilities;
+  const { high = 0, critical = 0 } = audit.metadata.vulnerabilities;
   if (code === 0 && high + critical === 0)
-    return { status: 'passed', why: `${report.metadata.dependencies?.total ?? 'all'} packages` };
+    return { status: 'passed', why: `${audit.metadata.dependencies?.total ?? 'all'} packages` };
   return {
     status: 'failed',
-    why: `${high} high, ${critical} critical: ${Object.keys(report.vulnerabilities ?? {}).join(', ')}`,
+    why: `${high} high, ${critical} critical: ${Object.keys(audit.vulnerabilities ?? {}).join(', ')}`,
   };
 }
 
-async function checkDependencies() {
+/** Runs the checks and returns how many passed, failed and could not be made. */
+export async function checkDependencies({ isOffline = false } = {}) {
   const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8'));
   const count = { passed: 0, failed: 0, 'not checked': 0 };
@@ -151,15 +153,15 @@ async function checkDependencies() {
   for (const [name, [licence, why]] of Object.entries(UNUSUAL))
     console.log(`${'unusual'.padEnd(12)}${name}: ${licence}, ${why}`);
   const offline = { code: 1, output: '{"message":"--offline"}' };
-  const isOffline = process.argv.includes('--offline');
   const audit = isOffline
     ? offline
     : await run('npm', ['audit', '--omit=dev', '--audit-level=high', '--json'], { capture: true });
   const { status, why } = verdictOf(audit);
   const counts = status === 'not checked' && process.env.KINETIS_AUDIT === 'require' ? 'failed' : status;
   say(counts, 'known weaknesses of the run-time dependencies (npm audit)', why);
-  console.log(`${count.passed} passed, ${count.failed} failed, ${count['not checked']} not checked`);
-  process.exitCode = count.failed > 0 ? 1 : 0;
+  return count;
 }
 
-if (process.argv[1] === fileURLToPath(import.meta.url)) await checkDependencies();
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  await report(() => checkDependencies({ isOffline: process.argv.includes('--offline') }));
+}

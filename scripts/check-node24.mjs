@@ -1,14 +1,10 @@
-// npm run test:node24: the packed tarball with MikroORM 7 on Node 24, in a folder outside of the project.
-// Two lines a part, then "N passed, N failed". A server that is not there is skipped; with KINETIS_TEST_REQUIRE=all
-// that fails.
+// Tests the packed package with MikroORM 7 on Node 24, in a folder outside of the project.
 import { cp, mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { lastLine } from './count-results.mjs';
+import { ensureBuilt } from './build.mjs';
 import { pack } from './package/pack.mjs';
-import { binOf, root, run, runNode } from './run.mjs';
-import { findBackends, testBackends } from './test-backends.mjs';
+import { binOf, mustRun, root, run } from './run.mjs';
 
 /** The Node that the leg runs on, from the npm registry: called by its path, so that nothing else runs on it. */
 const NODE = 'node@24';
@@ -40,12 +36,6 @@ async function timed(what, body) {
   return answer;
 }
 
-async function must(what, command, args, cwd) {
-  const { code, output } = await run(command, args, { cwd, capture: true });
-  if (code !== 0) throw new Error(`${what} failed with ${code}:\n${output.trimEnd().slice(-4_000)}`);
-  return output;
-}
-
 /** Installs Node, the tarball and what the application needs; answers where, and the path of Node. */
 async function install(folder) {
   const { tarball } = await pack(folder);
@@ -53,10 +43,10 @@ async function install(folder) {
   await mkdir(runtime);
   await cp(join(root, 'test/node24'), place, { recursive: true });
   const npm = ['install', '--no-audit', '--no-fund', '--prefer-offline'];
-  await must('npm install of Node', 'npm', [...npm, '--prefix', runtime, NODE], runtime);
-  await must('npm install', 'npm', [...npm, tarball], place);
+  await mustRun('npm', [...npm, '--prefix', runtime, NODE], { cwd: runtime });
+  await mustRun('npm', [...npm, tarball], { cwd: place });
   const node = join(runtime, 'node_modules/node/bin/node');
-  return { place, node, version: (await must('node', node, ['--version'], place)).trim() };
+  return { place, node, version: (await mustRun(node, ['--version'])).trim() };
 }
 
 const failedTests = /^ *not ok (?:.|\n)*?^ *\.\.\.$/gm;
@@ -78,13 +68,9 @@ async function runPart({ file, args }, { place, node }) {
   return count;
 }
 
-async function checkParts(installed) {
-  const { present, absent } = await findBackends(
-    testBackends.filter(({ name }) => parts.some(({ backend }) => backend === name)),
-  );
-  for (const { name, missing } of absent) console.log(`skipped backend ${name}: ${missing}`);
-  const count = { passed: 0, failed: 0, skipped: absent.length };
-  for (const part of parts.filter(({ backend }) => present.includes(backend))) {
+async function checkParts(chosen, installed) {
+  const count = { passed: 0, failed: 0 };
+  for (const part of chosen) {
     const title = [part.file, ...part.args].join(' ');
     const { passed, failed } = await timed(title, () => runPart(part, installed));
     console.log(`  ${passed} passed, ${failed} failed`);
@@ -94,28 +80,21 @@ async function checkParts(installed) {
   return count;
 }
 
-/** Runs the whole leg against the build in dist/lib. Answers how many tests passed, failed and were skipped. */
-export async function checkNode24() {
+/** Runs the parts for these backends, and returns how many tests passed and failed. Null when there is no such part. */
+export async function checkNode24(backends) {
+  const chosen = parts.filter(({ backend }) => backends.includes(backend));
+  if (chosen.length === 0) return null;
+  await ensureBuilt('lib');
   const folder = await mkdtemp(join(tmpdir(), 'kinetis-node24-'));
   try {
     const installed = await timed('pack and install', () => install(folder));
     console.log(`Node ${installed.version}`);
-    await timed('tsc', () =>
-      must('tsc', process.execPath, [binOf('typescript', 'tsc'), '-p', '.'], installed.place),
-    );
-    return await checkParts(installed);
+    await timed('tsc', () => mustRun(process.execPath, [binOf('typescript', 'tsc'), '-p', installed.place]));
+    return await checkParts(chosen, installed);
   } catch (error) {
     console.error(error.message);
-    return { passed: 0, failed: 1, skipped: 0 };
+    return { passed: 0, failed: 1 };
   } finally {
     await rm(folder, { recursive: true, force: true });
   }
-}
-
-if (process.argv[1] === fileURLToPath(import.meta.url)) {
-  const { code } = await runNode(['scripts/build-lib.mjs']);
-  const count = code === 0 ? await checkNode24() : { passed: 0, failed: 1, skipped: 0 };
-  const { line, exitCode } = lastLine(count, process.env.KINETIS_TEST_REQUIRE === 'all');
-  console.log(line);
-  process.exitCode = exitCode;
 }

@@ -1,21 +1,35 @@
-// npm run test:package: holds the packed tarball to what it promises. One line a check, then "N passed, N failed".
+// Checks the packed package from the outside, and prints one line per check.
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { ensureBuilt } from './build.mjs';
 import { checkDeclarations, checkStaticImports, checkSyntax } from './package/built-files.mjs';
 import { checkApplication, checkBareImport, checkCommand, checkJest, install } from './package/consumers.mjs';
 import { followPage } from './package/getting-started/check.mjs';
 import { checkFiles, pack } from './package/pack.mjs';
-import { binOf, runNode } from './run.mjs';
+import { binOf, mustRun } from './run.mjs';
 
-async function mustPass(args) {
-  const { code, output } = await runNode(args, { capture: true });
-  if (code !== 0) throw new Error(output.trimEnd());
+const mustPass = (args) => mustRun(process.execPath, args);
+
+/** Checks the contents of the tarball, and runs it in small applications. Returns how many checks passed and failed. */
+export function checkPackage() {
+  return withTarball(checkAll);
 }
 
-/** Runs every check against the build in dist/lib. Answers how many passed and failed. */
-export async function checkPackage() {
+/** Follows the getting started guide in projects made by `nest new`. */
+export function checkGettingStarted() {
+  // Both run at once, since each mostly waits for the registry.
+  return withTarball((check, packed, folder) =>
+    Promise.all(
+      [12, 11].map((nest) =>
+        check(`the getting started guide works on Nest ${nest}`, () => followPage(nest, packed, folder)),
+      ),
+    ),
+  );
+}
+
+async function withTarball(checks) {
+  await ensureBuilt('lib');
   const count = { passed: 0, failed: 0 };
   const check = async (what, body) => {
     try {
@@ -29,7 +43,7 @@ export async function checkPackage() {
   };
   const folder = await mkdtemp(join(tmpdir(), 'kinetis-package-'));
   try {
-    await checkAll(check, await pack(folder), folder);
+    await checks(check, await pack(folder), folder);
   } finally {
     await rm(folder, { recursive: true, force: true });
   }
@@ -70,20 +84,4 @@ async function checkAll(check, packed, folder) {
     'the command is there, and names a package that is missing',
     installed('esm-nest12', checkCommand),
   );
-  // Both at once: each waits for the registry most of the time.
-  await Promise.all(
-    [12, 11].map((nest) =>
-      check(
-        `docs/getting-started.md runs in a new project of Nest ${nest}, its first job in under 10 commands`,
-        () => followPage(nest, packed, folder),
-      ),
-    ),
-  );
-}
-
-if (process.argv[1] === fileURLToPath(import.meta.url)) {
-  const { code } = await runNode(['scripts/build-lib.mjs']);
-  const { passed, failed } = code === 0 ? await checkPackage() : { passed: 0, failed: 1 };
-  console.log(`${passed} passed, ${failed} failed`);
-  process.exitCode = failed > 0 ? 1 : 0;
 }

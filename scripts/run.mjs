@@ -32,3 +32,11 @@ export function run(command, args, { cwd = root, env = process.env, capture = fa
     child.once('close', (code) => resolve({ code: code ?? 1, output }));
   });
 }
+
+/** Runs a program and returns its output. Throws with the end of that output when the program fails. */
+export async function mustRun(command, args, options) {
+  const { code, output } = await run(command, args, { ...options, capture: true });
+  if (code === 0) return output;
+  const what = [command, ...args].join(' ').slice(0, 200);
+  throw new Error(`${output.trimEnd().slice(-4_000)}\n${what} exited with code ${code}.`);
+}

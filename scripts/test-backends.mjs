@@ -1,78 +1,125 @@
-import { existsSync } from 'node:fs';
-import { connect } from 'node:net';
+// The backends that tests run on, and how their servers are found.
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { connect, createServer } from 'node:net';
+import { tmpdir, userInfo } from 'node:os';
 import { delimiter, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { mustRun, root } from './run.mjs';
 
-/**
- * Every backend that `npm test` knows, in the order in which it names them. `server` tells how to find the one that it
- * needs: a URL in an environment variable, or else the default port on this machine. `program`: its tests start servers
- * of their own with it. A backend without either is always there.
- */
-export const testBackends = [
-  { name: 'memory', server: null },
-  { name: 'sqlite', server: null },
-  { name: 'postgres', server: { variable: 'KINETIS_TEST_POSTGRES_URL', port: 5432 } },
-  { name: 'mariadb', server: { variable: 'KINETIS_TEST_MARIADB_URL', port: 3306 } },
-  // Beside MariaDB, which has MySQL's own port.
-  { name: 'mysql', server: { variable: 'KINETIS_TEST_MYSQL_URL', port: 3307 } },
-  { name: 'redis', server: { variable: 'KINETIS_TEST_REDIS_URL', port: 6379 } },
-  { name: 'redis-cluster', server: null, program: 'redis-server' },
-  {
-    name: 'rabbitmq',
-    server: { variable: 'KINETIS_TEST_RABBITMQ_URL', port: 5672 },
-    program: 'rabbitmqctl',
-  },
-  {
-    name: 'rabbitmq-quorum',
-    server: { variable: 'KINETIS_TEST_RABBITMQ_URL', port: 5672 },
-    program: 'rabbitmqctl',
-  },
-  { name: 'sqs', server: null },
-];
+export const EMBEDDED = ['memory', 'sqlite'];
+export const SERVERS = ['postgres', 'mariadb', 'redis', 'rabbitmq', 'sqs'];
+export const VARIANTS = ['mysql', 'redis-cluster', 'rabbitmq-quorum'];
 
-/** The address at which the server of a backend is looked for, or null where it needs none. */
-export function addressOf({ server }, env = process.env) {
-  if (server === null) return null;
-  const given = env[server.variable];
-  if (given === undefined || given === '') return { host: '127.0.0.1', port: server.port };
-  const { hostname, port } = new URL(given.split(',')[0]);
-  return { host: hostname, port: Number(port) || server.port };
+const RABBITMQ = { variable: 'KINETIS_TEST_RABBITMQ_URL', port: 5672, program: 'rabbitmqctl' };
+
+/** A server is at the URL in `variable`, or else on `port` of this machine. `program` must be on the PATH. */
+const NEEDS = {
+  postgres: { variable: 'KINETIS_TEST_POSTGRES_URL', port: 5432 },
+  mariadb: { variable: 'KINETIS_TEST_MARIADB_URL', port: 3306 },
+  mysql: { variable: 'KINETIS_TEST_MYSQL_URL', port: 3307 },
+  redis: { variable: 'KINETIS_TEST_REDIS_URL', port: 6379, program: 'redis-server' },
+  'redis-cluster': { program: 'redis-server' },
+  rabbitmq: RABBITMQ,
+  'rabbitmq-quorum': RABBITMQ,
+};
+
+/** The backends that `--backend` names, or all of `available` without it. */
+export function chooseBackends(option, available) {
+  const names = option?.split(',') ?? available;
+  const unknown = names.find((name) => !available.includes(name));
+  if (unknown === undefined) return names;
+  throw new Error(`This command does not test "${unknown}". Use --backend with: ${available.join(', ')}.`);
 }
 
-/** Which backends can be tested now, and for the others what was looked for. */
-export async function findBackends(backends = testBackends, env = process.env) {
-  const found = await Promise.all(
-    backends.map(async (backend) => {
-      if (backend.program !== undefined && !isInstalled(backend.program, env)) {
-        return { name: backend.name, missing: `there is no ${backend.program} on the PATH; install it` };
-      }
-      const address = addressOf(backend, env);
-      if (address === null || (await answers(address))) return { name: backend.name, missing: null };
-      const { variable } = backend.server;
-      return {
-        name: backend.name,
-        missing: `nothing answers at ${address.host}:${address.port}; start its server or set ${variable}`,
-      };
-    }),
-  );
-  return {
-    present: found.filter(({ missing }) => missing === null).map(({ name }) => name),
-    absent: found.filter(({ missing }) => missing !== null),
-  };
+/** Returns what a backend lacks and how to provide it, or null when it can be tested. */
+async function lackOf(name, env) {
+  const { variable, port, program } = NEEDS[name] ?? {};
+  if (program !== undefined && !isInstalled(program, env))
+    return `${program} is not on the PATH. Install it.`;
+  if (variable === undefined) return null;
+  const url = new URL(env[variable]?.split(',')[0] || 'tcp://127.0.0.1');
+  const address = { host: url.hostname, port: Number(url.port) || port };
+  if (await listens(address)) return null;
+  return `no server listens on ${address.host}:${address.port}. Start one, or set ${variable}.`;
+}
+
+/** Throws unless every named backend can be tested. */
+export async function requireBackends(names, env = process.env) {
+  const lacks = await Promise.all(names.map((name) => lackOf(name, env)));
+  const lines = names.flatMap((name, index) => (lacks[index] === null ? [] : [`  ${name}: ${lacks[index]}`]));
+  if (lines.length > 0) throw new Error(['Some backends cannot be tested:', ...lines].join('\n'));
+}
+
+/** Runs `body` with every named backend available. MySQL is started for that time unless a server is given. */
+export async function withBackends(names, body) {
+  const isMysqlMissing =
+    names.includes('mysql') && !process.env[NEEDS.mysql.variable] && (await lackOf('mysql', process.env));
+  await requireBackends(names.filter((name) => !(isMysqlMissing && name === 'mysql')));
+  return isMysqlMissing ? withPrivateMysql(body) : body();
+}
+
+/** Debian has no MySQL package, so this installs conda-forge's into build/. */
+async function withPrivateMysql(body) {
+  const prefix = join(root, 'build/mysql');
+  const mysqld = join(prefix, 'bin/mysqld');
+  if (!existsSync(mysqld)) {
+    if (!isInstalled('micromamba', process.env)) {
+      throw new Error(`MySQL is missing. Install micromamba, or set ${NEEDS.mysql.variable}.`);
+    }
+    console.log('Installing MySQL ...');
+    await mustRun('micromamba', [
+      'create',
+      '-y',
+      '-q',
+      '-p',
+      prefix,
+      '-c',
+      'conda-forge',
+      'mysql-server=8.4',
+    ]);
+  }
+  const [folder, port] = [mkdtempSync(join(tmpdir(), 'kinetis-mysql-')), await freePort()];
+  const common = ['--no-defaults', `--user=${userInfo().username}`, `--datadir=${folder}/data`];
+  await mustRun(mysqld, [...common, '--initialize-insecure']);
+  const network = ['--bind-address=127.0.0.1', `--port=${port}`, `--socket=${folder}/socket`, '--mysqlx=0'];
+  const server = spawn(mysqld, [...common, ...network, '--skip-log-bin'], { stdio: 'ignore' });
+  const exited = once(server, 'exit');
+  try {
+    while (!(await listens({ host: '127.0.0.1', port }))) {
+      if (server.exitCode !== null) throw new Error(`MySQL exited with code ${server.exitCode}.`);
+      await sleep(100);
+    }
+    process.env[NEEDS.mysql.variable] = `mysql://root@127.0.0.1:${port}`;
+    return await body();
+  } finally {
+    server.kill('SIGKILL');
+    await exited;
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+async function freePort() {
+  const server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const { port } = server.address();
+  await once(server.close(), 'close');
+  return port;
 }
 
 function isInstalled(program, { PATH = '' }) {
   return PATH.split(delimiter).some((folder) => existsSync(join(folder, program)));
 }
 
-function answers({ host, port }, timeoutMs = 2_000) {
-  return new Promise((resolve) => {
-    const socket = connect({ host, port });
-    const end = (answer) => {
-      socket.destroy();
-      resolve(answer);
-    };
-    socket.setTimeout(timeoutMs, () => end(false));
-    socket.once('connect', () => end(true));
-    socket.once('error', () => end(false));
-  });
+async function listens(address) {
+  const socket = connect(address);
+  try {
+    await once(socket, 'connect', { signal: AbortSignal.timeout(20_000) });
+    return true;
+  } catch {
+    return false;
+  } finally {
+    socket.destroy();
+  }
 }

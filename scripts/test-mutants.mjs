@@ -2,12 +2,14 @@
 import { existsSync } from 'node:fs';
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { lastLine } from './count-results.mjs';
+import { report } from './count-results.mjs';
 import { root, runNode } from './run.mjs';
-import { findBackends } from './test-backends.mjs';
+import { chooseBackends, EMBEDDED, SERVERS, VARIANTS, withBackends } from './test-backends.mjs';
 
 const usage = `Usage: npm run test:mutants [-- options]
+  --backend=<a,b> only the mutants that are caught on these backends
   --only=<text>   only the mutants whose description matches this regular expression
   --list          names the mutants, and runs none
   --whole-suite   runs the whole conformance suite on each, and says which cases object
@@ -18,47 +20,37 @@ run against that. Every one of them has to pass on the library as it is. The las
 survives is a failure.`;
 
 const options = {
+  backend: { type: 'string' },
   only: { type: 'string', default: '' },
   list: { type: 'boolean', default: false },
   'whole-suite': { type: 'boolean', default: false },
   help: { type: 'boolean', default: false },
 };
 
-const countsFile = join(root, `build/mutants/counts-${process.pid}.json`);
-
-async function main() {
-  const { values } = parseArgs({ options });
-  if (values.help) return console.log(usage);
-  const { present, absent } = await findBackends();
-  for (const { name, missing } of absent) console.log(`skipped backend ${name}: ${missing}`);
+/** Runs the mutants that are caught on these backends. Returns null when `flags` ask for a listing instead. */
+export async function runMutants(backends, flags = []) {
+  const counts = join(root, `build/mutants/counts-${process.pid}.json`);
   await mkdir(join(root, 'build/mutants'), { recursive: true });
-  await rm(countsFile, { force: true });
-  const flags = ['list', 'whole-suite'].filter((name) => values[name]).map((name) => `--${name}`);
-  const { code } = await runNode(
-    [
-      '--import',
-      './test/support/typescript-loader.mjs',
-      'test/faults/mutants/run.ts',
-      `--only=${values.only}`,
-      `--counts=${countsFile}`,
-      ...flags,
-    ],
-    { env: { ...process.env, KINETIS_TEST_BACKENDS: present.join(',') } },
-  );
-  if (flags.length > 0) return (process.exitCode = code);
-  const counts = existsSync(countsFile)
-    ? JSON.parse(await readFile(countsFile, 'utf8'))
-    : { passed: 0, failed: 1, skipped: 0 };
-  await rm(countsFile, { force: true });
-  const { line, exitCode } = lastLine(counts, process.env.KINETIS_TEST_REQUIRE === 'all');
-  console.log(line);
-  process.exitCode = exitCode;
+  const loader = ['--import', './test/support/typescript-loader.mjs'];
+  const { code } = await runNode([...loader, 'test/faults/mutants/run.ts', `--counts=${counts}`, ...flags], {
+    env: { ...process.env, KINETIS_TEST_BACKENDS: backends.join(',') },
+  });
+  if (!existsSync(counts)) return code === 0 ? null : { passed: 0, failed: 1 };
+  const count = JSON.parse(await readFile(counts, 'utf8'));
+  await rm(counts);
+  return count;
 }
 
-try {
-  await main();
-} catch (error) {
-  console.error(`${error.message}\n${usage}`);
-  console.log('0 passed, 1 failed');
-  process.exitCode = 64;
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  await report(async () => {
+    const { values } = parseArgs({ options });
+    if (values.help) {
+      console.log(usage);
+      return null;
+    }
+    const backends = chooseBackends(values.backend, [...EMBEDDED, ...SERVERS, ...VARIANTS]);
+    const listings = ['list', 'whole-suite'].filter((name) => values[name]).map((name) => `--${name}`);
+    const flags = [`--only=${values.only}`, ...listings];
+    return withBackends(values.list ? [] : backends, () => runMutants(backends, flags));
+  });
 }

@@ -5,12 +5,14 @@ const { driver, where, options } = JSON.parse(process.argv[2]);
 const { open, how } = await import(driver);
 const contestant = await open(where, options);
 
-process.on('message', async ({ call, command, args }) => {
+async function measure({ call, command, args }) {
   try {
     process.send({ call, answer: await measurements[command](contestant, args) });
   } catch (error) {
     process.send({ call, error: String(error?.stack ?? error) });
   }
-});
+}
+
+process.on('message', (message) => void measure(message));
 process.on('disconnect', () => process.exit());
 process.send({ call: 'ready', answer: how });

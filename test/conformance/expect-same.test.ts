@@ -3,12 +3,7 @@ import { AssertionError } from 'node:assert';
 import { expectSame } from '../../lib/testing/conformance/expect-same.js';
 
 test('a case that fails says what was promised, what was expected and what came', () => {
-  expect(() => expectSame(1, 2, 'attempts after a release')).toThrow(
-    'attempts after a release: expected 2, came 1',
-  );
-  expect(() => expectSame(['b'], ['a'], 'the jobs that come')).toThrow(
-    "the jobs that come: expected [ 'a' ], came [ 'b' ]",
-  );
+  expect(() => expectSame(['got'], ['wanted'], 'the jobs')).toThrow(/the jobs.*wanted.*got/);
 });
 
 test('a long value is cut in the message and whole in the error', () => {

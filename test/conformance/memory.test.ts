@@ -1,5 +1,4 @@
-import { forgetfulMemoryHarness, memoryHarness } from '../support/conformance/memory-harness.js';
+import { memoryHarness } from '../support/conformance/memory-harness.js';
 import { runConformance } from '../support/conformance/run-conformance.js';
 
-runConformance(memoryHarness, { run: 585, notApplicable: 47 });
-runConformance(forgetfulMemoryHarness, { run: 554, notApplicable: 78 });
+runConformance(memoryHarness, { lacks: ['disconnect', 'silence', 'silenceAck', 'refuse'] });

@@ -1,28 +1,22 @@
+// @module-tag release
+// Tests the suite rather than the library. variants.test.ts shows that these backends pass when they are not broken.
 import { expect, test } from 'vitest';
 import { failingCases } from '../support/conformance/failing-cases.js';
 import { mutants, wrappedMemory } from '../support/conformance/mutants/index.js';
+import { rabbitmqHarness, sqsHarness } from '../support/crippled/crippled-harness.js';
+import { rabbitmqMutants, sqsMutants } from '../support/crippled/mutants.js';
 
-const LONGEST_RUN_MS = 120_000;
+const broken = [
+  ...Object.entries(mutants).map(
+    ([what, mutant]) => [what, wrappedMemory(what, mutant.break), mutant] as const,
+  ),
+  ...Object.entries(rabbitmqMutants).map(
+    ([what, mutant]) => [what, rabbitmqHarness(mutant.Backend), mutant] as const,
+  ),
+  ...Object.entries(sqsMutants).map(([what, mutant]) => [what, sqsHarness(mutant.Backend), mutant] as const),
+];
 
-test(
-  'a backend that is wrapped and not broken passes the whole suite',
-  async () => {
-    const harness = wrappedMemory('memory, wrapped');
-    expect(await failingCases(harness, { longestCaseMs: LONGEST_RUN_MS })).toEqual([]);
-  },
-  LONGEST_RUN_MS,
-);
-
-for (const [what, mutant] of Object.entries(mutants)) {
-  test(
-    `the suite catches a backend that ${what}`,
-    async () => {
-      const failed = await failingCases(wrappedMemory(what, mutant.break));
-      console.log(
-        `a backend that ${what} is caught by ${failed.length} cases, among them: ${mutant.caughtBy[0]}`,
-      );
-      expect(failed).toEqual(expect.arrayContaining([...mutant.caughtBy]));
-    },
-    LONGEST_RUN_MS,
-  );
-}
+test.each(broken)('the suite catches a backend that %s', async (_what, harness, { caughtBy }) => {
+  const failed = await failingCases(harness, (title) => caughtBy.includes(title));
+  expect(failed.toSorted()).toEqual(caughtBy.toSorted());
+});

@@ -10,7 +10,10 @@ import { runConformance } from '../support/conformance/run-conformance.js';
 import { harness } from './own-backend/harness.js';
 import { mine } from './own-backend/mine.js';
 
-runConformance(harness, { run: 325, notApplicable: 307 }, { concurrent: true });
+runConformance(harness, {
+  lacks: ['storeRaw', 'second', 'disconnect', 'silence', 'silenceAck', 'refuse'],
+  concurrent: true,
+});
 
 @Injectable()
 class Notes {
@@ -44,7 +47,7 @@ test('a backend written by the page serves an application, and jobs outlive it',
     await first.close();
     const second = await open();
     second.useLogger(false);
-    await expect(drain(second, { delayed: true })).rejects.toThrow(/delayed: .*"file".*shows none/);
+    await expect(drain(second, { delayed: true })).rejects.toThrow(/delayed.*"file"/);
     expect((await drain(second)).map(({ outcome }) => outcome)).toEqual(['released', 'acked']);
     expect(second.get(Notes).texts).toEqual(['kept', 'kept']);
     await second.close();

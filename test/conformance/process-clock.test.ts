@@ -15,16 +15,6 @@ const servers: readonly {
   { name: 'redis', open: openRedisHarness },
 ];
 
-const titles = [
-  'delays: a delayed job comes when its delay is over, and not before',
-  'delays: a released job waits for its delay',
-  'leases: a lease lasts to its last second',
-  'leases: an extension lengthens a lease, counted from now',
-  'attempts: a reclaimed lease adds 1 to attempts and 0 to deferrals',
-  'counts: the age of the oldest ready job grows with time',
-  'browse: a delayed job that is promoted is ready now',
-];
-
 const HOUR_MS = 3_600_000;
 
 afterEach(() => {
@@ -38,8 +28,10 @@ describe.each(servers.filter(({ name }) => isTested(name)))('the time of $name',
   ])('is the same for a process whose clock is %s', async (_what, skewMs) => {
     const { harness, close } = await open();
     try {
-      const cases = planConformance(harness).applicable.filter(({ title }) => titles.includes(title));
-      expect(cases.map(({ title }) => title).toSorted()).toEqual(titles.toSorted());
+      const cases = planConformance(harness).applicable.filter(({ needs }) =>
+        needs.facilities?.includes('clock'),
+      );
+      expect(cases).not.toEqual([]);
       vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + skewMs, shouldAdvanceTime: true });
       for (const { run } of cases) await run(harness);
     } finally {

@@ -4,11 +4,13 @@ import {
   openWiredRedisClusterHarness,
 } from '../support/conformance/redis-harness.js';
 import { runConformance } from '../support/conformance/run-conformance.js';
+import { isTested } from '../support/servers.js';
 
-const plain = await openRedisClusterHarness();
-const wired = await openWiredRedisClusterHarness();
-afterAll(plain.close);
-afterAll(wired.close);
-
-runConformance(plain.harness, { run: 592, notApplicable: 40 });
-runConformance(wired.harness, { run: 602, notApplicable: 30 });
+if (isTested('redis-cluster')) {
+  const plain = await openRedisClusterHarness();
+  const wired = await openWiredRedisClusterHarness();
+  afterAll(plain.close);
+  afterAll(wired.close);
+  runConformance(plain.harness, { lacks: ['disconnect', 'refuse', 'silence', 'silenceAck'] });
+  runConformance(wired.harness, { lacks: ['disconnect', 'refuse'] });
+}

@@ -1,3 +1,5 @@
+// @module-tag release
+// Runs the whole suite once more.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { type ConformanceHarness, type OpenedStore, planConformance } from '../../lib/testing.js';

@@ -21,6 +21,8 @@ export interface RunTrialOptions {
   readonly leaseSeconds?: number;
   /** Longest wait for an empty queue at the end. Default 45,000. */
   readonly drainDeadlineMs?: number;
+  /** Only violations of these rules count. Defaults to all rules. */
+  readonly rules?: readonly string[];
   /** Modules that workers and pusher load first, by path: one that puts a broken library in place of the built one. */
   readonly preload?: readonly string[];
 }
@@ -60,7 +62,9 @@ export async function runTrial(options: RunTrialOptions): Promise<TrialResult> {
   try {
     if (cell.inProcess === true) await told(trial, () => cell.inject(trial));
     else await withProcesses(trial, cell, facts, drainDeadlineMs);
-    const verdict = judge(trial.ledger.entries(), { ...facts, leftovers: await look(trial) });
+    const found = judge(trial.ledger.entries(), { ...facts, leftovers: await look(trial) });
+    const violations = found.violations.filter(({ rule }) => options.rules?.includes(rule) ?? true);
+    const verdict = { ...found, violations };
     return {
       cell: cell.name,
       target: kind.name,

@@ -4,9 +4,8 @@ import { MAX_DELAY_SECONDS } from '../../lib/contract/index.js';
 import { type Backoff, Job } from '../../lib/jobs/index.js';
 import { delayAfter } from '../../lib/worker/delay-after.js';
 import { LONG } from '../support/long.js';
-import { repeated } from './repeated.js';
 
-const MANY = repeated({ numRuns: LONG ? 20_000 : 1_000 });
+const MANY = { numRuns: LONG ? 20_000 : 1_000 };
 const seconds = fc.oneof(
   fc.constant(0),
   fc.integer({ min: 0, max: 100_000 }),
@@ -112,7 +111,7 @@ describe('the delay after a failed attempt', () => {
         }
         Job({ name: 'property.backoff', backoff })(Send);
       }),
-      repeated({ numRuns: 200 }),
+      { numRuns: 200 },
     );
   });
 });

@@ -24,9 +24,8 @@ import {
 import { overTheWire } from '../rabbitmq/topology/over-the-wire.js';
 import { LONG } from '../support/long.js';
 import { anyText, jobBody, jobHeader } from './arbitrary-envelope.js';
-import { repeated } from './repeated.js';
 
-const MANY = repeated({ numRuns: LONG ? 10_000 : 300 });
+const MANY = { numRuns: LONG ? 10_000 : 300 };
 const queueType = fc.constantFrom('classic' as const, 'quorum' as const);
 
 function item(header: RawHeader, body: string | Uint8Array) {
@@ -64,7 +63,7 @@ describe('the decoder', () => {
     const header = fc.oneof(jobHeader, fc.constant(null), damaged(jobHeader)) as fc.Arbitrary<RawHeader>;
     fc.assert(
       fc.property(header, anything, (raw, body) => decodeItem(item(raw, body)).kind !== 'defect'),
-      repeated({ numRuns: LONG ? 30_000 : 500 }),
+      { numRuns: LONG ? 30_000 : 500 },
     );
   });
 
@@ -74,7 +73,7 @@ describe('the decoder', () => {
         const text = JSON.stringify(body);
         return decodeItem(item(header, text)).kind !== 'defect';
       }),
-      repeated({ numRuns: LONG ? 30_000 : 500 }),
+      { numRuns: LONG ? 30_000 : 500 },
     );
   });
 });

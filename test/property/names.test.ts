@@ -16,9 +16,8 @@ import { assertConnectionNames } from '../../lib/module/connection-names.js';
 import { ClearableQueue, QueueAdmin } from '../../lib/queue/index.js';
 import { queuesOver } from '../support/fake-backend.js';
 import { newJob } from './name-jobs.js';
-import { repeated } from './repeated.js';
 
-const MANY = repeated({ numRuns: 1_000 });
+const MANY = { numRuns: 1_000 };
 /** Half of them nearly names: what a pattern lets through by mistake differs from a name by a character. */
 const good = fc.stringMatching(/^[A-Za-z0-9_-]{1,80}$/);
 const strange = fc.oneof(
@@ -130,7 +129,7 @@ describe('a queue name that is none', () => {
         fc.asyncProperty(bad, async (name) => {
           await expect(call(name as string)).rejects.toBeInstanceOf(InvalidQueueArgumentException);
         }),
-        repeated({ numRuns: 100 }),
+        { numRuns: 100 },
       );
     });
 
@@ -143,7 +142,7 @@ describe('a queue name that is none', () => {
             await expect(call(name)).rejects.toThrow(/\(\) was called/);
           },
         ),
-        repeated({ numRuns: 20 }),
+        { numRuns: 20 },
       );
     });
   }
@@ -211,7 +210,7 @@ describe('the tables of sql', () => {
           expect(statements.join('\n')).not.toContain('kinetis_queue_');
         },
       ),
-      repeated({ numRuns: 100 }),
+      { numRuns: 100 },
     );
   });
 });

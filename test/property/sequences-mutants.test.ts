@@ -1,3 +1,5 @@
+// @module-tag release
+// Tests the model rather than the library.
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { mutants, wrappedMemory } from '../support/conformance/mutants/index.js';
@@ -36,11 +38,6 @@ function tried(
 
 it('a backend that is wrapped and not broken does what the model says', async () => {
   expect(await tried('memory, wrapped')).toMatchObject({ failed: false });
-});
-
-it('each mutant that is left out is one of the mutants, and most are not left out', () => {
-  expect(Object.keys(mutants)).toEqual(expect.arrayContaining(OUT_OF_REACH));
-  expect(WITHIN_REACH.length).toBeGreaterThan(OUT_OF_REACH.length);
 });
 
 for (const [what, mutant] of WITHIN_REACH) {

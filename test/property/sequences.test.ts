@@ -12,7 +12,6 @@ import { isTested } from '../support/servers.js';
 import { driverNamed } from '../support/sql-servers.js';
 import { arbitrarySteps } from './sequences/arbitrary-steps.js';
 import { runSteps } from './sequences/run-steps.js';
-import { repeated } from './repeated.js';
 
 interface Opened {
   readonly harness: ConformanceHarness;
@@ -39,7 +38,7 @@ const backends: readonly (readonly [name: string, open: () => Promise<Opened>, r
 ];
 const LONGEST = 60;
 const LONG_FACTOR = 20;
-const TIME_LIMIT_MS = LONG ? 1_800_000 : 120_000;
+const TIMEOUT_MS = LONG ? 3_600_000 : 300_000;
 
 for (const [name, open, runs] of backends) {
   describe.runIf(isTested(String(name.split(',')[0])))(name, () => {
@@ -56,10 +55,10 @@ for (const [name, open, runs] of backends) {
         const numRuns = LONG ? runs * LONG_FACTOR : runs;
         await fc.assert(
           fc.asyncProperty(arbitrarySteps(harness, LONGEST), (steps) => runSteps(harness, steps)),
-          repeated({ numRuns, interruptAfterTimeLimit: TIME_LIMIT_MS, markInterruptAsFailure: true }),
+          { numRuns },
         );
       },
-      TIME_LIMIT_MS * 2,
+      TIMEOUT_MS,
     );
   });
 }

@@ -3,7 +3,6 @@ import { expect, it } from 'vitest';
 import { QueueException } from '../../lib/contract/index.js';
 import { Arg, encodeArguments, Handle, Job, jobDefinition, rebuildJob } from '../../lib/jobs/index.js';
 import { LONG } from '../support/long.js';
-import { repeated } from './repeated.js';
 
 @Job({ name: 'property.at' })
 class At {
@@ -11,7 +10,7 @@ class At {
   @Handle() handle(): void {}
 }
 
-const MANY = repeated({ numRuns: LONG ? 20_000 : 1_000 });
+const MANY = { numRuns: LONG ? 20_000 : 1_000 };
 const definition = jobDefinition(At);
 const digits = (least: number, most: number, width: number) =>
   fc.integer({ min: least, max: most }).map((value) => String(value).padStart(width, '0'));

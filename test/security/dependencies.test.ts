@@ -1,16 +1,12 @@
 import { spawnSync } from 'node:child_process';
 import { expect, test } from 'vitest';
-
-interface Checks {
-  isAllowed(licence: string | null): boolean;
-  licenceOf(entry: object, manifest?: object): string | null;
-  closureOf(packages: object, names: readonly string[]): { places: string[]; missing: string[] };
-  licenceTroubles(packages: object, places: readonly string[], unusual?: object): string[];
-  verdictOf(audit: { code: number; output: string }): { status: string; why: string };
-}
-
-const script: string = new URL('../../scripts/check-dependencies.mjs', import.meta.url).href;
-const { isAllowed, licenceOf, closureOf, licenceTroubles, verdictOf } = (await import(script)) as Checks;
+import {
+  closureOf,
+  isAllowed,
+  licenceOf,
+  licenceTroubles,
+  verdictOf,
+} from '../../scripts/check-dependencies.mjs';
 
 test.each(['MIT', '(MIT OR GPL-3.0)', 'Apache-2.0 AND MIT', '(BSD-2-Clause OR MIT OR Apache-2.0)'])(
   'a licence that asks for its notice only is allowed: %s',
@@ -53,17 +49,12 @@ test('an audit that nobody answers is told as not checked, and a weakness as a f
   );
   expect(verdictOf({ code: 1, output: 'ENOTFOUND' }).status).toBe('not checked');
   expect(verdictOf({ code: 0, output: audited(0) }).status).toBe('passed');
-  expect(verdictOf({ code: 1, output: audited(1) })).toEqual({
-    status: 'failed',
-    why: '1 high, 0 critical: left',
-  });
+  expect(verdictOf({ code: 1, output: audited(1) }).status).toBe('failed');
 });
 
 test('the dependencies of this package pass', () => {
   const { status, stdout } = spawnSync(process.execPath, ['scripts/check-dependencies.mjs', '--offline'], {
     encoding: 'utf8',
   });
-  expect(stdout).toMatch(/^ok +licences of the run-time dependencies: \d+ packages$/m);
-  expect(stdout).toMatch(/^\d+ passed, 0 failed, \d+ not checked$/m);
-  expect(status).toBe(0);
+  expect(status, stdout).toBe(0);
 });

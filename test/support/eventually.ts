@@ -1,5 +1,5 @@
 /** Only a hang takes this long. It is below the test timeout, so that the failure says what was waited for. */
-const DEADLINE_MS = 45_000;
+export const DEADLINE_MS = 45_000;
 
 /** Waits until `found` answers something but undefined or false; fails, saying what was waited for, at the deadline. */
 export async function waitFor<T>(

@@ -1,13 +1,29 @@
-/** Backends that need no server: tested when the tests are run without `npm test`. */
-const embedded = ['memory', 'sqlite'];
+/** Every backend that a run can test. */
+const BACKENDS = [
+  'memory',
+  'sqlite',
+  'postgres',
+  'mariadb',
+  'mysql',
+  'redis',
+  'redis-cluster',
+  'rabbitmq',
+  'rabbitmq-quorum',
+  'sqs',
+];
 
-/** The names of the backends that this run tests. `npm test` looks for their servers and hands the names over. */
+/** The backends that this run tests. The tier's command sets them; vitest alone tests memory and SQLite. */
 export function testedBackends(): readonly string[] {
-  const names = process.env['KINETIS_TEST_BACKENDS'];
-  return names === undefined ? embedded : names.split(',').filter((name) => name !== '');
+  return (process.env['KINETIS_TEST_BACKENDS'] ?? 'memory,sqlite').split(',');
 }
 
-/** Whether this run tests that backend. */
+/**
+ * Whether this run tests that backend. Importing this file, even indirectly, puts a test file in the servers tier too.
+ * An unknown name throws, because its tests would be skipped in every tier.
+ */
 export function isTested(backend: string): boolean {
+  if (!BACKENDS.includes(backend)) {
+    throw new Error(`Unknown backend "${backend}". Use one of: ${BACKENDS.join(', ')}.`);
+  }
   return testedBackends().includes(backend);
 }

@@ -1,1 +1,6 @@
 import 'reflect-metadata';
+import { configureGlobal } from 'fast-check';
+
+// A failed property test prints its seed and path. These variables repeat it. The release tier sets a random seed.
+const { KINETIS_TEST_SEED: seed = '1', KINETIS_TEST_PATH: path } = process.env;
+configureGlobal({ seed: Number(seed), ...(path === undefined ? {} : { path }) });

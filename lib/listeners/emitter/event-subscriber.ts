@@ -63,6 +63,7 @@ export class EventSubscriber implements OnModuleInit, OnModuleDestroy {
       if (!isInline) this.#keepUntil(told);
       return dispatching;
     };
+    // oxlint-disable-next-line typescript/no-misused-promises -- emitAsync() awaits it, and a rejection is handled above.
     emitter.on(listener.event as string | string[], heard);
   }
 

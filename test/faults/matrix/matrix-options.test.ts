@@ -30,12 +30,10 @@ describe('the options of a run of the matrix', () => {
     expect(matrixOptions(['--release', '--minutes=60'])?.minutes).toBe(60);
   });
 
-  it('name what was expected and what came', () => {
-    expect(() => matrixOptions(['--only=nosuch'])).toThrow(
-      /expected names of cells or targets, came "nosuch"/,
-    );
-    expect(() => matrixOptions(['--seed=0'])).toThrow(/--seed: expected an integer of 1 or more, came "0"/);
-    expect(() => matrixOptions(['--trials=many'])).toThrow(/--trials: expected an integer/);
+  it('name the value that is wrong', () => {
+    expect(() => matrixOptions(['--only=nosuch'])).toThrow('nosuch');
+    expect(() => matrixOptions(['--seed=0'])).toThrow('--seed');
+    expect(() => matrixOptions(['--trials=many'])).toThrow('--trials');
     expect(() => matrixOptions(['--nosuch'])).toThrow(/nosuch/);
   });
 

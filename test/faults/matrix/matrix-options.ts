@@ -34,7 +34,7 @@ const RELEASE_TRIALS = 8;
 export const USAGE = `npm run test:faults [-- options]
 
 Runs fault trials: each pushes 200 jobs, runs them in three worker processes, does its fault to them, drains, and lets a
-judge read the ledgers. Needs the servers that npm test needs.
+judge read the ledgers. Needs the servers that npm run test:servers needs.
 
   --release          ${RELEASE_TRIALS} trials of each cell instead of one
   --trials=<number>  so many trials of each cell
@@ -43,7 +43,7 @@ judge read the ledgers. Needs the servers that npm test needs.
   --parallel=<n>     trials at the same time (3)
   --minutes=<n>      begins no trial later than that: each round has one of every cell, as far as the time goes
   --json=<file>      writes every verdict to a file
-  --write-docs       writes docs/reliability.md
+  --write-docs       writes the report to docs/reliability.md instead of build/reliability.md
   --help             shows this
 
 Cells: ${CELLS.map(({ name }) => name).join(', ')}

@@ -59,7 +59,7 @@ export function printTable(fields: readonly Field[]): void {
     '\nclean/held trials: jobs accepted, lost, duplicated (second deliveries with a cause), recovered\n',
   );
   for (const row of [['', ...targets], ...rows]) console.log(row.join(' | '));
-  console.log('\n–: makes no sense there, or could not be run');
+  console.log('\n–: does not apply');
   const reasons = new Map<string, string[]>();
   for (const { cell, target, reason } of fields) {
     if (reason !== null)

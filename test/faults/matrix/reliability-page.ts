@@ -1,66 +1,51 @@
-import { readFileSync } from 'node:fs';
+import { cpus } from 'node:os';
 import { explainedOf, type Field, isClean, sumOf } from './field.js';
 import type { MatrixOptions } from './matrix-options.js';
 
-const FINDINGS = 'test/faults/matrix/findings.md';
-
-/** docs/reliability.md, as one run of the matrix makes it. */
+/** The report of one run of the matrix, as docs/reliability.md shows it. */
 export function reliabilityPage(fields: readonly Field[], options: MatrixOptions): string {
   const held = fields.filter(({ reason }) => reason === null);
   const results = held.flatMap((field) => field.results);
   const clean = results.filter(isClean).length;
   const errors = held.reduce((sum, field) => sum + field.errors.length, 0);
-  return `# What was tried
+  return `# Fault testing
 
-Made by \`npm run test:faults -- --write-docs\`; not written by hand.
+This page is the report of \`npm run test:faults -- --seed=${options.seed} --trials=${options.trials} --write-docs\`, on
+Node ${process.versions.node} and ${cpus().length} cores (${cpus()[0]?.model.trim()}).
 
 <!-- prettier-ignore-start -->
 
-A trial pushes 200 jobs to an empty backend and runs them in three worker processes on a real server, while one fault is
-done to it. Every process writes what it does and what it is told to a ledger of its own; when the queue is empty a
-judge reads the ledgers and holds them against [the promises](promises.md). A trial in which the fault hit nothing does
-not count as clean.
+Each run pushes 200 jobs and runs them in three worker processes while one fault is injected. The servers are real, except
+that SQS is an emulator. Every process records its pushes, deliveries and settlements. A checker then compares these
+histories with the delivery guarantees: no job is lost or invented, and every second delivery has a known cause. A run
+whose fault hit nothing is repeated with another seed, at most twice, and then counts as failed.
 
-- Trials: ${results.length + errors}, of ${held.length} pairs of a fault and a backend; seeds from ${options.seed}, one further for each round.
-- Clean: ${clean}. With something broken: ${results.length - clean}. Could not be held: ${errors}.
-- Jobs accepted: ${sumOf(results, 'accepted')}. Lost: ${sumOf(results, 'lost')}. Run though never pushed: ${sumOf(results, 'unexpected')}.
-- Second deliveries that have a cause (P4): ${explainedOf(results)}. Jobs that were interrupted and came to their end: ${sumOf(results, 'recovered')}.
-
-## What follows from it
+- Runs: ${results.length + errors}. Passed: ${clean}. Failed: ${results.length - clean}. Could not start: ${errors}.
+- Jobs accepted: ${sumOf(results, 'accepted')}. Lost: ${sumOf(results, 'lost')}. Run without being pushed: ${sumOf(results, 'unexpected')}.
+- Second deliveries with a known cause: ${explainedOf(results)}. Jobs that were interrupted and still finished: ${sumOf(results, 'recovered')}.
 
 ${boundText(results.length + errors, clean)}
 
-It says nothing of faults that are not among the rows, of servers set up in another way, or of other machines.
+## Results by fault and backend
 
-## The matrix
-
-Clean trials of those held, and of their jobs: accepted, lost, duplicated (second deliveries with a cause), recovered.
+Each cell shows passed runs out of all runs, then the jobs that were accepted, lost, duplicated (second deliveries with a
+known cause) and recovered.
 
 ${tableOf(fields)}
 
 ${reasonsOf(fields)}
-
-## What was broken in this run
-
-${brokenOf(fields)}
-
-## What was found
-
-${readFileSync(FINDINGS, 'utf8').trim()}
-
+${failuresOf(fields)}
 <!-- prettier-ignore-end -->
 `;
 }
 
-/** The rule of three: after n clean trials a fault that breaks one trial in x is seen with 95 % where x is below n / 3. */
+/** The rule of three: after n passed runs, the failure rate is below 3/n with 95 % confidence. */
 function boundText(count: number, clean: number): string {
-  if (count === 0) return 'Nothing: no trial was held.';
-  if (clean < count) return 'No bound: not every trial was clean, see below.';
+  if (count === 0 || clean < count) return 'These runs give no bound on the failure rate.';
   const bound = Math.min(100, (3 / count) * 100);
-  const text = bound < 0.1 ? bound.toFixed(2) : bound.toFixed(1);
   return (
-    `${count} clean trials allow the claim that fewer than ${text} % of such trials break a promise, at 95 % confidence (the rule of ` +
-    'three: 3/n). One row on one backend had fewer trials, and what they allow to be said of it alone is as much weaker.'
+    `With 95 % confidence, fewer than ${bound.toFixed(bound < 0.1 ? 2 : 1)} % of such runs fail (3/n). The bound is much ` +
+    'weaker for one fault on one backend, and it says nothing about other faults or server settings.'
   );
 }
 
@@ -90,11 +75,11 @@ function shortText({ reason, results, errors }: Field): string {
 function reasonsOf(fields: readonly Field[]): string {
   const empty = fields.filter(({ reason }) => reason !== null);
   if (empty.length === 0) return '';
-  const lines = empty.map(({ cell, target, reason }) => `- ${cell.title}, ${target.name}: ${reason}.`);
-  return ['Where there are no trials:', '', ...lines].join('\n');
+  const lines = [...new Set(empty.map(({ target, reason }) => `- ${target.name}: ${reason}.`))].toSorted();
+  return ['A dash marks a fault that does not apply to the backend:', '', ...lines].join('\n');
 }
 
-function brokenOf(fields: readonly Field[]): string {
+function failuresOf(fields: readonly Field[]): string {
   const lines = fields.flatMap(({ cell, target, results, errors }) => [
     ...results.flatMap(({ seed, verdict }) =>
       verdict.violations.map(
@@ -102,7 +87,7 @@ function brokenOf(fields: readonly Field[]): string {
           `- ${cell.title}, ${target.name}, seed ${seed}: ${promise} ${rule}: ${text}.`,
       ),
     ),
-    ...errors.map((error) => `- ${cell.title}, ${target.name}: the trial could not be held: ${error}`),
+    ...errors.map((error) => `- ${cell.title}, ${target.name}: the run could not start: ${error}`),
   ]);
-  return lines.length === 0 ? 'Nothing in this run.' : lines.join('\n');
+  return lines.length === 0 ? '' : ['', '## Failures', '', ...lines, ''].join('\n');
 }

@@ -1,6 +1,5 @@
 import { writeFileSync } from 'node:fs';
 import { TARGETS } from '../targets/index.js';
-import type { TargetName } from '../target.js';
 import { runTrial, type TrialResult } from '../trial.js';
 import { CELLS } from './cells.js';
 import type { Field } from './field.js';
@@ -18,12 +17,9 @@ interface Turn {
   readonly seed: number;
 }
 
-/** Runs every trial that was asked for, several at a time. `missing` says of a target why it cannot be run here. */
-export async function runMatrix(
-  options: MatrixOptions,
-  missing: ReadonlyMap<TargetName, string>,
-): Promise<readonly Field[]> {
-  const fields = fieldsOf(options, missing);
+/** Runs every trial that was asked for, several at a time. */
+export async function runMatrix(options: MatrixOptions): Promise<readonly Field[]> {
+  const fields = fieldsOf(options);
   const turns = turnsOf(fields, options);
   console.log(
     `${turns.length} trials of 200 jobs, ${options.parallel} at a time, seeds from ${options.seed}`,
@@ -42,14 +38,11 @@ export async function runMatrix(
   return fields;
 }
 
-function fieldsOf(
-  { cells, targets }: MatrixOptions,
-  missing: ReadonlyMap<TargetName, string>,
-): readonly Field[] {
+function fieldsOf({ cells, targets }: MatrixOptions): readonly Field[] {
   return CELLS.filter(({ name }) => cells.includes(name)).flatMap((cell) =>
     targets.map((name) => {
       const target = TARGETS[name];
-      const reason = cell.reason(target) ?? missing.get(name) ?? null;
+      const reason = cell.reason(target);
       return { cell, target, reason, results: [], errors: [] };
     }),
   );

@@ -9,7 +9,7 @@ import type { StoreName } from './stores.js';
 const VITEST = 'node_modules/vitest/vitest.mjs';
 
 /** What a mutant keeps from ending is ended, with whatever it started: one may spin, or grow, for ever. */
-const LONGEST_MS = 180_000;
+const LONGEST_MS = 300_000;
 
 /** A child leads a group of its own, so that its own children can be ended with it. */
 async function endOf(

@@ -9,11 +9,13 @@ export interface Finding {
   readonly message: string;
 }
 
-/** Errors by which the product, the suite or a test says that a promise was broken; any other is an accident. */
+/**
+ * Errors by which the product, the suite or a test says that a promise was broken. Any other is an accident. A plain timeout
+ * does not count, because it does not say what was missing.
+ */
 const OBJECTIONS = new RegExp(
   '^(AssertionError|StaleJobHandleException|OutcomeUnknown|PublishNotConfirmedException|' +
-    // The last is how vitest puts down a test that did not end in time.
-    'Error: (Waited \\d|promise (resolved|rejected) |Test timed out|STACK_TRACE_ERROR)|did not end)',
+    'Error: (Waited \\d|promise (resolved|rejected) ))',
 );
 
 /** Sorts what a case or a test failed with. */

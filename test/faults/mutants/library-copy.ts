@@ -70,7 +70,9 @@ const TEST_CONFIGURATION = `export default {
   test: {
     include: ['test/**/*.test.js'],
     setupFiles: ['test/support/setup.js'],
-    testTimeout: 10_000,
+    tags: [{ name: 'release' }],
+    testTimeout: 60_000,
+    hookTimeout: 60_000,
     maxWorkers: 1,
   },
 };

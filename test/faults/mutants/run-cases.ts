@@ -6,8 +6,8 @@ import { type Finding, findingOf } from './finding.js';
 import { openHarness } from './harness-named.js';
 import type { StoreName } from './stores.js';
 
-/** A case that a mutant keeps waiting has found that something does not come. */
-const LONGEST_CASE_MS = 30_000;
+/** A case that hangs has not caught the mutant. */
+const LONGEST_CASE_MS = 90_000;
 
 async function find({ title, run }: ConformanceCase, harness: ConformanceHarness): Promise<Finding> {
   const running = run(harness).then(

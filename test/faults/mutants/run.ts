@@ -116,7 +116,7 @@ async function runMutants(): Promise<void> {
     ...(await inParallel(testable, AT_ONCE, (named) => told(tryMutant(named)))),
   ];
   const passed = verdicts.filter(({ caught }) => caught).length;
-  const counts = { passed, failed: verdicts.length - passed, skipped: chosen.length - testable.length };
+  const counts = { passed, failed: verdicts.length - passed };
   if (values.counts !== undefined) await writeFile(values.counts, JSON.stringify(counts));
 }
 

@@ -11,7 +11,7 @@ test('a server that does not come up leaves no process and no files', async () =
   const starting = started(server);
   vi.setSystemTime(Date.now() + 3_600_000);
 
-  await expect(starting).rejects.toThrow('the private sleeper to take connections');
+  await expect(starting).rejects.toThrow('sleeper');
   expect(() => process.kill(Number(server.pid), 0)).toThrow('ESRCH');
   expect(removeFiles).toHaveBeenCalledOnce();
 });

@@ -1,3 +1,5 @@
+// @module-tag release
+// Tests the tools of the fault matrix, with private servers and short timeouts.
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { QueueBackend } from '../../../lib/contract/index.js';
 import { testBackendContext } from '../../../lib/testing.js';

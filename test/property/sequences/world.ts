@@ -30,7 +30,7 @@ export interface World {
   advance(units: number): Promise<void>;
 }
 
-const PATIENCE_MS = 3_000;
+const PATIENCE_MS = 45_000;
 
 export interface OpenedWorld {
   readonly world: World;

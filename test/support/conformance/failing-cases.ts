@@ -1,43 +1,27 @@
-import { setTimeout as sleep } from 'node:timers/promises';
-import { type ConformanceCase, type ConformanceHarness, planConformance } from '../../../lib/testing.js';
-
-export interface RunOptions {
-  /** Which cases; all that apply without it. */
-  readonly only?: (title: string) => boolean;
-  /** A case that a broken backend keeps waiting has failed too, after this long. */
-  readonly longestCaseMs?: number;
-}
+import { AssertionError } from 'node:assert';
+import { QueueException } from '../../../lib/index.js';
+import { type ConformanceHarness, planConformance } from '../../../lib/testing.js';
 
 const AT_ONCE = 24;
 
-async function fails(
-  conformanceCase: ConformanceCase,
-  harness: ConformanceHarness,
-  longestCaseMs: number,
-): Promise<boolean> {
-  const timer = new AbortController();
-  const late = sleep(longestCaseMs, true, { ref: false, signal: timer.signal }).catch(() => false);
-  const run = conformanceCase.run(harness).then(
-    () => false,
-    () => true,
-  );
-  try {
-    return await Promise.race([run, late]);
-  } finally {
-    timer.abort();
-  }
-}
-
-/** Runs cases, several at once, and names those that fail. Each case must get a store of its own. */
+/**
+ * Runs cases, several at once, and names those that find a fault. Each case must get its own store. Any other error
+ * rejects, and a case that hangs makes the test time out: neither shows that the suite catches anything.
+ */
 export async function failingCases(
   harness: ConformanceHarness,
-  { only = () => true, longestCaseMs = 2_000 }: RunOptions = {},
+  only: (title: string) => boolean = () => true,
 ): Promise<string[]> {
   const left = planConformance(harness).applicable.filter(({ title }) => only(title));
   const failed: string[] = [];
   const work = async (): Promise<void> => {
     for (let next = left.shift(); next !== undefined; next = left.shift()) {
-      if (await fails(next, harness, longestCaseMs)) failed.push(next.title);
+      try {
+        await next.run(harness);
+      } catch (error) {
+        if (!(error instanceof AssertionError || error instanceof QueueException)) throw error;
+        failed.push(next.title);
+      }
     }
   };
   await Promise.all(Array.from({ length: AT_ONCE }, work));

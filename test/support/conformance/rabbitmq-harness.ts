@@ -18,6 +18,7 @@ import {
   type RawItem,
   testBackendContext,
 } from '../../../lib/testing.js';
+import { DEADLINE_MS } from '../eventually.js';
 import { AmqpProxy } from '../amqp-proxy.js';
 import { declare } from '../rabbitmq-declare.js';
 import { newVhost } from '../rabbitmq-servers.js';
@@ -68,7 +69,9 @@ async function openStore(url: URL, foreign: ChannelModel, topology: TopologyOpti
   const options = { ...topology, queuePrefix: `test-${randomBytes(4).toString('hex')}-` };
   const wire = await AmqpProxy.open(url);
   const newBackend = async (by: string): Promise<QueueBackend> =>
-    rabbitmq({ ...options, url: by })(testBackendContext());
+    rabbitmq({ ...options, url: by, connectTimeoutMs: DEADLINE_MS, confirmTimeoutMs: DEADLINE_MS })(
+      testBackendContext(),
+    );
   const backend = await newBackend(wire.through(url));
   const opened = [backend];
   return {

@@ -5,6 +5,7 @@ import { REDIS_CAPABILITIES } from '../../../lib/backends/redis/redis.capabiliti
 import type { JobHeader, QueueBackend } from '../../../lib/contract/index.js';
 import { redis, type RedisOptions } from '../../../lib/redis.js';
 import { type ConformanceHarness, type RawItem, testBackendContext } from '../../../lib/testing.js';
+import { DEADLINE_MS } from '../eventually.js';
 import { startRedisCluster } from '../private-redis-cluster.js';
 import { redisRequests } from '../redis-requests.js';
 import { deleteKeys, plainClient, redisTestUrl } from '../redis-servers.js';
@@ -97,7 +98,7 @@ export async function openWiredRedisClusterHarness(): Promise<RedisHarness> {
 
 function harnessOn({ name, prefix, options, foreign, lose }: Store): ConformanceHarness {
   const newBackend = async (leaseSeconds: number): Promise<QueueBackend> =>
-    redis({ ...options, prefix, leaseSeconds })(testBackendContext());
+    redis({ ...options, prefix, leaseSeconds, commandTimeoutMs: DEADLINE_MS })(testBackendContext());
   return {
     name,
     capabilities: REDIS_CAPABILITIES,

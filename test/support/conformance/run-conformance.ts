@@ -1,37 +1,76 @@
-import { afterAll, describe, expect, test } from 'vitest';
-import { type ConformanceHarness, planConformance } from '../../../lib/testing.js';
-
-/** How many cases of the suite a backend runs, and how many do not apply to it: a case that vanishes is noticed. */
-export interface ExpectedCases {
-  readonly run: number;
-  readonly notApplicable: number;
-}
+import { describe, expect, test } from 'vitest';
+import {
+  conformanceCases,
+  type ConformanceHarness,
+  type Facility,
+  planConformance,
+  unmetNeeds,
+} from '../../../lib/testing.js';
+import { DEADLINE_MS } from '../eventually.js';
 
 export interface RunConformanceOptions {
-  /** Several cases run at the same time, each on a store of its own: where time cannot be moved most of a case is waiting. */
+  /** The facilities that the harness is known to lack. The run fails if cases are left out for any other facility. */
+  readonly lacks?: readonly Facility[];
+  /** Runs several cases at once, each on its own store. Without a clock, a case mostly waits. */
   readonly concurrent?: boolean;
 }
 
-/** Runs the suite on one backend, a test a case, and names what does not apply with the capability that is missing. */
+const concernOf = ({ title }: { readonly title: string }): string => title.slice(0, title.indexOf(':'));
+
+/** Thrown instead of waiting. See `withoutWaiting()`. */
+class NeedsRealTime extends Error {}
+
+/**
+ * Makes a harness without a clock independent of the machine's speed: delays and leases are too long to end by themselves,
+ * and a case that would wait for one is skipped. The release tier runs those cases in real time.
+ */
+export function withoutWaiting(harness: ConformanceHarness): ConformanceHarness {
+  const advance = (): never => {
+    throw new NeedsRealTime();
+  };
+  return {
+    ...harness,
+    realLeaseSeconds: 600,
+    open: async (options) => ({ ...(await harness.open(options)), advance }),
+  };
+}
+
+/** Runs the suite on one backend, with one test per case. */
 export function runConformance(
-  harness: ConformanceHarness,
-  expected: ExpectedCases,
-  { concurrent = false }: RunConformanceOptions = {},
+  given: ConformanceHarness,
+  { lacks = [], concurrent = false }: RunConformanceOptions = {},
 ): void {
-  const { applicable, inapplicable } = planConformance(harness);
+  const harness = { quietMs: 3_000, ...given, patienceMs: DEADLINE_MS };
+  const { applicable } = planConformance(harness);
   describe(`conformance of ${harness.name}`, () => {
-    for (const { title, run } of applicable) test(`${title}`, { concurrent }, () => run(harness));
-
-    test('runs the number of cases that is written down here', () => {
-      expect({ run: applicable.length, notApplicable: inapplicable.length }).toEqual(expected);
-    });
-
-    afterAll(() => {
-      const lines = inapplicable.map(
-        ({ title, unmet }) => `  not applicable: ${title} (${unmet.join(', ')})`,
+    for (const { title, run } of applicable) {
+      test(`${title}`, { concurrent }, ({ skip }) =>
+        run(harness).catch((error: unknown) => {
+          if (error instanceof NeedsRealTime) skip('It waits in real time, so the release tier runs it.');
+          throw error;
+        }),
       );
-      const total = `${harness.name}: ${applicable.length} cases run, ${inapplicable.length} not applicable`;
-      console.log([total, ...lines].join('\n'));
+    }
+
+    test('leaves out no case without a declared reason', () => {
+      expect(silentlySkipped(harness, lacks)).toEqual([]);
     });
   });
+}
+
+/**
+ * The cases that the backend's capabilities allow but the harness does not run, unless `lacks` explains it. A store may be
+ * unable to hold some malformed items, but not all of those that a concern uses.
+ */
+export function silentlySkipped(harness: ConformanceHarness, lacks: readonly Facility[]): string[] {
+  const held = planConformance(harness).applicable.filter(({ needs }) => needs.holds !== undefined);
+  const running = new Set(held.map(concernOf));
+  return conformanceCases
+    .filter(({ needs: { facilities = [], holds, ...capabilities }, title }) => {
+      if (unmetNeeds(capabilities, harness).length > 0) return false;
+      const missing = facilities.filter((facility) => !harness.facilities.includes(facility));
+      if (missing.length > 0) return !missing.some((facility) => lacks.includes(facility));
+      return holds !== undefined && !running.has(concernOf({ title }));
+    })
+    .map(({ title }) => title);
 }

@@ -9,6 +9,7 @@ import {
   type RawItem,
   testBackendContext,
 } from '../../../lib/testing.js';
+import { DEADLINE_MS } from '../eventually.js';
 import { sqlRequests } from '../sql-requests.js';
 import { administer, connectionTo, type ServerDriver, type ServerOrm } from '../sql-servers.js';
 import { headerColumns } from './header-columns.js';
@@ -41,7 +42,7 @@ export async function openSqlServerHarness(driver: ServerDriver): Promise<SqlSer
   await migrateSqlQueue(own);
   const foreign = await driver.open({ dbName: database });
   const newBackend = async (leaseSeconds: number): Promise<QueueBackend> =>
-    sql({ connection: own, leaseSeconds })(testBackendContext());
+    sql({ connection: own, leaseSeconds, acquireTimeoutMs: DEADLINE_MS })(testBackendContext());
   const execute = (text: string, values: readonly unknown[] = []): Promise<unknown> =>
     foreign.em.getConnection().execute(text, [...values], 'run');
   return {

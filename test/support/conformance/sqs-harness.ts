@@ -45,7 +45,7 @@ export async function openSqsHarness(
     capabilities: SQS_CAPABILITIES,
     facilities: ['clock', 'storeRaw', 'second', 'silence', 'refuse'],
     cannotHold: malformedKinds.map(({ kind }) => kind).filter(cannotHold),
-    patienceMs: 250,
+    quietMs: 250,
     async open({ leaseSeconds }) {
       const backends = [await newBackend(leaseSeconds)];
       return {

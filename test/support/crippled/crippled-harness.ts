@@ -44,7 +44,7 @@ export function crippledHarness(profile: Profile, options: CrippledHarnessOption
     cannotHold: malformedKinds
       .map(({ kind }) => kind)
       .filter((kind) => kind.startsWith('header.serial:') || cannotHold(kind)),
-    patienceMs: 250,
+    quietMs: 250,
     async open({ leaseSeconds }) {
       let now = Date.now();
       const retention = failedJobsRetention(capabilities.failedJobs === 'no' ? false : undefined, 'crippled');

@@ -13,7 +13,7 @@ export const serverKilled: FaultCell = {
   ],
   pushFaults: 1,
   reason: (target) =>
-    target.name === 'sqs' ? 'the emulator keeps nothing over a kill' : withoutWire(target),
+    target.name === 'sqs' ? 'the emulator loses its data when it is killed' : withoutWire(target),
   plan: steadyLoad,
   async inject(trial) {
     await pushing(trial, trial.random.integer(10, 60));

@@ -19,7 +19,7 @@ export const crossedSettlement: FaultCell = {
     { fault: 'settled-again', while: 'anything', times: 5 },
     { fault: 'settled-crossed', while: 'anything', times: 5 },
   ],
-  reason: ({ rules }) => (rules.fenced ? null : 'cannot tell a late settlement from a current one'),
+  reason: ({ rules }) => (rules.fenced ? null : 'it cannot detect a late settlement'),
   inProcess: true,
   async inject(trial) {
     const [one, two] = [await trial.target.open(), await trial.target.open()];

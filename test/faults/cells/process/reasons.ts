@@ -5,5 +5,5 @@ export const everywhere = (): null => null;
 
 /** For faults of leases. */
 export function needsLeases({ rules }: TargetKind): string | null {
-  return rules.leases ? null : 'nothing expires while a worker is connected';
+  return rules.leases ? null : 'it has no leases';
 }

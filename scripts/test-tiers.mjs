@@ -1,0 +1,129 @@
+// What each test tier runs. A step returns `{ passed, failed }`, or null when the filters leave it nothing to do.
+import { randomInt } from 'node:crypto';
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { dirname, join, relative } from 'node:path';
+import { ensureBuilt } from './build.mjs';
+import { checkDependencies } from './check-dependencies.mjs';
+import { checkNode24 } from './check-node24.mjs';
+import { checkGettingStarted, checkPackage } from './check-package.mjs';
+import { countResults } from './count-results.mjs';
+import { binOf, root, runNode } from './run.mjs';
+import { EMBEDDED, SERVERS, VARIANTS } from './test-backends.mjs';
+import { runFaultMatrix } from './test-faults.mjs';
+import { runMutants } from './test-mutants.mjs';
+
+const sourceOf = (file) => readFileSync(file, 'utf8');
+
+/** Whether a file imports `target`, directly or through other files of test/. */
+function reaches(file, target, seen = new Set()) {
+  if (file === target) return true;
+  if (seen.has(file) || !file.startsWith(join(root, 'test')) || !existsSync(file)) return false;
+  seen.add(file);
+  return [...sourceOf(file).matchAll(/^(?!import type ).* from '(\.[^']+)\.js';$/gm)].some(([, path]) =>
+    reaches(join(dirname(file), `${path}.ts`), target, seen),
+  );
+}
+
+/** How the steps choose their files. */
+const fileIs = {
+  perBackend: (file) => reaches(file, join(root, 'test/support/servers.ts')),
+  releaseOnly: (file) => /@module-tag release\b/.test(sourceOf(file)),
+  tagged: (file) => /(@module-tag |tags: .*')release\b/.test(sourceOf(file)),
+  seeded: (file) => sourceOf(file).includes("from 'fast-check'"),
+};
+
+async function vitest({ backends, vitestArguments }, { files, tags, builds, env = {} }) {
+  await ensureBuilt(...builds);
+  const excluded = readdirSync(join(root, 'test'), { recursive: true })
+    .filter((file) => file.endsWith('.test.ts'))
+    .map((file) => join(root, 'test', file))
+    .filter((file) => !files(file) || file.startsWith(join(root, 'test/compat')));
+  const report = join(root, `build/test-results-${process.pid}.json`);
+  mkdirSync(dirname(report), { recursive: true });
+  const { code } = await runNode(
+    [
+      binOf('vitest'),
+      'run',
+      `--tagsFilter=${tags}`,
+      '--passWithNoTests',
+      '--reporter=default',
+      '--reporter=json',
+      `--outputFile.json=${report}`,
+      ...excluded.map((file) => `--exclude=${relative(root, file)}`),
+      ...vitestArguments,
+    ],
+    { env: { ...process.env, ...env, KINETIS_TEST_BACKENDS: backends.join(',') } },
+  );
+  if (!existsSync(report)) return { passed: 0, failed: 1 };
+  const count = countResults(JSON.parse(sourceOf(report)), code);
+  rmSync(report);
+  return count;
+}
+
+function serverTests(run) {
+  const files = (file) => fileIs.perBackend(file) && !fileIs.releaseOnly(file);
+  return vitest(run, { files, tags: '!release', builds: ['sample', 'fixtures', 'faults'] });
+}
+
+function variantTests(run) {
+  const backends = run.backends.filter((name) => VARIANTS.includes(name));
+  return backends.length === 0 ? null : serverTests({ ...run, backends });
+}
+
+/** With `--backend`, a file that does not depend on the backend counts as a test of `memory`. */
+const concerns = (run, file) => fileIs.perBackend(file) || run.backends.includes('memory');
+
+function taggedTests(run) {
+  const files = (file) => fileIs.tagged(file) && concerns(run, file);
+  return vitest(run, { files, tags: 'release', builds: ['sample', 'fixtures', 'faults'] });
+}
+
+function randomSeedTests(run) {
+  const seed = process.env.KINETIS_TEST_SEED ?? String(randomInt(2 ** 31));
+  console.log(`Property tests with KINETIS_TEST_SEED=${seed}`);
+  const files = (file) => fileIs.seeded(file) && concerns(run, file);
+  return vitest(run, { files, tags: '!release', builds: ['lib'], env: { KINETIS_TEST_SEED: seed } });
+}
+
+/** A step that is not vitest's. */
+const script = (step) => (run) => (run.vitestArguments.length > 0 ? null : step(run.backends));
+
+/** A step that is not vitest's, and that no backend matters to. */
+const general = (step) => (run) => (run.isFiltered ? null : script(step)(run));
+
+export const TIERS = {
+  fast: {
+    command: 'npm test',
+    summary: 'everything that needs no server',
+    backends: EMBEDDED,
+    steps: {
+      tests: (run) =>
+        vitest(run, {
+          files: (file) => !fileIs.releaseOnly(file),
+          tags: '!release',
+          builds: ['sample', 'fixtures'],
+        }),
+    },
+  },
+  servers: {
+    command: 'npm run test:servers',
+    summary: 'PostgreSQL, MariaDB, Redis, RabbitMQ, SQS and the packed package',
+    backends: SERVERS,
+    steps: { tests: serverTests, package: general(checkPackage) },
+  },
+  release: {
+    command: 'npm run test:release',
+    summary: 'slow tests, server variants, random seeds, Node 24, mutants and the fault matrix',
+    backends: [...EMBEDDED, ...SERVERS, ...VARIANTS],
+    steps: {
+      tagged: taggedTests,
+      variants: variantTests,
+      seeds: randomSeedTests,
+      dependencies: general(() => checkDependencies()),
+      'nest-new': general(checkGettingStarted),
+      node24: script(checkNode24),
+      mutants: script(runMutants),
+      faults: script(runFaultMatrix),
+    },
+  },
+};
