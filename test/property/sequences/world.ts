@@ -8,6 +8,7 @@ import {
   QueueAdmin,
   QueueConnection,
 } from '../../../lib/queue/index.js';
+import { DEADLINE_MS } from '../../support/eventually.js';
 import { Model } from './model.js';
 import { LEASE_UNITS, passingSecondsOf, secondsOf } from './time.js';
 
@@ -30,8 +31,6 @@ export interface World {
   advance(units: number): Promise<void>;
 }
 
-const PATIENCE_MS = 45_000;
-
 export interface OpenedWorld {
   readonly world: World;
   close(): Promise<void>;
@@ -49,7 +48,7 @@ export async function openWorld(harness: ConformanceHarness): Promise<OpenedWorl
     capabilities: harness.capabilities,
     model,
     queues,
-    patienceMs: harness.patienceMs ?? PATIENCE_MS,
+    patienceMs: harness.patienceMs ?? DEADLINE_MS,
     by: (process) => accessOf(accesses, process),
     queue: (index) => queues[index === 0 ? 0 : 1],
     clearable: () => new ClearableQueue(first.queue),

@@ -12,6 +12,7 @@ import {
   type RawItem,
   testBackendContext,
 } from '../../../lib/testing.js';
+import { DEADLINE_MS } from '../eventually.js';
 import { headerColumns } from './header-columns.js';
 
 /** The part of better-sqlite3 that the harness uses; the package brings no types. */
@@ -69,7 +70,7 @@ export async function openSqliteHarness(): Promise<SqliteHarness> {
   const connection = { driver: 'sqlite', file } as const;
   await migrateSqlQueue(connection);
   const newBackend = async (leaseSeconds: number): Promise<QueueBackend> =>
-    sql({ connection, leaseSeconds })(testBackendContext());
+    sql({ connection, leaseSeconds, acquireTimeoutMs: DEADLINE_MS })(testBackendContext());
   // Backends on one file share its MikroORM; this one keeps it open between the cases.
   const keeper = await newBackend(90);
   await keeper.connect();

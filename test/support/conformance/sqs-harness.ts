@@ -9,6 +9,7 @@ import {
   type RawItem,
   testBackendContext,
 } from '../../../lib/testing.js';
+import { DEADLINE_MS } from '../eventually.js';
 import { SqsEmulator } from '../sqs-emulator.js';
 import { entriesFail, lost } from '../sqs-faults.js';
 import { CHANGES, SqsGateway } from '../sqs-gateway.js';
@@ -39,7 +40,9 @@ export async function openSqsHarness(
   const gateway = await SqsGateway.open(emulator, { createsQueues: true });
   const foreign = new SQSClient(optionsOf(gateway));
   const newBackend = async (leaseSeconds: number): Promise<QueueBackend> =>
-    sqs({ ...options(gateway), leaseSeconds, waitTimeSeconds: 1 })(testBackendContext());
+    sqs({ ...options(gateway), leaseSeconds, waitTimeSeconds: 1, requestTimeoutMs: DEADLINE_MS })(
+      testBackendContext(),
+    );
   const harness: ConformanceHarness = {
     name,
     capabilities: SQS_CAPABILITIES,
