@@ -4,15 +4,12 @@ import { extname, resolve } from 'node:path';
 import { format, resolveConfig } from 'prettier';
 import { expect, test } from 'vitest';
 import { optionsAsMarkdown } from '../../lib/module/configuration/markdown.js';
-import { capabilitiesTable, featuresTable, transitionsTable } from './backend-tables.js';
-import { leftOutTable } from './left-out-table.js';
+import { capabilitiesTable, featuresTable } from './backend-tables.js';
 import { matches, pages, withoutCodeBlocks } from './pages.js';
 
 const GENERATORS: Readonly<Record<string, () => string>> = {
   'backend-capabilities': capabilitiesTable,
   'backend-features': featuresTable,
-  'backend-transitions': transitionsTable,
-  'conformance-left-out': leftOutTable,
   options: optionsAsMarkdown,
 };
 

@@ -11,19 +11,21 @@ import { TenantStrategy } from './tenant.strategy.js';
 
 @Module({
   imports: [
+    // #region options
     KinetisQueueModule.forRoot({
       connections: { default: memory() },
       captureMetadata: captureTenant,
       middleware: [DeliveryTenant],
       worker: {},
     }),
+    // #endregion
   ],
   controllers: [InvoicesController],
   providers: [DeliveryTenant, Ledger, TenantDatabase, ...provideJobs(ArchiveInvoice, SendInvoice)],
 })
 export class AppModule implements NestModule {
   constructor() {
-    // Here, and not in main.ts: the worker is another process, and needs it as well.
+    // Apply the strategy here, because the worker process does not run main.ts.
     ContextIdFactory.apply(new TenantStrategy(new Set(['acme', 'globex'])));
   }
 

@@ -4,7 +4,7 @@ import { Handle, Job, Queue } from '@kinetis/nestjs-queue';
 import { Ledger } from './ledger.js';
 
 const SHARDS = 4;
-/** From so many waiting jobs on a tenant's next ones go behind those of others. */
+/** With this many jobs waiting, new jobs get a lower priority. */
 const MANY = 100;
 
 @Job()
@@ -20,10 +20,12 @@ export class ExportData {
   }
 }
 
-/** exports-0 to exports-3: a tenant always has the same, and names of queues stay few and lawful. */
+/** Maps a tenant to a stable, valid queue name from exports-0 to exports-3. */
+// #region shards
 export function queueOf(tenant: string): string {
   return `exports-${createHash('sha256').update(tenant).digest().readUInt32BE() % SHARDS}`;
 }
+// #endregion
 
 @Injectable()
 export class Exports {

@@ -6,7 +6,7 @@ import { SendInvoice } from './send-invoice.job.js';
 export class InvoicesController {
   constructor(private readonly queue: Queue) {}
 
-  /** Says nothing of the tenant: `captureMetadata` does. */
+  /** `captureMetadata` adds the tenant to the job. */
   @Post(':invoice')
   send(@Param('invoice', ParseIntPipe) invoice: number): Promise<string> {
     return this.queue.push(new SendInvoice(invoice));

@@ -16,12 +16,12 @@ export class ArchiveInvoice {
 export class SendInvoice {
   constructor(readonly invoice: number) {}
 
-  /** `Ledger` is one for all, `TenantDatabase` one for each tenant. */
+  /** `Ledger` is a singleton. There is one `TenantDatabase` per tenant. */
   @Handle()
   async handle(database: TenantDatabase, ledger: Ledger, queue: Queue, delivery: JobDelivery): Promise<void> {
     database.rows.push(`invoice ${this.invoice}`);
     if (delivery.attempts === 1) throw new Error('The mail server is busy.');
-    await queue.push(new ArchiveInvoice(this.invoice)); // of the same tenant
+    await queue.push(new ArchiveInvoice(this.invoice)); // inherits the tenant
     ledger.write(`${database.tenant} sent ${this.invoice} in attempt ${delivery.attempts}`);
   }
 }

@@ -3,21 +3,23 @@ import { ModuleRef } from '@nestjs/core';
 import { getQueueToken, KinetisQueueModule, Queue } from '@kinetis/nestjs-queue';
 import { sql } from '@kinetis/nestjs-queue/sql';
 
-/** Tenants whose jobs are kept apart; all others share `default`. */
-const APART = ['acme', 'globex'];
+/** Tenants with their own connection. All others share `default`. */
+const ISOLATED = ['acme', 'globex'];
 
 @Injectable()
 export class TenantQueues {
   constructor(private readonly moduleRef: ModuleRef) {}
 
-  /** A worker of a tenant: `QUEUE_CONNECTION_NAME=acme node dist/worker`. */
+  /** Start a tenant's worker with `QUEUE_CONNECTION_NAME=acme node dist/worker`. */
   of(tenant: string): Queue {
-    const name = APART.includes(tenant) ? tenant : 'default';
+    // #region lookup
+    const name = ISOLATED.includes(tenant) ? tenant : 'default';
     return this.moduleRef.get<Queue>(getQueueToken(name), { strict: false });
+    // #endregion
   }
 }
 
-/** A file for each, in a folder; for a server, the database of each. */
+/** One SQLite file per tenant. With a database server, use one database per tenant. */
 const fileOf = (tenant: string) =>
   sql({ connection: { driver: 'sqlite', file: `${process.env['QUEUE_FOLDER'] ?? 'var'}/${tenant}.sqlite` } });
 

@@ -2,7 +2,8 @@ import { Inject, Injectable, Scope } from '@nestjs/common';
 import { REQUEST } from '@nestjs/core';
 import type { TenantPayload } from './tenant.strategy.js';
 
-/** A pool of connections to the database of one tenant. */
+/** Stands in for a connection pool to one tenant's database. */
+// #region database
 @Injectable({ scope: Scope.REQUEST, durable: true })
 export class TenantDatabase {
   static opened = 0;
@@ -10,9 +11,9 @@ export class TenantDatabase {
   readonly rows: string[] = [];
 
   constructor(@Inject(REQUEST) request: Partial<TenantPayload>) {
-    // A job without a tenant gets the delivery itself, of which `tenant` is no property.
-    if (request.tenant === undefined) throw new Error('Expected the job of a tenant, came one of nobody.');
+    if (request.tenant === undefined) throw new Error('This job has no tenant.');
     this.tenant = request.tenant;
     TenantDatabase.opened += 1;
   }
 }
+// #endregion

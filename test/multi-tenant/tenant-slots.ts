@@ -2,10 +2,11 @@ import { Injectable } from '@nestjs/common';
 import { DeferJobException, type JobDelivery, type JobMiddleware } from '@kinetis/nestjs-queue';
 import { TENANT } from './current-tenant.js';
 
-/** How many jobs of one tenant a worker process runs at a time; its `--concurrency` is more. */
+/** The most jobs per tenant that one worker runs at a time. Keep it below `--concurrency`. */
 const SLOTS = 2;
 const AGAIN_AFTER_SECONDS = 1;
 
+// #region slots
 @Injectable()
 export class TenantSlots implements JobMiddleware {
   readonly #running = new Map<string, number>();
@@ -13,7 +14,6 @@ export class TenantSlots implements JobMiddleware {
   async use({ metadata }: JobDelivery, next: () => Promise<unknown>): Promise<unknown> {
     const tenant = metadata[TENANT] ?? '';
     const running = this.#running.get(tenant) ?? 0;
-    // Spends no attempt, but on SQS, where each delivery is one.
     if (running >= SLOTS) throw new DeferJobException(AGAIN_AFTER_SECONDS, `${tenant} runs ${running} jobs`);
     this.#running.set(tenant, running + 1);
     try {
@@ -23,3 +23,4 @@ export class TenantSlots implements JobMiddleware {
     }
   }
 }
+// #endregion

@@ -6,7 +6,7 @@ interface TenantRequest {
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;
 }
 
-/** Around each request of the web server. In earnest, take the tenant from who is logged in, not from a header. */
+/** Sets the tenant for each HTTP request. In production, take it from the authenticated user, not from a header. */
 @Injectable()
 export class RequestTenant implements NestMiddleware<TenantRequest> {
   use({ headers }: TenantRequest, _response: unknown, next: () => void): void {
@@ -16,7 +16,8 @@ export class RequestTenant implements NestMiddleware<TenantRequest> {
   }
 }
 
-/** Around each delivery of the worker: what its job pushes is its tenant's too. */
+/** Restores the tenant for each job, so that the jobs it pushes belong to the same tenant. */
+// #region job-middleware
 @Injectable()
 export class DeliveryTenant implements JobMiddleware {
   use({ metadata }: JobDelivery, next: () => Promise<unknown>): Promise<unknown> {
@@ -24,3 +25,4 @@ export class DeliveryTenant implements JobMiddleware {
     return tenant === undefined ? next() : currentTenant.run(tenant, next);
   }
 }
+// #endregion

@@ -6,17 +6,18 @@ import {
 } from '@nestjs/core';
 import { TENANT } from './current-tenant.js';
 
-/** What durable providers of a tenant get as REQUEST. */
+/** What a tenant's durable providers receive as REQUEST. */
 export interface TenantPayload {
   readonly tenant: string;
 }
 
-/** A request of HTTP, or a delivery: both have headers. */
+/** An HTTP request or a job delivery. Both have headers. */
 interface WithHeaders {
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;
 }
 
-/** Durable providers are made once for each tenant, all others for each request or delivery. */
+/** Durable providers are created once per tenant, and other scoped providers once per request or delivery. */
+// #region strategy
 export class TenantStrategy implements ContextIdStrategy<WithHeaders> {
   readonly #trees = new Map<string, ContextId>();
 
@@ -24,10 +25,9 @@ export class TenantStrategy implements ContextIdStrategy<WithHeaders> {
 
   attach(contextId: ContextId, { headers }: WithHeaders) {
     const tenant = headers[TENANT];
-    // Nobody's: nothing is kept, and durable providers are made as if they were not durable.
     if (typeof tenant !== 'string' || !this.tenants.has(tenant)) return () => contextId;
     const tree = this.#trees.get(tenant) ?? ContextIdFactory.create();
-    this.#trees.set(tenant, tree); // for good: a name that nobody checked would stay in memory
+    this.#trees.set(tenant, tree);
     const payload: TenantPayload = { tenant };
     return {
       resolve: ({ isTreeDurable }: HostComponentInfo) => (isTreeDurable ? tree : contextId),
@@ -35,3 +35,4 @@ export class TenantStrategy implements ContextIdStrategy<WithHeaders> {
     };
   }
 }
+// #endregion

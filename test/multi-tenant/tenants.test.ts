@@ -68,7 +68,7 @@ test('a job of nobody fails by what its provider throws, and leaves the tenants 
   });
   expect(failed?.failure).toMatchObject({
     cause: 'exhausted',
-    message: 'Expected the job of a tenant, came one of nobody.',
+    message: 'This job has no tenant.',
   });
 });
 

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { type ConformanceHarness, testBackendContext } from '@kinetis/nestjs-queue/testing';
 import { mine, MY_CAPABILITIES } from './mine.js';
 
+// #region harness
 export const harness: ConformanceHarness = {
   name: 'mine',
   capabilities: MY_CAPABILITIES,
@@ -25,3 +26,4 @@ export const harness: ConformanceHarness = {
     };
   },
 };
+// #endregion

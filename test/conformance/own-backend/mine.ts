@@ -43,27 +43,29 @@ export const MY_CAPABILITIES: Capabilities = {
 };
 
 export interface MyOptions {
-  /** Of a file for one process. */
+  /** The file that stores the jobs. Only one process may use it. */
   readonly path: string;
   readonly leaseSeconds?: number;
-  /** Milliseconds. */
+  /** Returns the current time in milliseconds. */
   readonly now?: () => number;
 }
 
-/** The function that goes into `connections` of the module. */
+// #region factory
+/** Usage: `connections: { default: mine({ path: 'jobs.json' }) }` */
 export function mine({ path, leaseSeconds = 90, now = Date.now }: MyOptions): BackendFactory {
   return () => new FileBackend(path, leaseSeconds, now);
 }
+// #endregion
 
 interface Entry {
   readonly id: string;
   readonly queue: string;
   readonly body: string;
-  /** Its place among equals, which it keeps. */
+  /** The position among jobs of the same rank. It never changes. */
   readonly seq: number;
   header: JobHeader;
   state: 'ready' | 'delayed' | 'reserved';
-  /** Milliseconds: since when it is ready, when it will be, or when its lease ends, by `state`. */
+  /** In milliseconds: when the job became ready, when it will be ready, or when its lease expires. */
   dueAt: number;
 }
 
@@ -72,7 +74,7 @@ interface Receipt {
   readonly serial: number;
 }
 
-/** Keeps jobs in a file: each step changes them in memory, and answers once the file holds the change. */
+/** Keeps jobs in a file: each operation changes them in memory and resolves after the file is written. */
 class FileBackend implements ClearingBackend, ListingBackend {
   readonly driver = 'file';
   readonly capabilities = MY_CAPABILITIES;
@@ -174,14 +176,14 @@ class FileBackend implements ClearingBackend, ListingBackend {
     job.dueAt = this.now() + Math.ceil(delaySeconds * 1_000);
   }
 
-  /** By time: a delay that has passed and a lease that has ended count as ready. */
+  /** A job whose delay has passed or whose lease has expired counts as ready. */
   #isReady({ state, dueAt }: Entry): boolean {
     return state === 'ready' || dueAt <= this.now();
   }
 
   #lease(job: Entry): ReservedItem {
     const { id, queue, body, header } = job;
-    const attempts = header.attempts + (job.state === 'reserved' ? 1 : 0); // its lease ended: a crash
+    const attempts = header.attempts + (job.state === 'reserved' ? 1 : 0); // an expired lease counts as a crash
     const serial = header.serial + 1;
     const leaseSeconds = header.leaseSeconds ?? this.leaseSeconds;
     job.header = { ...header, attempts, serial, rank: header.priority };
@@ -214,7 +216,7 @@ class FileBackend implements ClearingBackend, ListingBackend {
     return { status: 'applied' };
   }
 
-  /** One step after the other. A change that the file did not take never was, so that it is certainly not applied. */
+  /** Runs one operation at a time. If the write fails, the change is discarded, so it was certainly not applied. */
   #step<T>(change: (all: Entry[]) => T): Promise<T> {
     const step = this.#lastStep.then(async () => {
       try {
@@ -226,7 +228,7 @@ class FileBackend implements ClearingBackend, ListingBackend {
       } catch (cause) {
         this.#jobs = null;
         throw new ServerRefused(
-          `Expected to write ${this.path}, which failed. Look at its folder and disk.`,
+          `Could not write ${this.path}. Check that its folder exists and the disk has space.`,
           { cause },
         );
       }

@@ -6,12 +6,14 @@ import { UserRegistered } from './user-registered.event.js';
 export class Accounts {
   constructor(private readonly emitter: EventEmitter2) {}
 
-  /** Resolves when the job of every listener is stored. */
+  /** Resolves when every listener's job is stored. */
   async register(userId: number, email: string, token: string): Promise<void> {
+    // #region emit
     await this.emitter.emitAsync('user.registered', new UserRegistered(userId, email, new Date(), token));
+    // #endregion
   }
 
-  /** Does not wait: a push that fails is only logged. */
+  /** Does not wait: a failed push is only logged. */
   remove(userId: number): void {
     this.emitter.emit('user.removed', userId);
   }

@@ -8,11 +8,13 @@ import { Mailer } from './mailer.js';
 import { WelcomeMails } from './welcome-mails.js';
 
 @Module({
+  // #region imports
   imports: [
     EventEmitterModule.forRoot({ wildcard: true }),
     KinetisQueueModule.forRoot({ connections: { default: memory() }, worker: {} }),
     KinetisQueueListenersModule,
   ],
+  // #endregion
   providers: [Mailer, Accounts, WelcomeMails, Audit],
 })
 export class AppModule {}

@@ -3,7 +3,7 @@ import { JobDelivery } from '@kinetis/nestjs-queue';
 import { OnQueuedEvent, QueuedEvent } from '@kinetis/nestjs-queue/event-emitter';
 import { Mailer } from './mailer.js';
 
-/** Made for each delivery, by the worker. */
+/** The worker creates one instance per delivery. */
 @Injectable({ scope: Scope.REQUEST })
 export class Audit {
   constructor(
@@ -11,9 +11,11 @@ export class Audit {
     private readonly delivery: JobDelivery,
   ) {}
 
-  /** No parameter for the event's values: they stay behind. */
+  /** The event's values are not sent, because no parameter takes them. */
+  // #region wildcard
   @OnQueuedEvent('user.*', { queue: 'audit' })
   async record({ name }: QueuedEvent): Promise<void> {
     await this.mailer.send('audit@example.org', `${name}, attempt ${this.delivery.attempts}`);
   }
+  // #endregion
 }

@@ -1,11 +1,12 @@
 import { Arg, Sensitive } from '@kinetis/nestjs-queue';
 
-/** Travels by its constructor's arguments, and is made anew from them where its listener runs. */
+/** The constructor's arguments are serialized, and the worker rebuilds the event from them. */
+// #region event
 export class UserRegistered {
   constructor(
     readonly userId: number,
     readonly email: string,
-    @Arg(Date) readonly at: Date, // no decorator on the class: TypeScript emits no types, so a Date says that it is one
+    @Arg(Date) readonly at: Date,
     @Sensitive() readonly token: string, // shown as [redacted]
   ) {}
 
@@ -13,3 +14,4 @@ export class UserRegistered {
     return `https://example.org/confirm/${this.token}`;
   }
 }
+// #endregion

@@ -7,7 +7,7 @@ export class Mailer {
   counted = 0;
 
   async send(email: string, text: string): Promise<void> {
-    if (!email.includes('@')) throw new Error('That is no address.');
+    if (!email.includes('@')) throw new Error('Invalid address.');
     this.sent.push(`${email}: ${text}`);
   }
 }

@@ -10,12 +10,13 @@ let queues: RecordedQueues;
 
 beforeEach(async () => {
   const builder = Test.createTestingModule({ imports: [AppModule] });
-  queues = recordQueues(builder); // before compile(): REDIS_URL is never asked for
+  queues = recordQueues(builder); // before compile(): REDIS_URL is never read
   app = await builder.compile();
 });
 afterEach(() => app.close());
 
 test('a registration pushes a welcome mail', async () => {
+  // #region pushed
   await app.get(Registrations).register('ada@example.com');
 
   queues
@@ -25,18 +26,21 @@ test('a registration pushes a welcome mail', async () => {
     .with((job) => job.registeredAt <= new Date())
     .times(1);
   queues.notPushed(CountRegistration);
+  // #endregion
 });
 
-test('a confirmation counts, then writes', async () => {
+test('a confirmation pushes a chain', async () => {
   await app.get(Registrations).confirm('ada@example.com');
 
   queues.chained([new CountRegistration('ada@example.com'), SendWelcome]);
 });
 
-test('what was pushed runs when the test says so', async () => {
+test('drain() runs the pushed jobs', async () => {
   await app.get(Registrations).confirm('ada@example.com');
+  // #region drain
   const outcomes = await drain(app);
 
   expect(outcomes).toMatchObject([{ outcome: 'acked' }, { outcome: 'acked' }]);
   expect(app.get(Mailer).sent).toHaveLength(1);
+  // #endregion
 });

@@ -7,32 +7,38 @@ import { SendWelcome } from './send-welcome.job.js';
 
 let app: TestingModule;
 
+// #region setup
 beforeEach(async () => {
   const builder = Test.createTestingModule({ imports: [AppModule] });
   recordQueues(builder);
   app = await builder.compile();
 });
 afterEach(() => app.close());
+// #endregion
 
-test('it writes', async () => {
+// #region run
+test('sends the welcome email', async () => {
   const { outcome } = await runJob(app, new SendWelcome('ada@example.com', 'token', new Date('2026-01-02')));
 
   expect(outcome).toBe('acked');
   expect(app.get(Mailer).sent).toEqual(['ada@example.com: Welcome since 2026']);
 });
+// #endregion
 
-test('it tries an address again after a minute, and then gives up', async () => {
-  app.useLogger(false); // a failure is an error line
+test('retries after a minute, then fails permanently', async () => {
+  app.useLogger(false); // failures are logged as errors
+  // #region retries
   const job = new SendWelcome('nowhere', 'token', new Date());
 
   expect(await runJob(app, job, { attempts: 2 })).toMatchObject({ outcome: 'released', delaySeconds: 60 });
   expect(await runJob(app, job, { attempts: 3 })).toMatchObject({
     outcome: 'failed',
-    error: { message: 'That is no address.' },
+    error: { message: 'Invalid address.' },
   });
+  // #endregion
 });
 
-test('it waits for the mail server, and spends no attempt', async () => {
+test('is deferred while the mail server is closed', async () => {
   app.get(Mailer).closed = true;
   const job = new SendWelcome('ada@example.com', 'token', new Date());
 
