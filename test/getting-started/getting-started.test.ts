@@ -5,7 +5,6 @@ import { Test } from '@nestjs/testing';
 import { Queue, runWorker } from '@kinetis/nestjs-queue';
 import { migrateSqlQueue } from '@kinetis/nestjs-queue/sql';
 import { expect, onTestFinished, test, vi } from 'vitest';
-// @ts-expect-error the scripts are plain JavaScript
 import { readWalkthrough } from '../../scripts/package/getting-started/read-page.mjs';
 import { waitFor } from '../support/eventually.js';
 import { AppModule } from './in-memory/app.module.js';

@@ -4,11 +4,8 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-// @ts-expect-error the scripts are plain JavaScript
 import { missingLine } from '../../scripts/package/getting-started/printed.mjs';
-// @ts-expect-error the scripts are plain JavaScript
 import { readPage } from '../../scripts/package/getting-started/read-page.mjs';
-// @ts-expect-error the scripts are plain JavaScript
 import { Walk } from '../../scripts/package/getting-started/walk.mjs';
 
 const step = (comment: string, text: string) => `<!-- ${comment} -->\n\n\`\`\`sh\n${text}\n\`\`\`\n`;

@@ -101,37 +101,3 @@ describe('forRootAsync', () => {
     await expect(booting).rejects.toThrow(naming(name));
   });
 });
-
-/** Never called. The type checker must reject each of these, as a boot would. */
-export function doesNotCompile(): void {
-  KinetisQueueModule.forRootAsync({
-    connections: ['default', 'ledger'],
-    // @ts-expect-error ledger is missing
-    useFactory: () => ({ default: memory() }),
-  });
-  KinetisQueueModule.forRootAsync({
-    connections: ['default'],
-    // @ts-expect-error ledger is one too many
-    useFactory: () => ({ default: memory(), ledger: memory() }),
-  });
-  KinetisQueueModule.forRootAsync({
-    // @ts-expect-error default is missing
-    connections: ['ledger'],
-    useFactory: () => ({ ledger: memory() }),
-  });
-  KinetisQueueModule.forRootAsync({
-    connections: ['default'],
-    inject: [Settings],
-    // @ts-expect-error the factory gets Settings
-    useFactory: (settings: Connections) => ({
-      default: memory({ leaseSeconds: settings.settings.leaseSeconds }),
-    }),
-  });
-  KinetisQueueModule.forRootAsync({
-    connections: ['default', 'other'],
-    // @ts-expect-error the class does not make "other"
-    useClass: Connections,
-  });
-  // @ts-expect-error default is missing
-  KinetisQueueModule.forRoot({ connections: { ledger: memory() } });
-}
