@@ -1,3 +1,5 @@
+// @module-tag release
+// It starts a broker, and healthy requests must beat the short timeout that the blocked ones wait for.
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import { PublishNotConfirmedException } from '../../lib/contract/index.js';
@@ -9,7 +11,7 @@ import { newPrivateRabbitmq } from '../support/private-rabbitmq.js';
 import { openRabbitMq, settleOne } from '../support/rabbitmq-queue.js';
 import { isTested } from '../support/servers.js';
 
-const CONFIRM_TIMEOUT_MS = 500;
+const CONFIRM_TIMEOUT_MS = 2_000;
 
 describe.runIf(isTested('rabbitmq'))('while the memory alarm of the broker is on', () => {
   it('pushes end in time and say so once, jobs go on being taken and acknowledged', async () => {
@@ -50,7 +52,7 @@ describe.runIf(isTested('rabbitmq'))('while the memory alarm of the broker is on
     await waitFor('the acknowledgements', async () => (await another.count('q')).ready === 0);
     await backend.close();
     expect(await another.reserve(['q'], 10)).toEqual([]);
-    expect(warnings).toEqual([expect.stringMatching(/connection\.blocked/)]);
+    expect(warnings).toEqual([expect.stringMatching(/alarm/)]);
 
     await server.control('set_vm_memory_high_watermark', '0.4');
     await backend.connect();
@@ -58,5 +60,5 @@ describe.runIf(isTested('rabbitmq'))('while the memory alarm of the broker is on
       const [outcome] = await backend.store([newJob({ queue: 'q' })]);
       return outcome?.status === 'applied';
     });
-  }, 60_000);
+  }, 180_000);
 });

@@ -6,7 +6,7 @@ import { type InAppWorkerOptions, KinetisQueueModule, provideJobs, Queue } from 
 import { rabbitmq } from '../../lib/rabbitmq.js';
 import { Gate, Journal, Note, Slow } from '../module/support/jobs.js';
 import { eventually, waitFor } from '../support/eventually.js';
-import { consumersOf, plainConnection } from '../support/rabbitmq-queue.js';
+import { consumersOf, LONG_TIMEOUTS, plainConnection } from '../support/rabbitmq-queue.js';
 import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
 
@@ -18,7 +18,7 @@ describe.runIf(isTested('rabbitmq'))('an application on RabbitMQ', () => {
   afterAll(() => vhost.remove());
 
   async function open(queuePrefix: string, worker: InAppWorkerOptions): Promise<INestApplicationContext> {
-    const connections = { default: rabbitmq({ url: vhost.url.href, queuePrefix }) };
+    const connections = { default: rabbitmq({ url: vhost.url.href, queuePrefix, ...LONG_TIMEOUTS }) };
     @Module({
       imports: [KinetisQueueModule.forRoot({ connections, worker })],
       providers: [Journal, Gate, ...provideJobs(Note, Slow)],
@@ -60,7 +60,7 @@ describe.runIf(isTested('rabbitmq'))('an application on RabbitMQ', () => {
       ),
     );
     const lines = apps.map((app) => app.get(Journal).lines);
-    await eventually('every job of both', () => lines.every(({ length }) => length === 50), 20_000);
+    await eventually('every job of both', () => lines.every(({ length }) => length === 50));
     expect(lines.map((of) => of.toSorted())).toEqual(['one', 'two'].map((name) => pushed(name).toSorted()));
   });
 
@@ -71,7 +71,7 @@ describe.runIf(isTested('rabbitmq'))('an application on RabbitMQ', () => {
     const texts = Array.from({ length: 200 }, (_, index) => `${index}`);
     await (apps[0] as INestApplicationContext).get(Queue).pushMany(texts.map((text) => new Note(text)));
     const lines = apps.map((app) => app.get(Journal).lines);
-    await eventually('every job', () => lines.flat().length === texts.length, 20_000);
+    await eventually('every job', () => lines.flat().length === texts.length);
     expect(lines.flat().toSorted()).toEqual(texts.toSorted());
     expect(lines.every(({ length }) => length > 0)).toBe(true);
   });

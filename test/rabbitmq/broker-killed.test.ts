@@ -1,3 +1,5 @@
+// @module-tag release
+// It kills a broker repeatedly under load.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { LONG } from '../support/long.js';
@@ -16,7 +18,7 @@ describe.runIf(isTested('rabbitmq'))('a broker', () => {
   beforeAll(async () => {
     server = await newPrivateRabbitmq();
     await server.start();
-  });
+  }, 180_000);
   afterAll(() => server.remove());
 
   it(
@@ -47,7 +49,7 @@ describe.runIf(isTested('rabbitmq'))('a broker', () => {
 
   it(
     'that takes back what is held too long: the delivery is told, and the job runs again',
-    { timeout: 60_000 },
+    { timeout: 180_000 },
     async () => {
       // The broker looks for such deliveries once in a minute otherwise.
       for (const [name, ms] of Object.entries({ consumer_timeout: 1_000, channel_tick_interval: 500 }))
@@ -67,9 +69,9 @@ describe.runIf(isTested('rabbitmq'))('a broker', () => {
       const worker = bench.worker();
       const run = worker.run();
       expect(await told.promise).toMatchObject({ cause: { code: 'QUEUE_SERVER_REFUSED' } });
-      await eventually('the job to run again', () => bench.begun.length === 2, 20_000);
+      await eventually('the job to run again', () => bench.begun.length === 2);
       await bench.push('next');
-      await eventually('the next job', () => bench.begun.includes('next'), 20_000);
+      await eventually('the next job', () => bench.begun.includes('next'));
       worker.stop();
       expect(await run).toMatchObject({ exitCode: 0 });
     },
@@ -77,7 +79,7 @@ describe.runIf(isTested('rabbitmq'))('a broker', () => {
 
   it(
     'that is away when its worker is told to stop: the stop is the end of it',
-    { timeout: 60_000 },
+    { timeout: 180_000 },
     async () => {
       const bench = new WorkerBench(await openRabbitMq(server.url, options));
       await bench.push('before');

@@ -30,18 +30,15 @@ describe.runIf(isTested('rabbitmq'))('the way to a broker', () => {
   });
 
   it('is named, and watched by a heartbeat, where the broker lists its connections', async () => {
-    const listed = async (): Promise<string[]> => {
-      const lines = await rabbitmqctl('list_connections', 'vhost', 'timeout', 'client_properties');
-      return lines.split('\n').filter((line) => line.startsWith(`${vhost.name}\t`));
-    };
     const named = await openRabbitMq(vhost.url, { connectionName: 'orders of a test', heartbeatSeconds: 17 });
-    await named.connect();
-    expect(await listed()).toEqual([expect.stringMatching(/\t17\t.*"connection_name","orders of a test"/)]);
-    await named.close();
     const plain = await openRabbitMq(vhost.url);
-    await plain.connect();
-    const [line = ''] = await listed();
-    expect(line).toContain('"connection_name","kinetis default"');
+    await Promise.all([named.connect(), plain.connect()]);
+    const listed = await rabbitmqctl('list_connections', 'vhost', 'timeout', 'client_properties');
+    const lines = listed.split('\n').filter((line) => line.startsWith(`${vhost.name}\t`));
+    const linesOf = (name: string): string[] =>
+      lines.filter((line) => line.includes(`"connection_name","${name}"`));
+    expect(linesOf('orders of a test')).toEqual([expect.stringContaining('\t17\t')]);
+    const [line = ''] = linesOf('kinetis default');
     const seconds = Number(line.split('\t')[1]);
     expect(seconds).toBeGreaterThanOrEqual(10);
     expect(seconds).toBeLessThanOrEqual(30);

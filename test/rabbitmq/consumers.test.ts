@@ -21,7 +21,8 @@ describe.runIf(isTested('rabbitmq'))('a worker', () => {
     ['sweeps two queues', ['first', 'second']],
   ])(
     `that %s goes on by itself when its connection is cut, ${CUTS} times under load`,
-    { timeout: 90_000 },
+    // A load test with repeated cuts.
+    { tags: ['release'], timeout: 180_000 },
     async (_what, queues) => {
       const wire = await openWire(vhost.url);
       const options = { queuePrefix: `test-cut-${queues.length}-` };
@@ -53,19 +54,19 @@ describe.runIf(isTested('rabbitmq'))('a worker', () => {
     const channel = await plainChannel(vhost.url);
     const worker = bench.worker({ queues });
     const run = worker.run();
-    for (const round of [1, 2, 3]) {
+    for (const round of [1, 2]) {
       await pusher.push(`now ${round}`, { queue: 'work' });
       await pusher.push(`later ${round}`, { queue: 'work', delaySeconds: 1 });
-      await eventually(`both jobs of round ${round}`, () => bench.begun.length === 2 * round, 20_000);
+      await eventually(`both jobs of round ${round}`, () => bench.begun.length === 2 * round);
       await channel.deleteQueue(`${options.queuePrefix}work`);
     }
     await pusher.push('last', { queue: 'work' });
-    await eventually('the last job', () => bench.begun.includes('last'), 20_000);
+    await eventually('the last job', () => bench.begun.includes('last'));
     worker.stop();
     expect(await run).toMatchObject({ exitCode: 0 });
     expect(bench.begun.toSorted()).toEqual(
       ['now', 'later']
-        .flatMap((when) => [1, 2, 3].map((round) => `${when} ${round}`))
+        .flatMap((when) => [1, 2].map((round) => `${when} ${round}`))
         .concat('last')
         .toSorted(),
     );

@@ -115,7 +115,9 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
     await channel.deleteQueue('test-refused-q');
     await channel.assertQueue('test-refused-q', { durable: true, arguments: { 'x-max-priority': 5 } });
     const other = await open({ queuePrefix: 'test-refused-' });
-    await expect(other.retryFailed(id as string, 'q')).rejects.toThrow(/"test-refused-q".*x-max-priority/);
+    const retrying = other.retryFailed(id as string, 'q');
+    await expect(retrying).rejects.toMatchObject({ code: 'QUEUE_CONFIGURATION' });
+    await expect(retrying).rejects.toThrow('test-refused-q');
     expect((await other.findFailed(id as string, 'q'))?.id).toBe(id);
     expect(await channel.checkQueue('test-refused-q')).toMatchObject({ messageCount: 0 });
   });

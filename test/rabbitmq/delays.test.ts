@@ -1,3 +1,5 @@
+// @module-tag release
+// It measures how late real delays of up to 20 seconds end.
 import assert from 'node:assert/strict';
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -61,7 +63,6 @@ describe.runIf(isTested('rabbitmq'))('delays', () => {
 
   it.concurrent.for(kinds.slice(0, 2))(
     `%j: of ${JOBS} delays from 1 to ${LONGEST_SECONDS} s none ends early, and none is lost`,
-    { timeout: 60_000 },
     async (kind, { onTestFinished }) => {
       const backend = await open(kind, onTestFinished);
       const arrivals = new Arrivals(backend, 'random');

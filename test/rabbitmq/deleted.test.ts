@@ -1,7 +1,6 @@
 import type { Channel } from 'amqplib';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { deadQueueName } from '../../lib/backends/rabbitmq/topology/index.js';
-import type { RabbitMqOptions } from '../../lib/rabbitmq.js';
 import { waitFor } from '../support/eventually.js';
 import { idOf, newJob } from '../support/new-job.js';
 import { openRabbitMq, plainChannel, settleOne } from '../support/rabbitmq-queue.js';
@@ -11,15 +10,12 @@ import { isTested } from '../support/servers.js';
 const FAILURE = { cause: 'fatal', error: 'Error', message: '', stack: null } as const;
 
 /** What somebody deletes, with a job that needs it afterwards. */
-const deletions: readonly [what: string, options: RabbitMqOptions, delaySeconds: number, parts: string[]][] =
-  [
-    ['the queue of an undelayed job', {}, 0, ['q']],
-    ['the queue behind the ladder', {}, 2, ['q']],
-    ['the queue behind a hold queue', { delays: 'hold' }, 1, ['q']],
-    ['a hold queue', { delays: 'hold' }, 1, ['q.deferred.1000']],
-    ['the tier that a job enters by', {}, 2, ['q.delay.2s']],
-    ['queue and tier', {}, 3, ['q', 'q.delay.1s', 'q.delay.2s']],
-  ];
+const deletions: readonly [what: string, delaySeconds: number, parts: string[]][] = [
+  ['the queue of an undelayed job', 0, ['q']],
+  ['the queue behind the ladder', 1, ['q']],
+  ['the tier that a job enters by', 2, ['q.delay.2s']],
+  ['queue and tier', 3, ['q', 'q.delay.1s', 'q.delay.2s']],
+];
 
 /** What is on the broker's queue, and goes back to it. */
 async function arrivedOn(channel: Channel, queue: string): Promise<Set<string>> {
@@ -40,23 +36,37 @@ describe.runIf(isTested('rabbitmq'))('what was deleted under a process', () => {
   });
   afterAll(() => vhost.remove());
 
-  it.each(deletions)(
-    '%s is declared again, and the job arrives',
-    async (what, options, delaySeconds, parts) => {
-      const queuePrefix = `test-${what.replaceAll(' ', '-')}-`;
-      const settings = { ...options, queuePrefix };
-      const pusher = await openRabbitMq(vhost.url, settings);
-      const channel = await plainChannel(vhost.url);
-      const [before] = await pusher.store([newJob({ queue: 'q', delaySeconds })]);
-      expect(before).toEqual({ status: 'applied' });
-      for (const part of parts) await channel.deleteQueue(`${queuePrefix}${part}`);
+  it.each(deletions)('%s is declared again, and the job arrives', async (what, delaySeconds, parts) => {
+    const queuePrefix = `test-${what.replaceAll(' ', '-')}-`;
+    const pusher = await openRabbitMq(vhost.url, { queuePrefix });
+    const channel = await plainChannel(vhost.url);
+    const [before] = await pusher.store([newJob({ queue: 'q', delaySeconds })]);
+    expect(before).toEqual({ status: 'applied' });
+    for (const part of parts) await channel.deleteQueue(`${queuePrefix}${part}`);
 
-      const job = newJob({ queue: 'q', delaySeconds });
-      expect(await pusher.store([job])).toEqual([{ status: 'applied' }]);
-      // Nobody else is there to declare the queue: a worker that comes early would hide that it was missing.
-      await waitFor('the job', async () => (await arrivedOn(channel, `${queuePrefix}q`)).has(job.id));
-    },
-  );
+    const job = newJob({ queue: 'q', delaySeconds });
+    expect(await pusher.store([job])).toEqual([{ status: 'applied' }]);
+    // Nobody else is there to declare the queue: a worker that comes early would hide that it was missing.
+    await waitFor('the job', async () => (await arrivedOn(channel, `${queuePrefix}q`)).has(job.id));
+  });
+
+  // The delay is long because a held job must be confirmed within its delay.
+  it.each([
+    ['the queue behind a hold queue', 'q', 2],
+    ['a hold queue', 'q.deferred.3600000', 1],
+  ])('%s is declared again by the next delayed push', async (what, part, held) => {
+    const queuePrefix = `test-${what.replaceAll(' ', '-')}-`;
+    const pusher = await openRabbitMq(vhost.url, { queuePrefix, delays: 'hold' });
+    const channel = await plainChannel(vhost.url);
+    const push = () => pusher.store([newJob({ queue: 'q', delaySeconds: 3_600 })]);
+    expect(await push()).toEqual([{ status: 'applied' }]);
+    await channel.deleteQueue(`${queuePrefix}${part}`);
+    expect(await push()).toEqual([{ status: 'applied' }]);
+    expect(await channel.checkQueue(`${queuePrefix}q`)).toMatchObject({ messageCount: 0 });
+    expect(await channel.checkQueue(`${queuePrefix}q.deferred.3600000`)).toMatchObject({
+      messageCount: held,
+    });
+  });
 
   it('an exchange of the ladder costs the push that met it, whose outcome is unknown, and no other', async () => {
     const pusher = await openRabbitMq(vhost.url, { queuePrefix: 'test-exchange-' });

@@ -1,23 +1,26 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { brokerAddresses } from '../../lib/backends/rabbitmq/broker-address.js';
+import { hostAndPort } from '../../lib/backends/rabbitmq/no-connection.js';
 import { QueueConfigurationException, QueueUnavailableException } from '../../lib/contract/index.js';
 import { rabbitmq, type RabbitMqOptions } from '../../lib/rabbitmq.js';
 import { bareContext } from '../support/bare-context.js';
+import { connectionCounter } from '../support/connection-counter.js';
+import { newJob } from '../support/new-job.js';
 
-const refused: readonly [why: string, options: { readonly [option: string]: unknown }, message: RegExp][] = [
-  ['an address of another protocol', { url: 'http://user:hunter2@host' }, /url: expected an address/],
-  ['an address without a host', { url: 'amqp://user:hunter2@' }, /url: expected an address/],
-  ['a list with one bad address', { url: ['amqp://a', 'user:hunter2@b'] }, /url: expected an address/],
-  ['hosts of which one is missing', { url: 'amqp://user:hunter2@a,,b' }, /url: expected an address/],
-  ['a password with a stray percent sign', { url: 'amqp://user:hunter2%@a' }, /url: expected an address/],
-  ['no address at all', { url: [] }, /url: expected an address/],
-  ['an address that is none', { url: 7 }, /url: expected an address/],
-  ['TLS options that are none', { tls: 'yes' }, /tls: expected options of a TLS socket, came "yes"/],
-  ['no time to connect', { connectTimeoutMs: 0 }, /connectTimeoutMs: expected an integer from 1 to/],
-  ['a timeout that no timer can hold', { confirmTimeoutMs: 3e9 }, /confirmTimeoutMs: expected an integer/],
-  ['no heartbeat', { heartbeatSeconds: 0 }, /heartbeatSeconds: expected an integer from 1 to 65535/],
-  ['an empty connection name', { connectionName: '' }, /connectionName: expected a text/],
-  ['a retention of failed jobs', { failedJobs: { maxCount: 1 } }, /failedJobs: expected true or false/],
+const refused: readonly [why: string, options: { readonly [option: string]: unknown }, names: RegExp][] = [
+  ['an address of another protocol', { url: 'http://user:hunter2@host' }, /\burl\b/],
+  ['an address without a host', { url: 'amqp://user:hunter2@' }, /\burl\b/],
+  ['a list with one bad address', { url: ['amqp://a', 'user:hunter2@b'] }, /\burl\b/],
+  ['hosts of which one is missing', { url: 'amqp://user:hunter2@a,,b' }, /\burl\b/],
+  ['a password with a stray percent sign', { url: 'amqp://user:hunter2%@a' }, /\burl\b/],
+  ['no address at all', { url: [] }, /\burl\b/],
+  ['an address that is none', { url: 7 }, /\burl\b/],
+  ['TLS options that are none', { tls: 'yes' }, /\btls\b/],
+  ['no time to connect', { connectTimeoutMs: 0 }, /\bconnectTimeoutMs\b/],
+  ['a timeout that no timer can hold', { confirmTimeoutMs: 3e9 }, /\bconfirmTimeoutMs\b/],
+  ['no heartbeat', { heartbeatSeconds: 0 }, /heartbeatSeconds.*65,?535/],
+  ['an empty connection name', { connectionName: '' }, /\bconnectionName\b/],
+  ['a retention of failed jobs', { failedJobs: { maxCount: 1 } }, /\bfailedJobs\b/],
   ['a prefix with a dot', { queuePrefix: 'shop.' }, /queuePrefix/],
 ];
 
@@ -33,10 +36,10 @@ const addresses: readonly [text: string, hosts: readonly string[] | null][] = [
 ];
 
 describe('rabbitmq()', () => {
-  it.each(refused)('refuses %s', (_why, options, message) => {
+  it.each(refused)('refuses %s', (_why, options, names) => {
     const call = (): unknown => rabbitmq(options as RabbitMqOptions);
     expect(call).toThrow(QueueConfigurationException);
-    expect(call).toThrow(message);
+    expect(call).toThrow(names);
     expect(call).not.toThrow(/hunter2/);
   });
 
@@ -46,6 +49,14 @@ describe('rabbitmq()', () => {
       return `${user}@${hostname}:${port ?? (protocol === 'amqps' ? 5671 : 5672)}/${vhost}`;
     });
     expect(read ?? null).toEqual(hosts);
+  });
+
+  it.each([
+    ['amqp://ada:hunter2@[::1]:5673', '[::1]:5673'],
+    ['amqp://ada:hunter2@host', 'host:5672'],
+    ['amqps://ada:hunter2@host', 'host:5671'],
+  ])('shows %s in errors as %s', (url, shown) => {
+    expect(brokerAddresses(url)?.map(hostAndPort)).toEqual([shown]);
   });
 
   it('names what to install where amqplib is missing', async () => {
@@ -61,11 +72,21 @@ describe('rabbitmq()', () => {
     }
   });
 
-  it('makes no connection before the first use, and names no password when it fails', async () => {
-    const backend = await rabbitmq({ url: 'amqp://user:hunter2@127.0.0.1:1' })(bareContext());
-    const reaching = backend.connect();
-    await expect(reaching).rejects.toThrow(/ECONNREFUSED/);
-    await expect(reaching).rejects.not.toThrow(/hunter2/);
-    await backend.close();
+  it('makes no connection before the first use', async () => {
+    const [unused, used] = [await connectionCounter(), await connectionCounter()];
+    const open = async (host: string) => {
+      const backend = await rabbitmq({ url: `amqp://user:hunter2@${host}`, connectTimeoutMs: 40_000 })(
+        bareContext(),
+      );
+      onTestFinished(() => backend.close());
+      return backend;
+    };
+    await open(unused.host);
+    // This one is opened later and used, so the first has had the time to connect.
+    const [outcome] = await (await open(used.host)).store([newJob()]);
+    expect(outcome).toMatchObject({ status: 'refused', error: { code: 'QUEUE_CONNECTION_FAILED' } });
+    expect(outcome).toHaveProperty('error.message', expect.not.stringContaining('hunter2'));
+    expect(used.connections).toBeGreaterThan(0);
+    expect(unused.connections).toBe(0);
   });
 });

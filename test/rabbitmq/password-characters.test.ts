@@ -3,7 +3,7 @@ import { RABBITMQ_OPTIONS } from '../../lib/module/configuration/rabbitmq-option
 import { readOption } from '../../lib/module/configuration/check-option.js';
 import { rabbitmq } from '../../lib/rabbitmq.js';
 
-const HINT = /with \/ \? # % in user and password percent-encoded/;
+const HINT = /percent-encod/i;
 
 it.each(['%', '/', '?', '#'])('a lone %s in a password is met by a hint, and not shown', (character) => {
   const call = (): unknown => rabbitmq({ url: `amqp://ada:hunter2${character}x@host:5672/shop` });

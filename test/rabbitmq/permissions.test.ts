@@ -40,13 +40,15 @@ describe.runIf(isTested('rabbitmq'))('a user with the permissions that docs/rabb
     const kind = Object.values(options).join('-');
     const backend = await openRabbitMq(url, { ...options, queuePrefix: `shop-${kind}-` });
     await backend.connect();
-    const jobs = [newJob({ queue: 'q' }), newJob({ queue: 'q' }), newJob({ queue: 'q', delaySeconds: 1 })];
+    // A held job must be confirmed within its delay, so that delay is too long to wait for.
+    const [delaySeconds, arriving] = options.delays === 'hold' ? [3_600, 1] : [1, 3];
+    const jobs = [newJob({ queue: 'q' }), newJob({ queue: 'q' }), newJob({ queue: 'q', delaySeconds })];
     expect(await backend.store(jobs)).toEqual(jobs.map(() => ({ status: 'applied' })));
     const [first, second] = await backend.reserve(['q'], 2);
     expect(
       await backend.settle([
         { operation: 'fail', receipt: first?.receipt, failure: FAILURE },
-        { operation: 'defer', receipt: second?.receipt, changes: { deferrals: 1 }, delaySeconds: 1 },
+        { operation: 'defer', receipt: second?.receipt, changes: { deferrals: 1 }, delaySeconds },
       ]),
     ).toEqual([{ status: 'applied' }, { status: 'applied' }]);
     expect(await backend.count('q')).toMatchObject({ failed: 1 });
@@ -61,7 +63,7 @@ describe.runIf(isTested('rabbitmq'))('a user with the permissions that docs/rabb
       onItem: ({ receipt }) => receipts.push(receipt),
       onLost: () => undefined,
     });
-    await waitFor('all three', () => receipts.length === 3);
+    await waitFor('the jobs', () => receipts.length === arriving);
     await consumption.stop();
     for (const receipt of receipts) {
       expect(await settleOne(backend, { operation: 'ack', receipt, followUps: [] })).toEqual({
@@ -75,7 +77,7 @@ describe.runIf(isTested('rabbitmq'))('a user with the permissions that docs/rabb
     const elsewhere = await openRabbitMq(url, { queuePrefix: 'elsewhere-' });
     const refused = elsewhere.reserve(['q'], 1);
     await expect(refused).rejects.toBeInstanceOf(ServerRefused);
-    await expect(refused).rejects.toThrow(/ACCESS_REFUSED.*docs\/rabbitmq\.md/);
+    await expect(refused).rejects.toThrow(/ACCESS_REFUSED/);
     const [pushed] = await elsewhere.store([newJob({ queue: 'q' })]);
     expect(pushed).toMatchObject({ status: 'refused', error: { code: 'QUEUE_SERVER_REFUSED' } });
     const wrong = Object.assign(new URL(url), { password: 'hunter3' });

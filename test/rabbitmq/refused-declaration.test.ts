@@ -33,9 +33,9 @@ describe.runIf(isTested('rabbitmq'))('a declaration that the broker refuses', ()
     }
     const [refused] = outcomes;
     const message = refused !== undefined && 'error' in refused ? refused.error.message : '';
-    expect(message).toContain('"test-other"');
-    expect(message).toContain('"x-max-priority":10');
-    expect(message).toMatch(/x-max-priority.*7/);
+    expect(message).toContain('test-other');
+    expect(message).toMatch(/x-max-priority.*\b10\b/s);
+    expect(message).toMatch(/x-max-priority.*\b7\b/s);
     expect((await channel.checkQueue('test-other')).messageCount).toBe(0);
   });
 

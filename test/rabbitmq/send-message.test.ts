@@ -6,7 +6,7 @@ import { newJob } from '../support/new-job.js';
 
 const NACK = { status: 'unknown', cause: new Error('message nacked') };
 
-function quorumParts(publish: () => Promise<unknown>): RabbitMqBackendParts {
+function quorumParts(publish: (message: { confirmBy: number }) => Promise<unknown>): RabbitMqBackendParts {
   const topology = { queueType: 'quorum', prefix: '', delays: 'hold', holdGranularityMs: 1_000 };
   const declarations = { work: vi.fn(), wait: () => performance.now() };
   return {
@@ -35,4 +35,10 @@ test('what a hold queue refuses may be stored: it is classic beside quorum queue
   );
   expect(sent.status).toBe('unknown');
   expect(publish).toHaveBeenCalledTimes(1);
+});
+
+test('a publish to a hold queue must be confirmed within the delay, however long confirmTimeoutMs is', async () => {
+  const publish = vi.fn(async (_message: { confirmBy: number }) => ({ status: 'confirmed' }));
+  await sendMessage(quorumParts(publish), 'push()', messageOf(newJob({ delaySeconds: 5 }), null));
+  expect(publish.mock.calls[0]?.[0].confirmBy).toBeLessThanOrEqual(performance.now() + 5_000);
 });

@@ -3,12 +3,13 @@ import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backe
 import type { ReservedItem, Settlement } from '../../lib/contract/index.js';
 import type { AmqpProxy } from '../support/amqp-proxy.js';
 import { waitFor } from '../support/eventually.js';
+import { LONG } from '../support/long.js';
 import { newJob } from '../support/new-job.js';
 import { drain, nextItem, openRabbitMq, openWire, settleOne } from '../support/rabbitmq-queue.js';
-import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
+import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
 
-const ROUNDS = 50;
+const ROUNDS = LONG ? 50 : 3;
 
 const failure = { cause: 'fatal', error: 'Error', message: 'no', stack: null } as const;
 const operations: { readonly [operation: string]: (item: ReservedItem) => Settlement } = {
@@ -64,12 +65,6 @@ describe.runIf(isTested('rabbitmq'))('a settlement in two steps', () => {
   });
   afterAll(() => vhost.remove());
 
-  async function unacknowledged(queue: string): Promise<number> {
-    const lines = await rabbitmqctl('list_queues', '-p', vhost.name, 'name', 'messages_unacknowledged');
-    const [line] = lines.split('\n').filter((text) => text.startsWith(`test-${queue}\t`));
-    return Number(line?.split('\t')[1]);
-  }
-
   const cases = Object.keys(operations).flatMap((operation) => cuts.map((cut) => ({ operation, ...cut })));
 
   it.concurrent.for(cases)(
@@ -99,12 +94,13 @@ describe.runIf(isTested('rabbitmq'))('a settlement in two steps', () => {
           return (seen.get(id) ?? 0) >= onQueue;
         });
       }
+      // A delivery that was still held returns to the queue now, and counts once more.
+      await backend.close();
       await look();
       expect([...seen.values()]).toEqual(Array.from({ length: ROUNDS }, () => onQueue));
       const failed = await direct.listFailed({ queue, limit: 1_000 });
       const dead = operation === 'fail' && copies === 2 ? [...seen.keys()] : [];
       expect(failed.jobs.map(({ id }) => id)).toEqual(dead);
-      expect(await unacknowledged(queue)).toBe(0);
     },
   );
 });

@@ -1,12 +1,13 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { PublishNotConfirmedException, QueueServerException } from '../../lib/contract/index.js';
+import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
 import { idOf, newJob } from '../support/new-job.js';
 import { nextItem, openRabbitMq, openWire as openAmqpWire } from '../support/rabbitmq-queue.js';
 import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 
-const confirmTimeoutMs = 300;
+const confirmTimeoutMs = MANUAL_TIMEOUT_MS;
 
 describe.runIf(isTested('rabbitmq'))('a broker that has fallen silent', () => {
   let vhost: TestVhost;
@@ -23,6 +24,7 @@ describe.runIf(isTested('rabbitmq'))('a broker that has fallen silent', () => {
   }
 
   it('holds up no push, no sweep, no stop of a consumer and no close', async () => {
+    const { expireDuring } = manualTimeouts();
     const { wire, url } = await openWire();
     const backend = await openRabbitMq(url, { queuePrefix: 'test-silent-', confirmTimeoutMs });
     await backend.store([newJob({ queue: 'q' })]);
@@ -34,18 +36,19 @@ describe.runIf(isTested('rabbitmq'))('a broker that has fallen silent', () => {
     });
     await backend.reserve(['other'], 1);
     wire.stall();
-    const [pushed] = await backend.store([newJob({ queue: 'q' })]);
+    const [pushed] = await expireDuring(backend.store([newJob({ queue: 'q' })]));
     expect(pushed).toMatchObject({ status: 'unknown', error: expect.any(PublishNotConfirmedException) });
-    const [undeclared] = await backend.store([newJob({ queue: 'new' })]);
+    const [undeclared] = await expireDuring(backend.store([newJob({ queue: 'new' })]));
     expect(undeclared).toMatchObject({ status: 'refused', error: { code: 'QUEUE_CONNECTION_FAILED' } });
-    await expect(backend.reserve(['other'], 1)).rejects.toBeInstanceOf(QueueServerException);
-    await expect(backend.count('q')).rejects.toBeInstanceOf(QueueServerException);
-    await consumption.stop();
-    await backend.close();
+    await expect(expireDuring(backend.reserve(['other'], 1))).rejects.toBeInstanceOf(QueueServerException);
+    await expect(expireDuring(backend.count('q'))).rejects.toBeInstanceOf(QueueServerException);
+    await expireDuring(consumption.stop());
+    await expireDuring(backend.close());
     expect(lost).toEqual([]);
   });
 
   it('may answer a sweep when nobody waits for it any more: the job goes back', async () => {
+    const timeouts = manualTimeouts();
     const wire = await openAmqpWire(vhost.url);
     const queuePrefix = 'test-late-';
     const late = await openRabbitMq(wire.through(vhost.url), { queuePrefix, confirmTimeoutMs });
@@ -53,8 +56,10 @@ describe.runIf(isTested('rabbitmq'))('a broker that has fallen silent', () => {
     const job = newJob({ queue: 'q' });
     await another.store([job]);
     const held = wire.script({ from: 'server', method: 'basic.get-ok', fate: 'hold' });
-    await expect(late.reserve(['q'], 1)).rejects.toThrow(/no answer within 300 ms/);
+    const reserving = late.reserve(['q'], 1);
     await held;
+    timeouts.expire();
+    await expect(reserving).rejects.toMatchObject({ code: 'QUEUE_CONNECTION_FAILED' });
     expect(await another.reserve(['q'], 1)).toEqual([]);
     wire.release();
     expect(idOf(await nextItem(another, 'q'))).toBe(job.id);

@@ -1,3 +1,5 @@
+// @module-tag release
+// It has to act between the time to live and the expiry of a queue, which the broker counts in real seconds.
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { namesIn } from '../support/amqp-frames.js';

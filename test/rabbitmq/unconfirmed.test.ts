@@ -1,5 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import type { ReservedItem, Settlement } from '../../lib/contract/index.js';
+import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
 import { newJob } from '../support/new-job.js';
 import { drain, drainAll, nextItem, openRabbitMq, openWire, settleOne } from '../support/rabbitmq-queue.js';
 import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
@@ -23,32 +25,44 @@ describe.runIf(isTested('rabbitmq'))('a publish that is not confirmed, on a conn
   });
   afterAll(() => vhost.remove());
 
-  async function unacknowledged(): Promise<string[]> {
-    const lines = await rabbitmqctl('list_queues', '-p', vhost.name, 'name', 'messages_unacknowledged');
-    return lines.split('\n').filter((line) => /\t[1-9]\d*$/.test(line));
+  /** What a backend still holds returns to its queue when the backend is closed. */
+  async function heldBy(backend: RabbitMqBackend, queuePrefix: string): Promise<string[]> {
+    await backend.close();
+    return [...(await drain(await openRabbitMq(vhost.url, { queuePrefix }), 'mail')).keys()];
   }
 
   describe.each(operations)('of a %s', (operation, make) => {
     it('because the broker refuses it: the job comes again, once, and nothing stays held', async () => {
-      const backend = await openRabbitMq(vhost.url, { queuePrefix: `test-full-${operation}-` });
+      const queuePrefix = `test-full-${operation}-`;
+      const backend = await openRabbitMq(vhost.url, { queuePrefix });
       const job = newJob();
       await backend.store([job]);
       const item = await nextItem(backend, 'mail');
       const policy = JSON.stringify({ 'max-length': 0, overflow: 'reject-publish' });
-      await rabbitmqctl('set_policy', '-p', vhost.name, '--apply-to', 'queues', 'full', '^test-full', policy);
+      await rabbitmqctl(
+        'set_policy',
+        '-p',
+        vhost.name,
+        '--apply-to',
+        'queues',
+        operation,
+        `^${queuePrefix}`,
+        policy,
+      );
       expect(await settleOne(backend, make(item))).toMatchObject(UNKNOWN);
       expect(item.lost?.aborted).toBe(false);
-      await rabbitmqctl('clear_policy', '-p', vhost.name, 'full');
       expect(await drainAll(backend, 'mail', 1)).toEqual(new Map([[job.id, 1]]));
       expect(await backend.listFailed({ queue: 'mail', limit: 10 })).toMatchObject({ jobs: [] });
-      expect(await unacknowledged()).toEqual([]);
+      expect(await heldBy(backend, queuePrefix)).toEqual([]);
     });
 
     it('in time: the job comes again, and the late confirmation is nobody else’s', async () => {
+      const timeouts = manualTimeouts();
+      const queuePrefix = `test-late-${operation}-`;
       const wire = await openWire(vhost.url);
       const backend = await openRabbitMq(wire.through(vhost.url), {
-        queuePrefix: `test-late-${operation}-`,
-        confirmTimeoutMs: 500,
+        queuePrefix,
+        confirmTimeoutMs: MANUAL_TIMEOUT_MS,
       });
       const job = newJob();
       await backend.store([job]);
@@ -59,6 +73,7 @@ describe.runIf(isTested('rabbitmq'))('a publish that is not confirmed, on a conn
       );
       const settling = settleOne(backend, make(item));
       await held;
+      timeouts.expire();
       expect(await settling).toMatchObject(UNKNOWN);
       wire.release();
       const next = newJob({ queue: 'next' });
@@ -67,7 +82,7 @@ describe.runIf(isTested('rabbitmq'))('a publish that is not confirmed, on a conn
       expect(await drainAll(backend, 'mail', copies)).toEqual(new Map([[job.id, copies]]));
       expect(await drain(backend, 'next')).toEqual(new Map([[next.id, 1]]));
       expect(item.lost?.aborted).toBe(false);
-      expect(await unacknowledged()).toEqual([]);
+      expect(await heldBy(backend, queuePrefix)).toEqual([]);
     });
   });
 });

@@ -59,7 +59,7 @@ export class RabbitMqLoad {
   }
 
   /** Resolves when the worker has done so many jobs more. */
-  async progress(jobs: number, deadlineMs = 30_000): Promise<void> {
+  async progress(jobs: number, deadlineMs?: number): Promise<void> {
     const goal = this.done.size + jobs;
     await waitFor(`${jobs} jobs more to be done`, () => this.done.size >= goal, deadlineMs);
   }

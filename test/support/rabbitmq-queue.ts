@@ -11,13 +11,16 @@ import { idOf } from './new-job.js';
 /** Calls back when a test has ended. Tests that run at the same time each give their own. */
 export type WhenFinished = (close: () => Promise<void>) => void;
 
+/** Only a hang takes this long. The defaults of five seconds can pass on a busy machine. */
+export const LONG_TIMEOUTS = { connectTimeoutMs: 40_000, confirmTimeoutMs: 40_000 } as const;
+
 /** A backend of its own, as another process would have it; closed when the test ends. */
 export async function openRabbitMq(
   url: URL | string | readonly string[],
   options: RabbitMqOptions = {},
   whenFinished: WhenFinished = onTestFinished,
 ): Promise<RabbitMqBackend> {
-  const backend = (await rabbitmq({ url: url instanceof URL ? url.href : url, ...options })(
+  const backend = (await rabbitmq({ url: url instanceof URL ? url.href : url, ...LONG_TIMEOUTS, ...options })(
     bareContext(),
   )) as RabbitMqBackend;
   whenFinished(() => backend.close());

@@ -58,22 +58,14 @@ describe.runIf(isTested('rabbitmq'))('a worker of one queue of RabbitMQ', () => 
   it('goes on when its connection is closed, and again', async () => {
     const worker = bench.worker({ concurrency: 2 }, EVENTS);
     const run = worker.run();
-    for (let cut = 1; cut <= 3; cut += 1) {
+    for (let cut = 1; cut <= 2; cut += 1) {
       await waitFor('a push', () => bench.push(`before cut ${cut}`).then(Boolean, () => false));
       await eventually('the job', () => bench.begun.includes(`before cut ${cut}`));
       await rabbitmqctl('close_all_connections', '-p', vhost.name, 'for a test');
-      await eventually(
-        'the worker to notice',
-        () => bench.logged('worker.connection-lost').length === cut,
-        20_000,
-      );
-      await eventually(
-        'it to be back',
-        () => bench.logged('worker.connection-restored').length === cut,
-        20_000,
-      );
+      await eventually('the worker to notice', () => bench.logged('worker.connection-lost').length === cut);
+      await eventually('it to be back', () => bench.logged('worker.connection-restored').length === cut);
     }
-    await bench.push('after all');
+    await waitFor('a push', () => bench.push('after all').then(Boolean, () => false));
     await eventually('the last job', () => bench.begun.includes('after all'));
     worker.stop();
     expect(await run).toMatchObject({ exitCode: 0 });

@@ -107,31 +107,52 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
     for (const name of ladderQueues(bench.name)) await bench.channel.checkQueue(name);
   });
 
-  it.each<TopologyOptions>([
-    { delays: 'ladder' },
-    { delays: 'hold' },
-    { delays: 'ladder', queueType: 'quorum' },
-    { delays: 'hold', queueType: 'quorum' },
-  ])('%j: a short delay is not held up by a long one, and none ends early', async (options) => {
+  async function expectShortDelayFirst(options: TopologyOptions): Promise<void> {
     const bench = await Bench.open(connection, options);
+    await bench.push('long', 64);
     const start = Date.now();
-    await bench.push('long', 3);
-    const second = Date.now();
-    await bench.push('short', 1);
-    expect((await bench.take()).text).toBe('short');
-    expect(Date.now() - second).toBeGreaterThanOrEqual(1_000);
+    // On the ladder it passes two tiers.
+    await bench.push('short', 3);
     const { text, headers } = await bench.take();
-    expect(text).toBe('long');
+    expect(text).toBe('short');
     expect(Date.now() - start).toBeGreaterThanOrEqual(3_000);
     expect(readHeader(headers, bench.settings.queueType)).toMatchObject({ attempts: 0, serial: 0 });
+  }
+
+  async function expectDeferredFirst(options: TopologyOptions): Promise<void> {
+    const bench = await Bench.open(connection, options);
+    await bench.push('high', 0, 100);
+    await bench.push('deferred', 1, -100, DEFERRED_RANK);
+    await waitFor('both jobs to be ready', async () => {
+      const { messageCount } = await bench.channel.checkQueue(bench.name);
+      return messageCount === 2;
+    });
+    expect((await bench.take()).text).toBe('deferred');
+  }
+
+  it.each(['classic', 'quorum'] as const)(
+    'ladder, %s: a short delay is not held up by a long one, and does not end early',
+    (queueType) => expectShortDelayFirst({ queueType }),
+  );
+
+  it('ladder: a deferred job keeps its level while it waits', () => expectDeferredFirst({}));
+
+  // A hold queue expires after twice its delay, so the publish must follow the declaration within real seconds.
+  describe('hold', { tags: ['release'] }, () => {
+    it.each(['classic', 'quorum'] as const)(
+      '%s: a short delay is not held up by a long one, and does not end early',
+      (queueType) => expectShortDelayFirst({ delays: 'hold', queueType }),
+    );
+
+    it('a deferred job keeps its level while it waits', () => expectDeferredFirst({ delays: 'hold' }));
   });
 
   it('a job that is delayed a second time arrives a second time', async () => {
     const bench = await Bench.open(connection, {});
-    await bench.push('again', 3);
+    await bench.push('again', 1);
     const { headers } = await bench.take();
     expect(headers).toHaveProperty('x-death');
-    const { exchange, routingKey } = routeOf(bench.settings, bench.queue, 3);
+    const { exchange, routingKey } = routeOf(bench.settings, bench.queue, 1);
     const returned = returnedHeaders(headers, 'classic', { attempts: 1 });
     bench.channel.publish(exchange, routingKey, Buffer.from('again'), { headers: returned });
     await bench.channel.waitForConfirms();
@@ -139,15 +160,20 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
     expect(readHeader(second.headers, 'classic')).toMatchObject({ attempts: 1, serial: 1 });
   });
 
-  it('a queue that was deleted and declared again gets what was on its way', async () => {
-    const bench = await Bench.open(connection, {});
-    await bench.push('by the binding', 2);
-    await bench.push('by the default exchange', 3);
-    await bench.channel.deleteQueue(bench.name);
-    await declare(bench.channel, workTopology(bench.settings, bench.queue));
-    expect((await bench.take()).text).toBe('by the binding');
-    expect((await bench.take()).text).toBe('by the default exchange');
-  });
+  // The queue must be back before the real delays end.
+  it(
+    'a queue that was deleted and declared again gets what was on its way',
+    { tags: ['release'] },
+    async () => {
+      const bench = await Bench.open(connection, {});
+      await bench.push('by the binding', 2);
+      await bench.push('by the default exchange', 3);
+      await bench.channel.deleteQueue(bench.name);
+      await declare(bench.channel, workTopology(bench.settings, bench.queue));
+      expect((await bench.take()).text).toBe('by the binding');
+      expect((await bench.take()).text).toBe('by the default exchange');
+    },
+  );
 
   it('deferred jobs come first, then the higher levels', async () => {
     const bench = await Bench.open(connection, {});
@@ -159,20 +185,6 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
     while (order.length < 4) order.push((await bench.take()).text);
     expect(order).toEqual(['deferred', 'high', 'usual', 'low']);
   });
-
-  it.each(['ladder', 'hold'] as const)(
-    '%s: a deferred job keeps its level while it waits',
-    async (delays) => {
-      const bench = await Bench.open(connection, { delays });
-      await bench.push('high', 0, 100);
-      await bench.push('deferred', 1, -100, DEFERRED_RANK);
-      await waitFor('both jobs to be ready', async () => {
-        const { messageCount } = await bench.channel.checkQueue(bench.name);
-        return messageCount === 2;
-      });
-      expect((await bench.take()).text).toBe('deferred');
-    },
-  );
 
   it.each(['classic', 'quorum'] as const)(
     'a job that waits on a %s queue for longer than messageTtl is among the dead letters',

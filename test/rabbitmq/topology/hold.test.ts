@@ -80,7 +80,7 @@ it('the longest hold is taken, one step more is refused with what is possible', 
     fc.property(granularity, (step) => {
       const longest = longestHoldMs(step);
       expect(holdTtlMs(longest / 1_000, step)).toBe(longest);
-      expect(() => holdTtlMs((longest + 1) / 1_000, step)).toThrow(`at most ${longest / 1_000} seconds`);
+      expect(() => holdTtlMs((longest + 1) / 1_000, step)).toThrow(String(longest / 1_000));
     }),
   );
 });

@@ -147,7 +147,7 @@ it.each([4_194_303.1, 4_194_304, Number.POSITIVE_INFINITY, Number.NaN, 0, -1])(
   'a delay of %d s is refused with what is possible',
   (delay) => {
     expect(() => ladderSeconds(delay)).toThrow(InvalidQueueArgumentException);
-    expect(() => ladderSeconds(delay)).toThrow('4194303 seconds');
+    expect(() => ladderSeconds(delay)).toThrow(/4,?194,?303/);
   },
 );
 

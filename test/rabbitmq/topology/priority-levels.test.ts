@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs';
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { DEFERRED_RANK } from '../../../lib/contract/index.js';
@@ -28,13 +27,11 @@ it('-100, 0 and 100 never share a level', () => {
   }
 });
 
-it('with ten levels the bounds are those of docs/rabbitmq-topology.md', () => {
-  const page = readFileSync('docs/rabbitmq-topology.md', 'utf8').replaceAll('−', '-');
-  const row = /^\| priority +\|(.*)$/m.exec(page)?.[1] ?? '';
-  const columns = [...row.matchAll(/(-?\d+)…(-?\d+)/g)].map(([, from, to]) => [Number(from), Number(to)]);
-  const levels = columns.map((bounds) => bounds.map((priority) => levelOf({ priority }, 10)));
-  expect(levels).toEqual(Array.from({ length: 10 }, (_, level) => [level, level]));
-  expect(columns.slice(1).map(([from]) => from! - 1)).toEqual(columns.slice(0, -1).map(([, to]) => to));
+it('with ten levels each level begins at a fixed priority', () => {
+  const firsts = [-100, -88, -66, -44, -22, 0, 23, 45, 67, 89];
+  for (let priority = -100; priority <= 100; priority += 1) {
+    expect(levelOf({ priority }, 10)).toBe(firsts.findLastIndex((first) => first <= priority));
+  }
 });
 
 it('a deferred job is on the top level, whatever its priority', () => {

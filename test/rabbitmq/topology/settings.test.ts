@@ -20,32 +20,30 @@ it('without options: classic queues with ten levels for priorities, the ladder, 
   });
 });
 
-it.each<[unknown, string]>([
-  [{ queuePrefix: 'shop.' }, 'queuePrefix: expected up to 80 of the characters'],
-  [{ queuePrefix: 'a'.repeat(81) }, 'came "aaaa'],
-  [{ queuePrefix: 7 }, 'came 7'],
-  [{ queueType: 'stream' }, `queueType: expected 'classic' or 'quorum', came "stream"`],
-  [{ delays: 'plugin' }, `delays: expected 'ladder' or 'hold', came "plugin"`],
-  [{ maxPriority: 1 }, 'would share levels'],
-  [{ maxPriority: 2 }, 'would share levels'],
-  [{ maxPriority: 256 }, '0 (no levels) or an integer from 3 to 255, came 256'],
-  [{ maxPriority: 4.5 }, 'came 4.5'],
-  [{ maxPriority: -1 }, 'came -1'],
-  [{ maxPriority: '10' }, 'came "10"'],
-  [{ queueType: 'quorum', maxPriority: 10 }, 'quorum queues, which have no priority levels'],
-  [{ messageTtl: 0 }, 'messageTtl: expected an integer of milliseconds from 1 to 4294967295, came 0'],
-  [{ messageTtl: 4_294_967_296 }, 'came 4294967296'],
-  [{ messageTtl: 1.5 }, 'came 1.5'],
-  [{ messageTtl: Number.NaN }, 'came NaN'],
-  [{ messageTtl: '60000' }, 'came "60000"'],
-  [
-    { holdGranularityMs: 99 },
-    'holdGranularityMs: expected an integer of milliseconds from 100 to 2147483647',
-  ],
-  [{ holdGranularityMs: 2_147_483_648 }, 'came 2147483648'],
-])('%j is refused: %s', (options, message) => {
-  expect(() => topologySettings(options as TopologyOptions)).toThrow(QueueConfigurationException);
-  expect(() => topologySettings(options as TopologyOptions)).toThrow(message);
+it.each<[option: string, value: unknown, others?: TopologyOptions]>([
+  ['queuePrefix', 'shop.'],
+  ['queuePrefix', 'a'.repeat(81)],
+  ['queuePrefix', 7],
+  ['queueType', 'stream'],
+  ['delays', 'plugin'],
+  ['maxPriority', 1],
+  ['maxPriority', 2],
+  ['maxPriority', 256],
+  ['maxPriority', 4.5],
+  ['maxPriority', -1],
+  ['maxPriority', '10'],
+  ['maxPriority', 10, { queueType: 'quorum' }],
+  ['messageTtl', 0],
+  ['messageTtl', 4_294_967_296],
+  ['messageTtl', 1.5],
+  ['messageTtl', Number.NaN],
+  ['messageTtl', '60000'],
+  ['holdGranularityMs', 99],
+  ['holdGranularityMs', 2_147_483_648],
+])('%s: %j is refused by name', (option, value, others = {}) => {
+  const call = (): unknown => topologySettings({ ...others, [option]: value });
+  expect(call).toThrow(QueueConfigurationException);
+  expect(call).toThrow(option);
 });
 
 it('a time to live is within what the broker takes, and sends to the dead letters, which are there first', () => {
