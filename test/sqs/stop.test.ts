@@ -158,7 +158,7 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
     const run = worker.run();
     await begun.promise;
     await eventually('a renewal', () => gateway.callsOf('ChangeMessageVisibilityBatch').length >= 1);
-    await advance(43_200 - 8);
+    await advance(43_200 - 0.1);
     const reason = (await aborted.promise) as Error;
     expect(reason).toBeInstanceOf(LeaseLostException);
     expect(String(reason.cause)).toMatch(/\b12\b/);

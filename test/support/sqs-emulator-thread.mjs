@@ -17,12 +17,14 @@ const operations = {
   inspect: (name) => server.inspectQueue(name)?.messages ?? null,
 };
 
-parentPort.on('message', async ({ id, operation, args }) => {
+async function respond({ id, operation, args }) {
   try {
     const answer = await operations[operation](...args);
     parentPort.postMessage({ id, answer }, []);
   } catch (error) {
     parentPort.postMessage({ id, error }, []);
   }
-});
+}
+
+parentPort.on('message', (message) => void respond(message));
 parentPort.postMessage({ id: 0, answer: server.port }, []);
