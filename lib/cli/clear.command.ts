@@ -10,9 +10,9 @@ import { sampleOf } from './stats/queue-stats.js';
 
 export const clearCommand = command({
   name: 'clear',
-  summary: 'Discards the ready and delayed jobs of queues.',
-  remarks: ['Jobs that a worker holds stay. Failed jobs have a command of their own: failed flush.'],
-  options: { ...CONNECTION_OPTION, queues: queuesOption('none; it has to be given'), ...FORCE_OPTION },
+  summary: 'Deletes the ready and delayed jobs of queues.',
+  remarks: ['Running jobs and failed jobs are kept. To delete failed jobs, use `failed flush`.'],
+  options: { ...CONNECTION_OPTION, queues: queuesOption('none (required)'), ...FORCE_OPTION },
   async run({ connection, queues, force = false }, run) {
     const names = needed(queues, 'queue', 'the queues to clear');
     const queue = await run.open(connection);

@@ -4,24 +4,28 @@ import type { Command } from './command.js';
 import { COMMON_OPTIONS } from './options.js';
 
 const EXIT_CODES = [
-  'Exit codes: 0 done, 1 refused or nothing found, 64 usage, configuration or an older schema, 69 server not reached,',
-  '70 internal.',
+  'Exit codes:',
+  '  0   Success.',
+  '  1   The command was rejected, did not finish, or found a problem.',
+  '  64  Invalid flags or configuration, or an outdated schema.',
+  '  69  The server is unreachable.',
+  '  70  Internal error.',
 ];
 
 const CONNECTIONS = [
-  'Connections come from the environment, as in the application (docs/configuration.md), or from --config.',
+  'Connections are read from environment variables (see docs/configuration.md) or from --config.',
 ];
 
 /** What `--help` prints without a command. */
 export function overview(commands: readonly Command[]): string {
   return [
-    'Looks after the queues of an application, without starting it.',
+    'Inspects and manages job queues without starting the application.',
     '',
     '  npx kinetis-queue <command> [flags]',
     '',
     ...columns(commands.map(({ name, summary }) => [name, summary])),
     '',
-    '`npx kinetis-queue <command> --help` tells the flags of a command.',
+    'Run `npx kinetis-queue <command> --help` to see the flags of a command.',
     '',
     ...CONNECTIONS,
     '',
@@ -40,7 +44,7 @@ export function helpOf({ name, summary, remarks, options }: Command): string {
     '',
     `  npx kinetis-queue ${name} [flags]`,
     '',
-    ...columns([...rows, ['--help', 'Print this and end.']]),
+    ...columns([...rows, ['--help', 'Show this help.']]),
     '',
     ...(remarks.length === 0 ? [] : [...remarks, '']),
     ...CONNECTIONS,

@@ -12,19 +12,19 @@ const asked = { expected: 'no value', fallback: false, otherwise: 'off', schema:
 
 export const migrateCommand = command({
   name: 'migrate',
-  summary: "Makes the queue's tables in a database, or brings them up to date.",
+  summary: "Creates or upgrades the queue's SQL tables.",
   remarks: [
-    'It may be repeated at every deploy, and by several processes at once. Older code works with newer tables: migrate',
-    'first, then start the workers. --sql prints statements for a tool of your own, to be run in one transaction.',
+    'It is safe to run on every deploy, even from several processes at once. Older code works with newer',
+    'tables, so migrate before you start the new workers. Run the output of --sql in one transaction.',
   ],
   options: {
     ...CONNECTION_OPTION,
     check: option({
       ...asked,
       flag: 'check',
-      summary: 'Change nothing; end with 1 where the tables are missing or older.',
+      summary: 'Change nothing, and exit with code 1 if the tables are missing or outdated.',
     }),
-    sql: option({ ...asked, flag: 'sql', summary: 'Change nothing; print the statements that are missing.' }),
+    sql: option({ ...asked, flag: 'sql', summary: 'Change nothing, and print the pending SQL statements.' }),
   },
   async run({ connection, check = false, sql = false }, run) {
     if (check && sql) throw new QueueConfigurationException('migrate: expected --check or --sql, came both.');

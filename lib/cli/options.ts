@@ -7,22 +7,22 @@ export const COMMON_OPTIONS = {
   config: option({
     flag: 'config',
     takes: 'file',
-    summary: 'A module that exports the connections, in place of the environment.',
+    summary: 'Read connections from this JavaScript module.',
     expected: 'the path of a file',
-    otherwise: 'the environment',
+    otherwise: 'environment variables',
     schema: v.pipe(v.string(), v.minLength(1)),
   }),
   envFile: option({
     flag: 'env-file',
     takes: 'file',
-    summary: 'A file of variables; those that are set already win.',
+    summary: 'Load environment variables from this file. Variables that are already set take precedence.',
     expected: 'the path of a file',
     otherwise: 'none',
     schema: v.pipe(v.string(), v.minLength(1)),
   }),
   json: option({
     flag: 'json',
-    summary: 'Answer in JSON, for programs.',
+    summary: 'Print the result as JSON.',
     expected: 'no value',
     fallback: false,
     otherwise: 'off',
@@ -31,14 +31,14 @@ export const COMMON_OPTIONS = {
 } as const;
 
 export const CONNECTION_OPTION = {
-  connection: option({ ...WORKER_OPTIONS.connection, summary: 'The connection that the command works on.' }),
+  connection: option({ ...WORKER_OPTIONS.connection, summary: 'The connection to use.' }),
 } as const;
 
 /** Queues that a command works on; `otherwise` says what an absent flag means. */
 export function queuesOption(otherwise: string) {
   return option({
     ...WORKER_OPTIONS.queues,
-    summary: 'Queues, separated by commas, or the flag again.',
+    summary: 'Comma-separated queue names. Can be repeated.',
     otherwise,
     repeatable: true,
   });
@@ -47,10 +47,10 @@ export function queuesOption(otherwise: string) {
 export const FORCE_OPTION = {
   force: option({
     flag: 'force',
-    summary: 'Do it: what is deleted cannot be brought back.',
+    summary: 'Confirm the deletion, which cannot be undone.',
     expected: 'no value',
     fallback: false,
-    otherwise: 'refuse',
+    otherwise: 'off',
     schema: v.boolean(),
   }),
 } as const;
@@ -76,7 +76,7 @@ export const IDS_OPTION = {
   ids: option({
     flag: 'id',
     takes: 'ids',
-    summary: 'Ids of jobs, separated by commas, or the flag again.',
+    summary: 'Comma-separated job ids. Can be repeated.',
     expected: 'ids of jobs, separated by commas, each once',
     otherwise: 'none',
     repeatable: true,

@@ -3,12 +3,12 @@ import { command } from './command.js';
 import { needed } from './command-run.js';
 import { CONNECTION_OPTION, queuesOption } from './options.js';
 
-const options = { ...CONNECTION_OPTION, queues: queuesOption('none; it has to be given') };
+const options = { ...CONNECTION_OPTION, queues: queuesOption('none (required)') };
 
 export const pauseCommand = command({
   name: 'pause',
-  summary: 'Holds queues for all workers, until they are resumed.',
-  remarks: ['Pushes go on, and workers finish what they hold; a pause outlives restarts.'],
+  summary: 'Pauses queues for all workers.',
+  remarks: ['Running jobs finish, and producers can still push. A queue stays paused across restarts.'],
   options,
   async run({ connection, queues }, run) {
     const names = needed(queues, 'queue', 'the queues to pause');
@@ -25,7 +25,7 @@ export const pauseCommand = command({
 
 export const resumeCommand = command({
   name: 'resume',
-  summary: 'Lets workers take jobs of paused queues again.',
+  summary: 'Resumes paused queues.',
   options,
   async run({ connection, queues }, run) {
     const names = needed(queues, 'queue', 'the queues to resume');

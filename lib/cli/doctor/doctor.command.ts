@@ -10,24 +10,24 @@ const DEFAULT_OBSERVE_SECONDS = 2;
 
 export const doctorCommand = command({
   name: 'doctor',
-  summary: 'Looks for what keeps jobs from running, or may lose them, and says how to mend it.',
+  summary: 'Finds problems that can block or lose jobs, and suggests fixes.',
   remarks: [
-    'It changes nothing. It ends with 1 where there is a problem, with 69 where the server is not reached, and with 0 where',
-    'there are warnings alone.',
+    'It changes nothing. It exits with code 1 if it finds a problem, 69 if the server is unreachable, and 0',
+    'if there are only warnings.',
   ],
   options: {
     ...CONNECTION_OPTION,
-    queues: queuesOption('every queue that holds jobs'),
+    queues: queuesOption('all queues that have jobs'),
     waitedSeconds: option({
       ...SECONDS,
       flag: 'waited',
-      summary: 'From which age on a ready job is one that nobody takes.',
+      summary: 'Check queues whose oldest ready job has waited at least this many seconds.',
       otherwise: String(DEFAULT_WAITED_SECONDS),
     }),
     observeSeconds: option({
       ...SECONDS,
       flag: 'observe',
-      summary: 'How long it watches whether a worker takes one.',
+      summary: 'How many seconds to wait for a worker to fetch a job.',
       otherwise: String(DEFAULT_OBSERVE_SECONDS),
     }),
   },

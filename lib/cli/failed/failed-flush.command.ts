@@ -11,7 +11,7 @@ import { failedQueues } from './failed-queues.js';
 export const failedFlushCommand = command({
   name: 'failed flush',
   summary: 'Deletes all failed jobs of queues.',
-  options: { ...CONNECTION_OPTION, queues: queuesOption('every queue'), ...FORCE_OPTION },
+  options: { ...CONNECTION_OPTION, queues: queuesOption('all queues'), ...FORCE_OPTION },
   async run({ connection, queues, force = false }, run) {
     const queue = await run.open(connection);
     const { failed } = new QueueAdmin(queue);

@@ -7,7 +7,7 @@ import { FAILED_QUEUE_OPTION } from './failed-queue.option.js';
 
 export const failedForgetCommand = command({
   name: 'failed forget',
-  summary: 'Deletes failed jobs by their ids.',
+  summary: 'Deletes failed jobs by id.',
   options: { ...CONNECTION_OPTION, ...FAILED_QUEUE_OPTION, ...IDS_OPTION },
   async run({ connection, queue: name, ids }, run) {
     const wanted = needed(ids, 'id', 'the id of a failed job');

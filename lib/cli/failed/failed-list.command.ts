@@ -25,23 +25,25 @@ const HEAD = [
 
 export const failedListCommand = command({
   name: 'failed list',
-  summary: 'Lists jobs that were given up on, newest first.',
-  remarks: ['Arguments are not shown. Where the backend has to scan, one queue at a time and oldest first.'],
+  summary: 'Lists failed jobs, newest first.',
+  remarks: [
+    'Job arguments are not shown. On RabbitMQ, --queue is required and the oldest jobs are listed first.',
+  ],
   options: {
     ...CONNECTION_OPTION,
-    queues: queuesOption('every queue'),
+    queues: queuesOption('all queues'),
     limit: option({
       ...COUNT,
       flag: 'limit',
-      summary: 'How many of each queue that is named, else of all.',
+      summary: 'The maximum number of jobs to list, per queue if --queue is set.',
       fallback: DEFAULT_LIMIT,
     }),
     cursor: option({
       flag: 'cursor',
       takes: 'cursor',
-      summary: 'Go on where a page ended.',
+      summary: 'Continue from the cursor printed with the previous page.',
       expected: 'the cursor that a page ended with',
-      otherwise: 'the start',
+      otherwise: 'the first page',
       schema: v.pipe(v.string(), v.minLength(1)),
     }),
   },

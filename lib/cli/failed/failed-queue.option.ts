@@ -6,9 +6,9 @@ export const FAILED_QUEUE_OPTION = {
   queue: option({
     flag: 'queue',
     takes: 'name',
-    summary: 'Their queue. Needed where the backend has to scan, elsewhere an id is enough.',
+    summary: 'The queue that the jobs belong to. Required on RabbitMQ.',
     expected: WORKER_OPTIONS.connection.expected,
-    otherwise: 'every queue',
+    otherwise: 'all queues',
     schema: WORKER_OPTIONS.connection.schema,
   }),
 } as const;

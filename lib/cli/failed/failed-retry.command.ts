@@ -20,14 +20,14 @@ const SAID: { readonly [Outcome in RetryOutcome]: string } = {
 
 export const failedRetryCommand = command({
   name: 'failed retry',
-  summary: 'Puts failed jobs back on their queues, with their attempts from the start.',
+  summary: 'Requeues failed jobs and resets their attempts.',
   options: {
     ...CONNECTION_OPTION,
-    queues: queuesOption('every queue'),
+    queues: queuesOption('all queues'),
     ...IDS_OPTION,
     all: option({
       flag: 'all',
-      summary: 'All of the queues.',
+      summary: 'Retry all failed jobs of the selected queues.',
       expected: 'no value',
       fallback: false,
       otherwise: 'off',

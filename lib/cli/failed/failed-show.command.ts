@@ -11,10 +11,10 @@ import { payloadOf, reportOf } from './failed-report.js';
 
 export const failedShowCommand = command({
   name: 'failed show',
-  summary: 'Shows failed jobs by their ids.',
+  summary: 'Shows the details of failed jobs by id.',
   remarks: [
-    'Of arguments it shows names and sizes: which of them are secret only the job class knows, and the command does not',
-    'load it. --show-args shows all of them as they are stored.',
+    'By default only the names and sizes of arguments are shown. The CLI does not load your job classes, so',
+    'it cannot tell which arguments are marked @Sensitive().',
   ],
   options: {
     ...CONNECTION_OPTION,
@@ -22,7 +22,7 @@ export const failedShowCommand = command({
     ...IDS_OPTION,
     showArgs: option({
       flag: 'show-args',
-      summary: 'Show arguments, secret ones too.',
+      summary: 'Show argument values, including sensitive ones.',
       expected: 'no value',
       fallback: false,
       otherwise: 'off',

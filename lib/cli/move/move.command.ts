@@ -20,20 +20,20 @@ import { MoveTally, tallyLines } from './move-tally.js';
 const MOST_LOOKS = 100;
 
 const { expected, schema } = WORKER_OPTIONS.connection;
-const connection = { takes: 'name', expected, schema, otherwise: 'none; it has to be given' } as const;
+const connection = { takes: 'name', expected, schema, otherwise: 'none (required)' } as const;
 
 export const moveCommand = command({
   name: 'move',
   summary: 'Moves jobs from one connection to another.',
   remarks: [
-    'Ready jobs, and delayed ones where the source can browse. Id, attempts, time of the push, metadata and arguments stay',
-    'as they are, as far as the destination keeps them. Each job is stored there before it is settled here: ended at any',
-    'point, the command loses none. Started again it goes on.',
+    'Moves ready jobs, and delayed jobs if the source can list them. Jobs keep their id, attempts, push time,',
+    'metadata and arguments if the destination supports them. Each job is stored at the destination before',
+    'it is removed from the source, so an interrupted move loses no jobs. Run it again to continue.',
   ],
   options: {
-    from: option({ ...connection, flag: 'from', summary: 'The connection that has the jobs.' }),
-    to: option({ ...connection, flag: 'to', summary: 'The connection that is to have them.' }),
-    queues: queuesOption('every queue of the source'),
+    from: option({ ...connection, flag: 'from', summary: 'The source connection.' }),
+    to: option({ ...connection, flag: 'to', summary: 'The destination connection.' }),
+    queues: queuesOption('all queues of the source'),
   },
   async run({ from, to, queues }, run) {
     const source = needed(from, 'from', 'the connection that has the jobs');

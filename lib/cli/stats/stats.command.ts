@@ -11,18 +11,18 @@ const DEFAULT_INTERVAL_SECONDS = 2;
 
 export const statsCommand = command({
   name: 'stats',
-  summary: 'Counts the jobs of queues.',
+  summary: 'Shows job counts per queue.',
   remarks: [
-    'Times decide, as in counts(): a delayed job that is due, and one whose lease has ended, are ready. – is what the',
-    'backend cannot know. With --watch: waiting/s is how ready and delayed jobs become more or fewer, failed/s the same',
-    'of failed ones.',
+    'Delayed jobs that are due and jobs with an expired lease count as ready. A dash means that the backend',
+    'cannot report the value. With --watch, waiting/s is the change per second in ready and delayed jobs,',
+    'and failed/s is the change per second in failed jobs.',
   ],
   options: {
     ...CONNECTION_OPTION,
-    queues: queuesOption('every queue that holds jobs, and those of the newest failed jobs'),
+    queues: queuesOption('all queues that have jobs or recent failures'),
     watch: option({
       flag: 'watch',
-      summary: 'Count again and again, with rates, until it is stopped.',
+      summary: 'Keep refreshing the counts, and show rates.',
       expected: 'no value',
       fallback: false,
       otherwise: 'off',
@@ -31,13 +31,13 @@ export const statsCommand = command({
     intervalSeconds: option({
       ...SECONDS,
       flag: 'interval',
-      summary: 'How long --watch waits between two counts.',
+      summary: 'Seconds between refreshes with --watch.',
       otherwise: String(DEFAULT_INTERVAL_SECONDS),
     }),
     rounds: option({
       ...COUNT,
       flag: 'rounds',
-      summary: 'How often --watch counts before it ends.',
+      summary: 'Stop --watch after this many refreshes.',
       otherwise: 'no limit',
     }),
   },

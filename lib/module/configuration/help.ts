@@ -7,7 +7,7 @@ export function workerHelp(): string {
   const rows = options.flatMap((option) =>
     option.flag === null ? [] : [[usageOf(option.flag, option.takes), remarkOf(option)] as const],
   );
-  rows.push(['--help', 'Print this and end.']);
+  rows.push(['--help', 'Show this help.']);
   const variables = options.flatMap(({ flag, variable, takes, summary, otherwise }) =>
     flag === null && variable !== null
       ? [[`${variable}=<${takes}>`, `${summary} Default: ${otherwise}.`] as const]
@@ -15,16 +15,20 @@ export function workerHelp(): string {
   );
   const width = Math.max(...[...rows, ...variables].map(([usage]) => usage.length)) + 2;
   return [
-    'Runs the jobs of one queue connection. Flags win over the environment.',
+    'Starts a worker for one queue connection. Flags override environment variables.',
     '',
     ...rows.map(([usage, remark]) => `  ${usage.padEnd(width)}${remark}`),
     '',
-    'By the environment only:',
+    'Environment variables that have no flag:',
     '',
     ...variables.map(([usage, remark]) => `  ${usage.padEnd(width)}${remark}`),
     '',
-    'Exit codes: 0 stopped or a limit reached, 1 forced or unknown, 64 flags, configuration or an older schema,',
-    '69 server not reached, 70 internal.',
+    'Exit codes:',
+    '  0   Graceful shutdown, or a limit was reached.',
+    '  1   Forced shutdown, or the application failed.',
+    '  64  Invalid flags or configuration, or an outdated schema.',
+    '  69  The server is unreachable.',
+    '  70  Internal error.',
     '',
   ].join('\n');
 }

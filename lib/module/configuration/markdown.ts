@@ -3,46 +3,31 @@ import type { Option } from './option.js';
 import { SERVER_OPTIONS } from './server-options.js';
 import { WORKER_OPTIONS } from './worker-options.js';
 
-/** The table of docs/configuration.md, made from the options so that it cannot fall behind. */
+/** The option tables of docs/configuration.md, generated so that they always match the code. */
 export function optionsAsMarkdown(): string {
   return [
-    '### Connections',
-    '',
-    ...variables(Object.values(CONNECTION_OPTIONS)),
-    '',
-    ...Object.values(SERVER_OPTIONS).flatMap(({ title, options }) => [
-      `### ${title}`,
-      '',
-      ...variables(Object.values(options)),
-      '',
-    ]),
-    '### Workers',
+    '### Worker options',
     '',
     ...table(
-      ['flag', 'variable', 'option of `worker`', 'expected', 'default', ''],
+      ['Flag', 'Variable', '`worker` option', 'Default', 'Description'],
       Object.entries(WORKER_OPTIONS).map(([key, option]: [string, Option<unknown>]) => [
         code(option.flag === null ? null : usage(option.flag, option.takes)),
         code(option.variable),
         code(option.inModule ? key : null),
-        option.expected,
         option.otherwise,
         option.summary,
       ]),
     ),
+    ...variables('Connection variables', Object.values(CONNECTION_OPTIONS)),
+    ...Object.values(SERVER_OPTIONS).flatMap(({ title, options }) =>
+      variables(title, Object.values(options)),
+    ),
   ].join('\n');
 }
 
-function variables(options: readonly Option<unknown>[]): string[] {
-  return table(
-    ['variable of `default`', 'of a connection `<NAME>`', 'expected', 'default', ''],
-    options.map((option) => [
-      code(option.variable),
-      code(option.variableOfConnection),
-      option.expected,
-      option.otherwise,
-      option.summary,
-    ]),
-  );
+function variables(title: string, options: readonly Option<unknown>[]): string[] {
+  const rows = options.map((option) => [code(option.variable), option.otherwise, option.summary]);
+  return ['', `### ${title}`, '', ...table(['Variable', 'Default', 'Description'], rows)];
 }
 
 function usage(flag: string, takes: string | null): string {

@@ -6,10 +6,10 @@ import { SQS_OPTIONS } from './sqs-options.js';
 
 /** Options of the servers that connections are opened to, by driver. */
 export const SERVER_OPTIONS = {
-  sql: { title: 'Databases of `sql`', options: DATABASE_OPTIONS },
-  redis: { title: 'Servers of `redis`', options: REDIS_OPTIONS },
-  rabbitmq: { title: 'Brokers of `rabbitmq`', options: RABBITMQ_OPTIONS },
-  sqs: { title: 'Queues of `sqs`', options: SQS_OPTIONS },
+  sql: { title: 'SQL variables', options: DATABASE_OPTIONS },
+  redis: { title: 'Redis variables', options: REDIS_OPTIONS },
+  rabbitmq: { title: 'RabbitMQ variables', options: RABBITMQ_OPTIONS },
+  sqs: { title: 'SQS variables', options: SQS_OPTIONS },
 } as const;
 
 /** The options of one driver's servers as rows. */
