@@ -1,5 +1,6 @@
-# Names are those of the Prometheus exporter of OpenTelemetry for JavaScript. A collector, and Prometheus where it
-# receives OTLP, add the unit to the name of a gauge in seconds: `(_seconds)?` takes both.
+# Metric names follow the Prometheus exporter of OpenTelemetry for JavaScript. The OpenTelemetry Collector and the
+# OTLP receiver of Prometheus append the unit to gauge names, so `(_seconds)?` matches both forms.
+# Every worker reports the gauges of its queues, so aggregate gauges with max, never with sum.
 groups:
   - name: kinetis-queue
     rules:
@@ -12,7 +13,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Queue {{ $labels.messaging_destination_name }}: the oldest job has waited for {{ $value | humanizeDuration }}'
-          description: Workers do not keep up, hang, or are missing; or the queue is paused.
+          description: Workers are too slow, stuck or not running, or the queue is paused.
 
       - alert: QueueHoldsManyJobs
         expr: >
@@ -22,7 +23,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Queue {{ $labels.messaging_destination_name }}: {{ $value }} jobs are ready'
-          description: For backends that cannot tell how long a job has waited.
+          description: The backlog is large. Use this alert on backends that do not report the age of the oldest job.
 
       - alert: QueueWithoutWorker
         expr: >
@@ -35,10 +36,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'Queue {{ $labels.messaging_destination_name }}: jobs are pushed and none ends'
-          description: No worker watches it, all of them hang, or it is paused. Jobs that take longer than 15 minutes, or are pushed with longer delays, need other numbers.
+          summary: 'Queue {{ $labels.messaging_destination_name }}: jobs are pushed but none are processed'
+          description: No worker processes this queue, all workers are stuck, or the queue is paused. Widen the window if jobs run or are delayed for more than 15 minutes.
 
-      # A counter that begins with 1 has not increased, as increase() sees it: `unless ... offset` takes the first one too.
+      # increase() misses a new series that starts at 1. `unless ... offset` catches that first failure.
       - alert: QueueJobsFailed
         expr: >
           sum by (kinetis_queue_connection, messaging_destination_name, kinetis_queue_job_name) (
@@ -50,8 +51,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Queue {{ $labels.messaging_destination_name }}: {{ $labels.kinetis_queue_job_name }} was given up on'
-          description: Look at the failed jobs of the queue, mend what they name, and retry them.
+          summary: 'Queue {{ $labels.messaging_destination_name }}: {{ $labels.kinetis_queue_job_name }} failed permanently'
+          description: Inspect the jobs with kinetis-queue failed list, fix the cause, and retry them.
 
       - alert: QueueAttemptsFail
         expr: >
@@ -65,8 +66,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Queue {{ $labels.messaging_destination_name }}: {{ $value | humanizePercentage }} of the attempts fail and are tried again'
-          description: Most often something that the jobs call is away.
+          summary: 'Queue {{ $labels.messaging_destination_name }}: {{ $value | humanizePercentage }} of attempts fail and are retried'
+          description: A service that the jobs depend on is probably down.
 
       - alert: QueueSettlementsLost
         expr: >
@@ -80,7 +81,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Queue {{ $labels.messaging_destination_name }}: {{ $labels.kinetis_queue_job_name }} may have run twice'
-          description: A lease ended while the job ran. Look for a blocked event loop, or give the job a longer lease.
+          description: The lease expired while the job was running. Check for a blocked event loop, or increase leaseSeconds.
 
       - alert: QueueSettlementsUnknown
         expr: >
@@ -94,7 +95,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Queue {{ $labels.messaging_destination_name }}: {{ $labels.kinetis_queue_job_name }} may run again'
-          description: The server did not answer whether it took what the worker said of the job. Look for an outage.
+          description: The server did not confirm the result of the job. Check for an outage.
 
       - alert: QueuePushesFail
         expr: >
@@ -107,8 +108,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'Queue {{ $labels.messaging_destination_name }}: pushes are refused, or not answered'
-          description: The server is away, full or read-only, or refuses this user.
+          summary: 'Queue {{ $labels.messaging_destination_name }}: pushes are rejected or get no response'
+          description: The server is down, full or read-only, or the user lacks permissions.
 
       - alert: QueueItemsMalformed
         expr: >
@@ -121,5 +122,5 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Queue {{ $labels.messaging_destination_name }}: bytes that are no job came ({{ $labels.kinetis_queue_disposition }})'
-          description: Somebody writes past the package, or a newer version of it does. Look at the failed jobs, or at the dead letters.
+          summary: 'Queue {{ $labels.messaging_destination_name }}: received a malformed message ({{ $labels.kinetis_queue_disposition }})'
+          description: A message could not be decoded as a job. Check the failed jobs or the dead-letter queue, and find out what wrote it.

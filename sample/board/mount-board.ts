@@ -6,8 +6,9 @@ import { passwordGuard } from './password-guard.js';
 
 export const BOARD_PATH = '/queues';
 
-/** Shows the queues at /queues. The guard stands before the board in one `use()`: no path reaches one and not the other. */
+/** Serves the dashboard at /queues. The guard and the router share one `use()`, so no route skips the guard. */
 export function mountBoard(app: INestApplication, password: string): void {
+  // #region mount
   const serverAdapter = new ExpressAdapter().setBasePath(BOARD_PATH);
   createBullBoard({
     queues: bullBoardQueues(app),
@@ -22,4 +23,5 @@ export function mountBoard(app: INestApplication, password: string): void {
     },
   });
   app.use(BOARD_PATH, passwordGuard(password), serverAdapter.getRouter());
+  // #endregion
 }

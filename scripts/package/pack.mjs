@@ -30,7 +30,7 @@ const requiredFolders = ['docs/', 'migrations/'];
 const expected = [
   /^(package\.json|LICENSE|README\.md|CHANGELOG\.md|SECURITY\.md)$/,
   /^dist\/lib\/.+\.(js|d\.ts)$/,
-  /^docs\/.+\.(md|svg)$/,
+  /^docs\/.+\.(md|svg|png)$/,
   /^docs\/deploying\/.*(Dockerfile|\.(ya?ml|service))$/,
   /^migrations\/.+\.(sql|js|ts|md)$/,
 ];

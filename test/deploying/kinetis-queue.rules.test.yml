@@ -28,14 +28,14 @@ tests:
               messaging_destination_name: mail
             exp_annotations:
               summary: 'Queue mail: the oldest job has waited for 12m 0s'
-              description: Workers do not keep up, hang, or are missing; or the queue is paused.
+              description: Workers are too slow, stuck or not running, or the queue is paused.
           - exp_labels:
               severity: warning
               kinetis_queue_connection: ledger
               messaging_destination_name: invoices
             exp_annotations:
               summary: 'Queue invoices: the oldest job has waited for 12m 0s'
-              description: Workers do not keep up, hang, or are missing; or the queue is paused.
+              description: Workers are too slow, stuck or not running, or the queue is paused.
 
   - name: many jobs are ready, and are counted once though two processes measure them
     interval: 1m
@@ -61,7 +61,7 @@ tests:
               messaging_destination_name: mail
             exp_annotations:
               summary: 'Queue mail: 12000 jobs are ready'
-              description: For backends that cannot tell how long a job has waited.
+              description: The backlog is large. Use this alert on backends that do not report the age of the oldest job.
 
   - name: jobs are pushed and none ends; where workers end some nothing is said, nor where nothing is pushed
     interval: 1m
@@ -86,8 +86,8 @@ tests:
               kinetis_queue_connection: default
               messaging_destination_name: mail
             exp_annotations:
-              summary: 'Queue mail: jobs are pushed and none ends'
-              description: No worker watches it, all of them hang, or it is paused. Jobs that take longer than 15 minutes, or are pushed with longer delays, need other numbers.
+              summary: 'Queue mail: jobs are pushed but none are processed'
+              description: No worker processes this queue, all workers are stuck, or the queue is paused. Widen the window if jobs run or are delayed for more than 15 minutes.
 
   - name: a job is given up on, for the first time in its process and again
     interval: 1m
@@ -109,8 +109,8 @@ tests:
               messaging_destination_name: mail
               kinetis_queue_job_name: SendMail
             exp_annotations:
-              summary: 'Queue mail: SendMail was given up on'
-              description: Look at the failed jobs of the queue, mend what they name, and retry them.
+              summary: 'Queue mail: SendMail failed permanently'
+              description: Inspect the jobs with kinetis-queue failed list, fix the cause, and retry them.
       - eval_time: 25m
         alertname: QueueJobsFailed
         exp_alerts: []
@@ -123,8 +123,8 @@ tests:
               messaging_destination_name: mail
               kinetis_queue_job_name: SendMail
             exp_annotations:
-              summary: 'Queue mail: SendMail was given up on'
-              description: Look at the failed jobs of the queue, mend what they name, and retry them.
+              summary: 'Queue mail: SendMail failed permanently'
+              description: Inspect the jobs with kinetis-queue failed list, fix the cause, and retry them.
       - eval_time: 50m
         alertname: QueueJobsFailed
         exp_alerts: []
@@ -152,8 +152,8 @@ tests:
               kinetis_queue_connection: default
               messaging_destination_name: mail
             exp_annotations:
-              summary: 'Queue mail: 80% of the attempts fail and are tried again'
-              description: Most often something that the jobs call is away.
+              summary: 'Queue mail: 80% of attempts fail and are retried'
+              description: A service that the jobs depend on is probably down.
 
   - name: a settlement is lost, the first of its process
     interval: 1m
@@ -174,7 +174,7 @@ tests:
               kinetis_queue_job_name: SendMail
             exp_annotations:
               summary: 'Queue mail: SendMail may have run twice'
-              description: A lease ended while the job ran. Look for a blocked event loop, or give the job a longer lease.
+              description: The lease expired while the job was running. Check for a blocked event loop, or increase leaseSeconds.
       - eval_time: 40m
         alertname: QueueSettlementsLost
         exp_alerts: []
@@ -198,7 +198,7 @@ tests:
               kinetis_queue_job_name: SendMail
             exp_annotations:
               summary: 'Queue mail: SendMail may run again'
-              description: The server did not answer whether it took what the worker said of the job. Look for an outage.
+              description: The server did not confirm the result of the job. Check for an outage.
       - eval_time: 40m
         alertname: QueueSettlementsUnknown
         exp_alerts: []
@@ -224,8 +224,8 @@ tests:
               kinetis_queue_connection: default
               messaging_destination_name: mail
             exp_annotations:
-              summary: 'Queue mail: pushes are refused, or not answered'
-              description: The server is away, full or read-only, or refuses this user.
+              summary: 'Queue mail: pushes are rejected or get no response'
+              description: The server is down, full or read-only, or the user lacks permissions.
 
   - name: bytes that are no job, the first of its process
     interval: 1m
@@ -245,8 +245,8 @@ tests:
               messaging_destination_name: mail
               kinetis_queue_disposition: failed-store
             exp_annotations:
-              summary: 'Queue mail: bytes that are no job came (failed-store)'
-              description: Somebody writes past the package, or a newer version of it does. Look at the failed jobs, or at the dead letters.
+              summary: 'Queue mail: received a malformed message (failed-store)'
+              description: A message could not be decoded as a job. Check the failed jobs or the dead-letter queue, and find out what wrote it.
       - eval_time: 40m
         alertname: QueueItemsMalformed
         exp_alerts: []

@@ -9,21 +9,23 @@ export class HealthController {
     private readonly queues: QueueHealthIndicator,
   ) {}
 
-  /** Readiness: does the backend answer? */
+  // #region ready
+  /** Readiness: the backend responds. */
   @Get('ready')
   @HealthCheck()
   ready() {
     return this.health.check([() => this.queues.connectionCheck('queue')]);
   }
+  // #endregion
 
-  /** Liveness, where the worker is inside the application: has it ended by itself? */
+  /** Liveness: the in-app worker is still running. */
   @Get('live')
   @HealthCheck()
   live() {
     return this.health.check([() => this.queues.workerCheck('worker')]);
   }
 
-  /** For an alarm: do the workers keep up? */
+  /** For alerting: the workers keep up with the queue. */
   @Get('backlog')
   @HealthCheck()
   backlog() {

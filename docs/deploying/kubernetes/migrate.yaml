@@ -1,4 +1,4 @@
-# Before each release that brings new tables; may run again. Its name is new each time, for a Job cannot be changed.
+# Run this before each release. It is safe to repeat. Jobs are immutable, so use a new name each time.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -16,7 +16,7 @@ spec:
       labels:
         app: shop-worker
     spec:
-      # --shutdown-timeout (25 s when it is not given) and 10 s more.
+      # The shutdown timeout (25 seconds by default) plus 10 seconds.
       terminationGracePeriodSeconds: 35
       containers:
         - name: worker
@@ -29,7 +29,7 @@ spec:
           ports:
             - name: health
               containerPort: 8080
-          # Nothing listens until the application has booted.
+          # The health port opens only after the application has started.
           startupProbe:
             httpGet:
               path: /live

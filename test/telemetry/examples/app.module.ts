@@ -8,9 +8,11 @@ import { SendInvoice } from './send-invoice.job.js';
     KinetisQueueModule.forRoot({
       connections: { default: memory() },
       worker: {},
+      // #region telemetry
       telemetry: openTelemetry({
-        measureQueues: { default: ['invoices'] }, // also where no worker watches it
+        measureQueues: { default: ['invoices'] }, // measured even without a worker
       }),
+      // #endregion
     }),
   ],
   providers: [...provideJobs(SendInvoice)],

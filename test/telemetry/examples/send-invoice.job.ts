@@ -10,7 +10,7 @@ export class SendInvoice {
 
   @Handle()
   async handle(): Promise<void> {
-    // The span of this delivery is active: what the job calls is traced beneath it, and it takes attributes of your own.
+    // The delivery's span is active here, so you can add attributes to it.
     trace.getActiveSpan()?.setAttribute('app.plan', this.plan);
   }
 }

@@ -6,7 +6,7 @@ import type { PushMetricExporter } from '@opentelemetry/sdk-metrics';
 import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base';
 import type { SpanExporter } from '@opentelemetry/sdk-trace-base';
 
-/** Before the application is created, in the web server and in the worker. Resolves when all was exported. */
+/** Call this before creating the application or the worker. The returned function flushes and stops the SDK. */
 export function startTracing(spans: SpanExporter, measurements: PushMetricExporter): () => Promise<void> {
   const tracerProvider = new BasicTracerProvider({ spanProcessors: [new BatchSpanProcessor(spans)] });
   const meterProvider = new MeterProvider({

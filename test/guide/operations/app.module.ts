@@ -1,1 +1,0 @@
-export { AppModule } from '../../../sample/readme/app.module.js';
