@@ -126,8 +126,7 @@ export const WORKER_OPTIONS = {
     inModule: true,
     variable: 'QUEUE_RENEW_LEASES',
     switchesTo: false,
-    summary:
-      'The flag, or false, turns off lease renewal. A job that outlasts its lease can then run twice.',
+    summary: 'The flag, or false, turns off lease renewal. A job that outlasts its lease can then run twice.',
     expected: 'true or false',
     fallback: true,
     otherwise: 'leases are renewed',
