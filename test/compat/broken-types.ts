@@ -11,8 +11,11 @@ export function brokenTypes(): string[] {
   const program = ts.createProgram(files, { strict: true, module: ts.ModuleKind.NodeNext, types: ['node'] });
   const checker = program.getTypeChecker();
   const [before, now] = files.map((file) => exportsOf(checker, program.getSourceFile(file)!));
+  if ([...now!.values()].some(isFromRelease))
+    throw new Error('Both versions resolved to the same declarations.');
   const comparison = new Comparison(checker, new Set(before!.values()));
-  return [...before!].flatMap(([name, symbol]) => comparison.exports(symbol, now!.get(name), name));
+  const broken = [...before!].flatMap(([name, symbol]) => comparison.exports(symbol, now!.get(name), name));
+  return [...new Set(broken)];
 }
 
 function writeImports({ folder }: Version): string {
@@ -45,6 +48,13 @@ function isFromRelease(symbol: ts.Symbol | undefined): boolean {
   );
 }
 
+/** A class, interface or tuple of the language or of another package, such as Promise or Array. */
+function isForeign(type: ts.Type): boolean {
+  const { objectFlags } = type as ts.ObjectType;
+  const isNamed = (objectFlags & (ts.ObjectFlags.ClassOrInterface | ts.ObjectFlags.Reference)) !== 0;
+  return isNamed && !isFromRelease(type.getSymbol());
+}
+
 function isPublic(member: ts.Symbol): boolean {
   const declaration = member.valueDeclaration;
   const flags = declaration === undefined ? 0 : ts.getCombinedModifierFlags(declaration);
@@ -54,8 +64,8 @@ function isPublic(member: ts.Symbol): boolean {
 
 /** In each method, `isInput` says that the application supplies the value, so nothing new may be required of it. */
 class Comparison {
-  /** The pairs that are being compared, so that a recursive type ends. */
-  readonly #open: (readonly [ts.Type, ts.Type])[] = [];
+  /** The result for each pair of types, first for outputs and then for inputs. */
+  readonly #results = [0, 1].map(() => new Map<ts.Type, Map<ts.Type, string[] | null>>());
 
   constructor(
     private readonly checker: ts.TypeChecker,
@@ -91,32 +101,29 @@ class Comparison {
   /** Returns null if the two types are of different kinds. */
   #member(before: ts.Type, now: ts.Type, path: string, isInput: boolean): string[] | null {
     if (before === now || now.flags & (ts.TypeFlags.Any | ts.TypeFlags.Unknown)) return [];
-    if (this.#isInternal(before) || this.#open.some(([a, b]) => a === before && b === now)) return [];
+    if (this.#isInternal(before)) return [];
     if (!(before.flags & ts.TypeFlags.StructuredType))
       return this.checker.isTypeAssignableTo(before, now) ? [] : null;
     if (!(now.flags & ts.TypeFlags.StructuredType)) return null;
-    this.#open.push([before, now]);
-    try {
-      return this.#objects(before, now, path, isInput);
-    } finally {
-      this.#open.pop();
+    const results = this.#results[Number(isInput)]!;
+    const known = results.get(before) ?? new Map<ts.Type, string[] | null>();
+    results.set(before, known);
+    if (!known.has(now)) {
+      // A recursive type finds this empty result.
+      known.set(now, []);
+      known.set(now, this.#objects(before, now, path, isInput));
     }
+    return known.get(now) ?? null;
   }
 
   #objects(before: ts.Type, now: ts.Type, path: string, isInput: boolean): string[] | null {
-    const { target } = before as Partial<ts.TypeReference>;
-    const isForeign = !isFromRelease(before.getSymbol());
-    // A generic type of another package, such as Promise or Array.
-    if (isForeign && target !== undefined && target === (now as ts.TypeReference).target) {
+    if (isForeign(before)) {
+      const { target } = before as Partial<ts.TypeReference>;
+      if (target === undefined || target !== (now as ts.TypeReference).target) {
+        return this.checker.isTypeAssignableTo(before, now) ? [] : null;
+      }
       const [a, b] = [before, now].map((type) => this.checker.getTypeArguments(type as ts.TypeReference));
       return a!.flatMap((argument, index) => this.#types(argument, b![index]!, path, isInput));
-    }
-    if (
-      isForeign &&
-      this.checker.isTypeAssignableTo(before, now) &&
-      !before.getProperties().some(isFromRelease)
-    ) {
-      return [];
     }
     const [a, b] = [before.getStringIndexType(), now.getStringIndexType()];
     return [
@@ -134,6 +141,8 @@ class Comparison {
       .flatMap((property) => {
         const [kept, where] = [now.getProperty(property.name), `${path}.${property.name}`];
         if (kept === undefined) return [`${where} is missing`];
+        // Inherited from another package.
+        if (property.declarations !== undefined && !isFromRelease(property)) return [];
         return this.#types(
           this.checker.getTypeOfSymbol(property),
           this.checker.getTypeOfSymbol(kept),

@@ -9,7 +9,7 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import ts from 'typescript';
 import { binOf, mustRun, root, run } from '../../scripts/run.mjs';
 
@@ -40,11 +40,14 @@ export async function buildRelease(commit, folder) {
 
 /** Creates an application from app/ in `folder`, with the published files of `project`. Returns the package's folder. */
 export function installApplication(folder, project) {
-  const { name, files } = JSON.parse(readFileSync(join(project, 'package.json'), 'utf8'));
-  const installed = join(folder, 'node_modules', name);
-  for (const file of ['package.json', ...files.filter((pattern) => !pattern.startsWith('!'))]) {
+  const manifest = JSON.parse(readFileSync(join(project, 'package.json'), 'utf8'));
+  const installed = join(folder, 'node_modules', manifest.name);
+  for (const file of manifest.files.filter((pattern) => !pattern.startsWith('!'))) {
     cpSync(join(project, file), join(installed, file), { recursive: true });
   }
+  // TypeScript treats two packages with the same name and version as one.
+  const version = `${manifest.version}+${basename(folder)}`;
+  writeFileSync(join(installed, 'package.json'), JSON.stringify({ ...manifest, version }));
   // Without a manifest here, the package's name would resolve to the repository itself.
   writeFileSync(join(folder, 'package.json'), JSON.stringify({ private: true, type: 'module' }));
   const sources = join(root, 'test/compat/app');

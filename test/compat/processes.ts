@@ -80,6 +80,10 @@ export class Client extends Program<{ result?: unknown; error?: Error }> {
   }
 }
 
+function expectIntact(delivery: object): void {
+  expect(delivery).toMatchObject({ ...PAYLOAD, maxAttempts: 3 });
+}
+
 /** A worker process. Its messages are the deliveries that its handler has received. */
 export class Worker extends Program<{ id: string; label: string; attempts: number }> {
   constructor(version: Version, env: Environment, ...flags: string[]) {
@@ -93,7 +97,7 @@ export class Worker extends Program<{ id: string; label: string; attempts: numbe
 
   /** The ids of the jobs that ran, in order. Fails if the payload of a job has changed. */
   ids(): string[] {
-    for (const delivery of this.messages) expect(delivery).toMatchObject({ ...PAYLOAD, maxAttempts: 3 });
+    this.messages.forEach(expectIntact);
     return this.messages.map(({ id }) => id);
   }
 }
