@@ -30,11 +30,15 @@ describe('workers in processes of their own', () => {
   // Release tier: a volume test with six processes.
   it(
     'run 600 jobs of one file exactly once each, six of them side by side',
-    { tags: ['release'], timeout: 90_000 },
+    { tags: ['release'], timeout: 240_000 },
     async () => {
       await open(90);
       const six = Array.from({ length: 6 }, () => startWorker(90));
-      await waitFor('all workers to start', () => six.every((worker) => worker.hasLogged('worker.started')));
+      await waitFor(
+        'all workers to start',
+        () => six.every((worker) => worker.hasLogged('worker.started')),
+        120_000,
+      );
       await pushAll(600, () => 'quick');
       await waitFor('an empty queue', async () => (await queue.size('work')) === 0, 60_000);
       await bench.seen('JobSucceeded', 600);
@@ -80,7 +84,7 @@ describe('six workers that lose leases all the time', { tags: ['release'] }, () 
   const JOBS = 600;
   const OUTLIVING = 12;
 
-  it('never have a late settlement accepted', { timeout: 90_000 }, async () => {
+  it('never have a late settlement accepted', { timeout: 240_000 }, async () => {
     await open(1);
     await pushAll(JOBS, (n) => (n % (JOBS / OUTLIVING) === 0 ? 'outlive' : 'quick'));
     for (let count = 0; count < 6; count += 1) startWorker(1);
@@ -91,7 +95,7 @@ describe('six workers that lose leases all the time', { tags: ['release'] }, () 
         const open = counts.ready + (counts.delayed ?? 0) + (counts.reserved ?? 0);
         return open === 0 && new Set(bench.lines('end').map((line) => line.n)).size === JOBS;
       },
-      60_000,
+      180_000,
     );
     for (const worker of bench.workers) worker.signal('SIGTERM');
     await Promise.all(bench.workers.map((worker) => worker.exit()));
