@@ -13,8 +13,8 @@ const USAGE = `Usage: npm run bench -- <${names.join(' | ')}> [options]
   --samples=200    pushes to an idle worker in a round, fewer where it is slow
   --bytes=200      length of a payload
   --json           the figures as JSON, nothing else
-  --write-docs     keeps the figures in docs/performance/ and makes docs/performance.md and its chart of all kept
-  --remake-docs    measures nothing; makes the page and the chart of what is kept
+  --write-docs     saves the results in docs/performance/ and rebuilds docs/performance.md and its chart
+  --remake-docs    rebuilds the page and the chart from the saved results, without measuring
 Peers are installed by: npm ci --prefix bench/peers && npm ci --prefix bench/runtime`;
 
 const MEASUREMENT =

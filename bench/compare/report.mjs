@@ -1,4 +1,4 @@
-// What was measured as rows of text: for the terminal and for the page.
+// Formats results as rows of text for the terminal.
 const GROUPS = {
   enqueue: { label: (key) => `enqueue ${key}`, unit: 'pushes/s', digits: 0 },
   drain: { label: (key) => `drain ${key}`, unit: 'jobs/s', digits: 0 },

@@ -14,7 +14,7 @@ export function codeOf(results) {
   return CODES[verdictOf(results.flatMap(({ checks }) => checks))];
 }
 
-/** What docs/reliability.md says of these runs. */
+/** The report of these runs, as Markdown. */
 export function textOf(results) {
   return results.map(textOfRun).join('\n\n');
 }

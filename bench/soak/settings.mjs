@@ -8,7 +8,7 @@ An application pushes jobs at a steady rate, a worker process runs them: jobs wi
 unique keys, bulk pushes, and jobs that are given up on and retried from the failed store. Each has a number, and the
 number is struck off when the job has run. Meanwhile both processes are sampled: heap after a garbage collection, resident
 memory, sockets, the lag of the event loop; and the server: rows or keys. What is sampled before the warm-up is over does
-not count. Progress goes to standard error, the result to standard output, as text for docs/reliability.md.
+not count. Progress goes to standard error, the result to standard output, as Markdown.
 
   --minutes=N       how long jobs are pushed (30)
   --backend=NAME    ${BACKENDS.join(', ')}; may be repeated (redis, postgres)

@@ -1,5 +1,5 @@
-// docs/performance/drain.svg: jobs a second by concurrency, a panel a backend, each with a scale of its own.
-import { titleOf } from './titles.mjs';
+// docs/performance/drain.svg: jobs per second by concurrency, with one panel for each backend.
+import { libraryName, titleOf } from './titles.mjs';
 
 const PANEL = { width: 480, height: 280 };
 const COLUMNS = 2;
@@ -10,12 +10,12 @@ const COLOURS = { ours: '#1d4ed8', bare: '#9ca3af', peers: ['#ea580c', '#0d9488'
 const CONCURRENCIES = { c1: 'concurrency 1', c10: '10', c100: '100' };
 const GROUP = PLOT.width / Object.keys(CONCURRENCIES).length;
 const BOTTOM = PLOT.top + PLOT.height;
-const HEADING = 'Jobs drained per second, by concurrency; each panel has a scale of its own';
+const HEADING = 'Jobs processed per second by one worker (higher is better; each panel has its own scale)';
 
 const escape = (text) => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;');
 const round = (value) => Math.round(value * 10) / 10;
 
-/** Four characters at the most, so that values stand over neighbouring bars. */
+/** At most four characters, so that the labels of neighbouring bars do not overlap. */
 function short(value) {
   if (value < 1_000) return String(Math.round(value));
   const [scaled, unit] = value < 999_500 ? [value / 1_000, 'k'] : [value / 1_000_000, 'M'];
@@ -42,9 +42,9 @@ function seriesOf({ drain }) {
 function legend(series) {
   let x = PLOT.left;
   return series.map(({ name, colour }) => {
-    const entry = `<rect x="${x}" y="38" width="11" height="11" fill="${colour}" /><text x="${x + 16}" y="48" font-size="12">${escape(name)}</text>`;
-    // About the width of the name, as text has none before it is drawn.
-    x += 16 + name.length * 6.8 + 16;
+    const entry = `<rect x="${x}" y="38" width="11" height="11" fill="${colour}" /><text x="${x + 16}" y="48" font-size="12">${escape(libraryName(name))}</text>`;
+    // An estimate: the width of a text is unknown until it is drawn.
+    x += 16 + libraryName(name).length * 6 + 20;
     return entry;
   });
 }
@@ -85,7 +85,7 @@ function panel(run, index) {
   ];
 }
 
-/** The chart of the runs in which drains were measured. */
+/** Draws the runs that measured a drain. */
 export function chartOf(runs) {
   const drained = runs.filter(({ drain }) => drain !== undefined);
   const width = 2 * MARGIN + COLUMNS * PANEL.width;

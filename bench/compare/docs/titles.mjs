@@ -1,3 +1,4 @@
+// The names that the page and the chart give to backends and libraries.
 const titles = {
   redis: 'Redis',
   postgres: 'PostgreSQL',
@@ -8,4 +9,14 @@ const titles = {
   memory: 'Memory',
 };
 
+const libraries = {
+  ours: 'Kinetis Queue',
+  bare: 'Baseline',
+  bullmq: 'BullMQ',
+  'bullmq-postgres': 'BullMQ',
+  'bee-queue': 'Bee-Queue',
+  'graphile-worker': 'Graphile Worker',
+};
+
 export const titleOf = (backend) => titles[backend];
+export const libraryName = (contestant) => libraries[contestant] ?? contestant;

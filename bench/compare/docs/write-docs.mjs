@@ -1,5 +1,6 @@
-// Keeps what runs found in docs/performance/, and makes the page and the chart of all that is kept.
+// Saves results in docs/performance/, and builds the page and the chart from all saved results.
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { posix } from 'node:path';
 import { format, resolveConfig } from 'prettier';
 import { comparisons } from '../contestants.mjs';
 import { mergeRecords } from '../record.mjs';
@@ -16,7 +17,7 @@ const readOr = async (url, missing) =>
     throw error;
   });
 
-/** As `prettier --check` expects it. */
+/** Formats the text so that `prettier --check` passes. */
 async function write(url, text) {
   const options = { ...(await resolveConfig(page)), filepath: url.pathname };
   await writeFile(url, await format(text, options));
@@ -29,15 +30,25 @@ export async function keepRecord(run) {
   await write(file, JSON.stringify(mergeRecords(kept, run)));
 }
 
+/** The text of each `<name>.notes.md`, by name, with its links made relative to the page. */
+async function readNotes(files) {
+  const notes = {};
+  for (const file of files.filter((name) => name.endsWith('.notes.md'))) {
+    const text = await readFile(new URL(file, folder), 'utf8');
+    notes[file.replace('.notes.md', '')] = text.replaceAll(/\]\((?![a-z]+:|#)([^)]+)\)/g, (_, link) => {
+      return `](${posix.join('performance', link)})`;
+    });
+  }
+  return notes;
+}
+
 export async function writePage() {
-  await mkdir(folder, { recursive: true });
-  const kept = new Set(await readdir(folder));
+  const files = await readdir(folder);
   const runs = [];
   for (const backend of Object.keys(comparisons)) {
-    if (!kept.has(`${backend}.json`)) continue;
-    const run = JSON.parse(await readFile(new URL(`${backend}.json`, folder), 'utf8'));
-    runs.push({ run, notes: await readOr(new URL(`${backend}.notes.md`, folder), null) });
+    if (!files.includes(`${backend}.json`)) continue;
+    runs.push(JSON.parse(await readFile(new URL(`${backend}.json`, folder), 'utf8')));
   }
-  await writeFile(new URL('drain.svg', folder), chartOf(runs.map(({ run }) => run)));
-  await write(page, pageOf(runs));
+  await writeFile(new URL('drain.svg', folder), chartOf(runs));
+  await write(page, pageOf(runs, await readNotes(files)));
 }

@@ -10,15 +10,17 @@ import { SendWelcome } from './send-welcome.job.js';
 
 @Module({
   imports: [
+    // #region connection
     KinetisQueueModule.forRoot({
       connections: {
-        // BullMQ's keys begin with "bull", these with the prefix: both may use one server.
+        // BullMQ's keys start with "bull", so both libraries can share a server.
         default: redis({
           url: process.env['REDIS_URL'] ?? 'redis://127.0.0.1:6379',
           prefix: process.env['SHOP_PREFIX'] ?? 'shop',
         }),
       },
     }),
+    // #endregion
   ],
   providers: [
     Articles,

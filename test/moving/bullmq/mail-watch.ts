@@ -5,14 +5,16 @@ import { JobFailedPermanently, JobSucceeded, OnJobEvent } from '@kinetis/nestjs-
 export class MailWatch {
   readonly lines: string[] = [];
 
+  // #region listeners
   @OnJobEvent(JobSucceeded)
   completed(event: JobSucceeded): void {
     this.lines.push(`${event.class} ran in attempt ${event.attempts}`);
   }
 
-  /** Once, when no attempt is left; an attempt that comes back is JobReleased. */
+  /** Emitted once, after the last attempt. An attempt that will be retried emits JobReleased. */
   @OnJobEvent(JobFailedPermanently)
   failed(event: JobFailedPermanently): void {
     this.lines.push(`${event.class} failed: ${event.cause}`);
   }
+  // #endregion
 }

@@ -2,7 +2,7 @@ import { Injectable } from '@nestjs/common';
 import { Queue } from '@kinetis/nestjs-queue';
 import { SendWelcome } from './send-welcome.job.js';
 
-/** What is read of a BullMQ job. */
+/** The fields of BullMQ's `Job` that the bridge reads. */
 export interface OldJob {
   readonly id?: string | undefined;
   readonly name: string;
@@ -12,25 +12,29 @@ export interface OldJob {
   readonly opts: { readonly attempts?: number | undefined; readonly delay?: number | undefined };
 }
 
-/** Takes the place of the old processor: what is left in BullMQ is pushed here when its turn comes. */
+/** Replaces the old processor and pushes each remaining BullMQ job to Kinetis Queue. */
 @Injectable()
 export class MailBridge {
   constructor(private readonly queue: Queue) {}
 
-  /** BullMQ calls the job completed when this resolves, and keeps it when it rejects. */
+  /** BullMQ completes the job when this method resolves, and keeps the job when it rejects. */
   async process(old: OldJob): Promise<void> {
+    // #region forward
     const { attempts = 1, delay = 0 } = old.opts;
     await this.queue.push(jobOf(old), {
-      delaySeconds: Math.max(0, old.timestamp + delay - Date.now()) / 1_000, // above 0 for one that was promoted
-      maxAttempts: Math.max(1, attempts - old.attemptsMade), // what is left of them
-      uniqueKey: `bullmq-mail-${old.id}`, // the same job may come here twice
+      delaySeconds: Math.max(0, old.timestamp + delay - Date.now()) / 1_000,
+      maxAttempts: Math.max(1, attempts - old.attemptsMade),
+      uniqueKey: `bullmq-mail-${old.id}`, // BullMQ may deliver a job twice
       metadata: { bullmqId: old.id ?? '' },
     });
+    // #endregion
   }
 }
 
-/** By the name that was given to `queue.add()`. */
+// #region job-of
+/** Chooses the job class by the name that was passed to `queue.add()`. */
 function jobOf({ name, data }: OldJob): SendWelcome {
   if (name === 'welcome') return new SendWelcome(data.email, data.plan ?? 'free');
   throw new Error(`No job class for the name "${name}".`);
 }
+// #endregion

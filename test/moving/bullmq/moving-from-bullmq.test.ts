@@ -39,7 +39,7 @@ test('a registration is pushed once, with its delay and its priority', async () 
     .times(1);
 });
 
-test('a job that throws comes back after its backoff, and what becomes of it is told', async () => {
+test('a job that throws is retried after its backoff and emits its success', async () => {
   app.get(Mailer).refusals = 1;
   await app.get(Registrations).register('ada@example.com');
   await drain(app, { delayed: true });
@@ -47,7 +47,7 @@ test('a job that throws comes back after its backoff, and what becomes of it is 
   expect(app.get(MailWatch).lines).toEqual(['SendWelcome ran in attempt 2']);
 });
 
-test('a job that never succeeds is told once', async () => {
+test('a job that never succeeds emits one permanent failure', async () => {
   app.get(Mailer).refusals = 3;
   await app.get(Registrations).register('ada@example.com');
   await drain(app, { delayed: true });
@@ -61,7 +61,7 @@ test('a chain runs in order', async () => {
   expect(app.get(Articles).steps).toEqual(['rendered 5', 'announced 5']);
 });
 
-test('the bridge pushes what is left, with the attempts that are left, once', async () => {
+test('the bridge pushes a job once, with its remaining attempts', async () => {
   const bridge = app.get(MailBridge);
   await bridge.process(oldJob);
   await bridge.process(oldJob);
@@ -73,12 +73,12 @@ test('the bridge pushes what is left, with the attempts that are left, once', as
   expect(app.get(Mailer).sent).toEqual(['ada@example.com (paid)']);
 });
 
-test('a delayed job that was promoted keeps what is left of its delay', async () => {
+test('a delayed job that was promoted keeps its remaining delay', async () => {
   await app.get(MailBridge).process({ ...oldJob, opts: { attempts: 3, delay: 3_600_000 } });
   queues.pushed(SendWelcome).with((_, { delaySeconds }) => delaySeconds > 0 && delaySeconds <= 3_540);
 });
 
-test('the bridge refuses a name that it does not know, so that BullMQ keeps the job', async () => {
+test('the bridge rejects an unknown job name, so that BullMQ keeps the job', async () => {
   await expect(app.get(MailBridge).process({ ...oldJob, name: 'other' })).rejects.toThrow('"other"');
   queues.notPushed(SendWelcome);
 });

@@ -4,7 +4,8 @@ import { Queue } from '@kinetis/nestjs-queue';
 import { AppModule } from './app.module.js';
 import { RenderArticle } from './publish-article.js';
 
-/** For the cron of the system, or a CronJob of Kubernetes: `0 3 * * * node dist/nightly`. */
+// #region script
+// crontab: 0 3 * * * node dist/nightly
 const app = await NestFactory.createApplicationContext(AppModule, { logger: ['warn', 'error'] });
 try {
   const day = new Date().toISOString().slice(0, 10);
@@ -12,3 +13,4 @@ try {
 } finally {
   await app.close();
 }
+// #endregion

@@ -12,7 +12,7 @@ export class RenderArticle {
 
   @Handle()
   handle(articles: Articles): void {
-    articles.steps.push(`rendered ${this.article}`); // what the next step needs is kept by the application
+    articles.steps.push(`rendered ${this.article}`); // a chain passes no result to the next step
   }
 }
 
@@ -30,8 +30,10 @@ export class AnnounceArticle {
 export class Publishing {
   constructor(private readonly queue: Queue) {}
 
-  /** The second is stored when the first has succeeded. */
+  // #region chain
+  /** The second job is pushed when the first has succeeded. */
   publish(article: number): Promise<string[]> {
     return this.queue.chain([new RenderArticle(article), new AnnounceArticle(article)]);
   }
+  // #endregion
 }

@@ -6,13 +6,15 @@ import { SendWelcome } from './send-welcome.job.js';
 export class Registrations {
   constructor(private readonly queue: Queue) {}
 
-  /** False when the mail of this address waits already. */
+  /** Returns false if a welcome email for this address is already queued. */
   async register(email: string): Promise<boolean> {
+    // #region push
     const id = await this.queue.push(new SendWelcome(email, 'free'), {
       delaySeconds: 60,
-      priority: 10, // higher first
+      priority: 10,
       uniqueKey: `welcome-${email}`,
     });
+    // #endregion
     return id !== null;
   }
 }

@@ -1,6 +1,7 @@
-import { Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
+import { Handle, Job } from '@kinetis/nestjs-queue';
 import { Mailer } from './mailer.js';
 
+// #region job
 @Job({ queue: 'mail', maxAttempts: 3, backoff: { base: 1, factor: 2 } })
 export class SendWelcome {
   constructor(
@@ -9,8 +10,8 @@ export class SendWelcome {
   ) {}
 
   @Handle()
-  async handle(mailer: Mailer, delivery: JobDelivery): Promise<void> {
-    delivery.signal.throwIfAborted();
+  async handle(mailer: Mailer): Promise<void> {
     await mailer.welcome(this.email, this.plan);
   }
 }
+// #endregion

@@ -6,7 +6,8 @@ import { sql } from '@kinetis/nestjs-queue/sql';
 import { ImportOrders, Orders } from './import-orders.job.js';
 import { Uploads } from './uploads.js';
 
-/** What `@mikro-orm/nestjs` provides where it is used. */
+// #region modules
+/** Provides MikroORM, as `@mikro-orm/nestjs` would. */
 @Global()
 @Module({
   providers: [
@@ -17,7 +18,7 @@ import { Uploads } from './uploads.js';
           clientUrl: process.env['DATABASE_URL'] ?? 'postgresql://postgres@127.0.0.1:5432/shop',
           entities: [],
           discovery: { warnWhenNoEntities: false },
-          schemaGenerator: { skipTables: [/^kinetis_queue_/] }, // else a schema diff drops them
+          schemaGenerator: { skipTables: [/^kinetis_queue_/] }, // otherwise a schema diff drops them
         }),
     },
   ],
@@ -30,3 +31,4 @@ export class DatabaseModule {}
   providers: [Orders, Uploads, ...provideJobs(ImportOrders)],
 })
 export class AppModule {}
+// #endregion

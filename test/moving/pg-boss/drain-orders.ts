@@ -1,7 +1,7 @@
 import type { Queue } from '@kinetis/nestjs-queue';
 import { ImportOrders } from './import-orders.job.js';
 
-/** What is read of a pg-boss job that was fetched with its metadata. */
+/** The fields that the script reads from a pg-boss job that was fetched with its metadata. */
 export interface OldJob {
   readonly id: string;
   readonly data: { readonly file: string; readonly shop: string };
@@ -11,7 +11,7 @@ export interface OldJob {
   readonly retryCount: number;
 }
 
-/** What is used of a started `PgBoss`. */
+/** The methods of a started `PgBoss` that the script calls. */
 export interface OldBoss {
   fetch(
     name: string,
@@ -20,8 +20,9 @@ export interface OldBoss {
   complete(name: string, id: string): Promise<unknown>;
 }
 
-/** Pushes the jobs that wait in a queue of pg-boss, delayed ones too; resolves with how many. */
+/** Moves the waiting and delayed jobs of a pg-boss queue, and returns their number. */
 export async function drainOrders(boss: OldBoss, queue: Queue): Promise<number> {
+  // #region move
   const options = { batchSize: 100, includeMetadata: true, ignoreStartAfter: true } as const;
   let moved = 0;
   for (;;) {
@@ -30,14 +31,14 @@ export async function drainOrders(boss: OldBoss, queue: Queue): Promise<number> 
     for (const old of jobs) {
       await queue.push(new ImportOrders(old.data.file, old.data.shop), {
         delaySeconds: Math.max(0, (old.startAfter.getTime() - Date.now()) / 1_000),
-        priority: Math.max(-100, Math.min(100, old.priority)), // −100 to 100, higher first
+        priority: Math.max(-100, Math.min(100, old.priority)),
         maxAttempts: Math.max(1, 1 + old.retryLimit - old.retryCount),
-        uniqueKey: `pg-boss-${old.id}`, // a job may be fetched again, see below
+        uniqueKey: `pg-boss-${old.id}`, // pg-boss may deliver a job twice
         metadata: { pgBossId: old.id },
       });
-      // Only now: until then pg-boss has the job.
       await boss.complete('import-orders', old.id);
       moved += 1;
     }
   }
+  // #endregion
 }

@@ -6,11 +6,12 @@ export class Orders {
   readonly imported: string[] = [];
 }
 
+// #region job
 @Job({
   queue: 'orders',
-  maxAttempts: 3, // retryLimit: 2
-  backoff: { base: 5, factor: 2, max: 600, jitter: 0.5 }, // retryDelay: 5, retryBackoff: true, retryDelayMax: 600
-  timeoutSeconds: 900, // expireInSeconds
+  maxAttempts: 3,
+  backoff: { base: 5, factor: 2, max: 600, jitter: 0.5 },
+  timeoutSeconds: 900,
 })
 export class ImportOrders {
   constructor(
@@ -23,3 +24,4 @@ export class ImportOrders {
     orders.imported.push(`${this.file} of ${this.shop}, attempt ${delivery.attempts}`);
   }
 }
+// #endregion

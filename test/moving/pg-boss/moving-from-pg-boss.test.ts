@@ -9,7 +9,7 @@ import { isTested } from '../../support/servers.js';
 import { drainOrders, type OldBoss, type OldJob } from './drain-orders.js';
 import { ImportOrders, Orders } from './import-orders.job.js';
 
-/** As much of pg-boss as the bridge uses: a fetched job is gone until it expires, a delayed one comes when it is asked for. */
+/** Imitates pg-boss: a fetched job is hidden until it expires, and delayed jobs are returned only on request. */
 class FakeBoss implements OldBoss {
   readonly completed: string[] = [];
   readonly #fetched = new Set<OldJob>();
@@ -24,7 +24,7 @@ class FakeBoss implements OldBoss {
     return Promise.resolve(page);
   }
 
-  /** What was fetched and not completed comes again. */
+  /** Makes the jobs that were fetched but not completed available again. */
   expire(): void {
     for (const job of this.#fetched) if (!this.completed.includes(job.id)) this.#fetched.delete(job);
   }
@@ -58,7 +58,7 @@ async function recorded() {
   return { app, queues, queue: app.get(Queue) };
 }
 
-test('what is left in pg-boss is pushed with what is left of its delay and attempts', async () => {
+test('jobs are moved with their remaining delay and attempts', async () => {
   const { app, queues, queue } = await recorded();
   const inAnHour = new Date(Date.now() + 3_600_000);
   const boss = new FakeBoss([
@@ -89,7 +89,7 @@ test('a job is completed in pg-boss only after it was pushed', async () => {
   expect(boss.completed).toEqual([]);
 });
 
-test('a job that pg-boss gives again, because it could not be completed, is pushed once', async () => {
+test('a job that pg-boss redelivers, because it could not be completed, is pushed once', async () => {
   const { queues, queue } = await recorded();
   const boss = new FakeBoss([oldJob(1)]);
   vi.spyOn(boss, 'complete').mockRejectedValueOnce(new Error('The database is gone.'));

@@ -10,8 +10,9 @@ export class Uploads {
     private readonly orm: MikroORM,
   ) {}
 
-  /** The row and the job are committed together. False, and neither, while an import of the shop is on its way. */
+  /** Commits the row and the job together. Stores neither and returns false if the shop already has an import. */
   async store(file: string, shop: string): Promise<boolean> {
+    // #region transaction
     return this.orm.em.fork().transactional(async (transaction) => {
       const options = { transaction, uniqueKey: `import-${shop}` };
       const id = await this.queue.push(new ImportOrders(file, shop), options);
@@ -22,5 +23,6 @@ export class Uploads {
         .execute('insert into uploads (file) values (?)', [file], 'run', context);
       return true;
     });
+    // #endregion
   }
 }
