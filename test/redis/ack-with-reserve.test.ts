@@ -1,41 +1,49 @@
-import { describe, expect, it } from 'vitest';
+import { Redis } from 'ioredis';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { queueKey } from '../../lib/backends/redis/queue-keys.js';
 import { RedisReceipt } from '../../lib/backends/redis/redis-receipt.js';
 import type { Receipt, SettleOutcome } from '../../lib/contract/index.js';
-import { newJob, newPrefix, openRedis, recordScripts, spyOnScripts } from '../support/redis-queue.js';
+import { newJob, newPrefix } from '../support/redis-queue.js';
+import { openRecordedRedis, type ScriptCall } from '../support/redis-recording.js';
 import { isTested } from '../support/servers.js';
+import { whileTimersStand } from '../support/standing-timers.js';
 
 async function opened(count = 2) {
   const { prefix, client } = newPrefix();
-  const backend = await openRedis({ prefix });
+  const { backend, recordScripts } = await openRecordedRedis(prefix);
   await backend.store(Array.from({ length: count }, () => newJob()));
   const ack = async (receipt: Receipt | undefined): Promise<SettleOutcome | undefined> =>
     (await backend.settle([{ operation: 'ack', receipt, followUps: [] }]))[0];
-  return { prefix, client, backend, ack };
+  return { prefix, client, backend, ack, recordScripts };
+}
+
+/** For each call, whether it settles this delivery. */
+function settles(calls: readonly ScriptCall[], receipt: Receipt | undefined): boolean[] {
+  return calls.map(({ args }) => receipt instanceof RedisReceipt && args.includes(receipt.token));
 }
 
 describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the same turn', () => {
   it('are one script', async () => {
-    const { backend, ack } = await opened(3);
+    const { backend, ack, recordScripts } = await opened(3);
     const [one, two] = await backend.reserve(['mail'], 2);
     const ran = recordScripts();
     const acked = Promise.all([ack(one?.receipt), ack(two?.receipt)]);
     const next = await backend.reserve(['mail'], 2);
     expect(await acked).toEqual([{ status: 'applied' }, { status: 'applied' }]);
     expect(next).toHaveLength(1);
-    expect(ran()).toEqual(['reserve']);
+    expect(ran()).toHaveLength(1);
     expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 1 });
   });
 
   it('are one script too where the reserve comes some promises later', async () => {
-    const { backend, ack } = await opened();
+    const { backend, ack, recordScripts } = await opened();
     const [one] = await backend.reserve(['mail'], 1);
     const ran = recordScripts();
     const acked = ack(one?.receipt);
     await new Promise<void>((resolve) => process.nextTick(resolve));
     await backend.reserve(['mail'], 1);
     expect(await acked).toEqual({ status: 'applied' });
-    expect(ran()).toEqual(['reserve']);
+    expect(ran()).toHaveLength(1);
   });
 
   it('are answered each for itself', async () => {
@@ -78,25 +86,32 @@ describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the sa
   it('acknowledge although the reserve could not be made', async () => {
     const { backend, ack } = await opened();
     const [one] = await backend.reserve(['mail'], 1);
-    spyOnScripts().mockRejectedValueOnce(new TypeError('a defect'));
-    const acked = ack(one?.receipt);
-    await expect(backend.reserve(['mail'], 1)).rejects.toThrow('a defect');
-    expect(await acked).toEqual({ status: 'applied' });
+    const defect = new TypeError('a defect');
+    const send = vi.spyOn(Redis.prototype, 'sendCommand').mockImplementationOnce(() => {
+      throw defect;
+    });
+    onTestFinished(() => send.mockRestore());
+    // The timeout of the command that was never sent must not outlive the test.
+    await whileTimersStand(async () => {
+      const acked = ack(one?.receipt);
+      await expect(backend.reserve(['mail'], 1)).rejects.toBe(defect);
+      expect(await acked).toEqual({ status: 'applied' });
+    });
   });
 
   it('are two where something is to be freed, and the settlement is the first', async () => {
-    const { backend, ack } = await opened(0);
+    const { backend, ack, recordScripts } = await opened(0);
     await backend.store([newJob({ uniqueKey: 'a'.repeat(64) })]);
     const [one] = await backend.reserve(['mail'], 1);
     const ran = recordScripts();
     const acked = ack(one?.receipt);
     await backend.reserve(['mail'], 1);
     expect(await acked).toEqual({ status: 'applied' });
-    expect(ran()).toEqual(['settle', 'reserve']);
+    expect(settles(ran(), one?.receipt)).toEqual([true, false]);
   });
 
   it('do not take a release along, which would come back a look later', async () => {
-    const { backend } = await opened(1);
+    const { backend, recordScripts } = await opened(1);
     const [one] = await backend.reserve(['mail'], 1);
     const ran = recordScripts();
     const released = backend.settle([
@@ -104,6 +119,6 @@ describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the sa
     ]);
     expect(await backend.reserve(['mail'], 1)).toHaveLength(1);
     expect(await released).toEqual([{ status: 'applied' }]);
-    expect(ran()).toEqual(['settle', 'reserve']);
+    expect(settles(ran(), one?.receipt)).toEqual([true, false]);
   });
 });

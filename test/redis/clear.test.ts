@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { createHash } from 'node:crypto';
 import type { NewJob } from '../../lib/contract/index.js';
-import { newJob, newPrefix, openRedis, recordScripts } from '../support/redis-queue.js';
+import { newJob, newPrefix } from '../support/redis-queue.js';
+import { openRecordedRedis } from '../support/redis-recording.js';
 import { keysOf } from '../support/redis-servers.js';
 import { isTested } from '../support/servers.js';
 
@@ -15,7 +16,7 @@ function keyed(index: number): NewJob {
 describe.runIf(isTested('redis'))('a clear of thousands of jobs with unique keys', () => {
   it('counts them exactly, frees each key, and works in batches so that it does not block the server', async () => {
     const { prefix, client } = newPrefix();
-    const backend = await openRedis({ prefix });
+    const { backend, recordScripts } = await openRecordedRedis(prefix);
     await backend.store(Array.from({ length: JOBS }, (_, index) => keyed(index)));
     const ran = recordScripts();
     expect(await backend.clear('mail')).toBe(JOBS);

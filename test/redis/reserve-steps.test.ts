@@ -1,12 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import { idOf, newJob, newPrefix, openRedis, recordScripts } from '../support/redis-queue.js';
+import { idOf, newJob, newPrefix } from '../support/redis-queue.js';
+import { openRecordedRedis } from '../support/redis-recording.js';
 import { isTested } from '../support/servers.js';
 
 const JOBS = 2_500;
 
 describe.runIf(isTested('redis'))('a reserve of thousands', () => {
   it('goes in steps of a thousand, and has all of them, in order', async () => {
-    const backend = await openRedis({ prefix: newPrefix().prefix });
+    const { backend, recordScripts } = await openRecordedRedis(newPrefix().prefix);
     const jobs = Array.from({ length: JOBS }, () => newJob());
     await backend.store(jobs);
     const ran = recordScripts();

@@ -1,13 +1,11 @@
 import { describe, expect, it } from 'vitest';
 import { queueKey } from '../../lib/backends/redis/queue-keys.js';
 import { RedisReceipt } from '../../lib/backends/redis/redis-receipt.js';
-import { redisSettings } from '../../lib/backends/redis/redis.options.js';
-import { Scripts } from '../../lib/backends/redis/scripts.js';
-import { Wire } from '../../lib/backends/redis/wire.js';
 import type { Receipt, ReservedItem, Settlement } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
-import { LONG_TIMEOUT, newJob, newPrefix, openRedis, spyOnScripts } from '../support/redis-queue.js';
-import { keysOf, redisTestUrl } from '../support/redis-servers.js';
+import { newJob, newPrefix, openRedis } from '../support/redis-queue.js';
+import { openRecordedRedis } from '../support/redis-recording.js';
+import { keysOf } from '../support/redis-servers.js';
 import { isTested } from '../support/servers.js';
 
 const failure = { cause: 'fatal', error: 'Error', message: '', stack: null } as const;
@@ -72,30 +70,27 @@ describe.runIf(isTested('redis'))('the token of a delivery', () => {
   });
 
   it('is never handed out while another delivery has it', async () => {
-    const { prefix } = newPrefix();
-    const backend = await openRedis({ prefix });
-    const wire = new Wire(redisSettings({ url: redisTestUrl().href, prefix, ...LONG_TIMEOUT }));
-    const scripts = new Scripts(wire, prefix);
-    const reserve = async (): Promise<string[]> => {
-      const [, ...found] = (await scripts.run('reserve', 'mail', [3, 60_000, 'token'])) as Buffer[];
-      return found.filter((_, index) => index % 3 === 0).map(String);
-    };
-    const jobs = [newJob(), newJob(), newJob({ priority: 1 })];
-    await backend.store(jobs);
-    expect(new Set(await reserve()).size).toBe(3);
-    await backend.store([newJob(), newJob({ priority: 1 })]);
-    expect(await reserve()).toEqual([]);
+    const { prefix, client } = newPrefix();
+    const { backend, recordScripts } = await openRecordedRedis(prefix);
+    await backend.store([newJob(), newJob(), newJob({ priority: 1 })]);
+    const ran = recordScripts();
+    expect(new Set((await backend.reserve(['mail'], 3)).map(tokenOf)).size).toBe(3);
+    const [reserve = expect.unreachable('The reserve called no script.')] = ran();
+    const waiting = [newJob(), newJob({ priority: 1 })];
+    await backend.store(waiting);
+    // The same request asks for the same tokens.
+    const reply = await client.evalsha(reserve.sha, reserve.keys.length, ...reserve.keys, ...reserve.args);
+    for (const { id } of waiting) expect(String(reply)).not.toContain(id);
     expect(await backend.count('mail')).toMatchObject({ ready: 2, reserved: 3 });
-    await wire.close();
   });
 
   it('is all that an ack sends', async () => {
-    const backend = await openRedis({ prefix: newPrefix().prefix });
+    const { backend, recordScripts } = await openRecordedRedis(newPrefix().prefix);
     await backend.store([newJob(), newJob()]);
     const items = await backend.reserve(['mail'], 2);
-    const run = spyOnScripts();
+    const ran = recordScripts();
     await backend.settle(items.map(({ receipt }) => ({ operation: 'ack', receipt, followUps: [] })));
-    expect(run.mock.calls).toEqual([['ack', 'mail', items.map(tokenOf)]]);
+    expect(ran().map(({ args }) => args)).toEqual([items.map(tokenOf)]);
   });
 
   it('leaves with its delivery, however that ends', async () => {

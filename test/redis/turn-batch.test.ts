@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { TurnBatch } from '../../lib/backends/redis/turn-batch.js';
-import { newJob, newPrefix, openRedis, recordScripts } from '../support/redis-queue.js';
+import { newJob, newPrefix, openRedis } from '../support/redis-queue.js';
+import { openRecordedRedis } from '../support/redis-recording.js';
 import { isTested } from '../support/servers.js';
 import { whileTimersStand } from '../support/standing-timers.js';
 
@@ -98,16 +99,18 @@ test('what may not be taken is not held, nor what came with it', async () => {
 });
 
 test.runIf(isTested('redis'))('a hundred pushes, and a hundred acks, cost one round trip', async () => {
-  const backend = await openRedis({ prefix: newPrefix().prefix });
+  const { backend, recordScripts } = await openRecordedRedis(newPrefix().prefix);
   await backend.store([newJob()]);
-  const ran = recordScripts();
+  const pushes = recordScripts();
   await Promise.all(Array.from({ length: 100 }, () => backend.store([newJob()])));
+  expect(pushes()).toHaveLength(1);
   const items = await backend.reserve(['mail'], 101);
+  const acks = recordScripts();
   await Promise.all(
     items.map(({ receipt }) => backend.settle([{ operation: 'ack', receipt, followUps: [] }])),
   );
   expect(items).toHaveLength(101);
-  expect(ran().filter((name) => name !== 'reserve')).toEqual(['storePlain', 'ack']);
+  expect(acks()).toHaveLength(1);
   expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 0 });
 });
 

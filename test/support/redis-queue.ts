@@ -1,8 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import type { Redis } from 'ioredis';
-import { type MockInstance, onTestFinished, vi } from 'vitest';
+import { onTestFinished } from 'vitest';
 import type { RedisBackend } from '../../lib/backends/redis/redis.backend.js';
-import { Scripts } from '../../lib/backends/redis/scripts.js';
 import { redis, type RedisOptions } from '../../lib/redis.js';
 import { bareContext } from './bare-context.js';
 import { PrivateRedis } from './private-redis.js';
@@ -46,17 +45,4 @@ export function clientOf(server: PrivateRedis): Redis {
   client.on('error', () => undefined);
   onTestFinished(() => client.disconnect());
   return client;
-}
-
-/** Watches the scripts that backends run from now on, until the test ends. */
-export function spyOnScripts(): MockInstance<Scripts['run']> {
-  const spy = vi.spyOn(Scripts.prototype, 'run');
-  onTestFinished(() => spy.mockRestore());
-  return spy;
-}
-
-/** Returns a function that lists the names of the scripts that were run since this call. */
-export function recordScripts(): () => string[] {
-  const spy = spyOnScripts();
-  return () => spy.mock.calls.map(([name]) => name);
 }
