@@ -1,47 +1,38 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { Broker } from '../../lib/backends/rabbitmq/broker.js';
-import { PublishChannel } from '../../lib/backends/rabbitmq/publish-channel.js';
 import { tierQueueName } from '../../lib/backends/rabbitmq/topology/names.js';
 import type { ReservedItem } from '../../lib/contract/index.js';
-import { waitFor } from '../support/eventually.js';
+import type { AmqpMethod } from '../support/amqp-frames.js';
+import { deferred } from '../support/eventually.js';
 import { idOf, newJob } from '../support/new-job.js';
-import { openRabbitMq } from '../support/rabbitmq-queue.js';
+import { openRabbitMq, openWire } from '../support/rabbitmq-queue.js';
 import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
+
+type Backend = Awaited<ReturnType<typeof openRabbitMq>>;
 
 const options = {
   queueType: 'quorum',
   queuePrefix: 'test-',
   delays: 'ladder',
   confirmTimeoutMs: 50_000,
+  // The proxy holds heartbeats back too.
+  heartbeatSeconds: 600,
 } as const;
 
-/** The try that finds the process running: more than a second behind the first, as on a broker with a busy disk. */
-const LATE_TRY = 6;
+/** The try after this many refusals comes more than a second after the first, as on a broker with a busy disk. */
+const MANY = 5;
 
-/** Moves the monotonic clock past `confirmTimeoutMs`, until the test ends. */
-function passTimeout(): void {
-  const later = performance.now() + options.confirmTimeoutMs;
-  const spy = vi.spyOn(performance, 'now').mockReturnValue(later);
-  onTestFinished(() => spy.mockRestore());
-}
-
-/** Calls `act` after the broker has refused that many publishes. */
-function afterRefusals(count: number, act: () => unknown): { readonly refused: number } {
-  const { publish } = PublishChannel.prototype;
-  const publishes = { refused: 0 };
-  const spy = vi.spyOn(PublishChannel.prototype, 'publish').mockImplementation(async function (
-    this: PublishChannel,
-    message,
-  ) {
-    const published = await publish.call(this, message);
-    if (published.status === 'unknown' && (publishes.refused += 1) === count) await act();
-    return published;
+async function consumeOne(backend: Backend, queue: string): Promise<ReservedItem> {
+  const first = deferred<ReservedItem>();
+  const consumption = await backend.consume(queue, {
+    prefetch: 1,
+    onItem: first.resolve,
+    onLost: first.reject,
   });
-  onTestFinished(() => spy.mockRestore());
-  return publishes;
+  return first.promise.finally(() => consumption.stop());
 }
 
+// Each test covers several operations at once, because every rabbitmqctl call starts an Erlang VM.
 describe.runIf(isTested('rabbitmq'))('a quorum queue whose process does not run yet', () => {
   let vhost: TestVhost;
   beforeAll(async () => {
@@ -49,107 +40,95 @@ describe.runIf(isTested('rabbitmq'))('a quorum queue whose process does not run 
   });
   afterAll(() => vhost.remove());
 
-  /** As it is between the moment when the queue is known to the broker and that when its process runs. */
-  async function stopProcessOf(queue: string): Promise<() => Promise<void>> {
-    const member = `begin {ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"${vhost.name}">>, queue, <<"test-${queue}">>)), amqqueue:get_pid(Q) end`;
-    const tell = (request: string): Promise<string> =>
-      rabbitmqctl('eval', `ra:${request}(quorum_queues, ${member}).`);
-    expect(await tell('stop_server')).toContain('ok');
-    return async () => void expect(await tell('restart_server')).toContain('ok');
+  /** Leaves the queues known to the broker, but without a running process. Returns a function that starts them. */
+  async function stopProcessesOf(...queues: readonly string[]): Promise<() => Promise<void>> {
+    const names = queues.map((queue) => `<<"${options.queuePrefix}${queue}">>`).join(', ');
+    const lookup = `{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"${vhost.name}">>, queue, Name))`;
+    const forEach = async (action: string): Promise<void> => {
+      const call = `ok = ra:${action}(quorum_queues, amqqueue:get_pid(Q))`;
+      await rabbitmqctl('eval', `[begin ${lookup}, ${call} end || Name <- [${names}]].`);
+    };
+    await forEach('stop_server');
+    return () => forEach('restart_server');
   }
 
-  /** Calls `act` when the connection of that try is asked for, which is behind the end of those before. */
-  function atTry(number: number, act: () => unknown): { readonly asked: number } {
-    const { session } = Broker.prototype;
-    const sessions = { asked: 0 };
-    const spy = vi.spyOn(Broker.prototype, 'session').mockImplementation(async function (this: Broker) {
-      sessions.asked += 1;
-      if (sessions.asked === number) await act();
-      return session.call(this);
+  /**
+   * Runs `request` on a new backend until the broker has sent `refusal` that many times, and holds the last one back.
+   * Returns a function that delivers it and returns the result of the request.
+   */
+  async function refused<T>(
+    times: number,
+    refusal: AmqpMethod,
+    request: (backend: Backend) => Promise<T>,
+  ): Promise<() => Promise<T>> {
+    const wire = await openWire(vhost.url);
+    const backend = await openRabbitMq(wire.through(vhost.url), options);
+    // After a failure, closing the backend must not wait for a frame that is held.
+    onTestFinished(() => {
+      void wire.script();
+      wire.release();
     });
-    onTestFinished(() => spy.mockRestore());
-    return sessions;
+    const step = { from: 'server', method: refusal, fate: 'pass' } as const;
+    const held = wire.script(...Array.from({ length: times - 1 }, () => step), { ...step, fate: 'hold' });
+    const result = request(backend);
+    await expect(Promise.race([held.then(() => 'still trying'), result])).resolves.toBe('still trying');
+    return () => {
+      wire.release();
+      return result;
+    };
   }
 
-  it('is asked again by a reserve, whose connection the broker ended over it', async () => {
-    const backend = await openRabbitMq(vhost.url, options);
-    const job = newJob({ queue: 'reserved' });
-    await backend.store([job]);
-    const sessions = atTry(LATE_TRY, await stopProcessOf('reserved'));
+  it('is retried until it runs, by a reserve, a consumer, a clear and a push', async () => {
+    const other = await openRabbitMq(vhost.url, options);
+    const [reserved, consumed] = [newJob({ queue: 'reserved' }), newJob({ queue: 'consumed' })];
+    const plain = { queue: 'pushed' };
+    const delayed = { queue: 'delayed', delaySeconds: 64 };
+    // The pushes below use new connections: only the first publish of a connection checks that the queue runs.
+    await other.store([reserved, consumed, newJob(plain), newJob(delayed)]);
+    await other.store([newJob({ queue: 'cleared' }), newJob({ queue: 'cleared', delaySeconds: 64 })]);
+    const tier = tierQueueName('delayed', 64);
+    const start = await stopProcessesOf('reserved', 'consumed', 'cleared', 'pushed', tier);
 
-    const ids = backend.reserve(['reserved'], 1).then((items) => items.map(idOf));
-    await expect(ids).resolves.toEqual([job.id]);
-    expect(sessions.asked).toBeGreaterThanOrEqual(LATE_TRY);
-  });
-
-  it('is asked again by a consumer', async () => {
-    const backend = await openRabbitMq(vhost.url, options);
-    const job = newJob({ queue: 'consumed' });
-    await backend.store([job]);
-    const sessions = atTry(LATE_TRY, await stopProcessOf('consumed'));
-
-    const came: ReservedItem[] = [];
-    const consumption = await backend.consume('consumed', {
-      prefetch: 1,
-      onItem: (item) => void came.push(item),
-      onLost: (error) => expect.unreachable(error.message),
-    });
-    await waitFor('the job', () => came.length === 1);
-    expect(came.map(idOf)).toEqual([job.id]);
-    expect(sessions.asked).toBeGreaterThanOrEqual(LATE_TRY);
-    await consumption.stop();
-  });
-
-  it('is cleared when it runs, and what was removed before is counted', async () => {
-    const backend = await openRabbitMq(vhost.url, options);
-    await backend.store([newJob({ queue: 'cleared' }), newJob({ queue: 'cleared', delaySeconds: 64 })]);
-    const sessions = atTry(LATE_TRY, await stopProcessOf('cleared'));
-
-    expect(await backend.clear('cleared')).toBe(2);
-    expect(sessions.asked).toBeGreaterThanOrEqual(LATE_TRY);
-  });
-
-  it.each([
-    { what: 'a queue of jobs', queue: 'pushed', delaySeconds: 0, starting: 'pushed' },
-    {
-      what: 'a tier of the ladder',
-      queue: 'delayed',
-      delaySeconds: 64,
-      starting: tierQueueName('delayed', 64),
-    },
-  ])('is pushed to again, until its process runs: $what', async ({ queue, delaySeconds, starting }) => {
-    const backend = await openRabbitMq(vhost.url, options);
-    // Only the first publish of a connection to a quorum queue asks whether it runs.
-    await (await openRabbitMq(vhost.url, options)).store([newJob({ queue, delaySeconds })]);
-    const publishes = afterRefusals(LATE_TRY - 1, await stopProcessOf(starting));
-
-    const job = newJob({ queue, delaySeconds });
-    expect(await backend.store([job])).toEqual([{ status: 'applied' }]);
-    expect(publishes.refused).toBeGreaterThanOrEqual(LATE_TRY - 1);
-    // That of the other connection, and one copy of this one.
-    expect(await backend.clear(queue)).toBe(2);
-  });
-
-  it('says of a push that it does not take that nothing was stored', async () => {
-    const backend = await openRabbitMq(vhost.url, options);
-    await (await openRabbitMq(vhost.url, options)).store([newJob({ queue: 'untaken' })]);
-    const start = await stopProcessOf('untaken');
-    afterRefusals(2, passTimeout);
-
-    const [outcome] = await backend.store([newJob({ queue: 'untaken' })]);
-    expect(outcome).toMatchObject({ status: 'refused', error: { code: 'PUBLISH_NOT_CONFIRMED' } });
+    const [reserve, consume, clear, push, pushDelayed] = await Promise.all([
+      refused(MANY, 'connection.close', (backend) => backend.reserve(['reserved'], 1)),
+      refused(MANY, 'connection.close', (backend) => consumeOne(backend, 'consumed')),
+      refused(MANY, 'connection.close', (backend) => backend.clear('cleared')),
+      refused(MANY, 'basic.nack', (backend) => backend.store([newJob(plain)])),
+      refused(MANY, 'basic.nack', (backend) => backend.store([newJob(delayed)])),
+    ]);
     await start();
-    expect(await backend.reserve(['untaken'], 2)).toHaveLength(1);
+
+    const results = await Promise.all([reserve(), consume(), clear(), push(), pushDelayed()]);
+    const [items, item, cleared, ...pushes] = results;
+    expect(items.map(idOf)).toEqual([reserved.id]);
+    expect(idOf(item)).toBe(consumed.id);
+    // The first try removed the delayed job, and the last try removed the ready job.
+    expect(cleared).toBe(2);
+    expect(pushes).toEqual([[{ status: 'applied' }], [{ status: 'applied' }]]);
+    // The job of the other backend, and one copy of the retried push.
+    expect([await other.clear('pushed'), await other.clear('delayed')]).toEqual([2, 2]);
   });
 
-  it('is told in the words of the broker where it does not start', async () => {
-    const backend = await openRabbitMq(vhost.url, options);
-    await backend.store([newJob({ queue: 'stays' })]);
-    const start = await stopProcessOf('stays');
-    atTry(2, passTimeout);
+  it("fails a push as not stored, and a reserve with the broker's reason, after confirmTimeoutMs", async () => {
+    const other = await openRabbitMq(vhost.url, options);
+    const job = newJob({ queue: 'stopped' });
+    await other.store([job]);
+    const start = await stopProcessesOf('stopped');
+    const [push, reserve] = await Promise.all([
+      refused(2, 'basic.nack', (backend) => backend.store([newJob({ queue: 'stopped' })])),
+      refused(2, 'connection.close', async (backend) => {
+        await expect(backend.reserve(['stopped'], 1)).rejects.toThrow('noproc');
+        return backend;
+      }),
+    ]);
 
-    await expect(backend.reserve(['stays'], 1)).rejects.toThrow('noproc');
+    const later = performance.now() + options.confirmTimeoutMs;
+    const clock = vi.spyOn(performance, 'now').mockReturnValue(later);
+    onTestFinished(() => clock.mockRestore());
+    expect(await push()).toMatchObject([{ status: 'refused', error: { code: 'PUBLISH_NOT_CONFIRMED' } }]);
+    const backend = await reserve();
+
     await start();
-    expect(await backend.reserve(['stays'], 1)).toHaveLength(1);
+    expect((await backend.reserve(['stopped'], 2)).map(idOf)).toEqual([job.id]);
   });
 });

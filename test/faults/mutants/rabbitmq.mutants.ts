@@ -51,7 +51,7 @@ export const rabbitMqMutants: SourceMutants = {
     caughtBy: {
       file: 'test/rabbitmq/starting-queue.test.ts',
       backend: 'rabbitmq',
-      tests: ['is asked again by a reserve, whose connection the broker ended over it'],
+      tests: ['is retried until it runs, by a reserve, a consumer, a clear and a push'],
     },
   },
   'rabbitmq acks all deliveries up to the one that is settled': {
