@@ -8,6 +8,7 @@ import { MailModule } from './mail.module.js';
   imports: [
     MailModule,
     ConfigModule.forRoot({ isGlobal: true }),
+    // #region connections
     KinetisQueueModule.forRootAsync({
       connections: ['default', 'ledger'], // each becomes injectable
       inject: [ConfigService],
@@ -16,6 +17,7 @@ import { MailModule } from './mail.module.js';
         ledger: memory(),
       }),
     }),
+    // #endregion
   ],
 })
 export class AppModule {}

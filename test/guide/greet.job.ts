@@ -1,11 +1,11 @@
 import { Handle, Job } from '@kinetis/nestjs-queue';
 import { Journal } from './journal.js';
 
-@Job({ name: 'mail.greet', aliases: ['SendGreeting'] }) // was class SendGreeting, jobs of which may still wait
+@Job({ name: 'mail.greet', aliases: ['SendGreeting'] }) // the class used to be called SendGreeting
 export class Greet {
   constructor(
     readonly who: string,
-    readonly language: string = 'en', // new, with a default: jobs pushed before have none
+    readonly language: string = 'en', // older jobs do not have this argument
   ) {}
 
   @Handle()

@@ -1,10 +1,13 @@
 import { Module } from '@nestjs/common';
 import { KinetisQueueModule, memory, provideJobs } from '@kinetis/nestjs-queue';
 import { CallPartner } from './call-partner.job.js';
+import { OrdersService } from './circular/orders.service.js';
+import { ShipOrder } from './circular/ship-order.job.js';
 import { HealthModule } from './health.module.js';
 import { ImportFile } from './import-file.job.js';
 import { JobWatch } from './job-watch.js';
 import { Journal } from './journal.js';
+import { NotifyPartner } from './notify-partner.job.js';
 import { BookOrder, SendReceipt } from './order.jobs.js';
 import { Partner } from './partner.js';
 import { Receipts } from './receipts.js';
@@ -19,17 +22,27 @@ import { TenantMiddleware } from './tenant.middleware.js';
     KinetisQueueModule.forRoot({
       connections: { default: memory() },
       middleware: [TenantMiddleware],
-      worker: { concurrency: 5 }, // runs jobs inside this application
+      worker: { concurrency: 5 },
     }),
   ],
   providers: [
     Journal,
     JobWatch,
+    OrdersService,
     Partner,
     Receipts,
     Support,
     TenantMiddleware,
-    ...provideJobs(BookOrder, SendReceipt, CallPartner, Greet, ImportFile, RegisterCustomer),
+    ...provideJobs(
+      BookOrder,
+      SendReceipt,
+      CallPartner,
+      Greet,
+      ImportFile,
+      NotifyPartner,
+      RegisterCustomer,
+      ShipOrder,
+    ),
   ],
 })
 export class GuideModule {}

@@ -4,14 +4,14 @@ import { QueueHealthIndicator } from '@kinetis/nestjs-queue/health';
 import { sql } from '@kinetis/nestjs-queue/sql';
 import { afterEach, beforeEach, describe, expect, it, test } from 'vitest';
 import { waitFor } from '../support/eventually.js';
-import { always, asked, byAttempt, growing } from './backoffs.js';
 import { CallPartner } from './call-partner.job.js';
+import { OrdersService } from './circular/orders.service.js';
 import { GuideModule } from './guide.module.js';
 import { HealthModule } from './health.module.js';
 import { ImportFile } from './import-file.job.js';
 import { Journal } from './journal.js';
 import { SendReceipt } from './order.jobs.js';
-import { Busy } from './partner.js';
+import { NotifyPartner } from './notify-partner.job.js';
 import { openOrm } from './open-orm.js';
 import { placeOrder } from './place-order.js';
 import { Receipts } from './receipts.js';
@@ -19,7 +19,7 @@ import { Money, Plan, RegisterCustomer } from './register-customer.job.js';
 import { Greet } from './greet.job.js';
 import { Support } from './support.js';
 
-describe('the examples of the guide, run', () => {
+describe('the examples in the docs', () => {
   let app: TestingModule;
   let journal: Journal;
   let queue: Queue;
@@ -36,7 +36,7 @@ describe('the examples of the guide, run', () => {
   const written = (line: string) =>
     waitFor(`"${line}" among ${journal.lines.join(', ')}`, () => journal.lines.includes(line) || undefined);
 
-  it('refuse a duplicate, push many, run a chain in order', async () => {
+  it('skip a duplicate, push many, run a chain in order', async () => {
     const receipts = app.get(Receipts);
     const admin = await app.resolve(QueueAdmin);
     await admin.pause('orders'); // so that the first job still holds its unique key
@@ -44,9 +44,11 @@ describe('the examples of the guide, run', () => {
     expect(await receipts.send(1)).toBe(false);
     expect(await receipts.sendMany(2, 1)).toEqual([expect.any(String), null]);
     expect(await receipts.bookAndSend(3)).toHaveLength(2);
+    await receipts.sendLater(4);
     await app.get(Support).hurry('orders');
     await admin.resume('orders');
-    await written('receipt 1 of acme');
+    await written('receipt 4 of acme');
+    await written('receipt 1 of nobody');
     await written('receipt 2 of nobody');
     await written('receipt 3 of nobody');
     const { lines } = journal;
@@ -62,38 +64,41 @@ describe('the examples of the guide, run', () => {
     await written('Ada, 2024 to now, paid, 42, 12345');
   });
 
-  it('retry, defer, and give up on a job at once', async () => {
+  it('fail a job without retrying, and defer one', async () => {
     await queue.push(new CallPartner(404));
     await written('CallPartner failed: fatal');
-    await written('given up: The partner does not know the order.');
+    await waitFor('the hook', () => journal.lines.find((line) => line.startsWith('order 404 failed')));
     await queue.push(new CallPartner(429));
     await written('CallPartner ran');
-    await queue.push(new CallPartner(500));
-    await waitFor(
-      'a release',
-      () => journal.lines.some((line) => / comes back in [45]/.test(line)) || undefined,
-    );
+  });
+
+  it('retry with exponential backoff until the attempts run out', async () => {
+    await queue.push(new NotifyPartner(500));
+    for (const seconds of [10, 20, 40, 80]) {
+      await written(`NotifyPartner retries in ${seconds} s`);
+      await app.get(Support).hurry('default');
+    }
+    await written('NotifyPartner failed: exhausted');
+  });
+
+  it('run a job that injects the service that pushed it', async () => {
+    await app.get(OrdersService).place(5);
+    await written('order 5 shipped');
   });
 
   it('extend a delivery', async () => {
     await queue.push(new ImportFile(['a', 'b']));
     await written('imported b');
-    await written('indexed in attempt 1 of 0');
+    await written('indexed in attempt 1');
   });
 
-  it('look after failed and waiting jobs', async () => {
+  it('retry failed jobs, promote delayed jobs and clear a queue', async () => {
     const support = app.get(Support);
-    await queue.push(new CallPartner(404));
-    await written('CallPartner failed: fatal');
-    expect(await support.failedJobs('partner')).toEqual([
-      'CallPartner: fatal, The partner does not know the order.',
-    ]);
-    expect(await support.retryAll('partner')).toBe(1);
-    await waitFor(
-      'a second failure',
-      async () => (await support.failedJobs('partner')).length === 1 || undefined,
-    );
-    expect(await support.flush('partner')).toBe(1);
+    const failures = () => journal.lines.filter((line) => line === 'NotifyPartner failed: exhausted').length;
+    await queue.push(new NotifyPartner(500), { maxAttempts: 1 });
+    await waitFor('a failure', () => failures() === 1 || undefined);
+    await support.retryExhausted('default');
+    await waitFor('a second failure', () => failures() === 2 || undefined);
     await queue.push(new SendReceipt(9), { delaySeconds: 3_600 });
     await support.hurry('orders');
     await written('receipt 9 of nobody');
@@ -108,18 +113,11 @@ describe('the examples of the guide, run', () => {
     await written('mail.greet ran');
   });
 
-  it('tell their health', async () => {
+  it('report their health', async () => {
     const health = app.select(HealthModule).get(QueueHealthIndicator);
     expect(await health.connectionCheck('queue')).toMatchObject({ queue: { status: 'up' } });
     expect(health.workerCheck('worker')).toMatchObject({ worker: { status: 'up' } });
   });
-});
-
-test('the backoffs of the guide are of every form', () => {
-  expect([always, byAttempt]).toEqual([30, [10, 60, 300]]);
-  expect(growing).toMatchObject({ base: 5 });
-  const ask = typeof asked === 'function' ? asked : () => Number.NaN;
-  expect([ask(2, new Busy(), {}), ask(2, new Error('other'), {})]).toEqual([60, 10]);
 });
 
 test('a job pushed in a transaction that is rolled back is not there', async () => {

@@ -1,6 +1,6 @@
 import { Injectable } from '@nestjs/common';
 
-/** What the examples of the guide have done. */
+/** Records what the examples did, for the tests to check. */
 @Injectable()
 export class Journal {
   readonly lines: string[] = [];

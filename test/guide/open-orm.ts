@@ -2,15 +2,17 @@ import { MikroORM } from '@mikro-orm/better-sqlite';
 import { migrateSqlQueue } from '@kinetis/nestjs-queue/sql';
 
 export async function openOrm(file: string): Promise<MikroORM> {
+  // #region setup
   const orm = await MikroORM.init({
     dbName: file,
     entities: [],
     discovery: { warnWhenNoEntities: false },
-    // Without it a schema diff drops the queue's tables, for no entity has them.
+    // Without this, a schema diff drops the queue's tables, because no entity maps them.
     schemaGenerator: { skipTables: [/^kinetis_queue_/] },
   });
-  // The queue leaves this to whoever owns the connection; web application and worker are two processes on one file.
+  // SQLite only: the application and the worker share one file.
   await orm.em.getConnection().execute('pragma journal_mode = wal');
   await migrateSqlQueue(orm);
+  // #endregion
   return orm;
 }

@@ -1,8 +1,6 @@
 import { Injectable } from '@nestjs/common';
 
-export class Busy extends Error {}
-
-/** Stands for the HTTP interface of somebody else. It answers with what the order asks for. */
+/** A fake HTTP API that returns the order number as its status, and 429 only on the first call. */
 @Injectable()
 export class Partner {
   #asked = 0;

@@ -6,27 +6,40 @@ import { BookOrder, SendReceipt } from './order.jobs.js';
 export class Receipts {
   constructor(private readonly queue: Queue) {}
 
-  /** False when the receipt of the order is on its way already. */
-  async send(order: number): Promise<boolean> {
+  async sendLater(order: number): Promise<string> {
+    // #region options
     const id = await this.queue.push(new SendReceipt(order), {
-      delaySeconds: 1,
-      priority: 10, // -100 to 100, higher first
-      uniqueKey: `receipt-${order}`, // while a job of the queue holds the key, the answer is null
-      metadata: { tenant: 'acme' }, // travels with the job, see delivery.metadata
+      delaySeconds: 60,
+      priority: 10,
+      metadata: { tenant: 'acme' },
     });
-    return id !== null;
+    // #endregion
+    return id;
   }
 
-  /** All are stored or none. An entry is a job, or a job with options of its own. */
-  sendMany(first: number, second: number): Promise<(string | null)[]> {
-    return this.queue.pushMany([
+  /** Returns false if a receipt for the order is already queued. */
+  async send(order: number): Promise<boolean> {
+    // #region unique
+    const id = await this.queue.push(new SendReceipt(order), { uniqueKey: `receipt-${order}` });
+    const isDuplicate = id === null;
+    // #endregion
+    return !isDuplicate;
+  }
+
+  async sendMany(first: number, second: number): Promise<(string | null)[]> {
+    // #region bulk
+    const ids = await this.queue.pushMany([
       new SendReceipt(first),
       { job: new SendReceipt(second), uniqueKey: `receipt-${second}` },
     ]);
+    // #endregion
+    return ids;
   }
 
-  /** The second is stored once the first has succeeded; a final failure ends the chain. */
-  bookAndSend(order: number): Promise<string[]> {
-    return this.queue.chain([new BookOrder(order), { job: new SendReceipt(order), delaySeconds: 0.1 }]);
+  async bookAndSend(order: number): Promise<string[]> {
+    // #region chain
+    const ids = await this.queue.chain([new BookOrder(order), new SendReceipt(order)]);
+    // #endregion
+    return ids;
   }
 }

@@ -8,7 +8,7 @@ export enum Plan {
   Paid = 'paid',
 }
 
-/** A class of one's own, which says how it travels. */
+/** A class that is its own codec. */
 export class Money {
   constructor(readonly cents: bigint) {}
 
@@ -21,21 +21,23 @@ export class Money {
   }
 }
 
-/** Any Standard Schema: valibot here, zod and arktype likewise. */
+/** Any Standard Schema works, such as those of valibot, zod and arktype. */
 const Address = v.object({ street: v.string(), zip: v.pipe(v.string(), v.digits()) });
 
 @Job()
 export class RegisterCustomer {
+  // #region arguments
   constructor(
     readonly name: string,
     readonly since: Date,
-    @Arg(Date) readonly until: Date | null, // a union's type is not known at run time
-    @Arg(Plan) readonly plan: Plan,
-    @Arg(Money) readonly credit: Money,
-    @Arg(Address) readonly address: v.InferOutput<typeof Address>,
-    @Sensitive() readonly token: string, // [redacted] in logs and events
-    @Optional() readonly note?: string, // may be undefined; also serves jobs that older code pushed without it
+    @Arg(Date) readonly until: Date | null, // a union has no run-time type
+    @Arg(Plan) readonly plan: Plan, // an enum
+    @Arg(Money) readonly credit: Money, // has static encode() and decode()
+    @Arg(Address) readonly address: v.InferOutput<typeof Address>, // a schema
+    @Sensitive() readonly token: string,
+    @Optional() readonly note?: string,
   ) {}
+  // #endregion
 
   @Handle()
   handle(journal: Journal): void {

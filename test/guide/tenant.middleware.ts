@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { Injectable } from '@nestjs/common';
 import type { JobDelivery, JobMiddleware } from '@kinetis/nestjs-queue';
 
+// #region middleware
 export const tenants = new AsyncLocalStorage<string>();
 
 @Injectable()
@@ -10,3 +11,4 @@ export class TenantMiddleware implements JobMiddleware {
     return tenants.run(delivery.metadata['tenant'] ?? 'nobody', next);
   }
 }
+// #endregion

@@ -1,6 +1,6 @@
 import type { LedgerEntry } from '../ledger/entries.js';
 
-/** The promises of docs/promises.md, and what a trial has to be for showing anything. */
+/** The delivery guarantees of docs/concepts.md, and what a trial has to be for showing anything. */
 export type Promised = 'P1' | 'P2' | 'P3' | 'P4' | 'P5' | 'P6' | 'P7' | 'trial';
 
 /** Something that must not be, with the lines that show it. */
