@@ -1,5 +1,6 @@
 // npm run test:compat: checks that the programs and the stored data of the last release work with the current package.
-//   --self-test    breaks copies of the current package, and passes only if the checks notice each break
+//   --self-test [word]    breaks copies of the current package, and passes only if the checks notice each break.
+//                         A word selects the breaks that have it in their name.
 // Other arguments go to vitest: npm run test:compat -- -t redis
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -36,9 +37,9 @@ async function runChecks(release, args, broken) {
 }
 
 /** A break counts as caught only if a test fails and names the evidence. A timeout does not count. */
-async function selfTest(release) {
+async function selfTest(release, word = '') {
   const count = { passed: 0, failed: 0 };
-  for (const broken of BREAKS) {
+  for (const broken of BREAKS.filter(({ name }) => name.includes(word))) {
     const { tests } = await runChecks(release, broken.check, broken);
     const failed = tests.find((test) => test.failureMessages.some((text) => text.includes(broken.evidence)));
     console.log(failed ? `caught: ${broken.name} (${failed.fullName})` : `NOT CAUGHT: ${broken.name}`);
@@ -53,5 +54,5 @@ await report(async () => {
   mkdirSync(WORK, { recursive: true });
   const release = await buildRelease(RELEASE, join(WORK, RELEASE));
   await ensureBuilt('lib');
-  return args.includes('--self-test') ? selfTest(release) : runChecks(release, args);
+  return args[0] === '--self-test' ? selfTest(release, args[1]) : runChecks(release, args);
 });

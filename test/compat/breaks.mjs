@@ -113,7 +113,7 @@ export const BREAKS = [
     name: 'jobs in a format that the release cannot read',
     replace: [/ENVELOPE_VERSION = 1\b/g, 'ENVELOPE_VERSION = 2'],
     check: ['rolling-deploy.test', '-t', 'postgres'],
-    evidence: 'released version failed',
+    evidence: 'envelope of version 2',
   },
 ];
 

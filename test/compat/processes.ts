@@ -6,6 +6,9 @@ import type { Operations } from './app/client.js';
 import { PAYLOAD } from './app/payload.js';
 import type { Environment, Version } from './versions.js';
 
+/** The last pattern is a warning of the release that has no event name. */
+const UNREADABLE_JOB = /"job\.(malformed|not-rebuilt|deferred)"|newer than this code reads/;
+
 /** A program of app/ that runs until the test ends. */
 class Program<Message> {
   readonly messages: Message[] = [];
@@ -36,8 +39,7 @@ class Program<Message> {
   /** Waits for a condition. Rejects as soon as the program exits or reports a job that it cannot read. */
   async until(holds: () => boolean): Promise<void> {
     while (!holds()) {
-      if (this.#isClosed || /"job\.(malformed|not-rebuilt|deferred)"/.test(this.output))
-        throw this.#failure();
+      if (this.#isClosed || UNREADABLE_JOB.test(this.output)) throw this.#failure();
       await sleep(10);
     }
   }
