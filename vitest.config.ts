@@ -13,9 +13,14 @@ export default defineConfig({
   },
   test: {
     include: ['test/**/*.test.ts'],
-    // That leg has its own Node and its own runner.
-    exclude: [...configDefaults.exclude, 'test/node24/**'],
+    // These have their own runners.
+    exclude: [...configDefaults.exclude, 'test/node24/**', 'test/compat/**'],
     setupFiles: ['test/support/setup.ts'],
+    env: {
+      // No test may look for credentials on an instance metadata service.
+      AWS_EC2_METADATA_DISABLED: 'true',
+      AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED: 'true',
+    },
     tags: [
       {
         name: 'release',

@@ -4,6 +4,7 @@
 // Other arguments go to vitest: npm run test:compat -- -t redis
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { applyBreak, BREAKS } from '../test/compat/breaks.mjs';
 import { buildRelease, installApplication } from '../test/compat/install.mjs';
 import { ensureBuilt } from './build.mjs';
@@ -48,11 +49,14 @@ async function selfTest(release, word = '') {
   return count;
 }
 
-await report(async () => {
-  const args = process.argv.slice(2);
+/** Runs the checks with these command line arguments, and returns how many passed and failed. */
+export async function checkCompatibility(args) {
   await requireBackends(SERVERS);
   mkdirSync(WORK, { recursive: true });
   const release = await buildRelease(RELEASE, join(WORK, RELEASE));
   await ensureBuilt('lib');
   return args[0] === '--self-test' ? selfTest(release, args[1]) : runChecks(release, args);
-});
+}
+
+if (process.argv[1] === fileURLToPath(import.meta.url))
+  await report(() => checkCompatibility(process.argv.slice(2)));

@@ -9,6 +9,7 @@ import { checkGettingStarted, checkPackage } from './check-package.mjs';
 import { countResults } from './count-results.mjs';
 import { binOf, root, runNode } from './run.mjs';
 import { EMBEDDED, SERVERS, VARIANTS } from './test-backends.mjs';
+import { checkCompatibility } from './test-compat.mjs';
 import { runFaultMatrix } from './test-faults.mjs';
 import { runMutants } from './test-mutants.mjs';
 
@@ -37,7 +38,7 @@ async function vitest({ backends, vitestArguments }, { files, tags, builds, env 
   const excluded = readdirSync(join(root, 'test'), { recursive: true })
     .filter((file) => file.endsWith('.test.ts'))
     .map((file) => join(root, 'test', file))
-    .filter((file) => !files(file) || file.startsWith(join(root, 'test/compat')));
+    .filter((file) => !files(file));
   const report = join(root, `build/test-results-${process.pid}.json`);
   mkdirSync(dirname(report), { recursive: true });
   const { code } = await runNode(
@@ -121,6 +122,7 @@ export const TIERS = {
       seeds: randomSeedTests,
       dependencies: general(() => checkDependencies()),
       'nest-new': general(checkGettingStarted),
+      'compat-self-test': general(() => checkCompatibility(['--self-test'])),
       node24: script(checkNode24),
       mutants: script(runMutants),
       faults: script(runFaultMatrix),

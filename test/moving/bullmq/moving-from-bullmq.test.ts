@@ -16,6 +16,7 @@ beforeEach(async () => {
   const builder = Test.createTestingModule({ imports: [AppModule] });
   queues = recordQueues(builder);
   app = await builder.compile();
+  app.useLogger(false);
 });
 afterEach(() => app.close());
 
