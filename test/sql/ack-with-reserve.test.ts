@@ -1,11 +1,12 @@
-import { expect, it, vi } from 'vitest';
-import type { NextStep, SqlDialect } from '../../lib/backends/sql/dialects/sql-dialect.js';
-import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
+import { expect, it } from 'vitest';
 import { SqlReceipt } from '../../lib/backends/sql/sql-receipt.js';
 import type { Receipt, ReservedItem, SettleOutcome } from '../../lib/contract/index.js';
-import { migrateSqlQueue } from '../../lib/sql.js';
-import { gateOf, newJob, openBackend } from '../support/sql-files.js';
-import { describeOnEachServer, newDatabase, openServerOrm } from '../support/sql-servers.js';
+import type { SqlOptions } from '../../lib/sql.js';
+import { newQueueDatabase } from '../support/server-queue.js';
+import { SETTLEMENTS } from '../support/settlements.js';
+import { newJob, openBackend } from '../support/sql-files.js';
+import { administer, describeOnEachServer } from '../support/sql-servers.js';
+import { countingWire, holdingWire } from '../support/sql-wire.js';
 import { whileTimersStand } from '../support/standing-timers.js';
 
 function seqOf(item: ReservedItem | undefined): number {
@@ -14,82 +15,74 @@ function seqOf(item: ReservedItem | undefined): number {
 }
 
 describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
-  /** A connected backend, a queue that holds jobs, and the steps that the backend runs from then on. */
-  async function opened(count = 2) {
-    const orm = await openServerOrm(driver, await newDatabase(driver));
-    await migrateSqlQueue(orm);
-    const backend = await openBackend({ orm });
+  /** A connected backend behind a proxy, and a queue that holds jobs. */
+  async function opened(count = 2, options: SqlOptions = {}) {
+    const direct = await newQueueDatabase(driver);
+    const { connection, proxy, countCommits } = await countingWire(direct);
+    // An ack is tried again only within the acquire timeout, which is at most a sixth of the lease.
+    const backend = await openBackend({
+      connection,
+      leaseSeconds: 600,
+      acquireTimeoutMs: 60_000,
+      ...options,
+    });
     await backend.connect();
     const queue = 'mail';
-    if (count > 0) await backend.store(Array.from({ length: count }, () => newJob({ queue })));
+    await backend.store(Array.from({ length: count }, () => newJob({ queue })));
     const ack = async (receipt: Receipt | undefined): Promise<SettleOutcome | undefined> =>
       (await backend.settle([{ operation: 'ack', receipt, followUps: [] }]))[0];
     const next = (limit = 1) => backend.reserve([queue], limit);
-    return { orm, backend, queue, ack, next, ran: await stepsOf(backend) };
-  }
-
-  async function dialectOf(backend: SqlBackend): Promise<SqlDialect> {
-    return (await gateOf(backend).database()).dialect;
-  }
-
-  async function stepsOf(backend: SqlBackend): Promise<string[]> {
-    const dialect = await dialectOf(backend);
-    const ran: string[] = [];
-    for (const step of ['settle', 'reserve', 'next'] as const) {
-      const run = dialect[step] as (...args: unknown[]) => unknown;
-      Object.assign(dialect, {
-        [step]: (...args: unknown[]) => {
-          ran.push(step);
-          return run(...args);
-        },
-      });
-    }
-    return ran;
+    const execute = (statement: string) => administer(driver, statement, direct.database);
+    return { direct, proxy, backend, queue, ack, next, execute, countCommits };
   }
 
   it('are one step', async () => {
-    const { backend, queue, ack, next, ran } = await opened(3);
+    const { backend, queue, ack, next, countCommits } = await opened(3);
     const [one, two] = await next(2);
+    const commits = countCommits();
     const acked = Promise.all([ack(one?.receipt), ack(two?.receipt)]);
     expect(await next(2)).toHaveLength(1);
     expect(await acked).toEqual([{ status: 'applied' }, { status: 'applied' }]);
-    expect(ran).toEqual(['reserve', 'next']);
+    expect(commits()).toBe(1);
     expect(await backend.count(queue)).toMatchObject({ ready: 0, reserved: 1 });
   });
 
   it('are one step too where the reserve comes some promises later', async () => {
-    const { ack, next, ran } = await opened();
+    const { ack, next, countCommits } = await opened();
     const [one] = await next();
+    const commits = countCommits();
     const acked = ack(one?.receipt);
     await new Promise<void>((resolve) => process.nextTick(resolve));
     expect(await next()).toHaveLength(1);
     expect(await acked).toEqual({ status: 'applied' });
-    expect(ran).toEqual(['reserve', 'next']);
+    expect(commits()).toBe(1);
   });
 
   it('are one step where the acks come while another reserve is under way', async () => {
-    const { ack, next, ran } = await opened(3);
+    const { ack, next, countCommits } = await opened(3);
     await whileTimersStand(async () => {
       const [one] = await next();
+      const commits = countCommits();
       const underWay = next();
       const acked = ack(one?.receipt);
       expect(await underWay).toHaveLength(1);
       expect(await next()).toHaveLength(1);
       expect(await acked).toEqual({ status: 'applied' });
-      expect(ran).toEqual(['reserve', 'reserve', 'next']);
+      expect(commits()).toBe(2);
     });
   });
 
   it('do not wait for a reserve that does not come back', async () => {
-    const { backend, ack, next } = await opened();
+    const { direct, queue, next } = await opened();
     const [one] = await next();
-    let end = (): void => undefined;
-    const stuck = new Promise<void>((resolve) => (end = resolve));
-    vi.spyOn(gateOf(backend), 'session').mockImplementationOnce(() => stuck.then(() => []));
-    const underWay = next();
-    expect(await ack(one?.receipt)).toEqual({ status: 'applied' });
-    end();
-    await underWay;
+    const { connection, held } = await holdingWire(direct);
+    const backend = await openBackend({ connection });
+    await backend.connect();
+    const underWay = backend.reserve([queue], 1);
+    const sendOn = await held;
+    expect(await backend.settle([SETTLEMENTS.ack(one?.receipt)])).toEqual([{ status: 'applied' }]);
+    sendOn();
+    expect(await underWay).toHaveLength(1);
   });
 
   it('are answered each for itself', async () => {
@@ -127,61 +120,62 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
   });
 
   it('acknowledge although the step is refused', async () => {
-    const { backend, ack, next, ran } = await opened();
+    const { backend, queue, ack, next, execute } = await opened(1);
     const [one] = await next();
-    const dialect = await dialectOf(backend);
-    Object.assign(dialect, { next: () => Promise.reject(new RangeError('a defect')) });
+    await backend.store([newJob({ queue, priority: 5 })]);
+    // The server rejects the lease of that job.
+    await execute('alter table kinetis_queue_jobs add check (state <> 2 or priority <> 5)');
     const acked = ack(one?.receipt);
-    await expect(next()).rejects.toThrow('a defect');
+    await expect(next()).rejects.toMatchObject({
+      code: expect.stringMatching(/^(23514|ER_CONSTRAINT_FAILED|ER_CHECK_CONSTRAINT_VIOLATED)$/),
+    });
     expect(await acked).toEqual({ status: 'applied' });
-    expect(ran).toEqual(['reserve', 'settle']);
+    expect(await backend.count(queue)).toMatchObject({ ready: 1, reserved: 0 });
   });
 
   it('acknowledge where the look for the next job fails', async () => {
-    const { orm, ack, next } = await opened(1);
+    const { ack, next, execute } = await opened(1);
     const [one] = await next(2);
-    await orm.em.getConnection().execute('drop table kinetis_queue_paused_queues');
+    await execute('drop table kinetis_queue_paused_queues');
     const acked = ack(one?.receipt);
     await expect(next()).rejects.toMatchObject({ code: 'SCHEMA_OUTDATED' });
     expect(await acked).toEqual({ status: 'applied' });
   });
 
   it('do not acknowledge again where the answer to the commit is lost', async () => {
-    const { backend, ack, next, ran } = await opened();
+    const { proxy, ack, next, countCommits } = await opened();
     const [one] = await next();
-    const dialect = await dialectOf(backend);
-    const step = dialect.next;
-    const unanswered: NextStep = async (...args) => {
-      await step?.(...args);
-      throw Object.assign(new Error('cut'), { code: 'ECONNRESET' });
-    };
-    Object.assign(dialect, { next: unanswered });
+    const commits = countCommits();
+    void proxy.lose('answer');
     const acked = ack(one?.receipt);
     await expect(next()).rejects.toMatchObject({ code: 'QUEUE_OUTCOME_UNKNOWN' });
     expect(await acked).toMatchObject({ status: 'unknown' });
-    expect(ran).toEqual(['reserve', 'next']);
+    expect(commits()).toBe(1);
   });
 
   it('do not take a release along, and the reserve comes behind it', async () => {
-    const { backend, next, ran } = await opened(1);
+    // With one connection, a reserve that does not wait is sure to overtake the release.
+    const { backend, next, countCommits } = await opened(1, { poolSize: 1 });
     const [one] = await next();
+    const commits = countCommits();
     const released = backend.settle([
       { operation: 'release', receipt: one?.receipt, changes: {}, delaySeconds: 0 },
     ]);
     expect(await next()).toHaveLength(1);
     expect(await released).toEqual([{ status: 'applied' }]);
-    expect(ran).toEqual(['reserve', 'settle', 'reserve']);
+    expect(commits()).toBe(2);
   });
 
   it('do not take an ack along that stores what follows it', async () => {
-    const { backend, queue, next, ran } = await opened(1);
+    const { backend, queue, next, countCommits } = await opened(1);
     const [one] = await next();
+    const commits = countCommits();
     const settled = backend.settle([
       { operation: 'ack', receipt: one?.receipt, followUps: [newJob({ queue })] },
     ]);
     expect(await next()).toHaveLength(1);
     expect(await settled).toEqual([{ status: 'applied' }]);
-    expect(ran).toEqual(['reserve', 'settle', 'reserve']);
+    expect(commits()).toBe(2);
   });
 
   it('find what falls due while a queue gives all that it is asked for', async () => {

@@ -1,36 +1,37 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import type { Work } from '../../lib/backends/sql/sql-gate.js';
-import { asSqlReceipt } from '../../lib/backends/sql/sql-receipt.js';
-import type { Settlement } from '../../lib/contract/index.js';
-import type { SqlOptions } from '../../lib/sql.js';
-import { deferred, waitFor } from '../support/eventually.js';
+import type { QueueBackend, Settlement } from '../../lib/contract/index.js';
+import type { SqlOptions, SqlServerConnectionOptions } from '../../lib/sql.js';
+import { waitFor } from '../support/eventually.js';
 import { newQueueDatabase } from '../support/server-queue.js';
 import { SETTLEMENTS } from '../support/settlements.js';
-import { gateOf, newJob, openBackend } from '../support/sql-files.js';
+import { newJob, openBackend, stopTimers } from '../support/sql-files.js';
 import { isLockAwaited } from '../support/sql-lock-waits.js';
 import { describeOnEachServer, openServerOrm } from '../support/sql-servers.js';
+import { holdingWire, uncommittedWire } from '../support/sql-wire.js';
 
-const reserve: Work<unknown> = (session, dialect) =>
-  dialect.reserve(session, { queues: ['mail'], limit: 5, token: 'frozen', leaseSeconds: 60 });
+type Options = SqlOptions & { readonly connection: SqlServerConnectionOptions };
+type Step<T> = (worker: QueueBackend) => Promise<T>;
 
-/** A worker has run the statements of a step, and stands still before its commit. Answers how to let it go on. */
-async function freezeIn(step: Work<unknown>, options: SqlOptions): Promise<() => Promise<void>> {
-  const gate = gateOf(await openBackend(options));
-  const [frozen, thawed] = [deferred(), deferred()];
-  const running = gate.session((session, dialect) =>
-    session.atomically(async () => {
-      await step(session, dialect);
-      frozen.resolve();
-      await thawed.promise;
-    }),
-  );
-  running.catch(frozen.reject);
-  onTestFinished(() => thawed.resolve());
-  await frozen.promise;
-  return () => {
-    thawed.resolve();
-    return running;
-  };
+/** A new worker has run the statements of a transaction, and the server does not get its commit. */
+async function freezeAtCommit<T>(step: Step<T>, options: Options): Promise<{ readonly result: Promise<T> }> {
+  const { connection, proxy, held } = await holdingWire(options.connection);
+  const result = step(await openBackend({ ...options, connection }));
+  onTestFinished(() => proxy.cut());
+  await Promise.race([held, result.then(() => Promise.reject(new Error('The step had no commit.')))]);
+  return { result };
+}
+
+/** A new worker holds the locks of a step. On PostgreSQL most steps have no commit to stop at, so they get a transaction. */
+async function freezeIn(step: Step<unknown>, options: Options): Promise<void> {
+  if (options.connection.driver === 'postgresql') {
+    const { connection } = await uncommittedWire(options.connection);
+    await step(await openBackend({ ...options, connection, poolSize: 1 }));
+  } else await freezeAtCommit(step, options);
+}
+
+/** An ack that is a transaction on each server. */
+function ackWithFollowUp(receipt: unknown): Settlement {
+  return { operation: 'ack', receipt, followUps: [newJob()] };
 }
 
 describeOnEachServer('a worker that stands still within a transaction', (driver) => {
@@ -46,7 +47,7 @@ describeOnEachServer('a worker that stands still within a transaction', (driver)
       await waitFor('it to end or to wait', async () => statuses ?? isLockAwaited(orm, driver));
       return new Set(statuses ?? ['waits for a lock']);
     }
-    return { options, backend, statusesOf };
+    return { orm, options, backend, statusesOf };
   }
 
   // A planner treats a table of a few rows differently, and a reserve that wants more than there is reads to the end.
@@ -63,7 +64,7 @@ describeOnEachServer('a worker that stands still within a transaction', (driver)
       const items = await backend.reserve(['mail'], running);
       await backend.store(Array.from({ length: due }, () => newJob({ delaySeconds: 0.001 })));
       await waitFor('the delay', async () => (await backend.count('mail')).delayed === 0);
-      await freezeIn(reserve, options);
+      await freezeIn(async (worker) => expect(await worker.reserve(['mail'], 5)).not.toEqual([]), options);
       expect(await statusesOf(items.map(({ receipt }) => settlementOf(receipt)))).toEqual(
         new Set(['applied']),
       );
@@ -76,10 +77,9 @@ describeOnEachServer('a worker that stands still within a transaction', (driver)
     const [failed, ...items] = await backend.reserve(['mail'], 9);
     await backend.settle([SETTLEMENTS.fail(failed?.receipt)]);
     const settlements = items.map(({ receipt }) => settlementOf(receipt));
-    const own = settlements
-      .splice(3, 2)
-      .map((settlement) => ({ settlement, receipt: asSqlReceipt(settlement.receipt) }));
-    await freezeIn((session, dialect) => dialect.settle(session, own), options);
+    const own = settlements.splice(3, 2);
+    const applied = own.map(() => ({ status: 'applied' }));
+    await freezeIn(async (worker) => expect(await worker.settle(own)).toEqual(applied), options);
     expect(await statusesOf(settlements)).toEqual(new Set(['applied']));
   });
 
@@ -87,26 +87,37 @@ describeOnEachServer('a worker that stands still within a transaction', (driver)
   if (driver.server === 'mysql') return;
 
   it('has told the server to end the transaction after its command timeout', async () => {
-    const { backend } = await another({ commandTimeoutMs: 40_000 });
+    const { orm, backend } = await another({ commandTimeoutMs: 40_000 });
     const seconds =
       driver.server === 'postgres'
-        ? `select extract(epoch from current_setting('idle_in_transaction_session_timeout')::interval) as n`
-        : 'select @@idle_transaction_timeout as n';
-    const [row] = await gateOf(backend).session((session) => session.atomically(() => session.all(seconds)));
-    expect(Number(row?.['n'])).toBe(40);
+        ? `extract(epoch from current_setting('idle_in_transaction_session_timeout')::interval)`
+        : '@@idle_transaction_timeout';
+    // The follow-up's row records the setting of the transaction that inserts it.
+    const database = orm.em.getConnection();
+    await database.execute(`alter table kinetis_queue_jobs add column seconds integer default (${seconds})`);
+    await backend.store([newJob()]);
+    const [item] = await backend.reserve(['mail'], 1);
+    await backend.settle([ackWithFollowUp(item?.receipt)]);
+    expect(await database.execute('select seconds from kinetis_queue_jobs')).toEqual([{ seconds: 40 }]);
   });
 
   // Release tier: the statements before the freeze must beat a real timeout of the server.
   it(
-    'loses what it has picked when its command timeout is over, and takes that for trouble of the server',
+    'loses its locks when its command timeout is over, and takes that for trouble of the server',
     { tags: ['release'] },
     async () => {
       const { options, backend } = await another();
       await backend.store([newJob()]);
-      const thaw = await freezeIn(reserve, { ...options, commandTimeoutMs: 2_000 });
-      const item = await waitFor('the job', async () => (await backend.reserve(['mail'], 1))[0]);
-      expect(item.header?.attempts).toBe(0);
-      await expect(thaw()).rejects.toMatchObject({ kind: expect.stringMatching(/^(unknown|unreachable)$/) });
+      const [item] = await backend.reserve(['mail'], 1);
+      // A frozen worker runs no timers, so only the server can end the transaction.
+      stopTimers();
+      const frozen = await freezeAtCommit((worker) => worker.settle([ackWithFollowUp(item?.receipt)]), {
+        ...options,
+        commandTimeoutMs: 2_000,
+      });
+      expect(await backend.settle([SETTLEMENTS.ack(item?.receipt)])).toEqual([{ status: 'applied' }]);
+      expect(await frozen.result).toMatchObject([{ status: 'unknown' }]);
+      expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 0 });
     },
   );
 });

@@ -4,8 +4,8 @@ import type { Settlement } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import { waitFor } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
-import { gateOf, newJob, openBackend } from '../support/sql-files.js';
-import { driverNamed, newDatabase, openServerOrm } from '../support/sql-servers.js';
+import { newJob, openBackend } from '../support/sql-files.js';
+import { driverNamed, newDatabase, openServerOrm, type ServerOrm } from '../support/sql-servers.js';
 
 /** Executions behind which PostgreSQL keeps a plan for good, or until the table's statistics change. */
 const UNTIL_KEPT = 12;
@@ -31,16 +31,19 @@ async function everyStatement(backend: SqlBackend): Promise<void> {
   expect(await settled).toEqual([{ status: 'applied' }]);
 }
 
-/** Rows that the server read one behind the other, from the start of a table to its end, for the one session of a backend. */
-async function rowsWalked(backend: SqlBackend): Promise<number> {
-  const gate = gateOf(backend);
-  // A session adds to the server's statistics when it has a moment, or is told to.
-  await gate.session((session) => session.all('select pg_stat_force_next_flush()'));
-  const [row] = await gate.session((session) =>
-    session.all(
+/** A session reports its statistics only now and then. With this trigger it does so after each write to the jobs. */
+const REPORT_AFTER_WRITES = `
+  create function report() returns trigger language plpgsql
+    as 'begin perform pg_stat_force_next_flush(); return null; end';
+  create trigger report after insert or update or delete on kinetis_queue_jobs execute function report()`;
+
+/** Rows of the queue's tables that the server has read in sequential scans. */
+async function rowsWalked(orm: ServerOrm): Promise<number> {
+  const [row] = await orm.em
+    .getConnection()
+    .execute(
       "select sum(seq_tup_read) as walked from pg_stat_user_tables where relname like 'kinetis_queue%'",
-    ),
-  );
+    );
   return Number(row?.['walked']);
 }
 
@@ -51,14 +54,15 @@ describe.runIf(isTested('postgres'))('a worker that began on empty tables of Pos
     const orm = await openServerOrm(driver, database);
     await migrateSqlQueue(orm);
     await orm.em.getConnection().execute('alter table kinetis_queue_jobs set (autovacuum_enabled = off)');
+    await orm.em.getConnection().execute(REPORT_AFTER_WRITES);
     const backend = await openBackend({ orm, poolSize: 1 });
     for (let times = 0; times < UNTIL_KEPT; times += 1) await everyStatement(backend);
 
     await backend.store(Array.from({ length: BACKLOG }, () => newJob()));
     const walkedBy = async (work: () => Promise<void>): Promise<number> => {
-      const before = await rowsWalked(backend);
+      const before = await rowsWalked(orm);
       await work();
-      return (await rowsWalked(backend)) - before;
+      return (await rowsWalked(orm)) - before;
     };
     await waitFor('new plans', async () => (await walkedBy(() => everyStatement(backend))) < BACKLOG / 10);
     expect(await walkedBy(() => everyStatement(backend))).toBeLessThan(BACKLOG / 10);

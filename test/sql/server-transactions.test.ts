@@ -1,8 +1,9 @@
-import { expect, it, vi } from 'vitest';
+import { expect, it } from 'vitest';
 import { InvalidQueueArgumentException } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
-import { gateOf, newJob, openBackend } from '../support/sql-files.js';
+import { newQueueDatabase } from '../support/server-queue.js';
+import { newJob, openBackend } from '../support/sql-files.js';
 import {
   describeOnEachServer,
   newDatabase,
@@ -10,6 +11,7 @@ import {
   type ServerDriver,
   type ServerOrm,
 } from '../support/sql-servers.js';
+import { countingWire } from '../support/sql-wire.js';
 
 interface Shop {
   readonly database: string;
@@ -114,10 +116,15 @@ describeOnEachServer('a push in a transaction of the application', (driver) => {
 });
 
 describeOnEachServer('pushes in flight together', (driver) => {
+  async function opened() {
+    const { connection, countCommits } = await countingWire(await newQueueDatabase(driver));
+    return { backend: await openBackend({ connection }), countCommits };
+  }
+
   it('become few steps, and one that is refused does not take the others down', async () => {
-    const { backend } = await openShop(driver);
+    const { backend, countCommits } = await opened();
     await backend.store([newJob()]);
-    const sessions = countSessions(backend);
+    const commits = countCommits();
     const stores = Array.from({ length: 50 }, (_, index) =>
       backend.store([
         index === 20
@@ -128,20 +135,20 @@ describeOnEachServer('pushes in flight together', (driver) => {
     const results = await Promise.allSettled(stores);
     expect(results.flatMap(({ status }, index) => (status === 'rejected' ? [index] : []))).toEqual([20]);
     // All go together, and then at worst each goes alone because one of them is refused.
-    expect(sessions()).toBeLessThanOrEqual(51);
+    expect(commits()).toBeLessThanOrEqual(51);
     expect(await backend.count('many')).toMatchObject({ delayed: 49 });
   });
 
   it('that come together and are all well become one step', async () => {
-    const { backend } = await openShop(driver);
+    const { backend, countCommits } = await opened();
     await backend.store([newJob()]);
-    const sessions = countSessions(backend);
+    const commits = countCommits();
     await Promise.all(Array.from({ length: 50 }, () => backend.store([newJob({ delaySeconds: 60 })])));
-    expect(sessions()).toBe(1);
+    expect(commits()).toBe(1);
   });
 
   it('keep the bodies of one step apart, whatever is in them', async () => {
-    const { backend } = await openShop(driver);
+    const { backend } = await opened();
     const bodies = [
       '',
       '\x1e',
@@ -159,10 +166,10 @@ describeOnEachServer('pushes in flight together', (driver) => {
   });
 
   it('settle in one step, whatever is asked for each', async () => {
-    const { backend } = await openShop(driver);
+    const { backend, countCommits } = await opened();
     await backend.store(Array.from({ length: 40 }, () => newJob()));
     const items = await backend.reserve(['mail'], 40);
-    const sessions = countSessions(backend);
+    const commits = countCommits();
     const failure = { cause: 'fatal', error: 'Error', message: 'no 🐘', stack: null } as const;
     const outcomes = await backend.settle(
       items.map(({ receipt }, index) => {
@@ -173,13 +180,7 @@ describeOnEachServer('pushes in flight together', (driver) => {
       }),
     );
     expect(new Set(outcomes.map(({ status }) => status))).toEqual(new Set(['applied']));
-    expect(sessions()).toBe(1);
+    expect(commits()).toBe(1);
     expect(await backend.count('mail')).toMatchObject({ ready: 0, delayed: 10, reserved: 10, failed: 10 });
   });
 });
-
-/** How often the backend goes to its database from now on. */
-function countSessions(backend: SqlBackend): () => number {
-  const session = vi.spyOn(gateOf(backend), 'session');
-  return () => session.mock.calls.length;
-}

@@ -1,10 +1,9 @@
+import type { MikroORM } from '@mikro-orm/core';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 import type { Queue } from '../../lib/queue/index.js';
 import type { SqlConnectionOptions } from '../../lib/sql.js';
 import type { LedgerLine } from './apps/ledger.js';
-import { gateOf } from './sql-files.js';
 import { openSqlQueue, temporaryFolder } from './sqlite-queue.js';
 import { waitFor } from './eventually.js';
 import { readLedger, WorkerProcess } from './worker-process.js';
@@ -16,6 +15,18 @@ export interface StartWorkerOptions {
   readonly holdFile?: string;
   /** Variables of this fixture's own. */
   readonly env?: Readonly<Record<string, string>>;
+}
+
+async function connectTo(connection: SqlConnectionOptions): Promise<MikroORM> {
+  const common = { entities: [], discovery: { warnWhenNoEntities: false } };
+  if (connection.driver === 'sqlite') {
+    const sqlite = await import('@mikro-orm/better-sqlite');
+    return sqlite.MikroORM.init({ ...common, dbName: connection.file });
+  }
+  const { driver, database = '', ...address } = connection;
+  if (driver !== 'postgresql') throw new Error(`execute() supports SQLite and PostgreSQL, got ${driver}.`);
+  const postgresql = await import('@mikro-orm/postgresql');
+  return postgresql.MikroORM.init({ ...common, ...address, dbName: database });
 }
 
 /** A SQL database, a queue over it in the test's own process, and workers in processes of theirs. */
@@ -36,10 +47,15 @@ export class ProcessBench {
     return this.#open.queue;
   }
 
-  /** Runs a statement, and returns the number of rows that it changed. */
-  execute(statement: string): Promise<number> {
-    const backend = this.#open?.queue.connection.backend as SqlBackend;
-    return gateOf(backend).session((session) => session.run(statement));
+  /** Runs a statement on a separate connection, and returns the number of rows that it changed. */
+  async execute(statement: string): Promise<number> {
+    const orm = await connectTo(this.connection);
+    try {
+      const result = await orm.em.getConnection().execute(statement, [], 'run');
+      return (result as { readonly affectedRows: number }).affectedRows;
+    } finally {
+      await orm.close(true);
+    }
   }
 
   /** Ends the lease of every reserved job now, so that a test needs no short lease. */

@@ -6,7 +6,6 @@ import { onTestFinished, vi } from 'vitest';
 import type { BackendContext, JobHeader, NewJob, QueueBackend } from '../../lib/contract/index.js';
 import { newHeader } from '../../lib/contract/index.js';
 import { migrateSqlQueue, sql, type SqlOptions } from '../../lib/sql.js';
-import type { SqlGate } from '../../lib/backends/sql/sql-gate.js';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 
 /** The path of a database file in a folder that the test removes when it ends. */
@@ -50,11 +49,6 @@ export async function openBackend(options: SqlOptions, context = backendContext(
   const backend: QueueBackend = await sql(options)(context);
   onTestFinished(() => backend.close());
   return backend as SqlBackend;
-}
-
-/** A backend's way to its database, for tests that run or watch single steps. */
-export function gateOf(backend: SqlBackend): SqlGate {
-  return (Reflect.get(backend, 'parts') as { readonly gate: SqlGate }).gate;
 }
 
 /** A migrated file, an application's MikroORM on it, and a backend that uses that MikroORM. */

@@ -5,6 +5,7 @@ const BIND = /B[^]{4}[^\0]*\0(kinetis_queue_[0-9a-f]{24})\0/g;
 /** A query without values that begins or ends a transaction: five bytes go before it in both protocols. */
 const BOUNDARY = /^[^]{5}(begin|commit|rollback)\b/;
 const WRITE = /\b(insert into|update|delete( from)?) \S*kinetis_queue_|\bupdate json_table\b/;
+const JOB_WRITE = /\b(insert into|update|delete( from)?) \S*kinetis_queue_jobs\b|\bupdate json_table\b/;
 const PUSH = /\binsert into \S*kinetis_queue_jobs\b/;
 /** What ends a delivery removes its row, and only what gives one back changes its deferrals. */
 const SETTLEMENT = /\bdelete( from)? \S*kinetis_queue_jobs\b|\bdeferrals = coalesce\(given\b/;
@@ -19,6 +20,15 @@ function purposeOf(texts: readonly string[]): RequestPurpose | null {
  * is known by its name from then on.
  */
 export function sqlRequests(): RequestReader {
+  return readerOf(WRITE);
+}
+
+/** The same for the jobs table alone. */
+export function jobRequests(): RequestReader {
+  return readerOf(JOB_WRITE);
+}
+
+function readerOf(write: RegExp): RequestReader {
   const prepared = new Map<string, string>();
   let inTransaction = false;
   let wrote = false;
@@ -30,7 +40,7 @@ export function sqlRequests(): RequestReader {
     const bound = [...bytes.matchAll(BIND)].map(([, name = '']) => prepared.get(name) ?? '');
     const boundary = BOUNDARY.exec(bytes)?.[1];
     const texts = [bytes, ...bound];
-    const writes = texts.some((text) => WRITE.test(text));
+    const writes = texts.some((text) => write.test(text));
     const commits = boundary === 'commit' ? wrote : writes && !inTransaction;
     purpose = inTransaction ? (purpose ?? purposeOf(texts)) : purposeOf(texts);
     const kind = { writes, commits, purpose };
