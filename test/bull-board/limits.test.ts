@@ -4,7 +4,7 @@ import { InvalidQueueArgumentException, memory, provideJobs, Queue, sync } from 
 import { getQueueToken, Handle, Job, QueueAdmin, QueueConsumer, Sensitive } from '../../lib/index.js';
 import { bullBoardQueues } from '../../lib/bull-board.js';
 import { newHeader } from '../../lib/index.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { BoardBench } from './support/board-bench.js';
 import { Post, QUEUE, SECRET, SendInvoice } from './support/jobs.js';
 
@@ -162,7 +162,7 @@ test('a backend that never answers is given up on after the timeout', async () =
   const stalled: BackendFactory = async (context) =>
     Object.assign(await memory()(context), { count: () => new Promise<never>(() => undefined) });
   const bench = await BoardBench.open({ default: stalled }, providers, { timeoutMs: 50 });
-  expect((await bench.queue(QUEUE)).description).toMatch(naming(50));
+  expect((await bench.queue(QUEUE)).description).toMatch(mentions(50));
 });
 
 test('a backend that stores nothing is only watched', async () => {

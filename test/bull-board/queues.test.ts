@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { provideJobs, Queue, QueueConsumer } from '../../lib/index.js';
 import { waitFor } from '../support/eventually.js';
 import { tracedBackends } from '../telemetry/support/backends.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { BoardBench } from './support/board-bench.js';
 import { Post, QUEUE, SECRET, SendInvoice } from './support/jobs.js';
 
@@ -166,7 +166,7 @@ it.each(tested('rabbitmq'))(
     await bench.app.get(Queue).push(new SendInvoice('Eve'));
     const queue = await bench.queue(QUEUE);
     // It cannot pause, and it scans at most 1,000 failed jobs.
-    expect(queue.description).toMatch(naming('pause', 1_000));
+    expect(queue.description).toMatch(mentions('pause', 1_000));
     expect(queue.counts).toMatchObject({ waiting: 1, failed: 1 });
     expect(queue.jobs).toMatchObject([{ id, data: { customer: 'Ada', token: '[redacted]' } }]);
     expect(await bench.put(`/queues/${QUEUE}/pause`)).toMatchObject({
@@ -187,6 +187,6 @@ it.each(tested('sqs'))(
     const queue = await bench.queue(QUEUE);
     expect(queue).toMatchObject({ readOnlyMode: true, allowRetries: false, jobs: [] });
     expect(queue.statuses).not.toContain('failed');
-    expect(queue.description).toMatch(naming('failed', 'pause'));
+    expect(queue.description).toMatch(mentions('failed', 'pause'));
   },
 );

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { keepsFailedJobs } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
 import { newJob } from '../support/new-job.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { interruptedFolder } from './support/between-queues.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { failJob } from './support/fail-job.js';
@@ -44,7 +44,7 @@ test('jobs whose unique keys are held stay, and those behind them are reached', 
   for (const uniqueKey of keys) await failJob(backend, newJob({ queue: 'reports', uniqueKey }));
   await backend.store(keys.map((uniqueKey) => newJob({ queue: 'reports', uniqueKey })));
   const { code, out } = await commandLine(['failed', 'retry', '--all'], { env });
-  expect({ code, out }).toEqual({ code: 1, out: expect.stringMatching(naming(1, 120)) });
+  expect({ code, out }).toEqual({ code: 1, out: expect.stringMatching(mentions(1, 120)) });
   expect((await backend.count('mail')).ready).toBe(1);
 });
 
@@ -63,12 +63,12 @@ test.each([
       if (!keepsFailedJobs(backend)) throw new Error('Expected a store that keeps failed jobs.');
       const { jobs } = await backend.listFailed({ queue, limit: 4 });
       for (const { id } of jobs) await backend.forgetFailed(id);
-      await waitFor('the progress', () => naming('mail', 4, 7).test(written));
+      await waitFor('the progress', () => mentions('mail', 4, 7).test(written));
     });
     const options = { folder, onWrite: (text: string) => (written += text) };
     const { code, err } = await commandLine(['failed', name, flag, '--config=config.mjs'], options);
     expect(code).toBe(0);
-    expect(err).toMatch(naming('mail', 4, 7));
+    expect(err).toMatch(mentions('mail', 4, 7));
   },
 );
 
@@ -88,7 +88,7 @@ test.each([
     const { code, out, err } = await commandLine(argv, { folder, stop: stop.signal });
     expect(code).toBe(1);
     expect(JSON.parse(out)).toMatchObject(json);
-    expect(err).toMatch(naming(done));
+    expect(err).toMatch(mentions(done));
     expect((await store.backend.count('alerts')).failed).toBe(1);
     expect((await store.backend.count('imports')).ready).toBe(1);
   },

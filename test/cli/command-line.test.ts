@@ -4,7 +4,7 @@ import { COMMON_OPTIONS } from '../../lib/cli/options.js';
 import type { Option } from '../../lib/module/configuration/option.js';
 import { freePorts } from '../support/private-redis.js';
 import { newJob } from '../support/sql-files.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { commandLine } from './support/command-line.js';
 import { crippledFolder, folderWith, sqliteFactory } from './support/config-file.js';
 import { sqliteStore } from './support/sqlite-store.js';
@@ -13,7 +13,7 @@ describe('help', () => {
   test.each([[[]], [['--help']], [['-h']], [['help']]])('%j lists the commands', async (argv) => {
     const { code, out, err } = await commandLine(argv);
     expect({ code, err }).toEqual({ code: 0, err: '' });
-    expect(out).toMatch(naming(...COMMANDS.map(({ name }) => name)));
+    expect(out).toMatch(mentions(...COMMANDS.map(({ name }) => name)));
   });
 
   test.each(COMMANDS.map((command) => [command.name, command] as const))(
@@ -40,7 +40,7 @@ test.each([
 ])('%j is a usage error', async (argv, facts) => {
   const { code, out, err } = await commandLine(argv, { env: { QUEUE_CONNECTION: 'memory' } });
   expect({ code, out }).toEqual({ code: 64, out: '' });
-  expect(err).toMatch(naming(...facts));
+  expect(err).toMatch(mentions(...facts));
 });
 
 describe('connections', () => {
@@ -93,13 +93,13 @@ describe('connections', () => {
     const folder = await folderWith(text === '' ? {} : { [name]: text });
     const { code, out, err } = await commandLine(['stats', `--config=${name}`], { folder });
     expect({ code, out }).toEqual({ code: 64, out: '' });
-    expect(err).toMatch(naming(...facts));
+    expect(err).toMatch(mentions(...facts));
   });
 
   test('a file of variables that is not there is refused', async () => {
     const { code, err } = await commandLine(['stats', '--env-file=none.env']);
     expect(code).toBe(64);
-    expect(err).toMatch(naming('--env-file', 'none.env', 'ENOENT'));
+    expect(err).toMatch(mentions('--env-file', 'none.env', 'ENOENT'));
   });
 });
 
@@ -126,7 +126,7 @@ describe('exit codes', () => {
   test.each(refusals)('%s', async (_, env, expected, facts) => {
     const { code, out, err } = await commandLine(['stats'], { env });
     expect({ code, out }).toEqual({ code: expected, out: '' });
-    expect(err).toMatch(naming(...facts));
+    expect(err).toMatch(mentions(...facts));
     expect(err).not.toContain('\n    at ');
   });
 
@@ -135,7 +135,7 @@ describe('exit codes', () => {
     const argv = ['stats', '--config=config.mjs'];
     const { code, err } = await commandLine(argv, { folder });
     expect(code).toBe(64);
-    expect(err).toMatch(naming('crippled', '--queue'));
+    expect(err).toMatch(mentions('crippled', '--queue'));
     expect((await commandLine([...argv, '--queue=mail'], { folder })).code).toBe(0);
   });
 
@@ -169,5 +169,5 @@ test('a misspelt variable is warned of', async () => {
   const { env } = await sqliteStore();
   const { code, err } = await commandLine(['stats'], { env: { ...env, QUEUE_PREFX: 'shop' } });
   expect(code).toBe(0);
-  expect(err).toMatch(naming('QUEUE_PREFX', 'QUEUE_PREFIX'));
+  expect(err).toMatch(mentions('QUEUE_PREFX', 'QUEUE_PREFIX'));
 });

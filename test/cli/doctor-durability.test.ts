@@ -4,7 +4,7 @@ import { newPrivatePostgres } from '../support/private-postgres.js';
 import type { PrivateServer } from '../support/private-server.js';
 import { isTested } from '../support/servers.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { folderWith } from './support/config-file.js';
 import { commandLine } from './support/command-line.js';
 import { findingsOf } from './support/findings.js';
@@ -14,7 +14,7 @@ import type { Finding } from '../../lib/contract/index.js';
 const warned = (setting: string, found: string | number, safe: string | number): unknown => ({
   topic: 'settings',
   level: 'warning',
-  message: expect.stringMatching(naming(setting, found)),
+  message: expect.stringMatching(mentions(setting, found)),
   mend: expect.stringContaining(`${setting} = ${safe}`),
 });
 
@@ -90,7 +90,7 @@ test('SQLite keeps commits through the death of a process, and says what a power
     {
       topic: 'settings',
       level: 'ok',
-      message: expect.stringMatching(naming('synchronous', 'normal')),
+      message: expect.stringMatching(mentions('synchronous', 'normal')),
       mend: null,
     },
   ]);
@@ -119,6 +119,6 @@ test.each([
   const settings = findings.filter(({ topic }) => topic === 'settings');
   expect(settings.at(-1)).toMatchObject({
     level: expected,
-    message: expect.stringMatching(naming('synchronous', level)),
+    message: expect.stringMatching(mentions('synchronous', level)),
   });
 });

@@ -4,7 +4,7 @@ import { openRabbitMq, plainChannel } from '../support/rabbitmq-queue.js';
 import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
 import { newJob } from '../support/new-job.js';
 import { isTested } from '../support/servers.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { findingsOf } from './support/findings.js';
 
 type Environment = Readonly<Record<string, string>>;
@@ -74,7 +74,7 @@ describe.runIf(isTested('rabbitmq'))('doctor on RabbitMQ', () => {
     expect(lonely.about('queue mail')[0]).toEqual({
       topic: 'queue mail',
       level: 'ok',
-      message: expect.not.stringMatching(naming(1)),
+      message: expect.not.stringMatching(mentions(1)),
       mend: null,
     });
     expect(await isThere(`${name}.dead`)).toBe(false);
@@ -82,7 +82,7 @@ describe.runIf(isTested('rabbitmq'))('doctor on RabbitMQ', () => {
       await openRabbitMq(vhost.url, { queuePrefix })
     ).consume('mail', { prefetch: 1, onItem: () => undefined, onLost: () => undefined });
     const read = await findingsOf(env, '--queue=mail');
-    expect(read.about('queue mail')[0]?.message).toMatch(naming(1, 'consumer'));
+    expect(read.about('queue mail')[0]?.message).toMatch(mentions(1, 'consumer'));
     expect(read.code).toBe(0);
     await consumption.stop();
   });
@@ -124,7 +124,7 @@ describe.runIf(isTested('rabbitmq'))('doctor on RabbitMQ', () => {
       expect(about('queue mail')[0]).toEqual({
         topic: 'queue mail',
         level: 'problem',
-        message: expect.stringMatching(naming(right, 'ACCESS_REFUSED')),
+        message: expect.stringMatching(mentions(right, 'ACCESS_REFUSED')),
         mend: expect.any(String),
       });
       expect(code).toBe(1);

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { clientOf, privateRedis } from '../support/redis-queue.js';
 import { documentedRights } from '../support/redis-rights.js';
 import { isTested } from '../support/servers.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { findingsOf } from './support/findings.js';
 
 async function findingsOn(url: string, topic: string) {
@@ -21,12 +21,12 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
     expect(findings).toMatchObject([
       {
         level: 'warning',
-        message: expect.stringMatching(naming('maxmemory-policy', 'allkeys-lru')),
+        message: expect.stringMatching(mentions('maxmemory-policy', 'allkeys-lru')),
         mend: expect.stringContaining('noeviction'),
       },
       {
         level: 'warning',
-        message: expect.stringMatching(naming('appendonly', 'save')),
+        message: expect.stringMatching(mentions('appendonly', 'save')),
         mend: expect.stringContaining('appendonly yes'),
       },
     ]);
@@ -63,7 +63,7 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
     await clientOf(server).acl('SETUSER', 'queue', 'reset', ...documentedRights().rules, '-evalsha', '-eval');
     const { findings } = await findingsOn(server.url.replace('//', '//queue:hunter2@'), 'grants');
     expect(findings).toMatchObject([
-      { level: 'problem', message: expect.stringMatching(naming('+eval', '+evalsha')) },
+      { level: 'problem', message: expect.stringMatching(mentions('+eval', '+evalsha')) },
     ]);
   });
 });

@@ -5,7 +5,7 @@ import { isTested } from '../support/servers.js';
 import { freePorts } from '../support/private-redis.js';
 import { temporaryFile } from '../support/sql-files.js';
 import { administer, driverNamed } from '../support/sql-servers.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { commandLine } from './support/command-line.js';
 import { crippledFolder } from './support/config-file.js';
 import { sqliteStore, type Store } from './support/sqlite-store.js';
@@ -44,7 +44,7 @@ describe.each(STORES)('on %s', (_, open) => {
       {
         topic: 'queue mail',
         level: 'problem',
-        message: expect.stringMatching(naming(2)),
+        message: expect.stringMatching(mentions(2)),
         mend: expect.stringContaining('--queue=mail'),
       },
     ]);
@@ -66,7 +66,7 @@ describe.each(STORES)('on %s', (_, open) => {
       {
         topic: 'queue mail',
         level: 'warning',
-        message: expect.stringMatching(naming('paused', 1)),
+        message: expect.stringMatching(mentions('paused', 1)),
         mend: expect.stringContaining('resume --queue=mail'),
       },
     ]);
@@ -81,7 +81,7 @@ test('it prints a line for each, and below it the mend', async () => {
   expect({ code, err }).toEqual({ code: 1, err: '' });
   const { findings } = await doctor(env, '--waited=0.000001');
   const lines = findings.flatMap(({ level, topic, mend }) => [
-    expect.stringMatching(naming(level, topic)),
+    expect.stringMatching(mentions(level, topic)),
     ...(mend === null ? [] : [expect.stringContaining(mend)]),
   ]);
   expect(out.trimEnd().split('\n')).toEqual(lines);
@@ -154,7 +154,7 @@ test.runIf(isTested('postgres'))(
       expect(about('grants')).toMatchObject([
         {
           level: 'warning',
-          message: expect.stringMatching(naming('select', 'update', 'insert', 'delete', ...tables)),
+          message: expect.stringMatching(mentions('select', 'update', 'insert', 'delete', ...tables)),
         },
       ]);
     } finally {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { encodeBody, type NewJob } from '../../lib/contract/index.js';
 import { newJob } from '../support/new-job.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { crippledFolder } from './support/config-file.js';
 import { failJob } from './support/fail-job.js';
@@ -38,8 +38,8 @@ describe.each(STORES)('on %s', (_, open) => {
     expect({ code, err }).toEqual({ code: 0, err: '' });
     const [, ...rows] = out.trimEnd().split('\n');
     expect(rows).toEqual([
-      expect.stringMatching(naming(mailJob(2).id, 'reports', 'SendMail', 'exhausted', 'a long text')),
-      expect.stringMatching(naming(ID, 'mail', 'SendMail', 'TemplateError', 'no such template')),
+      expect.stringMatching(mentions(mailJob(2).id, 'reports', 'SendMail', 'exhausted', 'a long text')),
+      expect.stringMatching(mentions(ID, 'mail', 'SendMail', 'TemplateError', 'no such template')),
     ]);
     expect(out).not.toContain('a long text '.repeat(8));
     expect(out).not.toContain(SECRET);
@@ -65,7 +65,7 @@ describe.each(STORES)('on %s', (_, open) => {
     await failJob(backend, mailJob(1));
     const { code, out, err } = await commandLine(['failed', 'show', `--id=${ID}`], { env });
     expect({ code, err }).toEqual({ code: 0, err: '' });
-    expect(out).toMatch(naming(ID, 'SendMail', 'TemplateError', 'no such template', 'acme', 'token', 24));
+    expect(out).toMatch(mentions(ID, 'SendMail', 'TemplateError', 'no such template', 'acme', 'token', 24));
     expect(out).not.toContain(SECRET);
     const shown = await jsonOf(['failed', 'show', `--id=${ID}`], { env });
     expect(shown.json).toMatchObject({
@@ -118,7 +118,7 @@ describe.each(STORES)('on %s', (_, open) => {
     const { env, backend } = await open();
     for (const n of [1, 2, 3]) await failJob(backend, mailJob(n, n < 3 ? 'mail' : 'reports'));
     const some = await commandLine(['failed', 'retry', '--all', '--queue=mail'], { env });
-    expect(some).toMatchObject({ code: 0, out: expect.stringMatching(naming(2)) });
+    expect(some).toMatchObject({ code: 0, out: expect.stringMatching(mentions(2)) });
     expect(await backend.count('mail')).toMatchObject({ ready: 2, failed: 0 });
     expect((await jsonOf(['failed', 'retry', '--all'], { env })).json).toEqual({ retried: 1, duplicates: 0 });
   });
@@ -127,7 +127,7 @@ describe.each(STORES)('on %s', (_, open) => {
     const { env, backend } = await open();
     await failJob(backend, mailJob(1));
     const { code, out } = await commandLine(['failed', 'forget', `--id=${ID}`, '--id=none'], { env });
-    expect({ code, out }).toEqual({ code: 1, out: expect.stringMatching(naming(ID, 'none')) });
+    expect({ code, out }).toEqual({ code: 1, out: expect.stringMatching(mentions(ID, 'none')) });
     expect(await commandLine(['failed', 'list'], { env })).toMatchObject({
       code: 0,
       out: expect.not.stringContaining(ID),
@@ -139,10 +139,10 @@ describe.each(STORES)('on %s', (_, open) => {
     for (const n of [1, 2, 3]) await failJob(backend, mailJob(n, n < 3 ? 'mail' : 'reports'));
     const refused = await commandLine(['failed', 'flush', '--queue=mail'], { env });
     expect({ code: refused.code, out: refused.out }).toEqual({ code: 1, out: '' });
-    expect(refused.err).toMatch(naming('--force', 'mail'));
+    expect(refused.err).toMatch(mentions('--force', 'mail'));
     expect((await backend.count('mail')).failed).toBe(2);
     const some = await commandLine(['failed', 'flush', '--queue=mail', '--force'], { env });
-    expect(some).toMatchObject({ code: 0, out: expect.stringMatching(naming(2)) });
+    expect(some).toMatchObject({ code: 0, out: expect.stringMatching(mentions(2)) });
     const rest = await commandLine(['failed', 'flush', '--force', '--json'], { env });
     expect(JSON.parse(rest.out)).toEqual({ connection: 'default', flushed: 1 });
   });
@@ -204,7 +204,7 @@ test.each([
   const { env } = await sqliteStore();
   const { code, out, err } = await commandLine(argv, { env });
   expect({ code, out }).toEqual({ code: 64, out: '' });
-  expect(err).toMatch(naming(...facts));
+  expect(err).toMatch(mentions(...facts));
 });
 
 test.each([['list'], ['show', '--id=1'], ['retry', '--all'], ['forget', '--id=1'], ['flush', '--force']])(
@@ -213,7 +213,7 @@ test.each([['list'], ['show', '--id=1'], ['retry', '--all'], ['forget', '--id=1'
     const folder = await crippledFolder(await sqliteStore(), { failedJobs: 'no' });
     const { code, err } = await commandLine(['failed', ...argv, '--config=config.mjs'], { folder });
     expect(code).toBe(1);
-    expect(err).toMatch(naming('crippled', 'default'));
+    expect(err).toMatch(mentions('crippled', 'default'));
   },
 );
 
@@ -230,6 +230,6 @@ test.each([
   const folder = await crippledFolder(store, { failedJobs: 'scan' });
   const { code, err } = await commandLine(['failed', ...argv, '--config=config.mjs'], { folder });
   expect(code).toBe(64);
-  expect(err).toMatch(naming('--queue', 'crippled'));
+  expect(err).toMatch(mentions('--queue', 'crippled'));
   expect((await store.backend.count('mail')).failed).toBe(1);
 });

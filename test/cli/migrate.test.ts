@@ -6,7 +6,7 @@ import { bareContext } from '../support/bare-context.js';
 import { isTested } from '../support/servers.js';
 import { temporaryFile } from '../support/sql-files.js';
 import { administer, driverNamed, newDatabase } from '../support/sql-servers.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 
 type Environment = Record<string, string>;
@@ -53,13 +53,13 @@ test.each(DATABASES)('migrate makes the tables, once, on %s', async (_, __, open
   expect(refused.err).toContain('kinetis-queue migrate');
   expect(await commandLine(['migrate'], { env })).toEqual({
     code: 0,
-    out: expect.stringMatching(naming('default', 1)),
+    out: expect.stringMatching(mentions('default', 1)),
     err: '',
   });
   expect(await jsonOf(['migrate'], { env })).toMatchObject({ code: 0, json: { before: 1, version: 1 } });
   expect(await commandLine(['migrate', '--check'], { env })).toEqual({
     code: 0,
-    out: expect.stringMatching(naming('default', 1)),
+    out: expect.stringMatching(mentions('default', 1)),
     err: '',
   });
   expect((await commandLine(['stats'], { env })).code).toBe(0);
@@ -132,7 +132,7 @@ test('newer tables are left alone, and serve this code', async () => {
 
 test('--check and --sql together are refused', async () => {
   const { code, err } = await commandLine(['migrate', '--check', '--sql'], { env: await sqliteDatabase() });
-  expect({ code, err }).toEqual({ code: 64, err: expect.stringMatching(naming('--check', '--sql')) });
+  expect({ code, err }).toEqual({ code: 64, err: expect.stringMatching(mentions('--check', '--sql')) });
 });
 
 test('a path that is no file is told, and 69 ends it', async () => {
@@ -146,7 +146,7 @@ test.runIf(isTested('postgres'))('a schema that is not there is asked for', asyn
   const env: Environment = { ...(await serverDatabase('postgresql')), DB_SCHEMA: 'shop' };
   const { code, err } = await commandLine(['migrate'], { env });
   expect(code).toBe(64);
-  expect(err).toMatch(naming('shop'));
+  expect(err).toMatch(mentions('shop'));
   await administer(driverNamed('postgresql'), 'create schema shop', env['DB_DATABASE']);
   expect((await commandLine(['migrate'], { env })).code).toBe(0);
 });

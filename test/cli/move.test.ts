@@ -7,7 +7,7 @@ import {
   type StoredJob,
 } from '../../lib/contract/index.js';
 import { newJob } from '../support/new-job.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { folderWith, sqliteFactory } from './support/config-file.js';
 import { sqliteStore, type Store } from './support/sqlite-store.js';
@@ -77,8 +77,8 @@ describe.each(PAIRS)('from %s to %s', (_, __, openSource, openTarget) => {
     ];
     await source.backend.store(sent);
     const { code, out, err } = await commandLine(MOVE, { env: { ...TWO, ...source.env, ...target.env } });
-    expect({ code, out }).toEqual({ code: 0, out: expect.stringMatching(naming('mail', 4, 2)) });
-    expect(err).toMatch(naming('mail', 4, 100));
+    expect({ code, out }).toEqual({ code: 0, out: expect.stringMatching(mentions('mail', 4, 2)) });
+    expect(err).toMatch(mentions('mail', 4, 100));
     expect((await storedOn(source.backend, 'mail')).size).toBe(0);
     const there = await storedOn(target.backend, 'mail');
     for (const job of sent) {
@@ -112,9 +112,9 @@ test.each(BROKERS)('jobs are moved to %s and back', async (name, open) => {
   const sent = Array.from({ length: 120 }, () => newJob());
   await ledger.backend.store(sent);
   const there = await commandLine(['move', '--from=ledger', '--to=default'], { env });
-  expect(there).toMatchObject({ code: 0, out: expect.stringMatching(naming('mail', 120)) });
+  expect(there).toMatchObject({ code: 0, out: expect.stringMatching(mentions('mail', 120)) });
   // The broker has no unique keys, and the user is warned.
-  expect(there.err).toMatch(naming(name, 'unique'));
+  expect(there.err).toMatch(mentions(name, 'unique'));
   const back = await jsonOf(['move', '--from=default', '--to=ledger', '--queue=mail'], { env });
   expect(back).toMatchObject({ code: 0, json: { queues: [{ moved: 120 }] } });
   const items = await ledger.backend.reserve(['mail'], 200);
@@ -147,7 +147,7 @@ test('what cannot be moved stays, is told, and comes back to its queue', async (
   expect(await source.backend.count('mail')).toMatchObject({ ready: 3, delayed: 1, reserved: 0 });
   const { out } = await commandLine(MOVE, { env });
   expect(out.trimEnd().split('\n').slice(1)).toEqual(
-    [2, 1, 1].map((count) => expect.stringMatching(naming(count))),
+    [2, 1, 1].map((count) => expect.stringMatching(mentions(count))),
   );
 });
 
@@ -189,7 +189,7 @@ test.each([
   const { env } = await sqlitePair();
   const { code, out, err } = await commandLine(argv, { env });
   expect({ code, out }).toEqual({ code: 64, out: '' });
-  expect(err).toMatch(naming(...facts));
+  expect(err).toMatch(mentions(...facts));
 });
 
 test('a paused queue is refused before any other is touched', async () => {
@@ -198,7 +198,7 @@ test('a paused queue is refused before any other is touched', async () => {
   await commandLine(['pause', '--queue=reports'], { env });
   const { code, out, err } = await commandLine(MOVE, { env });
   expect({ code, out }).toEqual({ code: 1, out: '' });
-  expect(err).toMatch(naming('paused', 'reports'));
+  expect(err).toMatch(mentions('paused', 'reports'));
   expect(await source.backend.count('mail')).toMatchObject({ ready: 1 });
 });
 
@@ -226,7 +226,7 @@ test.each(STORES)('two connections to one store of %s are refused, and no job is
     env: { ...TWO, ...env, ...(Object.fromEntries(again) as Record<string, string>) },
   });
   expect({ code, out }).toEqual({ code: 1, out: '' });
-  expect(err).toMatch(naming('default', 'target'));
+  expect(err).toMatch(mentions('default', 'target'));
   expect([...(await storedOn(backend, 'mail')).keys()].sort()).toEqual(jobs.map(({ id }) => id).sort());
 });
 
@@ -258,7 +258,7 @@ test('jobs go back to the source at once where the destination does not take the
       return Object.create(backend, { store: { value: store } });`,
   });
   const { code, out, err } = await commandLine([...MOVE, '--config=config.mjs'], { folder });
-  expect({ code, out }).toEqual({ code: 69, out: expect.stringMatching(naming('mail', 100)) });
+  expect({ code, out }).toEqual({ code: 69, out: expect.stringMatching(mentions('mail', 100)) });
   expect(err).toContain('the destination is down');
   expect(await source.backend.count('mail')).toMatchObject({ ready: 50, reserved: 0 });
 });

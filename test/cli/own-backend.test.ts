@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { commandLine } from './support/command-line.js';
 import { folderWith, sqliteFactory } from './support/config-file.js';
 import { sqliteStore } from './support/sqlite-store.js';
@@ -37,7 +37,7 @@ test('a backend of ones own can tell doctor of its server, and be migrated', asy
   expect(await run('migrate', '--sql')).toEqual({ code: 0, out: 'alter it;\n\n' });
   expect(await run('migrate')).toEqual({
     code: 0,
-    out: expect.stringMatching(naming(1, 2)),
+    out: expect.stringMatching(mentions(1, 2)),
   });
   expect(await run('migrate', '--check')).toMatchObject({ code: 0 });
 });

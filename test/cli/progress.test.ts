@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { Progress } from '../../lib/cli/output/progress.js';
 import { Terminal } from '../../lib/cli/output/terminal.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 function progressOn(isTTY: boolean, total: number) {
   const written: string[] = [];
@@ -9,7 +9,7 @@ function progressOn(isTTY: boolean, total: number) {
   return { written, progress: new Progress(new Terminal(stream, stream), 'mail', total) };
 }
 
-const shows = (...numbers: number[]): unknown => expect.stringMatching(naming('mail', ...numbers));
+const shows = (...numbers: number[]): unknown => expect.stringMatching(mentions('mail', ...numbers));
 
 test('a bar is drawn over itself on a terminal, and taken away in the end', () => {
   const { written, progress } = progressOn(true, 4_000);

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { QueueBackend } from '../../lib/contract/index.js';
 import { newJob } from '../support/new-job.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { commandLine } from './support/command-line.js';
 import { crippledFolder } from './support/config-file.js';
 import { filled } from './support/filled.js';
@@ -19,8 +19,8 @@ test.each(STORES)('clear discards what waits, and leaves what a worker holds, on
   const { code, out } = await commandLine(['clear', '--queue=mail,imports', '--force'], { env });
   expect(code).toBe(0);
   expect(out.trimEnd().split('\n')).toEqual([
-    expect.stringMatching(naming('mail', 4, 1)),
-    expect.stringMatching(naming('imports', 1)),
+    expect.stringMatching(mentions('mail', 4, 1)),
+    expect.stringMatching(mentions('imports', 1)),
   ]);
   expect(await backend.count('mail')).toMatchObject({ ready: 0, delayed: 0, reserved: 1 });
   expect(await waitingOn(backend, 'imports')).toBe(0);
@@ -31,7 +31,7 @@ test.each(STORES)('clear without --force says what it would do, and does nothing
   await filled(backend);
   const { code, out, err } = await commandLine(['clear', '--queue=mail,imports'], { env });
   expect({ code, out }).toEqual({ code: 1, out: '' });
-  expect(err).toMatch(naming('--force', 4, 'mail', 1, 'imports'));
+  expect(err).toMatch(mentions('--force', 4, 'mail', 1, 'imports'));
   expect(await waitingOn(backend, 'mail')).toBe(4);
 });
 
@@ -39,7 +39,7 @@ test.each(STORES)('a paused queue gives no job to a worker until it is resumed, 
   const { env, backend } = await open();
   await backend.store([newJob()]);
   const paused = await commandLine(['pause', '--queue=mail', '--queue=imports'], { env });
-  expect(paused).toEqual({ code: 0, out: expect.stringMatching(naming('mail', 'imports')), err: '' });
+  expect(paused).toEqual({ code: 0, out: expect.stringMatching(mentions('mail', 'imports')), err: '' });
   expect(await backend.reserve(['mail'], 1)).toEqual([]);
   const resumed = await commandLine(['resume', '--queue=mail,imports', '--json'], { env });
   expect(JSON.parse(resumed.out)).toEqual({ connection: 'default', resumed: ['mail', 'imports'] });
@@ -71,6 +71,6 @@ test.each([
   const folder = await crippledFolder(store, capabilities);
   const { code, out, err } = await commandLine([...argv, '--config=config.mjs'], { folder });
   expect({ code, out }).toEqual({ code: 1, out: '' });
-  expect(err).toMatch(naming('crippled', 'default'));
+  expect(err).toMatch(mentions('crippled', 'default'));
   expect(await store.backend.count('mail')).toMatchObject({ ready: 3, delayed: 1, paused: false });
 });

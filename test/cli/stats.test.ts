@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { newJob } from '../support/new-job.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { commandLine } from './support/command-line.js';
 import { filled } from './support/filled.js';
 import { STORES } from './support/stores.js';
@@ -89,5 +89,5 @@ test.each([
   const { env } = await sqliteStore();
   const { code, out, err } = await commandLine(argv, { env });
   expect({ code, out }).toEqual({ code: 64, out: '' });
-  expect(err).toMatch(naming(...facts));
+  expect(err).toMatch(mentions(...facts));
 });

@@ -7,7 +7,7 @@ import {
   Queue,
   QueueConfigurationException,
 } from '../../lib/index.js';
-import { naming } from './support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 /** What a careless author's function gives: the type says that it cannot, and JavaScript does not ask. */
 async function boot(give: BackendFactory | (() => unknown)): Promise<void> {
@@ -51,18 +51,18 @@ test.each([
   ['memory', 'memory'],
   [Queue, 'Queue'],
 ])('a function that gives no backend is refused at boot: %j', async (given, came) => {
-  expect(await refusal(() => given)).toMatch(naming('ledger', came));
+  expect(await refusal(() => given)).toMatch(mentions('ledger', came));
 });
 
 test('a backend that says nothing of itself is refused at boot', async () => {
-  expect(await refusal(altered({ capabilities: null }))).toMatch(naming('ledger', 'capabilities'));
-  expect(await refusal(altered({ driver: undefined }))).toMatch(naming('ledger', 'driver'));
+  expect(await refusal(altered({ capabilities: null }))).toMatch(mentions('ledger', 'capabilities'));
+  expect(await refusal(altered({ driver: undefined }))).toMatch(mentions('ledger', 'driver'));
 });
 
 test.each(['connect', 'store', 'reserve', 'waitForWork', 'settle', 'count', 'close'])(
   'a backend without %s() is refused at boot',
   async (method) => {
-    expect(await refusal(altered({ [method]: undefined }))).toMatch(naming('ledger', `${method}()`));
+    expect(await refusal(altered({ [method]: undefined }))).toMatch(mentions('ledger', `${method}()`));
   },
 );
 
@@ -73,11 +73,11 @@ test.each([
   ['pause', 'resumeQueue'],
   ['listQueues', 'queues'],
 ])('a backend that claims %s without %s() is refused at boot', async (capability, method) => {
-  expect(await refusal(altered({ [method]: 7 }))).toMatch(naming('ledger', `${method}()`, capability));
+  expect(await refusal(altered({ [method]: 7 }))).toMatch(mentions('ledger', `${method}()`, capability));
 });
 
 test('a backend that claims pushDelivery without consume() is refused at boot', async () => {
   const { capabilities } = await memory()({} as never);
   const message = await refusal(altered({ capabilities: { ...capabilities, pushDelivery: true } }));
-  expect(message).toMatch(naming('consume()', 'pushDelivery'));
+  expect(message).toMatch(mentions('consume()', 'pushDelivery'));
 });

@@ -6,7 +6,7 @@ import { environmentFactories } from '../../lib/module/environment-connections.j
 import { readConnection } from '../../lib/module/configuration/environment.js';
 import { testBackendContext } from '../../lib/testing.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
-import { naming } from './support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 type Variables = Record<string, string>;
 
@@ -62,7 +62,7 @@ describe('a broker that the environment describes', () => {
     ['no time at all', { QUEUE_RABBITMQ_MESSAGE_TTL: '0' }, []],
   ])('refuses %s, and shows no secret', (_, variables, facts) => {
     expect(() => read(variables)).toThrow(QueueConfigurationException);
-    expect(() => read(variables)).toThrow(naming(...Object.keys(variables), ...facts));
+    expect(() => read(variables)).toThrow(mentions(...Object.keys(variables), ...facts));
     expect(() => read(variables)).not.toThrow(/secret|sec,ret/);
   });
 });
@@ -101,7 +101,7 @@ describe('queues of SQS that the environment describes', () => {
     ['an account with dashes', { QUEUE_SQS_ACCOUNT_ID: '0123-4567-8901' }, ['12']],
   ])('refuses %s', (_, variables, facts) => {
     expect(() => read(variables)).toThrow(QueueConfigurationException);
-    expect(() => read(variables)).toThrow(naming(...Object.keys(variables), ...facts));
+    expect(() => read(variables)).toThrow(mentions(...Object.keys(variables), ...facts));
   });
 });
 

@@ -8,7 +8,7 @@ import {
   readWorkerEnvironment,
 } from '../../lib/module/configuration/environment.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
-import { naming } from './support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 afterEach(() => vi.unstubAllEnvs());
 
@@ -69,7 +69,7 @@ describe('connections from the environment', () => {
   ])('%s is refused at boot, and names the variable', async (_, variables, facts) => {
     const booting = boot(variables as Record<string, string>);
     await expect(booting).rejects.toThrow(QueueConfigurationException);
-    await expect(booting).rejects.toThrow(naming(...facts));
+    await expect(booting).rejects.toThrow(mentions(...facts));
   });
 
   test('each connection reads its own variables, and shares lease and prefix', () => {
@@ -139,7 +139,7 @@ describe('a worker from the environment', () => {
   ])('%s=%s is refused', (variable, value) => {
     const read = () => readWorkerEnvironment({ [variable]: value });
     expect(read).toThrow(QueueConfigurationException);
-    expect(read).toThrow(naming(variable, value));
+    expect(read).toThrow(mentions(variable, value));
   });
 });
 
@@ -163,13 +163,13 @@ describe('remarks on the environment', () => {
     ['QUEUE_POLL_TIMEOUTS', 'QUEUE_POLL_TIMEOUT'],
     ['QUEUE_LEGDER_CONNECTION', 'QUEUE_LEDGER_CONNECTION'],
   ])('%s is asked about: did you mean %s?', (wrong, meant) => {
-    expect(remarks({ [wrong]: 'secret' }).warnings).toEqual([expect.stringMatching(naming(wrong, meant))]);
+    expect(remarks({ [wrong]: 'secret' }).warnings).toEqual([expect.stringMatching(mentions(wrong, meant))]);
     expect(remarks({ [wrong]: 'secret' }).warnings.join()).not.toContain('secret');
   });
 
   test.each(['ARCHIVE', 'A'])('a connection %s that is described and not listed is warned about', (word) => {
     expect(remarks({ [`QUEUE_${word}_CONNECTION`]: 'sql' }).warnings).toEqual([
-      expect.stringMatching(naming(`QUEUE_${word}_CONNECTION`, 'QUEUE_CONNECTIONS')),
+      expect.stringMatching(mentions(`QUEUE_${word}_CONNECTION`, 'QUEUE_CONNECTIONS')),
     ]);
   });
 

@@ -3,7 +3,7 @@ import { QueueConfigurationException } from '../../lib/index.js';
 import { parseFlags } from '../../lib/module/configuration/flags.js';
 import { workerHelp } from '../../lib/module/configuration/help.js';
 import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
-import { naming } from './support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 describe('flags', () => {
   test.each([
@@ -64,7 +64,7 @@ describe('flags', () => {
   ])('%j is a usage error', (argv, facts) => {
     const parse = () => parseFlags(argv);
     expect(parse).toThrow(QueueConfigurationException);
-    expect(parse).toThrow(naming(...facts));
+    expect(parse).toThrow(mentions(...facts));
   });
 
   test('help names every flag and every variable', () => {

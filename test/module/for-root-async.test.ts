@@ -10,7 +10,7 @@ import {
   QueueConfigurationException,
   type QueueConnectionsFactory,
 } from '../../lib/index.js';
-import { naming } from './support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 @Injectable()
 class Settings {
@@ -98,6 +98,6 @@ describe('forRootAsync', () => {
   ])('%s is refused at boot', async (_, connections, given, name) => {
     const booting = loose(connections, given as Record<string, BackendFactory>);
     await expect(booting).rejects.toThrow(QueueConfigurationException);
-    await expect(booting).rejects.toThrow(naming(name));
+    await expect(booting).rejects.toThrow(mentions(name));
   });
 });

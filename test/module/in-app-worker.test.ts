@@ -21,7 +21,7 @@ import {
 import { InAppWorker } from '../../lib/module/worker/in-app-worker.js';
 import { eventually } from '../support/eventually.js';
 import { Gate, Journal, Mail, Note, Slow } from './support/jobs.js';
-import { naming } from './support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 /** A database as an imported module has it. */
 @Injectable()
@@ -145,6 +145,6 @@ describe('the worker inside the application', () => {
   ])('%j is refused at boot', async (worker, facts) => {
     const booting = application(worker);
     await expect(booting).rejects.toThrow(QueueConfigurationException);
-    await expect(booting).rejects.toThrow(naming(...facts));
+    await expect(booting).rejects.toThrow(mentions(...facts));
   });
 });

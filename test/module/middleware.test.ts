@@ -16,7 +16,7 @@ import {
   sync,
 } from '../../lib/index.js';
 import { Journal } from './support/jobs.js';
-import { naming } from './support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 const tenant = new AsyncLocalStorage<string>();
 
@@ -115,9 +115,9 @@ test('it wraps a job that runs inside its push too', async () => {
 class NoMiddleware {}
 
 test.each([
-  ['a class that no module provides', [TenantMiddleware], naming('TenantMiddleware', 'providers')],
-  ['a class without use()', [NoMiddleware as Type<JobMiddleware>], naming('NoMiddleware', 'use')],
-  ['undefined', [undefined as unknown as Type<JobMiddleware>], naming('middleware[0]', 'undefined')],
+  ['a class that no module provides', [TenantMiddleware], mentions('TenantMiddleware', 'providers')],
+  ['a class without use()', [NoMiddleware as Type<JobMiddleware>], mentions('NoMiddleware', 'use')],
+  ['undefined', [undefined as unknown as Type<JobMiddleware>], mentions('middleware[0]', 'undefined')],
 ])('%s is refused at boot', async (_, middleware, message) => {
   const started = start(middleware, { providers: [] });
   await expect(started).rejects.toThrow(QueueConfigurationException);

@@ -19,7 +19,7 @@ import {
   UnresolvableJobParameterException,
 } from '../../lib/index.js';
 import { Journal } from './support/jobs.js';
-import { naming } from './support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 @Injectable({ scope: Scope.REQUEST })
 class Transaction {
@@ -211,8 +211,8 @@ describe('the parameters of a method with @OnJobFailed', () => {
   test('are checked at boot, with the place and the mend', async () => {
     const started = start({ jobs: [Unknown, Undecorated] });
     await expect(started).rejects.toThrow(UnresolvableJobParameterException);
-    await expect(started).rejects.toThrow(naming('Unknown.failed', '_what', 'inject'));
-    await expect(started).rejects.toThrow(naming('Undecorated.failed', 'journal', '@OnJobFailed'));
+    await expect(started).rejects.toThrow(mentions('Unknown.failed', '_what', 'inject'));
+    await expect(started).rejects.toThrow(mentions('Undecorated.failed', 'journal', '@OnJobFailed'));
   });
 
   test('have the tokens that were meant for them, and handle() its own', async () => {

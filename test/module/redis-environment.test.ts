@@ -27,7 +27,7 @@ import { isTested } from '../support/servers.js';
 import { Eavesdropper } from '../security/support/eavesdropper.js';
 import { Journal, Note } from './support/jobs.js';
 import { LogLines, start } from './support/run.js';
-import { naming } from './support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 beforeEach(() => {
   for (const name of Object.keys(process.env)) {
@@ -116,7 +116,7 @@ describe('a server that the environment describes', () => {
     [{ REDIS_TLS: 'yes' }, ['REDIS_TLS', 'yes']],
   ])('%j is refused, and no secret is shown', (variables, facts) => {
     expect(() => read(variables)).toThrow(QueueConfigurationException);
-    expect(() => read(variables)).toThrow(naming(...facts));
+    expect(() => read(variables)).toThrow(mentions(...facts));
     expect(() => read(variables)).not.toThrow('pass-word');
   });
 
@@ -255,7 +255,7 @@ describe.runIf(isTested('redis'))('Redis from the environment', () => {
     });
     await app.close();
     const lines = log.lines.map(({ message }) => String(message));
-    expect(lines).toContainEqual(expect.stringMatching(naming('QUEUE_CONNECTION', 'REDIS_URL')));
+    expect(lines).toContainEqual(expect.stringMatching(mentions('QUEUE_CONNECTION', 'REDIS_URL')));
     expect(lines.join('\n')).not.toContain('DB_DATABASE');
     expect(lines.join('\n')).not.toMatch(/pass-word|secret-user/);
   });

@@ -21,7 +21,7 @@ import {
 } from '../../lib/index.js';
 import { eventually } from '../support/eventually.js';
 import { Journal, Mail, Note } from './support/jobs.js';
-import { naming } from './support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 function counted(factory: BackendFactory): { factory: BackendFactory; built: () => number } {
   let built = 0;
@@ -76,7 +76,7 @@ describe('KinetisQueueModule', () => {
 
   test('an option that it does not know is refused, with the one that was probably meant', () => {
     const options = { connections: { default: memory() }, conections: {} };
-    expect(() => KinetisQueueModule.forRoot(options)).toThrow(naming('conections', 'connections'));
+    expect(() => KinetisQueueModule.forRoot(options)).toThrow(mentions('conections', 'connections'));
     expect(() => KinetisQueueModule.forRoot(options)).toThrow(QueueConfigurationException);
   });
 
@@ -85,7 +85,7 @@ describe('KinetisQueueModule', () => {
     (given) => {
       const build = () => memory({ leaseSeconds: given as number });
       expect(build).toThrow(QueueConfigurationException);
-      expect(build).toThrow(naming('memory()', 'leaseSeconds'));
+      expect(build).toThrow(mentions('memory()', 'leaseSeconds'));
     },
   );
 
@@ -100,7 +100,7 @@ describe('KinetisQueueModule', () => {
       providers: provideJobs(Book),
     })
     class AppModule {}
-    await expect(create(AppModule)).rejects.toThrow(naming('default', 'ledger', 'legder'));
+    await expect(create(AppModule)).rejects.toThrow(mentions('default', 'ledger', 'legder'));
   });
 
   test('two applications in one process share neither connections nor jobs', async () => {
@@ -225,7 +225,7 @@ describe('tokens', () => {
       providers: [provider()],
     })
     class Wrong {}
-    await expect(create(Wrong)).rejects.toThrow(naming('nowhere', 'default', 'ledger'));
+    await expect(create(Wrong)).rejects.toThrow(mentions('nowhere', 'default', 'ledger'));
   });
 
   function constructed() {
@@ -288,10 +288,10 @@ describe('connections given in code', () => {
     create(KinetisQueueModule.forRoot({ connections } as { connections: { default: BackendFactory } }));
 
   test.each([
-    ['none', {}, naming('default')],
-    ['no default', { ledger: memory() }, naming('default', 'ledger')],
-    ['a bad name', { default: memory(), 'a b': memory() }, naming('a b')],
-    ['no function', { default: 'redis' }, naming('connections.default', 'redis')],
+    ['none', {}, mentions('default')],
+    ['no default', { ledger: memory() }, mentions('default', 'ledger')],
+    ['a bad name', { default: memory(), 'a b': memory() }, mentions('a b')],
+    ['no function', { default: 'redis' }, mentions('connections.default', 'redis')],
   ])('%s is refused at boot', async (_, connections, message) => {
     const booting = boot(connections);
     await expect(booting).rejects.toThrow(QueueConfigurationException);

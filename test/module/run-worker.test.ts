@@ -22,7 +22,7 @@ import { eventually, waitFor } from '../support/eventually.js';
 import { whileTimersStand } from '../support/standing-timers.js';
 import { Gate, Journal, Mail, Note, Slow } from './support/jobs.js';
 import { LogLines, type Run, start } from './support/run.js';
-import { naming } from './support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 @Injectable()
 class Database implements OnModuleDestroy {
@@ -170,9 +170,9 @@ describe('runWorker', () => {
 
 describe('exit codes', () => {
   test.each([
-    ['--help', ['--help'], 0, naming('--concurrency')],
-    ['an unknown flag', ['--concurency=1'], 64, naming('--concurency', '--concurrency')],
-    ['a bad value', ['--queue=a b'], 64, naming('--queue')],
+    ['--help', ['--help'], 0, mentions('--concurrency')],
+    ['an unknown flag', ['--concurency=1'], 64, mentions('--concurency', '--concurrency')],
+    ['a bad value', ['--queue=a b'], 64, mentions('--queue')],
   ])('%s is answered before anything else is printed', async (_, argv, code, printed) => {
     captureOutput();
     const run = start(application(), argv);

@@ -13,7 +13,7 @@ import { openBackend } from '../support/sql-files.js';
 import { administer, newDatabase, type ServerDriver, testedDrivers } from '../support/sql-servers.js';
 import { Journal, Note } from './support/jobs.js';
 import { start } from './support/run.js';
-import { naming } from './support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 let folder = '';
 let file = '';
@@ -73,7 +73,7 @@ test('boot says which variables it read, and shows no value of them', async () =
   });
   await app.close();
   expect(lines).toContainEqual(
-    expect.stringMatching(naming('DB_DATABASE', 'QUEUE_CONNECTION', 'QUEUE_PREFIX')),
+    expect.stringMatching(mentions('DB_DATABASE', 'QUEUE_CONNECTION', 'QUEUE_PREFIX')),
   );
   expect(lines.join('\n')).not.toContain(folder);
 });
@@ -147,7 +147,7 @@ describe('a database that the environment describes', () => {
     [{ DB_DRIVER: 'mysql', DB_DATABASE: 'a', DB_SCHEMA: 'a b' }, ['DB_SCHEMA', 'a b']],
   ])('%j is refused, and no secret is shown', (variables, facts) => {
     expect(() => read(variables)).toThrow(QueueConfigurationException);
-    expect(() => read(variables)).toThrow(naming(...facts));
+    expect(() => read(variables)).toThrow(mentions(...facts));
     expect(() => read(variables)).not.toThrow('pass-word');
   });
 
@@ -158,7 +158,9 @@ describe('a database that the environment describes', () => {
       DB_LEDGER_URL: 'mysql://h/a',
       DB_DATABASE: 'shop.sqlite',
     };
-    expect(() => readConnection(environment, 'ledger')).toThrow(naming('DB_LEDGER_URL', 'DB_LEDGER_DRIVER'));
+    expect(() => readConnection(environment, 'ledger')).toThrow(
+      mentions('DB_LEDGER_URL', 'DB_LEDGER_DRIVER'),
+    );
   });
 
   test('variables of the application that the queue does not read are not named as used', () => {

@@ -10,7 +10,7 @@ import { UnserializableJobException } from '../../lib/index.js';
 import { Note } from '../../lib/testing/conformance/jobs.js';
 import { Session } from '../../lib/testing/conformance/session.js';
 import { LONG } from '../support/long.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { memoryHarness } from '../support/conformance/memory-harness.js';
 import { isTested } from '../support/servers.js';
 import { testedStores } from './support/stores.js';
@@ -86,7 +86,7 @@ describe.runIf(isTested('memory'))('a push', () => {
       UnserializableJobException,
     );
     await expect(session.push(new Note('é'.repeat(MAX_BODY_BYTES / 2)))).rejects.toThrow(
-      naming(MAX_BODY_BYTES),
+      mentions(MAX_BODY_BYTES),
     );
     expect(await session.api.size(session.queue)).toBe(0);
     await session.push(new Note(fits));

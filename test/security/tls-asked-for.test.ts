@@ -8,7 +8,7 @@ import { sql, type SqlServerConnectionOptions } from '../../lib/sql.js';
 import { bareContext } from '../support/bare-context.js';
 import { waitFor } from '../support/eventually.js';
 import { readConnection } from '../../lib/module/configuration/environment.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { Eavesdropper } from './support/eavesdropper.js';
 
 const SECRET = 'pass-word-on-the-wire';
@@ -197,7 +197,7 @@ describe('options that ask for TLS and would not get it are refused', () => {
         [
           `postgresql://…?${query}`,
           () => sql({ connection: { driver: 'postgresql', url: `postgresql://u:${SECRET}@h/d?${query}` } }),
-          naming('connection.url', query.split('=', 1).join(), 'ssl'),
+          mentions('connection.url', query.split('=', 1).join(), 'ssl'),
         ] as const,
     ),
     ...['ssl-mode=REQUIRED', 'useSSL=true', 'ssl={"ca":"x"}', 'tls=1'].map(
@@ -205,23 +205,23 @@ describe('options that ask for TLS and would not get it are refused', () => {
         [
           `mysql://…?${query}`,
           () => sql({ connection: { driver: 'mysql', url: `mysql://u:${SECRET}@h/d?${query}`, ssl: false } }),
-          naming('connection.url'),
+          mentions('connection.url'),
         ] as const,
     ),
     [
       'tls beside amqp://',
       () => rabbitmq({ url: ['amqps://a', `amqp://u:${SECRET}@b`], tls: { ca: 'x' } }),
-      naming('tls', 'amqps://'),
+      mentions('tls', 'amqps://'),
     ],
     [
       'a cluster of which one node is at rediss://',
       () => redis({ cluster: { nodes: ['rediss://a', `redis://:${SECRET}@b`] } }),
-      naming('cluster.nodes', 'rediss://'),
+      mentions('cluster.nodes', 'rediss://'),
     ],
     [
       'a node at REDISS://',
       () => redis({ cluster: { nodes: [`REDISS://:${SECRET}@b`] } }),
-      naming('cluster.nodes'),
+      mentions('cluster.nodes'),
     ],
     [
       'REDIS_TLS=false beside rediss://',
@@ -230,7 +230,7 @@ describe('options that ask for TLS and would not get it are refused', () => {
           { QUEUE_CONNECTION: 'redis', REDIS_URL: `rediss://:${SECRET}@h`, REDIS_TLS: 'false' },
           'default',
         ),
-      naming('REDIS_TLS'),
+      mentions('REDIS_TLS'),
     ],
   ];
 

@@ -1,12 +1,13 @@
 /**
- * Matches a message that contains each fact as a whole word, in any order. A fact is what the user needs from the
- * message, such as an option, a class or a limit. The wording around the facts is free to change.
+ * Matches a message that names each fact, in any order and any wording. A fact must stand as a whole word, so QUEUE_CONNECTION
+ * is not found in QUEUE_CONNECTIONS. A number may have thousands separators.
  */
 export function mentions(...facts: readonly (string | number)[]): RegExp {
-  const lookaheads = facts.map((fact) => {
-    const text = String(fact);
-    const escaped = text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&');
-    return `(?=.*${/^\w/.test(text) ? '\\b' : ''}${escaped}${/\w$/.test(text) ? '\\b' : ''})`;
-  });
-  return new RegExp(`^${lookaheads.join('')}`, 's');
+  return new RegExp(`^${facts.map((fact) => `(?=[^]*${patternOf(fact)})`).join('')}`);
+}
+
+function patternOf(fact: string | number): string {
+  const text = String(fact).replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&');
+  const pattern = typeof fact === 'number' ? text.replaceAll(/\B(?=(\d{3})+$)/g, ',?') : text;
+  return `${/^\w/.test(text) ? '\\b' : ''}${pattern}${/\w$/.test(text) ? '\\b' : ''}`;
 }

@@ -2,7 +2,7 @@ import { context, metrics, propagation, trace } from '@opentelemetry/api';
 import { expect, test } from 'vitest';
 import { QueueException } from '../../lib/index.js';
 import { openTelemetry } from '../../lib/opentelemetry.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 
 test.each([
   [{ recordException: true }, ['recordException', 'recordExceptions']],
@@ -14,7 +14,7 @@ test.each([
   [{ measureQueues: { default: 'mail' } }, ['measureQueues.default']],
 ])('openTelemetry(%o) is refused', (options, facts) => {
   expect(() => openTelemetry(options as never)).toThrow(QueueException);
-  expect(() => openTelemetry(options as never)).toThrow(naming(...facts));
+  expect(() => openTelemetry(options as never)).toThrow(mentions(...facts));
 });
 
 test('without an SDK it records nothing and disturbs nothing', async () => {

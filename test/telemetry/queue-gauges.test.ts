@@ -6,7 +6,7 @@ import { Job, memory, provideJobs, Queue } from '../../lib/index.js';
 import { Instruments } from '../../lib/telemetry/instruments.js';
 import { QueueGauges } from '../../lib/telemetry/queue-gauges.js';
 import { WorkerBench } from '../support/worker-bench.js';
-import { naming } from '../module/support/naming.js';
+import { mentions } from '../support/mentions.js';
 import { Notify } from './support/order.jobs.js';
 import { startApplication } from './support/start-application.js';
 import { TelemetryBench } from './support/telemetry-bench.js';
@@ -132,6 +132,6 @@ test('a server that fails, or never answers, costs its own queues only, and is n
   expect(await connections()).toEqual(['good']);
   expect(silent.asked).toEqual(['mail']);
   expect(warned).toHaveLength(2);
-  expect(warned[0]).toMatch(naming('broken', 'RangeError'));
+  expect(warned[0]).toMatch(mentions('broken', 'RangeError'));
   expect(warned[0]).not.toContain('hunter2');
 });
