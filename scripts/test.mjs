@@ -54,7 +54,7 @@ await report(async () => {
     return null;
   }
   const count = await withBackends(chosen.backends, () => runSteps(chosen));
-  console.log('Skipped tests belong to the other tiers (see CONTRIBUTING.md):');
+  console.log('The other tiers run the tests that were skipped here (see CONTRIBUTING.md):');
   const others = Object.values(TIERS).filter((other) => other !== tier);
   for (const { command, summary } of others) console.log(`  ${command.padEnd(22)}${summary}`);
   return count;

@@ -31,8 +31,8 @@ describe.runIf(isTested('rabbitmq'))('an ack with follow-ups, given to the backe
     const { receipt } = await nextItem(backend, 'mail');
     const lost = wire.lose('request');
     const outcome = await settleOne(backend, { operation: 'ack', receipt, followUps: [newJob()] });
-    await lost;
     expect(outcome.status).toBe('unknown');
+    await lost;
     const witness = await openRabbitMq(vhost.url, options);
     expect(idOf(await nextItem(witness, 'mail'))).toBe(job.id);
   });

@@ -14,7 +14,10 @@ async function fill(session: Session, count: number): Promise<(string | null)[]>
   );
 }
 
-/** Reserves until the queue is empty. */
+/** Far more than any case pushes. */
+const MOST_DELIVERIES = 1_000;
+
+/** Reserves until the queue is empty. Fails if it never is, because the backend repeats its deliveries. */
 async function drain(
   session: Session,
   limit: number,
@@ -25,6 +28,7 @@ async function drain(
     const batch = jobsOf(await session.rest(limit, connection));
     if (batch.length === 0) return jobs;
     jobs.push(...batch);
+    assert.ok(jobs.length <= MOST_DELIVERIES, 'the queue keeps delivering more jobs than were pushed');
   }
 }
 
