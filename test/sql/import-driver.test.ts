@@ -2,7 +2,7 @@ import { afterEach, describe, expect, it, vi } from 'vitest';
 import { importDriver } from '../../lib/backends/sql/import-driver.js';
 import { QueueUnavailableException } from '../../lib/contract/index.js';
 
-/** MikroORM 7 needs a later Node than the tests run on; `npm run test:node24` has it as it is. */
+/** MikroORM 7 needs a later Node than the tests run on; the `node24` step of the release tier uses the real one. */
 function pretendVersion(version: string): void {
   vi.doMock('@mikro-orm/core', () => ({ Utils: { getORMVersion: () => version } }));
 }
