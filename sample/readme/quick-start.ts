@@ -20,6 +20,7 @@ class SendWelcomeEmail {
 }
 
 @Module({
+  // `worker: {}` runs the jobs in this process.
   imports: [KinetisQueueModule.forRoot({ connections: { default: memory() }, worker: {} })],
   providers: [Mailer, ...provideJobs(SendWelcomeEmail)],
 })
