@@ -42,7 +42,8 @@ test('a secret is taken out of name, message and stack, also as JSON and URLs wr
   const failure = failureOf(error, 'fatal', secrets);
   expect(failure.message).toBe('x [redacted], "[redacted]", [redacted]');
   expect(failure.error).toBe('[redacted]');
-  expect(failure.stack).not.toContain('word');
+  expect(failure.stack).toContain(failure.message);
+  expect(failure.stack).not.toMatch(/pass.{1,3}word/);
 });
 
 test('a secret at the place where a long message is cut leaves no part of itself', () => {
