@@ -84,7 +84,8 @@ async function withPrivateMysql(body) {
   const common = ['--no-defaults', `--user=${userInfo().username}`, `--datadir=${folder}/data`];
   await mustRun(mysqld, [...common, '--initialize-insecure']);
   const network = ['--bind-address=127.0.0.1', `--port=${port}`, `--socket=${folder}/socket`, '--mysqlx=0'];
-  const server = spawn(mysqld, [...common, ...network, '--skip-log-bin'], { stdio: 'ignore' });
+  // Without --gdb, MySQL ignores Ctrl-C and would outlive an interrupted run.
+  const server = spawn(mysqld, [...common, ...network, '--skip-log-bin', '--gdb'], { stdio: 'ignore' });
   const exited = once(server, 'exit');
   try {
     while (!(await listens({ host: '127.0.0.1', port }))) {
