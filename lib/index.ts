@@ -1,16 +1,14 @@
 // What every application uses.
-export { Handle, Job, JobDelivery, Sensitive } from './jobs/index.js';
+export { Arg, Handle, Job, JobDelivery, OnJobFailed, Sensitive } from './jobs/index.js';
 export { provideJobs } from './module/provide-jobs.js';
 export { KinetisQueueModule } from './module/kinetis-queue.module.js';
 export { InjectQueue } from './module/inject-queue.decorator.js';
 export { runWorker } from './module/worker/run-worker.js';
-export { Queue } from './queue/index.js';
+export { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from './queue/index.js';
 export { memory } from './backends/memory/index.js';
 export { sync } from './backends/sync/index.js';
 
 // For the day it is needed.
-export { Arg, OnJobFailed } from './jobs/index.js';
-export { ClearableQueue, QueueAdmin, QueueConsumer } from './queue/index.js';
 export { getQueueToken } from './module/queue-token.js';
 export {
   JobDeferred,
@@ -23,7 +21,7 @@ export {
   JobSucceeded,
   OnJobEvent,
 } from './events/index.js';
-export * from './contract/exceptions/index.js';
+export * from './contract/exceptions.js';
 
 // Types of options and answers.
 export type {

@@ -1,6 +1,6 @@
 import type { BaseAdapter } from '@bull-board/api/dist/queueAdapters/base.js';
 import type { INestApplicationContext } from '@nestjs/common';
-import { assertQueueName } from '../contract/index.js';
+import { NAME, parseArgument } from '../contract/index.js';
 import { QueueApplication } from '../module/queue-application.js';
 import { ConnectionDirectory, DEFAULT_CONNECTION, Queue, type QueueConnection } from '../queue/index.js';
 import { watchedQueues } from '../worker/index.js';
@@ -34,7 +34,7 @@ export function bullBoardQueues(
   return connections.flatMap((connection) => {
     const listed = watchedQueues(registry, connection.name, DEFAULT_CONNECTION);
     const added = Object.hasOwn(further, connection.name) ? (further[connection.name] ?? []) : [];
-    for (const queue of added) assertQueueName(queue, 'bullBoardQueues(): queues');
+    for (const queue of added) parseArgument('bullBoardQueues(): queues', NAME, queue);
     return [...new Set([...listed, ...added])].map((queue) => adapterOf(connection, queue));
   });
 

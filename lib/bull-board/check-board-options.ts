@@ -1,4 +1,5 @@
-import { assertLimit, describe, InvalidQueueArgumentException } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
+import { InvalidQueueArgumentException, LIMIT, parseArgument } from '../contract/index.js';
 import type { BullBoardOptions } from './bull-board-options.js';
 
 export const BOARD_OPTIONS = [
@@ -19,8 +20,8 @@ export function checkBoardOptions(options: BullBoardOptions): void {
     );
   }
   const { maxTextLength, timeoutMs, readOnly, showMetadata } = options;
-  if (maxTextLength !== undefined) assertLimit(maxTextLength, 'bullBoardQueues(): maxTextLength');
-  if (timeoutMs !== undefined) assertLimit(timeoutMs, 'bullBoardQueues(): timeoutMs');
+  if (maxTextLength !== undefined) parseArgument('bullBoardQueues(): maxTextLength', LIMIT, maxTextLength);
+  if (timeoutMs !== undefined) parseArgument('bullBoardQueues(): timeoutMs', LIMIT, timeoutMs);
   for (const [name, value] of Object.entries({ readOnly, showMetadata })) {
     if (value === undefined || typeof value === 'boolean') continue;
     throw new InvalidQueueArgumentException(

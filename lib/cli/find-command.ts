@@ -1,4 +1,5 @@
-import { describe, QueueConfigurationException } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
+import { QueueConfigurationException } from '../contract/index.js';
 import { didYouMean } from '../internal/near-miss.js';
 import type { Command } from './command.js';
 

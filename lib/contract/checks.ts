@@ -1,115 +1,100 @@
-import { InvalidQueueArgumentException } from './exceptions/invalid-queue-argument.exception.js';
-import { describe } from './describe.js';
+import * as v from 'valibot';
+import { integer, must, parseOptions, positive, type Schema } from '../internal/options.js';
+import { InvalidQueueArgumentException } from './exceptions.js';
 
-/** Amazon SQS's rule for standard queues, the narrowest of all backends: a name that passes is portable. */
+/** The rule of SQS standard queues. It is the strictest of all backends, so a valid name is portable. */
 export const NAME_PATTERN = /^[A-Za-z0-9_-]{1,80}$/;
 
 export const MIN_PRIORITY = -100;
 export const MAX_PRIORITY = 100;
+const MAX_UNIQUE_KEY_LENGTH = 255;
 export const MAX_METADATA_BYTES = 4_096;
-export const MAX_UNIQUE_KEY_LENGTH = 255;
-/** Some 250,000 years, a round number: counted from today it still ends at a time that a Date can hold. */
+/** About 250,000 years. Added to today, it is still a valid `Date`. */
 export const MAX_DELAY_SECONDS = 8_000_000_000_000;
-
-function refuse(what: string, expected: string, came: unknown): never {
-  throw new InvalidQueueArgumentException(`${what}: expected ${expected}, came ${describe(came)}.`);
-}
 
 export function isName(value: unknown): value is string {
   return typeof value === 'string' && NAME_PATTERN.test(value);
 }
 
-/** Refuses what is no queue name. `what` begins the message, such as "push(): queue". */
-export function assertQueueName(value: unknown, what: string): asserts value is string {
-  if (!isName(value)) refuse(what, '1 to 80 of the characters A-Z a-z 0-9 _ -', value);
+/** The name of a queue or a connection. */
+export const NAME = must('a name of 1 to 80 letters, digits, "_" or "-"', v.custom<string>(isName));
+
+export const QUEUE_NAMES: Schema<readonly string[]> = v.pipe(
+  must('an array of queue names', v.array(NAME)),
+  v.check(
+    (names) => firstRepeated(names) === undefined,
+    ({ input }) => `must list each queue once, but "${firstRepeated(input)}" is listed twice.`,
+  ),
+);
+
+function firstRepeated(names: readonly string[]): string | undefined {
+  return names.find((name, index) => names.indexOf(name) !== index);
 }
 
-/** Refuses a list that holds a bad or repeated name; the whole list is checked before anything is touched. */
-export function assertQueueNames(value: unknown, what: string): asserts value is readonly string[] {
-  if (!Array.isArray(value)) refuse(what, 'an array of queue names', value);
-  for (const name of value) assertQueueName(name, what);
-  const repeated = value.find((name, index) => value.indexOf(name) !== index);
-  if (repeated !== undefined) {
-    throw new InvalidQueueArgumentException(`${what}: expected each name once, came "${repeated}" twice.`);
-  }
+export const DELAY_SECONDS = must(
+  `a number of seconds from 0 to ${MAX_DELAY_SECONDS}`,
+  v.pipe(v.number(), v.minValue(0), v.maxValue(MAX_DELAY_SECONDS)),
+);
+
+export const POSITIVE_SECONDS = positive('seconds', MAX_DELAY_SECONDS);
+
+export const TIMEOUT_SECONDS = must(
+  'a positive number of seconds, or 0 to wait forever',
+  v.pipe(v.number(), v.finite(), v.minValue(0)),
+);
+
+export const MAX_ATTEMPTS = must(
+  "an integer of 0 or more, or null for the worker's default",
+  v.nullable(v.pipe(v.number(), v.safeInteger(), v.minValue(0))),
+);
+
+export const PRIORITY = integer(MIN_PRIORITY, MAX_PRIORITY);
+
+export const LIMIT = integer(1);
+
+/** An id must be a string, because a driver could interpret an object from a request as a query. */
+export const JOB_ID = must('a job id, which is a string', v.string());
+
+export const UNIQUE_KEY = must(
+  `a string of 1 to ${MAX_UNIQUE_KEY_LENGTH} characters`,
+  v.pipe(v.string(), v.nonEmpty(), v.maxLength(MAX_UNIQUE_KEY_LENGTH)),
+  { secret: true },
+);
+
+type Metadata = Readonly<Record<string, string>>;
+
+/** Keys and values are application data, so errors show neither. `v.record()` would put the key in the path. */
+export const METADATA: Schema<Metadata> = v.pipe(
+  must(
+    'an object',
+    v.custom<Metadata>((value) => typeof value === 'object' && value !== null && !Array.isArray(value)),
+    { secret: true },
+  ),
+  v.check(
+    (metadata) => Object.values(metadata).every((value) => typeof value === 'string'),
+    'must contain only strings. Convert other values with String() or JSON.stringify().',
+  ),
+  v.check(
+    (metadata) => stringsOf(metadata).every((text) => text.isWellFormed()),
+    'must be well-formed Unicode, but contains a lone surrogate. Call toWellFormed() on its keys and values.',
+  ),
+  v.check(
+    (metadata) => bytesOf(metadata) <= MAX_METADATA_BYTES,
+    ({ input }) =>
+      `must have at most ${MAX_METADATA_BYTES} bytes of keys and values, but has ${bytesOf(input)}. ` +
+      'Store large data elsewhere and pass a reference.',
+  ),
+);
+
+function stringsOf(metadata: Metadata): string[] {
+  return Object.entries(metadata).flat();
 }
 
-export function assertDelaySeconds(value: unknown, what: string): asserts value is number {
-  if (typeof value !== 'number' || !Number.isFinite(value) || value < 0) {
-    refuse(what, '0 or a positive finite number of seconds', value);
-  }
-  if (value > MAX_DELAY_SECONDS) refuse(what, `at most ${MAX_DELAY_SECONDS} seconds`, value);
+function bytesOf(metadata: Metadata): number {
+  return Buffer.byteLength(stringsOf(metadata).join(''));
 }
 
-export function assertPositiveSeconds(value: unknown, what: string): asserts value is number {
-  if (typeof value !== 'number' || !Number.isFinite(value) || value <= 0) {
-    refuse(what, 'a positive finite number of seconds', value);
-  }
-  if (value > MAX_DELAY_SECONDS) refuse(what, `at most ${MAX_DELAY_SECONDS} seconds`, value);
-}
-
-export function assertTimeoutSeconds(value: unknown, what: string): asserts value is number {
-  if (typeof value !== 'number' || !Number.isFinite(value) || value < 0) {
-    refuse(what, '0 (wait without a deadline) or a positive finite number of seconds', value);
-  }
-}
-
-export function assertMaxAttempts(value: unknown, what: string): asserts value is number | null {
-  if (value !== null && !(Number.isSafeInteger(value) && (value as number) >= 0)) {
-    refuse(what, "null (the worker's default) or an integer of 0 or more", value);
-  }
-}
-
-export function assertPriority(value: unknown, what: string): asserts value is number {
-  if (!Number.isInteger(value) || (value as number) < MIN_PRIORITY || (value as number) > MAX_PRIORITY) {
-    refuse(what, `an integer from ${MIN_PRIORITY} to ${MAX_PRIORITY}`, value);
-  }
-}
-
-/**
- * Refuses what is no text where a job's id is expected, such as an object that a request brought: a driver may take it for
- * more than a value.
- */
-export function assertJobId(value: unknown, what: string): asserts value is string {
-  if (typeof value !== 'string') refuse(what, "a job's id", value);
-}
-
-/** The key's value is data of the application: only its kind and length are ever shown. */
-export function assertUniqueKey(value: unknown, what: string): asserts value is string {
-  const fits = typeof value === 'string' && value.length >= 1 && value.length <= MAX_UNIQUE_KEY_LENGTH;
-  if (fits) return;
-  const came = typeof value === 'string' ? `a string of ${value.length} characters` : describe(value);
-  throw new InvalidQueueArgumentException(
-    `${what}: expected a string of 1 to ${MAX_UNIQUE_KEY_LENGTH} characters, came ${came}.`,
-  );
-}
-
-/** Own string keys and values, 4 KB of UTF-8 in all. Neither keys nor values are shown. */
-export function assertMetadata(
-  value: unknown,
-  what: string,
-): asserts value is Readonly<Record<string, string>> {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) {
-    refuse(what, 'an object of string values', value);
-  }
-  let bytes = 0;
-  for (const [index, [key, entry]] of Object.entries(value).entries()) {
-    if (typeof entry !== 'string') refuse(`${what}, entry ${index}`, 'a string', entry);
-    if (!key.isWellFormed() || !entry.isWellFormed()) {
-      throw new InvalidQueueArgumentException(
-        `${what}, entry ${index}: expected well-formed text, came a lone surrogate.`,
-      );
-    }
-    bytes += Buffer.byteLength(key) + Buffer.byteLength(entry);
-  }
-  if (bytes > MAX_METADATA_BYTES) {
-    throw new InvalidQueueArgumentException(
-      `${what}: expected at most ${MAX_METADATA_BYTES} bytes of keys and values, came ${bytes}. ` +
-        'Store large data elsewhere and pass a reference.',
-    );
-  }
-}
-
-export function assertLimit(value: unknown, what: string): asserts value is number {
-  if (!Number.isSafeInteger(value) || (value as number) < 1) refuse(what, 'an integer of 1 or more', value);
+/** Validates an argument of a public method. `what` begins the error message, such as "pause(): queue". */
+export function parseArgument<Output>(what: string, schema: Schema<Output>, value: unknown): Output {
+  return parseOptions(what, schema, value, InvalidQueueArgumentException);
 }

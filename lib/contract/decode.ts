@@ -1,11 +1,16 @@
 import { MAX_BODY_LEVELS, MAX_STORED_BODY_LENGTH, nestsDeeperThan } from './body-limits.js';
 import { isName, MAX_PRIORITY, MIN_PRIORITY } from './checks.js';
-import { DecodingDefectException } from './exceptions/decoding-defect.exception.js';
-import { MalformedQueuedJobDataException } from './exceptions/malformed-queued-job-data.exception.js';
-import type { ChainStep, JobBody, WireValue } from './job-body.js';
-import { DEFERRED_RANK, ENVELOPE_VERSION, type JobHeader } from './job-header.js';
+import { DecodingDefectException, MalformedQueuedJobDataException } from './exceptions.js';
+import {
+  type ChainStep,
+  DEFERRED_RANK,
+  ENVELOPE_VERSION,
+  type JobBody,
+  type JobHeader,
+  type WireValue,
+} from './envelope.js';
 import { QueuedJob } from './queued-job.js';
-import type { ReservedItem } from './reserved-item.js';
+import type { ReservedItem } from './queue-backend.js';
 
 /**
  * What the decoder made of an item: a job, an envelope that newer code wrote, bytes that are no envelope, or a failure

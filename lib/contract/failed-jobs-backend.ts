@@ -1,5 +1,5 @@
-import type { Failure } from './failure.js';
-import type { RawHeader } from './job-header.js';
+import type { Failure } from './settlement.js';
+import type { RawHeader } from './envelope.js';
 import type { QueueBackend } from './queue-backend.js';
 
 /** A failed job as it is stored; `body` is undecoded, for undecodable bytes are kept as they were. */

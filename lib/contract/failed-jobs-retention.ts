@@ -1,10 +1,11 @@
+import * as v from 'valibot';
+import { type EntriesOf, must, parseOptions, type Schema } from '../internal/options.js';
 import { MAX_DELAY_SECONDS } from './checks.js';
-import { describe } from './describe.js';
-import { QueueConfigurationException } from './exceptions/queue-configuration.exception.js';
+import { QueueConfigurationException } from './exceptions.js';
 
 /**
- * How long failed jobs are kept, per queue; whichever bound is reached first. `false` keeps none: a job that is given up
- * on is removed, and only its event and log line remain.
+ * How long the failed jobs of each queue are kept. The first limit that is reached applies. With `false`, a job that fails
+ * permanently is deleted, and only its event and log line remain.
  *
  * @publicApi
  */
@@ -26,36 +27,49 @@ export interface FailedJobsRetention {
 /** The keys of `FailedJobsOption`, for `unknownOptionWarnings()`. */
 export const FAILED_JOBS_KEYS = { maxAgeSeconds: true, maxCount: true } as const;
 
-const DEFAULT_RETENTION: FailedJobsRetention = { maxAgeSeconds: 30 * 24 * 3_600, maxCount: 10_000 };
+const RETENTION = v.object({
+  maxAgeSeconds: v.optional(
+    must('a positive number of seconds', v.pipe(v.number(), v.gtValue(0))),
+    30 * 24 * 3_600,
+  ),
+  maxCount: v.optional(
+    must(
+      'an integer of 1 or more',
+      v.union([v.literal(Infinity), v.pipe(v.number(), v.safeInteger(), v.minValue(1))]),
+      {
+        advice: 'Set `failedJobs: false` to keep none.',
+      },
+    ),
+    10_000,
+  ),
+} satisfies EntriesOf<FailedJobsRetention>);
 
-/** Checks the option of a backend function; `what` begins the message, such as "memory()". */
+/** The `failedJobs` option of a backend. Its output is null when no failed jobs are kept. */
+export const FAILED_JOBS: Schema<FailedJobsRetention | null> = v.pipe(
+  v.optional(
+    must(
+      'false or { maxAgeSeconds, maxCount }',
+      v.lazy((input) => (input === false ? v.literal(false) : RETENTION)),
+    ),
+    {},
+  ),
+  v.transform((limits) =>
+    limits === false
+      ? null
+      : {
+          maxAgeSeconds: Math.min(limits.maxAgeSeconds, MAX_DELAY_SECONDS),
+          maxCount: Math.min(limits.maxCount, Number.MAX_SAFE_INTEGER),
+        },
+  ),
+);
+
+/** Validates the `failedJobs` option of a custom backend. `what` begins the error message, such as "memory()". */
 export function failedJobsRetention(
   option: FailedJobsOption | undefined,
   what: string,
 ): FailedJobsRetention | null {
-  if (option === false) return null;
-  if (option !== undefined && (typeof option !== 'object' || option === null)) {
-    throw new QueueConfigurationException(
-      `${what}: failedJobs: expected false or { maxAgeSeconds, maxCount }, came ${describe(option)}.`,
-    );
-  }
-  const { maxAgeSeconds = DEFAULT_RETENTION.maxAgeSeconds, maxCount = DEFAULT_RETENTION.maxCount } =
-    option ?? {};
-  if (typeof maxAgeSeconds !== 'number' || !(maxAgeSeconds > 0)) {
-    throw new QueueConfigurationException(
-      `${what}: failedJobs.maxAgeSeconds: expected a positive number of seconds, came ${describe(maxAgeSeconds)}.`,
-    );
-  }
-  if (maxCount !== Infinity && (!Number.isSafeInteger(maxCount) || maxCount < 1)) {
-    throw new QueueConfigurationException(
-      `${what}: failedJobs.maxCount: expected an integer of 1 or more, came ${describe(maxCount)}. ` +
-        'Give `failedJobs: false` to keep none.',
-    );
-  }
-  return {
-    maxAgeSeconds: Math.min(maxAgeSeconds, MAX_DELAY_SECONDS),
-    maxCount: Math.min(maxCount, Number.MAX_SAFE_INTEGER),
-  };
+  const schema = v.object({ failedJobs: FAILED_JOBS });
+  return parseOptions(what, schema, { failedJobs: option }, QueueConfigurationException).failedJobs;
 }
 
 const WARNING_INTERVAL_MS = 60_000;

@@ -1,4 +1,4 @@
-import { InvalidQueueArgumentException } from './exceptions/invalid-queue-argument.exception.js';
+import { InvalidQueueArgumentException } from './exceptions.js';
 
 /** The place that a page's cursor names, for stores that number what they list; `start` for the first page. */
 export function placeOfCursor(cursor: string | undefined, start: number): number {

@@ -1,7 +1,6 @@
 import type { Capabilities } from './capabilities.js';
-import type { QueueCounts } from './queue-counts.js';
-import type { ReservedItem } from './reserved-item.js';
-import type { SettleOutcome, Settlement } from './settlement.js';
+import type { RawHeader } from './envelope.js';
+import type { Receipt, Settlement, SettleOutcome } from './settlement.js';
 import type { NewJob, StoreOptions, StoreOutcome } from './store.js';
 
 /** How long, and for how many items, a backend may wait for work. */
@@ -95,3 +94,41 @@ export interface BackendContext {
 
 /** A backend as an application configures it: the result of `memory()`, `sql({ … })` or a function of its own. */
 export type BackendFactory = (context: BackendContext) => QueueBackend | Promise<QueueBackend>;
+
+/** One item that a reserve took, exactly as it is stored: nothing in it has been checked. */
+export interface ReservedItem {
+  /** The name of the queue that was asked for, not one that the item claims. */
+  readonly queue: string;
+  readonly receipt: Receipt;
+  readonly header: RawHeader;
+  /** The body's text, or the raw bytes where they are no text. */
+  readonly body: string | Uint8Array;
+  /** Length in seconds of the lease that this reservation got, null where there are no leases. */
+  readonly leaseSeconds: number | null;
+  /**
+   * Aborts when the delivery was lost before it was settled, because the channel that it came by was closed: its server
+   * delivers the job again. One signal may serve all deliveries of a channel. Left out where a delivery outlives the
+   * connection.
+   */
+  readonly lost?: AbortSignal | undefined;
+}
+
+/**
+ * Counts of one queue, by time and not by stored state: a delayed job that is due and a reservation that has expired
+ * are ready. null where the backend cannot know. A signal to watch, not to branch on.
+ *
+ * @publicApi
+ */
+export interface QueueCounts {
+  readonly ready: number;
+  readonly delayed: number | null;
+  readonly reserved: number | null;
+  readonly failed: number | null;
+  /**
+   * Age in seconds of the ready job that has waited longest, null without one: since its push, its release, the end of
+   * its delay or of its lease.
+   */
+  readonly oldestReadySeconds: number | null;
+  /** True while the queue is paused for all workers. */
+  readonly paused: boolean;
+}

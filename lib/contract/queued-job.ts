@@ -1,7 +1,6 @@
-import { assertMaxAttempts, assertPriority, assertQueueName } from './checks.js';
-import { InvalidQueueArgumentException } from './exceptions/invalid-queue-argument.exception.js';
-import type { JobBody, WireValue } from './job-body.js';
-import type { JobHeader } from './job-header.js';
+import { MAX_ATTEMPTS, NAME, parseArgument, PRIORITY } from './checks.js';
+import { InvalidQueueArgumentException } from './exceptions.js';
+import type { JobBody, JobHeader, WireValue } from './envelope.js';
 import type { Receipt } from './settlement.js';
 
 /** What a `QueuedJob` is made of. */
@@ -32,9 +31,9 @@ export class QueuedJob {
   readonly lost: AbortSignal | null;
 
   constructor(fields: QueuedJobFields) {
-    assertQueueName(fields.queue, 'QueuedJob: queue');
-    assertMaxAttempts(fields.body.maxAttempts, 'QueuedJob: maxAttempts');
-    assertPriority(fields.header.priority, 'QueuedJob: priority');
+    parseArgument('QueuedJob: queue', NAME, fields.queue);
+    parseArgument('QueuedJob: maxAttempts', MAX_ATTEMPTS, fields.body.maxAttempts);
+    parseArgument('QueuedJob: priority', PRIORITY, fields.header.priority);
     if (!Number.isSafeInteger(fields.header.attempts) || fields.header.attempts < 0) {
       throw new InvalidQueueArgumentException('QueuedJob: expected attempts to be an integer of 0 or more.');
     }

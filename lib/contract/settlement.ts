@@ -1,5 +1,4 @@
-import type { Failure } from './failure.js';
-import type { HeaderChanges } from './job-header.js';
+import type { HeaderChanges } from './envelope.js';
 import type { NewJob } from './store.js';
 
 /** What a delivery can ask for. `extend` is no transition; the other four end the delivery. */
@@ -64,3 +63,15 @@ export type SettleOutcome =
   | { readonly status: 'stale' }
   | { readonly status: 'refused'; readonly error: Error }
   | { readonly status: 'unknown'; readonly error: Error; readonly safeToRepeat?: boolean };
+
+/** Why a job was given up on. */
+export type FailureCause = 'exhausted' | 'fatal' | 'unknown-class' | 'crash-limit' | 'undecodable';
+
+/** What the failed store keeps about a failure. `message` and `stack` hold no sensitive argument and no NUL. */
+export interface Failure {
+  readonly cause: FailureCause;
+  /** Name of the error's class. */
+  readonly error: string;
+  readonly message: string;
+  readonly stack: string | null;
+}

@@ -1,4 +1,4 @@
-import type { JobHeader } from './job-header.js';
+import type { JobHeader } from './envelope.js';
 
 /** A job on its way into a backend. */
 export interface NewJob {
@@ -31,3 +31,38 @@ export type StoreOutcome =
   | { readonly status: 'duplicate' }
   | { readonly status: 'refused'; readonly error: Error }
   | { readonly status: 'unknown'; readonly error: Error };
+
+const CHARACTERS_OF_WEIGHT = 4_096;
+
+/** Weight of the stores of one step, unless a single store brings more. */
+export const MAX_STORE_WEIGHT = 500;
+
+/** What a job weighs in a step that stores many: 1, and 1 for each 4 KB of its body. */
+export function storeWeightOf({ body }: NewJob): number {
+  return 1 + Math.floor(body.length / CHARACTERS_OF_WEIGHT);
+}
+
+/**
+ * Whether jobs differ in nothing but id and body, and have no unique key, as most do that are stored together. A backend
+ * then sends what they share once, and none of them can be a duplicate.
+ */
+export function areAlike(jobs: readonly NewJob[]): jobs is readonly [NewJob, ...NewJob[]] {
+  const [first] = jobs;
+  return first !== undefined && jobs.every((job) => isLike(first, job));
+}
+
+function isLike(first: NewJob, { queue, delaySeconds, header }: NewJob): boolean {
+  return (
+    header.uniqueKey === null &&
+    queue === first.queue &&
+    delaySeconds === first.delaySeconds &&
+    header.v === first.header.v &&
+    header.serial === first.header.serial &&
+    header.attempts === first.header.attempts &&
+    header.deferrals === first.header.deferrals &&
+    header.graceRounds === first.header.graceRounds &&
+    header.leaseSeconds === first.header.leaseSeconds &&
+    header.priority === first.header.priority &&
+    header.rank === first.header.rank
+  );
+}

@@ -1,6 +1,6 @@
-import type { MalformedJobSettledException } from './exceptions/malformed-job-settled.exception.js';
-import type { FailureCause } from './failure.js';
-import type { QueueCounts } from './queue-counts.js';
+import type { MalformedJobSettledException } from './exceptions.js';
+import type { FailureCause } from './settlement.js';
+import type { QueueCounts } from './queue-backend.js';
 import type { QueuedJob } from './queued-job.js';
 import type { StoreOutcome } from './store.js';
 

@@ -1,4 +1,5 @@
-import { assertQueueName, describe, InvalidQueueArgumentException } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
+import { InvalidQueueArgumentException, NAME, parseArgument } from '../contract/index.js';
 import type { BacklogCheckOptions } from './queue-health-options.js';
 
 const LONGEST_TIMEOUT_MS = 2 ** 31 - 1;
@@ -12,7 +13,7 @@ export function checkTimeoutMs(timeoutMs: number, what: string): void {
 
 /** A check without a limit would always be up: refused, like a limit that nothing can be compared with. */
 export function checkBacklogOptions(options: BacklogCheckOptions, what: string): void {
-  assertQueueName(options.queue, `${what}: queue`);
+  parseArgument(`${what}: queue`, NAME, options.queue);
   const { maxWaiting, maxOldestSeconds } = options;
   if (maxWaiting === undefined && maxOldestSeconds === undefined) {
     throw new InvalidQueueArgumentException(

@@ -36,3 +36,14 @@ function editDistance(a: string, b: string): number {
   }
   return previous[b.length] ?? 0;
 }
+
+/** Finds a misspelled key, or one that has the wrong case or a word too few or too many, as `lease` or `keyPrefix`. */
+export function nearestKey(key: string, known: readonly string[]): string | null {
+  const plain = (name: string): string => name.toLowerCase().replaceAll(/[-_]/g, '');
+  const contains = (whole: string, part: string): boolean =>
+    part.length > 2 && plain(whole).includes(plain(part));
+  const byLength = known.toSorted(
+    (a, b) => Math.abs(a.length - key.length) - Math.abs(b.length - key.length),
+  );
+  return nearMiss(key, known) ?? byLength.find((name) => contains(name, key) || contains(key, name)) ?? null;
+}

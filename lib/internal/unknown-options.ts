@@ -1,4 +1,4 @@
-import { nearMiss } from './near-miss.js';
+import { nearestKey } from './near-miss.js';
 
 /** Every key of an options type. The value is `true`, or the keys of a nested object that is checked too. */
 export type OptionKeys<Options = Record<string, unknown>> = {
@@ -30,15 +30,4 @@ export function unknownOptionWarnings(
       meant === null ? `The options are ${names.join(', ')}.` : `Did you mean "${path}${meant}"?`;
     return `${owner}: the option "${path}${key}" is unknown and is ignored. ${advice}`;
   });
-}
-
-/** Finds a misspelled key, or one that has the wrong case or a word too few or too many, as `lease` or `keyPrefix`. */
-function nearestKey(key: string, known: readonly string[]): string | null {
-  const plain = (name: string): string => name.toLowerCase().replaceAll(/[-_]/g, '');
-  const contains = (whole: string, part: string): boolean =>
-    part.length > 2 && plain(whole).includes(plain(part));
-  const byLength = known.toSorted(
-    (a, b) => Math.abs(a.length - key.length) - Math.abs(b.length - key.length),
-  );
-  return nearMiss(key, known) ?? byLength.find((name) => contains(name, key) || contains(key, name)) ?? null;
 }

@@ -1,4 +1,5 @@
-import { describe, JobDeclarationException } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
+import { JobDeclarationException } from '../contract/index.js';
 
 /** Refuses what is no backoff. A function is taken as it is: what it answers is checked where it is asked. */
 export function checkBackoff(backoff: unknown, what: string): void {

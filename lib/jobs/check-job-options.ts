@@ -1,12 +1,13 @@
+import { describe } from '../internal/describe.js';
 import {
-  assertMaxAttempts,
-  assertPositiveSeconds,
-  assertPriority,
-  assertQueueName,
-  describe,
   InvalidQueueArgumentException,
   isName,
   JobDeclarationException,
+  MAX_ATTEMPTS,
+  NAME,
+  parseArgument,
+  POSITIVE_SECONDS,
+  PRIORITY,
 } from '../contract/index.js';
 import { checkBackoff } from './check-backoff.js';
 import { JOB_OPTIONS, type JobOptions } from './job-options.js';
@@ -32,12 +33,14 @@ export function checkOptions(options: JobOptions, known: readonly string[], at: 
   }
   checkNames(options, at);
   try {
-    if (options.queue !== undefined) assertQueueName(options.queue, at('queue'));
-    if (options.maxAttempts !== undefined) assertMaxAttempts(options.maxAttempts, at('maxAttempts'));
-    if (options.priority !== undefined) assertPriority(options.priority, at('priority'));
-    if (options.leaseSeconds !== undefined) assertPositiveSeconds(options.leaseSeconds, at('leaseSeconds'));
+    if (options.queue !== undefined) parseArgument(at('queue'), NAME, options.queue);
+    if (options.maxAttempts !== undefined)
+      parseArgument(at('maxAttempts'), MAX_ATTEMPTS, options.maxAttempts);
+    if (options.priority !== undefined) parseArgument(at('priority'), PRIORITY, options.priority);
+    if (options.leaseSeconds !== undefined)
+      parseArgument(at('leaseSeconds'), POSITIVE_SECONDS, options.leaseSeconds);
     if (options.timeoutSeconds !== undefined)
-      assertPositiveSeconds(options.timeoutSeconds, at('timeoutSeconds'));
+      parseArgument(at('timeoutSeconds'), POSITIVE_SECONDS, options.timeoutSeconds);
   } catch (error) {
     if (error instanceof InvalidQueueArgumentException) throw new JobDeclarationException(error.message);
     throw error;

@@ -1,5 +1,6 @@
 import 'reflect-metadata';
-import { describe, JobDeclarationException } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
+import { JobDeclarationException } from '../contract/index.js';
 import type { JobDefinition } from './job-definition.js';
 
 const DEFINITION = 'kinetis-queue:job';

@@ -1,4 +1,4 @@
-import { assertUniqueKey } from '../contract/index.js';
+import { parseArgument, UNIQUE_KEY } from '../contract/index.js';
 import { jobDefinitionOf } from './job-definition-of.js';
 import type { JobInstance } from './job-class.js';
 
@@ -11,6 +11,5 @@ export function uniqueKeyOf(job: JobInstance): string | null {
   const method: unknown = Reflect.get(job, 'uniqueKey');
   if (typeof method !== 'function') return null;
   const key: unknown = Reflect.apply(method, job, []);
-  assertUniqueKey(key, `${jobDefinitionOf(job).target.name}.uniqueKey()`);
-  return key;
+  return parseArgument(`${jobDefinitionOf(job).target.name}.uniqueKey()`, UNIQUE_KEY, key);
 }

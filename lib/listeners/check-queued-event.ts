@@ -1,9 +1,10 @@
 import {
-  assertDelaySeconds,
-  describe,
+  DELAY_SECONDS,
   InvalidQueueArgumentException,
   JobDeclarationException,
+  parseArgument,
 } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
 import { checkOptions } from '../jobs/check-job-options.js';
 import { QUEUED_EVENT_OPTIONS, type QueuedEventOptions } from './queued-event-options.js';
 
@@ -36,7 +37,7 @@ export function checkQueuedEvent(place: string, event: unknown, options: QueuedE
     refuse(at('types'), "an array of types, in the order of the method's parameters", types);
   }
   try {
-    if (delaySeconds !== undefined) assertDelaySeconds(delaySeconds, at('delaySeconds'));
+    if (delaySeconds !== undefined) parseArgument(at('delaySeconds'), DELAY_SECONDS, delaySeconds);
   } catch (error) {
     if (error instanceof InvalidQueueArgumentException) throw new JobDeclarationException(error.message);
     throw error;

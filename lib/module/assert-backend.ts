@@ -1,9 +1,5 @@
-import {
-  describe,
-  missingMethods,
-  type QueueBackend,
-  QueueConfigurationException,
-} from '../contract/index.js';
+import { describe } from '../internal/describe.js';
+import { missingMethods, type QueueBackend, QueueConfigurationException } from '../contract/index.js';
 
 /**
  * Refuses at boot what a backend function gave for a connection, where it is no `QueueBackend`: a backend of one's own

@@ -1,4 +1,5 @@
-import { isName, NAME_PATTERN, QueueConfigurationException, describe } from '../contract/index.js';
+import { isName, NAME_PATTERN, QueueConfigurationException } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
 
 /** Refuses a list of connections that has a bad or repeated name, or lacks `default`. */

@@ -1,6 +1,7 @@
 import type { Type } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
-import { describe, QueueConfigurationException } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
+import { QueueConfigurationException } from '../contract/index.js';
 import type { JobMiddleware, ProviderRef } from '../jobs/index.js';
 
 /** The providers of the classes that `middleware` of the module lists, in its order, from whichever module has them. */

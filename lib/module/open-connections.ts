@@ -1,4 +1,5 @@
-import { type BackendFactory, describe, QueueConfigurationException } from '../contract/index.js';
+import { type BackendFactory, QueueConfigurationException } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
 import { type ConnectionDirectory, QueueConnection } from '../queue/index.js';
 import { assertBackend } from './assert-backend.js';
 import type { QueueApplication } from './queue-application.js';

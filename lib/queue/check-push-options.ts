@@ -1,14 +1,15 @@
 import {
-  assertDelaySeconds,
-  assertMaxAttempts,
-  assertMetadata,
-  assertPriority,
-  assertQueueName,
-  assertUniqueKey,
-  describe,
+  DELAY_SECONDS,
   InvalidQueueArgumentException,
+  MAX_ATTEMPTS,
+  METADATA,
+  NAME,
+  parseArgument,
+  PRIORITY,
   type QueueBackend,
+  UNIQUE_KEY,
 } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
 import type { JobEntry, PushOptions } from './push-options.js';
 import { sentence } from './sentence.js';
 
@@ -40,18 +41,19 @@ export function checkPushOptions(options: PushOptions, what: string): void {
       );
     }
   }
-  if (options.queue !== undefined) assertQueueName(options.queue, `${what}: queue`);
-  if (options.delaySeconds !== undefined) assertDelaySeconds(options.delaySeconds, `${what}: delaySeconds`);
-  if (options.maxAttempts !== undefined) assertMaxAttempts(options.maxAttempts, `${what}: maxAttempts`);
-  if (options.priority !== undefined) assertPriority(options.priority, `${what}: priority`);
-  if (options.uniqueKey !== undefined) assertUniqueKey(options.uniqueKey, `${what}: uniqueKey`);
+  if (options.queue !== undefined) parseArgument(`${what}: queue`, NAME, options.queue);
+  if (options.delaySeconds !== undefined)
+    parseArgument(`${what}: delaySeconds`, DELAY_SECONDS, options.delaySeconds);
+  if (options.maxAttempts !== undefined)
+    parseArgument(`${what}: maxAttempts`, MAX_ATTEMPTS, options.maxAttempts);
+  if (options.priority !== undefined) parseArgument(`${what}: priority`, PRIORITY, options.priority);
+  if (options.uniqueKey !== undefined) parseArgument(`${what}: uniqueKey`, UNIQUE_KEY, options.uniqueKey);
   if (options.metadata !== undefined) checkMetadata(options.metadata, `${what}: metadata`);
 }
 
 /** The entries of a `Map` or of `Headers` are not properties, so they would be lost. */
 function checkMetadata(metadata: unknown, what: string): void {
-  assertMetadata(metadata, what);
-  if (!(Symbol.iterator in metadata)) return;
+  if (!(Symbol.iterator in parseArgument(what, METADATA, metadata))) return;
   throw new InvalidQueueArgumentException(
     `${what}: expected a plain object, got ${describe(metadata)}. Convert it with Object.fromEntries().`,
   );

@@ -1,7 +1,8 @@
 import {
-  assertQueueName,
   type ClearingBackend,
   isClearing,
+  NAME,
+  parseArgument,
   QueueNotClearableException,
 } from '../contract/index.js';
 import { sentence } from './sentence.js';
@@ -30,7 +31,7 @@ export class ClearableQueue {
 
   /** Discards ready and delayed jobs, never one that a worker holds; resolves with how many this call removed. */
   async clear(queue: string): Promise<number> {
-    assertQueueName(queue, 'clear(): queue');
+    parseArgument('clear(): queue', NAME, queue);
     return this.#backend.clear(queue);
   }
 }

@@ -1,8 +1,9 @@
 import {
-  assertLimit,
-  assertQueueName,
   type ConsumingBackend,
   type Consumption,
+  LIMIT,
+  NAME,
+  parseArgument,
   type ReservedItem,
 } from '../contract/index.js';
 import { asError } from './failure-of.js';
@@ -32,8 +33,8 @@ export async function consumeDeliveries(
   queue: string,
   { prefetch, take, ended }: ConsumeDeliveriesOptions,
 ): Promise<Consumption> {
-  assertQueueName(queue, 'consume(): queue');
-  assertLimit(prefetch, 'consume(): prefetch');
+  parseArgument('consume(): queue', NAME, queue);
+  parseArgument('consume(): prefetch', LIMIT, prefetch);
   let over = false;
   const end = (error: Error): void => {
     if (over) return;

@@ -1,10 +1,11 @@
 import {
-  assertJobId,
-  assertLimit,
-  assertQueueName,
   type FailedJobsBackend,
   InvalidQueueArgumentException,
+  JOB_ID,
+  LIMIT,
   MAX_FAILED_SCAN,
+  NAME,
+  parseArgument,
   type RetryAllResult,
   type RetryOutcome,
 } from '../contract/index.js';
@@ -41,7 +42,7 @@ export class FailedJobs {
     options: FailedJobsListOptions = {},
   ): Promise<{ readonly jobs: readonly FailedJob[]; readonly cursor: string | null }> {
     const { limit = 50, queue, cursor } = options;
-    assertLimit(limit, 'failed.list(): limit');
+    parseArgument('failed.list(): limit', LIMIT, limit);
     this.#assertQueue(queue, 'failed.list(): queue');
     this.#assertPage(limit, cursor);
     const page = await this.#backend.listFailed({
@@ -53,7 +54,7 @@ export class FailedJobs {
   }
 
   async find(id: string, { queue }: FailedJobsFilter = {}): Promise<FailedJob | null> {
-    assertJobId(id, 'failed.find(): id');
+    parseArgument('failed.find(): id', JOB_ID, id);
     this.#assertQueue(queue, 'failed.find(): queue');
     const stored = await this.#backend.findFailed(id, queue);
     return stored === null ? null : failedJobOf(stored);
@@ -64,7 +65,7 @@ export class FailedJobs {
    * and it stays where it is.
    */
   async retry(id: string, { queue }: FailedJobsFilter = {}): Promise<RetryOutcome> {
-    assertJobId(id, 'failed.retry(): id');
+    parseArgument('failed.retry(): id', JOB_ID, id);
     this.#assertQueue(queue, 'failed.retry(): queue');
     return this.#backend.retryFailed(id, queue);
   }
@@ -76,7 +77,7 @@ export class FailedJobs {
 
   /** Deletes one; false when there is none. */
   async forget(id: string, { queue }: FailedJobsFilter = {}): Promise<boolean> {
-    assertJobId(id, 'failed.forget(): id');
+    parseArgument('failed.forget(): id', JOB_ID, id);
     this.#assertQueue(queue, 'failed.forget(): queue');
     return this.#backend.forgetFailed(id, queue);
   }
@@ -92,7 +93,7 @@ export class FailedJobs {
   }
 
   #assertQueue(queue: string | undefined, what: string): void {
-    if (queue !== undefined) return assertQueueName(queue, what);
+    if (queue !== undefined) return void parseArgument(what, NAME, queue);
     if (!this.#scans) return;
     throw new InvalidQueueArgumentException(
       `${what}: expected the name of a queue, came none: the backend "${this.#backend.driver}" keeps the failed jobs of ` +

@@ -1,12 +1,13 @@
 import {
-  assertJobId,
-  assertLimit,
-  assertQueueName,
   type BrowsingBackend,
-  describe,
   InvalidQueueArgumentException,
+  JOB_ID,
   type JobState,
+  LIMIT,
+  NAME,
+  parseArgument,
 } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
 import { type BrowsedJob, browsedJobOf } from './job-view.js';
 
 /** Which page of which jobs `browse.list()` answers. */
@@ -38,8 +39,8 @@ export class JobBrowser {
     options: BrowseOptions,
   ): Promise<{ readonly jobs: readonly BrowsedJob[]; readonly cursor: string | null }> {
     const { queue, state = 'ready', limit = 50, cursor } = options;
-    assertQueueName(queue, 'browse.list(): queue');
-    assertLimit(limit, 'browse.list(): limit');
+    parseArgument('browse.list(): queue', NAME, queue);
+    parseArgument('browse.list(): limit', LIMIT, limit);
     if (!STATES.includes(state)) {
       throw new InvalidQueueArgumentException(
         `browse.list(): state: expected one of ${STATES.join(', ')}, came ${describe(state)}.`,
@@ -55,23 +56,23 @@ export class JobBrowser {
   }
 
   async find(queue: string, id: string): Promise<BrowsedJob | null> {
-    assertQueueName(queue, 'browse.find(): queue');
-    assertJobId(id, 'browse.find(): id');
+    parseArgument('browse.find(): queue', NAME, queue);
+    parseArgument('browse.find(): id', JOB_ID, id);
     const stored = await this.#backend.findJob(queue, id);
     return stored === null ? null : browsedJobOf(stored);
   }
 
   /** Removes a ready or delayed job; false when there is none, or a worker holds it. */
   async remove(queue: string, id: string): Promise<boolean> {
-    assertQueueName(queue, 'browse.remove(): queue');
-    assertJobId(id, 'browse.remove(): id');
+    parseArgument('browse.remove(): queue', NAME, queue);
+    parseArgument('browse.remove(): id', JOB_ID, id);
     return this.#backend.removeJob(queue, id);
   }
 
   /** Makes a delayed job ready now; false when there is no such delayed job. */
   async promote(queue: string, id: string): Promise<boolean> {
-    assertQueueName(queue, 'browse.promote(): queue');
-    assertJobId(id, 'browse.promote(): id');
+    parseArgument('browse.promote(): queue', NAME, queue);
+    parseArgument('browse.promote(): id', JOB_ID, id);
     return this.#backend.promoteJob(queue, id);
   }
 }

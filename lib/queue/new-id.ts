@@ -1,4 +1,4 @@
-import { randomText } from '../contract/random-text.js';
+import { randomText } from '../internal/random.js';
 import { hexNow } from './push-time.js';
 
 const RANDOM_DIGITS = 20;

@@ -1,12 +1,13 @@
 import {
-  assertMetadata,
   type ChainStep,
   encodeBody,
   InvalidQueueArgumentException,
   JobDeclarationException,
-  newHeader,
   MAX_BODY_BYTES,
+  METADATA,
+  newHeader,
   type NewJob,
+  parseArgument,
   type PushSpan,
   type QueueBackend,
   UnserializableJobException,
@@ -85,7 +86,7 @@ function metadataOf(
 ): Readonly<Record<string, string>> {
   if (own === undefined && captured === NO_METADATA) return NO_METADATA;
   const metadata = { ...captured, ...own };
-  assertMetadata(metadata, `${what}: metadata`);
+  parseArgument(`${what}: metadata`, METADATA, metadata);
   return metadata;
 }
 

@@ -1,8 +1,9 @@
 import {
-  assertQueueName,
   canBrowse,
   canPause,
   keepsFailedJobs,
+  NAME,
+  parseArgument,
   type PausingBackend,
   QueueNotAdministrableException,
 } from '../contract/index.js';
@@ -49,12 +50,12 @@ export class QueueAdmin {
 
   /** Nothing is reserved from the queue by any worker until it is resumed; pushes and settlements go on. */
   async pause(queue: string): Promise<void> {
-    assertQueueName(queue, 'pause(): queue');
+    parseArgument('pause(): queue', NAME, queue);
     await this.#pausing('pause()').pauseQueue(queue);
   }
 
   async resume(queue: string): Promise<void> {
-    assertQueueName(queue, 'resume(): queue');
+    parseArgument('resume(): queue', NAME, queue);
     await this.#pausing('resume()').resumeQueue(queue);
   }
 

@@ -1,19 +1,20 @@
 import {
-  assertLimit,
-  assertQueueName,
-  assertQueueNames,
-  assertTimeoutSeconds,
   canConsume,
+  canListQueues,
   type Consumption,
+  LIMIT,
   MalformedJobSettledException,
+  NAME,
   type ObservedConnection,
+  parseArgument,
+  QUEUE_NAMES,
   type QueueBackend,
   type QueueCounts,
   QueuedJob,
   QueueNotAdministrableException,
   QueueNotConsumableException,
-  canListQueues,
   type QueueTelemetry,
+  TIMEOUT_SECONDS,
 } from '../contract/index.js';
 import { consumeDeliveries, type ConsumeDeliveriesOptions } from './consume.js';
 import { FollowUpPushes } from './follow-ups.js';
@@ -81,8 +82,8 @@ export class QueueConnection implements ObservedConnection {
   /** One immediate sweep. */
   async reserve(queues: readonly string[], limit: number): Promise<ReserveAnswer[]> {
     this.assertDelivers();
-    assertQueueNames(queues, 'reserve(): queues');
-    assertLimit(limit, 'reserve(): limit');
+    parseArgument('reserve(): queues', QUEUE_NAMES, queues);
+    parseArgument('reserve(): limit', LIMIT, limit);
     if (queues.length === 0) return [];
     return this.receiver.accept(await this.backend.reserve(queues, limit));
   }
@@ -94,8 +95,8 @@ export class QueueConnection implements ObservedConnection {
     signal: AbortSignal,
   ): Promise<QueuedJob | null> {
     this.assertDelivers();
-    assertTimeoutSeconds(timeoutSeconds, 'pop(): timeoutSeconds');
-    assertQueueNames(queues, 'pop(): queues');
+    parseArgument('pop(): timeoutSeconds', TIMEOUT_SECONDS, timeoutSeconds);
+    parseArgument('pop(): queues', QUEUE_NAMES, queues);
     const timeoutMs = timeoutSeconds === 0 ? Infinity : timeoutSeconds * 1_000;
     const { answers } = await this.next(queues, { limit: 1, timeoutMs, signal });
     const [answer] = answers;
@@ -109,12 +110,12 @@ export class QueueConnection implements ObservedConnection {
   }
 
   async counts(queue: string): Promise<QueueCounts> {
-    assertQueueName(queue, 'counts(): queue');
+    parseArgument('counts(): queue', NAME, queue);
     return this.backend.count(queue);
   }
 
   async size(queue: string): Promise<number> {
-    assertQueueName(queue, 'size(): queue');
+    parseArgument('size(): queue', NAME, queue);
     const counts = await this.backend.count(queue);
     return counts.ready + (counts.delayed ?? 0);
   }

@@ -1,4 +1,5 @@
-import { describe, InvalidQueueArgumentException, type QueueCounts } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
+import { InvalidQueueArgumentException, type QueueCounts } from '../contract/index.js';
 import type { JobDefinition, JobInstance } from '../jobs/index.js';
 import { checkDefaults, NO_OPTIONS, optionsOfEntry } from './check-push-options.js';
 import { type ConnectionDirectory, DEFAULT_CONNECTION } from './connection-directory.js';

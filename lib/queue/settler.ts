@@ -1,20 +1,21 @@
 import { failedSettlement, failedStore } from '../contract/failed-outcomes.js';
 import {
   type AckSettlement,
-  assertDelaySeconds,
-  assertPositiveSeconds,
   type Capabilities,
   DEFERRED_RANK,
+  DELAY_SECONDS,
   type FailSettlement,
   type FailureCause,
   type HeaderChanges,
   InvalidQueueArgumentException,
   type NewJob,
+  parseArgument,
+  POSITIVE_SECONDS,
   type QueueBackend,
   type QueuedJob,
   type ReturnSettlement,
-  type SettleOutcome,
   type Settlement,
+  type SettleOutcome,
   StaleJobHandleException,
 } from '../contract/index.js';
 import { followUpsOf } from './chain-steps.js';
@@ -120,7 +121,7 @@ export class Settler {
 
   /** The lease ends `seconds` from now. Refused where there is no lease. */
   async extend(job: QueuedJob, options: { readonly seconds: number }): Promise<void> {
-    assertPositiveSeconds(options.seconds, 'extend(): seconds');
+    parseArgument('extend(): seconds', POSITIVE_SECONDS, options.seconds);
     if (!this.#backend.capabilities.extend) {
       throw new InvalidQueueArgumentException(
         `extend(): the backend "${this.#backend.driver}" has no leases; a delivery there ends only with its connection.`,
@@ -158,7 +159,7 @@ export class Settler {
 
   async #return(job: QueuedJob, settlement: ReturnSettlement): Promise<void> {
     const { operation, delaySeconds } = settlement;
-    assertDelaySeconds(delaySeconds, `${operation}(): delaySeconds`);
+    parseArgument(`${operation}(): delaySeconds`, DELAY_SECONDS, delaySeconds);
     const longest = this.#backend.capabilities.maxReleaseDelaySeconds;
     if (delaySeconds > longest) {
       throw new InvalidQueueArgumentException(

@@ -1,4 +1,5 @@
-import { assertQueueNames, describe, QueueConfigurationException } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
+import { parseArgument, QUEUE_NAMES, QueueConfigurationException } from '../contract/index.js';
 import type { OpenTelemetryOptions } from './open-telemetry.options.js';
 
 const KNOWN: ReadonlySet<string> = new Set([
@@ -30,7 +31,7 @@ export function checkOptions(options: OpenTelemetryOptions): void {
     refuse(`measureQueues: expected lists of queues by connection, came ${describe(measureQueues)}.`);
   }
   for (const [connection, queues] of Object.entries(measureQueues)) {
-    assertQueueNames(queues, `openTelemetry(): measureQueues.${connection}`);
+    parseArgument(`openTelemetry(): measureQueues.${connection}`, QUEUE_NAMES, queues);
   }
 }
 

@@ -1,10 +1,11 @@
 import {
-  assertQueueNames,
-  assertTimeoutSeconds,
   DecodingDefectException,
   InvalidQueueArgumentException,
   type MalformedJobSettledException,
+  parseArgument,
+  QUEUE_NAMES,
   QueuedJob,
+  TIMEOUT_SECONDS,
 } from '../contract/index.js';
 import { JobMalformed } from '../events/index.js';
 import { inCleanContext } from '../internal/clean-context.js';
@@ -109,8 +110,8 @@ export class QueueWorker {
   async processNext(timeoutSeconds: number, queues = this.#options.queues): Promise<boolean> {
     const { connection } = this.#dependencies;
     connection.assertDelivers();
-    assertTimeoutSeconds(timeoutSeconds, 'processNext(): timeoutSeconds');
-    assertQueueNames(queues, 'processNext(): queues');
+    parseArgument('processNext(): timeoutSeconds', TIMEOUT_SECONDS, timeoutSeconds);
+    parseArgument('processNext(): queues', QUEUE_NAMES, queues);
     const timeoutMs = timeoutSeconds === 0 ? Infinity : timeoutSeconds * 1_000;
     const { signal } = this.#looking;
     const order = queues === this.#options.queues ? this.#order : new QueueOrder(connection, { queues });
@@ -169,7 +170,7 @@ export class QueueWorker {
 
   async #run(): Promise<WorkerResult> {
     const { connection } = this.#dependencies;
-    assertQueueNames(this.#options.queues, 'run(): queues');
+    parseArgument('run(): queues', QUEUE_NAMES, this.#options.queues);
     if (this.#options.queues.length === 0) {
       throw new InvalidQueueArgumentException(
         'run(): queues: expected at least one queue, came an empty list.',

@@ -1,8 +1,9 @@
 import {
-  assertPositiveSeconds,
   type JobSpan,
   type JobTimeoutException,
   LeaseLostException,
+  parseArgument,
+  POSITIVE_SECONDS,
   type QueuedJob,
 } from '../contract/index.js';
 import type { DeliveryScope, JobDeliveryFields } from '../jobs/index.js';
@@ -126,7 +127,7 @@ export class RunningDelivery implements JobDeliveryFields {
   }
 
   async extend(seconds: number): Promise<void> {
-    assertPositiveSeconds(seconds, 'extend(): seconds');
+    parseArgument('extend(): seconds', POSITIVE_SECONDS, seconds);
     await this.lease?.extend(seconds);
   }
 

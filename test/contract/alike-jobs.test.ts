@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { areAlike } from '../../lib/contract/alike-jobs.js';
+import { areAlike } from '../../lib/contract/store.js';
 import { newJob } from '../support/new-job.js';
 
 test('jobs that differ in id and body are alike', () => {

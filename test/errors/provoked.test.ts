@@ -6,7 +6,7 @@ import { sqliteDialect } from '../../lib/backends/sql/dialects/sqlite.dialect.js
 import { translateError } from '../../lib/backends/sql/server-errors.js';
 import { StatementFailed } from '../../lib/backends/sql/statement-failed.js';
 import { encodeBody, type QueuedJob, type SettleOutcome } from '../../lib/contract/index.js';
-import * as exceptions from '../../lib/contract/exceptions/index.js';
+import * as exceptions from '../../lib/contract/exceptions.js';
 import { JobFailedPermanently } from '../../lib/events/index.js';
 import { Handle, Job, type JobDelivery } from '../../lib/jobs/index.js';
 import { ClearableQueue, KinetisQueueModule, memory, provideJobs, Queue, sync } from '../../lib/index.js';
@@ -360,8 +360,16 @@ const classes = new Map(
 );
 
 test('every exception class is provoked here, or named with the reason why it cannot be', () => {
-  expect([...Object.keys(PROVOKED), ...Object.keys(NOT_PROVOKED)].sort()).toEqual([...classes.keys()].sort());
+  const names = new Set([...classes.values()].map(({ name }) => name));
+  expect(new Set([...Object.keys(PROVOKED), ...Object.keys(NOT_PROVOKED)])).toEqual(names);
 });
+
+test.each(['ConnectionFailed', 'OutcomeUnknown', 'ServerRefused'])(
+  '%s has an alias with the usual suffix',
+  (name) => {
+    expect(classes.get(`${name}Exception`)).toBe(classes.get(name));
+  },
+);
 
 test('no two exception classes share a code', () => {
   const codes = Object.values(PROVOKED).map(({ code }) => code);

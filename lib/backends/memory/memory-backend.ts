@@ -28,7 +28,7 @@ import { browseMemory, storedJob } from './browse-memory.js';
 import type { MemoryEntry, MemoryReceipt } from './memory-entry.js';
 import { MemoryFailedJobs } from './memory-failed-jobs.js';
 import { MemoryQueue } from './memory-queue.js';
-import { WorkSignal } from './work-signal.js';
+import { Notifier } from '../../internal/notifier.js';
 
 /** Where the memory backend reads the time: milliseconds, as `Date.now()` gives them. */
 export interface MemoryClock {
@@ -76,7 +76,7 @@ export class MemoryBackend
   readonly #clock: MemoryClock;
   readonly #failed: MemoryFailedJobs | null;
   readonly #queues = new Map<string, MemoryQueue>();
-  readonly #work = new WorkSignal();
+  readonly #work = new Notifier();
   readonly #retentionWarnings: RetentionWarnings;
   #seq = 0;
 
@@ -124,7 +124,7 @@ export class MemoryBackend
     const dueAt = Math.min(...queues.map((name) => this.#queues.get(name)?.nextDueAt ?? Infinity));
     const untilDueMs = dueAt - this.#clock.now();
     // A push may have come after the sweep that found nothing, too early to wake this wait.
-    if (untilDueMs > 0) await this.#work.wait(Math.min(timeoutMs, MAX_PAUSE_MS, untilDueMs), signal);
+    if (untilDueMs > 0) await this.#work.wait(queues, Math.min(timeoutMs, MAX_PAUSE_MS, untilDueMs), signal);
     return [];
   }
 
@@ -154,7 +154,7 @@ export class MemoryBackend
 
   async resumeQueue(queue: string): Promise<void> {
     this.#queue(queue).paused = false;
-    this.#work.notify();
+    this.#work.notifyAll();
   }
 
   async listFailed(query: FailedJobsQuery): Promise<FailedJobsPage> {
@@ -173,7 +173,7 @@ export class MemoryBackend
     this.#failed?.remove(id);
     this.#seq += 1;
     queue.restore(entry, this.#seq, this.#clock.now());
-    this.#work.notify();
+    this.#work.notifyAll();
     return 'retried';
   }
 
@@ -211,12 +211,12 @@ export class MemoryBackend
   async promoteJob(queue: string, id: string): Promise<boolean> {
     const entry = this.#find(queue, id);
     if (entry === undefined || !this.#queue(queue).promote(entry, this.#clock.now())) return false;
-    this.#work.notify();
+    this.#work.notifyAll();
     return true;
   }
 
   async close(): Promise<void> {
-    this.#work.notify();
+    this.#work.notifyAll();
     this.#retentionWarnings.close();
   }
 
@@ -232,7 +232,7 @@ export class MemoryBackend
     if (queue.holdsKey(job.header?.uniqueKey ?? null)) return { status: 'duplicate' };
     this.#seq += 1;
     queue.add(job, this.#seq, this.#clock.now());
-    this.#work.notify();
+    this.#work.notifyAll();
     return APPLIED;
   }
 
@@ -269,7 +269,7 @@ export class MemoryBackend
         queue.giveBack(entry, settlement.changes, now, settlement.delaySeconds);
     }
     // A waiter sleeps until what it knew to fall due next; that may be sooner now.
-    this.#work.notify();
+    this.#work.notifyAll();
     return APPLIED;
   }
 

@@ -1,10 +1,10 @@
 import {
   type BackendFactory,
-  describe,
   type FailedJobsOption,
   failedJobsRetention,
   QueueConfigurationException,
 } from '../../contract/index.js';
+import { describe } from '../../internal/describe.js';
 import { FAILED_JOBS_KEYS } from '../../contract/failed-jobs-retention.js';
 import { type OptionKeys, unknownOptionWarnings } from '../../internal/unknown-options.js';
 import { MemoryBackend, type MemoryClock } from './memory-backend.js';

@@ -1,7 +1,7 @@
 import { setMaxListeners } from 'node:events';
 import type { Channel, GetMessage, Message } from 'amqplib';
 import { ConnectionFailed, ServerRefused } from '../../contract/index.js';
-import { atTurnEnd } from '../../contract/turn-end.js';
+import { atEndOfTick } from '../../internal/time.js';
 import { within } from '../../internal/deadline.js';
 import { brokerText, replyCodeOf } from './broker-errors.js';
 import { closeChannel } from './close-channel.js';
@@ -79,7 +79,7 @@ export class DeliveryChannel {
     const tag = message.fields.deliveryTag;
     if (this.acks.has(tag)) return Promise.resolve(false);
     return new Promise((resolve) => {
-      if (this.acks.size === 0) atTurnEnd(() => this.endTurn());
+      if (this.acks.size === 0) atEndOfTick(() => this.endTurn());
       this.acks.set(tag, { message, resolve });
     });
   }

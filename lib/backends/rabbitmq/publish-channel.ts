@@ -1,5 +1,5 @@
 import type { ConfirmChannel } from 'amqplib';
-import { UnderWay } from '../../contract/under-way.js';
+import { InFlight } from '../../internal/in-flight.js';
 import { within } from '../../internal/deadline.js';
 import { closeChannel } from './close-channel.js';
 import { ConfirmedWrites, type Outgoing, type Published, type SizeLimit } from './confirmed-writes.js';
@@ -9,7 +9,7 @@ export class PublishChannel {
   private opening: Promise<ConfirmedWrites> | undefined;
   private current: ConfirmedWrites | undefined;
   private readonly limit: SizeLimit = { bytes: Infinity };
-  private readonly underWay = new UnderWay();
+  private readonly inFlight = new InFlight();
 
   constructor(
     private readonly createChannel: () => Promise<ConfirmChannel>,
@@ -18,12 +18,12 @@ export class PublishChannel {
 
   /** Never rejects for the broker. Publishes of one tick are sent in their order. */
   publish(message: Outgoing): Promise<Published> {
-    return this.underWay.track(this.current?.write(message) ?? this.publishOnceOpen(message));
+    return this.inFlight.track(this.current?.write(message) ?? this.publishOnceOpen(message));
   }
 
   /** Closes the channel when what is under way has ended. */
   async close(): Promise<void> {
-    await this.underWay.ended();
+    await this.inFlight.ended();
     const writes = await this.opening?.catch(() => undefined);
     if (writes !== undefined) await closeChannel(writes.channel, this.answerTimeoutMs);
   }

@@ -20,8 +20,8 @@ import type {
   StoreOutcome,
   WaitOptions,
 } from '../../contract/index.js';
-import { WakeUp } from '../../contract/wake-up.js';
-import { UnderWay } from '../../contract/under-way.js';
+import { Notifier } from '../../internal/notifier.js';
+import { InFlight } from '../../internal/in-flight.js';
 import { translateError } from './broker-errors.js';
 import { Broker } from './broker.js';
 import { consumeQueue } from './consume-queue.js';
@@ -48,11 +48,11 @@ export class RabbitMqBackend
   readonly driver = 'rabbitmq';
   readonly capabilities: Capabilities;
   readonly whyNot: ReturnType<typeof whyNot>;
-  private readonly wakeUp = new WakeUp();
+  private readonly notifier = new Notifier();
   private readonly parts: RabbitMqBackendParts;
   private readonly failed: RabbitMqFailedJobs;
   /** What publishes, and is waited for when the connection is closed. */
-  private readonly underWay = new UnderWay();
+  private readonly inFlight = new InFlight();
 
   constructor(settings: NamedSettings, warn: (message: string) => void) {
     this.capabilities = rabbitMqCapabilities(settings);
@@ -65,7 +65,7 @@ export class RabbitMqBackend
       backoff: new RequeueBackoff(),
       warn,
     };
-    this.failed = new RabbitMqFailedJobs(this.parts, (queue) => this.wakeUp.notify(queue));
+    this.failed = new RabbitMqFailedJobs(this.parts, (queue) => this.notifier.notify(queue));
   }
 
   async connect(): Promise<void> {
@@ -76,13 +76,13 @@ export class RabbitMqBackend
   }
 
   async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
-    const outcomes = await this.underWay.track(storeJobs(this.parts, jobs));
-    for (const { queue, delaySeconds } of jobs) if (delaySeconds === 0) this.wakeUp.notify(queue);
+    const outcomes = await this.inFlight.track(storeJobs(this.parts, jobs));
+    for (const { queue, delaySeconds } of jobs) if (delaySeconds === 0) this.notifier.notify(queue);
     return outcomes;
   }
 
   reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
-    this.wakeUp.sweeping(queues);
+    this.notifier.beforePoll(queues);
     return reserveJobs(this.parts, queues, limit);
   }
 
@@ -90,17 +90,17 @@ export class RabbitMqBackend
     queues: readonly string[],
     { timeoutMs, signal }: WaitOptions,
   ): Promise<readonly ReservedItem[]> {
-    await this.wakeUp.wait(queues, Math.min(timeoutMs, PAUSE_MS), signal);
+    await this.notifier.wait(queues, Math.min(timeoutMs, PAUSE_MS), signal);
     return [];
   }
 
   async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
-    const outcomes = await this.underWay.track(settleJobs(this.parts, settlements));
+    const outcomes = await this.inFlight.track(settleJobs(this.parts, settlements));
     for (const settlement of settlements) {
       if (settlement.operation === 'ack') {
-        for (const { queue } of settlement.followUps) this.wakeUp.notify(queue);
+        for (const { queue } of settlement.followUps) this.notifier.notify(queue);
       } else if ('delaySeconds' in settlement && settlement.delaySeconds === 0) {
-        this.wakeUp.notify(asRabbitMqReceipt(settlement.receipt).queue);
+        this.notifier.notify(asRabbitMqReceipt(settlement.receipt).queue);
       }
     }
     return outcomes;
@@ -147,8 +147,8 @@ export class RabbitMqBackend
   }
 
   async close(): Promise<void> {
-    this.wakeUp.close();
-    await this.underWay.ended();
+    this.notifier.close();
+    await this.inFlight.ended();
     const { publishing, delivering } = this.parts;
     await Promise.all([publishing.close(), delivering.close()]);
   }

@@ -1,5 +1,6 @@
 import type { ConnectionOptions as TlsOptions } from 'node:tls';
-import { describe, QueueConfigurationException } from '../../contract/index.js';
+import { describe } from '../../internal/describe.js';
+import { QueueConfigurationException } from '../../contract/index.js';
 import type { OptionKeys } from '../../internal/unknown-options.js';
 import { type BrokerAddress, brokerAddresses } from './broker-address.js';
 import { type TopologyOptions, topologySettings, type TopologySettings } from './topology/index.js';

@@ -4,7 +4,7 @@ import {
   QueueException,
   UnserializableJobException,
 } from '../../contract/index.js';
-import { randomText } from '../../contract/random-text.js';
+import { randomText } from '../../internal/random.js';
 import type { BrokerSession } from './broker-session.js';
 import { brokerText, isMissing, isTimeout, translateError } from './broker-errors.js';
 import type { Published } from './confirmed-writes.js';

@@ -1,6 +1,5 @@
 import type { Redis } from 'ioredis';
-import { HintPace } from '../../contract/hint-pace.js';
-import type { WakeUp } from '../../contract/wake-up.js';
+import { NotificationThrottle, type Notifier } from '../../internal/notifier.js';
 import type { Wire } from './wire.js';
 
 /** A subscription may be lost unseen, with a connection that is half open or was cut in mid-word. */
@@ -13,7 +12,7 @@ const RESTARTED_AFTER_MS = 250;
  * goes at once; those of the next moments become one. A hint may be lost, and then costs the pause.
  */
 export class Hints {
-  private readonly pace: HintPace;
+  private readonly pace: NotificationThrottle;
   private isListening = false;
   private subscriber: Redis | undefined;
   private restart: NodeJS.Timeout | undefined;
@@ -23,10 +22,10 @@ export class Hints {
 
   constructor(
     private readonly wire: Wire,
-    private readonly wakeUp: WakeUp,
+    private readonly notifier: Notifier,
     readonly channel: string,
   ) {
-    this.pace = new HintPace((queue) => wire.send('publish', [channel, queue]), { leastMs: 2 });
+    this.pace = new NotificationThrottle((queue) => wire.send('publish', [channel, queue]), 2);
   }
 
   /** Call when somebody waits for work. Listens from the first call on; nobody waits for that. */
@@ -45,7 +44,7 @@ export class Hints {
 
   /** Call after work was stored. */
   tell(queue: string): void {
-    this.pace.tell(queue);
+    this.pace.notify(queue);
   }
 
   /** Whether the caller is to send the hint by himself, now, with what he stores; if not, he tells of it afterwards. */
@@ -67,7 +66,7 @@ export class Hints {
     if (subscriber === undefined || this.closed) return this.restartSoon();
     this.subscriber = subscriber;
     subscriber.on('error', () => undefined);
-    subscriber.on('message', (_channel: string, queue: string) => this.wakeUp.notify(queue));
+    subscriber.on('message', (_channel: string, queue: string) => this.notifier.notify(queue));
     subscriber.on('ready', () => this.subscribe(subscriber));
     subscriber.once('end', () => this.restartSoon());
     subscriber.connect().catch(() => undefined);
@@ -81,7 +80,7 @@ export class Hints {
     this.renewsAt = performance.now() + RENEWED_AFTER_MS;
     subscriber.subscribe(this.channel).then(
       // Before somebody listened hints may have been missed.
-      () => this.wakeUp.notifyAll(),
+      () => this.notifier.notifyAll(),
       // The server was away, or forbids it.
       () => (this.renewsAt = performance.now() + TRIED_AGAIN_AFTER_MS),
     );

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { areAlike } from '../../contract/alike-jobs.js';
+import { areAlike } from '../../contract/store.js';
 import type { NewJob } from '../../contract/index.js';
 import { delayMsOf, headOf, rankOf } from './member.js';
 import type { WireArgument } from './wire.js';

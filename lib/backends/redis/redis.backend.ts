@@ -25,7 +25,7 @@ import type {
   WaitOptions,
 } from '../../contract/index.js';
 import { RetentionWarnings } from '../../contract/failed-jobs-retention.js';
-import { WakeUp } from '../../contract/wake-up.js';
+import { Notifier } from '../../internal/notifier.js';
 import { diagnoseRedis } from './diagnose-redis.js';
 import { durabilityRisks } from './durability-check.js';
 import { RedisFailedJobs } from './failed-jobs.js';
@@ -65,7 +65,7 @@ export class RedisBackend
   readonly settlesBeforeReserve = true;
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number;
-  private readonly wakeUp = new WakeUp();
+  private readonly notifier = new Notifier();
   private readonly parts: RedisBackendParts;
   private readonly failed: RedisFailedJobs;
   private readonly browser: JobBrowser;
@@ -80,7 +80,7 @@ export class RedisBackend
     const wire = new Wire(settings);
     const scripts = new Scripts(wire, prefix);
     const registry = new QueueRegistry(wire, scripts, prefix);
-    const hints = new Hints(wire, this.wakeUp, hintsChannel(prefix));
+    const hints = new Hints(wire, this.notifier, hintsChannel(prefix));
     const sizeLimit = new SizeLimit(wire, settings);
     const retention = new RetentionWarnings(warn);
     const steps = { settings, wire, scripts, registry, hints, sizeLimit, retention, warn };
@@ -102,12 +102,12 @@ export class RedisBackend
 
   async store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {
     const outcomes = await storeJobs(this.parts, jobs, options?.followUps === true);
-    for (const queue of soonQueuesOf(jobs, PAUSE_MS)) this.wakeUp.notify(queue);
+    for (const queue of soonQueuesOf(jobs, PAUSE_MS)) this.notifier.notify(queue);
     return outcomes;
   }
 
   async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
-    this.wakeUp.sweeping(queues);
+    this.notifier.beforePoll(queues);
     const { settling } = this.parts;
     const [first] = queues;
     let acks = first !== undefined && limit > 0 ? settling.take(first) : null;
@@ -143,7 +143,7 @@ export class RedisBackend
     this.parts.hints.listen();
     const nextDueAt = Math.min(...queues.map((queue) => this.nextDueAt.get(queue) ?? Infinity));
     const untilDueMs = Math.max(1, nextDueAt - performance.now());
-    await this.wakeUp.wait(queues, Math.min(timeoutMs, PAUSE_MS, untilDueMs), signal);
+    await this.notifier.wait(queues, Math.min(timeoutMs, PAUSE_MS, untilDueMs), signal);
     return [];
   }
 
@@ -252,7 +252,7 @@ export class RedisBackend
   }
 
   async close(): Promise<void> {
-    this.wakeUp.close();
+    this.notifier.close();
     await this.parts.hints.close();
     await this.parts.wire.close();
     this.parts.retention.close();
@@ -260,7 +260,7 @@ export class RedisBackend
 
   /** Wakes those who wait, here and in other processes. */
   private tell(queue: string): void {
-    this.wakeUp.notify(queue);
+    this.notifier.notify(queue);
     this.parts.hints.tell(queue);
   }
 

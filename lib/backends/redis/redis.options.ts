@@ -1,7 +1,7 @@
 import type { ConnectionOptions } from 'node:tls';
 import type { Cluster, ClusterNode, ClusterOptions, Redis, RedisOptions as ClientOptions } from 'ioredis';
+import { describe } from '../../internal/describe.js';
 import {
-  describe,
   type FailedJobsOption,
   failedJobsRetention,
   type FailedJobsRetention,

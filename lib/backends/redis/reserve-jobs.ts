@@ -5,7 +5,7 @@ import {
   type Settlement,
 } from '../../contract/index.js';
 import { failedSettlement } from '../../contract/failed-outcomes.js';
-import { randomText } from '../../contract/random-text.js';
+import { randomText } from '../../internal/random.js';
 import { bodyOf, readMember } from './member.js';
 import type { RedisSteps } from './redis-backend-parts.js';
 import { RedisReceipt } from './redis-receipt.js';

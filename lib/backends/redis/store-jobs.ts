@@ -6,7 +6,7 @@ import {
   type StoreOutcome,
 } from '../../contract/index.js';
 import { failedStore } from '../../contract/failed-outcomes.js';
-import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/store-weight.js';
+import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/store.js';
 import { byQueue } from './by-queue.js';
 import { argumentsOf, plainArgumentsOf, soonQueuesOf } from './job-arguments.js';
 import type { RedisBackendParts, RedisSteps } from './redis-backend-parts.js';

@@ -1,4 +1,4 @@
-import { atTurnEnd } from '../../contract/turn-end.js';
+import { atEndOfTick } from '../../internal/time.js';
 
 /** Entries that were taken out of a batch, for another step to answer. */
 export interface Taken<Entry, Outcome> {
@@ -90,7 +90,7 @@ export class TurnBatch<Entry, Outcome> {
   private endTurnSoon(): void {
     if (this.isTurnEnding) return;
     this.isTurnEnding = true;
-    atTurnEnd(() => {
+    atEndOfTick(() => {
       this.isTurnEnding = false;
       for (const [queue, waiting] of this.waiting) {
         if (!this.isHeld(queue, waiting)) this.sendTo(queue, waiting);

@@ -1,5 +1,5 @@
 import type { Cluster, Command, Redis } from 'ioredis';
-import { UnderWay } from '../../contract/under-way.js';
+import { InFlight } from '../../internal/in-flight.js';
 import { DeadlineExceeded, setDeadline } from '../../internal/deadline.js';
 import { Gate } from './gate.js';
 import { importIoRedis, type IoRedis, unsupportedIoRedis } from './import-ioredis.js';
@@ -85,7 +85,7 @@ export class Wire {
   private client: RedisClient | undefined;
   private closed = false;
   private lastTrouble: unknown;
-  private readonly underWay = new UnderWay();
+  private readonly inFlight = new InFlight();
   private readonly sockets: Sockets;
   /** Called with the error of each command that fails. */
   onFailure: (error: unknown) => void = () => undefined;
@@ -97,7 +97,7 @@ export class Wire {
   /** Sends a command once. The reply's texts are buffers. */
   async send(name: string, args: readonly WireArgument[]): Promise<unknown> {
     const open = await this.open();
-    return this.underWay.track(this.dispatch(open, name, args));
+    return this.inFlight.track(this.dispatch(open, name, args));
   }
 
   /** A separate connection for a subscriber, which the caller disconnects. On a cluster it goes to a random node. */
@@ -116,7 +116,7 @@ export class Wire {
   async close(): Promise<void> {
     this.closed = true;
     await this.opening?.catch(() => undefined);
-    await this.underWay.ended();
+    await this.inFlight.ended();
     this.client?.disconnect();
     await this.sockets.close();
   }

@@ -1,11 +1,10 @@
-import { HintPace } from '../../contract/hint-pace.js';
+import { NotificationThrottle, type Notifier } from '../../internal/notifier.js';
 import { endsWithin } from '../../internal/deadline.js';
 import type { SqlGate } from './sql-gate.js';
-import type { WakeUp } from '../../contract/wake-up.js';
 
 export interface HintOptions {
   readonly gate: SqlGate;
-  readonly wakeUp: WakeUp;
+  readonly notifier: Notifier;
   /** False where connections go through a pooler that passes no hints on: nothing is told or heard. */
   readonly enabled: boolean;
   readonly warn: (message: string) => void;
@@ -28,7 +27,7 @@ type Listening = { close(): Promise<void> } | undefined;
  */
 export class Hints {
   // NOTIFY makes commits wait for each other.
-  private readonly pace = new HintPace((queue) => this.sendNow(queue), { leastMs: 10 });
+  private readonly pace = new NotificationThrottle((queue) => this.sendNow(queue), 10);
   private listening: Promise<Listening> | undefined;
   private tells: boolean;
 
@@ -43,7 +42,7 @@ export class Hints {
 
   /** Call after work was stored. */
   tell(queue: string): void {
-    if (this.tells) this.pace.tell(queue);
+    if (this.tells) this.pace.notify(queue);
   }
 
   /** Those of the queues whose hint the caller sends by itself, now, with what it stores. */
@@ -65,11 +64,11 @@ export class Hints {
   }
 
   private async startListening(): Promise<Listening> {
-    const { gate, wakeUp, warn } = this.options;
+    const { gate, notifier, warn } = this.options;
     try {
       const { listen } = await gate.database();
       return listen?.(
-        (queue) => (queue === null ? wakeUp.notifyAll() : wakeUp.notify(queue)),
+        (queue) => (queue === null ? notifier.notifyAll() : notifier.notify(queue)),
         () => warn(UNDELIVERABLE),
       );
     } catch {

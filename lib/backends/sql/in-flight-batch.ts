@@ -1,4 +1,4 @@
-import { atTurnEnd } from '../../contract/turn-end.js';
+import { atEndOfTick } from '../../internal/time.js';
 import { Blocked, BlockedRequests } from './blocked-requests.js';
 
 /** A request on its way into a batch. Two requests with one key never share a batch. */
@@ -132,7 +132,7 @@ export class InFlightBatch<Request, Outcome> {
   private startIfFree(): void {
     if (this.running || this.starting || this.waiting.length === 0) return;
     this.starting = true;
-    atTurnEnd(() => {
+    atEndOfTick(() => {
       this.starting = false;
       if (!this.isHeld()) void this.drain();
     });

@@ -1,4 +1,5 @@
-import { describe, QueueConfigurationException } from '../../contract/index.js';
+import { describe } from '../../internal/describe.js';
+import { QueueConfigurationException } from '../../contract/index.js';
 import type { OptionKeys } from '../../internal/unknown-options.js';
 import { unheardEncryption } from './address-encryption.js';
 

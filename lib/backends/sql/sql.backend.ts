@@ -46,8 +46,8 @@ import { storeWithin } from './store-within.js';
 import { translateError } from './server-errors.js';
 import { asSqlReceipt } from './sql-receipt.js';
 import { isStorableId } from './storable-id.js';
-import { randomText } from '../../contract/random-text.js';
-import { WakeUp } from '../../contract/wake-up.js';
+import { randomText } from '../../internal/random.js';
+import { Notifier } from '../../internal/notifier.js';
 
 /** Pause of an idle worker between two sweeps, in milliseconds: how late it finds a job of which it was not told. */
 const PAUSE_MS = 1_000;
@@ -72,7 +72,7 @@ export class SqlBackend
   readonly driver = 'sql';
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number;
-  private readonly wakeUp = new WakeUp();
+  private readonly notifier = new Notifier();
   private readonly hints: Hints;
   private readonly stores: StoreBatches;
   private readonly settlements: SettleBatches;
@@ -84,7 +84,7 @@ export class SqlBackend
     const keepsFailed = parts.settings.failedJobs !== null;
     this.capabilities = keepsFailed ? SQL_CAPABILITIES : { ...SQL_CAPABILITIES, failedJobs: 'no' };
     const { gate, settings } = parts;
-    this.hints = new Hints({ gate, wakeUp: this.wakeUp, enabled: settings.notify, warn: parts.warn });
+    this.hints = new Hints({ gate, notifier: this.notifier, enabled: settings.notify, warn: parts.warn });
     this.failed = new SqlFailedJobs(parts, (queue) => this.tell(queue));
     this.pruner = settings.failedJobs === null ? null : new FailedJobsPruner(parts, settings.failedJobs);
     this.stores = storeBatches(parts, this.hints);
@@ -122,7 +122,7 @@ export class SqlBackend
 
   async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
     if (queues.length === 0 || limit < 1) return [];
-    this.wakeUp.sweeping(queues);
+    this.notifier.beforePoll(queues);
     const { leaseSeconds } = this;
     const token = randomText(16, 'hex');
     const request = { queues, limit, token, leaseSeconds };
@@ -139,7 +139,7 @@ export class SqlBackend
   ): Promise<readonly ReservedItem[]> {
     this.hints.listen();
     const pauseMs = this.parts.gate.opened?.listen === null ? PAUSE_UNTOLD_MS : PAUSE_MS;
-    await this.wakeUp.wait(queues, Math.min(timeoutMs, pauseMs), signal);
+    await this.notifier.wait(queues, Math.min(timeoutMs, pauseMs), signal);
     return [];
   }
 
@@ -259,7 +259,7 @@ export class SqlBackend
   }
 
   async close(): Promise<void> {
-    this.wakeUp.close();
+    this.notifier.close();
     this.stores.close();
     this.settlements.close();
     await this.pruner?.close();
@@ -313,11 +313,11 @@ export class SqlBackend
 
   /** Wakes those of this process; other processes are told in the step that stores. */
   private wake(jobs: readonly NewJob[]): void {
-    for (const queue of readyQueuesOf(jobs)) this.wakeUp.notify(queue);
+    for (const queue of readyQueuesOf(jobs)) this.notifier.notify(queue);
   }
 
   private tell(queue: string): void {
-    this.wakeUp.notify(queue);
+    this.notifier.notify(queue);
     this.hints.tell(queue);
   }
 

@@ -1,5 +1,5 @@
+import { describe } from '../../internal/describe.js';
 import {
-  describe,
   type FailedJobsOption,
   failedJobsRetention,
   type FailedJobsRetention,

@@ -5,7 +5,7 @@ import {
   UnserializableJobException,
 } from '../../contract/index.js';
 import { failedStore } from '../../contract/failed-outcomes.js';
-import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/store-weight.js';
+import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/store.js';
 import { withoutWaiting } from './blocked-requests.js';
 import { AcquireFailed, waitedInVain } from './executor/acquire-failed.js';
 import type { Hints } from './hints.js';

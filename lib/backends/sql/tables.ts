@@ -1,4 +1,5 @@
-import { describe, QueueConfigurationException } from '../../contract/index.js';
+import { describe } from '../../internal/describe.js';
+import { QueueConfigurationException } from '../../contract/index.js';
 
 /** What the names of the tables and indexes begin with unless an application says otherwise. */
 export const DEFAULT_TABLE_PREFIX = 'kinetis_queue_';

@@ -1,6 +1,6 @@
 import type { SettleOutcome } from '../../contract/index.js';
 import { failedSettlement } from '../../contract/failed-outcomes.js';
-import { UnderWay } from '../../contract/under-way.js';
+import { InFlight } from '../../internal/in-flight.js';
 import { BatchLine } from './batch-line.js';
 import { attemptBatch, type BatchResults, combined, idOf, retryBatch } from './batch-requests.js';
 import { hiddenTime } from './hidden-time.js';
@@ -26,7 +26,7 @@ interface Hiding extends Removal {
 interface Lines {
   readonly removals: BatchLine<Removal, SettleOutcome>;
   readonly hidings: BatchLine<Hiding, SettleOutcome>;
-  readonly returns: UnderWay;
+  readonly returns: InFlight;
 }
 
 /**
@@ -60,7 +60,7 @@ export class SettleLines {
       lines = {
         removals: new BatchLine(BATCH_ENTRIES, (entries) => this.sendRemovals(queue, entries)),
         hidings: new BatchLine(BATCH_ENTRIES, (entries) => this.sendHidings(queue, entries)),
-        returns: new UnderWay(),
+        returns: new InFlight(),
       };
       this.byQueue.set(queue, lines);
     }

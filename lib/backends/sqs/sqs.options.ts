@@ -1,5 +1,6 @@
 import type { SQSClient, SQSClientConfig } from '@aws-sdk/client-sqs';
-import { describe, QueueConfigurationException } from '../../contract/index.js';
+import { describe } from '../../internal/describe.js';
+import { QueueConfigurationException } from '../../contract/index.js';
 import type { OptionKeys } from '../../internal/unknown-options.js';
 import { BATCH_BYTES, MAX_VISIBILITY_SECONDS } from './service-limits.js';
 

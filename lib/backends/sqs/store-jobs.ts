@@ -1,6 +1,6 @@
 import { InvalidQueueArgumentException, type NewJob, type StoreOutcome } from '../../contract/index.js';
 import { failedStore } from '../../contract/failed-outcomes.js';
-import { atTurnEnd } from '../../contract/turn-end.js';
+import { atEndOfTick } from '../../internal/time.js';
 import type { BatchResults } from './batch-requests.js';
 import { inParallel } from './in-parallel.js';
 import { messageOf, type OutgoingMessage } from './message.js';
@@ -51,7 +51,7 @@ export class Stores {
   private beginTurn(): Turn {
     const jobs: NewJob[] = [];
     const messages: OutgoingMessage[] = [];
-    const outcomes = new Promise<void>(atTurnEnd).then(() => {
+    const outcomes = new Promise<void>(atEndOfTick).then(() => {
       this.turn = null;
       const each: Promise<StoreOutcome>[] = [];
       for (const batch of batchesOf(jobs, messages, this.parts.settings.maxMessageBytes)) {

@@ -14,7 +14,7 @@ import type {
   SQSClient,
 } from '@aws-sdk/client-sqs';
 import { setMaxListeners } from 'node:events';
-import { UnderWay } from '../../contract/under-way.js';
+import { InFlight } from '../../internal/in-flight.js';
 import { DeadlineExceeded, within } from '../../internal/deadline.js';
 import { importSqs, type SqsSdk } from './import-sqs.js';
 import { Retries } from './retries.js';
@@ -48,7 +48,7 @@ interface Open {
 export class Wire {
   private opening: Promise<Open> | undefined;
   private readonly closed = new AbortController();
-  private readonly underWay = new UnderWay();
+  private readonly inFlight = new InFlight();
 
   constructor(private readonly settings: SqsSettings) {
     // Every operation that waits for its next attempt listens.
@@ -61,7 +61,7 @@ export class Wire {
     input: Requests[Name][0],
     waitMs = 0,
   ): Promise<Requests[Name][1]> {
-    return this.underWay.track(this.sendOnce(name, input, waitMs));
+    return this.inFlight.track(this.sendOnce(name, input, waitMs));
   }
 
   /** Returns the retries of a new operation. They end with `close()`. */
@@ -74,7 +74,7 @@ export class Wire {
     const { config } = (await this.open()).client;
     try {
       const finding = config.region().then(() => config.credentials());
-      await this.underWay.track(within(this.settings.requestTimeoutMs, finding));
+      await this.inFlight.track(within(this.settings.requestTimeoutMs, finding));
     } catch (error) {
       throw new RequestFailed('preparing', error);
     }
@@ -83,7 +83,7 @@ export class Wire {
   /** Waits for the requests in flight, which all have a deadline. Then ends the client, if it was made here. */
   async close(): Promise<void> {
     this.closed.abort();
-    await this.underWay.ended();
+    await this.inFlight.ended();
     const open = await this.opening?.catch(() => undefined);
     if (this.settings.client === null) open?.client.destroy();
   }

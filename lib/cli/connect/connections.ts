@@ -1,4 +1,5 @@
-import { describe, QueueConfigurationException } from '../../contract/index.js';
+import { describe } from '../../internal/describe.js';
+import { QueueConfigurationException } from '../../contract/index.js';
 import { assertBackend } from '../../module/assert-backend.js';
 import { inspectEnvironment } from '../../module/configuration/inspect-environment.js';
 import type { Environment } from '../../module/configuration/variables.js';

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
-import { describe, QueueConfigurationException } from '../../contract/index.js';
+import { describe } from '../../internal/describe.js';
+import { QueueConfigurationException } from '../../contract/index.js';
 import type { Option } from './option.js';
 
 /** The value of an option that came as text. `source` names the flag or the variable. */

@@ -1,5 +1,6 @@
 import { parseArgs } from 'node:util';
-import { describe, QueueConfigurationException } from '../../contract/index.js';
+import { describe } from '../../internal/describe.js';
+import { QueueConfigurationException } from '../../contract/index.js';
 import { checkOption, readOption } from './check-option.js';
 import { didYouMean } from '../../internal/near-miss.js';
 import type { Option } from './option.js';

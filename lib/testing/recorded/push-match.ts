@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
-import { describe, InvalidQueueArgumentException } from '../../contract/index.js';
+import { describe } from '../../internal/describe.js';
+import { InvalidQueueArgumentException } from '../../contract/index.js';
 import {
   encodeArguments,
   isJobClass,

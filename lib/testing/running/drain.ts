@@ -1,5 +1,6 @@
 import { AssertionError } from 'node:assert';
-import { canBrowse, describe, InvalidQueueArgumentException } from '../../contract/index.js';
+import { canBrowse, InvalidQueueArgumentException } from '../../contract/index.js';
+import { describe } from '../../internal/describe.js';
 import { InAppWorker } from '../../module/worker/in-app-worker.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';

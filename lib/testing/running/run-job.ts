@@ -1,9 +1,5 @@
-import {
-  decodeItem,
-  describe,
-  InvalidQueueArgumentException,
-  JobDeclarationException,
-} from '../../contract/index.js';
+import { decodeItem, InvalidQueueArgumentException, JobDeclarationException } from '../../contract/index.js';
+import { describe } from '../../internal/describe.js';
 import { type JobDefinition, type JobInstance, rebuildJob } from '../../jobs/index.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import { DEFAULT_CONNECTION, type PushOptions, QueueConnection } from '../../queue/index.js';

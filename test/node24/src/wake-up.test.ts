@@ -11,8 +11,8 @@ import { newJob } from './new-job.js';
 /** The queues that a backend is told of from now on; it would find their jobs without being told, only later. */
 function toldOf(backend: QueueBackend): string[] {
   const queues: string[] = [];
-  const wakeUp = Reflect.get(backend, 'wakeUp') as { notify(queue: string): void };
-  mock.method(wakeUp, 'notify', (queue: string) => void queues.push(queue));
+  const notifier = Reflect.get(backend, 'notifier') as { notify(queue: string): void };
+  mock.method(notifier, 'notify', (queue: string) => void queues.push(queue));
   return queues;
 }
 

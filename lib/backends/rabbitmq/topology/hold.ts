@@ -1,4 +1,5 @@
-import { describe, InvalidQueueArgumentException } from '../../../contract/index.js';
+import { describe } from '../../../internal/describe.js';
+import { InvalidQueueArgumentException } from '../../../contract/index.js';
 import { MAX_HOLD_MS } from './broker-limits.js';
 import { durableQueue, type QueueDeclaration } from './declarations.js';
 import { holdQueueName } from './names.js';

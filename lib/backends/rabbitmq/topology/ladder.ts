@@ -1,4 +1,5 @@
-import { describe, InvalidQueueArgumentException } from '../../../contract/index.js';
+import { describe } from '../../../internal/describe.js';
+import { InvalidQueueArgumentException } from '../../../contract/index.js';
 import { binding, durableQueue, topicExchange, type Topology } from './declarations.js';
 import { tierExchangeName, tierQueueName } from './names.js';
 import { deadLetterArguments, typeArguments } from './queue-arguments.js';

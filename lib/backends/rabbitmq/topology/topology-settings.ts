@@ -1,4 +1,5 @@
-import { describe, QueueConfigurationException } from '../../../contract/index.js';
+import { describe } from '../../../internal/describe.js';
+import { QueueConfigurationException } from '../../../contract/index.js';
 import { MAX_HOLD_MS, MAX_PRIORITY_LEVEL, MAX_TTL_MS } from './broker-limits.js';
 
 /**

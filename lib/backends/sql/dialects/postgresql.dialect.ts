@@ -1,4 +1,4 @@
-import { areAlike } from '../../../contract/alike-jobs.js';
+import { areAlike } from '../../../contract/store.js';
 import type { FailedJobsRetention, NewJob } from '../../../contract/index.js';
 import { oldSnapshotFindings, publicGrantFindings } from '../diagnose/hazard-findings.js';
 import type { SqlRow, SqlSession, SqlValue } from '../executor/sql-executor.js';

@@ -1,4 +1,4 @@
-import { randomText } from '../../../../contract/random-text.js';
+import { randomText } from '../../../../internal/random.js';
 import { endsWithin, within } from '../../../../internal/deadline.js';
 import type { NewConnector } from './connector.js';
 import { CONNECT_TIMEOUT_MS, ServerConnection } from './server-connection.js';

@@ -1,10 +1,10 @@
 import { randomFillSync } from 'node:crypto';
 
-/** Asking the system for random bytes costs the same for a few as for thousands, and more than what most texts are for. */
+/** Random bytes are fetched in bulk, because a call for a few costs as much as a call for thousands. */
 const pool = Buffer.alloc(4_096);
 let next = pool.length;
 
-/** That many random bytes as text, 4,096 at most. */
+/** Returns up to 4,096 random bytes as a string. */
 export function randomText(bytes: number, encoding: 'hex' | 'base64url'): string {
   if (next + bytes > pool.length) {
     randomFillSync(pool);

@@ -5,12 +5,12 @@ interface Generation {
 }
 
 /**
- * Work that has to end before a connection is closed. It is counted and not kept: the table of a set that outgrew it
- * points to the next, and would keep what has ended, with its payload, from a quick garbage collection.
+ * Tracks work that must end before a connection closes. Promises are counted rather than kept in a set, because a set that
+ * grows and shrinks keeps finished work, with its payloads, alive through minor garbage collections.
  */
-export class UnderWay {
+export class InFlight {
   private current: Generation = { count: 0 };
-  /** Without a value: one that held those before it would grow with each wait. */
+  /** Resolves when all earlier generations have ended. It has no value, which would grow with each wait. */
   private earlier: Promise<void> = Promise.resolve();
 
   track<T>(work: Promise<T>): Promise<T> {
@@ -24,7 +24,7 @@ export class UnderWay {
     return work;
   }
 
-  /** Resolves when what is under way now has ended, either way. What begins later is not waited for. */
+  /** Resolves when the work that is in flight now has ended, with or without an error. Later work is not awaited. */
   async ended(): Promise<void> {
     const generation = this.current;
     if (generation.count > 0) {

@@ -1,21 +1,21 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { HintPace } from '../../lib/contract/hint-pace.js';
+import { NotificationThrottle } from '../../lib/internal/notifier.js';
 
 describe('hints of new work', () => {
   let sent: number[];
-  let pace: HintPace;
+  let pace: NotificationThrottle;
   const START_MS = 1_000_000;
 
   beforeEach(() => {
     vi.useFakeTimers({ now: START_MS });
     sent = [];
-    pace = new HintPace(async () => void sent.push(Date.now() - START_MS), { leastMs: 2 });
+    pace = new NotificationThrottle(async () => void sent.push(Date.now() - START_MS), 2);
   });
   afterEach(() => vi.useRealTimers());
 
   async function tellEvery(gapMs: number, forMs: number, times = 1): Promise<void> {
     for (let ms = 0; ms < forMs; ms += gapMs) {
-      for (let told = 0; told < times; told += 1) pace.tell('mail');
+      for (let told = 0; told < times; told += 1) pace.notify('mail');
       await vi.advanceTimersByTimeAsync(gapMs);
     }
   }
@@ -49,10 +49,10 @@ describe('hints of new work', () => {
     await vi.advanceTimersByTimeAsync(100);
     sent.length = 0;
     const before = Date.now() - START_MS;
-    pace.tell('mail');
+    pace.notify('mail');
     expect(sent).toEqual([before]);
     await vi.advanceTimersByTimeAsync(3);
-    pace.tell('mail');
+    pace.notify('mail');
     expect(sent).toEqual([before, before + 3]);
   });
 
@@ -72,8 +72,8 @@ describe('hints of new work', () => {
   });
 
   it('that are due are sent when it closes', async () => {
-    pace.tell('mail');
-    pace.tell('mail');
+    pace.notify('mail');
+    pace.notify('mail');
     await pace.close();
     expect(sent).toEqual([0, 0]);
   });

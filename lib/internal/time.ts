@@ -1,0 +1,27 @@
+import timers from 'node:timers/promises';
+
+/** Waits for `ms`. Returns false as soon as the signal aborts, and never rejects. */
+export function sleep(ms: number, signal?: AbortSignal): Promise<boolean> {
+  return timers.setTimeout(ms, true, signal === undefined ? {} : { signal }).catch(() => false);
+}
+
+export interface BackoffOptions {
+  readonly firstMs: number;
+  readonly longestMs: number;
+  /** Shortens each delay by up to half, so that processes that failed together do not retry together. */
+  readonly jitter?: boolean;
+}
+
+/** Returns the delay after the given number of failures in a row, from 1. Each failure doubles it. */
+export function backoffMs(failures: number, { firstMs, longestMs, jitter = false }: BackoffOptions): number {
+  const delayMs = Math.min(firstMs * 2 ** (failures - 1), longestMs);
+  return jitter ? delayMs * (1 - Math.random() / 2) : delayMs;
+}
+
+/**
+ * Runs a function after the pending promise callbacks and those that they queue, but before the next I/O event. Calls that
+ * belong together have been made by then, so they can be batched without a timer.
+ */
+export function atEndOfTick(run: () => void): void {
+  process.nextTick(() => queueMicrotask(() => process.nextTick(run)));
+}

@@ -1,0 +1,89 @@
+// Part of `npm run lint`: checks what each layer of lib/ imports, and that no import cycle exists, even through types.
+import { readdirSync, readFileSync } from 'node:fs';
+import { join, posix } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import ts from 'typescript';
+import { root } from './run.mjs';
+
+const NEST = ['@nestjs/common', '@nestjs/core', 'reflect-metadata'];
+const CORE = ['contract', 'jobs', 'queue', 'events', 'worker', ...NEST];
+
+/**
+ * The layers and packages that each layer may import, in addition to `node:*`, valibot and `internal`. A file belongs to
+ * the longest matching path. An entry point that is not listed may import any layer.
+ */
+const LAYERS = {
+  internal: [],
+  contract: [],
+  jobs: ['contract', 'acorn', ...NEST],
+  events: ['contract', ...NEST],
+  queue: ['contract', 'jobs', ...NEST],
+  worker: CORE,
+  'backends/memory': ['contract'],
+  'backends/sync': ['contract'],
+  'backends/sql': ['contract', '@mikro-orm'],
+  'backends/redis': ['contract', 'ioredis'],
+  'backends/rabbitmq': ['contract', 'amqplib'],
+  'backends/sqs': ['contract', '@aws-sdk'],
+  module: [...CORE, 'backends', 'listeners', 'rxjs'],
+  listeners: [...CORE, 'module'],
+  'listeners/emitter': [...CORE, 'module', 'listeners', '@nestjs/event-emitter'],
+  telemetry: ['contract', 'queue', '@opentelemetry/api'],
+  health: [...CORE, 'module', '@nestjs/terminus'],
+  'bull-board': [...CORE, 'module', '@bull-board/api'],
+  cli: [...CORE, 'module'],
+  testing: [...CORE, 'module', 'listeners'],
+  'index.ts': [...CORE, 'module', 'backends/memory', 'backends/sync'],
+};
+
+const isIn = (path, folder) => path === folder || path.startsWith(`${folder}/`);
+
+function layerProblems(file, imports) {
+  const layer = Object.keys(LAYERS).findLast((name) => isIn(file, name));
+  if (layer === undefined)
+    return file.includes('/') ? [`${file} is in no layer. Add its folder to LAYERS.`] : [];
+  const allowed = [layer, 'internal', 'valibot', ...LAYERS[layer]];
+  return imports
+    .filter((target) => !target.startsWith('node:') && !allowed.some((name) => isIn(target, name)))
+    .map((target) => `${file} must not import ${target}.`);
+}
+
+function cycles(graph) {
+  const checked = new Set();
+  const visit = (file, path) => {
+    if (path.includes(file))
+      return [`Import cycle: ${[...path.slice(path.indexOf(file)), file].join(' > ')}`];
+    if (checked.has(file)) return [];
+    checked.add(file);
+    return (graph.get(file) ?? []).flatMap((target) => visit(target, [...path, file]));
+  };
+  return [...graph.keys()].flatMap((file) => visit(file, []));
+}
+
+/** `sources` maps each path under lib/ to the text of its file. */
+export function importProblems(sources) {
+  const graph = new Map();
+  for (const [file, text] of Object.entries(sources)) {
+    const targets = ts
+      .preProcessFile(text)
+      .importedFiles.map(({ fileName }) =>
+        fileName.startsWith('.')
+          ? posix.join(posix.dirname(file), fileName).replace(/\.js$/, '.ts')
+          : fileName,
+      );
+    graph.set(file, [...new Set(targets)]);
+  }
+  return [...[...graph].flatMap(([file, imports]) => layerProblems(file, imports)), ...cycles(graph)];
+}
+
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  const lib = join(root, 'lib');
+  const files = readdirSync(lib, { recursive: true }).filter((file) => file.endsWith('.ts'));
+  const problems = importProblems(
+    Object.fromEntries(
+      files.map((file) => [file.replaceAll('\\', '/'), readFileSync(join(lib, file), 'utf8')]),
+    ),
+  );
+  for (const problem of problems) console.error(problem);
+  if (problems.length > 0) process.exitCode = 1;
+}
