@@ -2,14 +2,13 @@
 export { Arg, Handle, Job, JobDelivery, OnJobFailed, Sensitive } from './jobs/index.js';
 export { provideJobs } from './module/provide-jobs.js';
 export { KinetisQueueModule } from './module/kinetis-queue.module.js';
-export { InjectQueue } from './module/inject-queue.decorator.js';
+export { getQueueToken, InjectQueue } from './module/queue-token.js';
 export { runWorker } from './module/worker/run-worker.js';
 export { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from './queue/index.js';
 export { memory } from './backends/memory/index.js';
 export { sync } from './backends/sync/index.js';
 
 // For the day it is needed.
-export { getQueueToken } from './module/queue-token.js';
 export {
   JobDeferred,
   JobFailedPermanently,
@@ -57,14 +56,14 @@ export type {
 export type { MemoryClock, MemoryOptions } from './backends/memory/index.js';
 export type { AnyJobEvent, JobEvent, JobEventClass } from './events/index.js';
 export type {
+  InAppWorkerOptions,
   QueueConnections,
   QueueConnectionsFactory,
   QueueModuleAsyncOptions,
   QueueModuleOptions,
 } from './module/queue-module-options.js';
 export type { QueueFacade, QueueToken } from './module/queue-token.js';
-export type { InAppWorkerOptions } from './module/worker/in-app-worker-options.js';
-export type { RunWorkerOptions } from './module/worker/run-worker-options.js';
+export type { RunWorkerOptions } from './module/worker/run-worker.js';
 export type { WorkerExitCode } from './worker/index.js';
 
 // What a backend, or telemetry, of one's own is written against.

@@ -4,7 +4,7 @@ import {
   QueueNotConsumableException,
   ServerRefused,
 } from '../contract/index.js';
-import { exitCodeOf as workersExitCodeOf } from '../module/worker/exit-code-of.js';
+import { exitCodeOf as workersExitCodeOf } from '../module/worker/run-worker.js';
 import { CommandRefusedException } from './command-refused.exception.js';
 
 /** 0 done, 1 refused, 64 usage or configuration, 69 server not reached, 70 internal, as BSD's sysexits has them. */

@@ -1,12 +1,11 @@
-import type { BackendFactory } from '../contract/index.js';
+import { type BackendFactory, QueueException } from '../contract/index.js';
 import { memory } from '../backends/memory/index.js';
 import { sync } from '../backends/sync/index.js';
-import { QueueException } from '../contract/index.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
 import type { EnvironmentConnection } from './configuration/connection-options.js';
 import { readConnection, readConnectionNames } from './configuration/environment.js';
 import type { Environment } from './configuration/variables.js';
-import type { ConnectionFactories } from './open-connections.js';
+import type { ConnectionFactories } from './connections.js';
 
 /**
  * The names of the environment's connections. What is wrong with them is said at boot, by `environmentFactories`: an

@@ -2,7 +2,12 @@ import { type DynamicModule, Module, type Provider } from '@nestjs/common';
 import { type BackendFactory, QueueConfigurationException } from '../contract/index.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { environmentFactories, environmentNames } from './environment-connections.js';
-import { CONNECTION_FACTORIES, CONNECTIONS_CLASS } from './queue-module.constants.js';
+import {
+  CONNECTION_FACTORIES,
+  CONNECTIONS_CLASS,
+  exportedTokens,
+  queueProviders,
+} from './queue-providers.js';
 import type {
   QueueConnectionsFactory,
   QueueInjection,
@@ -10,9 +15,8 @@ import type {
   QueueModuleOptions,
   QueueModuleSettings,
 } from './queue-module-options.js';
-import { exportedTokens, queueProviders } from './queue-providers.js';
-import { unknownConnectionProviders } from './unknown-connections.js';
-import { InAppWorkerModule } from './worker/in-app-worker.module.js';
+import { unknownConnectionProviders } from './queue-token.js';
+import { InAppWorkerModule } from './worker/in-app-worker.js';
 
 /**
  * Gives an application its queues. Register it once, in the root module; every module can then inject `Queue` and

@@ -26,13 +26,12 @@ import {
   type QueueReporter,
 } from '../queue/index.js';
 import { InlineRunner, type JobEventListener } from '../worker/index.js';
-import { assertConnectionNames } from './connection-names.js';
+import { assertConnectionNames } from './connections.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
-import { discoverListeners } from './discover-listeners.js';
-import { findMiddleware } from './find-middleware.js';
+import { discoverListeners, findMiddleware } from './discovery.js';
 import { type DeliveryContext, mikroOrmContext } from './mikro-orm-context.js';
-import { assertKnownConnections } from './unknown-connections.js';
-import type { InAppWorkerOptions } from './worker/in-app-worker-options.js';
+import { assertKnownConnections } from './queue-token.js';
+import type { InAppWorkerOptions } from './queue-module-options.js';
 
 export interface QueueApplicationSettings {
   readonly connections: readonly string[];

@@ -9,10 +9,18 @@ import {
   QueueAdmin,
   QueueConsumer,
 } from '../queue/index.js';
+import { type ConnectionFactories, openConnections } from './connections.js';
 import { QueueApplication, type QueueApplicationSettings } from './queue-application.js';
-import { type ConnectionFactories, openConnections } from './open-connections.js';
-import { CONNECTION_FACTORIES, CONNECTIONS_CLASS, QUEUE_SETTINGS } from './queue-module.constants.js';
 import { getQueueToken } from './queue-token.js';
+
+/** The backends of the application by connection, as its options gave them. */
+export const CONNECTION_FACTORIES = Symbol('kinetis-queue:connection-factories');
+
+/** The provider that `useClass` makes. */
+export const CONNECTIONS_CLASS = Symbol('kinetis-queue:connections-class');
+
+/** What the registration of the module says, beside its backends. */
+export const QUEUE_SETTINGS = Symbol('kinetis-queue:settings');
 
 /** Providers that every registration of the module has, whichever way its backends come. */
 export function queueProviders(settings: QueueApplicationSettings): Provider[] {

@@ -12,7 +12,7 @@ import {
   QueueConfigurationException,
   type QueueBackend,
 } from '../../lib/contract/index.js';
-import { assertConnectionNames } from '../../lib/module/connection-names.js';
+import { assertConnectionNames } from '../../lib/module/connections.js';
 import { ClearableQueue, QueueAdmin } from '../../lib/queue/index.js';
 import { queuesOver } from '../support/fake-backend.js';
 import { newJob } from './name-jobs.js';

@@ -2,7 +2,7 @@ import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { describe } from '../../internal/describe.js';
 import { QueueConfigurationException } from '../../contract/index.js';
-import type { ConnectionFactories } from '../../module/open-connections.js';
+import type { ConnectionFactories } from '../../module/connections.js';
 
 /**
  * The connections of a `--config` file: a module whose default export is an object of backends by connection, or a

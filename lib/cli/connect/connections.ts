@@ -1,10 +1,9 @@
 import { describe } from '../../internal/describe.js';
 import { QueueConfigurationException } from '../../contract/index.js';
-import { assertBackend } from '../../module/assert-backend.js';
+import { assertBackend, type ConnectionFactories } from '../../module/connections.js';
 import { inspectEnvironment } from '../../module/configuration/inspect-environment.js';
 import type { Environment } from '../../module/configuration/variables.js';
 import { environmentFactories, environmentNames } from '../../module/environment-connections.js';
-import type { ConnectionFactories } from '../../module/open-connections.js';
 import { ConnectionDirectory, Queue, QueueConnection } from '../../queue/index.js';
 import { CommandRefusedException } from '../command-refused.exception.js';
 import { quoted } from '../output/format.js';

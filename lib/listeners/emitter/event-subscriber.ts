@@ -2,7 +2,7 @@ import { Inject, Injectable, Logger, type OnModuleDestroy, type OnModuleInit } f
 import { ModuleRef, ModulesContainer } from '@nestjs/core';
 import { EventEmitter2 } from '@nestjs/event-emitter';
 import { QueueApplication } from '../../module/queue-application.js';
-import { WorkerRootModule } from '../../module/worker/worker-root.module.js';
+import { WorkerRootModule } from '../../module/worker/shutdown-order.js';
 import { errorText } from '../../queue/index.js';
 import { discoverQueuedListeners } from '../discover-queued-listeners.js';
 import type { QueuedListener } from '../queued-listener.js';

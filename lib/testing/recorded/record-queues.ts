@@ -1,11 +1,7 @@
 import { ModuleRef } from '@nestjs/core';
 import { QueueConfigurationException } from '../../contract/index.js';
 import { QueueApplication, type QueueApplicationSettings } from '../../module/queue-application.js';
-import {
-  CONNECTION_FACTORIES,
-  CONNECTIONS_CLASS,
-  QUEUE_SETTINGS,
-} from '../../module/queue-module.constants.js';
+import { CONNECTION_FACTORIES, CONNECTIONS_CLASS, QUEUE_SETTINGS } from '../../module/queue-providers.js';
 import { getQueueToken } from '../../module/queue-token.js';
 import {
   ClearableQueue,

@@ -1,6 +1,6 @@
 import { Logger } from '@nestjs/common';
 import type { QueueApplication } from '../../module/queue-application.js';
-import { planWorker } from '../../module/worker/worker-plan.js';
+import { planWorker } from '../../module/worker/build-worker.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { QueueWorker } from '../../worker/index.js';
 import type { JobOutcome } from './job-outcome.js';

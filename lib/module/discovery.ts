@@ -1,8 +1,25 @@
 import type { Type } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
-import { describe } from '../internal/describe.js';
 import { QueueConfigurationException } from '../contract/index.js';
+import { markedListeners } from '../events/index.js';
+import { describe } from '../internal/describe.js';
 import type { JobMiddleware, ProviderRef } from '../jobs/index.js';
+import { prototypeOf } from '../jobs/scope/index.js';
+import type { JobEventListener } from '../worker/index.js';
+
+/** Every method of a provider or controller that is marked with `@OnJobEvent`, in whichever module. */
+export function discoverListeners(modules: ModulesContainer): readonly JobEventListener[] {
+  const listeners: JobEventListener[] = [];
+  for (const host of modules.values()) {
+    for (const wrapper of [...host.providers.values(), ...host.controllers.values()]) {
+      if (wrapper.isAlias) continue;
+      for (const { method, events } of markedListeners(prototypeOf(wrapper))) {
+        listeners.push({ provider: { name: wrapper.name, wrapper, host }, method, events });
+      }
+    }
+  }
+  return listeners;
+}
 
 /** The providers of the classes that `middleware` of the module lists, in its order, from whichever module has them. */
 export function findMiddleware(
