@@ -1,16 +1,16 @@
 import { QueueUnavailableException } from '../../contract/index.js';
+import { importPeer, type Peer } from '../../internal/peer.js';
 
 export type AmqpLib = Pick<typeof import('amqplib'), 'connect'>;
 
-/** Loads amqplib. Throws `QueueUnavailableException` when it is not installed. */
-export async function importAmqpLib(): Promise<AmqpLib> {
-  try {
-    const { connect } = await import('amqplib');
-    return { connect };
-  } catch (error) {
-    throw new QueueUnavailableException(
-      'rabbitmq(): expected amqplib 2; it cannot be loaded. Install it: npm install amqplib@2',
-      { cause: error },
-    );
-  }
+const AMQPLIB: Peer = {
+  name: 'amqplib',
+  supported: '^0.10 || ^1 || ^2',
+  neededBy: 'rabbitmq()',
+  Exception: QueueUnavailableException,
+};
+
+/** Loads amqplib. Throws `QueueUnavailableException` if it is missing or unsupported. */
+export function importAmqpLib(): Promise<AmqpLib> {
+  return importPeer(AMQPLIB, () => import('amqplib'));
 }

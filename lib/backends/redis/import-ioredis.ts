@@ -1,18 +1,21 @@
 import { QueueUnavailableException } from '../../contract/index.js';
+import { importPeer, type Peer } from '../../internal/peer.js';
 
 export type IoRedis = Pick<
   typeof import('ioredis'),
   'Redis' | 'Cluster' | 'Command' | 'AbstractConnector' | 'SentinelConnector'
 >;
 
-/** Loads ioredis. Throws `QueueUnavailableException` when it is not installed, or lacks something that we rely on. */
+const IOREDIS: Peer = {
+  name: 'ioredis',
+  supported: '^5 || ^6',
+  neededBy: 'redis()',
+  Exception: QueueUnavailableException,
+};
+
+/** Loads ioredis. Throws `QueueUnavailableException` if it is missing, unsupported, or lacks something that we rely on. */
 export async function importIoRedis(): Promise<IoRedis> {
-  const ioredis = await import('ioredis').catch((error: unknown) => {
-    throw new QueueUnavailableException(
-      'redis(): expected ioredis 6; it cannot be loaded. Install it: npm install ioredis@6',
-      { cause: error },
-    );
-  });
+  const ioredis = await importPeer(IOREDIS, () => import('ioredis'));
   // ioredis exports these, but does not document them. It has no public way to tell whether a command was written.
   const { Command, AbstractConnector, SentinelConnector } = ioredis;
   const needed: Record<string, unknown> = {

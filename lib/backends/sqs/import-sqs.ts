@@ -1,4 +1,5 @@
 import { QueueUnavailableException } from '../../contract/index.js';
+import { importPeer, type Peer } from '../../internal/peer.js';
 
 export type SqsSdk = Pick<
   typeof import('@aws-sdk/client-sqs'),
@@ -11,14 +12,14 @@ export type SqsSdk = Pick<
   | 'ChangeMessageVisibilityBatchCommand'
 >;
 
-/** Loads the SDK. Throws `QueueUnavailableException` when it is not installed. */
-export async function importSqs(): Promise<SqsSdk> {
-  try {
-    return await import('@aws-sdk/client-sqs');
-  } catch (error) {
-    throw new QueueUnavailableException(
-      'sqs(): expected @aws-sdk/client-sqs 3; it cannot be loaded. Install it: npm install @aws-sdk/client-sqs@3',
-      { cause: error },
-    );
-  }
+const SDK: Peer = {
+  name: '@aws-sdk/client-sqs',
+  supported: '^3',
+  neededBy: 'sqs()',
+  Exception: QueueUnavailableException,
+};
+
+/** Loads the SDK. Throws `QueueUnavailableException` if it is missing or unsupported. */
+export function importSqs(): Promise<SqsSdk> {
+  return importPeer(SDK, () => import('@aws-sdk/client-sqs'));
 }

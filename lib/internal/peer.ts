@@ -1,0 +1,96 @@
+import { existsSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+/**
+ * An optional peer dependency. Its range in package.json accepts any version, so that a package which the queue does not
+ * use never blocks an install. The real range is checked here, on first use.
+ */
+export interface Peer {
+  readonly name: string;
+  /** Ranges that start with `^`, `~` or `>=`, joined by `||`, oldest first. For example `^5.3 || ^6`. */
+  readonly supported: string;
+  /** Begins the error message, such as "redis()". */
+  readonly neededBy: string;
+  readonly Exception: new (message: string, options?: ErrorOptions) => Error;
+}
+
+/** Checks the version of a peer and loads it. Write `load` as `() => import('name')`, so that bundlers find the package. */
+export async function importPeer<Module>(peer: Peer, load: () => Promise<Module>): Promise<Module> {
+  checkPeer(peer);
+  try {
+    return await load();
+  } catch (cause) {
+    const version = installedVersion(peer.name);
+    const reason = cause instanceof Object && 'message' in cause ? cause.message : cause;
+    throw new peer.Exception(
+      version === null
+        ? `${peer.neededBy} needs the package ${peer.name}, which could not be loaded. Install it: ${installCommand(peer)}`
+        : `${peer.neededBy} needs the package ${peer.name}. Version ${version} is installed, but failed to load: ${String(reason)}`,
+      { cause },
+    );
+  }
+}
+
+/** Throws if the installed version is not supported. A version that cannot be read is accepted. */
+export function checkPeer(peer: Peer): void {
+  const version = installedVersion(peer.name);
+  if (version === null || isInRange(version, peer.supported)) return;
+  throw new peer.Exception(
+    `${peer.neededBy} supports ${peer.name} ${peer.supported}, but version ${version} is installed. ` +
+      `Install a supported version: ${installCommand(peer)}`,
+  );
+}
+
+function installCommand({ name, supported }: Peer): string {
+  return `npm install "${name}@${supported.split('||').at(-1)?.trim()}"`;
+}
+
+/** A prerelease counts as the release that it leads to. */
+export function isInRange(version: string, ranges: string): boolean {
+  const installed = numbersOf(version);
+  return ranges.split('||').some((range) => {
+    const lowest = numbersOf(range);
+    const differs = lowest.findIndex((number, index) => number !== installed[index]);
+    if (differs === -1) return true;
+    // The number of leading positions that must be equal.
+    const fixed = range.includes('>=') ? 0 : range.includes('~') || lowest[0] === 0 ? 2 : 1;
+    return differs >= fixed && (installed[differs] ?? 0) > (lowest[differs] ?? 0);
+  });
+}
+
+function numbersOf(version: string): number[] {
+  return /\d+(\.\d+)*/.exec(version)?.[0].split('.').map(Number) ?? [];
+}
+
+/**
+ * Returns the version of the package that this library would import, or null if it is missing or unknown. The manifest is
+ * read from disk, because many packages do not export it.
+ */
+export function installedVersion(name: string): string | null {
+  try {
+    let folder = ownFile();
+    // In a bundle, a nearby node_modules may hold another version than the one that was bundled.
+    if (!/[\\/]internal[\\/]peer\.[jt]s$/.test(folder)) return null;
+    while (folder !== dirname(folder)) {
+      folder = dirname(folder);
+      const manifest = join(folder, 'node_modules', name, 'package.json');
+      if (existsSync(manifest)) return JSON.parse(readFileSync(manifest, 'utf8')).version ?? null;
+    }
+  } catch {
+    // The process may lack permission to read the file.
+  }
+  return null;
+}
+
+/** Reads the path from a stack frame, because Jest cannot parse `import.meta` and ES modules have no `__filename`. */
+function ownFile(): string {
+  const { prepareStackTrace } = Error;
+  try {
+    Error.prepareStackTrace = (_error, [frame]) => frame?.getFileName();
+    const file = new Error().stack ?? '';
+    return file.startsWith('file:') ? fileURLToPath(file) : file;
+  } finally {
+    Error.prepareStackTrace = prepareStackTrace;
+  }
+}
