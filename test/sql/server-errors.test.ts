@@ -1,7 +1,10 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { classifyMysql, endsMysqlConnection } from '../../lib/backends/sql/dialects/mysql-errors.js';
-import { classifyPostgresql } from '../../lib/backends/sql/dialects/postgresql-errors.js';
-import { classifySqlite } from '../../lib/backends/sql/dialects/sqlite-errors.js';
+import {
+  classifyMysql,
+  classifyPostgresql,
+  classifySqlite,
+  endsMysqlConnection,
+} from '../../lib/backends/sql/dialects/driver-errors.js';
 import { QueueConfigurationException } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import { newPrivateMariadb } from '../support/private-mariadb.js';

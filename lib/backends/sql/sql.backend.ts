@@ -29,7 +29,7 @@ import {
   placeOfCursor,
 } from '../../contract/index.js';
 import { Blocked, withoutWaiting } from './blocked-requests.js';
-import { diagnoseSql } from './diagnose/diagnose-sql.js';
+import { diagnoseSql } from './diagnose.js';
 import type { NextStep, ReserveRequest } from './dialects/sql-dialect.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FailedJobsPruner } from './failed-jobs-pruner.js';
@@ -42,7 +42,7 @@ import type { SqlBackendParts } from './sql-backend-parts.js';
 import type { Work } from './sql-gate.js';
 import { SQL_CAPABILITIES } from './sql.capabilities.js';
 import { storeBatches, type StoreBatches } from './store-batches.js';
-import { storeWithin } from './store-within.js';
+import { storeWithin } from './transactions/store-within.js';
 import { translateError } from './server-errors.js';
 import { asSqlReceipt } from './sql-receipt.js';
 import { isStorableId } from './storable-id.js';

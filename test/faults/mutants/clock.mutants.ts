@@ -49,7 +49,7 @@ export const clockMutants: SourceMutants = {
         replace: 'due_at = :now + round(',
       },
       {
-        file: 'lib/backends/sql/dialects/mysql-reserve.ts',
+        file: 'lib/backends/sql/dialects/mysql.dialect.ts',
         find: 'seqsOf(rows), token, leaseSeconds }',
         replace: 'seqsOf(rows), token, leaseSeconds, now: Date.now() }',
       },

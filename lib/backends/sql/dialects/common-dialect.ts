@@ -1,9 +1,28 @@
-import { grantProbes } from '../diagnose/grant-probes.js';
+import type {
+  ExtendSettlement,
+  FailSettlement,
+  ReturnSettlement,
+  Settlement,
+} from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { queuesOf, seqsOf } from '../job-row.js';
-import { type Requeue, retryFailed } from './retry-failed.js';
-import type { BrowseDialect, CountRow, FailedJobsDialect, PruneDialect, SqlDialect } from './sql-dialect.js';
-import { all, first, run, type Statement, type StatementName } from './statement.js';
+import type { SqlReceipt } from '../sql-receipt.js';
+import { grantProbes } from './findings.js';
+import {
+  all,
+  type BrowseDialect,
+  type CountRow,
+  type FailedJobsDialect,
+  type FencedSettlement,
+  first,
+  type PruneDialect,
+  type RetriedBatch,
+  run,
+  seqList,
+  type SqlDialect,
+  type Statement,
+  type StatementName,
+} from './sql-dialect.js';
 
 /** The statements that every dialect has under these names, with these values. */
 export type CommonStatements = { readonly [Name in StatementName]: Statement };
@@ -108,4 +127,109 @@ function browse(sql: CommonStatements): BrowseDialect {
     remove: async (session, queue, id) => (await run(session, sql.removeJob, { id, queue })) > 0,
     promote: async (session, queue, id) => (await run(session, sql.promoteJob, { id, queue })) > 0,
   };
+}
+
+type RetryStatements = { readonly [Name in 'lockFailed' | 'retryFailed' | 'removeFailed']: Statement };
+
+/** Copies failed jobs to their queues unless their unique key is held, and returns those that it copied. */
+export type Requeue = (session: SqlSession, failed: readonly SqlRow[]) => Promise<readonly SqlRow[]>;
+
+/** Identifies a row's unique key across queues. Returns null if the row has none. */
+export function uniqueKeyOf(row: SqlRow): string | null {
+  return row['unique_key'] === null ? null : JSON.stringify([row['queue'], row['unique_key']]);
+}
+
+/** Retries a batch of failed jobs in one transaction. Without `requeue`, the insert must return the stored rows. */
+export function retryFailed(
+  session: SqlSession,
+  sql: RetryStatements,
+  seqs: readonly number[],
+  requeue: Requeue = requeueWithReturning(sql),
+): Promise<RetriedBatch> {
+  return session.atomically(async () => {
+    const failed = await all(session, sql.lockFailed, seqList(seqs));
+    const retried = await requeue(session, oldestOfEachKey(failed));
+    await run(session, sql.removeFailed, seqList(seqsOf(retried)));
+    return { queues: queuesOf(retried), duplicates: failed.length - retried.length };
+  });
+}
+
+function requeueWithReturning(sql: RetryStatements): Requeue {
+  return async (session, failed) => {
+    const stored = new Set((await all(session, sql.retryFailed, seqList(seqsOf(failed)))).map(uniqueKeyOf));
+    return failed.filter((row) => stored.has(uniqueKeyOf(row)));
+  };
+}
+
+function oldestOfEachKey(failed: readonly SqlRow[]): readonly SqlRow[] {
+  const seen = new Set<string | null>();
+  return failed
+    .toSorted((one, other) => Number(one['seq']) - Number(other['seq']))
+    .filter((row) => {
+      const key = uniqueKeyOf(row);
+      const isFirst = key === null || !seen.has(key);
+      seen.add(key);
+      return isFirst;
+    });
+}
+
+/** A settlement of one kind, with its receipt. */
+export interface Fenced<Kind extends Settlement> {
+  readonly settlement: Kind;
+  readonly receipt: SqlReceipt;
+}
+
+/** Settlements by what is to be done with their rows. */
+export interface SettlementGroups {
+  /** Rows that go without a trace. */
+  readonly removals: readonly FencedSettlement[];
+  /** Rows that go to the failed store. */
+  readonly failures: readonly Fenced<FailSettlement>[];
+  readonly returns: readonly Fenced<ReturnSettlement>[];
+  readonly extensions: readonly Fenced<ExtendSettlement>[];
+  /** Whether there is one kind only, so that one statement is the whole step. */
+  readonly areAlike: boolean;
+}
+
+/** No receipt comes twice, so the order in which the groups are settled has no effect. */
+export function groupsOf(entries: readonly FencedSettlement[], keepsFailed: boolean): SettlementGroups {
+  const removals: FencedSettlement[] = [];
+  const failures: Fenced<FailSettlement>[] = [];
+  const returns: Fenced<ReturnSettlement>[] = [];
+  const extensions: Fenced<ExtendSettlement>[] = [];
+  for (const entry of entries) {
+    const { settlement, receipt } = entry;
+    if (settlement.operation === 'ack') removals.push(entry);
+    else if (settlement.operation === 'extend') extensions.push({ settlement, receipt });
+    else if (settlement.operation !== 'fail') returns.push({ settlement, receipt });
+    else if (keepsFailed) failures.push({ settlement, receipt });
+    else removals.push(entry);
+  }
+  const groups = [removals, failures, returns, extensions];
+  const areAlike = groups.filter((group) => group.length > 0).length === 1;
+  return { removals, failures, returns, extensions, areAlike };
+}
+
+/** How long a look at what is due counts, in milliseconds: a job that falls due meanwhile is brought back that much later. */
+const LOOK_LASTS_MS = 50;
+
+/** Queues that a moment ago gave all that was asked for: whoever goes on with one need not look first. */
+export class FullQueues {
+  private readonly lookedAt = new Map<string, number>();
+
+  /** For one queue; several have an order, of which what is due is a part. */
+  has([queue, ...others]: readonly string[]): boolean {
+    if (queue === undefined || others.length > 0) return false;
+    return performance.now() - (this.lookedAt.get(queue) ?? -Infinity) < LOOK_LASTS_MS;
+  }
+
+  /** It was looked at what is due there. */
+  looked(queues: readonly string[]): void {
+    const [queue, ...others] = queues;
+    if (queue !== undefined && others.length === 0) this.lookedAt.set(queue, performance.now());
+  }
+
+  reserved(queues: readonly string[], isFull: boolean): void {
+    if (!isFull) for (const queue of queues) this.lookedAt.delete(queue);
+  }
 }

@@ -1,6 +1,6 @@
 import type { SqlSession } from '../executor/sql-executor.js';
-import { classifyMysql } from './mysql-errors.js';
-import { first, type Statement } from './statement.js';
+import { classifyMysql } from './driver-errors.js';
+import { first, type Statement } from './sql-dialect.js';
 
 /** Every server accepts this much: it applies the larger of max_allowed_packet and net_buffer_length, which is 16 KB. */
 const ALWAYS_FITS_BYTES = 16_384;

@@ -5,9 +5,8 @@ import { delayMsOf, returnOf } from '../job-row.js';
 import { printable } from '../stored-body.js';
 import type { MysqlServer, Packing } from './mysql-server.js';
 import type { MysqlStatements } from './mysql.dialect.js';
-import { groupsOf, type SettlementGroups } from './settlement-groups.js';
-import type { FencedSettlement } from './sql-dialect.js';
-import { all, run, type Statement } from './statement.js';
+import { groupsOf, type SettlementGroups } from './common-dialect.js';
+import { all, type FencedSettlement, run, type Statement } from './sql-dialect.js';
 
 type Group = readonly Pick<FencedSettlement, 'receipt'>[];
 

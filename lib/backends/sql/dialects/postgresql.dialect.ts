@@ -1,18 +1,33 @@
 import { areAlike } from '../../../contract/store.js';
 import type { FailedJobsRetention, NewJob } from '../../../contract/index.js';
-import { oldSnapshotFindings, publicGrantFindings } from '../diagnose/hazard-findings.js';
+import { oldSnapshotFindings, postgresqlDurability, publicGrantFindings } from './findings.js';
 import type { SqlRow, SqlSession, SqlValue } from '../executor/sql-executor.js';
 import { columnsOf, delayMsOf, type JobColumns, queuesOf, returnOf } from '../job-row.js';
 import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
 import { encodeStoredBody, printable } from '../stored-body.js';
 import { type TableNames, quotedSchema } from '../tables.js';
-import { commonDialect, inOrder, isTrue, pruneWithReturning } from './common-dialect.js';
-import { classifyPostgresql } from './postgresql-errors.js';
-import { groupsOf, type SettlementGroups } from './settlement-groups.js';
-import { postgresqlDurability } from './postgresql-durability.js';
-import { FullQueues } from './full-queues.js';
-import type { FencedSettlement, HintDialect, NextStep, ReserveRequest, SqlDialect } from './sql-dialect.js';
-import { all, first, run, type Statement, statementsOn } from './statement.js';
+import {
+  commonDialect,
+  FullQueues,
+  groupsOf,
+  inOrder,
+  isTrue,
+  pruneWithReturning,
+  type SettlementGroups,
+} from './common-dialect.js';
+import { classifyPostgresql } from './driver-errors.js';
+import {
+  all,
+  type FencedSettlement,
+  first,
+  type HintDialect,
+  type NextStep,
+  type ReserveRequest,
+  run,
+  type SqlDialect,
+  type Statement,
+  statementsOn,
+} from './sql-dialect.js';
 
 /** How many due rows of a queue one reserve brings back at most; the rest stays due for the next. */
 const PROMOTION_BATCH_SIZE = 500;

@@ -4,10 +4,18 @@ import { columnsOf, delayMsOf, returnOf } from '../job-row.js';
 import { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import type { TableNames } from '../tables.js';
 import { commonDialect, inOrder, pruneWithReturning } from './common-dialect.js';
-import { sqliteDurability } from './sqlite-durability.js';
-import { classifySqlite } from './sqlite-errors.js';
-import type { FencedSettlement, ReserveRequest, SqlDialect } from './sql-dialect.js';
-import { all, first, run, type Statement, statementsOn } from './statement.js';
+import { sqliteDurability } from './findings.js';
+import { classifySqlite } from './driver-errors.js';
+import {
+  all,
+  type FencedSettlement,
+  first,
+  type ReserveRequest,
+  run,
+  type SqlDialect,
+  type Statement,
+  statementsOn,
+} from './sql-dialect.js';
 
 /** How many due rows one reserve brings back at most: SQLite has one writer, and the rest stays due for the next. */
 export const PROMOTION_BATCH_SIZE = 100;

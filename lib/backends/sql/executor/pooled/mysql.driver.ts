@@ -1,5 +1,5 @@
 import { InvalidQueueArgumentException } from '../../../../contract/index.js';
-import { asConfigurationError, endsMysqlConnection } from '../../dialects/mysql-errors.js';
+import { asConfigurationError, endsMysqlConnection } from '../../dialects/driver-errors.js';
 import type { SqlRow, SqlValue } from '../sql-executor.js';
 import type { Statements } from '../transaction.js';
 import type { PooledDriver } from './pooled-driver.js';

@@ -1,4 +1,4 @@
-import { endsPostgresqlConnection, isNameMismatch } from '../../dialects/postgresql-errors.js';
+import { endsPostgresqlConnection, isNameMismatch } from '../../dialects/driver-errors.js';
 import type { Statements } from '../transaction.js';
 import type { PooledDriver } from './pooled-driver.js';
 import { statementName } from './statement-names.js';
