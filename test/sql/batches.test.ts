@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { AcquireFailed } from '../../lib/backends/sql/executor/acquire-failed.js';
+import { AcquireFailed } from '../../lib/backends/sql/executor/sql-executor.js';
 import { InFlightBatch } from '../../lib/backends/sql/in-flight-batch.js';
 import { migrated, newJob } from '../support/sql-files.js';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { AcquireFailed } from '../../lib/backends/sql/executor/acquire-failed.js';
+import { AcquireFailed } from '../../lib/backends/sql/executor/sql-executor.js';
 import { kyselySqliteExecutor } from '../../lib/backends/sql/executor/kysely-sqlite.executor.js';
 import type { KyselyConnectionLike, KyselyLike } from '../../lib/backends/sql/executor/mikro-orm.js';
 

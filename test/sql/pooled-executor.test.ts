@@ -1,9 +1,8 @@
 import { connect, Socket } from 'node:net';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { AcquireFailed } from '../../lib/backends/sql/executor/acquire-failed.js';
+import { AcquireFailed, type SqlSession } from '../../lib/backends/sql/executor/sql-executor.js';
 import { openPooled, type PooledDatabase } from '../../lib/backends/sql/executor/pooled/open-pooled.js';
-import type { SqlSession } from '../../lib/backends/sql/executor/sql-executor.js';
 import { QueueConfigurationException } from '../../lib/contract/index.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { freePort } from '../support/server-child.js';

@@ -1,5 +1,5 @@
 import { QueueUnavailableException } from '../../contract/index.js';
-import type { SqlConnectionOptions } from './sql-connection.options.js';
+import type { SqlConnectionOptions } from './sql.options.js';
 
 /** Options of `MikroORM.init()`, as far as they are read here. */
 interface OrmOptions {

@@ -1,16 +1,24 @@
-import { QueueConfigurationException } from '../../contract/index.js';
+import {
+  type BackendContext,
+  QueueConfigurationException,
+  SchemaOutdatedException,
+  type SchemaState,
+} from '../../contract/index.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
-import { ownSource } from './database-source.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
 import type { SqlSession } from './executor/sql-executor.js';
-import { migrationsOn, type SqlMigration } from './migrations.js';
-import { openDatabase } from './open-database.js';
+import { migrationsOn, SCHEMA_VERSION, type SqlMigration } from './migrations.js';
+import { type DatabaseSource, databaseSource, openDatabase, ownSource } from './open-database.js';
 import { translateError } from './server-errors.js';
 import { ShortestLease } from './shortest-lease.js';
-import type { SqlConnectionOptions } from './sql-connection.options.js';
-import type { DatabaseSource } from './sql-database.js';
 import { SqlGate } from './sql-gate.js';
-import { type SqlOptions, type SqlSettings, sqlSettings, unknownSqlOptions } from './sql.options.js';
+import {
+  type SqlConnectionOptions,
+  type SqlOptions,
+  type SqlSettings,
+  sqlSettings,
+  unknownSqlOptions,
+} from './sql.options.js';
 import { StatementFailed } from './statement-failed.js';
 
 /**
@@ -121,4 +129,43 @@ export function pendingMigrations(
   present: number,
 ): readonly SqlMigration[] {
   return migrationsOn(name, tables).filter(({ version }) => version > present);
+}
+
+/** The tables of a backend, for whoever looks after them. */
+export class SqlSchema {
+  constructor(
+    private readonly settings: SqlSettings,
+    private readonly gate: SqlGate,
+    private readonly context: BackendContext,
+  ) {}
+
+  async state(): Promise<SchemaState> {
+    const { present, name } = await this.found();
+    const pending = pendingMigrations({ name }, this.settings, present);
+    return { present, needed: SCHEMA_VERSION, statements: pending.flatMap(({ statements }) => statements) };
+  }
+
+  async migrate(): Promise<number> {
+    const settings = { ...this.settings, ...MIGRATION_SETTINGS };
+    return migrateTables(settings, await this.source(settings));
+  }
+
+  private async found() {
+    try {
+      return await this.gate.session(async (session, dialect) => ({
+        present: await dialect.presentVersion(session),
+        name: dialect.name,
+      }));
+    } catch (error) {
+      // A file that only a migration makes.
+      if (error instanceof SchemaOutdatedException) return { present: 0, name: 'sqlite' as const };
+      throw translateError(error, 'schemaState()');
+    }
+  }
+
+  private source(settings: SqlSettings): Promise<DatabaseSource> {
+    const { source } = settings;
+    if (source.kind === 'own') return ownSource(settings, source.connection, true);
+    return databaseSource(settings, this.context);
+  }
 }

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
 import type { OrmInit } from './import-driver.js';
-import type { SqlServerConnectionOptions } from './sql-connection.options.js';
+import type { SqlServerConnectionOptions } from './sql.options.js';
 
 interface OwnOrm {
   readonly orm: Promise<MikroOrmLike>;

@@ -4,7 +4,7 @@ import {
   SchemaOutdatedException,
   ServerRefused,
 } from '../../contract/index.js';
-import { AcquireFailed } from './executor/acquire-failed.js';
+import { AcquireFailed } from './executor/sql-executor.js';
 import { StatementFailed } from './statement-failed.js';
 
 /** How an application brings its tables up to date; part of every message that asks for it. */

@@ -7,8 +7,7 @@ import {
 import { failedSettlement } from '../../contract/failed-outcomes.js';
 import { withoutWaiting } from './blocked-requests.js';
 import type { FencedSettlement, SqlDialect } from './dialects/sql-dialect.js';
-import { waitedInVain } from './executor/acquire-failed.js';
-import type { SqlSession } from './executor/sql-executor.js';
+import { type SqlSession, waitedInVain } from './executor/sql-executor.js';
 import { InFlightBatch, type Taken } from './in-flight-batch.js';
 import { refusedForWant, translateError } from './server-errors.js';
 import { asSqlReceipt } from './sql-receipt.js';

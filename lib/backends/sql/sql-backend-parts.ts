@@ -1,5 +1,5 @@
 import type { SqlGate } from './sql-gate.js';
-import type { SqlSchema } from './sql-schema.js';
+import type { SqlSchema } from './migrate.js';
 import type { SqlSettings } from './sql.options.js';
 
 /** What the parts of one sql backend share. */

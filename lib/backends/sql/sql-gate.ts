@@ -1,11 +1,9 @@
 import { QueueException } from '../../contract/index.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
-import { eventLoopTurn } from './event-loop-turn.js';
-import { AcquireFailed } from './executor/acquire-failed.js';
-import type { OpenTransaction, SqlSession } from './executor/sql-executor.js';
-import { retryWhileLocked } from './retry-while-locked.js';
+import { eventLoopTurn, retryWhileLocked } from './waits.js';
+import { AcquireFailed, type OpenTransaction, type SqlSession } from './executor/sql-executor.js';
 import type { ShortestLease } from './shortest-lease.js';
-import type { DatabaseSource, SqlDatabase } from './sql-database.js';
+import type { DatabaseSource, SqlDatabase } from './open-database.js';
 import { longestWaitMs } from './sql.options.js';
 import { StatementFailed } from './statement-failed.js';
 import { withoutValues } from './without-values.js';

@@ -36,7 +36,7 @@ import { FailedJobsPruner } from './failed-jobs-pruner.js';
 import { SqlFailedJobs } from './failed-jobs.js';
 import { Hints } from './hints.js';
 import { readyQueuesOf, reservedItemOf, storedJobOf } from './job-row.js';
-import { assertSchema } from './schema-check.js';
+import { assertSchema } from './migrations.js';
 import { outcomeOf, settleBatches, type SettleBatches, type TakenAcks } from './settle-batches.js';
 import type { SqlBackendParts } from './sql-backend-parts.js';
 import type { Work } from './sql-gate.js';

@@ -1,9 +1,9 @@
 import type { BackendFactory } from '../../contract/index.js';
-import { databaseSource } from './database-source.js';
+import { databaseSource } from './open-database.js';
 import { ShortestLease } from './shortest-lease.js';
 import { SqlBackend } from './sql.backend.js';
 import { SqlGate } from './sql-gate.js';
-import { SqlSchema } from './sql-schema.js';
+import { SqlSchema } from './migrate.js';
 import { sqlSettings, type SqlOptions, unknownSqlOptions } from './sql.options.js';
 
 /**

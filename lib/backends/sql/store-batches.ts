@@ -7,7 +7,7 @@ import {
 import { failedStore } from '../../contract/failed-outcomes.js';
 import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/store.js';
 import { withoutWaiting } from './blocked-requests.js';
-import { AcquireFailed, waitedInVain } from './executor/acquire-failed.js';
+import { AcquireFailed, waitedInVain } from './executor/sql-executor.js';
 import type { Hints } from './hints.js';
 import { InFlightBatch } from './in-flight-batch.js';
 import { readyQueuesOf } from './job-row.js';

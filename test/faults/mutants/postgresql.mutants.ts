@@ -52,7 +52,7 @@ export const postgresqlMutants: SourceMutants = {
   'postgresql keeps the plans that it made for empty tables': {
     patches: [
       {
-        file: 'lib/backends/sql/executor/pooled/pg.driver.ts',
+        file: 'lib/backends/sql/executor/pg.driver.ts',
         find: "return prepare ? 'discard plans' : undefined;",
         replace: 'return undefined;',
       },

@@ -1,12 +1,15 @@
 import { resolve } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { setDeadline } from '../../../internal/deadline.js';
-import { AcquireFailed } from './acquire-failed.js';
-import { assertBetterSqlite, betterSqliteSession, type BetterSqliteHandle } from './better-sqlite.session.js';
-import { limitBusyTimeout } from './busy-timeout.js';
-import { inTurn } from './file-turns.js';
+import { AcquireFailed, type SqlExecutor, type SqlSession } from './sql-executor.js';
+import {
+  assertBetterSqlite,
+  type BetterSqliteHandle,
+  betterSqliteSession,
+  inTurn,
+  limitBusyTimeout,
+} from './sqlite.executor.js';
 import type { KnexLike, PoolLike } from './mikro-orm.js';
-import type { SqlExecutor, SqlSession } from './sql-executor.js';
 import { withSavepoints, withTransactions } from './transaction.js';
 
 /** Pause between two looks at a connection that was left with an open transaction, in milliseconds. */

@@ -1,11 +1,8 @@
 import { setDeadline } from '../../../internal/deadline.js';
-import { AcquireFailed } from './acquire-failed.js';
-import { LOCK_SLICE_MS } from './busy-timeout.js';
-import { inTurn } from './file-turns.js';
-import type { KyselyConnectionLike, KyselyLike } from './mikro-orm.js';
-import { kyselyStatements } from './kysely-statements.js';
+import { AcquireFailed, type SqlExecutor, type SqlSession } from './sql-executor.js';
+import { inTurn, LOCK_SLICE_MS } from './sqlite.executor.js';
+import { type KyselyConnectionLike, type KyselyLike, kyselyStatements } from './mikro-orm.js';
 import { fileOf, isSqliteConnection } from './same-file.js';
-import type { SqlExecutor, SqlSession } from './sql-executor.js';
 import { type Statements, withSavepoints, withTransactions } from './transaction.js';
 
 export interface KyselySqliteOptions {

@@ -1,8 +1,7 @@
 import { QueueConfigurationException } from '../../../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../../../internal/deadline.js';
-import { hasMethod, knexOf, type MikroOrmLike } from '../mikro-orm.js';
+import { type ClientLibrary, hasMethod, knexOf, type MikroOrmLike } from '../mikro-orm.js';
 import { aborted, clientOverrides, type Options, type SocketOwner, userOptions } from './driver-options.js';
-import type { ClientLibrary } from './flavour.js';
 
 /** Makes one connection of a client library, with the settings of a MikroORM. */
 export interface Connector {

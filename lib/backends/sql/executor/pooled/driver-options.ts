@@ -1,8 +1,7 @@
 import { connect, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { QueueConfigurationException } from '../../../../contract/index.js';
-import type { MikroOrmLike } from '../mikro-orm.js';
-import type { ClientLibrary } from './flavour.js';
+import type { ClientLibrary, MikroOrmLike } from '../mikro-orm.js';
 
 export type Options = { readonly [name: string]: unknown };
 

@@ -1,15 +1,14 @@
-import type { MikroOrmLike } from '../mikro-orm.js';
+import { clientLibraryOf, type MikroOrmLike, type PooledFlavour } from '../mikro-orm.js';
 import type { SqlExecutor } from '../sql-executor.js';
-import { ConnectionPool } from './connection-pool.js';
+import { ConnectionPool } from '../connection-pool.js';
 import { connectorsOf } from './connector.js';
-import { clientLibraryOf, type PooledFlavour } from './flavour.js';
-import { mysqlDriver } from './mysql.driver.js';
-import { pgDriver } from './pg.driver.js';
-import { type ListenHandle, type ListenOptions, PgListener } from './pg-listener.js';
+import { mysqlDriver } from '../mysql.driver.js';
+import { pgDriver } from '../pg.driver.js';
+import { type ListenHandle, type ListenOptions, PgListener } from '../pg-listener.js';
 import { pooledExecutor } from './pooled.executor.js';
 
-export type { PooledFlavour } from './flavour.js';
-export type { ListenHandle, ListenOptions } from './pg-listener.js';
+export type { PooledFlavour } from '../mikro-orm.js';
+export type { ListenHandle, ListenOptions } from '../pg-listener.js';
 
 const COMMAND_TIMEOUT_MS = 30_000;
 

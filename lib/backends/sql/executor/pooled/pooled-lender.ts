@@ -1,8 +1,7 @@
 import { DeadlineExceeded, within } from '../../../../internal/deadline.js';
-import { AcquireFailed } from '../acquire-failed.js';
-import type { SqlSession } from '../sql-executor.js';
+import { AcquireFailed, type SqlSession } from '../sql-executor.js';
 import { type Statements, withTransactions } from '../transaction.js';
-import type { ConnectionPool, PooledConnection } from './connection-pool.js';
+import type { ConnectionPool, PooledConnection } from '../connection-pool.js';
 import type { PooledDriver } from './pooled-driver.js';
 
 /** Lends a session on one connection for as long as the work runs. */

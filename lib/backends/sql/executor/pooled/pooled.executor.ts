@@ -1,11 +1,11 @@
 import type { OpenTransaction, SqlExecutor } from '../sql-executor.js';
 import { withSavepoints } from '../transaction.js';
-import type { ConnectionPool } from './connection-pool.js';
+import type { ConnectionPool } from '../connection-pool.js';
 import { joinTransaction } from './join-transaction.js';
 import type { PooledDriver } from './pooled-driver.js';
 import { lender } from './pooled-lender.js';
 import { sameDatabase } from './same-database.js';
-import type { PooledFlavour } from './flavour.js';
+import type { PooledFlavour } from '../mikro-orm.js';
 
 export interface PooledExecutorOptions {
   readonly flavour: PooledFlavour;

@@ -1,5 +1,5 @@
 import type { Statements } from '../transaction.js';
-import { flavourOf, type PooledFlavour } from './flavour.js';
+import { flavourOf, type PooledFlavour } from '../mikro-orm.js';
 import type { PooledDriver } from './pooled-driver.js';
 import type { Lender } from './pooled-lender.js';
 

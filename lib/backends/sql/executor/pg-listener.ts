@@ -1,6 +1,6 @@
-import { randomText } from '../../../../internal/random.js';
-import { endsWithin, within } from '../../../../internal/deadline.js';
-import type { NewConnector } from './connector.js';
+import { randomText } from '../../../internal/random.js';
+import { endsWithin, within } from '../../../internal/deadline.js';
+import type { NewConnector } from './pooled/connector.js';
 import { CONNECT_TIMEOUT_MS, ServerConnection } from './server-connection.js';
 
 /** Pauses before a lost connection is made again, in milliseconds: the first, and the longest. */

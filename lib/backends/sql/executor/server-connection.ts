@@ -1,8 +1,8 @@
 import type { EventEmitter } from 'node:events';
 import type { Duplex } from 'node:stream';
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import { endsWithin } from '../../../../internal/deadline.js';
-import { type Connector, type NewConnector, unsupported } from './connector.js';
+import { endsWithin } from '../../../internal/deadline.js';
+import { type Connector, type NewConnector, unsupported } from './pooled/connector.js';
 
 /** How long the server gets to respond to a login, in milliseconds. */
 export const CONNECT_TIMEOUT_MS = 10_000;

@@ -1,8 +1,8 @@
-import { InvalidQueueArgumentException } from '../../../../contract/index.js';
-import { asConfigurationError, endsMysqlConnection } from '../../dialects/driver-errors.js';
-import type { SqlRow, SqlValue } from '../sql-executor.js';
-import type { Statements } from '../transaction.js';
-import type { PooledDriver } from './pooled-driver.js';
+import { InvalidQueueArgumentException } from '../../../contract/index.js';
+import { asConfigurationError, endsMysqlConnection } from '../dialects/driver-errors.js';
+import type { SqlRow, SqlValue } from './sql-executor.js';
+import type { Statements } from './transaction.js';
+import type { PooledDriver } from './pooled/pooled-driver.js';
 
 /** How long a statement waits for a row that another transaction holds, in seconds. */
 const LOCK_WAIT_SECONDS = 1;

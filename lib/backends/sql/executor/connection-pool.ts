@@ -1,7 +1,7 @@
-import { QueueConfigurationException } from '../../../../contract/index.js';
-import { endsWithin, setDeadline, within } from '../../../../internal/deadline.js';
-import { AcquireFailed } from '../acquire-failed.js';
-import type { NewConnector } from './connector.js';
+import { QueueConfigurationException } from '../../../contract/index.js';
+import { endsWithin, setDeadline, within } from '../../../internal/deadline.js';
+import { AcquireFailed } from './sql-executor.js';
+import type { NewConnector } from './pooled/connector.js';
 import { CONNECT_TIMEOUT_MS, ServerConnection } from './server-connection.js';
 
 /** A connection that was unused for this long is closed, in milliseconds. */
