@@ -4,10 +4,12 @@ import { DecodingDefectException, MalformedQueuedJobDataException } from './exce
 import {
   type ChainStep,
   DEFERRED_RANK,
-  ENVELOPE_VERSION,
+  FEATURE_FIELDS,
+  FEATURES_VERSION,
   type JobBody,
   type JobHeader,
-  type WireValue,
+  type StoredArguments,
+  type WireObject,
 } from './envelope.js';
 import { QueuedJob } from './queued-job.js';
 import type { ReservedItem } from './queue-backend.js';
@@ -50,9 +52,12 @@ export function decodeItem(item: ReservedItem): Decoded {
 function decodeEnvelope(item: ReservedItem): Decoded {
   if (item.header === null) throw malformed('header', 'one that can be read');
   const version = integer(item.header, 'v', 1, Number.MAX_SAFE_INTEGER, 'header');
-  if (version > ENVELOPE_VERSION) return { kind: 'newer', version };
+  if (version > FEATURES_VERSION) return { kind: 'newer', version };
+  const fields = record(parse(item.body), 'body');
+  // This comes before the other checks, because an unknown feature may change what is valid.
+  if (version === FEATURES_VERSION && requiresUnknownFeature(fields)) return { kind: 'newer', version };
   const header = decodeHeader(item.header, version);
-  const body = decodeBody(item.body);
+  const body = decodeBody(fields);
   return {
     kind: 'job',
     job: new QueuedJob({
@@ -64,6 +69,11 @@ function decodeEnvelope(item: ReservedItem): Decoded {
       lost: item.lost,
     }),
   };
+}
+
+function requiresUnknownFeature({ requires = [] }: Fields): boolean {
+  const known: readonly string[] = FEATURE_FIELDS;
+  return names(requires, 'body.requires').some((feature) => !known.includes(feature));
 }
 
 function decodeHeader(raw: Fields, v: number): JobHeader {
@@ -81,14 +91,13 @@ function decodeHeader(raw: Fields, v: number): JobHeader {
   };
 }
 
-function decodeBody(stored: string | Uint8Array): JobBody {
-  const body = record(parse(stored), 'body');
+function decodeBody(body: Fields): JobBody {
   const pushedAt = decodePushedAt(body);
   return {
     id: matching(body, 'id', ID, 'body'),
     pushedAt,
     class: nonEmpty(body, 'class', 'body'),
-    args: record(body['args'], 'body.args') as { readonly [name: string]: WireValue },
+    ...decodeArguments(body, 'body'),
     maxAttempts: nullableCount(body, 'maxAttempts', 'body'),
     metadata: strings(body['metadata'], 'body.metadata'),
     chain: list(body['chain'], 'body.chain').map((step, index) => decodeStep(step, `body.chain[${index}]`)),
@@ -105,6 +114,12 @@ function decodePushedAt(body: Fields): string {
   return (lastPushedAt = pushedAt);
 }
 
+function decodeArguments(fields: Fields, at: string): StoredArguments {
+  const args = record(fields['args'], `${at}.args`) as WireObject;
+  if (fields['undefinedArgs'] === undefined) return { args };
+  return { args, undefinedArgs: names(fields['undefinedArgs'], `${at}.undefinedArgs`) };
+}
+
 function decodeStep(value: unknown, at: string): ChainStep {
   const step = record(value, at);
   if (!isName(step['queue'])) throw malformed(`${at}.queue`, 'a queue name');
@@ -116,7 +131,7 @@ function decodeStep(value: unknown, at: string): ChainStep {
     id: matching(step, 'id', ID, at),
     queue: step['queue'],
     class: nonEmpty(step, 'class', at),
-    args: record(step['args'], `${at}.args`) as { readonly [name: string]: WireValue },
+    ...decodeArguments(step, at),
     maxAttempts: nullableCount(step, 'maxAttempts', at),
     priority: integer(step, 'priority', MIN_PRIORITY, MAX_PRIORITY, at),
     leaseSeconds: step['leaseSeconds'] === null ? null : positive(step, 'leaseSeconds', at),
@@ -162,6 +177,11 @@ function record(value: unknown, place: string): Fields {
 function list(value: unknown, place: string): readonly unknown[] {
   if (!Array.isArray(value)) throw malformed(place, 'an array');
   return value;
+}
+
+function names(value: unknown, place: string): readonly string[] {
+  if (Array.isArray(value) && value.every((name) => typeof name === 'string')) return value;
+  throw malformed(place, 'an array of strings');
 }
 
 function strings(value: unknown, place: string): { readonly [key: string]: string } {

@@ -1,57 +1,66 @@
-/** The version of the envelope that this code writes. */
+/** The envelope version of a job that needs no optional feature. */
 export const ENVELOPE_VERSION = 1;
 
-/** Of a broker's message that says nothing of its version: whoever else writes to the queue need not know of it. */
+/** The version of a broker message that has no version header. Other producers need not set one. */
 export const FIRST_VERSION = 1;
 
-/** The `rank` of a deferred job: above every priority, for one round. */
+/** The envelope version of a job whose body lists, in `requires`, the features that a worker must support to run it. */
+export const FEATURES_VERSION = 2;
+
+/**
+ * The body fields that a worker must not ignore. A job requires each one that is set on it or on a later job of its
+ * chain. To keep a new feature's jobs away from older workers, add its field here and read it in `decode.ts`.
+ */
+export const FEATURE_FIELDS = ['undefinedArgs'] as const satisfies readonly (keyof JobBody &
+  keyof ChainStep)[];
+
+/** The `rank` of a deferred job. It is above every priority, and lasts until the next delivery. */
 export const DEFERRED_RANK = 1_000;
 
 /**
- * The small mutable part of an envelope: columns in SQL, headers or attributes on brokers, a delimited prefix of the
- * member in Redis. A backend reads and writes these fields; it never parses the body.
+ * The mutable part of an envelope. It is stored as columns in SQL, as headers or attributes on brokers, and as a prefix
+ * of the member in Redis. A backend reads and writes these fields, and never parses the body.
  *
  * @publicApi
  */
 export interface JobHeader {
-  /** Version of the envelope. */
+  /** The envelope version. A backend stores it as given and keeps it through every transition. */
   readonly v: number;
-  /** Raised by the backend at every transition and never reset, so that no two deliveries share a receipt. */
+  /** The backend increments it at every transition and never resets it, so no two deliveries share a receipt. */
   readonly serial: number;
-  /** Completed attempts: 0 before the first delivery. */
+  /** The number of completed attempts. It is 0 before the first delivery. */
   readonly attempts: number;
-  /** How often the job was deferred. */
+  /** How many times the job was deferred. */
   readonly deferrals: number;
-  /** How often a delivery came back because today's code could not rebuild the job. */
+  /** How many times the job was requeued because a worker could not rebuild it. */
   readonly graceRounds: number;
-  /** Lease length of this job in seconds, null for the connection's. */
+  /** The job's lease in seconds, or null to use the connection's. */
   readonly leaseSeconds: number | null;
   readonly priority: number;
   /**
-   * What the queue is ordered by, highest first: the priority, or `DEFERRED_RANK` for the round after a deferral. The
-   * reserve that delivers a job sets it back to `priority` in the same step, so that a lost lease does not keep it.
+   * The queue is ordered by rank, highest first. It is the priority, or `DEFERRED_RANK` after a deferral. A reserve
+   * resets it to `priority` atomically, so a job whose lease expires does not keep the higher rank.
    */
   readonly rank: number;
-  /** SHA-256 of the unique key as 64 hexadecimal digits, null without one. */
+  /** The SHA-256 hash of the unique key as 64 hexadecimal digits, or null if the job has no unique key. */
   readonly uniqueKey: string | null;
 }
 
-/** What a transition changes. Fields left out stay; the backend raises `serial` by itself. */
+/** The header fields that a transition changes. Omitted fields keep their value. The backend increments `serial`. */
 export type HeaderChanges = Partial<Pick<JobHeader, 'attempts' | 'deferrals' | 'graceRounds' | 'rank'>>;
 
 /**
- * A header as it was read: any field may be missing or of any shape. null: nothing of it could be read. A backend leaves a
- * counter that is no integer of 0 or more as it is, instead of counting it into shape: the decoder refuses it. An unusable
- * `leaseSeconds` counts as none.
+ * A header as a backend read it, or null if it was unreadable. Any field may be missing or invalid. A backend leaves an
+ * invalid counter unchanged, so that the decoder rejects it, and treats an invalid `leaseSeconds` as null.
  */
 export type RawHeader = { readonly [Field in keyof JobHeader]?: unknown } | null;
 
-/** The lease of a job in seconds: its own where that can be used, else the connection's. */
+/** Returns the job's own lease in seconds if it is valid, and otherwise the connection's. */
 export function leaseSecondsOf(own: unknown, leaseSeconds: number): number {
   return typeof own === 'number' && own > 0 ? own : leaseSeconds;
 }
 
-/** The header of a job that was never delivered. */
+/** Creates the header of a job that has never been delivered. */
 export function newHeader(fields: Pick<JobHeader, 'leaseSeconds' | 'priority' | 'uniqueKey'>): JobHeader {
   return {
     v: ENVELOPE_VERSION,
@@ -66,40 +75,49 @@ export function newHeader(fields: Pick<JobHeader, 'leaseSeconds' | 'priority' | 
   };
 }
 
-/** A value that JSON can carry and give back equal. */
+/** A value that survives a round trip through JSON unchanged. */
 export type WireValue =
   null | boolean | number | string | readonly WireValue[] | { readonly [key: string]: WireValue };
 
-/** A step of a chain that is still to come, as it will be stored. */
-export interface ChainStep {
-  /** The id that the job will have, made when the chain was pushed. */
+export type WireObject = { readonly [key: string]: WireValue };
+
+/** The serialized constructor arguments of a job. */
+export interface StoredArguments {
+  /** The encoded arguments, by property name. */
+  readonly args: WireObject;
+  /**
+   * The arguments that were undefined although their parameter has no default. An argument of an event's constructor is
+   * listed as `payload.name`. The field is absent if there are none.
+   */
+  readonly undefinedArgs?: readonly string[] | undefined;
+}
+
+/** A later job of a chain, which is stored when the job before it succeeds. */
+export interface ChainStep extends StoredArguments {
+  /** The id that the job will have. It is assigned when the chain is pushed. */
   readonly id: string;
   readonly queue: string;
   readonly class: string;
-  readonly args: { readonly [name: string]: WireValue };
   readonly maxAttempts: number | null;
   readonly priority: number;
   readonly leaseSeconds: number | null;
   readonly delaySeconds: number;
-  /** Added to the metadata of the job before it, which it inherits. */
+  /** These entries are added to the metadata that the job inherits from the job before it. */
   readonly metadata: { readonly [key: string]: string };
 }
 
 /**
- * The immutable part of an envelope, stored as JSON text and carried unchanged through every transition, so that
- * fields which this code does not know survive.
+ * The immutable part of an envelope. It is stored as JSON text that no transition changes, so unknown fields survive.
  *
  * @publicApi
  */
-export interface JobBody {
-  /** 32 hexadecimal digits, made at the push and kept through retries. Those of the package begin with the time. */
+export interface JobBody extends StoredArguments {
+  /** 32 hexadecimal digits, assigned at the push and kept through retries. Ids from this package begin with the time. */
   readonly id: string;
-  /** RFC 3339, UTC: when the job was pushed, by the pushing process's clock. */
+  /** When the job was pushed, by the producer's clock, as an RFC 3339 time in UTC. */
   readonly pushedAt: string;
-  /** The job's wire name. */
+  /** The job's name. */
   readonly class: string;
-  /** Encoded constructor arguments by parameter name. */
-  readonly args: { readonly [name: string]: WireValue };
   readonly maxAttempts: number | null;
   readonly metadata: { readonly [key: string]: string };
   readonly chain: readonly ChainStep[];
@@ -107,4 +125,17 @@ export interface JobBody {
 
 export function encodeBody(body: JobBody): string {
   return JSON.stringify(body);
+}
+
+/** Serializes a new job with the lowest envelope version that it needs. */
+export function encodeEnvelope(
+  body: JobBody,
+  fields: Parameters<typeof newHeader>[0],
+): { readonly header: JobHeader; readonly body: string } {
+  const header = newHeader(fields);
+  const requires = FEATURE_FIELDS.filter(
+    (field) => body[field] !== undefined || body.chain.some((step) => step[field] !== undefined),
+  );
+  if (requires.length === 0) return { header, body: encodeBody(body) };
+  return { header: { ...header, v: FEATURES_VERSION }, body: JSON.stringify({ ...body, requires }) };
 }

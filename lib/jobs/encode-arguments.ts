@@ -1,4 +1,4 @@
-import { UnserializableJobException, type WireValue } from '../contract/index.js';
+import { type StoredArguments, UnserializableJobException, type WireValue } from '../contract/index.js';
 import type { ArgumentPlan, JobDefinition } from './job-definition.js';
 
 /**
@@ -10,14 +10,17 @@ import type { ArgumentPlan, JobDefinition } from './job-definition.js';
 export function encodeArguments(
   definition: Pick<JobDefinition, 'name' | 'args'>,
   job: object,
-): { [name: string]: WireValue } {
+): StoredArguments {
+  const undefinedArgs: string[] = [];
   const encoded: { [name: string]: WireValue } = {};
   for (const plan of definition.args) {
     const value = readProperty(definition, plan, job);
     if (value !== undefined) encoded[plan.parameter] = plan.encode(value);
-    else if (!plan.optional) refuseUndefined(definition, plan, job);
+    else if (plan.optional) continue;
+    else if (plan.property in job) undefinedArgs.push(plan.parameter);
+    else refuseUndefined(definition, plan, job);
   }
-  return encoded;
+  return undefinedArgs.length === 0 ? { args: encoded } : { args: encoded, undefinedArgs };
 }
 
 type NameOnly = Pick<JobDefinition, 'name'>;

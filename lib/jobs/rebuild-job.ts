@@ -1,4 +1,4 @@
-import { JobReconstructionException, type WireValue } from '../contract/index.js';
+import { JobReconstructionException, type StoredArguments, type WireValue } from '../contract/index.js';
 import { errorName } from './codecs/custom.codec.js';
 import type { JobInstance } from './job-class.js';
 import type { ArgumentPlan, JobDefinition } from './job-definition.js';
@@ -10,9 +10,12 @@ import type { ArgumentPlan, JobDefinition } from './job-definition.js';
  */
 export function rebuildJob(
   definition: JobDefinition,
-  args: { readonly [name: string]: WireValue },
+  { args, undefinedArgs = [] }: StoredArguments,
 ): JobInstance {
-  return rebuildInstance(definition, args) as JobInstance;
+  const plans = definition.args.map((plan) =>
+    undefinedArgs.includes(plan.parameter) ? { ...plan, optional: true } : plan,
+  );
+  return rebuildInstance({ ...definition, args: plans }, args) as JobInstance;
 }
 
 /** What is known of a class whose instances travel by their constructor's arguments. */

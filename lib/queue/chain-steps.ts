@@ -1,7 +1,6 @@
 import {
   type ChainStep,
-  encodeBody,
-  newHeader,
+  encodeEnvelope,
   type NewJob,
   type PushSpan,
   type QueuedJob,
@@ -18,7 +17,7 @@ export function encodeStep(push: CheckedPush, metadata: Readonly<Record<string, 
     id: push.id,
     queue: push.queue,
     class: definition.name,
-    args: encodeArguments(definition, push.job),
+    ...encodeArguments(definition, push.job),
     maxAttempts: push.maxAttempts,
     priority: push.priority,
     leaseSeconds: definition.leaseSeconds,
@@ -37,15 +36,17 @@ export function followUpsOf(job: QueuedJob, span: PushSpan | null): readonly New
   if (job.body.chain.length === 0) return NOTHING;
   const [step, ...chain] = job.body.chain;
   if (step === undefined) return NOTHING;
-  const { id, queue, args, maxAttempts, priority, leaseSeconds, delaySeconds } = step;
-  const body = encodeBody({
-    id,
-    pushedAt: isoNow(),
-    class: step.class,
-    args,
-    maxAttempts,
-    metadata: { ...job.metadata, ...carrierOf(span), ...step.metadata },
-    chain,
-  });
-  return [{ id, queue, header: newHeader({ leaseSeconds, priority, uniqueKey: null }), body, delaySeconds }];
+  // Every other field of the step is a field of the body.
+  const { id, queue, priority, leaseSeconds, delaySeconds, metadata, ...fields } = step;
+  const envelope = encodeEnvelope(
+    {
+      id,
+      pushedAt: isoNow(),
+      ...fields,
+      metadata: { ...job.metadata, ...carrierOf(span), ...metadata },
+      chain,
+    },
+    { leaseSeconds, priority, uniqueKey: null },
+  );
+  return [{ id, queue, ...envelope, delaySeconds }];
 }

@@ -1,11 +1,10 @@
 import {
   type ChainStep,
-  encodeBody,
+  encodeEnvelope,
   InvalidQueueArgumentException,
   JobDeclarationException,
   MAX_BODY_BYTES,
   METADATA,
-  newHeader,
   type NewJob,
   parseArgument,
   type PushSpan,
@@ -100,27 +99,22 @@ export function encodePush(
   chain: readonly ChainStep[] = [],
 ): NewJob {
   const { definition } = push;
-  const body = encodeBody({
-    id: push.id,
-    pushedAt: isoNow(),
-    class: definition.name,
-    args: encodeArguments(definition, push.job),
-    maxAttempts: push.maxAttempts,
-    metadata: span === null ? push.metadata : { ...carrierOf(span), ...push.metadata },
-    chain,
-  });
+  const { args, undefinedArgs } = encodeArguments(definition, push.job);
+  const { header, body } = encodeEnvelope(
+    {
+      id: push.id,
+      pushedAt: isoNow(),
+      class: definition.name,
+      args,
+      undefinedArgs,
+      maxAttempts: push.maxAttempts,
+      metadata: span === null ? push.metadata : { ...carrierOf(span), ...push.metadata },
+      chain,
+    },
+    { leaseSeconds: definition.leaseSeconds, priority: push.priority, uniqueKey: push.uniqueKey },
+  );
   assertBodyFits(body, definition.name);
-  return {
-    id: push.id,
-    queue: push.queue,
-    delaySeconds: push.delaySeconds,
-    header: newHeader({
-      leaseSeconds: definition.leaseSeconds,
-      priority: push.priority,
-      uniqueKey: push.uniqueKey,
-    }),
-    body,
-  };
+  return { id: push.id, queue: push.queue, delaySeconds: push.delaySeconds, header, body };
 }
 
 /** What the decoder would take for malformed is not stored in the first place. */

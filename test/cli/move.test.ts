@@ -136,7 +136,7 @@ test('what cannot be moved stays, is told, and comes back to its queue', async (
   const newer = newJob();
   const fine = newJob();
   await target.backend.store([newJob({ uniqueKey: key })]);
-  await source.backend.store([held, broken, later, { ...newer, header: { ...newer.header, v: 2 } }, fine]);
+  await source.backend.store([held, broken, later, { ...newer, header: { ...newer.header, v: 3 } }, fine]);
   expect(await jsonOf(MOVE, { env })).toMatchObject({
     code: 1,
     json: { queues: [{ moved: 1, stayed: { undecodable: 2, newer: 1, 'unique-key': 1 } }] },

@@ -175,7 +175,7 @@ describe('the decoder', () => {
   });
 
   it('does not call an envelope of a later version malformed, whatever else it holds', () => {
-    expect(decode('not even JSON', { ...HEADER, v: 2 })).toEqual({ kind: 'newer', version: 2 });
+    expect(decode('not even JSON', { ...HEADER, v: 3 })).toEqual({ kind: 'newer', version: 3 });
   });
 
   it('calls its own failure a defect and leaves the item out of it', () => {

@@ -168,13 +168,13 @@ async function setVersion(id: string, version: number): Promise<void> {
 describe.runIf(isTested('postgres'))('an envelope of a higher version than the worker reads', () => {
   it('is given back and warned about, holds nothing up, and is delivered once it can be read', async () => {
     const id = await queue.push(new v1.Receipt(1));
-    await setVersion(id, 2);
+    await setVersion(id, 3);
     const next = await queue.push(new v1.Receipt(2));
     const worker = startWorker('v1');
     await bench.seen('done');
     expect(bench.lines('done')).toMatchObject([{ id: next, n: 2 }]);
     await waitFor('a warning that names the version', () =>
-      worker.logged().some(({ level, message }) => level === 'warn' && /\b2\b/.test(JSON.stringify(message))),
+      worker.logged().some(({ level, message }) => level === 'warn' && /\b3\b/.test(JSON.stringify(message))),
     );
     await settled();
     expect(await queue.counts('deploy')).toMatchObject({ ready: 0, delayed: 1, failed: 0 });

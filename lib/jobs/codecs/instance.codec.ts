@@ -37,7 +37,7 @@ export function instanceCodec(target: AnyConstructor, subject: PlanSubject): Ins
     encode(value: unknown): WireValue | Refusal {
       if (value === null) return null;
       if (!isInstance(value, target)) return misfit(value, target);
-      return byProperties ? encodePlain(ownValues(value)) : encodeArguments(shape, value);
+      return byProperties ? encodePlain(ownValues(value)) : encodeArguments(shape, value).args;
     },
     decode(value: WireValue): unknown {
       if (value === null) return null;

@@ -24,6 +24,7 @@ import { orderCases } from './order.cases.js';
 import { popCases } from './pop.cases.js';
 import { pushCases } from './push.cases.js';
 import { staleCases } from './stale.cases.js';
+import { versionCases } from './versions.cases.js';
 
 export type { ConformanceCase } from './conformance-case.js';
 export type { ConformanceHarness, Facility, OpenedStore, OpenOptions, RawItem } from './harness.js';
@@ -50,6 +51,7 @@ export const conformanceCases: readonly ConformanceCase[] = [
   ...fidelityCases,
   ...malformedCases,
   ...chainCases,
+  ...versionCases,
   ...failedCases,
   ...browseCases,
   ...backendCases,

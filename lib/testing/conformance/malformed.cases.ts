@@ -196,7 +196,7 @@ const together: readonly ConformanceCase[] = [
   ),
 ];
 
-const NEWER = rawItem({ v: 2, future: 'field' }, { shape: 'unknown' });
+const NEWER = rawItem({ v: 3, future: 'field' }, { shape: 'unknown' });
 
 const newer: readonly ConformanceCase[] = [
   malformedCase('an envelope of a newer version is given back, not taken out', async (session) => {
@@ -204,7 +204,7 @@ const newer: readonly ConformanceCase[] = [
     expectSame(await session.rest(5), [], 'it is no answer');
     await session.expectCounts({ ready: 0, delayed: 1, reserved: 0 }, 'it rests');
     expectSame(session.warnings.length, 1, 'how often an envelope of a newer version is warned about');
-    assert.match(at(session.warnings, 0), /version 2/);
+    assert.match(at(session.warnings, 0), /version 3/);
   }),
   malformedCase(
     'an envelope of a newer version comes again, with nothing spent',
@@ -216,7 +216,7 @@ const newer: readonly ConformanceCase[] = [
       }
       const item = await session.item();
       expectSame(item.body, NEWER.body, 'the body of the newer envelope');
-      expectSame(item.header?.v, 2, 'the version of the newer envelope');
+      expectSame(item.header?.v, 3, 'the version of the newer envelope');
       expectSame(item.header?.attempts, 0, 'attempts that the newer envelope has spent');
     },
     { facilities: ['storeRaw', 'clock'], freeDeferral: true },

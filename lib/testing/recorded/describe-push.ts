@@ -53,7 +53,7 @@ export function describeMatch<J>(match: PushMatch<J> | undefined, target: JobDef
   if (match === undefined) return '';
   if (typeof match === 'function') return ' that the function accepts';
   if (isJob(match) && target !== null) {
-    return ` with the arguments (${shownArguments(redactArguments(target, encodeArguments(target, match)))})`;
+    return ` with the arguments (${shownArguments(redactArguments(target, encodeArguments(target, match).args))})`;
   }
   if (isJob(match)) return ` with the arguments of a ${jobDefinitionOf(match).name}`;
   return describeExpectation(match as PushExpectation, target);

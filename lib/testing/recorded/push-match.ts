@@ -70,12 +70,12 @@ export type PushTest = (push: RecordedPush, definition: JobDefinition) => boolea
 export function testOf<J>(match: PushMatch<J>, target: JobDefinition | null, what: string): PushTest {
   if (typeof match === 'function') {
     const accepts = match as (job: unknown, push: RecordedPush) => boolean;
-    return (push, definition) => accepts(rebuildJob(definition, push.args), push);
+    return (push, definition) => accepts(rebuildJob(definition, push), push);
   }
   if (isJob(match)) {
     return (push, definition) =>
       jobDefinitionOf(match).target === definition.target &&
-      isDeepStrictEqual(encodeArguments(definition, match), push.args);
+      isDeepStrictEqual(encodeArguments(definition, match).args, push.args);
   }
   const expected = match as PushExpectation;
   checkExpectation(expected, target, what);
@@ -124,7 +124,7 @@ function meets(
   if (uniqueKey !== undefined && push.uniqueKeyHash !== hashOf(uniqueKey)) return false;
   for (const [key, value] of Object.entries(metadata ?? {})) if (push.metadata[key] !== value) return false;
   if (args === undefined) return true;
-  const job = rebuildJob(definition, push.args);
+  const job = rebuildJob(definition, push);
   return Object.entries(args).every(([name, value]) => isDeepStrictEqual(Reflect.get(job, name), value));
 }
 

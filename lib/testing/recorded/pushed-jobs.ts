@@ -36,7 +36,7 @@ export class PushedJobs<J = AnyJob> {
   /** As a worker would rebuild them. Throws `JobReconstructionException` where it could not. */
   get jobs(): readonly J[] {
     const { record, pushes } = this.#selection;
-    return pushes.map((push) => rebuildJob(record.definitionOf(push.job) as JobDefinition, push.args) as J);
+    return pushes.map((push) => rebuildJob(record.definitionOf(push.job) as JobDefinition, push) as J);
   }
 
   /** Those on a queue. */

@@ -14,6 +14,8 @@ export interface RecordedPush {
   readonly queue: string;
   /** Encoded arguments by name. */
   readonly args: { readonly [name: string]: WireValue };
+  /** The arguments that were undefined although their parameter has no default. Absent if there are none. */
+  readonly undefinedArgs?: readonly string[];
   readonly delaySeconds: number;
   readonly priority: number;
   /** null: the worker's. */
@@ -36,6 +38,7 @@ export function recordedPushOf(connection: string, job: NewJob, followUp: boolea
     connection,
     queue: job.queue,
     args: body.args,
+    ...(body.undefinedArgs && { undefinedArgs: body.undefinedArgs }),
     delaySeconds: job.delaySeconds,
     priority: job.header.priority,
     maxAttempts: body.maxAttempts,

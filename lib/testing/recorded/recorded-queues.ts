@@ -115,6 +115,6 @@ function isChainOf(push: RecordedPush, jobs: readonly ChainedJob[]): boolean {
   return jobs.every((job, index) => {
     const step = steps[index];
     if (step?.class !== nameOf(job)) return false;
-    return !isJob(job) || isDeepStrictEqual(encodeArguments(definitionOf(job), job), step.args);
+    return !isJob(job) || isDeepStrictEqual(encodeArguments(definitionOf(job), job).args, step.args);
   });
 }

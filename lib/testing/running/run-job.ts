@@ -74,7 +74,7 @@ function assertRebuilds({ job, leaseSeconds }: OneDelivery, definition: JobDefin
   if (job === null) return;
   const { queue, header, body } = job;
   const decoded = decodeItem({ queue, receipt: null, header: { ...header }, body, leaseSeconds });
-  if (decoded.kind === 'job') rebuildJob(definition, decoded.job.args);
+  if (decoded.kind === 'job') rebuildJob(definition, decoded.job.body);
 }
 
 function assertInteger(value: unknown, least: number, what: string): void {

@@ -1,0 +1,71 @@
+import assert from 'node:assert/strict';
+import { keepsFailedJobs, type QueuedJob } from '../../contract/index.js';
+import { Job } from '../../jobs/index.js';
+import { concern, type ConformanceCase } from './conformance-case.js';
+import { expectSame } from './expect-same.js';
+import { Note } from './jobs.js';
+import { rawItem } from './raw-items.js';
+
+/** Without `remark`, this job needs envelope version 2. */
+@Job({ name: 'conformance.remark' })
+class Remark {
+  constructor(
+    readonly text: string,
+    readonly remark?: string,
+  ) {}
+
+  handle(): void {}
+}
+
+// Earlier versions of this suite checked `v` only on harnesses with `storeRaw`. Other backends must keep passing.
+const versionCase = concern('versions', { facilities: ['storeRaw'] });
+
+function expectVersion2(job: QueuedJob, when: string): void {
+  expectSame(
+    [job.header.v, job.body.undefinedArgs],
+    [2, ['remark']],
+    `version and undefined arguments ${when}`,
+  );
+}
+
+export const versionCases: readonly ConformanceCase[] = [
+  versionCase('jobs that are stored together each keep their version', async (session) => {
+    const jobs = [new Note('a'), new Remark('b'), new Remark('c', 'given')];
+    await session.api.pushMany(jobs, { queue: session.queue });
+    const versions = (await session.takeMany(3)).map((job) => [job.args['text'], job.header.v]);
+    expectSame(Object.fromEntries(versions), { a: 1, b: 2, c: 1 }, 'the version of each job');
+  }),
+  versionCase('a retry keeps the version', async (session) => {
+    await session.push(new Remark('a'));
+    const first = await session.take();
+    expectVersion2(first, 'at the first delivery');
+    await session.connection.settler.release(first);
+    expectVersion2(await session.take(), 'after a retry');
+  }),
+  versionCase(
+    'a failed job keeps the version when it is retried',
+    async (session) => {
+      const id = await session.push(new Remark('a'));
+      await session.connection.settler.fail(await session.take(), new Error('no'));
+      assert.ok(keepsFailedJobs(session.backend), 'a backend that claims failedJobs keeps failed jobs');
+      await session.backend.retryFailed(id, session.queue);
+      expectVersion2(await session.take(), 'after retryFailed()');
+    },
+    { failedJobs: ['yes', 'scan'] },
+  ),
+  versionCase('a chain has version 2 from its first job up to the job that needs it', async (session) => {
+    const jobs = [new Note('a'), new Note('b'), new Remark('c')];
+    await session.api.chain(jobs.map((job) => ({ job, queue: session.queue })));
+    for (const text of ['a', 'b']) {
+      const job = await session.take();
+      expectSame([job.args['text'], job.header.v], [text, 2], 'text and version of an earlier job');
+      await session.connection.settler.ack(job);
+    }
+    expectVersion2(await session.take(), 'of the last job');
+  }),
+  versionCase('a job that requires an unknown feature is requeued, not delivered', async (session) => {
+    await session.storeRaw(rawItem({ v: 2 }, { requires: ['futureFeature'] }));
+    expectSame(await session.rest(5), [], 'the deliveries');
+    await session.expectCounts({ ready: 0, delayed: 1, reserved: 0 }, 'the job waits for a newer worker');
+  }),
+];
