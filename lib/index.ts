@@ -5,10 +5,10 @@ export { KinetisQueueModule } from './module/kinetis-queue.module.js';
 export { getQueueToken, InjectQueue } from './module/queue-token.js';
 export { runWorker } from './module/worker/run-worker.js';
 export { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from './queue/index.js';
-export { memory } from './backends/memory/index.js';
-export { sync } from './backends/sync/index.js';
+export { memory } from './backends/memory/memory.js';
+export { sync } from './backends/sync/sync.js';
 
-// For the day it is needed.
+// Less common features.
 export {
   JobDeferred,
   JobFailedPermanently,
@@ -22,7 +22,7 @@ export {
 } from './events/index.js';
 export * from './contract/exceptions.js';
 
-// Types of options and answers.
+// Types of options and results.
 export type {
   ArgCodec,
   ArgDeclaration,
@@ -53,7 +53,8 @@ export type {
   PushResult,
   ReserveAnswer,
 } from './queue/index.js';
-export type { MemoryClock, MemoryOptions } from './backends/memory/index.js';
+export type { MemoryClock } from './backends/memory/memory-backend.js';
+export type { MemoryOptions } from './backends/memory/memory.js';
 export type { AnyJobEvent, JobEvent, JobEventClass } from './events/index.js';
 export type {
   InAppWorkerOptions,
@@ -66,7 +67,7 @@ export type { QueueFacade, QueueToken } from './module/queue-token.js';
 export type { RunWorkerOptions } from './module/worker/run-worker.js';
 export type { WorkerExitCode } from './worker/index.js';
 
-// What a backend, or telemetry, of one's own is written against.
+// For custom backends and telemetry.
 export {
   DEFERRED_RANK,
   ENVELOPE_VERSION,

@@ -1,84 +1,75 @@
-/** How failed jobs are kept: with an index, only by reading the store from its start, or not at all. */
+/** How failed jobs can be read: through an index, only by scanning from the oldest, or not at all. */
 export type FailedJobsSupport = 'yes' | 'scan' | 'no';
 
 /**
- * How finely a backend orders jobs by priority: every value of −100…100, a few levels, or not at all. Levels are three
- * at least: −100, 0 and 100 never share one, values between them may; what is never swapped is a higher level and a
- * lower one. A deferral is above every level.
+ * How finely a backend orders jobs by priority: every value from −100 to 100, a few levels, or not at all. With levels,
+ * −100, 0 and 100 are always distinct, and values between them may share a level. A deferred job ranks above every level.
  */
 export type PrioritySupport = 'full' | 'levels' | 'none';
 
 /**
- * What a backend can do, as plain data. The queue refuses an option that the backend lacks before any I/O, the
- * conformance suite chooses its cases by it, and docs/backends.md is generated from it.
+ * What a backend supports. The queue rejects an unsupported option before any I/O, the conformance suite selects its cases
+ * by these values, and the table in docs/backends.md is generated from them.
  *
  * @publicApi
  */
 export interface Capabilities {
-  /** Accepted jobs outlive the process. */
+  /** Stored jobs survive the process. */
   readonly durable: boolean;
-  /** Hands out deliveries to workers. False only where a push runs the job itself (sync). */
+  /** Delivers jobs to workers. It is false only when a push runs the job itself, as with `sync()`. */
   readonly delivers: boolean;
   /**
-   * Each settlement by a delivery that is no longer current is told apart, answered `stale`, and changes nothing. Where
-   * false it may be answered `applied`, and may even reach the job's later delivery; `stale` is answered where the
-   * backend happens to know (a closed channel).
+   * Settling a delivery that has ended always returns `stale` and changes nothing. When false, it may return `applied` and
+   * may even affect a later delivery of the job. It still returns `stale` when the backend knows, as after a closed
+   * channel.
    */
   readonly fencedSettlement: boolean;
   readonly priorityLevels: PrioritySupport;
   /**
-   * A second job with a key that the queue holds is refused. Held from the store until ack, fail, clear or removal, also
-   * while delayed or reserved.
+   * A job is not stored while its unique key is held. A key is held from the push until the job is acked, failed, cleared
+   * or removed, including while the job is delayed or reserved.
    */
   readonly unique: boolean;
-  /** Longest delay of a push in seconds; Infinity where there is no bound. */
+  /** The longest delay of a push in seconds, or `Infinity`. */
   readonly maxPushDelaySeconds: number;
-  /** Longest delay of a release or deferral in seconds; longer ones are cut and warned about. */
+  /** The longest delay of a release or deferral in seconds. A longer one is shortened, with a warning. */
   readonly maxReleaseDelaySeconds: number;
-  /** The smallest step of a delay that the backend keeps, in seconds; delays are rounded up to it. */
+  /** Delays are rounded up to a multiple of this many seconds. */
   readonly delayGranularitySeconds: number;
-  /**
-   * Every count is known, and exact at the instant it is read. Where false a count may be an estimate that comes right
-   * in time, or null.
-   */
+  /** Every count is known and exact. When false, a count may be null, or an estimate that lags behind. */
   readonly exactCounts: boolean;
   readonly clear: boolean;
   readonly failedJobs: FailedJobsSupport;
   readonly browse: boolean;
   /**
-   * A reservation is a lease that can be extended. Where false nothing expires while the worker is connected: a delivery
-   * is lost with its channel, and `ReservedItem.lost` tells so.
+   * A reservation is a lease that can be extended. When false, a reservation lasts as long as its channel, and
+   * `ReservedItem.lost` reports its loss.
    */
   readonly extend: boolean;
   readonly pause: boolean;
   readonly transactionalPush: boolean;
   readonly listQueues: boolean;
-  /**
-   * A delivery that ended with its worker's death raises `attempts`, and nothing that is free does: attempts beyond a
-   * cap are deaths.
-   */
+  /** A worker's crash raises `attempts`, and a free requeue does not. Attempts beyond the maximum are therefore crashes. */
   readonly countsCrashes: boolean;
   /**
-   * A job can be given back, with the changes that a worker makes to its header, without spending an attempt. Where
-   * false the store counts deliveries itself: each is an attempt, whatever it came to, and `deferrals`, `graceRounds`
-   * and `rank` are not kept.
+   * A job can be requeued with header changes and without spending an attempt. When false, the server counts every delivery
+   * as an attempt, and `deferrals`, `graceRounds` and `rank` are not kept.
    */
   readonly freeDeferral: boolean;
   /**
-   * Within one priority, jobs pushed without a delay come oldest first. Where false that is only roughly so, and a sweep
-   * may find less than there is.
+   * Jobs of equal priority without a delay are delivered oldest first. When false, the order is approximate, and a reserve
+   * may miss jobs that are ready.
    */
   readonly keepsOrder: boolean;
-  /** Jobs released without a delay come before every job that was not yet delivered, in their original order. */
+  /** Jobs released without a delay keep their order, and go ahead of every job that has not been delivered yet. */
   readonly keepsPlace: boolean;
-  /** A chain's next job, or any follow-up, is stored in the same step as the ack: on any queue, or only on the same. */
+  /** A follow-up, such as a chain's next job, is stored atomically with the ack: on any queue, or only on the same one. */
   readonly atomicFollowUps: boolean | 'same-queue';
   /**
-   * `store` stores all entries in one step or none: when one is refused, each is answered `refused`. A duplicate is no
-   * refusal: it is answered by itself, and the others are stored. `same-queue`: that holds for the entries of each queue
-   * by themselves.
+   * `store()` stores all jobs or none. If one is rejected, every outcome is `refused`. A duplicate does not count as
+   * rejected, and the other jobs are still stored. With `same-queue`, this holds for each queue separately.
    */
   readonly atomicPushMany: boolean | 'same-queue';
-  /** The server can send items to a worker that watches one queue, up to a number that are unsettled. */
+  /** The server can send jobs to a worker that watches one queue, up to a limit of unsettled jobs. */
   readonly pushDelivery: boolean;
 }

@@ -1,26 +1,26 @@
 import type { QueueBackend } from './queue-backend.js';
 
-/** How much a finding matters: nothing to do, worth a look, or in the way of what is promised. */
+/** `ok` needs no action, `warning` deserves a look, and `problem` breaks a guarantee. */
 export type FindingLevel = 'ok' | 'warning' | 'problem';
 
-/** What a look at a store came to. Holds no secret and no payload. */
+/** The result of one check. It never contains a secret or a payload. */
 export interface Finding {
-  /** What was looked at, in a word: "schema", "grants", "clock". */
+  /** What was checked, such as "schema", "grants" or "clock". */
   readonly topic: string;
   readonly level: FindingLevel;
   readonly message: string;
-  /** What to do; null where there is nothing to be done. */
+  /** How to fix it, or null if there is nothing to do. */
   readonly mend: string | null;
 }
 
 /**
- * A backend that can look at its server for whoever looks after it: settings, rights, clocks. No capability: nothing that
- * an application does depends on it.
+ * A backend that can check the settings, permissions and clock of its server. This is not a capability, because only
+ * `doctor` uses it.
  */
 export interface DiagnosingBackend extends QueueBackend {
   /**
-   * Changes nothing. `queues` are those that were named, which may be none. A finding of topic "server" stands for that of
-   * `connect()`, where `connect()` itself asks nothing. Throws a `QueueServerException` when the server is not reached.
+   * Changes nothing. `queues` are those that the user named, and may be empty. If `connect()` does not contact the server,
+   * return a finding with the topic "server". Throws a `QueueServerException` if the server is unreachable.
    */
   diagnose(queues: readonly string[]): Promise<readonly Finding[]>;
 }
@@ -29,26 +29,31 @@ export function canDiagnose(backend: QueueBackend): backend is DiagnosingBackend
   return 'diagnose' in backend && typeof backend.diagnose === 'function';
 }
 
-/** From this far on, in milliseconds, two clocks are told to differ. */
-const NOTICED_MS = 1_000;
+/** Clocks that differ by this much get a warning. */
+const CLOCK_TOLERANCE_MS = 1_000;
 
 /**
- * How the clock of a server stands to this process's. `before` and `after` are this process's, around the question; the
- * difference is known to half of what lies between them.
+ * Compares the clock of a server with ours. `before` and `after` are our times around the request, so the result is
+ * accurate to half the round trip.
  */
 export function clockFinding(serverMs: number, before: number, after: number): Finding {
   const aheadMs = serverMs - (before + after) / 2;
   const slackMs = (after - before) / 2;
-  if (Math.abs(aheadMs) - slackMs < NOTICED_MS) {
-    return { topic: 'clock', level: 'ok', message: "the server's clock is this machine's", mend: null };
+  if (Math.abs(aheadMs) - slackMs < CLOCK_TOLERANCE_MS) {
+    return {
+      topic: 'clock',
+      level: 'ok',
+      message: "The server's clock agrees with this machine's.",
+      mend: null,
+    };
   }
   const seconds = Math.round(Math.abs(aheadMs) / 100) / 10;
   return {
     topic: 'clock',
     level: 'warning',
     message:
-      `the server's clock is ${seconds} s ${aheadMs > 0 ? 'ahead of' : 'behind'} this machine's: leases and delays follow ` +
-      "the server's, `pushedAt` the pushing machine's",
-    mend: 'set both by one time service (NTP)',
+      `The server's clock is ${seconds} s ${aheadMs > 0 ? 'ahead of' : 'behind'} this machine's. Leases and delays ` +
+      "use the server's clock, and `pushedAt` uses the producer's.",
+    mend: 'Synchronize both machines with NTP.',
   };
 }

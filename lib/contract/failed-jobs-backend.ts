@@ -2,9 +2,9 @@ import type { Failure } from './settlement.js';
 import type { RawHeader } from './envelope.js';
 import type { QueueBackend } from './queue-backend.js';
 
-/** A failed job as it is stored; `body` is undecoded, for undecodable bytes are kept as they were. */
+/** A failed job as it is stored. `body` is not decoded, because it may be malformed. */
 export interface StoredFailedJob {
-  /** The job's id, or one that the backend gave to an item whose own could not be read. */
+  /** The job's id. If that was unreadable, the backend assigns one. */
   readonly id: string;
   readonly queue: string;
   readonly header: RawHeader;
@@ -13,51 +13,50 @@ export interface StoredFailedJob {
   readonly failedAt: Date;
 }
 
-/** Which page of which failed jobs a backend is asked for. */
+/** Selects a page of failed jobs. */
 export interface FailedJobsQuery {
-  /** Only this queue; all without it. */
+  /** Defaults to all queues. */
   readonly queue?: string;
   readonly limit: number;
-  /** From the previous page's `cursor`. Refused where `failedJobs` is `scan`. */
+  /** The `cursor` of the previous page. It is rejected when `failedJobs` is `scan`. */
   readonly cursor?: string;
 }
 
 /** One page of failed jobs. */
 export interface FailedJobsPage {
-  /** Newest first; oldest first where `failedJobs` is `scan`. */
+  /** Newest first, or oldest first when `failedJobs` is `scan`. */
   readonly jobs: readonly StoredFailedJob[];
-  /** Where the next page begins, null at the end. Always null where `failedJobs` is `scan`. */
+  /** Where the next page begins. It is null on the last page, and always when `failedJobs` is `scan`. */
   readonly cursor: string | null;
 }
 
-/** `duplicate`: its unique key is held by another job by now; it stays in the failed store. */
+/** `duplicate` means that another job now holds the unique key, so the job stays in the failed jobs. */
 export type RetryOutcome = 'retried' | 'missing' | 'duplicate';
 
-/** How many failed jobs went back to their queues, and how many unique keys forbade it. */
+/** How many failed jobs were retried, and how many were not because their unique key is held. */
 export interface RetryAllResult {
   readonly retried: number;
   readonly duplicates: number;
 }
 
-/** How many failed jobs a backend that scans reads at most. */
+/** The most failed jobs that a backend reads when `failedJobs` is `scan`. */
 export const MAX_FAILED_SCAN = 1_000;
 
 /**
  * A backend that keeps failed jobs. Declared by `capabilities.failedJobs`.
  *
- * Where that is `scan` each queue has a failed store of its own that can only be read from its oldest job on: `queue` is
- * given in every call, `limit` is at most `MAX_FAILED_SCAN`, and there are no cursors. Elsewhere an id is enough, and a
- * `queue` beside it says nothing more.
+ * With `scan`, the failed jobs of each queue can only be read from the oldest. Every call then has a `queue`, `limit` is at
+ * most `MAX_FAILED_SCAN`, and there are no cursors. Otherwise an id is enough, and `queue` is ignored.
  */
 export interface FailedJobsBackend extends QueueBackend {
   listFailed(query: FailedJobsQuery): Promise<FailedJobsPage>;
   findFailed(id: string, queue?: string): Promise<StoredFailedJob | null>;
-  /** Puts it back on its queue with attempts, deferrals and grace rounds from the start; the serial goes on. */
+  /** Requeues a failed job, and resets its attempts, deferrals and grace rounds. Its serial keeps counting. */
   retryFailed(id: string, queue?: string): Promise<RetryOutcome>;
   retryAllFailed(queue?: string): Promise<RetryAllResult>;
-  /** Deletes one; false when there is none. Touches no unique key. */
+  /** Deletes a failed job, or returns false if there is none. Unique keys do not change. */
   forgetFailed(id: string, queue?: string): Promise<boolean>;
-  /** Deletes all, of one queue or of every one; resolves with how many. Touches no unique key. */
+  /** Deletes the failed jobs of one queue or of all, and returns how many. Unique keys do not change. */
   flushFailed(queue?: string): Promise<number>;
 }
 

@@ -5,8 +5,8 @@ import type { QueueBackend, ReservedItem } from './queue-backend.js';
 /** A backend that can discard waiting jobs. Declared by `capabilities.clear`. */
 export interface ClearingBackend extends QueueBackend {
   /**
-   * Removes ready and delayed jobs, never a reservation, even an expired one, and frees their unique keys.
-   * Resolves with how many this call removed.
+   * Removes ready and delayed jobs, frees their unique keys, and returns how many it removed. It never removes a
+   * reservation, even an expired one.
    */
   clear(queue: string): Promise<number>;
 }
@@ -17,7 +17,7 @@ export function isClearing(backend: QueueBackend): backend is ClearingBackend {
 
 /** A backend that can name its queues. Declared by `capabilities.listQueues`. */
 export interface ListingBackend extends QueueBackend {
-  /** Names of queues that hold ready, delayed or reserved jobs, sorted; failed ones do not count. */
+  /** Returns the sorted names of the queues that have ready, delayed or reserved jobs. Failed jobs do not count. */
   queues(): Promise<readonly string[]>;
 }
 
@@ -26,8 +26,8 @@ export function canListQueues(backend: QueueBackend): backend is ListingBackend 
 }
 
 /**
- * A backend that can hold a queue for all workers: while it is paused nothing is reserved from it, pushes and
- * settlements go on. Declared by `capabilities.pause`; `count()` shows it.
+ * A backend that can pause a queue for all workers. Nothing is reserved from a paused queue, but pushes and settlements
+ * continue. Declared by `capabilities.pause`. `count()` reports the pause.
  */
 export interface PausingBackend extends QueueBackend {
   pauseQueue(queue: string): Promise<void>;
@@ -38,21 +38,21 @@ export function canPause(backend: QueueBackend): backend is PausingBackend {
   return backend.capabilities.pause;
 }
 
-/** What a worker asks of a consumer, and what it wants to be told. */
+/** Options and callbacks of a consumer. */
 export interface ConsumeOptions {
   /** How many unsettled items the server may send ahead. */
   readonly prefetch: number;
-  /** Called for each item that the server sends, in order; must not throw. */
+  /** Called for each item that the server sends, in order. It must not throw. */
   readonly onItem: (item: ReservedItem) => void;
-  /** Called at most once, when the server ended the consumer or its connection: no item comes any more. */
+  /** Called at most once, when the server ends the consumer or its connection. No item arrives after that. */
   readonly onLost: (error: Error) => void;
 }
 
 /** A consumer that a backend has opened. */
 export interface Consumption {
   /**
-   * Stops new items and resolves when none will come any more; those delivered stay valid and can be settled. Resolves
-   * too when the consumer was lost before.
+   * Stops the consumer, and resolves when no more items will arrive, also if it was already lost. Delivered items can still
+   * be settled.
    */
   stop(): Promise<void>;
 }
@@ -67,7 +67,7 @@ export function canConsume(backend: QueueBackend): backend is ConsumingBackend {
   return backend.capabilities.pushDelivery;
 }
 
-/** By time, as counts are: a due delayed job and an expired reservation are ready. */
+/** The state of a job. A due delayed job and an expired reservation count as ready. */
 export type JobState = 'ready' | 'delayed' | 'reserved';
 
 /** A waiting or reserved job as it is stored, undecoded. */
@@ -77,11 +77,11 @@ export interface StoredJob {
   readonly state: JobState;
   readonly header: RawHeader;
   readonly body: string | Uint8Array;
-  /** When a delayed job becomes ready or a lease ends; null for a ready job. */
+  /** When a delayed job becomes ready or a lease ends. It is null for a ready job. */
   readonly dueAt: Date | null;
 }
 
-/** Which page of which jobs a backend is asked for. */
+/** Selects a page of jobs. */
 export interface BrowseQuery {
   readonly queue: string;
   readonly state: JobState;
@@ -95,16 +95,16 @@ export interface BrowsePage {
   readonly cursor: string | null;
 }
 
-/** A backend whose jobs can be looked at one by one. Declared by `capabilities.browse`. */
+/** A backend whose jobs can be listed and changed one by one. Declared by `capabilities.browse`. */
 export interface BrowsingBackend extends QueueBackend {
   listJobs(query: BrowseQuery): Promise<BrowsePage>;
   findJob(queue: string, id: string): Promise<StoredJob | null>;
   /**
-   * Removes a ready or delayed job and frees its unique key; false when there is none, or it is reserved. As `clear`, it
+   * Removes a ready or delayed job and frees its unique key. Returns false if there is no such job. Like `clear()`, it
    * never removes a reservation, even an expired one.
    */
   removeJob(queue: string, id: string): Promise<boolean>;
-  /** Makes a delayed job ready now; false when there is no such delayed job. */
+  /** Makes a delayed job ready. Returns false if there is no such job. */
   promoteJob(queue: string, id: string): Promise<boolean>;
 }
 
@@ -112,66 +112,49 @@ export function canBrowse(backend: QueueBackend): backend is BrowsingBackend {
   return backend.capabilities.browse;
 }
 
-/** How the tables of a store stand to this code. */
+/** The version of the tables, compared with the version that this code needs. */
 export interface SchemaState {
-  /** Version of the tables, 0 where there are none. */
+  /** The version of the tables, or 0 if there are none. */
   readonly present: number;
   /** The version that this code needs. */
   readonly needed: number;
-  /** What brings them there, oldest first; empty where there is nothing to do. */
+  /** The statements that bring the tables up to date, in order. */
   readonly statements: readonly string[];
 }
 
-/** A backend that keeps its jobs in tables, which it can make. No capability: nothing that an application does needs it. */
+/** A backend that can create its tables. This is not a capability, because only tools use it. */
 export interface MigratingBackend extends QueueBackend {
   schemaState(): Promise<SchemaState>;
-  /** Makes the tables, or brings them up to date. May be called again, and by several processes at once. */
+  /** Creates or upgrades the tables. It may be called again, and by several processes at once. */
   migrate(): Promise<number>;
 }
 
 export function canMigrate(backend: QueueBackend): backend is MigratingBackend {
-  return (
-    'migrate' in backend &&
-    typeof backend.migrate === 'function' &&
-    'schemaState' in backend &&
-    typeof backend.schemaState === 'function'
-  );
+  return ['migrate', 'schemaState'].every((method) => typeof Reflect.get(backend, method) === 'function');
 }
 
-/** Methods that every backend has, and those that a capability promises. */
-const promised: readonly {
-  readonly capability: string | null;
-  readonly has: (backend: QueueBackend) => boolean;
-  readonly methods: readonly string[];
-}[] = [
-  {
-    capability: null,
-    has: () => true,
-    methods: ['connect', 'store', 'reserve', 'waitForWork', 'settle', 'count', 'close'],
-  },
-  { capability: 'clear', has: isClearing, methods: ['clear'] },
-  { capability: 'listQueues', has: canListQueues, methods: ['queues'] },
-  { capability: 'pause', has: canPause, methods: ['pauseQueue', 'resumeQueue'] },
-  { capability: 'pushDelivery', has: canConsume, methods: ['consume'] },
-  { capability: 'browse', has: canBrowse, methods: ['listJobs', 'findJob', 'removeJob', 'promoteJob'] },
-  {
-    capability: 'failedJobs',
-    has: keepsFailedJobs,
-    methods: ['listFailed', 'findFailed', 'retryFailed', 'retryAllFailed', 'forgetFailed', 'flushFailed'],
-  },
-];
+const REQUIRED_METHODS = ['connect', 'store', 'reserve', 'waitForWork', 'settle', 'count', 'close'];
 
-/** A method that a backend should have and has not. */
-export interface MissingMethod {
-  readonly method: string;
-  /** The capability that promises it; null where every backend has it. */
-  readonly capability: string | null;
-}
+const OPTIONAL_METHODS = [
+  ['clear', isClearing, ['clear']],
+  ['listQueues', canListQueues, ['queues']],
+  ['pause', canPause, ['pauseQueue', 'resumeQueue']],
+  ['pushDelivery', canConsume, ['consume']],
+  ['browse', canBrowse, ['listJobs', 'findJob', 'removeJob', 'promoteJob']],
+  [
+    'failedJobs',
+    keepsFailedJobs,
+    ['listFailed', 'findFailed', 'retryFailed', 'retryAllFailed', 'forgetFailed', 'flushFailed'],
+  ],
+] as const;
 
-/** What a backend lacks of `QueueBackend` and of the optional parts that its capabilities claim. */
-export function missingMethods(backend: QueueBackend): readonly MissingMethod[] {
-  return promised
-    .filter(({ has }) => has(backend))
-    .flatMap(({ capability, methods }) => methods.map((method) => ({ method, capability })))
-    .filter(({ method }) => typeof Reflect.get(backend, method) !== 'function');
+/** Lists the methods that a backend lacks, such as "clear() for the capability clear". */
+export function missingMethods(backend: QueueBackend): readonly string[] {
+  const isMissing = (method: string): boolean => typeof Reflect.get(backend, method) !== 'function';
+  return [
+    ...REQUIRED_METHODS.filter(isMissing).map((method) => `${method}()`),
+    ...OPTIONAL_METHODS.filter(([, isDeclared]) => isDeclared(backend)).flatMap(([capability, , methods]) =>
+      methods.filter(isMissing).map((method) => `${method}() for the capability ${capability}`),
+    ),
+  ];
 }

@@ -1,15 +1,15 @@
 import { InvalidQueueArgumentException } from './exceptions.js';
 
-/** The place that a page's cursor names, for stores that number what they list; `start` for the first page. */
+/** Returns the position in a numeric cursor, or `start` for the first page. */
 export function placeOfCursor(cursor: string | undefined, start: number): number {
   if (cursor === undefined) return start;
   if (/^\d{1,15}$/.test(cursor)) return Number(cursor);
   throw new InvalidQueueArgumentException(
-    'cursor: expected the cursor of an earlier page, came another text.',
+    'cursor is not valid. Pass the cursor of the previous page unchanged, or leave it out for the first page.',
   );
 }
 
-/** A page of `limit` from entries of which one more, at least, was looked for, and the cursor of the next. */
+/** Returns a page and the cursor of the next. Fetch at least one entry more than `limit`, to show whether there is one. */
 export function pageOf<Entry, Job>(
   entries: readonly Entry[],
   limit: number,

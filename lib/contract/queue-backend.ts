@@ -3,119 +3,118 @@ import type { RawHeader } from './envelope.js';
 import type { Receipt, Settlement, SettleOutcome } from './settlement.js';
 import type { NewJob, StoreOptions, StoreOutcome } from './store.js';
 
-/** How long, and for how many items, a backend may wait for work. */
+/** Limits of `waitForWork()`. */
 export interface WaitOptions {
-  /** Upper bound in milliseconds; the backend may return sooner, with or without work. */
+  /** The longest wait in milliseconds. The backend may return sooner, with or without work. */
   readonly timeoutMs: number;
-  /** How many items may be returned at most. */
+  /** The most items that may be returned. */
   readonly limit: number;
-  /** Ends the wait early. What was reserved by then is still returned. */
+  /** Ends the wait early. Items that were already reserved are still returned. */
   readonly signal: AbortSignal;
 }
 
 /**
- * What a backend implements. It stores bytes and answers with facts; it decodes nothing, decides nothing and repeats
- * only what is safe to repeat. Names, delays and bodies that reach it have been checked.
+ * The interface of a backend. A backend stores bytes and returns facts. It does not decode jobs or decide what happens to
+ * them, and it repeats a request only when that is safe. The names, delays and bodies that it gets are already validated.
  *
- * Errors: a method that throws a `QueueServerException` had trouble with its server; any other throw is a defect and
- * stops a worker. `store` and `settle` do not throw for their server: they answer it entry by entry.
+ * Throw a `QueueServerException` for a transient server error. Any other error is internal and stops the worker. `store()`
+ * and `settle()` report server errors in their outcomes instead.
  *
- * Optional parts: `ClearingBackend`, `FailedJobsBackend`, `BrowsingBackend`, `PausingBackend`, `ListingBackend`,
- * `ConsumingBackend`. A backend that has one implements its methods and says so in its capabilities.
+ * Optional parts are `ClearingBackend`, `FailedJobsBackend`, `BrowsingBackend`, `PausingBackend`, `ListingBackend` and
+ * `ConsumingBackend`. To support one, implement its methods and declare it in `capabilities`.
  *
  * @publicApi
  */
 export interface QueueBackend {
-  /** The driver's name as the environment spells it, for messages: "memory", "sql", "redis". */
+  /** The name of the driver for messages, such as "memory", "sql" or "redis". */
   readonly driver: string;
   readonly capabilities: Capabilities;
-  /** Length in seconds of a lease that the job does not set itself; null, or absent, where there are no leases. */
+  /** The default lease in seconds. It is null or absent when the backend has no leases. */
   readonly leaseSeconds?: number | null;
-  /** What fails is kept where the backend cannot list it, as in a dead-letter queue. Where `failedJobs` is `no`. */
+  /** True when `failedJobs` is `no`, but failed jobs are still kept somewhere, such as in a dead-letter queue. */
   readonly keepsFailedElsewhere?: boolean;
   /**
-   * A reserve of one queue is carried out after the settlements of its deliveries for which settle() was called before,
-   * answered or not; but one that makes no job ready, as a plain ack, may be carried out meanwhile. A worker of that
-   * queue then asks for its next jobs without waiting for the answers, in the same turn of the event loop: a reserve has
-   * to wait for a socket, or nothing else would come to its turn. It may be known only once the server was reached.
+   * A reserve on a queue is applied after the earlier `settle()` calls for that queue, even if they have not returned yet.
+   * A settlement that makes no job ready, such as a plain ack, may be applied at the same time. A worker of one queue then
+   * fetches its next jobs in the same tick as it settles. `reserve()` must therefore wait for I/O, or it would starve the
+   * event loop. The value may change once the backend has connected.
    */
   readonly settlesBeforeReserve?: boolean;
   /**
-   * How many deliveries one request to the server brings at most, where a request for fewer costs as much. A worker that has
-   * several looks for work under way asks for no fewer, as far as it has slots.
+   * The most deliveries that one request returns, if asking for fewer costs as much. A worker with several polls in flight
+   * asks for this many in each, as far as it has free slots.
    */
   readonly deliveriesPerRequest?: number;
-  /** Why the backend lacks something that others have: sentences for the error of whoever asks for it. */
+  /** Sentences that explain why a feature is missing. They are added to the error that a caller gets. */
   readonly whyNot?: { readonly clear?: string; readonly failedJobs?: string; readonly priority?: string };
 
   /**
-   * Reaches the server and checks that it can be worked with (schema, permissions). A worker calls it at start; without
-   * it a backend connects at first use. May be called again.
+   * Connects and checks the schema and permissions. A worker calls it at startup. Otherwise a backend connects on first
+   * use. It may be called more than once.
    */
   connect(): Promise<void>;
 
-  /** Stores jobs; one outcome per entry, in order. */
+  /** Stores jobs and returns one outcome per job, in order. */
   store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]>;
 
   /**
-   * One immediate sweep: queues in the order given, at most `limit` items, never waiting for work. Each item is leased
-   * in one atomic step, so two reserves never return the same delivery. An item that cannot be read is returned too.
+   * Reserves at most `limit` items from the queues, in the given order, without waiting for work. Each item is leased
+   * atomically, so two reserves never return the same delivery. Unreadable items are returned too.
    *
-   * A reserve raises `serial`; of a job whose lease has ended it raises `attempts` too, where `countsCrashes`.
+   * A reserve raises `serial`. With `countsCrashes`, it also raises `attempts` of a job whose lease has expired.
    */
   reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]>;
 
   /**
-   * Waits until there may be work on `queues`. Resolves with what it reserved where waiting and receiving are one
-   * operation (a long poll), else with nothing. Waking up without work is allowed, never waking before `timeoutMs` too.
+   * Waits until `queues` may have work. If waiting also receives, as a long poll does, it returns the reserved items.
+   * Otherwise it returns none. It may wake without work, and it may sleep for the whole timeout.
    */
   waitForWork(queues: readonly string[], options: WaitOptions): Promise<readonly ReservedItem[]>;
 
-  /** Settles or extends deliveries; one outcome per entry, in order. */
+  /** Settles or extends deliveries and returns one outcome per settlement, in order. */
   settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]>;
 
   count(queue: string): Promise<QueueCounts>;
 
-  /** Ends connections that the backend opened itself. Reservations stay as they are. May be called again. */
+  /** Closes the connections that the backend opened. Reservations are left alone. It may be called more than once. */
   close(): Promise<void>;
 }
 
-/** What the module hands to a backend function. */
+/** What the module passes to a backend factory. */
 export interface BackendContext {
   /** The connection's name. */
   readonly connection: string;
-  /** A provider of the application by token, from wherever it is registered. Throws where there is none. */
+  /** Returns a provider from any module of the application. Throws if there is none. */
   resolve<T>(token: unknown): T;
-  /** Runs a job in this process and resolves when it ended; rejects with the job's own error. Serves `sync`. */
+  /** Runs a job in this process, and rejects with the job's error. `sync()` uses it. */
   runInline(job: NewJob): Promise<void>;
-  /** For warnings of a backend about itself (configuration that loses jobs, a lost connection). */
+  /** Logs a warning about the backend, such as a setting that can lose jobs. */
   warn(message: string): void;
 }
 
-/** A backend as an application configures it: the result of `memory()`, `sql({ … })` or a function of its own. */
+/** A configured backend: the result of `memory()` or `sql()`, or a custom function. */
 export type BackendFactory = (context: BackendContext) => QueueBackend | Promise<QueueBackend>;
 
-/** One item that a reserve took, exactly as it is stored: nothing in it has been checked. */
+/** A reserved item exactly as it is stored. Nothing in it has been validated. */
 export interface ReservedItem {
-  /** The name of the queue that was asked for, not one that the item claims. */
+  /** The queue that was polled, not one that the item names. */
   readonly queue: string;
   readonly receipt: Receipt;
   readonly header: RawHeader;
-  /** The body's text, or the raw bytes where they are no text. */
+  /** The body as a string, or as bytes if it is not valid text. */
   readonly body: string | Uint8Array;
-  /** Length in seconds of the lease that this reservation got, null where there are no leases. */
+  /** The lease of this reservation in seconds, or null when the backend has no leases. */
   readonly leaseSeconds: number | null;
   /**
-   * Aborts when the delivery was lost before it was settled, because the channel that it came by was closed: its server
-   * delivers the job again. One signal may serve all deliveries of a channel. Left out where a delivery outlives the
-   * connection.
+   * Aborts when the delivery's channel closes before it is settled. The server then redelivers the job. All deliveries of a
+   * channel may share one signal. Leave it out if a delivery outlives its connection.
    */
   readonly lost?: AbortSignal | undefined;
 }
 
 /**
- * Counts of one queue, by time and not by stored state: a delayed job that is due and a reservation that has expired
- * are ready. null where the backend cannot know. A signal to watch, not to branch on.
+ * The job counts of a queue. A due delayed job and an expired reservation count as ready. A count is null when the backend
+ * cannot know it. Use counts for monitoring, not for decisions in code.
  *
  * @publicApi
  */
@@ -124,10 +123,7 @@ export interface QueueCounts {
   readonly delayed: number | null;
   readonly reserved: number | null;
   readonly failed: number | null;
-  /**
-   * Age in seconds of the ready job that has waited longest, null without one: since its push, its release, the end of
-   * its delay or of its lease.
-   */
+  /** How many seconds the oldest ready job has been ready, or null if no job is. */
   readonly oldestReadySeconds: number | null;
   /** True while the queue is paused for all workers. */
   readonly paused: boolean;

@@ -1,15 +1,15 @@
 import type { HeaderChanges } from './envelope.js';
 import type { NewJob } from './store.js';
 
-/** What a delivery can ask for. `extend` is no transition; the other four end the delivery. */
+/** The operations on a delivery. All except `extend` end it. */
 export type SettleOperation = 'ack' | 'release' | 'defer' | 'fail' | 'extend';
 
-/** Identifies one delivery of a job to the backend that made it. Opaque to everything above the backend. */
+/** Identifies a delivery to the backend that made it. It is opaque to all other code. */
 export type Receipt = unknown;
 
 /**
- * The job is done and leaves the backend; `followUps` are stored in the same step where `atomicFollowUps`. They never
- * have a unique key.
+ * Removes a finished job. With `atomicFollowUps`, `followUps` are stored in the same atomic operation. They never have a
+ * unique key.
  */
 export interface AckSettlement {
   readonly operation: 'ack';
@@ -18,8 +18,8 @@ export interface AckSettlement {
 }
 
 /**
- * The job goes back to its queue with `changes` made to its header, to be delivered after `delaySeconds`, and at once
- * with 0. A release without changes gives the delivery back and spends nothing, where `freeDeferral`.
+ * Requeues a job with `changes` to its header, to be redelivered after `delaySeconds`. With `freeDeferral`, a release
+ * without changes spends no attempt.
  */
 export interface ReturnSettlement {
   readonly operation: 'release' | 'defer';
@@ -28,14 +28,14 @@ export interface ReturnSettlement {
   readonly delaySeconds: number;
 }
 
-/** The job is given up on: it goes to the failed store with `failure` where there is one, else it is removed. */
+/** Fails a job permanently. It is moved to the failed jobs, or removed if the backend keeps none. */
 export interface FailSettlement {
   readonly operation: 'fail';
   readonly receipt: Receipt;
   readonly failure: Failure;
 }
 
-/** The lease ends `seconds` from now, also when that is sooner. Keeps the receipt. */
+/** Makes the lease end `seconds` from now, even if that is sooner. The receipt stays valid. */
 export interface ExtendSettlement {
   readonly operation: 'extend';
   readonly receipt: Receipt;
@@ -46,14 +46,13 @@ export interface ExtendSettlement {
 export type Settlement = AckSettlement | ReturnSettlement | FailSettlement | ExtendSettlement;
 
 /**
- * What became of one settlement.
- * - `applied`: answered by the server.
- * - `stale`: the delivery was no longer current, nothing was written. With `fencedSettlement` always answered so, else
- *   only where the backend knows it for certain.
- * - `refused`: certainly not applied, for a reason that passes (a deadlock, a connection that others hold); it may be
- *   tried again.
- * - `unknown`: sent, but no answer came, or it could not be sent at all, or one of its two steps was taken and the other
- *   was not: the caller may not assume either way. The backend sees to it that the job is not lost.
+ * The outcome of one settlement.
+ * - `applied`: the server confirmed it.
+ * - `stale`: the delivery had already ended, and nothing changed. Without `fencedSettlement`, a backend reports this only
+ *   when it is certain.
+ * - `refused`: it was certainly not applied, for a temporary reason such as a deadlock. It may be tried again.
+ * - `unknown`: it may or may not have been applied. The server did not respond, the request could not be sent, or only one
+ *   of two steps succeeded. The backend makes sure that the job is not lost.
  *
  * A worker repeats a `refused` settlement while the lease lasts. It repeats an `unknown` one when `safeToRepeat` is true.
  * That defaults to true if the backend has `fencedSettlement`, or if the error is `ConnectionFailed` or `ServerRefused`.
@@ -64,10 +63,10 @@ export type SettleOutcome =
   | { readonly status: 'refused'; readonly error: Error }
   | { readonly status: 'unknown'; readonly error: Error; readonly safeToRepeat?: boolean };
 
-/** Why a job was given up on. */
+/** Why a job failed permanently. */
 export type FailureCause = 'exhausted' | 'fatal' | 'unknown-class' | 'crash-limit' | 'undecodable';
 
-/** What the failed store keeps about a failure. `message` and `stack` hold no sensitive argument and no NUL. */
+/** What is kept about a failure. `message` and `stack` contain no sensitive argument and no NUL character. */
 export interface Failure {
   readonly cause: FailureCause;
   /** Name of the error's class. */

@@ -1,30 +1,30 @@
 import type { JobHeader } from './envelope.js';
 
-/** A job on its way into a backend. */
+/** A job to store. */
 export interface NewJob {
   readonly id: string;
   readonly queue: string;
   readonly header: JobHeader;
-  /** The JSON text of the body; a backend stores it as it is. */
+  /** The body as JSON. A backend stores it unchanged. */
   readonly body: string;
-  /** Seconds before it may be delivered, 0 for at once; rounded up to what the backend keeps, never down. */
+  /** Seconds before the job may be delivered. A backend may round it up, but never down. */
   readonly delaySeconds: number;
 }
 
-/** How jobs are stored, beside the jobs themselves. */
+/** Options of `store()`. */
 export interface StoreOptions {
-  /** The caller's open transaction, where the backend has `transactionalPush`. */
+  /** The caller's open transaction, if the backend has `transactionalPush`. */
   readonly transaction?: unknown;
   /** The jobs continue a chain. A server that rejects new work because it is full should still store them. */
   readonly followUps?: boolean;
 }
 
 /**
- * What became of one entry of a store.
- * - `applied`: stored, as durable as the server is set up to be.
- * - `duplicate`: certainly not stored, its unique key is held by another job of the queue.
- * - `refused`: certainly not stored; `error` says why.
- * - `unknown`: sent, but no answer came.
+ * The outcome of storing one job.
+ * - `applied`: it was stored, as durably as the server is configured to.
+ * - `duplicate`: it was not stored, because another job of the queue holds its unique key.
+ * - `refused`: it was not stored, and `error` says why.
+ * - `unknown`: it was sent, but the server did not respond.
  */
 export type StoreOutcome =
   | { readonly status: 'applied' }
@@ -34,24 +34,24 @@ export type StoreOutcome =
 
 const CHARACTERS_OF_WEIGHT = 4_096;
 
-/** Weight of the stores of one step, unless a single store brings more. */
+/** The greatest weight of a batch of pushes, unless a single push weighs more. */
 export const MAX_STORE_WEIGHT = 500;
 
-/** What a job weighs in a step that stores many: 1, and 1 for each 4 KB of its body. */
+/** A job weighs 1, plus 1 for every 4 KB of its body. */
 export function storeWeightOf({ body }: NewJob): number {
   return 1 + Math.floor(body.length / CHARACTERS_OF_WEIGHT);
 }
 
 /**
- * Whether jobs differ in nothing but id and body, and have no unique key, as most do that are stored together. A backend
- * then sends what they share once, and none of them can be a duplicate.
+ * Whether the jobs differ only in id and body and have no unique key, as is usual in a batch. A backend can then send the
+ * shared fields once, and need not check for duplicates.
  */
-export function areAlike(jobs: readonly NewJob[]): jobs is readonly [NewJob, ...NewJob[]] {
+export function areUniform(jobs: readonly NewJob[]): jobs is readonly [NewJob, ...NewJob[]] {
   const [first] = jobs;
-  return first !== undefined && jobs.every((job) => isLike(first, job));
+  return first !== undefined && jobs.every((job) => isUniformWith(first, job));
 }
 
-function isLike(first: NewJob, { queue, delaySeconds, header }: NewJob): boolean {
+function isUniformWith(first: NewJob, { queue, delaySeconds, header }: NewJob): boolean {
   return (
     header.uniqueKey === null &&
     queue === first.queue &&

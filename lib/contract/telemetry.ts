@@ -4,7 +4,7 @@ import type { QueueCounts } from './queue-backend.js';
 import type { QueuedJob } from './queued-job.js';
 import type { StoreOutcome } from './store.js';
 
-/** What a push is about, for telemetry. */
+/** Describes a pushed job. */
 export interface PushDescription {
   readonly id: string;
   readonly class: string;
@@ -12,53 +12,51 @@ export interface PushDescription {
   readonly connection: string;
 }
 
-/** A push as telemetry follows it. */
+/** The span of a push. */
 export interface PushSpan {
   /**
-   * Keys that travel with the job beside its metadata, which goes before them. What does not fit into 4 KB is left out,
-   * the longest first.
+   * Keys that are propagated with the job. The job's own metadata takes precedence. If both together exceed 4 KB, the
+   * longest of these keys are dropped.
    */
   readonly carrier?: Readonly<Record<string, string>>;
-  /** Runs what asks the backend to store within the span's context. */
+  /** Runs the call to the backend in the span's context. */
   run?<T>(work: () => T): T;
   /**
-   * Called once. `error` is what the caller meets, undefined without one; `outcomes` what the backend answered, an entry
-   * a job in the order of the push, null where it was not asked or answered nothing.
+   * Called once. `error` is what the push throws, or undefined. `outcomes` has the backend's outcome for each job, in
+   * order. It is null if the backend was not called or threw.
    */
   end(error: unknown, outcomes: readonly StoreOutcome[] | null): void;
 }
 
-/** What became of a delivery, for telemetry. */
+/** The outcome of a delivery. */
 export interface DeliveryOutcome {
-  /** What the worker made of it. A delivery that waits for a deploy counts as deferred. */
+  /** What the worker decided. A delivery that waits for a deploy counts as deferred. */
   readonly became: 'succeeded' | 'released' | 'deferred' | 'failed' | 'given-back';
-  /**
-   * Whether the backend holds it so: `stale` is a lost settlement, which changed nothing; `unknown` one without an answer.
-   */
+  /** Whether the backend applied it. A `stale` settlement changed nothing, and an `unknown` one got no response. */
   readonly settlement: 'applied' | 'stale' | 'unknown';
-  /** Why it was given up on, null where it was not. */
+  /** Why the job failed permanently, or null if it did not. */
   readonly cause: FailureCause | null;
-  /** True where the error is the job's own, false where it is that of the settlement, or where there is none. */
+  /** True if the error came from the job, and false if it came from the settlement or there is none. */
   readonly jobFailed: boolean;
-  /** Texts of `@Sensitive()` arguments, which must not appear in what is kept of an error. */
+  /** The strings in `@Sensitive()` arguments. They must not appear in a recorded error. */
   secrets(): readonly string[];
 }
 
-/** A delivery as telemetry follows it. */
+/** The span of a delivery. */
 export interface JobSpan {
-  /** Runs the handler, and what is told of the delivery, within the span's context. May be called after the end. */
+  /** Runs the handler, log lines and events in the span's context. It may be called after `end()`. */
   run<T>(work: () => T): T;
   /**
-   * Called once, when the delivery is settled or could not be. `error` is the job's own where it failed; else that of a
-   * settlement that went wrong; undefined without either, as for a deferral that the job asked for.
+   * Called once, after the settlement. `error` is the job's error, or else that of a failed settlement. It is undefined
+   * without either, as when the job asked to be deferred.
    */
   end(error: unknown, outcome: DeliveryOutcome): void;
 }
 
-/** A connection as telemetry may ask it. */
+/** A connection that telemetry can query. */
 export interface ObservedConnection {
   readonly name: string;
-  /** The driver's name as the environment spells it, such as "redis". */
+  /** The name of the driver, such as "redis". */
   readonly driver: string;
   counts(queue: string): Promise<QueueCounts>;
 }
@@ -67,19 +65,19 @@ export interface ObservedConnection {
 export type StopObserving = () => void;
 
 /**
- * Hooks around pushes and deliveries. They observe: one that throws is reported and changes nothing.
+ * Hooks around pushes and deliveries. They only observe: an error in a hook is logged and changes nothing.
  *
  * @publicApi
  */
 export interface QueueTelemetry {
   startPush?(push: PushDescription): PushSpan;
-  /** A push of many, one span for all; without this hook `startPush` is called for each. */
+  /** Starts one span for a bulk push. Without this hook, `startPush` is called for each job. */
   startPushMany?(pushes: readonly PushDescription[]): PushSpan;
   startJob?(job: QueuedJob, connection: string): JobSpan;
-  /** A worker met an item that is no readable job; there is no delivery, and so no span. */
+  /** Called for an item that is not a valid job. It has no delivery, and therefore no span. */
   malformed?(error: MalformedJobSettledException, connection: string): void;
-  /** A connection of the application; what is returned is called before it closes. */
+  /** Called for each connection. The returned function is called before the connection closes. */
   openConnection?(connection: ObservedConnection): StopObserving | undefined;
-  /** A worker that begins to look for work on `queues`; what is returned is called when its run has ended. */
+  /** Called when a worker starts to watch `queues`. The returned function is called when it stops. */
   startWorker?(connection: ObservedConnection, queues: readonly string[]): StopObserving | undefined;
 }

@@ -1,131 +1,79 @@
 import {
   type BackendFactory,
-  isName,
   missingMethods,
-  NAME_PATTERN,
+  NAME,
   type QueueBackend,
   QueueConfigurationException,
 } from '../contract/index.js';
 import { describe } from '../internal/describe.js';
-import { type ConnectionDirectory, DEFAULT_CONNECTION, QueueConnection } from '../queue/index.js';
-import type { QueueApplication } from './queue-application.js';
-
-/** Refuses a list of connections that has a bad or repeated name, or lacks `default`. */
-export function assertConnectionNames(names: readonly string[]): readonly string[] {
-  for (const name of names) {
-    if (isName(name)) continue;
-    throw new QueueConfigurationException(
-      `KinetisQueueModule: connections: expected names that match ${NAME_PATTERN.source}, came ${describe(name)}.`,
-    );
-  }
-  const repeated = names.find((name, index) => names.indexOf(name) !== index);
-  if (repeated !== undefined) {
-    throw new QueueConfigurationException(
-      `KinetisQueueModule: connections: expected each name once, came "${repeated}" twice.`,
-    );
-  }
-  if (!names.includes(DEFAULT_CONNECTION)) {
-    throw new QueueConfigurationException(
-      `KinetisQueueModule: connections: expected "default" among them, which Queue injects by class; came ` +
-        `${names.length === 0 ? 'none' : names.map((name) => `"${name}"`).join(', ')}. ` +
-        'Add a backend of that name.',
-    );
-  }
-  return names;
-}
+import { parseOptions } from '../internal/options.js';
+import { DEFAULT_CONNECTION } from '../queue/index.js';
 
 export type ConnectionFactories = Readonly<Record<string, BackendFactory>>;
 
-/** Builds the backend of every connection. None of them connects: that waits for the first use. */
-export async function openConnections(
-  application: QueueApplication,
-  factories: ConnectionFactories,
-): Promise<ConnectionDirectory> {
-  assertExactly(application.settings.connections, factories);
-  for (const [name, factory] of Object.entries(factories)) {
-    const backend: unknown = await factory(application.backendContext(name));
-    assertBackend(name, backend);
-    application.addConnection(
-      new QueueConnection({
-        name,
-        backend,
-        reporter: application.reporter,
-        captureMetadata: application.settings.captureMetadata,
-        telemetry: application.settings.telemetry,
-      }),
-    );
-  }
-  return application.connections;
+export function quoted(names: readonly string[]): string {
+  return names.length === 0 ? 'none' : names.map((name) => `"${name}"`).join(', ');
 }
 
-function assertExactly(
+function invalid(message: string): QueueConfigurationException {
+  return new QueueConfigurationException(`KinetisQueueModule: ${message}`);
+}
+
+export function assertConnectionNames(names: readonly string[]): void {
+  for (const [index, name] of names.entries()) {
+    parseOptions('KinetisQueueModule: each of the connections', NAME, name, QueueConfigurationException);
+    if (names.indexOf(name) !== index)
+      throw invalid(`the connection "${name}" is listed twice. List it once.`);
+  }
+  if (names.includes(DEFAULT_CONNECTION)) return;
+  throw invalid(
+    `a connection named "default" is required, because Queue injects it, but got ${quoted(names)}. Add or rename one.`,
+  );
+}
+
+/** Checks that an application's factory returned one backend for each connection that it listed. */
+export function assertFactories(
   names: readonly string[],
   factories: unknown,
 ): asserts factories is ConnectionFactories {
   if (typeof factories !== 'object' || factories === null) {
-    throw new QueueConfigurationException(
-      `KinetisQueueModule: expected an object of backends by connection, came ${describe(factories)}.`,
+    throw invalid(
+      `the factory must return an object such as { default: memory() }, but got ${describe(factories)}.`,
     );
   }
-  const given = Object.keys(factories);
-  const missing = names.filter((name) => !given.includes(name));
-  const extra = given.filter((name) => !names.includes(name));
+  const missing = names.filter((name) => !Object.keys(factories).includes(name));
+  const extra = Object.keys(factories).filter((name) => !names.includes(name));
   if (missing.length > 0 || extra.length > 0) {
-    throw new QueueConfigurationException(
-      `KinetisQueueModule: expected backends for the connections ${quoted(names)}, came ${quoted(given)}.` +
-        (missing.length > 0 ? ` Missing: ${quoted(missing)}.` : '') +
-        (extra.length > 0 ? ` Not listed in \`connections\`: ${quoted(extra)}.` : ''),
+    throw invalid(
+      `the factory must return exactly the connections ${quoted(names)}.` +
+        (missing.length > 0 ? ` Return a backend for ${quoted(missing)}.` : '') +
+        (extra.length > 0 ? ` Add ${quoted(extra)} to \`connections\`.` : ''),
     );
   }
   for (const [name, factory] of Object.entries(factories)) {
     if (typeof factory === 'function') continue;
-    throw new QueueConfigurationException(
-      `KinetisQueueModule: connections.${name}: expected a backend such as memory() or sql(), came ${describe(factory)}.`,
+    throw invalid(
+      `connections.${name} must be a backend such as memory() or sql(), but got ${describe(factory)}.`,
     );
   }
 }
 
-function quoted(names: readonly string[]): string {
-  return names.length === 0 ? 'none' : names.map((name) => `"${name}"`).join(', ');
-}
-
-/**
- * Refuses at boot what a backend function gave for a connection, where it is no `QueueBackend`: a backend of one's own
- * is held to its interface before the first push meets what is missing.
- */
+/** Checks a custom backend at boot, so that the first push does not meet a missing method. */
 export function assertBackend(connection: string, backend: unknown): asserts backend is QueueBackend {
-  const place = `KinetisQueueModule: connections.${connection}`;
+  const place = `connections.${connection}`;
   if (typeof backend !== 'object' || backend === null) {
-    throw new QueueConfigurationException(
-      `${place}: expected its function to give a QueueBackend, came ${describe(backend)}. Return the backend, or a promise of it.`,
-    );
+    throw invalid(`${place} must return a QueueBackend or a promise of one, but got ${describe(backend)}.`);
   }
-  for (const [property, type] of [
-    ['driver', 'string'],
-    ['capabilities', 'object'],
-  ] as const) {
+  for (const [property, type] of Object.entries({ driver: 'string', capabilities: 'object' })) {
     const value: unknown = Reflect.get(backend, property);
     if (typeof value === type && value !== null) continue;
-    throw new QueueConfigurationException(
-      `${place}: ${property}: expected ${type === 'string' ? 'the name of the driver' : 'what the backend can do'}, came ` +
-        `${describe(value)}. Set it on the object that the backend function returns.`,
+    throw invalid(
+      `the backend of ${place} must have the ${type} property ${property}, but got ${describe(value)}.`,
     );
   }
-  assertMethods(place, backend as QueueBackend);
-}
-
-function assertMethods(place: string, backend: QueueBackend): void {
-  const missing = missingMethods(backend);
+  const missing = missingMethods(backend as QueueBackend);
   if (missing.length === 0) return;
-  const named = missing.map(({ method, capability }) => {
-    const came = describe(Reflect.get(backend, method));
-    if (capability === null) return `${method}() (every backend has it; came ${came})`;
-    const claim = String(Reflect.get(backend.capabilities, capability));
-    return `${method}() (the capability ${capability} is ${claim}; came ${came})`;
-  });
-  const claims = missing.some(({ capability }) => capability !== null);
-  throw new QueueConfigurationException(
-    `${place}: expected a QueueBackend, came one of the driver ${describe(backend.driver)} without the method ` +
-      `${named.join(', ')}. Implement what is missing${claims ? ', or do not claim the capability' : ''}.`,
+  throw invalid(
+    `the backend of ${place} lacks ${missing.join(', ')}. Implement each method, or turn off the capability that needs it.`,
   );
 }

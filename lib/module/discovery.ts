@@ -7,7 +7,7 @@ import type { JobMiddleware, ProviderRef } from '../jobs/index.js';
 import { prototypeOf } from '../jobs/scope/index.js';
 import type { JobEventListener } from '../worker/index.js';
 
-/** Every method of a provider or controller that is marked with `@OnJobEvent`, in whichever module. */
+/** Finds the `@OnJobEvent` methods of all providers and controllers. */
 export function discoverListeners(modules: ModulesContainer): readonly JobEventListener[] {
   const listeners: JobEventListener[] = [];
   for (const host of modules.values()) {
@@ -21,7 +21,7 @@ export function discoverListeners(modules: ModulesContainer): readonly JobEventL
   return listeners;
 }
 
-/** The providers of the classes that `middleware` of the module lists, in its order, from whichever module has them. */
+/** Finds the provider of each middleware class, in any module. */
 export function findMiddleware(
   modules: ModulesContainer,
   classes: readonly Type<JobMiddleware>[],
@@ -30,12 +30,12 @@ export function findMiddleware(
     const at = `KinetisQueueModule: middleware[${index}]`;
     if (typeof target !== 'function') {
       throw new QueueConfigurationException(
-        `${at}: expected a class of a provider, came ${describe(target)}. A circular import leaves a class undefined.`,
+        `${at} must be a provider class, but got ${describe(target)}. If it is undefined, look for a circular import.`,
       );
     }
     if (typeof Reflect.get(target.prototype as object, 'use') !== 'function') {
       throw new QueueConfigurationException(
-        `${at}: expected a class with a method use(delivery, next), came ${target.name} without one.`,
+        `${at}: ${target.name} is not a job middleware. Add a method use(delivery, next) to it.`,
       );
     }
     return providerOf(modules, target, at);
@@ -48,7 +48,6 @@ function providerOf(modules: ModulesContainer, target: Type<JobMiddleware>, at: 
     if (wrapper !== undefined) return { name: target.name, wrapper, host };
   }
   throw new QueueConfigurationException(
-    `${at}: expected ${target.name} to be a provider, but no module of the application lists it. Add it to the providers ` +
-      'of the module that has its dependencies.',
+    `${at}: ${target.name} is not a provider. Add it to the providers of the module that has its dependencies.`,
   );
 }

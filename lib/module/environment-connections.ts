@@ -1,6 +1,6 @@
 import { type BackendFactory, QueueException } from '../contract/index.js';
-import { memory } from '../backends/memory/index.js';
-import { sync } from '../backends/sync/index.js';
+import { memory } from '../backends/memory/memory.js';
+import { sync } from '../backends/sync/sync.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
 import type { EnvironmentConnection } from './configuration/connection-options.js';
 import { readConnection, readConnectionNames } from './configuration/environment.js';

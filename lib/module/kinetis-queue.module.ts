@@ -1,6 +1,8 @@
 import { type DynamicModule, Module, type Provider } from '@nestjs/common';
+import * as v from 'valibot';
 import { type BackendFactory, QueueConfigurationException } from '../contract/index.js';
 import { didYouMean } from '../internal/near-miss.js';
+import { parseOptions } from '../internal/options.js';
 import { environmentFactories, environmentNames } from './environment-connections.js';
 import {
   CONNECTION_FACTORIES,
@@ -19,18 +21,18 @@ import { unknownConnectionProviders } from './queue-token.js';
 import { InAppWorkerModule } from './worker/in-app-worker.js';
 
 /**
- * Gives an application its queues. Register it once, in the root module; every module can then inject `Queue` and
+ * Adds queues to an application. Import it once, in the root module. Every module can then inject `Queue` and
  * `@InjectQueue(name)`.
  *
- * Errors at boot: `QueueConfigurationException` (what is missing or wrong, and where), `DuplicateQueueModuleException`
- * (registered twice), `QueueUnavailableException` (a backend's package is not installed).
+ * Boot fails with `QueueConfigurationException` for an invalid option, `DuplicateQueueModuleException` for a second import,
+ * and `QueueUnavailableException` if the package of a backend is not installed.
  *
  * @publicApi
  */
 @Module({})
 export class KinetisQueueModule {
   /**
-   * With backends that are known at once, or, without `connections`, with what the environment says.
+   * Registers the given backends. Without `connections`, it reads them from environment variables.
    *
    * @example KinetisQueueModule.forRoot({ connections: { default: memory() } })
    */
@@ -41,14 +43,14 @@ export class KinetisQueueModule {
         { provide: CONNECTION_FACTORIES, useValue: connections },
       ]);
     }
-    // Names make providers, so they are read here; everything else is read, and complained about, at boot.
+    // The names become providers, so they are read now. The other variables are read and validated at boot.
     const names = environmentNames(process.env);
     const factories = { provide: CONNECTION_FACTORIES, useFactory: () => environmentFactories(process.env) };
     return register(options, names, [factories], { fromEnvironment: true });
   }
 
   /**
-   * With backends that depend on providers of the application.
+   * Registers backends that depend on other providers.
    *
    * @example
    * KinetisQueueModule.forRootAsync({
@@ -67,7 +69,7 @@ export class KinetisQueueModule {
   }
 }
 
-const KNOWN_OPTIONS: ReadonlySet<string> = new Set([
+const KNOWN_OPTIONS = [
   'captureMetadata',
   'connections',
   'imports',
@@ -79,17 +81,13 @@ const KNOWN_OPTIONS: ReadonlySet<string> = new Set([
   'useExisting',
   'useFactory',
   'worker',
-]);
+];
 
-/** TypeScript refuses a misspelt option of a literal, but not of an object that comes from elsewhere. */
-function refuseUnknownOptions(options: object): void {
-  for (const key of Object.keys(options)) {
-    if (KNOWN_OPTIONS.has(key)) continue;
-    throw new QueueConfigurationException(
-      `KinetisQueueModule: unknown option ${key}.${didYouMean(key, KNOWN_OPTIONS)}`,
-    );
-  }
-}
+/** TypeScript reports a misspelled option only in an object literal. */
+const OPTION_NAME = v.picklist(
+  KNOWN_OPTIONS,
+  ({ input }) => `"${input}" is unknown.${didYouMean(String(input), KNOWN_OPTIONS) || ' Remove it.'}`,
+);
 
 interface Registration {
   readonly imports?: DynamicModule['imports'];
@@ -102,7 +100,8 @@ function register(
   factories: Provider[],
   { imports = [], fromEnvironment = false }: Registration = {},
 ): DynamicModule {
-  refuseUnknownOptions(options);
+  for (const key of Object.keys(options))
+    parseOptions('KinetisQueueModule: the option', OPTION_NAME, key, QueueConfigurationException);
   const { captureMetadata, middleware = [], telemetry, worker, isGlobal = true } = options;
   const providers = queueProviders({
     connections,
@@ -112,7 +111,7 @@ function register(
     telemetry,
     worker,
   });
-  // Read by Nest while it scans, when every file of the application has been loaded.
+  // Nest reads these while it scans, when every file of the application has been loaded.
   const all = () => [...factories, ...providers, ...unknownConnectionProviders(connections)];
   return {
     module: KinetisQueueModule,

@@ -5,12 +5,11 @@ import type { JobClass } from '../jobs/index.js';
 import { listFailedMethod, listJob } from '../jobs/scope/index.js';
 
 /**
- * Lists jobs among the providers of the module that has what their `handle()` needs, and `failed()` with `@OnJobFailed()`:
- * `providers: [Mailer, ...provideJobs(SendWelcomeEmail)]`. That registers the classes in the application, gives
- * `handle()` what this module sees, and fails at boot when a parameter cannot be resolved. Only a worker needs it:
- * pushing needs the decorated class and nothing else.
+ * Registers jobs as providers: `providers: [Mailer, ...provideJobs(SendWelcomeEmail)]`. The parameters of `handle()` and of
+ * an `@OnJobFailed()` method are resolved in this module, and boot fails if one cannot be. Only a worker needs this.
+ * Pushing needs only the job class.
  *
- * @throws JobDeclarationException for a class without `@Job()`, or one that is undefined
+ * @throws JobDeclarationException for a class that is undefined or lacks `@Job()`
  * @publicApi
  */
 export function provideJobs(...classes: readonly JobClass[]): Provider[] {

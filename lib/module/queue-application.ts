@@ -22,11 +22,11 @@ import {
   type CaptureMetadata,
   ConnectionDirectory,
   errorText,
-  type QueueConnection,
+  QueueConnection,
   type QueueReporter,
 } from '../queue/index.js';
 import { InlineRunner, type JobEventListener } from '../worker/index.js';
-import { assertConnectionNames } from './connections.js';
+import { assertBackend, assertConnectionNames, assertFactories, quoted } from './connections.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
 import { discoverListeners, findMiddleware } from './discovery.js';
 import { type DeliveryContext, mikroOrmContext } from './mikro-orm-context.js';
@@ -35,7 +35,7 @@ import type { InAppWorkerOptions } from './queue-module-options.js';
 
 export interface QueueApplicationSettings {
   readonly connections: readonly string[];
-  /** The environment describes them, not code. */
+  /** True if environment variables configure the connections. */
   readonly fromEnvironment: boolean;
   readonly captureMetadata: CaptureMetadata | undefined;
   readonly middleware: readonly Type<JobMiddleware>[];
@@ -43,18 +43,17 @@ export interface QueueApplicationSettings {
   readonly worker: InAppWorkerOptions | undefined;
 }
 
-/** What the application lists, found once all its providers exist. */
+/** The jobs, listeners and middleware of an application. */
 export interface ApplicationJobs {
   readonly registry: JobRegistry;
   readonly scopes: NestDeliveryScopes;
   readonly listeners: readonly JobEventListener[];
-  /** Methods whose work is a job for each event that the application emits. */
   readonly queuedListeners: readonly QueuedListener[];
-  /** Around each delivery, the first outermost. */
+  /** The first one is the outermost. */
   readonly middleware: readonly ProviderRef[];
 }
 
-/** Everything that one application's queues share. It is a provider, so two applications in a process share nothing. */
+/** The state that the queues of one application share. It is a provider, so two applications in a process share nothing. */
 export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown {
   readonly connections = new ConnectionDirectory();
   readonly reporter: QueueReporter;
@@ -76,7 +75,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
     assertKnownConnections(this.#modules, settings.connections);
   }
 
-  /** Not before all providers were made: what a handler needs is known only then. */
+  /** Read this only after all providers exist, because handlers depend on them. */
   get jobs(): ApplicationJobs {
     this.#jobs ??= this.#discover();
     return this.#jobs;
@@ -85,22 +84,35 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
   async onModuleInit(): Promise<void> {
     await checkNest(this.#modules, this.#moduleRef);
     this.#jobs ??= this.#discover();
-    this.#remarkOnEnvironment();
+    this.#logEnvironment();
   }
 
-  /** After every provider's `onModuleDestroy`, which may still push, and before the application's databases close. */
+  /** Runs after every `onModuleDestroy`, which may still push, and before the application's databases close. */
   async beforeApplicationShutdown(): Promise<void> {
     for (const stop of this.#stopObserving) this.#observe(stop);
     for (const { name, backend } of this.connections.all()) {
       try {
         await backend.close();
       } catch (error) {
-        this.reporter.error(`The connection "${name}" did not close.`, error);
+        this.reporter.error(`The connection "${name}" could not be closed.`, error);
       }
     }
   }
 
-  /** A connection of this application, for later calls and for telemetry. */
+  /** Creates the backend of every connection. Each one connects on first use. */
+  async openConnections(factories: unknown): Promise<ConnectionDirectory> {
+    const { connections, captureMetadata, telemetry } = this.settings;
+    assertFactories(connections, factories);
+    for (const [name, factory] of Object.entries(factories)) {
+      const backend: unknown = await factory(this.backendContext(name));
+      assertBackend(name, backend);
+      this.addConnection(
+        new QueueConnection({ name, backend, reporter: this.reporter, captureMetadata, telemetry }),
+      );
+    }
+    return this.connections;
+  }
+
   addConnection(connection: QueueConnection): void {
     this.connections.add(connection);
     const stop = this.#observe(() => this.settings.telemetry?.openConnection?.(connection));
@@ -125,7 +137,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
     };
   }
 
-  /** What runs each delivery in a fresh ORM context; see `mikroOrmContext`. */
+  /** Runs each delivery in a fresh ORM context. */
   deliveryContext(options: { readonly joinsTransaction: boolean }): DeliveryContext {
     return mikroOrmContext(this.#modules, options);
   }
@@ -164,28 +176,28 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
   #assertConnection({ name, connection }: JobDefinition): void {
     const { connections } = this.settings;
     if (connection === null || connections.includes(connection)) return;
-    const known = connections.map((each) => `"${each}"`).join(', ');
     throw new JobDeclarationException(
-      `Job ${name}: connection: expected one of ${known}, came "${connection}". Add it to the connections of ` +
-        'KinetisQueueModule, or correct the name.',
+      `Job ${name} uses the unknown connection "${connection}". Use one of ${quoted(connections)}, or add it to the ` +
+        'connections of KinetisQueueModule.',
     );
   }
 
-  /** Names of variables only: a value may be a secret. */
-  #remarkOnEnvironment(): void {
+  /** Logs only the names of variables, because a value may be a secret. */
+  #logEnvironment(): void {
     const { connections, fromEnvironment } = this.settings;
     const { used, warnings, ignored } = inspectEnvironment(process.env, connections);
-    if (fromEnvironment) this.#logger.log(`Connections from the environment, read from ${used.join(', ')}.`);
+    if (fromEnvironment) this.#logger.log(`Read the connections from the environment: ${used.join(', ')}.`);
     for (const warning of warnings) this.#logger.warn(warning);
-    if (ignored.length > 0) this.#logger.debug(`Ignored, the platform's own: ${ignored.join(', ')}.`);
+    if (ignored.length > 0)
+      this.#logger.debug(`Ignored variables that the platform sets: ${ignored.join(', ')}.`);
   }
 
   #assertSingle(): void {
     const registered = [...this.#modules.values()].filter(({ providers }) => providers.has(QueueApplication));
     if (registered.length <= 1) return;
     throw new DuplicateQueueModuleException(
-      `Expected one KinetisQueueModule.forRoot() or forRootAsync() in the application, came ${registered.length}. Each ` +
-        'would have connections of its own. Register it once, with all connections, and import that module elsewhere.',
+      `KinetisQueueModule.forRoot() or forRootAsync() is imported ${registered.length} times. Import it once, in the ` +
+        'root module, with all connections.',
     );
   }
 }

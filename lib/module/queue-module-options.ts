@@ -3,31 +3,30 @@ import type { BackendFactory, QueueTelemetry } from '../contract/index.js';
 import type { JobMiddleware } from '../jobs/index.js';
 import type { CaptureMetadata } from '../queue/index.js';
 
-/** Backends by the name of their connection; `default` is the one that `Queue` injects by class. */
+/** Backends by connection name. Injecting the class `Queue` gives the one named `default`. */
 export interface QueueConnections {
   readonly default: BackendFactory;
   readonly [name: string]: BackendFactory;
 }
 
-/** What both ways of registering the module take. */
+/** The options that `forRoot()` and `forRootAsync()` have in common. */
 export interface QueueModuleSettings {
   /** Runs a worker inside this application, from its bootstrap to its close. */
   readonly worker?: InAppWorkerOptions;
-  /** Asked at each push for metadata that travels with the job: a tenant, a correlation id. */
+  /** Called at each push. It returns metadata that is stored with the job, such as a tenant or a correlation id. */
   readonly captureMetadata?: CaptureMetadata;
   /**
-   * Classes of providers that run around each delivery, the first outermost. Each has to be among the providers of some
-   * module of the application.
+   * Middleware that runs around each delivery. The first is the outermost. Each class must be a provider of some module.
    */
   readonly middleware?: readonly Type<JobMiddleware>[];
   /** Hooks around pushes and deliveries. */
   readonly telemetry?: QueueTelemetry;
-  /** Whether every module sees the queues without importing this one (true). */
+  /** Whether every module can inject the queues without importing this module. Defaults to true. */
   readonly isGlobal?: boolean;
 }
 
 /**
- * Options of `KinetisQueueModule.forRoot`. Without `connections` the environment decides (`QUEUE_CONNECTION`).
+ * Options of `KinetisQueueModule.forRoot()`. Without `connections`, the variable `QUEUE_CONNECTION` selects the backend.
  *
  * @publicApi
  */
@@ -38,12 +37,12 @@ export interface QueueModuleOptions extends QueueModuleSettings {
 /** What `inject` may hold. */
 export type QueueInjection = InjectionToken | OptionalFactoryDependency;
 
-/** The instances that tokens stand for: a class gives its instance, a text or symbol whatever the factory expects. */
+/** The types of the injected values. A class gives its instance, and a string or symbol gives `any`. */
 export type InjectedValues<Tokens extends readonly QueueInjection[]> = {
   -readonly [Index in keyof Tokens]: InjectedValue<Tokens[Index]>;
 };
 
-// A class's parameters are its own business; a text says nothing of what it stands for, so the factory decides.
+// A string token has no type, so the factory declares it.
 /* oxlint-disable typescript/no-explicit-any */
 type InjectedValue<Token> = Token extends abstract new (...args: any[]) => infer Instance
   ? Instance
@@ -54,13 +53,13 @@ type InjectedValue<Token> = Token extends abstract new (...args: any[]) => infer
       : any;
 /* oxlint-enable typescript/no-explicit-any */
 
-/** Exactly the backends that `Names` lists: one missing or one too many does not compile. */
+/** Exactly the backends that `Names` lists. A missing or extra one does not compile. */
 export type ExactConnections<Names extends readonly string[], Given> = Given & {
   readonly [Name in Exclude<keyof Given, Names[number]>]: never;
 };
 
 /**
- * A provider that makes the backends of `KinetisQueueModule.forRootAsync({ connections, useClass | useExisting })`.
+ * A provider that creates the backends, for `useClass` or `useExisting` of `forRootAsync()`.
  *
  * @publicApi
  */
@@ -69,13 +68,13 @@ export interface QueueConnectionsFactory<Name extends string = string> {
     Promise<Readonly<Record<Name, BackendFactory>>> | Readonly<Record<Name, BackendFactory>>;
 }
 
-/** The names of connections; `default` has to be among them. */
+/** The names of the connections, which must include `default`. */
 export type ConnectionNames<Names extends readonly string[]> = 'default' extends Names[number]
   ? Names
   : readonly ['the connection "default" is missing'];
 
 interface AsyncBase<Names extends readonly string[]> extends QueueModuleSettings {
-  /** The names of the connections, known before any provider exists: each becomes injectable. */
+  /** The names of the connections. Each one becomes a provider, so they are needed before the factory runs. */
   readonly connections: Names & ConnectionNames<Names>;
   readonly imports?: ModuleMetadata['imports'];
 }
@@ -120,40 +119,39 @@ export type QueueModuleAsyncOptions<
 > = ByFactory<Names, Tokens, Given> | ByClass<Names> | ByExisting<Names>;
 
 /**
- * A worker inside the application. What is left out comes from the environment, then from the defaults of a worker
- * process.
+ * Options of a worker inside the application. An option that is left out is read from the environment, or gets its default.
  *
  * @publicApi
  */
 export interface InAppWorkerOptions {
-  /** The connection to serve (`default`). */
+  /** The connection to serve. Defaults to `default`. */
   readonly connection?: string;
-  /** In the order in which they are swept; without it every queue that a listed job of the connection names. */
+  /** The queues to watch, highest priority first. Defaults to every queue that the connection's jobs name, in rotation. */
   readonly queues?: readonly string[];
-  /** Jobs at a time (1). */
+  /** How many jobs run at once. Defaults to 1. */
   readonly concurrency?: number;
-  /** Attempts of a job that names no number of its own (0, a single attempt). */
+  /** The max attempts of a job that sets none. Defaults to 0, which means a single attempt. */
   readonly maxAttempts?: number;
-  /** Longest look for work before the loop turns, in seconds (5). */
+  /** The longest wait of one poll. Defaults to 5 seconds. */
   readonly pollTimeoutSeconds?: number;
-  /** How long running jobs may take to finish when the application closes, in seconds (25). */
+  /** How long running jobs get to finish when the application closes. Defaults to 25 seconds. */
   readonly shutdownTimeoutSeconds?: number;
-  /** Failures in a row of reaching the server after which the worker stops (no limit). */
+  /** The worker stops after this many connection failures in a row. Defaults to no limit. */
   readonly maxConnectionFailures?: number;
   /**
-   * Whether leases are renewed while jobs run (true). Without it a job that outlasts its lease may run elsewhere at the
-   * same time; its signal aborts when the lease ends either way.
+   * Whether leases are renewed while jobs run. Defaults to true. Without renewal, a job that outlasts its lease may also
+   * run on another worker. Its signal aborts when the lease ends.
    */
   readonly renewLeases?: boolean;
-  /** How long a handler whose `timeoutSeconds` have passed may take to end before its slot is given up, in seconds (5). */
+  /** How long a handler that timed out keeps its slot. Defaults to 5 seconds. */
   readonly timeoutGraceSeconds?: number;
-  /** Attempts beyond its cap for a job whose workers end while they run it (3); Infinity: any number. */
+  /** Extra attempts for a job whose worker crashes while running it. Defaults to 3. `Infinity` means no limit. */
   readonly crashAllowance?: number;
   /**
-   * How long a job that today's code cannot rebuild waits, without spending an attempt, in seconds (600); 0: its failure
-   * at once.
+   * How long a job that this code cannot rebuild waits for a deploy, without spending an attempt. Defaults to 600 seconds.
+   * With 0, the attempt fails at once.
    */
   readonly schemaGraceSeconds?: number;
-  /** The worker's name in log lines and events (host and process id). */
+  /** The worker's name in log lines and events. Defaults to the host name and process id. */
   readonly name?: string;
 }

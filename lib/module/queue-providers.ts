@@ -9,20 +9,19 @@ import {
   QueueAdmin,
   QueueConsumer,
 } from '../queue/index.js';
-import { type ConnectionFactories, openConnections } from './connections.js';
 import { QueueApplication, type QueueApplicationSettings } from './queue-application.js';
 import { getQueueToken } from './queue-token.js';
 
-/** The backends of the application by connection, as its options gave them. */
+/** The backend factories of the application, by connection name. */
 export const CONNECTION_FACTORIES = Symbol('kinetis-queue:connection-factories');
 
-/** The provider that `useClass` makes. */
+/** The instance of `useClass`. */
 export const CONNECTIONS_CLASS = Symbol('kinetis-queue:connections-class');
 
-/** What the registration of the module says, beside its backends. */
+/** The options of the module, other than its backends. */
 export const QUEUE_SETTINGS = Symbol('kinetis-queue:settings');
 
-/** Providers that every registration of the module has, whichever way its backends come. */
+/** The providers that `forRoot()` and `forRootAsync()` have in common. */
 export function queueProviders(settings: QueueApplicationSettings): Provider[] {
   return [
     { provide: QUEUE_SETTINGS, useValue: settings },
@@ -35,17 +34,17 @@ export function queueProviders(settings: QueueApplicationSettings): Provider[] {
     {
       provide: ConnectionDirectory,
       inject: [QueueApplication, CONNECTION_FACTORIES],
-      useFactory: (application: QueueApplication, factories: ConnectionFactories) =>
-        openConnections(application, factories),
+      useFactory: (application: QueueApplication, factories: unknown) =>
+        application.openConnections(factories),
     },
     jobDeliveryProvider,
     ...scopeProbeProviders,
-    // Also where "default" is missing: then the error at boot says so, and not that Queue is unknown.
+    // "default" is always included, so that a missing one gets our error and not Nest's.
     ...[...new Set([DEFAULT_CONNECTION, ...settings.connections])].flatMap(facadesOf),
   ];
 }
 
-/** What only the module itself and its worker ask for. */
+/** Tokens that the module does not export. */
 const INTERNAL: ReadonlySet<unknown> = new Set([
   QueueApplication,
   QUEUE_SETTINGS,
@@ -54,7 +53,6 @@ const INTERNAL: ReadonlySet<unknown> = new Set([
   ...scopeProbeProviders.map(({ provide }) => provide),
 ]);
 
-/** Tokens that the module exports. */
 export function exportedTokens(providers: readonly Provider[]) {
   return providers.flatMap((provider) => {
     const token = typeof provider === 'function' ? provider : provider.provide;
@@ -64,8 +62,8 @@ export function exportedTokens(providers: readonly Provider[]) {
 
 function facadesOf(connection: string): Provider[] {
   const queue = getQueueToken(connection);
-  // Transient: made where something asks for one, so that only its consumer meets the backend's refusal; and made over
-  // the provider of Queue, so that a test which overrides that one overrides these too.
+  // A view is transient, so that a backend that lacks it fails only where it is injected. It wraps the provider of Queue,
+  // so that overriding Queue in a test overrides the view too.
   const view = (facade: typeof ClearableQueue | typeof QueueAdmin | typeof QueueConsumer): Provider => ({
     provide: getQueueToken(connection, facade),
     scope: Scope.TRANSIENT,

@@ -1,4 +1,4 @@
-import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/index.js';
+import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/memory-backend.js';
 import { rabbitMqCapabilities } from '../../lib/backends/rabbitmq/rabbitmq.capabilities.js';
 import { rabbitMqSettings } from '../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { REDIS_CAPABILITIES } from '../../lib/backends/redis/redis.capabilities.js';

@@ -2,7 +2,7 @@ import { HealthCheckService, TerminusModule } from '@nestjs/terminus';
 import { ServiceUnavailableException } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { memory } from '../../lib/backends/memory/index.js';
+import { memory } from '../../lib/backends/memory/memory.js';
 import {
   type BackendContext,
   ConnectionFailed,

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { memory } from '../../lib/backends/memory/index.js';
+import { memory } from '../../lib/backends/memory/memory.js';
 import { canBrowse, InvalidQueueArgumentException, keepsFailedJobs } from '../../lib/contract/index.js';
 import { bareContext } from '../support/bare-context.js';
 

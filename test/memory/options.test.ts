@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { memory } from '../../lib/backends/memory/index.js';
-import { sync } from '../../lib/backends/sync/index.js';
+import { memory } from '../../lib/backends/memory/memory.js';
+import { sync } from '../../lib/backends/sync/sync.js';
 import { bareContext } from '../support/bare-context.js';
 
 describe('an unknown option', () => {

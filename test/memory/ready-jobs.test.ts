@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { type MemoryEntry, rankOf } from '../../lib/backends/memory/memory-entry.js';
-import { ReadyJobs } from '../../lib/backends/memory/ready-jobs.js';
+import { type MemoryEntry, ReadyJobs } from '../../lib/backends/memory/memory-entry.js';
+import { rankOf } from '../../lib/backends/redis/member.js';
 import { newJob } from '../support/new-job.js';
 
 const step = fc.oneof(fc.integer({ min: -1, max: 1 }), fc.constantFrom('pop', 'release', 'remove'));

@@ -1,6 +1,6 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, it } from 'vitest';
-import { memory } from '../../lib/backends/memory/index.js';
+import { memory } from '../../lib/backends/memory/memory.js';
 import { newHeader } from '../../lib/contract/index.js';
 import { bareContext } from '../support/bare-context.js';
 

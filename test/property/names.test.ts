@@ -1,6 +1,6 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/index.js';
+import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/memory-backend.js';
 import { topologySettings } from '../../lib/backends/rabbitmq/topology/index.js';
 import { redisSettings } from '../../lib/backends/redis/redis.options.js';
 import { kinetisQueueSql } from '../../lib/backends/sql/migrations.js';

@@ -8,7 +8,7 @@ import {
   UnserializableJobException,
 } from '../../lib/contract/index.js';
 import { Handle, Job } from '../../lib/jobs/index.js';
-import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/index.js';
+import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/memory-backend.js';
 import type { PushOptions } from '../../lib/queue/index.js';
 import { queuesOver, StoringBackend } from '../support/fake-backend.js';
 import { mentions } from '../support/mentions.js';

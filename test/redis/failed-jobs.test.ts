@@ -1,5 +1,5 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { memory } from '../../lib/backends/memory/index.js';
+import { memory } from '../../lib/backends/memory/memory.js';
 import type { FailedJobsBackend, FailedJobsOption } from '../../lib/contract/index.js';
 import { redis } from '../../lib/redis.js';
 import { bareContext } from '../support/bare-context.js';

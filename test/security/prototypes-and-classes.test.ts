@@ -10,7 +10,7 @@ import {
   secretsOf,
 } from '../../lib/jobs/index.js';
 import type { Session } from '../../lib/testing/conformance/session.js';
-import { memory } from '../../lib/backends/memory/index.js';
+import { memory } from '../../lib/backends/memory/memory.js';
 import { bareContext } from '../support/bare-context.js';
 import { WorkerBench } from '../support/worker-bench.js';
 import { LONG } from '../support/long.js';

@@ -5,7 +5,7 @@ import type {
   StoreOptions,
   StoreOutcome,
 } from '../../lib/contract/index.js';
-import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/index.js';
+import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/memory-backend.js';
 import {
   ConnectionDirectory,
   Queue,

@@ -12,7 +12,8 @@ import {
   type StoreOutcome,
   type WaitOptions,
 } from '../../lib/contract/index.js';
-import { memory, type MemoryClock } from '../../lib/backends/memory/index.js';
+import { memory } from '../../lib/backends/memory/memory.js';
+import type { MemoryClock } from '../../lib/backends/memory/memory-backend.js';
 
 /**
  * What a scripted settlement returns. `unknown` is not safe to repeat, and the three network faults leave that to the

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { sync } from '../../lib/backends/sync/index.js';
+import { sync } from '../../lib/backends/sync/sync.js';
 import {
   type BackendContext,
   JobReconstructionException,

@@ -14,6 +14,7 @@ import {
   type PausingBackend,
   type QueueCounts,
   type ReservedItem,
+  RetentionWarnings,
   type RetryAllResult,
   type RetryOutcome,
   type SettleOutcome,
@@ -23,14 +24,12 @@ import {
   type StoreOutcome,
   type WaitOptions,
 } from '../../contract/index.js';
-import { RetentionWarnings } from '../../contract/failed-jobs-retention.js';
-import { browseMemory, storedJob } from './browse-memory.js';
+import { Notifier } from '../../internal/notifier.js';
+import { MemoryQueue, storedJob } from './memory-queue.js';
 import type { MemoryEntry, MemoryReceipt } from './memory-entry.js';
 import { MemoryFailedJobs } from './memory-failed-jobs.js';
-import { MemoryQueue } from './memory-queue.js';
-import { Notifier } from '../../internal/notifier.js';
 
-/** Where the memory backend reads the time: milliseconds, as `Date.now()` gives them. */
+/** A clock for the memory backend. `now()` returns milliseconds, like `Date.now()`. */
 export interface MemoryClock {
   now(): number;
 }
@@ -61,12 +60,12 @@ export const MEMORY_CAPABILITIES: Capabilities = {
   pushDelivery: false,
 };
 
-/** An injected clock may be moved by hand, so a wait is never longer than this before the next sweep. */
+/** A test can move its clock at any time, so a wait never lasts longer than this. */
 const MAX_PAUSE_MS = 1_000;
 const APPLIED = { status: 'applied' } as const;
 const STALE = { status: 'stale' } as const;
 
-/** Jobs in this process: lost with it, by design. Every step is synchronous and therefore atomic. */
+/** Every operation is synchronous, and therefore atomic. */
 export class MemoryBackend
   implements ClearingBackend, ListingBackend, FailedJobsBackend, BrowsingBackend, PausingBackend
 {
@@ -76,7 +75,7 @@ export class MemoryBackend
   readonly #clock: MemoryClock;
   readonly #failed: MemoryFailedJobs | null;
   readonly #queues = new Map<string, MemoryQueue>();
-  readonly #work = new Notifier();
+  readonly #notifier = new Notifier();
   readonly #retentionWarnings: RetentionWarnings;
   #seq = 0;
 
@@ -106,7 +105,7 @@ export class MemoryBackend
     for (const name of queues) {
       const queue = this.#queues.get(name);
       if (queue === undefined || queue.paused) continue;
-      queue.sweep(now);
+      queue.promoteDue(now);
       while (items.length < limit) {
         const leased = this.#take(queue, now);
         if (leased === null) break;
@@ -123,8 +122,9 @@ export class MemoryBackend
   ): Promise<readonly ReservedItem[]> {
     const dueAt = Math.min(...queues.map((name) => this.#queues.get(name)?.nextDueAt ?? Infinity));
     const untilDueMs = dueAt - this.#clock.now();
-    // A push may have come after the sweep that found nothing, too early to wake this wait.
-    if (untilDueMs > 0) await this.#work.wait(queues, Math.min(timeoutMs, MAX_PAUSE_MS, untilDueMs), signal);
+    // A push may have arrived since the last poll, too early to notify this wait.
+    if (untilDueMs > 0)
+      await this.#notifier.wait(queues, Math.min(timeoutMs, MAX_PAUSE_MS, untilDueMs), signal);
     return [];
   }
 
@@ -154,7 +154,7 @@ export class MemoryBackend
 
   async resumeQueue(queue: string): Promise<void> {
     this.#queue(queue).paused = false;
-    this.#work.notifyAll();
+    this.#notifier.notifyAll();
   }
 
   async listFailed(query: FailedJobsQuery): Promise<FailedJobsPage> {
@@ -173,7 +173,7 @@ export class MemoryBackend
     this.#failed?.remove(id);
     this.#seq += 1;
     queue.restore(entry, this.#seq, this.#clock.now());
-    this.#work.notifyAll();
+    this.#notifier.notifyAll();
     return 'retried';
   }
 
@@ -195,7 +195,7 @@ export class MemoryBackend
   }
 
   async listJobs(query: BrowseQuery): Promise<BrowsePage> {
-    return browseMemory(this.#queue(query.queue), query, this.#clock.now());
+    return this.#queue(query.queue).list(query, this.#clock.now());
   }
 
   async findJob(queue: string, id: string): Promise<StoredJob | null> {
@@ -211,12 +211,12 @@ export class MemoryBackend
   async promoteJob(queue: string, id: string): Promise<boolean> {
     const entry = this.#find(queue, id);
     if (entry === undefined || !this.#queue(queue).promote(entry, this.#clock.now())) return false;
-    this.#work.notifyAll();
+    this.#notifier.notifyAll();
     return true;
   }
 
   async close(): Promise<void> {
-    this.#work.notifyAll();
+    this.#notifier.notifyAll();
     this.#retentionWarnings.close();
   }
 
@@ -232,7 +232,7 @@ export class MemoryBackend
     if (queue.holdsKey(job.header?.uniqueKey ?? null)) return { status: 'duplicate' };
     this.#seq += 1;
     queue.add(job, this.#seq, this.#clock.now());
-    this.#work.notifyAll();
+    this.#notifier.notifyAll();
     return APPLIED;
   }
 
@@ -251,7 +251,7 @@ export class MemoryBackend
     const queue = this.#queue(entry.queue);
     if (settlement.operation === 'ack') {
       queue.remove(entry);
-      // An entry that has waited is old to the collector, and would keep the header of its delivery until a full collection.
+      // An entry in the old generation would keep its header alive until a full garbage collection.
       entry.header = null;
       for (const followUp of settlement.followUps) this.#add(followUp);
       return APPLIED;
@@ -266,10 +266,10 @@ export class MemoryBackend
         queue.lease(entry, now, settlement.seconds);
         break;
       default:
-        queue.giveBack(entry, settlement.changes, now, settlement.delaySeconds);
+        queue.requeue(entry, settlement.changes, now, settlement.delaySeconds);
     }
-    // A waiter sleeps until what it knew to fall due next; that may be sooner now.
-    this.#work.notifyAll();
+    // The next due time may now be earlier than a waiter expects.
+    this.#notifier.notifyAll();
     return APPLIED;
   }
 

@@ -18,7 +18,7 @@ interface FailedEntry {
   readonly failedAt: number;
 }
 
-/** The failed jobs of a memory backend, oldest first within. */
+/** The failed jobs of a memory backend, oldest first. */
 export class MemoryFailedJobs {
   readonly #retention: FailedJobsRetention;
   readonly #failed = new Map<string, FailedEntry>();
@@ -33,9 +33,9 @@ export class MemoryFailedJobs {
     return this.#counts.get(queue) ?? 0;
   }
 
-  /** Keeps a job. Deletes the jobs of its queue that the retention no longer covers, and returns how many. */
+  /** Adds a job, applies the retention to its queue, and returns how many jobs that deleted. */
   add(entry: MemoryEntry, failure: Failure, now: number): number {
-    // Only an item that a foreign writer left can share its id with another.
+    // Two jobs share an id only when another program stored one of them.
     const id = this.#failed.has(entry.id) ? randomBytes(16).toString('hex') : entry.id;
     this.#place += 1;
     this.#failed.set(id, { id, place: this.#place, entry, failure, failedAt: now });
@@ -58,7 +58,6 @@ export class MemoryFailedJobs {
     return failed === undefined ? null : stored(failed);
   }
 
-  /** The entry behind a failed job. */
   entry(id: string): MemoryEntry | undefined {
     return this.#failed.get(id)?.entry;
   }

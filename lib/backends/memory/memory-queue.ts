@@ -1,25 +1,32 @@
-import type { HeaderChanges, NewJob, QueueCounts } from '../../contract/index.js';
-import { BinaryHeap } from './binary-heap.js';
-import { changeHeader, type MemoryEntry } from './memory-entry.js';
-import { ReadyJobs } from './ready-jobs.js';
+import {
+  type BrowsePage,
+  type BrowseQuery,
+  type HeaderChanges,
+  type JobState,
+  type NewJob,
+  pageOf,
+  placeOfCursor,
+  type QueueCounts,
+  type StoredJob,
+} from '../../contract/index.js';
+import { BinaryHeap } from '../../internal/binary-heap.js';
+import { changeHeader, type MemoryEntry, ReadyJobs } from './memory-entry.js';
 
-/** One queue: jobs in order of rank and place, delayed ones by time, reserved ones by their leases. */
+/** One queue, with its ready, delayed and reserved jobs. */
 export class MemoryQueue {
   readonly #ready = new ReadyJobs();
   readonly #delayed = new BinaryHeap<MemoryEntry>((a, b) => a.dueAt < b.dueAt);
   readonly #reserved = new Set<MemoryEntry>();
   readonly #keys = new Map<string, MemoryEntry>();
-  /** No lease ends before this; spares a look at every reservation on every sweep. */
+  /** No lease ends before this time, so most polls need not check the reservations. */
   #nextExpiry = Infinity;
+  paused = false;
 
   get empty(): boolean {
     return this.#ready.size + this.#delayed.size + this.#reserved.size === 0;
   }
 
-  /**
-   * When there may be work: a time that has passed while a job is ready, else when the next delayed job or lease falls
-   * due; Infinity when nothing will.
-   */
+  /** When the next job is due. It is in the past while a job is ready, and `Infinity` when no job will be. */
   get nextDueAt(): number {
     if (this.paused) return Infinity;
     if (this.#ready.size > 0) return -Infinity;
@@ -29,9 +36,6 @@ export class MemoryQueue {
   holdsKey(key: string | null): boolean {
     return key !== null && this.#keys.has(key);
   }
-
-  /** Held back from every worker; pushes and settlements go on. */
-  paused = false;
 
   add(job: NewJob, seq: number, now: number): void {
     const entry: MemoryEntry = {
@@ -48,7 +52,7 @@ export class MemoryQueue {
     this.#place(entry, now, job.delaySeconds);
   }
 
-  /** Puts a job that had failed back, as if it had just been pushed; its serial goes on. */
+  /** Puts a failed job back as if it had just been pushed. Its serial keeps counting. */
   restore(entry: MemoryEntry, seq: number, now: number): void {
     entry.seq = seq;
     const priority = entry.header?.priority ?? 0;
@@ -57,8 +61,8 @@ export class MemoryQueue {
     this.#place(entry, now, 0);
   }
 
-  /** Brings due jobs and expired leases back among the ready ones. A lost lease counts as an attempt. */
-  sweep(now: number): void {
+  /** Makes due jobs and jobs with expired leases ready. An expired lease counts as an attempt. */
+  promoteDue(now: number): void {
     for (let due = this.#delayed.peek(); due !== undefined && due.dueAt <= now; due = this.#delayed.peek()) {
       this.#delayed.pop();
       due.state = 'ready';
@@ -72,12 +76,12 @@ export class MemoryQueue {
     }
   }
 
-  /** Takes the first ready job; its lease has to be set then. */
+  /** Reserves the first ready job. The caller must then call `lease()`. */
   take(): MemoryEntry | undefined {
     const entry = this.#ready.pop();
     if (entry === undefined) return undefined;
     const priority = entry.header?.priority;
-    // A deferral's precedence lasts one round.
+    // A deferred job goes first only once.
     changeHeader(entry, priority === undefined ? {} : { rank: priority });
     entry.state = 'reserved';
     this.#reserved.add(entry);
@@ -89,8 +93,7 @@ export class MemoryQueue {
     this.#nextExpiry = Math.min(this.#nextExpiry, entry.dueAt);
   }
 
-  /** Puts a reserved job back with changes to its header. */
-  giveBack(entry: MemoryEntry, changes: HeaderChanges, now: number, delaySeconds: number): void {
+  requeue(entry: MemoryEntry, changes: HeaderChanges, now: number, delaySeconds: number): void {
     this.#reserved.delete(entry);
     changeHeader(entry, changes);
     this.#place(entry, now, delaySeconds);
@@ -102,19 +105,19 @@ export class MemoryQueue {
     this.#drop(entry);
   }
 
-  /** Everything that is here, in no particular order. */
+  /** All jobs, in no particular order. */
   entries(): readonly MemoryEntry[] {
     return [...this.#ready.values(), ...this.#delayed.values(), ...this.#reserved];
   }
 
-  /** Removes one ready or delayed job; false for one that is reserved or gone. */
+  /** Removes a ready or delayed job. Returns false for any other job. */
   discard(entry: MemoryEntry): boolean {
     if (!this.#ready.remove(entry) && !this.#delayed.remove(entry)) return false;
     this.#drop(entry);
     return true;
   }
 
-  /** Makes a delayed job ready; false for any other. */
+  /** Makes a delayed job ready. Returns false for any other job. */
   promote(entry: MemoryEntry, now: number): boolean {
     if (!this.#delayed.remove(entry)) return false;
     this.#place(entry, now, 0);
@@ -128,25 +131,30 @@ export class MemoryQueue {
     return removed.length;
   }
 
+  /** The cursor is the `seq` of the last job on the page. */
+  list({ state, limit, cursor }: BrowseQuery, now: number): BrowsePage {
+    const after = placeOfCursor(cursor, 0);
+    const found = this.entries()
+      .filter((entry) => entry.seq > after && stateOf(entry, now) === state)
+      .toSorted((a, b) => a.seq - b.seq);
+    return pageOf(
+      found,
+      limit,
+      (entry) => storedJob(entry, now),
+      ({ seq }) => seq,
+    );
+  }
+
   count(now: number): QueueCounts {
-    let expired = 0;
+    const counts = { ready: 0, delayed: 0, reserved: 0 };
     let oldest = Infinity;
-    for (const entry of this.#reserved) {
-      if (entry.dueAt > now) continue;
-      expired += 1;
-      oldest = Math.min(oldest, entry.dueAt);
+    for (const entry of this.entries()) {
+      const state = stateOf(entry, now);
+      counts[state] += 1;
+      if (state === 'ready') oldest = Math.min(oldest, entry.dueAt);
     }
-    let due = 0;
-    for (const entry of this.#delayed.values()) {
-      if (entry.dueAt > now) continue;
-      due += 1;
-      oldest = Math.min(oldest, entry.dueAt);
-    }
-    for (const entry of this.#ready.values()) oldest = Math.min(oldest, entry.dueAt);
     return {
-      ready: this.#ready.size + due + expired,
-      delayed: this.#delayed.size - due,
-      reserved: this.#reserved.size - expired,
+      ...counts,
       failed: null,
       oldestReadySeconds: oldest === Infinity ? null : Math.max(0, (now - oldest) / 1_000),
       paused: this.paused,
@@ -156,7 +164,7 @@ export class MemoryQueue {
   #reclaim(entry: MemoryEntry): void {
     this.#reserved.delete(entry);
     const attempts = entry.header?.attempts;
-    // What is no count stays what it is: adding to it could make it one, and the decoder would not refuse it.
+    // An invalid count is left alone. Adding to it could make it valid, and the decoder would then accept it.
     const counts = attempts !== undefined && Number.isInteger(attempts) && attempts >= 0;
     changeHeader(entry, counts ? { attempts: attempts + 1 } : {});
     entry.state = 'ready';
@@ -179,4 +187,15 @@ export class MemoryQueue {
     const key = entry.header?.uniqueKey ?? null;
     if (key !== null && this.#keys.get(key) === entry) this.#keys.delete(key);
   }
+}
+
+/** A due delayed job and an expired reservation count as ready. */
+function stateOf(entry: MemoryEntry, now: number): JobState {
+  return entry.state === 'ready' || entry.dueAt <= now ? 'ready' : (entry.state as JobState);
+}
+
+export function storedJob(entry: MemoryEntry, now: number): StoredJob {
+  const state = stateOf(entry, now);
+  const { id, queue, header, body, dueAt } = entry;
+  return { id, queue, state, header, body, dueAt: state === 'ready' ? null : new Date(dueAt) };
 }

@@ -1,42 +1,47 @@
+import * as v from 'valibot';
 import {
   type BackendFactory,
+  FAILED_JOBS,
   type FailedJobsOption,
-  failedJobsRetention,
   QueueConfigurationException,
 } from '../../contract/index.js';
-import { describe } from '../../internal/describe.js';
-import { FAILED_JOBS_KEYS } from '../../contract/failed-jobs-retention.js';
-import { type OptionKeys, unknownOptionWarnings } from '../../internal/unknown-options.js';
+import { type EntriesOf, parseOptions, positive, unknownOptions } from '../../internal/options.js';
 import { MemoryBackend, type MemoryClock } from './memory-backend.js';
 
-/** How the memory backend keeps its jobs. */
+/** Options of `memory()`. */
 export interface MemoryOptions {
-  /** How long a reservation lasts, in seconds (90). */
+  /** How long a reservation lasts. Defaults to 90 seconds. */
   readonly leaseSeconds?: number;
   /** How long failed jobs are kept. */
   readonly failedJobs?: FailedJobsOption;
-  /** Where the time is read; the machine's clock without it. For tests. */
+  /** A clock that a test controls. Defaults to the system clock. */
   readonly clock?: MemoryClock;
 }
 
-const KEYS: OptionKeys<MemoryOptions> = { leaseSeconds: true, failedJobs: FAILED_JOBS_KEYS, clock: true };
+const OPTIONS = v.object({
+  leaseSeconds: v.optional(positive('seconds'), 90),
+  failedJobs: FAILED_JOBS,
+  clock: v.optional(
+    v.custom<MemoryClock>(() => true),
+    { now: () => Date.now() },
+  ),
+} satisfies EntriesOf<MemoryOptions>);
 
 /**
- * Keeps jobs in this process. They are lost with it, and only a worker inside the same application sees them: for
- * tests, and for work that may be lost.
+ * Keeps jobs in the memory of this process. They are lost when it exits, and only a worker in the same application sees
+ * them. Use it for tests, and for work that may be lost.
  *
  * @publicApi
  */
 export function memory(options: MemoryOptions = {}): BackendFactory {
-  const { leaseSeconds = 90, clock = { now: () => Date.now() } } = options;
-  if (typeof leaseSeconds !== 'number' || !Number.isFinite(leaseSeconds) || leaseSeconds <= 0) {
-    throw new QueueConfigurationException(
-      `memory(): leaseSeconds: expected a positive finite number, came ${describe(leaseSeconds)}.`,
-    );
-  }
-  const retention = failedJobsRetention(options.failedJobs, 'memory()');
+  const { leaseSeconds, clock, failedJobs } = parseOptions(
+    'memory()',
+    OPTIONS,
+    options,
+    QueueConfigurationException,
+  );
   return (context) => {
-    for (const warning of unknownOptionWarnings('memory()', options, KEYS)) context.warn(warning);
-    return new MemoryBackend(leaseSeconds, clock, retention, (message) => context.warn(message));
+    for (const warning of unknownOptions('memory()', OPTIONS, options)) context.warn(warning);
+    return new MemoryBackend(leaseSeconds, clock, failedJobs, (message) => context.warn(message));
   };
 }

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { areAlike } from '../../contract/store.js';
+import { areUniform } from '../../contract/store.js';
 import type { NewJob } from '../../contract/index.js';
 import { delayMsOf, headOf, rankOf } from './member.js';
 import type { WireArgument } from './wire.js';
@@ -36,7 +36,7 @@ export function argumentsOf(job: NewJob): WireArgument[] {
  * members; null where one does not. Many share one text: client and server pay more for an argument than for its bytes.
  */
 export function plainArgumentsOf(jobs: readonly NewJob[]): WireArgument[] | null {
-  if (!areAlike(jobs) || jobs[0].delaySeconds !== 0 || rankOf(jobs[0]) !== 0) return null;
+  if (!areUniform(jobs) || jobs[0].delaySeconds !== 0 || rankOf(jobs[0]) !== 0) return null;
   const lines: string[] = [];
   for (const { id, body } of jobs) {
     // A push makes no line breaks, but what is moved from another backend may have been written by anybody.

@@ -9,34 +9,32 @@ import {
   type WorkerOptions,
 } from '../../worker/index.js';
 import { fallbackOf, type GivenWorkerOptions, WORKER_OPTIONS } from '../configuration/worker-options.js';
+import { quoted } from '../connections.js';
 import type { QueueApplication } from '../queue-application.js';
 
-/** A worker that is about to run: what it serves, how, and what it leaves to others. */
+/** The connection and options of a worker. */
 export interface WorkerPlan {
   readonly connection: QueueConnection;
   readonly options: WorkerOptions;
-  /** Queues that a listed job of the connection names and this worker does not watch. */
+  /** Queues that the connection's jobs name, but that this worker does not watch. */
   readonly unwatched: readonly string[];
 }
 
-/** The connection that a worker serves. */
 export function connectionOf({ connection }: GivenWorkerOptions): string {
   return connection ?? DEFAULT_CONNECTION;
 }
 
-/** How a worker is called in log lines and events. */
 export function workerNameOf({ name }: GivenWorkerOptions): string {
   return name ?? `${hostname()}:${process.pid}`;
 }
 
-/** Completes what was given with the defaults. Throws `QueueConfigurationException` where nothing can be watched. */
+/** Fills in the defaults. Throws `QueueConfigurationException` if there is nothing to watch. */
 export function planWorker(application: QueueApplication, given: GivenWorkerOptions): WorkerPlan {
   const name = connectionOf(given);
   if (!application.settings.connections.includes(name)) {
-    const known = application.settings.connections.map((each) => `"${each}"`).join(', ');
     throw new QueueConfigurationException(
-      `The connection of a worker (--connection, QUEUE_CONNECTION_NAME, or \`worker.connection\` of the module): expected ` +
-        `one of the application's, ${known}; came "${name}".`,
+      `The worker's connection "${name}" does not exist. Set --connection, QUEUE_CONNECTION_NAME or worker.connection ` +
+        `to one of ${quoted(application.settings.connections)}.`,
     );
   }
   const connection = application.connections.get(name);
@@ -44,8 +42,8 @@ export function planWorker(application: QueueApplication, given: GivenWorkerOpti
   const queues = given.queues ?? listed;
   if (queues.length === 0) {
     throw new QueueConfigurationException(
-      `A worker of the connection "${name}" has nothing to watch: no job of it is listed in this application. List ` +
-        'jobs with provideJobs(…) in the module that has their dependencies, or name queues with --queue.',
+      `The worker has no queue to watch, because no job of the connection "${name}" is registered. Add ` +
+        'provideJobs(…) to the module that has the dependencies of your jobs, or name queues with --queue.',
     );
   }
   return {
@@ -73,7 +71,6 @@ export function planWorker(application: QueueApplication, given: GivenWorkerOpti
   };
 }
 
-/** The worker of a plan; a line warns of what it leaves to others. */
 export function buildWorker(
   application: QueueApplication,
   plan: WorkerPlan,
@@ -83,7 +80,7 @@ export function buildWorker(
   const { registry, scopes, listeners, middleware } = application.jobs;
   if (unwatched.length > 0) {
     new WorkerLog(logger, connection.name, options.name).worker('warn', 'worker.unwatched-queues', {
-      reason: 'listed jobs name these queues, and this worker does not watch them',
+      reason: 'Registered jobs use these queues, but this worker does not watch them.',
       queues: unwatched,
     });
   }

@@ -28,8 +28,8 @@ import {
 } from './shutdown-order.js';
 
 /**
- * Runs the worker that `worker` of the module's options asks for. It never ends the process: a worker that cannot go on
- * says so in the log and in its `result`.
+ * Runs the worker that the `worker` option asks for. It never ends the process. A worker that cannot continue reports that
+ * in the log and in `result`.
  */
 @Injectable()
 export class InAppWorker implements OnApplicationBootstrap, OnModuleDestroy {
@@ -43,12 +43,12 @@ export class InAppWorker implements OnApplicationBootstrap, OnModuleDestroy {
     this.#moduleRef = moduleRef;
   }
 
-  /** True from the start of the worker until it ended for whatever reason. */
+  /** True from the start of the worker until it ends. */
   get running(): boolean {
     return this.#worker !== null && this.#result === null;
   }
 
-  /** How the worker ended; null while it runs, and where there is none. */
+  /** How the worker ended. It is null while the worker runs, or if there is none. */
   get result(): WorkerResult | null {
     return this.#result;
   }
@@ -58,15 +58,13 @@ export class InAppWorker implements OnApplicationBootstrap, OnModuleDestroy {
     const options = application.settings.worker;
     if (options === undefined) return;
     if (this.#isWorkerProcess()) {
-      this.#logger.debug(
-        'The worker inside the application is not started: this process is a worker already.',
-      );
+      this.#logger.debug('The in-app worker is not started, because this process is already a worker.');
       return;
     }
     const plan = planWorker(application, checkInAppOptions(options, process.env));
     if (!plan.connection.backend.capabilities.delivers) {
       this.#logger.warn(
-        `No worker is started: the connection "${plan.connection.name}" runs each job inside its push.`,
+        `No worker is started, because the connection "${plan.connection.name}" runs each job inside its push.`,
       );
       return;
     }
@@ -83,7 +81,7 @@ export class InAppWorker implements OnApplicationBootstrap, OnModuleDestroy {
     try {
       this.#result = await worker.run();
     } catch (error) {
-      // Its options were checked at boot: what is refused now is a defect, and no reason to end the application.
+      // The options were validated at boot, so this is an internal error. It must not end the application.
       const reason = errorText(error).message;
       this.#result = { exitCode: 70, reason, error };
       const log = new WorkerLog(this.#logger, connection.name, options.name);
@@ -98,9 +96,9 @@ export class InAppWorker implements OnApplicationBootstrap, OnModuleDestroy {
 }
 
 /**
- * Holds the worker inside the application. Nest runs `onApplicationBootstrap` from the farthest module to the root and
- * `onModuleDestroy` from the root to the farthest. This module claims to be nearer than the root: so its worker starts
- * when every provider is ready, and has drained before any provider is destroyed.
+ * Holds the in-app worker. Nest calls `onApplicationBootstrap` from the farthest module to the root, and `onModuleDestroy`
+ * in reverse. This module claims to be closer than the root, so the worker starts when every provider is ready and drains
+ * before any is destroyed.
  */
 @Module({ imports: [HookOrderProbeModule], providers: [InAppWorker] })
 export class InAppWorkerModule implements OnModuleInit {
@@ -120,7 +118,7 @@ const IN_APP_OPTIONS: ReadonlyMap<string, Option<unknown>> = new Map(
   Object.entries(WORKER_OPTIONS).filter(([, option]: [string, Option<unknown>]) => option.inModule),
 );
 
-/** Options of code over those of the environment, checked by the same table. */
+/** Validates the options, and merges them over those from the environment. */
 export function checkInAppOptions(options: InAppWorkerOptions, environment: Environment): GivenWorkerOptions {
   const given: Record<string, unknown> = { ...readWorkerEnvironment(environment) };
   for (const [key, value] of Object.entries(options)) {

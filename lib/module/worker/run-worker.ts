@@ -18,6 +18,7 @@ import {
   SchemaOutdatedException,
   UnresolvableJobParameterException,
 } from '../../contract/index.js';
+import { sleep } from '../../internal/time.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
 import {
   type QueueWorker,
@@ -38,31 +39,32 @@ import { buildWorker, connectionOf, planWorker, workerNameOf } from './build-wor
 import { type ApplicationModule, WorkerDrain, WorkerRootModule } from './shutdown-order.js';
 
 /**
- * What `runWorker` takes beside the application's module.
+ * Options of `runWorker()`.
  *
  * @publicApi
  */
 export interface RunWorkerOptions {
-  /** As in `NestFactory`. Without it: JSON lines, or lines for people on a terminal. */
+  /** As in `NestFactory`. Defaults to JSON lines, or to readable lines on a terminal. */
   readonly logger?: LoggerService | LogLevel[] | false;
-  /** As in `NestFactory`: keeps log lines back until `configure` gave a logger. */
+  /** As in `NestFactory`. Buffers log lines until `configure` has run. */
   readonly bufferLogs?: boolean;
-  /** Called once the application is initialized and before the worker starts, such as for `app.useLogger(…)`. */
+  /** Called after the application is initialized and before the worker starts, for example to call `app.useLogger()`. */
   configure?(app: INestApplicationContext): void | Promise<void>;
-  /** The flags (`process.argv` from its third entry). */
+  /** The flags. Defaults to `process.argv.slice(2)`. */
   readonly argv?: readonly string[];
-  /** Where the worker's variables are read (`process.env`). */
+  /** The worker's environment variables. Defaults to `process.env`. */
   readonly env?: Readonly<Record<string, string | undefined>>;
-  /** Ends the process (`process.exit`). */
+  /** Ends the process. Defaults to `process.exit`. */
   exit?(code: number): void;
 }
 
 /**
- * Runs a worker for an application in a process of its own: `await runWorker(AppModule)`. It reads the flags and the
- * environment, serves until SIGTERM, SIGINT or a limit, closes the application and ends the process.
+ * Runs a worker process for an application: `await runWorker(AppModule)`. It reads flags and environment variables, runs
+ * jobs until SIGTERM, SIGINT or a limit, closes the application and exits.
  *
- * Exit codes: 0 stopped or a limit reached, 1 forced or unknown, 64 flags, configuration or an older schema, 69 server
- * not reached, 70 internal. Where `exit` returns, as in tests, it resolves with the code.
+ * The exit code is 0 after a stop or a limit, 1 after a forced stop or an unknown error, 64 for invalid configuration or an
+ * outdated schema, 69 if the server is unreachable, and 70 for an internal error. If `exit` returns, as in tests, the
+ * promise resolves with the code.
  *
  * @publicApi
  */
@@ -99,7 +101,7 @@ async function run(
   return new WorkerProcess(module, options, given, env).run();
 }
 
-/** Mistakes of whoever wrote or started the worker: starting it again changes nothing. */
+/** Errors in code or configuration, which a restart does not fix. */
 const USAGE = [
   DuplicateQueueModuleException,
   InvalidQueueArgumentException,
@@ -111,21 +113,22 @@ const USAGE = [
   UnresolvableJobParameterException,
 ];
 
-/** What a worker process that could not start ends with (the numbers are those of BSD's sysexits). */
+/** The exit code of a worker that could not start. The numbers come from BSD's sysexits. */
 export function exitCodeOf(error: unknown): WorkerExitCode {
   if (USAGE.some((type) => error instanceof type)) return 64;
   return error instanceof QueueServerException ? 69 : 1;
 }
 
-/** The loop counts as live when it turned within a lease; where there are none, within this. */
+/** A worker is live if it polled within one lease, or within this time if the backend has no leases. */
 const LIVE_WITHIN_SECONDS = 90;
-/** From the second signal to the end, whatever hangs; below the 4 s that are promised. */
+/** The process exits this long after a second signal, whatever hangs. The docs promise 4 seconds. */
 const FORCED_END_MS = 3_500;
 /** How long providers may take to be destroyed after a forced stop. */
 const FORCED_CLOSE_MS = 1_000;
+const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 
-/** One run of `runWorker`, from the application's creation to its close. Resolves with the exit code. */
-export class WorkerProcess {
+/** One run of `runWorker()`, from creating the application to closing it. */
+class WorkerProcess {
   readonly #module: ApplicationModule;
   readonly #options: RunWorkerOptions;
   readonly #given: GivenWorkerOptions;
@@ -153,14 +156,14 @@ export class WorkerProcess {
 
   async run(): Promise<number> {
     const ended = new Promise<number>((resolve) => (this.#endNow = resolve));
-    const stopListening = onStopSignals({
-      stop: (signal) => this.#stop(signal),
-      force: (signal) => this.#force(signal),
-    });
+    // Without its own listener, a process that is PID 1 in a container ignores these signals.
+    const onSignal = (signal: NodeJS.Signals): void =>
+      this.#stopped ? this.#force(signal) : this.#stop(signal);
+    for (const signal of SIGNALS) process.on(signal, onSignal);
     try {
       return await Promise.race([this.#serve(), ended]);
     } finally {
-      stopListening();
+      for (const signal of SIGNALS) process.off(signal, onSignal);
     }
   }
 
@@ -185,14 +188,14 @@ export class WorkerProcess {
     }
   }
 
-  /** A standalone application keeps buffered lines back for good where `configure` gave it no logger. */
+  /** Nest never flushes the buffer of a standalone application unless `configure` sets a logger. */
   #flushLogs(): void {
     if (this.#options.bufferLogs === true) Logger.flush();
   }
 
   async #createApplication(): Promise<INestApplicationContext> {
     const { logger = defaultLogger(), bufferLogs = false } = this.#options;
-    // Before Nest's own first line, and to the same place.
+    // Log to the same place as Nest, before its first line.
     Logger.overrideLogger(logger);
     if (bufferLogs) Logger.attachBuffer();
     const { used } = inspectEnvironment(this.#environment, environmentNames(this.#environment));
@@ -225,7 +228,7 @@ export class WorkerProcess {
     }
   }
 
-  /** What is kept in this process is seen by no other, and this one serves a single connection. */
+  /** No other process sees jobs in this one's memory, and this one serves a single connection. */
   #warnOfUnserved(application: QueueApplication, served: QueueConnection): void {
     for (const { name, backend } of application.connections.all()) {
       const { delivers, durable } = backend.capabilities;
@@ -233,7 +236,7 @@ export class WorkerProcess {
       this.#log.worker('warn', 'worker.unserved-connection', {
         connection: name,
         advice:
-          'it keeps its jobs in this process, where no worker serves it: what is pushed to it here never runs',
+          'This connection keeps its jobs in memory and has no worker here, so they never run. Use a durable backend.',
       });
     }
   }
@@ -246,25 +249,22 @@ export class WorkerProcess {
       this.#log.worker('log', 'worker.health', { port: await server.listen() });
     } catch (error) {
       throw new QueueConfigurationException(
-        `--health-port: expected a port that is free, came ${healthPort}: ${textOf(error)}`,
+        `Cannot listen on the health port ${healthPort} (${textOf(error)}). Choose a free port with --health-port.`,
         { cause: error },
       );
     }
     return server;
   }
 
-  /** Where shutdown hooks of the application's own have begun to close it, only their end is waited for. */
+  /** If the application's own shutdown hooks are already closing it, this only waits for them. */
   async #close(app: INestApplicationContext, drain: WorkerDrain | null): Promise<void> {
-    // Hooks that got the same signal come to the root module within one turn.
+    // Hooks that got the same signal reach the root module within one event loop iteration.
     await new Promise((resolve) => setImmediate(resolve));
     const closing = drain?.begun === true ? drain.closed : app.close();
     const logged = closing.catch((error: unknown) => {
       this.#log.worker('error', 'worker.close-failed', { error: textOf(error) });
     });
-    const longest = this.#forced ? AbortSignal.timeout(FORCED_CLOSE_MS) : null;
-    await (longest === null
-      ? logged
-      : Promise.race([logged, new Promise((resolve) => longest.addEventListener('abort', resolve))]));
+    await (this.#forced ? Promise.race([logged, sleep(FORCED_CLOSE_MS)]) : logged);
   }
 
   #stop(signal: NodeJS.Signals): void {
@@ -289,7 +289,7 @@ function queueApplicationOf(app: INestApplicationContext): QueueApplication {
     return app.get(QueueApplication, { strict: false });
   } catch (error) {
     throw new QueueConfigurationException(
-      'runWorker: expected a module that imports KinetisQueueModule.forRoot() or forRootAsync(), came one without.',
+      'runWorker(): the module has no queues. Import KinetisQueueModule.forRoot() or forRootAsync() in it.',
       { cause: error },
     );
   }
@@ -299,35 +299,9 @@ function textOf(error: unknown): string {
   return error instanceof Error ? error.message : errorText(error).message;
 }
 
-/** A line for each message: JSON where something reads them, for people on a terminal. */
-export function defaultLogger(): ConsoleLogger {
+/** One line per message: readable on a terminal, and JSON elsewhere. */
+function defaultLogger(): ConsoleLogger {
   return process.stdout.isTTY
     ? new ConsoleLogger({ compact: true, breakLength: Infinity })
     : new ConsoleLogger({ json: true });
-}
-
-const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
-
-export interface SignalReactions {
-  /** The first signal. */
-  stop(signal: NodeJS.Signals): void;
-  /** Each further one. */
-  force(signal: NodeJS.Signals): void;
-}
-
-/**
- * Listens to the signals that end a process, and returns what stops the listening. Without listeners of its own a
- * process that is number 1 of a container would not react at all.
- */
-export function onStopSignals(reactions: SignalReactions): () => void {
-  let stopped = false;
-  const listener = (signal: NodeJS.Signals): void => {
-    if (stopped) return reactions.force(signal);
-    stopped = true;
-    reactions.stop(signal);
-  };
-  for (const signal of SIGNALS) process.on(signal, listener);
-  return () => {
-    for (const signal of SIGNALS) process.off(signal, listener);
-  };
 }

@@ -43,7 +43,7 @@ export class HookOrderProbeModule implements OnModuleInit {
   }
 }
 
-/** What ties the end of a worker to the end of its application, whoever begins it. */
+/** Stops the worker before its application closes, whoever starts the close. */
 @Injectable()
 export class WorkerDrain {
   #drain: (() => Promise<unknown>) | null = null;
@@ -53,7 +53,7 @@ export class WorkerDrain {
   readonly closed = new Promise<void>((resolve) => (this.#reportClosed = resolve));
   #isClosed = false;
 
-  /** The application is being closed, by whomever. */
+  /** True once the application has begun to close. */
   get begun(): boolean {
     return this.#begun;
   }
@@ -62,7 +62,7 @@ export class WorkerDrain {
     return this.#isClosed;
   }
 
-  /** What has to be over before any provider is destroyed. */
+  /** Sets the work that must end before any provider is destroyed. */
   before(drain: () => Promise<unknown>): void {
     this.#drain = drain;
   }
@@ -81,7 +81,7 @@ export class WorkerDrain {
 /** What `runWorker` takes: a module class, or a dynamic module. */
 export type ApplicationModule = NonNullable<DynamicModule['imports']>[number];
 
-/** Farther than global modules, which are at the largest number: its shutdown hook is the last of all. */
+/** Global modules have the largest finite distance, so this module's shutdown hook runs last. */
 @Module({})
 export class WorkerLastModule implements OnApplicationShutdown {
   readonly #drain: WorkerDrain;
@@ -97,8 +97,8 @@ export class WorkerLastModule implements OnApplicationShutdown {
 }
 
 /**
- * The root of a worker process. It wraps the application's module, so that it is destroyed first: whatever closes the
- * application, the worker has drained by then.
+ * The root module of a worker process. It wraps the application's module, so it is destroyed first, and the worker has
+ * drained before any provider of the application is destroyed.
  */
 @Module({})
 export class WorkerRootModule implements OnModuleDestroy {

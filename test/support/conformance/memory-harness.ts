@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
-import { memory, MEMORY_CAPABILITIES, type MemoryOptions } from '../../../lib/backends/memory/index.js';
+import { memory, type MemoryOptions } from '../../../lib/backends/memory/memory.js';
+import { MEMORY_CAPABILITIES } from '../../../lib/backends/memory/memory-backend.js';
 import type { QueueBackend } from '../../../lib/contract/index.js';
 import {
   type ConformanceHarness,

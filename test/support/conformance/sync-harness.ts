@@ -1,4 +1,4 @@
-import { sync, SYNC_CAPABILITIES } from '../../../lib/backends/sync/index.js';
+import { sync, SYNC_CAPABILITIES } from '../../../lib/backends/sync/sync.js';
 import { type ConformanceHarness, testBackendContext } from '../../../lib/testing.js';
 
 /** It stores nothing, so nothing of a store can be asked of it. */

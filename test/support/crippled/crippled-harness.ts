@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { MEMORY_CAPABILITIES } from '../../../lib/backends/memory/index.js';
-import { MemoryBackend } from '../../../lib/backends/memory/memory-backend.js';
+import { MEMORY_CAPABILITIES, MemoryBackend } from '../../../lib/backends/memory/memory-backend.js';
 import { failedJobsRetention } from '../../../lib/contract/index.js';
 import {
   type ConformanceHarness,

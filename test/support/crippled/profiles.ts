@@ -1,4 +1,4 @@
-import { MEMORY_CAPABILITIES } from '../../../lib/backends/memory/index.js';
+import { MEMORY_CAPABILITIES } from '../../../lib/backends/memory/memory-backend.js';
 import type { Capabilities } from '../../../lib/contract/index.js';
 import type { CrippledOptions } from './crippled-store.js';
 

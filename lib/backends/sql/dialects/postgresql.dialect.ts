@@ -1,4 +1,4 @@
-import { areAlike } from '../../../contract/store.js';
+import { areUniform } from '../../../contract/store.js';
 import type { FailedJobsRetention, NewJob } from '../../../contract/index.js';
 import { oldSnapshotFindings, postgresqlDurability, publicGrantFindings } from './findings.js';
 import type { SqlRow, SqlSession, SqlValue } from '../executor/sql-executor.js';
@@ -111,7 +111,7 @@ async function insert(
   const bodyOptions = { asciiOnly, without: SEPARATOR };
   const bodies = jobs.map((job) => encodeStoredBody(job.body, bodyOptions));
   const body = ['', ...bodies].join(SEPARATOR);
-  if (areAlike(jobs)) {
+  if (areUniform(jobs)) {
     const id = jobs.map((job) => job.id);
     await all(session, sql.insertAlike, { ...columnsOf(jobs[0], body), id, tell, channel });
     return jobs.map(() => true);
@@ -199,7 +199,7 @@ async function settle(
     failures,
     returns,
     extensions,
-    areAlike: isOneKind,
+    areUniform: isOneKind,
   } = groupsOf(entries, retention !== null);
   const statements = async (): Promise<readonly SqlRow[]> => [
     ...(removals.length === 0 ? [] : await all(session, sql.remove, pairsOf(removals))),

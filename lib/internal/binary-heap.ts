@@ -20,14 +20,14 @@ export class BinaryHeap<T> {
     return this.#items;
   }
 
-  /** Empties the heap and returns what it held, in no particular order. */
+  /** Empties the heap and returns its items, in no particular order. */
   drain(): readonly T[] {
     const items = this.#items;
     this.#items = [];
     return items;
   }
 
-  /** Takes one item out, wherever it is; O(n). */
+  /** Removes an item from any position, in O(n). */
   remove(item: T): boolean {
     if (!this.#items.includes(item)) return false;
     for (const other of this.drain()) if (other !== item) this.push(other);

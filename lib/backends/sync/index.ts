@@ -1,2 +1,0 @@
-export { sync } from './sync.js';
-export { SYNC_CAPABILITIES } from './sync-backend.js';
