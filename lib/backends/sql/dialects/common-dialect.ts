@@ -188,7 +188,7 @@ export interface SettlementGroups {
   readonly returns: readonly Fenced<ReturnSettlement>[];
   readonly extensions: readonly Fenced<ExtendSettlement>[];
   /** Whether there is one kind only, so that one statement is the whole step. */
-  readonly areAlike: boolean;
+  readonly areUniform: boolean;
 }
 
 /** No receipt comes twice, so the order in which the groups are settled has no effect. */
@@ -206,8 +206,8 @@ export function groupsOf(entries: readonly FencedSettlement[], keepsFailed: bool
     else removals.push(entry);
   }
   const groups = [removals, failures, returns, extensions];
-  const areAlike = groups.filter((group) => group.length > 0).length === 1;
-  return { removals, failures, returns, extensions, areAlike };
+  const areUniform = groups.filter((group) => group.length > 0).length === 1;
+  return { removals, failures, returns, extensions, areUniform };
 }
 
 /** How long a look at what is due counts, in milliseconds: a job that falls due meanwhile is brought back that much later. */
