@@ -10,12 +10,24 @@ import {
   ProviderPlan,
   type ProviderWrapper,
 } from '../jobs/scope/index.js';
-import { defineListenerJob } from './listener-job.js';
+import { defineListenerJob, type ListenerMethod } from './listener-job.js';
 import { listenerParameters } from './listener-parameters.js';
-import { EVENT_SUBSCRIBER } from './event-subscriber.token.js';
 import { type QueuedEventMark, queuedEventMarks } from './on-queued-event.decorator.js';
-import { SHARED_OPTIONS } from './queued-event-options.js';
-import type { QueuedListener } from './queued-listener.js';
+import { type EventName, SHARED_OPTIONS } from './queued-event-options.js';
+
+/** The provider that subscribes the listeners; known by its token where the emitter's package must not be imported. */
+export const EVENT_SUBSCRIBER = Symbol('kinetis-queue:event-subscriber');
+
+/** A method that `@OnQueuedEvent()` marks, of a provider of this application. */
+export interface QueuedListener extends ListenerMethod {
+  readonly id: string;
+  readonly event: EventName;
+  readonly delaySeconds: number;
+  /** Of its jobs; null where it runs inside `emit()`. */
+  readonly definition: JobDefinition | null;
+  readonly wrapper: ProviderWrapper;
+  readonly host: NestModule;
+}
 
 /** The queued listeners of an application, with what a worker needs to run their jobs. */
 export interface DiscoveredListeners {

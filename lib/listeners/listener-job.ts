@@ -5,9 +5,8 @@ import {
   type JobDelivery,
   keepJobDefinition,
 } from '../jobs/index.js';
-import type { ListenerParameter } from './listener-parameters.js';
+import { type ListenerParameter, QueuedEvent } from './listener-parameters.js';
 import { planPayload } from './plan-payload.js';
-import { QueuedEvent } from './queued-event.js';
 import type { QueuedEventOptions } from './queued-event-options.js';
 
 /** A method of a provider, and what its parameters get. */

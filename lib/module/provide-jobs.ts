@@ -1,6 +1,6 @@
 import type { Provider } from '@nestjs/common';
 import { JobDeclarationException } from '../contract/index.js';
-import { jobDefinition } from '../jobs/job-definition-of.js';
+import { jobDefinition } from '../jobs/job-definition.js';
 import type { JobClass } from '../jobs/index.js';
 import { listFailedMethod, listJob } from '../jobs/scope/index.js';
 

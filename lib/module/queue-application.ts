@@ -16,8 +16,7 @@ import {
 } from '../contract/index.js';
 import { type JobDefinition, type JobMiddleware, JobRegistry, type ProviderRef } from '../jobs/index.js';
 import { checkNest, discoverJobs, NestDeliveryScopes } from '../jobs/scope/index.js';
-import { discoverQueuedListeners } from '../listeners/discover-queued-listeners.js';
-import type { QueuedListener } from '../listeners/queued-listener.js';
+import { discoverQueuedListeners, type QueuedListener } from '../listeners/discover-queued-listeners.js';
 import {
   type CaptureMetadata,
   ConnectionDirectory,

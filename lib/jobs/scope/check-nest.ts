@@ -4,12 +4,16 @@ import { dirname, join, resolve } from 'node:path';
 import { Inject, Optional, type FactoryProvider, Scope } from '@nestjs/common';
 import { ContextIdFactory, type ModuleRef, type ModulesContainer } from '@nestjs/core';
 import { QueueConfigurationException } from '../../contract/index.js';
-import { disposeInstances } from './dispose-instances.js';
-import { forgetContext, madeInstances, settledHosts } from './made-instances.js';
+import {
+  disposeInstances,
+  forgetContext,
+  madeInstances,
+  RecordedContext,
+  settledHosts,
+} from './delivery-context.js';
 import { INJECTED_PARAMETERS, OPTIONAL_PARAMETERS } from './nest-container.js';
 import { requestContextKey } from './nest-delivery-scopes.js';
 import { ProviderIndex } from './provider-index.js';
-import { RecordedContext } from './recorded-context.js';
 
 const OUTER = Symbol('KinetisQueueScopeProbe');
 const INNER = Symbol('KinetisQueueScopeProbeDependency');

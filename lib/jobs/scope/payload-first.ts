@@ -2,7 +2,7 @@ import { type ModuleRef, REQUEST } from '@nestjs/core';
 import type { JobDelivery } from '../job-delivery.js';
 import { dependenciesOf, moduleRefOf, type ProviderWrapper } from './nest-container.js';
 import { reachable } from './provider-index.js';
-import type { RecordedContext } from './recorded-context.js';
+import type { RecordedContext } from './delivery-context.js';
 
 /** Whether this Nest gives durable providers the strategy's payload as REQUEST by itself, as later 11.x and 12 do. */
 export function handsOutPayloads(moduleRef: ModuleRef): boolean {

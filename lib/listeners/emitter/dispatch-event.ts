@@ -3,8 +3,8 @@ import { isStatic, moduleRefOf } from '../../jobs/scope/index.js';
 import { getQueueToken } from '../../module/queue-token.js';
 import type { Queue } from '../../queue/index.js';
 import { callListener } from '../listener-job.js';
-import { QueuedEvent } from '../queued-event.js';
-import type { QueuedListener } from '../queued-listener.js';
+import { QueuedEvent } from '../listener-parameters.js';
+import type { QueuedListener } from '../discover-queued-listeners.js';
 
 /** What happens with one event for one listener. Its rejection is `emitAsync()`'s. */
 export type DispatchEvent = (name: string, values: readonly unknown[]) => Promise<unknown>;

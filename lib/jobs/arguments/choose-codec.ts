@@ -1,11 +1,15 @@
 import { JobDeclarationException } from '../../contract/index.js';
-import type { Codec } from './codec.js';
-import { customCodec, isArgCodec } from './custom.codec.js';
-import { dateCodec } from './date.codec.js';
-import { enumCodec, isEnumObject } from './enum.codec.js';
-import { plainCodec } from './plain.codec.js';
-import { booleanCodec, numberCodec, stringCodec } from './primitive.codec.js';
-import { isStandardSchema, schemaCodec } from './schema.codec.js';
+import {
+  booleanCodec,
+  type Codec,
+  dateCodec,
+  enumCodec,
+  isEnumObject,
+  numberCodec,
+  plainCodec,
+  stringCodec,
+} from './built-in-codecs.js';
+import { customCodec, isArgCodec, isStandardSchema, schemaCodec } from './custom-codecs.js';
 
 const NativeDate = Date;
 

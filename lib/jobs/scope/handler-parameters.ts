@@ -1,12 +1,62 @@
 import type { ForwardReference, InjectionToken } from '@nestjs/common';
 import { REQUEST } from '@nestjs/core';
+import { parameterNames } from '../constructor/syntax.js';
 import type { JobDefinition } from '../job-definition.js';
 import { JobDelivery } from '../job-delivery.js';
-import { refuseEmittedType } from './emitted-type.js';
-import type { HandlerParameter, HandlerParameters, ParameterProblem } from './handler-parameter.js';
-import { FAILED, HANDLE, type JobMethod } from './job-method.js';
-import { parameterNames } from './parameter-names.js';
 import { INJECTED_PARAMETERS, OPTIONAL_PARAMETERS } from './nest-container.js';
+
+/** A method of a job class that is called with providers. */
+export interface JobMethod {
+  readonly name: 'handle' | 'failed';
+  /** The decorator that makes TypeScript emit the types of its parameters. */
+  readonly decorator: string;
+  /** How its tokens are named, for toolchains that emit no types. */
+  readonly injectOption: string;
+  /** Parameters at the front that the worker gives itself. */
+  readonly given: number;
+  inject(definition: JobDefinition): readonly unknown[] | null;
+}
+
+export const HANDLE: JobMethod = {
+  name: 'handle',
+  decorator: '@Handle()',
+  injectOption: '@Job({ inject: [...] })',
+  given: 0,
+  inject: (definition) => definition.inject,
+};
+
+/** Called with the error of the job before its providers. */
+export const FAILED: JobMethod = {
+  name: 'failed',
+  decorator: '@OnJobFailed()',
+  injectOption: '@OnJobFailed({ inject: [...] })',
+  given: 1,
+  inject: (definition) => definition.onFailed?.inject ?? null,
+};
+
+/** What one parameter of `handle()` gets: the delivery itself, or a provider of the job's module. */
+export type HandlerParameter =
+  | { readonly kind: 'delivery' }
+  | {
+      readonly kind: 'provider';
+      readonly token: InjectionToken | ForwardReference;
+      /** Undefined where no provider is found, instead of an error at boot. */
+      readonly optional: boolean;
+    };
+
+/** A parameter that names nothing the container could provide. */
+export interface ParameterProblem {
+  /** Which one: `SendMail.handle(), parameter 1 "mailer"`. */
+  readonly where: string;
+  /** What came, and what to do. */
+  readonly reason: string;
+}
+
+/** The parameters of one job class, read from its metadata without a container. */
+export interface HandlerParameters {
+  readonly parameters: readonly HandlerParameter[];
+  readonly problems: readonly ParameterProblem[];
+}
 
 /** The key under which TypeScript keeps the types of parameters. */
 const EMITTED = 'design:paramtypes';
@@ -193,4 +243,49 @@ function isOptionalEntry(
   entry: unknown,
 ): entry is { readonly token: InjectionToken; readonly optional?: boolean } {
   return typeof entry === 'object' && entry !== null && 'token' in entry;
+}
+
+const BUILT_IN: ReadonlySet<unknown> = new Set([
+  String,
+  Number,
+  Boolean,
+  Symbol,
+  BigInt,
+  Array,
+  Date,
+  Map,
+  Set,
+  WeakMap,
+  WeakSet,
+  Promise,
+  RegExp,
+  Error,
+  ArrayBuffer,
+  Uint8Array,
+  Buffer,
+  AbortSignal,
+]);
+
+/** Why the type that TypeScript emitted for a parameter names no provider; null when it is a class. */
+export function refuseEmittedType(type: unknown, injectOption: string): string | null {
+  const nameIt = `name the provider with @Inject(token) or ${injectOption}`;
+  if (type === Object) {
+    return (
+      'its type is an interface, a union, any or unknown, or a class that was not there yet when this file was ' +
+      `loaded (import type, a circular import). Import a class as a value and use it as the type, or ${nameIt}.`
+    );
+  }
+  if (type === Function) {
+    return `its type is a function or was imported with import type. Import the class as a value, or ${nameIt}.`;
+  }
+  if (BUILT_IN.has(type)) {
+    const { name } = type as { readonly name: string };
+    return `its type is ${name}, which nothing provides. Pass values to the job's constructor, or ${nameIt}.`;
+  }
+  if (type === undefined || type === null) {
+    return `its type is undefined, void or null, or the class of a circular import. Use @Inject(forwardRef(() => Class)), or ${nameIt}.`;
+  }
+  if (typeof type !== 'function')
+    return `its type is an enum or a value, not a class. To get a provider, ${nameIt}.`;
+  return null;
 }

@@ -1,11 +1,22 @@
-import { Inject, Injectable, Logger, type OnModuleDestroy, type OnModuleInit } from '@nestjs/common';
+import {
+  Global,
+  Inject,
+  Injectable,
+  Logger,
+  Module,
+  type OnModuleDestroy,
+  type OnModuleInit,
+} from '@nestjs/common';
 import { ModuleRef, ModulesContainer } from '@nestjs/core';
 import { EventEmitter2 } from '@nestjs/event-emitter';
 import { QueueApplication } from '../../module/queue-application.js';
 import { WorkerRootModule } from '../../module/worker/shutdown-order.js';
 import { errorText } from '../../queue/index.js';
-import { discoverQueuedListeners } from '../discover-queued-listeners.js';
-import type { QueuedListener } from '../queued-listener.js';
+import {
+  discoverQueuedListeners,
+  EVENT_SUBSCRIBER,
+  type QueuedListener,
+} from '../discover-queued-listeners.js';
 import { callsListener, pushesEvents } from './dispatch-event.js';
 
 /**
@@ -105,3 +116,13 @@ export class EventSubscriber implements OnModuleInit, OnModuleDestroy {
     return isProvided ? this.#moduleRef.get<T>(token as never, { strict: false }) : null;
   }
 }
+
+/**
+ * Subscribes the methods that `@OnQueuedEvent` marks to the application's EventEmitter2. Import it once, beside
+ * `EventEmitterModule.forRoot()` and `KinetisQueueModule`; without the latter the listeners run inside `emit()`.
+ *
+ * @publicApi
+ */
+@Global()
+@Module({ providers: [{ provide: EVENT_SUBSCRIBER, useClass: EventSubscriber }] })
+export class KinetisQueueListenersModule {}

@@ -1,6 +1,78 @@
 import { types } from 'node:util';
-import { isPlainArray, isPlainObject } from './plain-object.js';
-import { Refusal } from './refusal.js';
+import type { ReconstructionReason, WireValue } from '../../contract/index.js';
+
+/** How many steps to a place are shown. */
+const MAX_STEPS = 8;
+
+/**
+ * Why a value has no wire form, or a wire value does not fit its parameter. A value, not an error: the way to the
+ * place is put together while the check returns, so that a check that finds nothing allocates nothing.
+ */
+export class Refusal {
+  /** From the innermost outwards. */
+  readonly #steps: string[] = [];
+
+  constructor(
+    /** What was expected or found, in words that hold no value. */
+    readonly problem: string,
+    /** What to do about it. */
+    readonly mend: string | null = null,
+    readonly reason: ReconstructionReason = 'argument-refused',
+  ) {}
+
+  /**
+   * `[3].{0}`: list indexes, and ordinals of an object's entries; never a key, which is application data. Where it is
+   * long, as in a cycle, the middle is left out.
+   */
+  get place(): string {
+    const steps = this.#steps.toReversed();
+    if (steps.length <= MAX_STEPS) return steps.join('');
+    return `${steps.slice(0, 3).join('')}…${steps.slice(-2).join('')}`;
+  }
+
+  within(step: string): this {
+    this.#steps.push(step);
+    return this;
+  }
+}
+
+/** What a value is, without a single character of it: unlike numbers in a log, a payload may be a secret. */
+export function kindOf(value: unknown): string {
+  if (value === null || value === undefined) return String(value);
+  if (Array.isArray(value)) return 'an array';
+  if (typeof value === 'object') return types.isDate(value) ? 'a Date' : 'an object';
+  if (typeof value === 'number') return Number.isFinite(value) ? 'a number' : 'NaN or an infinity';
+  return `a ${typeof value}`;
+}
+
+/**
+ * True for `{}` of any realm (Jest gives tests one of their own) and for objects without a prototype. Decided by the
+ * prototype, never by a `constructor` key, which is data.
+ */
+export function isPlainObject(value: object): boolean {
+  const prototype: unknown = Object.getPrototypeOf(value);
+  if (prototype === Object.prototype || prototype === null) return true;
+  return isRootPrototype(prototype as object);
+}
+
+/** True for an array of any realm, not for a subclass of Array. */
+export function isPlainArray(value: object): boolean {
+  const prototype: unknown = Object.getPrototypeOf(value);
+  if (prototype === Array.prototype) return true;
+  return (
+    Array.isArray(prototype) &&
+    Object.hasOwn(prototype, 'flatMap') &&
+    isRootPrototype(Object.getPrototypeOf(prototype) as object)
+  );
+}
+
+function isRootPrototype(prototype: object): boolean {
+  return (
+    Object.getPrototypeOf(prototype) === null &&
+    Object.hasOwn(prototype, 'isPrototypeOf') &&
+    Object.hasOwn(prototype, 'propertyIsEnumerable')
+  );
+}
 
 /** How many arrays and objects may be nested in each other. */
 export const MAX_WIRE_LEVELS = 32;
@@ -120,4 +192,54 @@ function callsToJson(value: object): Refusal | null {
   return typeof (value as { readonly toJSON?: unknown }).toJSON === 'function'
     ? new Refusal('a value with toJSON', 'Pass what it returns.')
     : null;
+}
+
+/**
+ * A copy that shares no array and no object with `value`; −0 becomes 0. undefined when the value is none that a push
+ * could have made: nested too deep, a number beyond JSON's range, no JSON at all.
+ */
+export function copyWireValue(value: unknown, level = 0): WireValue | undefined {
+  switch (typeof value) {
+    case 'string':
+    case 'boolean':
+      return value;
+    case 'number':
+      if (!Number.isFinite(value)) return undefined;
+      return value === 0 ? 0 : value;
+    case 'object':
+      if (value === null) return null;
+      if (level === MAX_WIRE_LEVELS) return undefined;
+      return Array.isArray(value) ? copyArray(value, level + 1) : copyObject(value, level + 1);
+    default:
+      return undefined;
+  }
+}
+
+function copyArray(array: readonly unknown[], level: number): WireValue | undefined {
+  const copy: WireValue[] = [];
+  for (const element of array) {
+    const copied = copyWireValue(element, level);
+    if (copied === undefined) return undefined;
+    copy.push(copied);
+  }
+  return copy;
+}
+
+function copyObject(object: object, level: number): WireValue | undefined {
+  const copy: { [key: string]: WireValue } = {};
+  for (const key of Object.keys(object)) {
+    const copied = copyWireValue(Reflect.get(object, key), level);
+    if (copied === undefined) return undefined;
+    putOwn(copy, key, copied);
+  }
+  return copy;
+}
+
+/** Sets an own data property under any key: plain assignment of `__proto__` would change the prototype. */
+export function putOwn<V>(object: { [key: string]: V }, key: string, value: V): void {
+  if (key === '__proto__') {
+    Object.defineProperty(object, key, { value, writable: true, enumerable: true, configurable: true });
+  } else {
+    object[key] = value;
+  }
 }

@@ -1,7 +1,11 @@
-import { JobReconstructionException, UnserializableJobException, type WireValue } from '../contract/index.js';
-import type { Codec } from './codecs/codec.js';
-import type { ArgumentPlan } from './job-definition.js';
-import { Refusal } from './wire/refusal.js';
+import {
+  JobReconstructionException,
+  UnserializableJobException,
+  type WireValue,
+} from '../../contract/index.js';
+import type { Codec } from './built-in-codecs.js';
+import type { ArgumentPlan } from '../job-definition.js';
+import { Refusal } from './wire-value.js';
 
 /** How messages call what a value belongs to. */
 export interface PlanSubject {
