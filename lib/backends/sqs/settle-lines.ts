@@ -1,7 +1,7 @@
 import type { SettleOutcome } from '../../contract/index.js';
 import { failedSettlement } from '../../contract/failed-outcomes.js';
+import { Batcher } from '../../internal/batcher.js';
 import { InFlight } from '../../internal/in-flight.js';
-import { BatchLine } from './batch-line.js';
 import { attemptBatch, type BatchResults, combined, idOf, retryBatch } from './batch-requests.js';
 import { hiddenTime } from './hidden-time.js';
 import type { RequestFailed } from './request-failed.js';
@@ -9,6 +9,9 @@ import { isEndedDelivery } from './service-codes.js';
 import { BATCH_ENTRIES } from './service-limits.js';
 import type { SqsBackendParts } from './sqs-backend-parts.js';
 import type { SqsReceipt } from './sqs-receipt.js';
+
+/** Requests are billed, so a batch that is not full waits for the one in flight. */
+const BATCHING = { maxCount: BATCH_ENTRIES, overlap: 'when-full' } as const;
 
 /** What is asked of one message, and by whom: "ack()". */
 interface Removal {
@@ -24,8 +27,8 @@ interface Hiding extends Removal {
 }
 
 interface Lines {
-  readonly removals: BatchLine<Removal, SettleOutcome>;
-  readonly hidings: BatchLine<Hiding, SettleOutcome>;
+  readonly removals: Batcher<Removal, SettleOutcome>;
+  readonly hidings: Batcher<Hiding, SettleOutcome>;
   readonly returns: InFlight;
 }
 
@@ -58,8 +61,8 @@ export class SettleLines {
     let lines = this.byQueue.get(queue);
     if (lines === undefined) {
       lines = {
-        removals: new BatchLine(BATCH_ENTRIES, (entries) => this.sendRemovals(queue, entries)),
-        hidings: new BatchLine(BATCH_ENTRIES, (entries) => this.sendHidings(queue, entries)),
+        removals: new Batcher({ ...BATCHING, send: (entries) => this.sendRemovals(queue, entries) }),
+        hidings: new Batcher({ ...BATCHING, send: (entries) => this.sendHidings(queue, entries) }),
         returns: new InFlight(),
       };
       this.byQueue.set(queue, lines);

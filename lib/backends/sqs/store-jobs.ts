@@ -1,6 +1,6 @@
 import { InvalidQueueArgumentException, type NewJob, type StoreOutcome } from '../../contract/index.js';
 import { failedStore } from '../../contract/failed-outcomes.js';
-import { atEndOfTick } from '../../internal/time.js';
+import { Batchers, batchFiller, type BatchLimits } from '../../internal/batcher.js';
 import type { BatchResults } from './batch-requests.js';
 import { inParallel } from './in-parallel.js';
 import { messageOf, type OutgoingMessage } from './message.js';
@@ -11,145 +11,112 @@ import { isTooLarge } from './service-codes.js';
 import { BATCH_ENTRIES } from './service-limits.js';
 import type { SqsBackendParts } from './sqs-backend-parts.js';
 
-/** Batches of one push that are under way together. */
+/** The most requests that one `pushMany()` has in flight. */
 const MAX_IN_FLIGHT = 8;
 
-interface Batch {
+interface Push {
   readonly queue: string;
-  readonly messages: OutgoingMessage[];
-  /** Where each of the messages stands in the push. */
-  readonly places: number[];
-  bytes: number;
+  readonly message: OutgoingMessage;
+  /** The position of the job in its `pushMany()`. */
+  readonly index: number;
 }
 
-/** Single pushes of one turn of the event loop, and what becomes of each. */
-interface Turn {
-  readonly jobs: NewJob[];
-  readonly messages: OutgoingMessage[];
-  readonly outcomes: Promise<readonly Promise<StoreOutcome>[]>;
-}
-
-/** Sends jobs in batches: SQS takes its time and its price by the request. */
+/** Sends jobs in batches, because SQS bills by the request. */
 export class Stores {
-  private turn: Turn | null = null;
+  readonly #parts: SqsBackendParts;
+  readonly #limits: BatchLimits<Push>;
+  /** Single pushes of one tick share requests. A push never waits for, or fails with, a request that it is not in. */
+  readonly #singles: Batchers<Push, StoreOutcome>;
 
-  constructor(private readonly parts: SqsBackendParts) {}
+  constructor(parts: SqsBackendParts) {
+    this.#parts = parts;
+    this.#limits = {
+      maxCount: BATCH_ENTRIES,
+      maxSize: parts.settings.maxMessageBytes,
+      sizeOf: ({ message }) => message.bytes,
+    };
+    this.#singles = new Batchers((queue) => ({
+      ...this.#limits,
+      send: async (batch) => {
+        const failures = await this.#send(queue, batch);
+        return batch.map((push, place) => this.#outcomeOf(push, failures[place] ?? null));
+      },
+    }));
+  }
 
-  /** What SQS would refuse for its size or name is refused here, and then nothing of the push is sent. */
   async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
-    const messages = jobs.map(messageOf);
-    const refusal = refusalOf(this.parts, jobs, messages);
-    if (refusal !== null) return jobs.map(() => ({ status: 'refused', error: refusal }));
-    if (jobs.length !== 1) return this.sendMany(jobs, messages);
-    const turn = (this.turn ??= this.beginTurn());
-    turn.messages.push(...messages);
-    const end = turn.jobs.push(...jobs);
-    return Promise.all((await turn.outcomes).slice(end - 1, end));
+    const pushes = jobs.map((job, index) => ({ queue: job.queue, message: messageOf(job), index }));
+    const error = this.#validate(pushes);
+    if (error !== null) return jobs.map(() => ({ status: 'refused', error }));
+    if (pushes.length > 1) return this.#sendMany(pushes);
+    return Promise.all(pushes.map((push) => this.#singles.of(push.queue).add(push)));
   }
 
-  /** Pushes that come together share requests. None waits for a request that it is not in, or fails with it. */
-  private beginTurn(): Turn {
-    const jobs: NewJob[] = [];
-    const messages: OutgoingMessage[] = [];
-    const outcomes = new Promise<void>(atEndOfTick).then(() => {
-      this.turn = null;
-      const each: Promise<StoreOutcome>[] = [];
-      for (const batch of batchesOf(jobs, messages, this.parts.settings.maxMessageBytes)) {
-        const sent = this.send(batch);
-        for (const [index, place] of batch.places.entries()) {
-          each[place] = sent.then((results) => this.outcomeOf(batch, index, results[index] ?? null));
-        }
-      }
-      return each;
-    });
-    return { jobs, messages, outcomes };
+  /** Finds a size or queue name that SQS would reject, so that no job of the call is sent. */
+  #validate(pushes: readonly Push[]): InvalidQueueArgumentException | null {
+    const { settings, urls } = this.#parts;
+    const oversized = pushes.find(({ message }) => message.bytes > settings.maxMessageBytes);
+    if (oversized !== undefined) {
+      const action = pushes.length === 1 ? 'push()' : `pushMany()[${oversized.index}]`;
+      return new InvalidQueueArgumentException(
+        `${action}: a message must be at most ${settings.maxMessageBytes} bytes including its attributes, but got ` +
+          `${oversized.message.bytes}. Nothing was sent. Store large arguments elsewhere and pass a reference.`,
+      );
+    }
+    try {
+      for (const { queue } of pushes) urls.nameOf(queue);
+      return null;
+    } catch (error) {
+      if (error instanceof InvalidQueueArgumentException) return error;
+      throw error;
+    }
   }
 
-  /** After a batch that failed as a whole no further one is begun: the rest is refused for the same reason. */
-  private async sendMany(
-    jobs: readonly NewJob[],
-    messages: readonly OutgoingMessage[],
-  ): Promise<readonly StoreOutcome[]> {
-    const { parts } = this;
+  /** After a whole request has failed, no further one is sent. The remaining jobs are refused with the same error. */
+  async #sendMany(pushes: readonly Push[]): Promise<readonly StoreOutcome[]> {
     const outcomes: StoreOutcome[] = [];
-    let failure: Error | null = null;
-    const batches = batchesOf(jobs, messages, parts.settings.maxMessageBytes);
-    await inParallel(batches, MAX_IN_FLIGHT, async (batch) => {
-      const { queue, places } = batch;
-      if (failure !== null) {
-        for (const place of places) outcomes[place] = { status: 'refused', error: failure };
+    let error: Error | null = null;
+    await inParallel(this.#split(pushes), MAX_IN_FLIGHT, async ({ queue, batch }) => {
+      if (error !== null) {
+        for (const { index } of batch) outcomes[index] = { status: 'refused', error };
         return;
       }
-      const results = await this.send(batch);
-      for (const [index, place] of places.entries()) {
-        const result = results[index] ?? null;
-        outcomes[place] = this.outcomeOf(batch, index, result);
-        if (result === null || result instanceof EntryFailed || isTooLarge(result.answer)) continue;
-        failure ??= parts.urls.translate(result, 'push()', queue);
+      const failures = await this.#send(queue, batch);
+      for (const [place, push] of batch.entries()) {
+        const failure = failures[place] ?? null;
+        outcomes[push.index] = this.#outcomeOf(push, failure);
+        if (failure === null || failure instanceof EntryFailed || isTooLarge(failure.answer)) continue;
+        error ??= this.#parts.urls.translate(failure, 'push()', queue);
       }
     });
     return outcomes;
   }
 
-  private send({ queue, messages }: Batch): Promise<BatchResults> {
-    return sendBatch(this.parts, queue, messages, this.parts.settings.retrySends);
-  }
-
-  private outcomeOf({ queue, messages }: Batch, index: number, failed: RequestFailed | null): StoreOutcome {
-    if (failed === null) return { status: 'applied' };
-    const { urls } = this.parts;
-    if (!isTooLarge(failed.answer)) return failedStore(urls.translate(failed, 'push()', queue));
-    const { bytes } = messages[index] as OutgoingMessage;
-    return { status: 'refused', error: tooLarge(failed, 'push()', urls.nameOf(queue), bytes) };
-  }
-}
-
-/** In the order of the push as far as there is one; a batch is of one queue. */
-function batchesOf(
-  jobs: readonly NewJob[],
-  messages: readonly OutgoingMessage[],
-  maxBytes: number,
-): readonly Batch[] {
-  const batches: Batch[] = [];
-  const open = new Map<string, Batch>();
-  for (const [place, { queue }] of jobs.entries()) {
-    const message = messages[place] as OutgoingMessage;
-    let batch = open.get(queue);
-    if (
-      batch === undefined ||
-      batch.messages.length === BATCH_ENTRIES ||
-      batch.bytes + message.bytes > maxBytes
-    ) {
-      batch = { queue, messages: [], places: [], bytes: 0 };
-      batches.push(batch);
-      open.set(queue, batch);
+  /** Returns batches of one queue each, in the order of their first jobs. */
+  #split(pushes: readonly Push[]): readonly { queue: string; batch: Push[] }[] {
+    const batches = [];
+    const open = new Map<string, { batch: Push[]; fits: (push: Push) => boolean }>();
+    for (const push of pushes) {
+      let last = open.get(push.queue);
+      while (last?.fits(push) !== true) {
+        last = { batch: [], fits: batchFiller(this.#limits) };
+        open.set(push.queue, last);
+        batches.push({ queue: push.queue, batch: last.batch });
+      }
+      last.batch.push(push);
     }
-    batch.messages.push(message);
-    batch.places.push(place);
-    batch.bytes += message.bytes;
+    return batches;
   }
-  return batches;
-}
 
-function refusalOf(
-  { settings: { maxMessageBytes }, urls }: SqsBackendParts,
-  jobs: readonly NewJob[],
-  messages: readonly OutgoingMessage[],
-): InvalidQueueArgumentException | null {
-  const action =
-    jobs.length === 1 ? (): string => 'push()' : (place: number): string => `pushMany()[${place}]`;
-  for (const [place, { bytes }] of messages.entries()) {
-    if (bytes <= maxMessageBytes) continue;
-    return new InvalidQueueArgumentException(
-      `${action(place)}: expected a message of at most ${maxMessageBytes} bytes, its attributes counted, came one of ` +
-        `${bytes}. Nothing was sent. Store large arguments elsewhere and pass a reference.`,
-    );
+  #send(queue: string, batch: readonly Push[]): Promise<BatchResults> {
+    const messages = batch.map(({ message }) => message);
+    return sendBatch(this.#parts, queue, messages, this.#parts.settings.retrySends);
   }
-  try {
-    for (const { queue } of jobs) urls.nameOf(queue);
-    return null;
-  } catch (error) {
-    if (error instanceof InvalidQueueArgumentException) return error;
-    throw error;
+
+  #outcomeOf({ queue, message }: Push, failure: RequestFailed | null): StoreOutcome {
+    if (failure === null) return { status: 'applied' };
+    const { urls } = this.#parts;
+    if (!isTooLarge(failure.answer)) return failedStore(urls.translate(failure, 'push()', queue));
+    return { status: 'refused', error: tooLarge(failure, 'push()', urls.nameOf(queue), message.bytes) };
   }
 }
