@@ -2,7 +2,7 @@ import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/memory-backend.js
 import { rabbitMqCapabilities } from '../../lib/backends/rabbitmq/rabbitmq.capabilities.js';
 import { rabbitMqSettings } from '../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { REDIS_CAPABILITIES } from '../../lib/backends/redis/redis.capabilities.js';
-import { SQL_CAPABILITIES } from '../../lib/backends/sql/sql.capabilities.js';
+import { SQL_CAPABILITIES } from '../../lib/backends/sql/sql.backend.js';
 import { SQS_CAPABILITIES } from '../../lib/backends/sqs/sqs.capabilities.js';
 import type { Capabilities } from '../../lib/contract/index.js';
 

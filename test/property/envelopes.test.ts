@@ -11,7 +11,7 @@ import {
   returnedHeaders,
 } from '../../lib/backends/rabbitmq/topology/index.js';
 import { bodyOf, headOf, readMember } from '../../lib/backends/redis/member.js';
-import { decodeStoredBody, encodeStoredBody } from '../../lib/backends/sql/stored-body.js';
+import { decodeStoredBody, encodeStoredBody } from '../../lib/backends/sql/job-row.js';
 import { messageOf } from '../../lib/backends/sqs/message.js';
 import { headerOf } from '../../lib/backends/sqs/read-message.js';
 import {

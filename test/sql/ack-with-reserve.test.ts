@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { SqlReceipt } from '../../lib/backends/sql/sql-receipt.js';
+import { SqlReceipt } from '../../lib/backends/sql/job-row.js';
 import type { Receipt, ReservedItem, SettleOutcome } from '../../lib/contract/index.js';
 import type { SqlOptions } from '../../lib/sql.js';
 import { newQueueDatabase } from '../support/server-queue.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { AcquireFailed } from '../../lib/backends/sql/executor/sql-executor.js';
-import { InFlightBatch } from '../../lib/backends/sql/in-flight-batch.js';
+import { InFlightBatch } from '../../lib/backends/sql/sql-batcher.js';
 import { migrated, newJob } from '../support/sql-files.js';
 
 interface Request {

@@ -1,6 +1,6 @@
 import { IsolationLevel } from '@mikro-orm/core';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { asSqlReceipt } from '../../lib/backends/sql/sql-receipt.js';
+import { asSqlReceipt } from '../../lib/backends/sql/job-row.js';
 import { ServerRefused } from '../../lib/contract/index.js';
 import type { SqlOptions } from '../../lib/sql.js';
 import { newQueueDatabase } from '../support/server-queue.js';

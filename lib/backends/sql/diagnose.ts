@@ -1,8 +1,6 @@
 import { clockFinding, type Finding, SchemaOutdatedException } from '../../contract/index.js';
-import { translateError } from './server-errors.js';
-import type { SqlBackendParts } from './sql-backend-parts.js';
-import type { Work } from './sql-gate.js';
-import { StatementFailed } from './statement-failed.js';
+import { StatementFailed, translateError } from './server-errors.js';
+import type { SqlBackendParts, Work } from './sql-client.js';
 import type { GrantProbe, GrantRole } from './dialects/findings.js';
 
 const ROLES: readonly GrantRole[] = ['push', 'work', 'operate'];

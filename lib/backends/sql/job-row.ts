@@ -1,17 +1,36 @@
 import {
   type FailureCause,
   type JobState,
+  leaseSecondsOf,
   type NewJob,
   type RawHeader,
+  type Receipt,
   type ReservedItem,
   type ReturnSettlement,
   type StoredFailedJob,
   type StoredJob,
-  leaseSecondsOf,
 } from '../../contract/index.js';
 import type { SqlRow } from './executor/sql-executor.js';
-import { SqlReceipt } from './sql-receipt.js';
-import { decodeStoredBody, encodeStoredBody } from './stored-body.js';
+
+/** One delivery: the row, and the random token that its reservation wrote there. */
+export class SqlReceipt {
+  constructor(
+    readonly seq: number,
+    readonly token: string,
+    readonly queue: string,
+  ) {}
+
+  /** The same for two receipts of one delivery only. */
+  get key(): string {
+    return `${this.seq}:${this.token}`;
+  }
+}
+
+/** Receipts come back as they were handed out; anything else is a defect of the caller. */
+export function asSqlReceipt(receipt: Receipt): SqlReceipt {
+  if (receipt instanceof SqlReceipt) return receipt;
+  throw new TypeError('settle(): expected a receipt of the sql backend, came one of another backend.');
+}
 
 /** A delay in whole milliseconds, rounded up: a delay is a floor. */
 export function delayMsOf(delaySeconds: number): number {
@@ -141,4 +160,77 @@ export function reservedItemOf(
     body: decodeStoredBody(row['body']),
     leaseSeconds: leaseSecondsOf(row['lease_seconds'], reservation.leaseSeconds),
   };
+}
+
+/** What the narrowest of the id columns holds: ASCII, up to 64 characters. */
+const STORABLE = /^[\x20-\x7e]{1,64}$/;
+
+/**
+ * Whether a job could be stored under this id. A server answers others with an error of its own: PostgreSQL a NUL, MariaDB
+ * what its column's character set lacks.
+ */
+export function isStorableId(id: string): boolean {
+  return STORABLE.test(id);
+}
+
+/**
+ * How a body stands in a text column. Text is kept as it is. What a text column of some database would refuse or change
+ * (bytes that are no UTF-8, NUL) stands as base64 behind a marker, and so does a text that begins with the marker
+ * itself: nothing that is stored is ever taken for something else.
+ */
+const MARKER = 'base64:';
+const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+
+function textOf(bytes: Uint8Array): string | null {
+  try {
+    return UTF8.decode(bytes);
+  } catch {
+    return null;
+  }
+}
+
+function isPlain(text: string): boolean {
+  return !text.startsWith(MARKER) && !text.includes('\0');
+}
+
+// oxlint-disable-next-line no-control-regex -- every character that an ASCII column holds, NUL left out above
+const ASCII = /^[\x01-\x7f]*$/;
+
+export interface BodyOptions {
+  /** The database's encoding lacks characters, so that only ASCII stands as it is. */
+  readonly asciiOnly?: boolean;
+  /** A character that the stored text must not have. */
+  readonly without?: string;
+}
+
+export function encodeStoredBody(
+  body: string | Uint8Array,
+  { asciiOnly = false, without }: BodyOptions = {},
+): string {
+  const text = typeof body === 'string' ? body : textOf(body);
+  if (text !== null && isPlain(text) && (!asciiOnly || ASCII.test(text))) {
+    if (without === undefined || !text.includes(without)) return text;
+  }
+  return MARKER + Buffer.from(typeof body === 'string' ? Buffer.from(body) : body).toString('base64');
+}
+
+/** Text for people (an error's message) as a column can hold it: without NUL, and escaped where only ASCII is kept. */
+export function printable(text: string, asciiOnly = false): string {
+  const whole = text.replaceAll('\0', '\uFFFD');
+  if (!asciiOnly || ASCII.test(whole)) return whole;
+  return whole.replace(/[^ -~\s]/gu, (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`);
+}
+
+/** The body's text, or its bytes where they are no text. What was not written by `encodeStoredBody` comes back as it is. */
+export function decodeStoredBody(stored: unknown): string | Uint8Array {
+  if (typeof stored === 'string') return stored.startsWith(MARKER) ? decodeMarked(stored) : stored;
+  if (stored instanceof Uint8Array) return stored;
+  return String(stored);
+}
+
+function decodeMarked(stored: string): string | Uint8Array {
+  const encoded = stored.slice(MARKER.length);
+  const bytes = Buffer.from(encoded, 'base64');
+  if (bytes.toString('base64') !== encoded) return stored;
+  return textOf(bytes) ?? bytes;
 }

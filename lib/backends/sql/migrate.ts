@@ -9,9 +9,8 @@ import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
 import type { SqlSession } from './executor/sql-executor.js';
 import { migrationsOn, SCHEMA_VERSION, type SqlMigration } from './migrations.js';
 import { type DatabaseSource, databaseSource, openDatabase, ownSource } from './open-database.js';
-import { translateError } from './server-errors.js';
-import { ShortestLease } from './shortest-lease.js';
-import { SqlGate } from './sql-gate.js';
+import { StatementFailed, translateError } from './server-errors.js';
+import { ShortestLease, SqlGate } from './sql-client.js';
 import {
   type SqlConnectionOptions,
   type SqlOptions,
@@ -19,7 +18,6 @@ import {
   sqlSettings,
   unknownSqlOptions,
 } from './sql.options.js';
-import { StatementFailed } from './statement-failed.js';
 
 /**
  * How the queue's tables are found: as `sql()` is told.

@@ -5,15 +5,13 @@ import {
   UnserializableJobException,
 } from '../../contract/index.js';
 import { failedSettlement } from '../../contract/failed-outcomes.js';
-import { withoutWaiting } from './blocked-requests.js';
+import { InFlightBatch, type Taken, withoutWaiting } from './sql-batcher.js';
 import type { FencedSettlement, SqlDialect } from './dialects/sql-dialect.js';
 import { type SqlSession, waitedInVain } from './executor/sql-executor.js';
-import { InFlightBatch, type Taken } from './in-flight-batch.js';
-import { refusedForWant, translateError } from './server-errors.js';
-import { asSqlReceipt } from './sql-receipt.js';
-import type { SqlBackendParts } from './sql-backend-parts.js';
+import { isDefect, refusedForWant, translateError } from './server-errors.js';
+import { asSqlReceipt } from './job-row.js';
+import type { SqlBackendParts } from './sql-client.js';
 import { longestWaitMs } from './sql.options.js';
-import { isDefect } from './statement-failed.js';
 
 /** Settlements that one step takes at most. */
 const MAX_SETTLE_BATCH = 500;

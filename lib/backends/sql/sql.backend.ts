@@ -12,42 +12,63 @@ import {
   type ListingBackend,
   type MigratingBackend,
   type NewJob,
+  pageOf,
   type PausingBackend,
+  placeOfCursor,
   type QueueCounts,
   type ReservedItem,
   type RetryAllResult,
   type RetryOutcome,
   type SchemaState,
-  type SettleOutcome,
   type Settlement,
+  type SettleOutcome,
   type StoredFailedJob,
   type StoredJob,
   type StoreOptions,
   type StoreOutcome,
   type WaitOptions,
-  pageOf,
-  placeOfCursor,
 } from '../../contract/index.js';
-import { Blocked, withoutWaiting } from './blocked-requests.js';
+import { Notifier } from '../../internal/notifier.js';
+import { randomText } from '../../internal/random.js';
 import { diagnoseSql } from './diagnose.js';
 import type { NextStep, ReserveRequest } from './dialects/sql-dialect.js';
 import type { SqlRow } from './executor/sql-executor.js';
-import { FailedJobsPruner } from './failed-jobs-pruner.js';
-import { SqlFailedJobs } from './failed-jobs.js';
-import { Hints } from './hints.js';
-import { readyQueuesOf, reservedItemOf, storedJobOf } from './job-row.js';
+import { FailedJobsPruner, SqlFailedJobs } from './failed-jobs.js';
+import { asSqlReceipt, isStorableId, readyQueuesOf, reservedItemOf, storedJobOf } from './job-row.js';
 import { assertSchema } from './migrations.js';
+import { Hints } from './notifications.js';
+import { translateError } from './server-errors.js';
 import { outcomeOf, settleBatches, type SettleBatches, type TakenAcks } from './settle-batches.js';
-import type { SqlBackendParts } from './sql-backend-parts.js';
-import type { Work } from './sql-gate.js';
-import { SQL_CAPABILITIES } from './sql.capabilities.js';
+import { Blocked, withoutWaiting } from './sql-batcher.js';
+import type { SqlBackendParts, Work } from './sql-client.js';
 import { storeBatches, type StoreBatches } from './store-batches.js';
 import { storeWithin } from './transactions/store-within.js';
-import { translateError } from './server-errors.js';
-import { asSqlReceipt } from './sql-receipt.js';
-import { isStorableId } from './storable-id.js';
-import { randomText } from '../../internal/random.js';
-import { Notifier } from '../../internal/notifier.js';
+
+export const SQL_CAPABILITIES: Capabilities = {
+  durable: true,
+  delivers: true,
+  fencedSettlement: true,
+  priorityLevels: 'full',
+  unique: true,
+  maxPushDelaySeconds: Number.POSITIVE_INFINITY,
+  maxReleaseDelaySeconds: Number.POSITIVE_INFINITY,
+  delayGranularitySeconds: 0.001,
+  exactCounts: true,
+  clear: true,
+  failedJobs: 'yes',
+  browse: true,
+  extend: true,
+  pause: true,
+  transactionalPush: true,
+  listQueues: true,
+  countsCrashes: true,
+  freeDeferral: true,
+  keepsOrder: true,
+  keepsPlace: true,
+  atomicFollowUps: true,
+  atomicPushMany: true,
+  pushDelivery: false,
+};
 
 /** Pause of an idle worker between two sweeps, in milliseconds: how late it finds a job of which it was not told. */
 const PAUSE_MS = 1_000;

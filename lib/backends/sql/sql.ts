@@ -1,8 +1,7 @@
 import type { BackendFactory } from '../../contract/index.js';
 import { databaseSource } from './open-database.js';
-import { ShortestLease } from './shortest-lease.js';
+import { ShortestLease, SqlGate } from './sql-client.js';
 import { SqlBackend } from './sql.backend.js';
-import { SqlGate } from './sql-gate.js';
 import { SqlSchema } from './migrate.js';
 import { sqlSettings, type SqlOptions, unknownSqlOptions } from './sql.options.js';
 

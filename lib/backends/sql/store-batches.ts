@@ -6,14 +6,12 @@ import {
 } from '../../contract/index.js';
 import { failedStore } from '../../contract/failed-outcomes.js';
 import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/store.js';
-import { withoutWaiting } from './blocked-requests.js';
+import { InFlightBatch, withoutWaiting } from './sql-batcher.js';
 import { AcquireFailed, waitedInVain } from './executor/sql-executor.js';
-import type { Hints } from './hints.js';
-import { InFlightBatch } from './in-flight-batch.js';
+import type { Hints } from './notifications.js';
 import { readyQueuesOf } from './job-row.js';
-import { translateError } from './server-errors.js';
-import type { SqlBackendParts } from './sql-backend-parts.js';
-import { isDefect } from './statement-failed.js';
+import { isDefect, translateError } from './server-errors.js';
+import type { SqlBackendParts } from './sql-client.js';
 
 type Jobs = readonly NewJob[];
 type Outcomes = readonly StoreOutcome[];

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
-import { SQL_CAPABILITIES } from '../../../lib/backends/sql/sql.capabilities.js';
-import { encodeStoredBody } from '../../../lib/backends/sql/stored-body.js';
+import { SQL_CAPABILITIES } from '../../../lib/backends/sql/sql.backend.js';
+import { encodeStoredBody } from '../../../lib/backends/sql/job-row.js';
 import type { QueueBackend } from '../../../lib/contract/index.js';
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
 import {

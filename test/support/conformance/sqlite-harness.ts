@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { SQL_CAPABILITIES } from '../../../lib/backends/sql/sql.capabilities.js';
+import { SQL_CAPABILITIES } from '../../../lib/backends/sql/sql.backend.js';
 import type { QueueBackend } from '../../../lib/contract/index.js';
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
 import {

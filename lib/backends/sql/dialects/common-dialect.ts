@@ -5,8 +5,7 @@ import type {
   Settlement,
 } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { queuesOf, seqsOf } from '../job-row.js';
-import type { SqlReceipt } from '../sql-receipt.js';
+import { queuesOf, seqsOf, type SqlReceipt } from '../job-row.js';
 import { grantProbes } from './findings.js';
 import {
   all,

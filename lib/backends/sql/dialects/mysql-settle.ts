@@ -1,8 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import type { FailedJobsRetention, Failure } from '../../../contract/index.js';
 import type { SqlSession } from '../executor/sql-executor.js';
-import { delayMsOf, returnOf } from '../job-row.js';
-import { printable } from '../stored-body.js';
+import { delayMsOf, printable, returnOf } from '../job-row.js';
 import type { MysqlServer, Packing } from './mysql-server.js';
 import type { MysqlStatements } from './mysql.dialect.js';
 import { groupsOf, type SettlementGroups } from './common-dialect.js';

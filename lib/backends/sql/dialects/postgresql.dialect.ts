@@ -2,9 +2,16 @@ import { areUniform } from '../../../contract/store.js';
 import type { FailedJobsRetention, NewJob } from '../../../contract/index.js';
 import { oldSnapshotFindings, postgresqlDurability, publicGrantFindings } from './findings.js';
 import type { SqlRow, SqlSession, SqlValue } from '../executor/sql-executor.js';
-import { columnsOf, delayMsOf, type JobColumns, queuesOf, returnOf } from '../job-row.js';
+import {
+  columnsOf,
+  delayMsOf,
+  encodeStoredBody,
+  type JobColumns,
+  printable,
+  queuesOf,
+  returnOf,
+} from '../job-row.js';
 import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
-import { encodeStoredBody, printable } from '../stored-body.js';
 import { type TableNames, quotedSchema } from '../tables.js';
 import {
   commonDialect,

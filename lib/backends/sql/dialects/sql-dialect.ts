@@ -1,6 +1,6 @@
 import type { Finding, JobState, NewJob, Settlement } from '../../../contract/index.js';
 import type { SqlRow, SqlSession, SqlValue } from '../executor/sql-executor.js';
-import type { SqlReceipt } from '../sql-receipt.js';
+import type { SqlReceipt } from '../job-row.js';
 import type { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import { type TableNames, withTableNames } from '../tables.js';
 import type { GrantProbe } from './findings.js';

@@ -11,9 +11,8 @@ import type { CallersTransaction } from '../dialects/sql-dialect.js';
 import { isEntityManager } from '../executor/mikro-orm.js';
 import type { OpenTransaction } from '../executor/sql-executor.js';
 import { readyQueuesOf } from '../job-row.js';
-import { translateError } from '../server-errors.js';
-import type { SqlBackendParts } from '../sql-backend-parts.js';
-import { StatementFailed } from '../statement-failed.js';
+import { StatementFailed, translateError } from '../server-errors.js';
+import type { SqlBackendParts } from '../sql-client.js';
 
 /** How long the caller's transaction waits for one of the queue's connections, which it can do without. */
 const LONGEST_ACQUIRE_MS = 1_000;

@@ -1,6 +1,6 @@
 import { NotificationThrottle, type Notifier } from '../../internal/notifier.js';
 import { endsWithin } from '../../internal/deadline.js';
-import type { SqlGate } from './sql-gate.js';
+import type { SqlGate } from './sql-client.js';
 
 export interface HintOptions {
   readonly gate: SqlGate;

@@ -1,12 +1,25 @@
 import { QueueException } from '../../contract/index.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
-import { eventLoopTurn, retryWhileLocked } from './waits.js';
 import { AcquireFailed, type OpenTransaction, type SqlSession } from './executor/sql-executor.js';
-import type { ShortestLease } from './shortest-lease.js';
+import type { SqlSchema } from './migrate.js';
 import type { DatabaseSource, SqlDatabase } from './open-database.js';
-import { longestWaitMs } from './sql.options.js';
-import { StatementFailed } from './statement-failed.js';
-import { withoutValues } from './without-values.js';
+import { StatementFailed, withoutValues } from './server-errors.js';
+import { longestWaitMs, type SqlSettings } from './sql.options.js';
+import { eventLoopTurn, retryWhileLocked } from './waits.js';
+
+/** The shortest lease that this process has met, in seconds: it bounds how long a statement may wait for a lock. */
+export class ShortestLease {
+  constructor(private shortest: number) {}
+
+  get seconds(): number {
+    return this.shortest;
+  }
+
+  met(leaseSeconds: number | null): void {
+    if (leaseSeconds !== null && leaseSeconds > 0 && leaseSeconds < this.shortest)
+      this.shortest = leaseSeconds;
+  }
+}
 
 export interface SqlGateOptions {
   readonly source: DatabaseSource;
@@ -133,4 +146,13 @@ function failureOf(dialect: SqlDialect, error: unknown): unknown {
 
 function isLocked(error: unknown): boolean {
   return error instanceof StatementFailed && error.kind === 'locked';
+}
+
+/** What the parts of one sql backend share. */
+export interface SqlBackendParts {
+  readonly settings: SqlSettings;
+  readonly gate: SqlGate;
+  readonly schema: SqlSchema;
+  /** For what the backend has to say about the database that it was given. */
+  readonly warn: (message: string) => void;
 }
