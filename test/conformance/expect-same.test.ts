@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { AssertionError } from 'node:assert';
-import { expectSame } from '../../lib/testing/conformance/expect-same.js';
+import { expectSame } from '../../lib/testing/conformance/expect.js';
 
 test('a case that fails says what was promised, what was expected and what came', () => {
   expect(() => expectSame(['got'], ['wanted'], 'the jobs')).toThrow(/the jobs.*wanted.*got/);

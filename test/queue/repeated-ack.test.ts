@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { ServerRefused, type SettleOutcome, type Settlement } from '../../lib/contract/index.js';
 import { MemoryBackend } from '../../lib/backends/memory/memory-backend.js';
-import { Note } from '../../lib/testing/conformance/jobs.js';
+import { Note } from '../../lib/testing/conformance/fixtures.js';
 import { CrippledBackend } from '../support/crippled/crippled-backend.js';
 import { sqsProfile } from '../support/crippled/profiles.js';
 import { queuesOver } from '../support/fake-backend.js';

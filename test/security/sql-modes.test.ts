@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { InvalidQueueArgumentException } from '../../lib/contract/index.js';
 import { sql } from '../../lib/sql.js';
-import { Note } from '../../lib/testing/conformance/jobs.js';
+import { Note } from '../../lib/testing/conformance/fixtures.js';
 import { bareContext } from '../support/bare-context.js';
 import { LONG } from '../support/long.js';
 import { newQueueDatabase, queueOver } from '../support/server-queue.js';

@@ -7,7 +7,7 @@ import {
   newHeader,
 } from '../../lib/contract/index.js';
 import { UnserializableJobException } from '../../lib/index.js';
-import { Note } from '../../lib/testing/conformance/jobs.js';
+import { Note } from '../../lib/testing/conformance/fixtures.js';
 import { Session } from '../../lib/testing/conformance/session.js';
 import { LONG } from '../support/long.js';
 import { mentions } from '../support/mentions.js';
@@ -52,7 +52,7 @@ describe.each(testedStores)('what somebody else stored on $name', ({ name, open 
 
   async function expectMalformed(_what: string, body: () => string | Uint8Array): Promise<void> {
     await session.storeRaw({ header: HEADER, body: body() });
-    const answer = await session.look([session.queue]);
+    const answer = await session.poll([session.queue]);
     // Of the answer itself a failure would show all levels, and all of its millions of characters.
     expect(answer?.constructor).toBe(MalformedJobSettledException);
     expect((answer as MalformedJobSettledException).disposition).toMatch(/^(failed-store|removed)$/);

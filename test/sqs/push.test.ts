@@ -9,7 +9,7 @@ import {
   type StoreOutcome,
   UnserializableJobException,
 } from '../../lib/contract/index.js';
-import { Note } from '../../lib/testing/conformance/jobs.js';
+import { Note } from '../../lib/testing/conformance/fixtures.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
 import { freePort } from '../support/server-child.js';
 import { isTested } from '../support/servers.js';

@@ -1,1 +1,1 @@
-export { testBackendContext as bareContext } from '../../lib/testing/test-backend-context.js';
+export { testBackendContext as bareContext } from '../../lib/testing/conformance/harness.js';

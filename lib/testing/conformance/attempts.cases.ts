@@ -1,13 +1,12 @@
 import assert from 'node:assert/strict';
 import type { QueuedJob } from '../../contract/index.js';
-import { concern, type ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect-same.js';
-import type { Needs } from './needs.js';
+import { topic, type ConformanceCase, type Needs } from './conformance-case.js';
+import { expectSame } from './expect.js';
 import type { Session } from './session.js';
 
-const attemptCase = concern('attempts');
+const attemptCase = topic('attempts');
 
-/** A way in which a delivery ends and the job comes again. */
+/** A way to end a delivery so that the job is redelivered. */
 interface Return {
   readonly what: string;
   readonly needs: Needs;
@@ -21,15 +20,15 @@ const returns: readonly Return[] = [
     what: 'a release',
     needs: {},
     adds: [1, 0],
-    end: (session, job) => session.connection.settler.release(job),
+    end: (session, job) => session.settler.release(job),
   },
   {
     what: 'a release with a delay',
     needs: {},
     adds: [1, 0],
     end: async (session, job) => {
-      await session.connection.settler.release(job, { delaySeconds: session.delaySeconds });
-      await session.pass(session.delaySeconds + session.slackSeconds);
+      await session.settler.release(job, { delaySeconds: session.delaySeconds });
+      await session.passDelay();
     },
   },
   {
@@ -42,36 +41,36 @@ const returns: readonly Return[] = [
     what: 'a deferral',
     needs: { freeDeferral: true },
     adds: [0, 1],
-    end: (session, job) => session.connection.settler.defer(job),
+    end: (session, job) => session.settler.defer(job),
   },
   {
     what: 'a deferral with a delay',
     needs: { freeDeferral: true },
     adds: [0, 1],
     end: async (session, job) => {
-      await session.connection.settler.defer(job, { delaySeconds: session.delaySeconds });
-      await session.pass(session.delaySeconds + session.slackSeconds);
+      await session.settler.defer(job, { delaySeconds: session.delaySeconds });
+      await session.passDelay();
     },
   },
   {
     what: 'a give-back',
     needs: { freeDeferral: true },
     adds: [0, 0],
-    end: (session, job) => session.connection.settler.giveBack(job),
+    end: (session, job) => session.settler.giveBack(job),
   },
 ];
 
 async function countsRounds(session: Session, { adds, end }: Return): Promise<void> {
   await session.push('a');
   let job = await session.take();
-  expectSame([job.attempts, job.deferrals], [1, 0], 'the first delivery is attempt 1');
+  expectSame([job.attempts, job.deferrals], [1, 0], 'attempts and deferrals of the first delivery');
   for (let round = 1; round <= 3; round += 1) {
     await end(session, job);
     job = await session.take();
     expectSame(
       [job.attempts, job.deferrals],
       [1 + adds[0] * round, adds[1] * round],
-      'each round adds to attempts and deferrals',
+      'attempts and deferrals of the next delivery',
     );
   }
 }
@@ -81,19 +80,20 @@ async function keepsTheJob(session: Session, { end }: Return): Promise<void> {
   const before = await session.take();
   await end(session, before);
   const after = await session.take();
-  expectSame(after.body, before.body, 'the body is immutable');
-  expectSame(after.queue, before.queue, 'the job stays on its queue');
-  expectSame(after.priority, before.priority, 'the job keeps its priority');
-  expectSame(after.header.leaseSeconds, before.header.leaseSeconds, 'the job keeps its own lease length');
-  assert.notDeepEqual(after.handle, before.handle, 'another delivery has another receipt');
-  assert.ok(after.header.serial > before.header.serial, 'every transition raises the serial');
+  expectSame(after.body, before.body, 'the body');
+  expectSame(after.queue, before.queue, 'the queue');
+  expectSame(after.priority, before.priority, 'the priority');
+  expectSame(after.header.leaseSeconds, before.header.leaseSeconds, "the job's own lease");
+  assert.notDeepEqual(after.handle, before.handle, 'Each delivery must have its own receipt.');
+  assert.ok(after.header.serial > before.header.serial, 'Every transition must raise the serial.');
 }
 
 const single: readonly ConformanceCase[] = [
   attemptCase(
     'releases, lost leases, deferrals and give-backs add up',
+    { extend: true, countsCrashes: true, freeDeferral: true },
     async (session) => {
-      const { settler } = session.connection;
+      const { settler } = session;
       await session.push('a');
       await settler.release(await session.take());
       await session.take();
@@ -101,47 +101,38 @@ const single: readonly ConformanceCase[] = [
       await settler.defer(await session.take());
       await settler.giveBack(await session.take());
       const job = await session.take();
-      expectSame(
-        [job.attempts, job.deferrals],
-        [3, 1],
-        'attempts and deferrals after a release, a lost lease, a deferral and a give-back',
-      );
+      expectSame([job.attempts, job.deferrals], [3, 1], 'attempts and deferrals');
     },
-    { extend: true, countsCrashes: true, freeDeferral: true },
   ),
   attemptCase(
     'an extension is no transition: it spends nothing and keeps the receipt',
+    { extend: true },
     async (session) => {
       await session.push('a');
       const job = await session.take();
-      await session.connection.settler.extend(job, { seconds: session.leaseSeconds });
-      await session.connection.settler.extend(job, { seconds: session.leaseSeconds });
-      await session.connection.settler.release(job);
-      expectSame((await session.take()).attempts, 2, 'attempts after an extended delivery and its release');
+      await session.settler.extend(job, { seconds: session.leaseSeconds });
+      await session.settler.extend(job, { seconds: session.leaseSeconds });
+      await session.settler.release(job);
+      await session.expectAttempt(2);
     },
-    { extend: true },
   ),
   attemptCase('one job’s attempts are not another’s', async (session) => {
     await session.push('a');
-    await session.connection.settler.release(await session.take(), { delaySeconds: session.delaySeconds });
+    await session.settler.release(await session.take(), { delaySeconds: session.delaySeconds });
     await session.push('b');
-    expectSame((await session.take()).attempts, 1, 'the attempts of a job that was never delivered before');
+    await session.expectAttempt(1);
   }),
   attemptCase(
     'a give-back keeps the changes that the worker asks for',
+    { freeDeferral: true },
     async (session) => {
       await session.push('a');
-      await session.connection.settler.giveBack(await session.take(), {}, { graceRounds: 2 });
+      await session.settler.giveBack(await session.take(), {}, { graceRounds: 2 });
       const job = await session.take();
-      expectSame(
-        [job.header.graceRounds, job.attempts],
-        [2, 1],
-        'grace rounds and attempts after a give-back that changed the former',
-      );
-      await session.connection.settler.release(job);
-      expectSame((await session.take()).header.graceRounds, 2, 'until it changes them again');
+      expectSame([job.header.graceRounds, job.attempts], [2, 1], 'grace rounds and attempts');
+      await session.settler.release(job);
+      expectSame((await session.take()).header.graceRounds, 2, 'grace rounds after a release');
     },
-    { freeDeferral: true },
   ),
 ];
 
@@ -149,15 +140,13 @@ export const attemptCases: readonly ConformanceCase[] = [
   ...returns.map((way) =>
     attemptCase(
       `${way.what} adds ${way.adds[0]} to attempts and ${way.adds[1]} to deferrals`,
-      (session) => countsRounds(session, way),
       way.needs,
+      (session) => countsRounds(session, way),
     ),
   ),
   ...returns.map((way) =>
-    attemptCase(
-      `${way.what} keeps the job and changes the receipt`,
-      (session) => keepsTheJob(session, way),
-      way.needs,
+    attemptCase(`${way.what} keeps the job and changes the receipt`, way.needs, (session) =>
+      keepsTheJob(session, way),
     ),
   ),
   ...single,

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { keepsFailedJobs, StaleJobHandleException } from '../../contract/index.js';
-import { concern, type ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect-same.js';
-import { Note } from './jobs.js';
-import { type Session, textOf } from './session.js';
+import { topic, type ConformanceCase } from './conformance-case.js';
+import { expectSame, textOf } from './expect.js';
+import { Note } from './fixtures.js';
+import type { Session } from './session.js';
 
-const chainCase = concern('chain');
+const chainCase = topic('chain');
 
 /** Pushes notes that run one after the other on the case's queue. */
 function pushChain(session: Session, texts: readonly string[], options: object = {}): Promise<string[]> {
@@ -18,13 +18,9 @@ const steps: readonly ConformanceCase[] = [
     const ids = await pushChain(session, ['a', 'b', 'c']);
     for (const [index, text] of ['a', 'b', 'c'].entries()) {
       const job = await session.take();
-      expectSame(
-        [job.id, textOf(job), job.attempts],
-        [ids[index], text, 1],
-        'id, text and attempts of the step',
-      );
-      await session.expectNothing('the next one is not there yet');
-      await session.connection.settler.ack(job);
+      expectSame([job.id, textOf(job), job.attempts], [ids[index], text, 1], 'id, text and attempts');
+      await session.expectNothing('the next step is not stored yet');
+      await session.settler.ack(job);
     }
     await session.expectCounts({ ready: 0 });
   }),
@@ -34,86 +30,74 @@ const steps: readonly ConformanceCase[] = [
       { job: new Note('a'), queue: session.queue },
       { job: new Note('b'), queue: other, delaySeconds: session.delaySeconds, maxAttempts: 4 },
     ]);
-    await session.connection.settler.ack(await session.take());
-    await session.expectNothing('its delay begins when it is stored', other);
-    await session.pass(session.delaySeconds + session.slackSeconds);
+    await session.settler.ack(await session.take());
+    await session.expectNothing("the step's delay has just begun", other);
+    await session.passDelay();
     const next = await session.take(other);
-    expectSame([textOf(next), next.maxAttempts], ['b', 4], 'text and maxAttempts of the next step');
+    expectSame([textOf(next), next.maxAttempts], ['b', 4], 'text and maxAttempts');
   }),
   chainCase('a step inherits the metadata of the one before it', async (session) => {
     await session.api.chain([
       { job: new Note('a'), queue: session.queue, metadata: { tenant: 'acme', step: '1' } },
       { job: new Note('b'), queue: session.queue, metadata: { step: '2' } },
     ]);
-    await session.connection.settler.ack(await session.take());
-    expectSame(
-      { ...(await session.take()).metadata },
-      { tenant: 'acme', step: '2' },
-      'the metadata of the second step',
-    );
+    await session.settler.ack(await session.take());
+    expectSame({ ...(await session.take()).metadata }, { tenant: 'acme', step: '2' }, 'the metadata');
   }),
-  chainCase(
-    'a step has its own priority',
-    async (session) => {
-      await session.api.chain([
-        { job: new Note('a'), queue: session.queue },
-        { job: new Note('urgent'), queue: session.queue, priority: 100 },
-      ]);
-      const first = await session.take();
-      await session.push('plain');
-      await session.connection.settler.ack(first);
-      expectSame(textOf(await session.take()), 'urgent', 'the step with the higher priority comes first');
-    },
-    { priorityLevels: ['full', 'levels'] },
-  ),
+  chainCase('a step has its own priority', { priorityLevels: ['full', 'levels'] }, async (session) => {
+    await session.api.chain([
+      { job: new Note('a'), queue: session.queue },
+      { job: new Note('urgent'), queue: session.queue, priority: 100 },
+    ]);
+    const first = await session.take();
+    await session.push('plain');
+    await session.settler.ack(first);
+    await session.expectNext('urgent');
+  }),
 ];
 
 const ends: readonly ConformanceCase[] = [
   chainCase('a retried step stores the next one once, when it succeeds', async (session) => {
     await pushChain(session, ['a', 'b']);
-    await session.connection.settler.release(await session.take());
+    await session.settler.release(await session.take());
     const again = await session.take();
-    expectSame(
-      [textOf(again), again.attempts],
-      ['a', 2],
-      'text and attempts of the step that is tried again',
-    );
-    await session.connection.settler.ack(again);
-    expectSame(textOf(await session.take()), 'b', 'the step after the one that succeeded');
-    await session.expectNothing('there is one of it');
+    expectSame([textOf(again), again.attempts], ['a', 2], 'text and attempts');
+    await session.settler.ack(again);
+    await session.expectNext('b');
+    await session.expectNothing('the step is stored only once');
   }),
   chainCase('a step that fails for good ends its chain', async (session) => {
     await pushChain(session, ['a', 'b']);
-    await session.connection.settler.fail(await session.take(), new Error('no'));
+    await session.settler.fail(await session.take(), new Error('no'));
     await session.expectCounts({ ready: 0 });
-    await session.expectNothing('the next one is not stored');
+    await session.expectNothing('the chain has ended');
   }),
   chainCase(
     'an ack that is stale stores no next step',
+    { fencedSettlement: true, atomicFollowUps: [true, 'same-queue'], extend: true },
     async (session) => {
       await pushChain(session, ['a', 'b']);
       const lost = await session.take();
       await session.expireLease();
       const current = await session.take();
-      await assert.rejects(() => session.connection.settler.ack(lost), StaleJobHandleException);
+      await assert.rejects(() => session.settler.ack(lost), StaleJobHandleException);
       await session.expectNothing('the chain waits for the current delivery');
-      await session.connection.settler.ack(current);
-      expectSame(textOf(await session.take()), 'b', 'the step after the ack by the current delivery');
+      await session.settler.ack(current);
+      await session.expectNext('b');
     },
-    { fencedSettlement: true, atomicFollowUps: [true, 'same-queue'], extend: true },
   ),
   chainCase(
     'a chain goes on when its failed step is retried',
+    { failedJobs: ['yes', 'scan'] },
     async (session) => {
       await pushChain(session, ['a', 'b']);
       const job = await session.take();
-      await session.connection.settler.fail(job, new Error('no'));
-      assert.ok(keepsFailedJobs(session.backend), 'a backend that claims failedJobs keeps failed jobs');
+      await session.settler.fail(job, new Error('no'));
+      assert.ok(keepsFailedJobs(session.backend));
       await session.backend.retryFailed(job.id, session.queue);
-      await session.connection.settler.ack(await session.take());
-      expectSame(textOf(await session.take()), 'b', 'the step after the one that was retried');
+      await session.settler.ack(await session.take());
+      await session.expectNext('b');
     },
-    { failedJobs: ['yes', 'scan'] },
   ),
 ];
 

@@ -1,18 +1,11 @@
 import assert from 'node:assert/strict';
 import { type QueuedJob, StaleJobHandleException } from '../../contract/index.js';
 import type { QueueConnection } from '../../queue/index.js';
-import { concern, type ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect-same.js';
-import { Note } from './jobs.js';
-import { jobsOf, type Session } from './session.js';
+import { topic, type ConformanceCase } from './conformance-case.js';
+import { expectSame, jobsOf } from './expect.js';
+import type { Session } from './session.js';
 
-const concurrencyCase = concern('concurrency');
-
-async function fill(session: Session, count: number): Promise<(string | null)[]> {
-  return session.api.pushMany(
-    Array.from({ length: count }, (_, index) => ({ job: new Note(String(index)), queue: session.queue })),
-  );
-}
+const concurrencyCase = topic('concurrency');
 
 /** Far more than any case pushes. */
 const MOST_DELIVERIES = 1_000;
@@ -25,10 +18,10 @@ async function drain(
 ): Promise<QueuedJob[]> {
   const jobs: QueuedJob[] = [];
   for (;;) {
-    const batch = jobsOf(await session.rest(limit, connection));
+    const batch = jobsOf(await session.available(limit, connection));
     if (batch.length === 0) return jobs;
     jobs.push(...batch);
-    assert.ok(jobs.length <= MOST_DELIVERIES, 'the queue keeps delivering more jobs than were pushed');
+    assert.ok(jobs.length <= MOST_DELIVERIES, 'The queue must not deliver more jobs than were pushed.');
   }
 }
 
@@ -36,9 +29,10 @@ const reserves: readonly ConformanceCase[] = [
   ...[1, 7].map((limit) =>
     concurrencyCase(
       `two consumers that reserve ${limit} at a time never share a delivery`,
+      { facilities: ['second'] },
       async (session) => {
         const other = await session.second();
-        const ids = await fill(session, 120);
+        const ids = await session.fill(120);
         const drained = await Promise.all([
           drain(session, limit),
           drain(session, limit, other),
@@ -46,95 +40,88 @@ const reserves: readonly ConformanceCase[] = [
           drain(session, limit, other),
         ]);
         const seen = drained.flat().map((job) => job.id);
-        expectSame(seen.length, ids.length, 'each job was delivered once');
-        expectSame(new Set(seen), new Set(ids), 'ids of the deliveries are those of the pushes');
+        expectSame(seen.length, ids.length, 'the number of deliveries');
+        expectSame(new Set(seen), new Set(ids), 'the delivered ids');
       },
-      { facilities: ['second'] },
     ),
   ),
   concurrencyCase('reserves at the same time never share a delivery', async (session) => {
-    const ids = await fill(session, 60);
+    const ids = await session.fill(60);
     const batches = await Promise.all(Array.from({ length: 20 }, () => session.reserve(4)));
     const jobs = batches.flatMap(jobsOf);
     const rest = await drain(session, 10);
     const seen = [...jobs, ...rest].map((job) => job.id);
-    expectSame(seen.length, ids.length, 'how often jobs were delivered, each of them once');
-    expectSame(new Set(seen), new Set(ids), 'ids of the deliveries are those of the pushes');
+    expectSame(seen.length, ids.length, 'the number of deliveries');
+    expectSame(new Set(seen), new Set(ids), 'the delivered ids');
   }),
   concurrencyCase(
     'a lost lease is reclaimed once, whoever looks at the same time',
+    { facilities: ['second'], extend: true, countsCrashes: true },
     async (session) => {
       const other = await session.second();
-      const ids = await fill(session, 30);
+      const ids = await session.fill(30);
       await session.gather(30);
       await session.expireLease();
       const drained = await Promise.all([drain(session, 2), drain(session, 2, other), drain(session, 2)]);
       const jobs = drained.flat();
-      expectSame(jobs.length, ids.length, 'how often lost jobs were delivered again, each of them once');
-      expectSame(new Set(jobs.map((job) => job.id)), new Set(ids), 'ids of the second deliveries');
-      expectSame(new Set(jobs.map((job) => job.attempts)), new Set([2]), 'attempts of the second deliveries');
+      expectSame(jobs.length, ids.length, 'the number of redeliveries');
+      expectSame(new Set(jobs.map((job) => job.id)), new Set(ids), 'the redelivered ids');
+      expectSame(new Set(jobs.map((job) => job.attempts)), new Set([2]), 'attempts');
     },
-    { facilities: ['second'], extend: true, countsCrashes: true },
   ),
   concurrencyCase(
     'due jobs are promoted once, whoever looks at the same time',
+    { facilities: ['second'] },
     async (session) => {
       const other = await session.second();
       for (let index = 0; index < 30; index += 1) {
         await session.push(String(index), { delaySeconds: session.delaySeconds });
       }
-      await session.pass(session.delaySeconds + session.slackSeconds);
+      await session.passDelay();
       const drained = await Promise.all([drain(session, 2), drain(session, 2, other)]);
-      expectSame(drained.flat().length, 30, 'how often due jobs were delivered, each of them once');
-      expectSame(new Set(drained.flat().map((job) => job.id)).size, 30, 'different jobs among them');
+      expectSame(drained.flat().length, 30, 'the number of deliveries');
+      expectSame(new Set(drained.flat().map((job) => job.id)).size, 30, 'the number of distinct jobs');
     },
-    { facilities: ['second'] },
   ),
   concurrencyCase('pushes at the same time are all stored', async (session) => {
     const ids = await Promise.all(Array.from({ length: 50 }, (_, index) => session.push(String(index))));
     const jobs = await drain(session, 50);
-    expectSame(
-      new Set(jobs.map((job) => job.id)),
-      new Set(ids),
-      'ids of the deliveries are those of the pushes',
-    );
-    expectSame(jobs.length, 50, 'how often jobs were delivered, each of them once');
+    expectSame(new Set(jobs.map((job) => job.id)), new Set(ids), 'the delivered ids');
+    expectSame(jobs.length, 50, 'the number of deliveries');
   }),
 ];
 
 const settlements: readonly ConformanceCase[] = [
   concurrencyCase('acks at the same time are all applied', async (session) => {
-    await fill(session, 50);
+    await session.fill(50);
     const jobs = await session.takeMany(50);
-    await Promise.all(jobs.map((job) => session.connection.settler.ack(job)));
+    await Promise.all(jobs.map((job) => session.settler.ack(job)));
     await session.expectCounts({ ready: 0 });
     await session.expireLease();
-    await session.expectNothing('none comes back');
+    await session.expectNothing('all jobs were acked');
   }),
   concurrencyCase(
     'among settlements at the same time exactly the stale ones are reported',
+    { fencedSettlement: true },
     async (session) => {
-      await fill(session, 40);
+      await session.fill(40);
       const jobs = await session.takeMany(40);
       const stale = jobs.filter((_, index) => index % 5 === 0);
-      await Promise.all(stale.map((job) => session.connection.settler.ack(job)));
-      const results = await Promise.allSettled(jobs.map((job) => session.connection.settler.ack(job)));
+      await Promise.all(stale.map((job) => session.settler.ack(job)));
+      const results = await Promise.allSettled(jobs.map((job) => session.settler.ack(job)));
       for (const [index, result] of results.entries()) {
         expectSame(result.status, index % 5 === 0 ? 'rejected' : 'fulfilled', `settlement ${index}`);
         if (result.status === 'rejected')
-          assert.ok(
-            result.reason instanceof StaleJobHandleException,
-            'a settlement that is rejected is stale',
-          );
+          assert.ok(result.reason instanceof StaleJobHandleException, 'A rejected settlement must be stale.');
       }
       await session.expectCounts({ ready: 0, reserved: 0 });
     },
-    { fencedSettlement: true },
   ),
   concurrencyCase(
     'of all settlements of one delivery at the same time one is applied',
+    { fencedSettlement: true },
     async (session) => {
-      const { settler } = session.connection;
+      const { settler } = session;
       for (let round = 0; round < 10; round += 1) {
         await session.push('a');
         const job = await session.take();
@@ -147,19 +134,18 @@ const settlements: readonly ConformanceCase[] = [
         expectSame(
           results.filter(({ status }) => status === 'fulfilled').length,
           1,
-          'settlements of one delivery that were applied',
+          'the number of applied settlements',
         );
         for (const result of results) {
           if (result.status === 'rejected')
             assert.ok(
               result.reason instanceof StaleJobHandleException,
-              'a settlement that is rejected is stale',
+              'A rejected settlement must be stale.',
             );
         }
         for (const left of await drain(session, 5)) await settler.ack(left);
       }
     },
-    { fencedSettlement: true },
   ),
   concurrencyCase(
     'pushes, reserves and settlements at the same time lose and double nothing',
@@ -171,16 +157,15 @@ const settlements: readonly ConformanceCase[] = [
       };
       const consume = async (): Promise<void> => {
         while (done.length < total) {
-          const { signal } = new AbortController();
-          const job = await session.connection.pop(5 + session.patienceMs / 1_000, [session.queue], signal);
+          const job = await session.pop(5 + session.patienceMs / 1_000);
           if (job === null) return;
-          await session.connection.settler.ack(job);
+          await session.settler.ack(job);
           done.push(job.id);
           if (done.length === total) return;
         }
       };
       await Promise.all([push(), consume()]);
-      expectSame(new Set(done).size, total, 'different jobs among those that were done');
+      expectSame(new Set(done).size, total, 'the number of distinct jobs');
       await session.expectCounts({ ready: 0 });
     },
   ),

@@ -1,41 +1,82 @@
-import type { ConformanceHarness } from './harness.js';
-import type { Needs } from './needs.js';
+import type { Capabilities } from '../../contract/index.js';
+import type { ConformanceHarness, Facility } from './harness.js';
 import { Session } from './session.js';
 
 /**
- * One promise of the contract.
+ * What a case needs from a backend. A capability must have the given value, or one of a list. A `max…` number must be at
+ * least as large, and `delayGranularitySeconds` at most as large.
+ */
+export type Needs = {
+  readonly [Name in keyof Capabilities]?: Capabilities[Name] | readonly Capabilities[Name][];
+} & {
+  readonly facilities?: readonly Facility[];
+  /** A kind of malformed item that the store must be able to hold. */
+  readonly holds?: string;
+};
+
+/** Lists what the backend lacks, such as "capability clear: true". It is empty when the case applies. */
+export function unmetNeeds(needs: Needs, harness: ConformanceHarness): readonly string[] {
+  const { facilities = [], holds, ...capabilities } = needs;
+  const unmet: string[] = [];
+  for (const [name, wanted] of Object.entries(capabilities)) {
+    const has = harness.capabilities[name as keyof Capabilities];
+    if (!satisfies(name, has, wanted)) unmet.push(`capability ${name}: ${phrase(wanted)}`);
+  }
+  for (const facility of facilities) {
+    if (!harness.facilities.includes(facility)) unmet.push(`harness facility ${facility}`);
+  }
+  if (holds !== undefined && harness.cannotHold?.includes(holds) === true) {
+    unmet.push(`a store that can hold ${holds}`);
+  }
+  return unmet;
+}
+
+function satisfies(name: string, has: unknown, wanted: unknown): boolean {
+  if (Array.isArray(wanted)) return wanted.includes(has);
+  if (typeof wanted !== 'number' || typeof has !== 'number') return has === wanted;
+  return name === 'delayGranularitySeconds' ? has <= wanted : has >= wanted;
+}
+
+function phrase(wanted: unknown): string {
+  return Array.isArray(wanted) ? wanted.join(' or ') : String(wanted);
+}
+
+/**
+ * One guarantee of the contract.
  *
  * @publicApi
  */
 export interface ConformanceCase {
-  /** Unique in the suite; begins with the concern: "leases: …". */
+  /** Unique and stable, so a test can filter by it. It begins with the topic, such as "leases: ". */
   readonly title: string;
   readonly needs: Needs;
-  /** Rejects with an `AssertionError` when the backend breaks the promise. */
+  /** Rejects with an `AssertionError` if the backend breaks the guarantee. */
   run(harness: ConformanceHarness): Promise<void>;
 }
 
-/** The cases of one concern; each opens a store of its own and closes it whatever happened. */
-export function concern(
+type Body = (session: Session) => Promise<void>;
+
+/** Returns a function that declares the cases of one topic. Each case opens its own store, and always closes it. */
+export function topic(
   name: string,
   shared: Needs = {},
-): (title: string, body: (session: Session) => Promise<void>, needs?: Needs) => ConformanceCase {
-  return (title, body, needs = {}) => ({
-    title: `${name}: ${title}`,
-    needs: { delivers: true, ...shared, ...needs },
-    run: (harness) => runInSession(harness, body),
-  });
+): (title: string, ...rest: [Body] | [Needs, Body]) => ConformanceCase {
+  return (title, ...rest) => {
+    const [needs, body] = rest.length === 1 ? [{}, ...rest] : rest;
+    return {
+      title: `${name}: ${title}`,
+      needs: { delivers: true, ...shared, ...needs },
+      run: (harness) => runInSession(harness, body),
+    };
+  };
 }
 
-async function runInSession(
-  harness: ConformanceHarness,
-  body: (session: Session) => Promise<void>,
-): Promise<void> {
+async function runInSession(harness: ConformanceHarness, body: Body): Promise<void> {
   const session = await Session.open(harness);
   try {
     await body(session);
   } catch (error) {
-    // What the case found wins over a store that then cannot be closed.
+    // The failure of the case matters more than a failure to close.
     await session.close().catch(() => undefined);
     throw error;
   }

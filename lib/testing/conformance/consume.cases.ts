@@ -1,13 +1,63 @@
 import assert from 'node:assert/strict';
 import { type Consumption, QueuedJob, QueueNotConsumableException } from '../../contract/index.js';
 import type { ReserveAnswer } from '../../queue/index.js';
-import { concern, type ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect-same.js';
-import { Inbox } from './inbox.js';
-import { rawItem } from './raw-items.js';
-import { type Session, textOf } from './session.js';
+import { topic, type ConformanceCase } from './conformance-case.js';
+import { expectSame, jobOf, textOf } from './expect.js';
+import { rawItem } from './fixtures.js';
+import type { Session } from './session.js';
 
-const consumeCase = concern('consume', { pushDelivery: true });
+/** Collects what a consumer delivers, so that a case can wait for it. */
+class Inbox<T> {
+  readonly #patienceMs: number;
+  readonly #items: T[] = [];
+  #end: Error | null = null;
+  #wake: () => void = () => undefined;
+
+  constructor(patienceMs: number) {
+    this.#patienceMs = patienceMs;
+  }
+
+  get size(): number {
+    return this.#items.length;
+  }
+
+  put(item: T): void {
+    this.#items.push(item);
+    this.#wake();
+  }
+
+  end(error: Error): void {
+    this.#end = error;
+    this.#wake();
+  }
+
+  async next(): Promise<T> {
+    await this.#until(() => this.#items.length > 0, 'an item');
+    return this.#items.shift() as T;
+  }
+
+  async ended(): Promise<Error> {
+    await this.#until(() => this.#end !== null, 'the end of the consumer');
+    return this.#end as Error;
+  }
+
+  async #until(there: () => boolean, what: string): Promise<void> {
+    const deadline = performance.now() + this.#patienceMs;
+    while (!there()) {
+      const leftMs = deadline - performance.now();
+      assert.ok(leftMs > 0, `Timed out waiting for ${what}.`);
+      await new Promise<void>((resolve) => {
+        const timer = setTimeout(resolve, leftMs);
+        this.#wake = () => {
+          clearTimeout(timer);
+          resolve();
+        };
+      });
+    }
+  }
+}
+
+const consumeCase = topic('consume', { pushDelivery: true });
 
 /** Consumes the case's queue while `body` runs. */
 async function consuming(
@@ -18,7 +68,7 @@ async function consuming(
   const inbox = new Inbox<ReserveAnswer>(session.patienceMs);
   const consumption = await session.connection.consume(session.queue, {
     prefetch,
-    take: (answer) => inbox.put(answer),
+    take: (result) => inbox.put(result),
     ended: (error) => inbox.end(error),
   });
   try {
@@ -26,11 +76,6 @@ async function consuming(
   } finally {
     await consumption.stop();
   }
-}
-
-function jobOf(answer: ReserveAnswer): QueuedJob {
-  assert.ok(answer instanceof QueuedJob, `expected a job, came ${answer.constructor.name}`);
-  return answer;
 }
 
 export const consumeCases: readonly ConformanceCase[] = [
@@ -41,19 +86,19 @@ export const consumeCases: readonly ConformanceCase[] = [
       session.expectTexts(early.map(textOf), ['a', 'b']);
       await session.push('c');
       const late = jobOf(await inbox.next());
-      expectSame(textOf(late), 'c', 'the job that was pushed later comes by itself');
-      for (const job of [...early, late]) await session.connection.settler.ack(job);
+      expectSame(textOf(late), 'c', 'the job that was pushed later');
+      for (const job of [...early, late]) await session.settler.ack(job);
     });
-    await session.expectNothing('all were acknowledged');
+    await session.expectNothing('all jobs were acked');
   }),
   consumeCase('never more come than the prefetch, until one is settled', async (session) => {
     await session.pushAll(['a', 'b', 'c', 'd']);
     await consuming(session, 2, async (inbox) => {
       const held = [jobOf(await inbox.next()), jobOf(await inbox.next())];
-      expectSame(textOf(await session.take()), 'c', 'the third was not sent ahead');
+      await session.expectNext('c');
       expectSame(inbox.size, 0, 'deliveries beyond the prefetch');
-      await session.connection.settler.ack(held[0] as QueuedJob);
-      expectSame(textOf(jobOf(await inbox.next())), 'd', 'the job that comes when one was settled');
+      await session.settler.ack(held[0] as QueuedJob);
+      expectSame(textOf(jobOf(await inbox.next())), 'd', 'the job after the ack');
     });
   }),
   consumeCase('after a stop nothing comes, and what came before can be settled', async (session) => {
@@ -62,12 +107,8 @@ export const consumeCases: readonly ConformanceCase[] = [
       const job = jobOf(await inbox.next());
       await consumption.stop();
       await session.push('b');
-      expectSame(
-        textOf(await session.take()),
-        'b',
-        'the job that was pushed after the stop is left for who asks',
-      );
-      await session.connection.settler.ack(job);
+      await session.expectNext('b');
+      await session.settler.ack(job);
       expectSame(inbox.size, 0, 'deliveries after the stop');
     });
   }),
@@ -77,16 +118,13 @@ export const consumeCases: readonly ConformanceCase[] = [
     await session.push('here');
     await consuming(session, 5, async (inbox) => {
       const job = jobOf(await inbox.next());
-      expectSame([job.queue, textOf(job)], [session.queue, 'here'], 'queue and text of the delivery');
-      expectSame(
-        textOf(await session.take(other)),
-        'there',
-        'the job of the other queue is left for who asks',
-      );
+      expectSame([job.queue, textOf(job)], [session.queue, 'here'], 'queue and text');
+      await session.expectNext('there', other);
     });
   }),
   consumeCase(
     'an item that is no job is told and keeps no place',
+    { facilities: ['storeRaw'] },
     async (session) => {
       await session.storeRaw(rawItem({}, { class: '' }));
       await session.push('good');
@@ -94,47 +132,47 @@ export const consumeCases: readonly ConformanceCase[] = [
         expectSame(
           (await inbox.next()).constructor.name,
           'MalformedJobSettledException',
-          'an item that is no job is told',
+          'the malformed item',
         );
-        expectSame(textOf(jobOf(await inbox.next())), 'good', 'the job behind it');
+        expectSame(textOf(jobOf(await inbox.next())), 'good', 'the next job');
       });
     },
-    { facilities: ['storeRaw'] },
   ),
   consumeCase(
     'a consumer that was cut off is told, and what it held comes again',
+    { facilities: ['disconnect'], extend: false },
     async (session) => {
       await session.push('a');
       await consuming(session, 1, async (inbox) => {
         const job = jobOf(await inbox.next());
         await session.disconnect();
-        assert.ok((await inbox.ended()) instanceof Error, 'a consumer that was cut off is told the error');
-        expectSame(job.lost?.aborted, true, 'the delivery is told that it was lost');
-        expectSame((await session.take()).id, job.id, 'the lost job comes again');
+        assert.ok((await inbox.ended()) instanceof Error, 'A consumer must report a lost connection.');
+        expectSame(job.lost?.aborted, true, 'lost.aborted');
+        expectSame((await session.take()).id, job.id, 'the redelivered job');
       });
     },
-    { facilities: ['disconnect'], extend: false },
   ),
   consumeCase(
     'acks of one moment settle what they name, and nothing that came before',
+    { facilities: ['disconnect'], extend: false },
     async (session) => {
       await session.pushAll(['a', 'b', 'held', 'c', 'd']);
       await consuming(session, 5, async (inbox, consumption) => {
-        const came: QueuedJob[] = [];
-        while (came.length < 5) came.push(jobOf(await inbox.next()));
-        const done = came.filter((job) => textOf(job) !== 'held');
-        await Promise.all(done.map((job) => session.connection.settler.ack(job)));
-        // Asked behind the acks, on their channel: an answer says that they have arrived.
+        const received: QueuedJob[] = [];
+        while (received.length < 5) received.push(jobOf(await inbox.next()));
+        const done = received.filter((job) => textOf(job) !== 'held');
+        await Promise.all(done.map((job) => session.settler.ack(job)));
+        // This request follows the acks on their channel, so its response proves that they arrived.
         await consumption.stop();
         await session.disconnect();
       });
-      expectSame(textOf(await session.take()), 'held', 'the job that nobody acknowledged');
-      await session.expectNothing('the others were acknowledged');
+      await session.expectNext('held');
+      await session.expectNothing('the other jobs were acked');
     },
-    { facilities: ['disconnect'], extend: false },
   ),
-  concern('consume')(
+  topic('consume')(
     'is refused where the backend has to be asked',
+    { pushDelivery: false },
     async (session) => {
       const options = { prefetch: 1, take: () => undefined, ended: () => undefined };
       await assert.rejects(
@@ -142,6 +180,5 @@ export const consumeCases: readonly ConformanceCase[] = [
         QueueNotConsumableException,
       );
     },
-    { pushDelivery: false },
   ),
 ];

@@ -1,20 +1,22 @@
 import assert from 'node:assert/strict';
-import { concern, type ConformanceCase } from './conformance-case.js';
+import { topic, type ConformanceCase } from './conformance-case.js';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expectSame } from './expect-same.js';
-import { at, type Session } from './session.js';
+import { at, expectSame } from './expect.js';
+import type { Session } from './session.js';
 
-const countCase = concern('counts', { exactCounts: true });
+const countCase = topic('counts', { exactCounts: true });
+const estimateCase = topic('counts', { exactCounts: false });
+const listCase = topic('queues', { listQueues: true });
 
 const states: readonly ConformanceCase[] = [
   countCase('a queue that never existed counts nothing', async (session) => {
     const { ready, delayed, reserved, oldestReadySeconds, paused } = await session.counts();
-    expectSame(ready, 0, 'ready jobs of a queue that never was');
-    assert.ok(delayed === 0 || delayed === null, 'delayed is 0 or not known');
-    assert.ok(reserved === 0 || reserved === null, 'reserved is 0 or not known');
-    expectSame(oldestReadySeconds, null, 'the age of nothing');
-    expectSame(paused, false, 'a queue that never was is paused');
-    expectSame(await session.connection.size(session.queue), 0, 'size() of a queue that never was');
+    expectSame(ready, 0, 'ready');
+    assert.ok(delayed === 0 || delayed === null, 'delayed must be 0 or null.');
+    assert.ok(reserved === 0 || reserved === null, 'reserved must be 0 or null.');
+    expectSame(oldestReadySeconds, null, 'oldestReadySeconds');
+    expectSame(paused, false, 'paused');
+    expectSame(await session.connection.size(session.queue), 0, 'size()');
   }),
   countCase('ready jobs are counted', async (session) => {
     await session.pushAll(['a', 'b', 'c']);
@@ -24,29 +26,29 @@ const states: readonly ConformanceCase[] = [
     await session.push('now');
     await session.pushAll(['x', 'y'], { delaySeconds: session.delaySeconds });
     await session.expectCounts({ ready: 1, delayed: 2, reserved: 0 });
-    expectSame(await session.connection.size(session.queue), 3, 'size() counts ready and delayed jobs');
+    expectSame(await session.connection.size(session.queue), 3, 'size()');
   }),
   countCase('a delayed job that is due counts as ready, before anyone looked for it', async (session) => {
     await session.push('a', { delaySeconds: session.delaySeconds });
-    await session.pass(session.delaySeconds + session.slackSeconds);
+    await session.passDelay();
     await session.expectCounts({ ready: 1, delayed: 0 });
   }),
   countCase('reserved jobs are counted apart, and not by size()', async (session) => {
     await session.pushAll(['a', 'b', 'c']);
     await session.takeMany(2);
     await session.expectCounts({ ready: 1, delayed: 0, reserved: 2 });
-    expectSame(await session.connection.size(session.queue), 1, 'size() counts no reserved job');
+    expectSame(await session.connection.size(session.queue), 1, 'size()');
   }),
   countCase(
     'a reservation that expired counts as ready, before anyone reclaimed it',
+    { extend: true },
     async (session) => {
       await session.pushAll(['a', 'b']);
       await session.take();
       await session.expireLease();
       await session.expectCounts({ ready: 2, reserved: 0 });
-      expectSame(await session.connection.size(session.queue), 2, 'size() counts a job whose lease ended');
+      expectSame(await session.connection.size(session.queue), 2, 'size()');
     },
-    { extend: true },
   ),
   countCase('counting changes nothing', async (session) => {
     await session.pushAll(['a', 'b']);
@@ -56,9 +58,9 @@ const states: readonly ConformanceCase[] = [
     for (let round = 0; round < 5; round += 1) {
       const { oldestReadySeconds: _age, ...counts } = await session.counts();
       const { oldestReadySeconds: _first, ...expected } = first;
-      expectSame(counts, expected, 'counts after counting');
+      expectSame(counts, expected, 'repeated counts');
     }
-    expectSame((await session.take()).attempts, 1, 'attempts after counting only');
+    await session.expectAttempt(1);
   }),
   countCase('each queue counts its own', async (session) => {
     const other = session.anotherQueue();
@@ -69,65 +71,64 @@ const states: readonly ConformanceCase[] = [
     await session.expectCounts({ ready: 1, delayed: 1, reserved: 1 }, 'the other queue', other);
   }),
   countCase('counts follow a job through its life', async (session) => {
-    const { settler } = session.connection;
+    const { settler } = session;
     await session.push('a');
-    await session.expectCounts({ ready: 1, delayed: 0, reserved: 0 }, 'pushed');
+    await session.expectCounts({ ready: 1, delayed: 0, reserved: 0 }, 'a pushed job');
     const first = await session.take();
-    await session.expectCounts({ ready: 0, delayed: 0, reserved: 1 }, 'reserved');
+    await session.expectCounts({ ready: 0, delayed: 0, reserved: 1 }, 'a reserved job');
     await settler.release(first, { delaySeconds: session.delaySeconds });
-    await session.expectCounts({ ready: 0, delayed: 1, reserved: 0 }, 'released with a delay');
-    await session.pass(session.delaySeconds + session.slackSeconds);
-    await session.expectCounts({ ready: 1, delayed: 0, reserved: 0 }, 'due');
+    await session.expectCounts({ ready: 0, delayed: 1, reserved: 0 }, 'a delayed job');
+    await session.passDelay();
+    await session.expectCounts({ ready: 1, delayed: 0, reserved: 0 }, 'a due job');
     await settler.ack(await session.take());
-    await session.expectCounts({ ready: 0, delayed: 0, reserved: 0 }, 'acknowledged');
+    await session.expectCounts({ ready: 0, delayed: 0, reserved: 0 }, 'an acked job');
   }),
   countCase('failed jobs are counted as far as the backend keeps them', async (session) => {
     await session.push('a');
-    await session.connection.settler.fail(await session.take(), new Error('given up on'));
+    await session.settler.fail(await session.take(), new Error('given up on'));
     const { ready, reserved, failed } = await session.counts();
-    expectSame(ready, 0, 'ready jobs after a fail');
-    expectSame(reserved, 0, 'reserved jobs after a fail');
+    expectSame(ready, 0, 'ready');
+    expectSame(reserved, 0, 'reserved');
     if (session.backend.capabilities.failedJobs === 'no')
-      assert.ok(failed === 0 || failed === null, 'failed is 0 or not known where none are kept');
-    if (session.backend.capabilities.failedJobs === 'yes') expectSame(failed, 1, 'failed jobs that are kept');
+      assert.ok(failed === 0 || failed === null, 'failed must be 0 or null.');
+    if (session.backend.capabilities.failedJobs === 'yes') expectSame(failed, 1, 'failed');
   }),
-  countCase(
-    'another process counts the same',
-    async (session) => {
-      const other = await session.second();
-      await session.pushAll(['a', 'b']);
-      await session.push('c', { delaySeconds: session.delaySeconds });
-      await session.take();
-      const { oldestReadySeconds: _here, ...here } = await session.counts();
-      const { oldestReadySeconds: _there, ...there } = await other.counts(session.queue);
-      expectSame(there, here, 'the counts of another process are those of this one');
-    },
-    { facilities: ['second'] },
-  ),
+  countCase('another process counts the same', { facilities: ['second'] }, async (session) => {
+    const other = await session.second();
+    await session.pushAll(['a', 'b']);
+    await session.push('c', { delaySeconds: session.delaySeconds });
+    await session.take();
+    const { oldestReadySeconds: _here, ...here } = await session.counts();
+    const { oldestReadySeconds: _there, ...there } = await other.counts(session.queue);
+    expectSame(there, here, "another process's counts");
+  }),
 ];
 
 async function ageOf(counts: Promise<{ readonly oldestReadySeconds: number | null }>): Promise<number> {
   const { oldestReadySeconds } = await counts;
-  assert.ok(oldestReadySeconds !== null, 'expected an age, came null');
+  assert.ok(oldestReadySeconds !== null, 'oldestReadySeconds must not be null.');
   return oldestReadySeconds;
 }
 
 const ages: readonly ConformanceCase[] = [
   countCase(
     'the age of the oldest ready job grows with time',
+    { facilities: ['clock'], keepsOrder: true },
     async (session) => {
       await session.push('old');
       assert.ok(
         (await ageOf(session.counts())) < session.delaySeconds,
-        'the age of a job that was just pushed is less than the time that passes next',
+        'A new job must be younger than the delay.',
       );
       await session.pass(session.delaySeconds);
       await session.push('young');
-      assert.ok((await ageOf(session.counts())) >= session.delaySeconds - 0.01, 'the oldest counts');
-      await session.connection.settler.ack(await session.take());
-      assert.ok((await ageOf(session.counts())) < session.delaySeconds, 'the old one is gone');
+      assert.ok(
+        (await ageOf(session.counts())) >= session.delaySeconds - 0.01,
+        'The age must be that of the oldest job.',
+      );
+      await session.settler.ack(await session.take());
+      assert.ok((await ageOf(session.counts())) < session.delaySeconds, 'An acked job must not count.');
     },
-    { facilities: ['clock'], keepsOrder: true },
   ),
   countCase('there is no age without a ready job', async (session) => {
     await session.push('delayed', { delaySeconds: session.delaySeconds });
@@ -135,114 +136,103 @@ const ages: readonly ConformanceCase[] = [
     await session.take();
     await session.expectCounts({ ready: 0, oldestReadySeconds: null });
   }),
-  countCase(
-    'a delay does not count as waiting',
-    async (session) => {
-      await session.push('a', { delaySeconds: session.delaySeconds });
-      await session.pass(session.delaySeconds + session.slackSeconds);
-      const age = await ageOf(session.counts());
-      assert.ok(age >= 0 && age < session.delaySeconds, `it waits since it is due, came ${age} s`);
-    },
-    { facilities: ['clock'] },
-  ),
+  countCase('a delay does not count as waiting', { facilities: ['clock'] }, async (session) => {
+    await session.push('a', { delaySeconds: session.delaySeconds });
+    await session.passDelay();
+    const age = await ageOf(session.counts());
+    assert.ok(
+      age >= 0 && age < session.delaySeconds,
+      `The age must count from the due time, but got ${age} s.`,
+    );
+  }),
   countCase(
     'the age is that of the job waiting longest, also behind delayed and lost ones',
+    { facilities: ['clock'] },
     async (session) => {
       await session.push('held');
       await session.take();
       await session.push('waiting');
       await session.push('delayed', { delaySeconds: session.delaySeconds });
-      await session.pass(session.delaySeconds + session.slackSeconds);
+      await session.passDelay();
       const age = await ageOf(session.counts());
-      assert.ok(age >= session.delaySeconds, `expected the waiting job’s age, came ${age} s`);
+      assert.ok(age >= session.delaySeconds, `Expected the waiting job’s age, but got ${age} s.`);
     },
-    { facilities: ['clock'] },
   ),
 ];
 
 const listing: readonly ConformanceCase[] = [
-  concern('queues', { listQueues: true })('names the queues that hold jobs, sorted', async (session) => {
+  listCase('names the queues that hold jobs, sorted', async (session) => {
     const stem = session.queue;
     const names = ['c', 'a', 'b'].map((letter) => `${stem}-${letter}`);
     for (const queue of names) await session.push('x', { queue });
     const listed = (await session.connection.queues()).filter((name) => name.startsWith(stem));
-    expectSame(listed, names.toSorted(), 'names of the queues that hold jobs, sorted');
+    expectSame(listed, names.toSorted(), 'queues()');
   }),
-  concern('queues', { listQueues: true })(
-    'names a queue whose jobs are delayed or reserved',
-    async (session) => {
-      const [delayed, held] = [session.anotherQueue(), session.anotherQueue()];
-      await session.push('x', { queue: delayed, delaySeconds: session.delaySeconds });
-      await session.push('x', { queue: held });
-      await session.take(held);
-      const listed = await session.connection.queues();
-      assert.ok(listed.includes(delayed), 'delayed');
-      assert.ok(listed.includes(held), 'reserved');
-      assert.ok(!listed.includes(session.queue), 'never used');
-    },
-  ),
-  concern('queues', { listQueues: true })('forgets a queue when its last job is gone', async (session) => {
+  listCase('names a queue whose jobs are delayed or reserved', async (session) => {
+    const [delayed, held] = [session.anotherQueue(), session.anotherQueue()];
+    await session.push('x', { queue: delayed, delaySeconds: session.delaySeconds });
+    await session.push('x', { queue: held });
+    await session.take(held);
+    const listed = await session.connection.queues();
+    assert.ok(listed.includes(delayed), 'A queue with a delayed job must be listed.');
+    assert.ok(listed.includes(held), 'A queue with a reserved job must be listed.');
+    assert.ok(!listed.includes(session.queue), 'An unused queue must not be listed.');
+  }),
+  listCase('forgets a queue when its last job is gone', async (session) => {
     await session.pushAll(['a', 'b']);
     const jobs = await session.takeMany(2);
-    await session.connection.settler.ack(at(jobs, 0));
+    await session.settler.ack(at(jobs, 0));
     assert.ok(
       (await session.connection.queues()).includes(session.queue),
-      'a queue with a reserved job is named',
+      'A queue with a reserved job must be listed.',
     );
-    await session.connection.settler.ack(at(jobs, 1));
+    await session.settler.ack(at(jobs, 1));
     assert.ok(
       !(await session.connection.queues()).includes(session.queue),
-      'a queue without a job is not named',
+      'An empty queue must not be listed.',
     );
   }),
-  concern('queues', { listQueues: true })(
-    'names a queue that another process filled',
-    async (session) => {
-      const other = await session.second();
-      await session.push('a');
-      assert.ok(
-        (await other.queues()).includes(session.queue),
-        'a queue that another process filled is named',
-      );
-    },
-    { facilities: ['second'] },
-  ),
+  listCase('names a queue that another process filled', { facilities: ['second'] }, async (session) => {
+    const other = await session.second();
+    await session.push('a');
+    assert.ok((await other.queues()).includes(session.queue), 'Another process must list the queue.');
+  }),
 ];
 
-/** An estimate may lag; it is waited for as long as for a job that must be there. */
-async function comesTo(session: Session, ready: number): Promise<void> {
+/** An estimate may lag, so this waits for up to `patienceMs`. */
+async function expectEventually(session: Session, ready: number): Promise<void> {
   const deadline = performance.now() + session.patienceMs;
   for (;;) {
     const counts = await session.counts();
     if (counts.ready === ready) return;
-    assert.ok(performance.now() < deadline, `expected ${ready} ready jobs in the end, came ${counts.ready}`);
+    assert.ok(
+      performance.now() < deadline,
+      `Expected ${ready} ready jobs in the end, but got ${counts.ready}.`,
+    );
     await sleep(10);
   }
 }
 
 const estimates: readonly ConformanceCase[] = [
-  concern('counts', { exactCounts: false })('an estimate comes right in the end', async (session) => {
-    await comesTo(session, 0);
+  estimateCase('an estimate comes right in the end', async (session) => {
+    await expectEventually(session, 0);
     await session.pushAll(['a', 'b', 'c']);
-    await comesTo(session, 3);
-    for (const job of await session.takeMany(3)) await session.connection.settler.ack(job);
-    await comesTo(session, 0);
+    await expectEventually(session, 3);
+    for (const job of await session.takeMany(3)) await session.settler.ack(job);
+    await expectEventually(session, 0);
   }),
-  concern('counts', { exactCounts: false })(
-    'what is not known is null, the rest are counts',
-    async (session) => {
-      await session.pushAll(['a', 'b']);
-      await session.take();
-      const { ready, delayed, reserved, failed, oldestReadySeconds, paused } = await session.counts();
-      for (const count of [ready, delayed ?? 0, reserved ?? 0, failed ?? 0]) {
-        assert.ok(Number.isSafeInteger(count) && count >= 0, `expected a count, came ${count}`);
-      }
-      assert.ok(oldestReadySeconds === null || oldestReadySeconds >= 0, 'an age is null or not negative');
-      expectSame(paused, false, 'an untouched queue is paused');
-      const size = await session.connection.size(session.queue);
-      assert.ok(Number.isSafeInteger(size) && size >= 0, `expected a size, came ${size}`);
-    },
-  ),
+  estimateCase('what is not known is null, the rest are counts', async (session) => {
+    await session.pushAll(['a', 'b']);
+    await session.take();
+    const { ready, delayed, reserved, failed, oldestReadySeconds, paused } = await session.counts();
+    for (const count of [ready, delayed ?? 0, reserved ?? 0, failed ?? 0]) {
+      assert.ok(Number.isSafeInteger(count) && count >= 0, `Expected a count, but got ${count}.`);
+    }
+    assert.ok(oldestReadySeconds === null || oldestReadySeconds >= 0, 'An age must not be negative.');
+    expectSame(paused, false, 'paused');
+    const size = await session.connection.size(session.queue);
+    assert.ok(Number.isSafeInteger(size) && size >= 0, `Expected a size, but got ${size}.`);
+  }),
 ];
 
 export const countCases: readonly ConformanceCase[] = [...states, ...ages, ...estimates, ...listing];

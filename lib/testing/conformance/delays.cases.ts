@@ -1,79 +1,75 @@
-import assert from 'node:assert/strict';
-import { InvalidQueueArgumentException } from '../../contract/index.js';
-import { concern, type ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect-same.js';
-import { Note } from './jobs.js';
-import { jobsOf, textOf } from './session.js';
+import { topic, type ConformanceCase } from './conformance-case.js';
+import { expectInvalid, expectSame, jobsOf, textOf } from './expect.js';
 
-const delayCase = concern('delays');
+const delayCase = topic('delays');
 const YEAR = 365 * 86_400;
 
-/** Delays that only an injected clock can wait for; looked at shortly before and after their end. */
+/** Delays that need an injected clock. Each is checked shortly before and after its end. */
 const lengths: readonly number[] = [2, 2.9, 59, 3_600, 86_400, 30 * 86_400, YEAR, 30 * YEAR, 1e10];
 
 const floors: readonly ConformanceCase[] = [
   ...lengths.map((delaySeconds) =>
     delayCase(
       `a delay of ${delaySeconds} s is a floor`,
+      { facilities: ['clock'], maxPushDelaySeconds: delaySeconds, delayGranularitySeconds: 1 },
       async (session) => {
         const end = session.now + delaySeconds;
         await session.push('later', { delaySeconds });
-        if (!(await session.expectNothingBefore(end, 'not at once'))) return;
+        if (!(await session.expectNothingBefore(end, 'the job is delayed'))) return;
         await session.pass(Math.ceil(delaySeconds) - 1);
-        if (!(await session.expectNothingBefore(end, 'not a moment before it is over'))) return;
+        if (!(await session.expectNothingBefore(end, 'the delay has not ended'))) return;
         await session.pass(1 + session.slackSeconds);
-        expectSame(textOf(await session.take()), 'later', 'the job that comes after its delay');
+        await session.expectNext('later');
       },
-      { facilities: ['clock'], maxPushDelaySeconds: delaySeconds, delayGranularitySeconds: 1 },
     ),
   ),
   delayCase('a delayed job comes when its delay is over, and not before', async (session) => {
     await session.push('later', { delaySeconds: session.delaySeconds });
-    await session.expectNothing('not at once');
-    await session.pass(session.delaySeconds + session.slackSeconds);
+    await session.expectNothing('the job is delayed');
+    await session.passDelay();
     const job = await session.take();
-    expectSame(textOf(job), 'later', 'the job that comes after its delay');
-    expectSame(job.attempts, 1, 'waiting spends no attempt');
+    expectSame(textOf(job), 'later', 'the job after its delay');
+    expectSame(job.attempts, 1, 'attempts');
   }),
   delayCase('the smallest fraction of a second is a delay too', async (session) => {
     await session.push('soon', { delaySeconds: 0.000_001 });
     await session.pass(session.slackSeconds);
-    expectSame(textOf(await session.take()), 'soon', 'the job that comes after its delay');
+    await session.expectNext('soon');
   }),
   delayCase('a delay of 0 is none', async (session) => {
     await session.push('now', { delaySeconds: 0 });
     await session.expectCounts({ ready: 1 });
-    expectSame(textOf(await session.take()), 'now', 'the job that comes at once');
+    await session.expectNext('now');
   }),
   delayCase('a released job waits for its delay', async (session) => {
     await session.push('a');
-    await session.connection.settler.release(await session.take(), { delaySeconds: session.delaySeconds });
-    await session.expectNothing('not at once');
-    await session.pass(session.delaySeconds + session.slackSeconds);
-    expectSame((await session.take()).attempts, 2, 'attempts after a release');
+    await session.settler.release(await session.take(), { delaySeconds: session.delaySeconds });
+    await session.expectNothing('the job is delayed');
+    await session.passDelay();
+    await session.expectAttempt(2);
   }),
   delayCase('a deferred job waits for its delay', async (session) => {
     await session.push('a');
-    await session.connection.settler.defer(await session.take(), { delaySeconds: session.delaySeconds });
-    await session.expectNothing('not at once');
-    await session.pass(session.delaySeconds + session.slackSeconds);
+    await session.settler.defer(await session.take(), { delaySeconds: session.delaySeconds });
+    await session.expectNothing('the job is delayed');
+    await session.passDelay();
     const job = await session.take();
     if (session.backend.capabilities.freeDeferral)
-      expectSame([job.attempts, job.deferrals], [1, 1], 'attempts and deferrals after a deferral');
-    else expectSame(job.attempts, 2, 'every delivery is an attempt');
+      expectSame([job.attempts, job.deferrals], [1, 1], 'attempts and deferrals');
+    else expectSame(job.attempts, 2, 'attempts');
   }),
   delayCase(
     'a delay outlasts the lease of the delivery that asked for it',
+    { maxReleaseDelaySeconds: 1_800, facilities: ['clock'] },
     async (session) => {
       await session.push('a');
       const delaySeconds = session.leaseSeconds * 3;
-      await session.connection.settler.release(await session.take(), { delaySeconds });
+      await session.settler.release(await session.take(), { delaySeconds });
       await session.expireLease();
-      await session.expectNothing('the old lease brings nothing back');
+      await session.expectNothing('the job is still delayed');
       await session.pass(delaySeconds);
-      expectSame((await session.take()).attempts, 2, 'attempts after a release');
+      await session.expectAttempt(2);
     },
-    { maxReleaseDelaySeconds: 1_800, facilities: ['clock'] },
   ),
 ];
 
@@ -84,67 +80,48 @@ const promotion: readonly ConformanceCase[] = [
     await session.push('short', { delaySeconds: unit });
     await session.pass(unit + session.slackSeconds);
     const short = await session.take();
-    expectSame(textOf(short), 'short', 'the job with the shorter delay comes first');
-    await session.connection.settler.ack(short);
-    await session.expectNothing('the longer delay goes on');
+    expectSame(textOf(short), 'short', 'the first job');
+    await session.settler.ack(short);
+    await session.expectNothing('the longer delay has not ended');
     await session.pass(unit * 2);
-    expectSame(textOf(await session.take()), 'long', 'the job with the longer delay comes later');
+    await session.expectNext('long');
   }),
   delayCase('of many jobs that fall due together none is lost', async (session) => {
     const count = 230;
-    await session.api.pushMany(
-      Array.from({ length: count }, (_, index) => ({
-        job: new Note(String(index)),
-        queue: session.queue,
-        delaySeconds: session.delaySeconds,
-      })),
-    );
-    await session.expectNothing('not before');
-    await session.pass(session.delaySeconds + session.slackSeconds);
+    await session.fill(count, { delaySeconds: session.delaySeconds });
+    await session.expectNothing('the jobs are delayed');
+    await session.passDelay();
     const seen = new Set((await session.takeMany(count)).map(textOf));
-    expectSame(seen.size, count, 'how many of the due jobs came');
-    await session.expectNothing('each came once');
+    expectSame(seen.size, count, 'the number of distinct jobs');
+    await session.expectNothing('each job was already delivered');
   }),
   delayCase('a due job and jobs pushed later are all found', async (session) => {
     await session.push('due', { delaySeconds: session.delaySeconds });
     await session.pushAll(['a', 'b']);
-    await session.pass(session.delaySeconds + session.slackSeconds);
+    await session.passDelay();
     const texts = (await session.takeMany(3)).map(textOf);
-    expectSame(texts.toSorted(), ['a', 'b', 'due'], 'all jobs that are due or ready by now');
+    expectSame(texts.toSorted(), ['a', 'b', 'due'], 'the delivered jobs');
   }),
   delayCase('a due job on one queue is found behind an empty one', async (session) => {
     const empty = session.anotherQueue();
     await session.push('due', { delaySeconds: session.delaySeconds });
-    await session.pass(session.delaySeconds + session.slackSeconds);
+    await session.passDelay();
     const [job] = jobsOf(await session.gather(1, [empty, session.queue]));
-    expectSame(
-      job === undefined ? undefined : textOf(job),
-      'due',
-      'the due job on the second queue of the list',
-    );
+    expectSame(job && textOf(job), 'due', 'the delivered job');
   }),
   delayCase(
     'another process sees the delay as this one does',
+    { facilities: ['second'] },
     async (session) => {
       const other = await session.second();
       await session.push('later', { delaySeconds: session.delaySeconds });
-      expectSame(
-        await other.reserve([session.queue], 1),
-        [],
-        'what another process gets before the delay is over',
-      );
-      await session.pass(session.delaySeconds + session.slackSeconds);
-      expectSame(
-        jobsOf(await session.rest(1, other)).length,
-        1,
-        'jobs that another process gets after the delay',
-      );
+      expectSame(await other.reserve([session.queue], 1), [], "another process's reserve()");
+      await session.passDelay();
+      expectSame(jobsOf(await session.available(1, other)).length, 1, "another process's deliveries");
     },
-    { facilities: ['second'] },
   ),
 ];
 
-/** A backend with a bound says so; the suite cannot write the bound down, so it asks. */
 const bounds: readonly ConformanceCase[] = [
   delayCase('a delay above the backend’s longest is refused and nothing is stored', async (session) => {
     const longest = session.backend.capabilities.maxPushDelaySeconds;
@@ -153,10 +130,7 @@ const bounds: readonly ConformanceCase[] = [
       await session.expectCounts({ ready: 0 });
       return;
     }
-    await assert.rejects(
-      () => session.push('far', { delaySeconds: longest + 1 }),
-      InvalidQueueArgumentException,
-    );
+    await expectInvalid(() => session.push('far', { delaySeconds: longest + 1 }));
     await session.expectNothing('nothing was stored');
   }),
 ];

@@ -1,36 +1,56 @@
 import assert from 'node:assert/strict';
-import { InvalidQueueArgumentException, MAX_FAILED_SCAN } from '../../contract/index.js';
+import {
+  type FailedJobsBackend,
+  keepsFailedJobs,
+  MAX_FAILED_SCAN,
+  type StoredFailedJob,
+} from '../../contract/index.js';
 import { FailedJobs } from '../../queue/index.js';
-import type { ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect-same.js';
-import { failedCase, failNote, indexedCase, listed, scannedCase, storeOf } from './failed-jobs.support.js';
-import { failedRetryCases } from './failed-retry.cases.js';
-import { malformedKinds, rawItem } from './raw-items.js';
-import { at } from './session.js';
+import { topic, type ConformanceCase } from './conformance-case.js';
+import { at, expectInvalid, expectSame, textOf } from './expect.js';
+import { malformedKinds, Note, rawItem } from './fixtures.js';
+import type { Session } from './session.js';
 
-/** By which the clock of a server may differ from that of the tests, in milliseconds. */
+const failedCase = topic('failed', { failedJobs: ['yes', 'scan'] });
+const indexedCase = topic('failed', { failedJobs: 'yes' });
+const scannedCase = topic('failed', { failedJobs: 'scan' });
+
+export function storeOf(session: Session): FailedJobsBackend {
+  assert.ok(keepsFailedJobs(session.backend));
+  return session.backend;
+}
+
+async function listed(session: Session): Promise<readonly StoredFailedJob[]> {
+  return (await storeOf(session).listFailed({ queue: session.queue, limit: 1_000 })).jobs;
+}
+
+/** Pushes a note, fails it permanently and returns its id. */
+async function failNote(session: Session, text: string, options: { queue?: string } = {}): Promise<string> {
+  const id = await session.push(text, options);
+  const job = await session.take(options.queue ?? session.queue);
+  await session.settler.fail(job, new Error(`no ${text}`), 'exhausted');
+  return id;
+}
+
+/** How far the server's clock may differ from ours. */
 const SKEW_MS = 60_000;
 
 const kept: readonly ConformanceCase[] = [
   failedCase('a failed job is kept as it was, with what went wrong and when', async (session) => {
     const before = Date.now();
     await session.push('a', { maxAttempts: 3, metadata: { tenant: 'acme' } });
-    await session.connection.settler.release(await session.take());
+    await session.settler.release(await session.take());
     const job = await session.take();
-    await session.connection.settler.fail(job, new TypeError('gone wrong'), 'exhausted');
+    await session.settler.fail(job, new TypeError('gone wrong'), 'exhausted');
     const stored = await storeOf(session).findFailed(job.id, session.queue);
-    assert.ok(stored !== null, 'it is found by its id');
-    expectSame([stored.id, stored.queue], [job.id, session.queue], 'id and queue of the failed job');
-    expectSame(JSON.parse(String(stored.body)), job.body, 'the body of the failed job');
-    expectSame(stored.header?.attempts, 1, 'the attempts that were completed before');
+    assert.ok(stored !== null, 'findFailed() must find the job.');
+    expectSame([stored.id, stored.queue], [job.id, session.queue], 'id and queue');
+    expectSame(JSON.parse(String(stored.body)), job.body, 'the body');
+    expectSame(stored.header?.attempts, 1, 'the completed attempts');
     const { cause, error, message, stack } = stored.failure;
-    expectSame(
-      [cause, error, message],
-      ['exhausted', 'TypeError', 'gone wrong'],
-      'cause, class and message of the failure',
-    );
+    expectSame([cause, error, message], ['exhausted', 'TypeError', 'gone wrong'], 'the failure');
     assert.match(stack ?? '', /TypeError: gone wrong/);
-    assert.ok(stored.failedAt.getTime() >= before - SKEW_MS, 'failedAt is a moment of this run');
+    assert.ok(stored.failedAt.getTime() >= before - SKEW_MS, 'failedAt must be the time of the failure.');
     await session.expectCounts({ ready: 0, failed: 1 });
   }),
   ...malformedKinds
@@ -38,53 +58,41 @@ const kept: readonly ConformanceCase[] = [
     .map(({ kind, make }) =>
       failedCase(
         `${kind}: its bytes are kept as they were`,
+        { facilities: ['storeRaw'], holds: kind },
         async (session) => {
           const raw = make();
           await session.storeRaw(raw);
-          await session.look([session.queue]);
+          await session.poll([session.queue]);
           const stored = at(await listed(session), 0);
-          expectSame(Buffer.from(stored.body), Buffer.from(raw.body), 'the bytes that are kept');
-          expectSame(stored.failure.cause, 'undecodable', 'the cause of an item that did not decode');
-          assert.ok(stored.id.length > 0, 'it has an id to be found by');
+          expectSame(Buffer.from(stored.body), Buffer.from(raw.body), 'the stored bytes');
+          expectSame(stored.failure.cause, 'undecodable', 'the cause');
+          assert.ok(stored.id.length > 0, 'A malformed item must have an id.');
           assert.ok(
             (await storeOf(session).findFailed(stored.id, session.queue)) !== null,
-            'an item that did not decode is found by the id that it is listed with',
+            'findFailed() must find a listed item.',
           );
         },
-        { facilities: ['storeRaw'], holds: kind },
       ),
     ),
-  failedCase(
-    'bad items without an id are told apart',
-    async (session) => {
-      for (let index = 0; index < 3; index += 1) await session.storeRaw(rawItem({}, { id: undefined }));
-      await session.gather(3);
-      const ids = new Set((await listed(session)).map(({ id }) => id));
-      expectSame(ids.size, 3, 'different ids of bad items');
-    },
-    { facilities: ['storeRaw'] },
-  ),
-  failedCase(
-    'a stale fail keeps nothing',
-    async (session) => {
-      await session.push('a');
-      const job = await session.take();
-      await session.connection.settler.ack(job);
-      await assert.rejects(() => session.connection.settler.fail(job, new Error('late')));
-      expectSame(await listed(session), [], 'what is kept by a stale fail');
-    },
-    { fencedSettlement: true },
-  ),
-  failedCase(
-    'a clear leaves failed jobs',
-    async (session) => {
-      await failNote(session, 'a');
-      await session.push('b');
-      expectSame(await session.clear(), 1, 'clear() counts no failed job');
-      expectSame((await listed(session)).length, 1, 'failed jobs after a clear');
-    },
-    { clear: true },
-  ),
+  failedCase('bad items without an id are told apart', { facilities: ['storeRaw'] }, async (session) => {
+    for (let index = 0; index < 3; index += 1) await session.storeRaw(rawItem({}, { id: undefined }));
+    await session.gather(3);
+    const ids = new Set((await listed(session)).map(({ id }) => id));
+    expectSame(ids.size, 3, 'the number of distinct ids');
+  }),
+  failedCase('a stale fail keeps nothing', { fencedSettlement: true }, async (session) => {
+    await session.push('a');
+    const job = await session.take();
+    await session.settler.ack(job);
+    await assert.rejects(() => session.settler.fail(job, new Error('late')));
+    expectSame(await listed(session), [], 'the failed jobs');
+  }),
+  failedCase('a clear leaves failed jobs', { clear: true }, async (session) => {
+    await failNote(session, 'a');
+    await session.push('b');
+    await session.expectCleared(1);
+    expectSame((await listed(session)).length, 1, 'the number of failed jobs');
+  }),
 ];
 
 const lists: readonly ConformanceCase[] = [
@@ -99,7 +107,7 @@ const lists: readonly ConformanceCase[] = [
     expectSame(
       (await listed(session)).map(({ id }) => id),
       ids,
-      'ids of failed jobs, newest first',
+      'the failed ids',
     );
     await session.expectCounts({ failed: 1 }, 'the other queue', other);
   }),
@@ -111,26 +119,22 @@ const lists: readonly ConformanceCase[] = [
     do {
       const query = { queue: session.queue, limit: 3, ...(cursor === null ? {} : { cursor }) };
       const page = await storeOf(session).listFailed(query);
-      assert.ok(page.jobs.length <= 3, 'a page holds at most its limit of 3');
+      assert.ok(page.jobs.length <= 3, 'A page must not exceed its limit.');
       seen.push(...page.jobs.map(({ id }) => id));
       cursor = page.cursor;
     } while (cursor !== null);
-    expectSame(seen, ids, 'ids over all pages, newest first');
+    expectSame(seen, ids, 'the ids of all pages');
   }),
   failedCase('what never failed is not found', async (session) => {
     const id = await session.push('a');
-    expectSame(
-      await storeOf(session).findFailed(id, session.queue),
-      null,
-      'a job that never failed among the failed ones',
-    );
+    expectSame(await storeOf(session).findFailed(id, session.queue), null, 'findFailed()');
     expectSame(
       await storeOf(session).listFailed({ queue: session.queue, limit: 5 }),
       {
         jobs: [],
         cursor: null,
       },
-      'the page of a queue where nothing failed',
+      'listFailed()',
     );
   }),
 ];
@@ -138,13 +142,9 @@ const lists: readonly ConformanceCase[] = [
 const byId: readonly ConformanceCase[] = [
   indexedCase('an id alone finds, retries and forgets a failed job', async (session) => {
     const [forgotten, retried] = [await failNote(session, 'a'), await failNote(session, 'b')];
-    expectSame(
-      (await storeOf(session).findFailed(forgotten))?.id,
-      forgotten,
-      'the failed job that an id alone finds',
-    );
-    expectSame(await storeOf(session).retryFailed(retried), 'retried', 'the retry of an id alone');
-    expectSame(await storeOf(session).forgetFailed(forgotten), true, 'an id alone is forgotten');
+    expectSame((await storeOf(session).findFailed(forgotten))?.id, forgotten, 'findFailed()');
+    expectSame(await storeOf(session).retryFailed(retried), 'retried', 'retryFailed()');
+    expectSame(await storeOf(session).forgetFailed(forgotten), true, 'forgetFailed()');
   }),
 ];
 
@@ -156,10 +156,10 @@ const scans: readonly ConformanceCase[] = [
     expectSame(
       jobs.map(({ id }) => id),
       ids.slice(0, 3),
-      'ids of failed jobs, oldest first',
+      'the failed ids',
     );
-    expectSame(cursor, null, 'the cursor of a scan');
-    expectSame((await listed(session)).length, 4, 'reading takes nothing out');
+    expectSame(cursor, null, 'the cursor');
+    expectSame((await listed(session)).length, 4, 'the number of failed jobs');
   }),
   scannedCase('what a scan cannot answer is refused above the backend', async (session) => {
     const failed = new FailedJobs(storeOf(session));
@@ -174,37 +174,122 @@ const scans: readonly ConformanceCase[] = [
       () => failed.forget('f'.repeat(32)),
       () => failed.flush(),
     ]) {
-      await assert.rejects(async () => ask(), InvalidQueueArgumentException);
+      await expectInvalid(async () => ask());
     }
     expectSame(
       await failed.list({ queue, limit: MAX_FAILED_SCAN }),
       { jobs: [], cursor: null },
-      'the page of a queue where nothing failed',
+      'listFailed()',
     );
   }),
   scannedCase('an id is looked for in its own queue only', async (session) => {
     const id = await failNote(session, 'a');
     const other = session.anotherQueue();
-    expectSame(
-      await storeOf(session).findFailed(id, other),
-      null,
-      'a failed job is found by the name of another queue',
-    );
-    expectSame(
-      await storeOf(session).forgetFailed(id, other),
-      false,
-      'a failed job is forgotten by the name of another queue',
-    );
-    expectSame(
-      await storeOf(session).retryFailed(id, other),
-      'missing',
-      'the retry of a failed job by the name of another queue',
-    );
-    expectSame(
-      (await storeOf(session).findFailed(id, session.queue))?.id,
-      id,
-      'the failed job is still found on its own queue',
-    );
+    expectSame(await storeOf(session).findFailed(id, other), null, 'findFailed()');
+    expectSame(await storeOf(session).forgetFailed(id, other), false, 'forgetFailed()');
+    expectSame(await storeOf(session).retryFailed(id, other), 'missing', 'retryFailed()');
+    expectSame((await storeOf(session).findFailed(id, session.queue))?.id, id, "the job's own queue");
+  }),
+];
+
+const retries: readonly ConformanceCase[] = [
+  failedCase('a retry starts over with the same job', async (session) => {
+    await session.push('a', { priority: 0, maxAttempts: 3 });
+    await session.settler.release(await session.take());
+    await session.settler.defer(await session.take());
+    const job = await session.take();
+    await session.settler.fail(job, new Error('no'));
+    expectSame(await storeOf(session).retryFailed(job.id, session.queue), 'retried', 'retryFailed()');
+    await session.expectCounts({ ready: 1, failed: 0 });
+    const again = await session.take();
+    expectSame(again.body, job.body, 'the body');
+    expectSame([again.attempts, again.deferrals, again.header.graceRounds], [1, 0, 0], 'the counters');
+    if (session.backend.capabilities.fencedSettlement) {
+      assert.ok(again.header.serial > job.header.serial, 'A retry must raise the serial.');
+      await assert.rejects(() => session.settler.ack(job), 'The old delivery must be stale.');
+    }
+    await session.settler.ack(again);
+  }),
+  failedCase('a retry keeps the priority', { priorityLevels: 'full' }, async (session) => {
+    await session.push('low', { priority: -5 });
+    const job = await session.take();
+    await session.settler.fail(job, new Error('no'));
+    await storeOf(session).retryFailed(job.id, session.queue);
+    await session.push('plain');
+    await session.expectOrder(['plain', 'low']);
+  }),
+  failedCase('a retry of what is not there is missing, and so is a second one', async (session) => {
+    expectSame(await storeOf(session).retryFailed('f'.repeat(32), session.queue), 'missing', 'an unknown id');
+    const id = await failNote(session, 'a');
+    expectSame(await storeOf(session).retryFailed(id, session.queue), 'retried', 'retryFailed()');
+    expectSame(await storeOf(session).retryFailed(id, session.queue), 'missing', 'a second retry');
+    await session.expectCounts({ ready: 1 }, 'a job that was retried once');
+  }),
+  failedCase('a retry of all brings back one queue’s jobs', async (session) => {
+    const other = session.anotherQueue();
+    for (const text of ['a', 'b', 'c']) await failNote(session, text);
+    await failNote(session, 'there', { queue: other });
+    const result = await storeOf(session).retryAllFailed(session.queue);
+    expectSame({ ...result }, { retried: 3, duplicates: 0 }, 'retryAllFailed()');
+    expectSame((await session.takeMany(3)).length, 3, 'the number of retried jobs');
+    await session.expectCounts({ ready: 0, failed: 1 }, 'the other queue', other);
+  }),
+  failedCase('a retry of all brings back the oldest failure first', async (session) => {
+    const texts = ['a', 'b', 'c', 'd', 'e'];
+    for (const text of texts) await failNote(session, text);
+    await storeOf(session).retryAllFailed(session.queue);
+    session.expectTexts((await session.takeMany(texts.length)).map(textOf), texts);
+  }),
+  failedCase(
+    'a retry whose unique key is held by another job is a duplicate and stays',
+    { unique: true },
+    async (session) => {
+      const options = { queue: session.queue, uniqueKey: 'k' };
+      const id = await session.api.push(new Note('first'), options);
+      await session.settler.fail(await session.take(), new Error('no'));
+      await session.api.push(new Note('second'), options);
+      expectSame(
+        await storeOf(session).retryFailed(String(id), session.queue),
+        'duplicate',
+        'a retry with a held key',
+      );
+      await session.expectCounts({ ready: 1, failed: 1 });
+      await session.settler.ack(await session.take());
+      expectSame(
+        await storeOf(session).retryFailed(String(id), session.queue),
+        'retried',
+        'a retry with a free key',
+      );
+      expectSame(await session.api.push(new Note('third'), options), null, 'a duplicate of the retried job');
+    },
+  ),
+];
+
+const removals: readonly ConformanceCase[] = [
+  failedCase('a failed job that is forgotten is gone', async (session) => {
+    const id = await failNote(session, 'a');
+    await failNote(session, 'b');
+    expectSame(await storeOf(session).forgetFailed(id, session.queue), true, 'forgetFailed()');
+    expectSame(await storeOf(session).forgetFailed(id, session.queue), false, 'a second forgetFailed()');
+    expectSame(await storeOf(session).findFailed(id, session.queue), null, 'findFailed()');
+    await session.expectCounts({ ready: 0, failed: 1 });
+  }),
+  failedCase('a flush empties one queue’s failed jobs and counts them', async (session) => {
+    const other = session.anotherQueue();
+    for (const text of ['a', 'b']) await failNote(session, text);
+    await failNote(session, 'there', { queue: other });
+    expectSame(await storeOf(session).flushFailed(session.queue), 2, 'flushFailed()');
+    expectSame(await storeOf(session).flushFailed(session.queue), 0, 'a second flushFailed()');
+    expectSame(await listed(session), [], 'the failed jobs');
+    await session.expectCounts({ failed: 1 }, 'the other queue', other);
+  }),
+  failedCase('another process sees the same failed jobs', { facilities: ['second'] }, async (session) => {
+    const id = await failNote(session, 'a');
+    const { backend } = await session.second();
+    assert.ok(keepsFailedJobs(backend));
+    expectSame((await backend.findFailed(id, session.queue))?.queue, session.queue, 'findFailed()');
+    expectSame(await backend.retryFailed(id, session.queue), 'retried', 'retryFailed()');
+    expectSame((await session.take()).id, id, 'the retried job');
   }),
 ];
 
@@ -213,5 +298,6 @@ export const failedCases: readonly ConformanceCase[] = [
   ...lists,
   ...byId,
   ...scans,
-  ...failedRetryCases,
+  ...retries,
+  ...removals,
 ];

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import type { WireValue } from '../../contract/index.js';
-import { concern, type ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect-same.js';
-import { Parcel } from './jobs.js';
+import { topic, type ConformanceCase } from './conformance-case.js';
+import { expectSame } from './expect.js';
+import { Parcel } from './fixtures.js';
 import type { Session } from './session.js';
 
-const fidelityCase = concern('fidelity');
+const fidelityCase = topic('fidelity');
 
 function nested(levels: number): WireValue {
   let value: WireValue = 'core';
@@ -13,7 +13,7 @@ function nested(levels: number): WireValue {
   return value;
 }
 
-/** An object with an own key that assignment would take for its prototype. */
+/** An assignment would treat this own key as the prototype. */
 const ownProto: WireValue = JSON.parse('{"__proto__":{"admin":true},"constructor":1,"toString":null}');
 
 const values: readonly (readonly [what: string, value: WireValue])[] = [
@@ -59,17 +59,17 @@ const values: readonly (readonly [what: string, value: WireValue])[] = [
   ['200 KB of characters that need escapes', '"\\\n\0\u{1f600}é'.repeat(20_000)],
 ];
 
-/** Out and back again, and once more after a transition of each kind. */
+/** Checks the value at the first delivery, and again after a release. */
 async function comesBackEqual(session: Session, value: WireValue): Promise<void> {
   await session.push(new Parcel(value));
   const first = await session.take();
-  expectSame(first.args['contents'], value, 'at the first delivery');
-  await session.connection.settler.release(first, { delaySeconds: session.delaySeconds });
-  await session.pass(session.delaySeconds + session.slackSeconds);
+  expectSame(first.args['contents'], value, 'the first delivery');
+  await session.settler.release(first, { delaySeconds: session.delaySeconds });
+  await session.passDelay();
   const second = await session.take();
-  expectSame(second.args['contents'], value, 'after a release');
-  expectSame(JSON.stringify(second.args), JSON.stringify(first.args), 'and in the same order');
-  await session.connection.settler.ack(second);
+  expectSame(second.args['contents'], value, 'the delivery after a release');
+  expectSame(JSON.stringify(second.args), JSON.stringify(first.args), 'the order of the keys');
+  await session.settler.ack(second);
 }
 
 const metadata: readonly (readonly [what: string, entries: Readonly<Record<string, string>>])[] = [
@@ -82,25 +82,26 @@ const metadata: readonly (readonly [what: string, entries: Readonly<Record<strin
 const raw: readonly ConformanceCase[] = [
   fidelityCase('the body is the very text that was pushed', async (session) => {
     const template = await pushedTemplate(session);
-    // Spaces, an escape, a number that a rewrite would change: an immutable body keeps them.
+    // Parsing and serializing the body again would change the spaces, the escape and the numbers.
     const body = `${template.body.slice(0, -1)} , "unknown":{"n":1.0,"e":"\\u00e9","big":12345678901234567890} }`;
     await session.backend.store([{ ...template, body }]);
-    expectSame((await session.item()).body, body, 'the body as it is stored');
+    expectSame((await session.item()).body, body, 'the stored body');
   }),
   fidelityCase('fields that this code does not know survive every transition', async (session) => {
     const template = await pushedTemplate(session);
     const body = `${template.body.slice(0, -1)},"future":{"field":[1,2,{}]}}`;
     await session.backend.store([{ ...template, body }]);
-    const { settler } = session.connection;
+    const { settler } = session;
     await settler.release(await session.take());
     await settler.defer(await session.take());
     await settler.release(await session.take(), { delaySeconds: session.delaySeconds });
-    await session.pass(session.delaySeconds + session.slackSeconds);
+    await session.passDelay();
     const item = await session.item();
     expectSame(item.body, body, 'the body after every transition');
   }),
   fidelityCase(
     'fields that this code does not know survive a lost lease',
+    { extend: true },
     async (session) => {
       const template = await pushedTemplate(session);
       const body = `${template.body.slice(0, -1)},"future":true}`;
@@ -110,7 +111,6 @@ const raw: readonly ConformanceCase[] = [
       const item = await session.item();
       expectSame(item.body, body, 'the body after a lost lease');
     },
-    { extend: true },
   ),
 ];
 
@@ -141,7 +141,7 @@ export const fidelityCases: readonly ConformanceCase[] = [
   ),
   fidelityCase('-0 comes back as 0', async (session) => {
     await session.push(new Parcel(-0));
-    assert.ok(Object.is((await session.take()).args['contents'], 0), '-0 is stored as 0');
+    assert.ok(Object.is((await session.take()).args['contents'], 0), '-0 must be stored as 0.');
   }),
   ...raw,
 ];

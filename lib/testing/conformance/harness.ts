@@ -1,83 +1,80 @@
-import type { Capabilities, QueueBackend } from '../../contract/index.js';
+import type { BackendContext, Capabilities, QueueBackend } from '../../contract/index.js';
 
 /**
- * What a harness can do beside opening a store. A case that needs a facility which is not listed is named as not
- * applicable.
- * - `clock`: `advance()` moves the store's time. Without it the suite waits in real time, with short leases.
- * - `storeRaw`: puts anything into the store, as a foreign writer would.
- * - `second`: opens the store a second time, as another process would; where the store is the process itself, gives
- *   another consumer of it.
- * - `disconnect`: closes the backend's connection, or its channels, from the server's side or on the way.
- * - `silence`: keeps the next request of the backend from being answered.
- * - `silenceAck`: an ack too. Left out where the server answers none, so that nobody can miss the answer.
- * - `refuse`: lets the server refuse one entry of the next batch.
+ * Optional abilities of a harness. A case that needs one that is not listed does not apply.
+ * - `clock`: `advance()` moves the store's time. Without it, the suite waits in real time with short leases.
+ * - `storeRaw`: stores any item, as another program might.
+ * - `second`: opens the store again, as another process would. For an in-process store, it returns another consumer.
+ * - `disconnect`: closes the backend's connection or channels, from the server's side or in between.
+ * - `silence`: drops the backend's next request or its response.
+ * - `silenceAck`: does so for an ack too. Leave it out if the server never responds to acks.
+ * - `refuse`: makes the server reject one entry of the next batch.
  */
 export type Facility = 'clock' | 'storeRaw' | 'second' | 'disconnect' | 'silence' | 'silenceAck' | 'refuse';
 
-/** Something that no push would write: a header of any shape, a body of any bytes. */
+/** An item that no push would write, with a header of any shape and a body of any bytes. */
 export interface RawItem {
   readonly queue: string;
-  /** Field by field; null: a header of which nothing can be read. */
+  /** Null means that the header is unreadable. */
   readonly header: { readonly [field: string]: unknown } | null;
   readonly body: string | Uint8Array;
 }
 
-/** A store that was opened for one case, and the handles that the case works it with. */
+/** A store that was opened for one case, with a method for each facility. */
 export interface OpenedStore {
   readonly backend: QueueBackend;
   /** Moves the store's time forward. Facility `clock`. */
   advance?(seconds: number): void | Promise<void>;
   /** Stores an item as ready. Facility `storeRaw`. */
   storeRaw?(item: RawItem): Promise<void>;
-  /** Another backend on the same store, closed by the harness together with the store. Facility `second`. */
+  /** Returns another backend on the same store. Facility `second`. */
   second?(): Promise<QueueBackend>;
-  /** Cuts the backend off; it may connect again by itself. Resolves when the server has noticed. Facility `disconnect`. */
+  /** Disconnects the backend, which may reconnect. Resolves when the server has noticed. Facility `disconnect`. */
   disconnect?(): Promise<void>;
   /**
-   * The next request that stores or settles something is lost on its way to the server (nothing is applied), or its
-   * answer is (it is applied). Facility `silence`.
+   * Drops the next request that stores or settles, so that it is not applied, or drops only its response. Facility
+   * `silence`.
    */
   silence?(lost: 'request' | 'answer'): Promise<void>;
-  /** The entry at this place of the next request that stores or settles is refused alone. Facility `refuse`. */
+  /** Rejects only the entry at this index of the next request that stores or settles. Facility `refuse`. */
   refuse?(entry: number): Promise<void>;
   /** Closes the backend and whatever `second()` opened. */
   close(): Promise<void>;
 }
 
-/** How the suite wants a store to be opened. */
+/** Options of `ConformanceHarness.open()`. */
 export interface OpenOptions {
-  /** The lease length that the backend is to be configured with. */
+  /** The lease to configure the backend with. */
   readonly leaseSeconds: number;
 }
 
 /**
  * What the author of a backend implements to run the conformance suite.
  *
- * `open()` may hand out one shared store again and again, and may take its time: the suite waits for it, so bound a
- * test's own timeout generously. Each case uses queue names of its own, but for one that needs names like "select"; it
- * acknowledges what an earlier run left there. Runs at the same time on one server therefore want a prefix each. Cases
- * must not run at the same time on a shared store whose clock they move.
+ * `open()` may return the same shared store every time. It may be slow, so give each test a generous timeout. Cases use
+ * unique queue names, except one that needs names such as "select" and acks what an earlier run left there. Give
+ * simultaneous runs on one server their own prefixes. Do not run cases at the same time on a shared store whose clock they
+ * advance.
  *
  * @publicApi
  */
 export interface ConformanceHarness {
   /** The backend's name, for reports. */
   readonly name: string;
-  /** What the backend says of itself; the suite checks that an opened backend says the same. */
+  /** The capabilities of the backend. The suite checks that an opened backend declares the same. */
   readonly capabilities: Capabilities;
   readonly facilities: readonly Facility[];
   /**
-   * Kinds of malformed items (see `malformedKinds`) that this store itself refuses to hold, such as text in an integer
-   * column. Their cases are named as not applicable.
+   * Kinds of malformed items that the store cannot hold, such as text in an integer column. Their cases do not apply. See
+   * `malformedKinds`.
    */
   readonly cannotHold?: readonly string[];
   /**
-   * The lease that cases wait for where nobody can move the store's time, in seconds (3). Longer where a request takes
-   * long, or the store keeps time in whole seconds: a case makes some requests before the end of a lease, and the least
-   * that it leaves them is a sixth of it.
+   * The lease that cases wait for without the facility `clock`. Defaults to 3 seconds. Raise it if requests are slow or the
+   * store counts whole seconds, because a case may have only a sixth of the lease for its requests.
    */
   readonly realLeaseSeconds?: number;
-  /** How long a case looks for a job that must be there by now, in milliseconds (3,000). */
+  /** How long a case waits for a job that must be ready. Defaults to 3,000 milliseconds. */
   readonly patienceMs?: number;
   /**
    * How long a case waits before it concludes that a queue is empty, in milliseconds. It applies only to a backend without
@@ -85,4 +82,28 @@ export interface ConformanceHarness {
    */
   readonly quietMs?: number;
   open(options: OpenOptions): Promise<OpenedStore>;
+}
+
+/**
+ * Returns a context for opening a backend in a test without an application: `await mine({ … })(testBackendContext())`.
+ * Warnings go to `warn`. `resolve()` and `runInline()` throw, because there are no providers or jobs.
+ *
+ * @publicApi
+ */
+export function testBackendContext(
+  connection = 'default',
+  warn: (message: string) => void = () => undefined,
+): BackendContext {
+  const absent = (what: string): never => {
+    throw new Error(
+      `testBackendContext(): the backend asked for ${what}, which needs an application. ` +
+        'Open it in a module: KinetisQueueModule.forRoot({ connections: { default: … } }).',
+    );
+  };
+  return {
+    connection,
+    resolve: () => absent('a provider'),
+    runInline: async () => absent('a job to be run'),
+    warn,
+  };
 }

@@ -1,6 +1,6 @@
-import { allOrNoneCases } from './all-or-none.cases.js';
+import { allOrNoneCases, pushCases } from './push.cases.js';
 import { attemptCases } from './attempts.cases.js';
-import type { ConformanceCase } from './conformance-case.js';
+import { type ConformanceCase, unmetNeeds } from './conformance-case.js';
 import { delayCases } from './delays.cases.js';
 import type { ConformanceHarness } from './harness.js';
 import { leaseCases } from './leases.cases.js';
@@ -8,7 +8,7 @@ import { nameCases } from './names.cases.js';
 import { settlementCases } from './settlement.cases.js';
 import { countCases } from './counts.cases.js';
 import { clearCases } from './clear.cases.js';
-import { priorityCases } from './priority.cases.js';
+import { orderCases, priorityCases } from './order.cases.js';
 import { uniqueCases } from './unique.cases.js';
 import { concurrencyCases } from './concurrency.cases.js';
 import { fidelityCases } from './fidelity.cases.js';
@@ -16,22 +16,19 @@ import { malformedCases } from './malformed.cases.js';
 import { backendCases } from './backend.cases.js';
 import { browseCases } from './browse.cases.js';
 import { consumeCases } from './consume.cases.js';
-import { troubleCases } from './trouble.cases.js';
+import { faultCases } from './faults.cases.js';
 import { chainCases } from './chain.cases.js';
 import { failedCases } from './failed.cases.js';
-import { unmetNeeds } from './needs.js';
-import { orderCases } from './order.cases.js';
 import { popCases } from './pop.cases.js';
-import { pushCases } from './push.cases.js';
 import { staleCases } from './stale.cases.js';
 import { versionCases } from './versions.cases.js';
 
 export type { ConformanceCase } from './conformance-case.js';
 export type { ConformanceHarness, Facility, OpenedStore, OpenOptions, RawItem } from './harness.js';
-export { type Needs, unmetNeeds } from './needs.js';
-export { malformedKinds, type MalformedKind } from './raw-items.js';
+export { type Needs, unmetNeeds } from './conformance-case.js';
+export { malformedKinds, type MalformedKind } from './fixtures.js';
 
-/** Every promise of the contract that a backend must keep, as far as its capabilities go. */
+/** Every guarantee of the backend contract. */
 export const conformanceCases: readonly ConformanceCase[] = [
   ...nameCases,
   ...pushCases,
@@ -56,22 +53,22 @@ export const conformanceCases: readonly ConformanceCase[] = [
   ...browseCases,
   ...backendCases,
   ...consumeCases,
-  ...troubleCases,
+  ...faultCases,
 ];
 
-/** A case that does not apply to a backend, and what would have to be there. */
+/** A case that does not apply to a backend, and what the backend lacks. */
 export interface InapplicableCase {
   readonly title: string;
   readonly unmet: readonly string[];
 }
 
-/** The suite, divided for one backend. */
+/** The cases that apply to a backend, and those that do not. */
 export interface ConformancePlan {
   readonly applicable: readonly ConformanceCase[];
   readonly inapplicable: readonly InapplicableCase[];
 }
 
-/** Divides the suite for one backend, by data alone: nothing is opened. */
+/** Selects the cases for a backend by its capabilities and facilities. It opens nothing. */
 export function planConformance(harness: ConformanceHarness): ConformancePlan {
   const applicable: ConformanceCase[] = [];
   const inapplicable: InapplicableCase[] = [];

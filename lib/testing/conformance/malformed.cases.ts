@@ -5,65 +5,64 @@ import {
   QueuedJob,
 } from '../../contract/index.js';
 import type { ReserveAnswer } from '../../queue/index.js';
-import { concern, type ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect-same.js';
-import { Note } from './jobs.js';
-import { at, type Session, textOf, textsOf } from './session.js';
-import { type MalformedKind, malformedKinds, rawItem } from './raw-items.js';
+import { topic, type ConformanceCase } from './conformance-case.js';
+import { at, expectSame, textOf, textsOf } from './expect.js';
+import { type MalformedKind, malformedKinds, Note, rawItem } from './fixtures.js';
+import type { Session } from './session.js';
 
-const malformedCase = concern('malformed', { facilities: ['storeRaw'] });
+const malformedCase = topic('malformed', { facilities: ['storeRaw'] });
 
-/** The answer for an item that was no job and is out of the way now. */
-function assertSettled(session: Session, answer: ReserveAnswer | undefined): void {
+/** Checks the result for a malformed item that was removed from its queue. */
+function assertSettled(session: Session, result: ReserveAnswer | undefined): void {
   assert.ok(
-    answer instanceof MalformedJobSettledException,
-    `expected a MalformedJobSettledException, came ${answer === undefined ? 'nothing' : answer.constructor.name}`,
+    result instanceof MalformedJobSettledException,
+    `Expected a MalformedJobSettledException, but got ${result === undefined ? 'nothing' : result.constructor.name}.`,
   );
-  expectSame(answer.queue, session.queue, 'the queue of the item that was settled');
-  assert.ok(answer.cause instanceof MalformedQueuedJobDataException, 'its cause says what is malformed');
-  expectSame(answer.settlementError, null, 'its settlement went wrong with');
+  expectSame(result.queue, session.queue, "the item's queue");
+  assert.ok(result.cause instanceof MalformedQueuedJobDataException, 'The cause must say what is malformed.');
+  expectSame(result.settlementError, null, 'settlementError');
   const { capabilities, keepsFailedElsewhere = false } = session.backend;
   const gone = keepsFailedElsewhere ? 'dead-letter' : 'removed';
-  expectSame(
-    answer.disposition,
-    capabilities.failedJobs === 'no' ? gone : 'failed-store',
-    'where the item went',
-  );
+  expectSame(result.disposition, capabilities.failedJobs === 'no' ? gone : 'failed-store', 'disposition');
 }
 
 async function isTakenOut(session: Session, { make }: MalformedKind): Promise<void> {
   await session.storeRaw(make());
-  assertSettled(session, await session.look([session.queue]));
-  await session.expectNothing('it does not come again');
+  assertSettled(session, await session.poll([session.queue]));
+  await session.expectNothing('the item was removed');
   await session.expectCounts({ ready: 0 });
   await session.expireLease();
-  await session.expectNothing('not after a lease either');
+  await session.expectNothing('the item was removed');
   await session.push('good');
-  expectSame(textOf(await session.take()), 'good', 'the queue goes on');
+  await session.expectNext('good');
 }
 
-/** Reserved raw, as by a worker that died before it decoded the item; then found by the reclaim. */
+/** Simulates a worker that crashed before it decoded the item. */
 async function isTakenOutOnReclaim(session: Session, { make }: MalformedKind): Promise<void> {
   await session.storeRaw(make());
   await session.item();
   await session.expireLease();
-  assertSettled(session, await session.look([session.queue]));
-  await session.expectNothing('it does not come again');
+  assertSettled(session, await session.poll([session.queue]));
+  await session.expectNothing('the item was removed');
   await session.push('good');
-  expectSame(textOf(await session.take()), 'good', 'the queue goes on');
+  await session.expectNext('good');
 }
 
 const alone = malformedKinds.map((kind) =>
-  malformedCase(`${kind.kind} is taken out of the queue`, (session) => isTakenOut(session, kind), {
-    holds: kind.kind,
-  }),
+  malformedCase(
+    `${kind.kind} is taken out of the queue`,
+    {
+      holds: kind.kind,
+    },
+    (session) => isTakenOut(session, kind),
+  ),
 );
 
 const onReclaim = malformedKinds.map((kind) =>
   malformedCase(
     `${kind.kind} is taken out of the queue by a reclaim`,
-    (session) => isTakenOutOnReclaim(session, kind),
     { holds: kind.kind, extend: true },
+    (session) => isTakenOutOnReclaim(session, kind),
   ),
 );
 
@@ -76,11 +75,11 @@ const together: readonly ConformanceCase[] = [
     await session.storeRaw(rawItem({}, { args: [] }));
     await session.push('third');
     const bad = 'MalformedJobSettledException';
-    const answers = await session.gather(6);
-    session.expectTexts(textsOf(answers), ['first', bad, 'second', bad, bad, 'third']);
-    for (const answer of answers) {
-      if (answer instanceof QueuedJob) await session.connection.settler.ack(answer);
-      else assertSettled(session, answer);
+    const results = await session.gather(6);
+    session.expectTexts(textsOf(results), ['first', bad, 'second', bad, bad, 'third']);
+    for (const result of results) {
+      if (result instanceof QueuedJob) await session.settler.ack(result);
+      else assertSettled(session, result);
     }
     await session.expectCounts({ ready: 0, reserved: 0 });
   }),
@@ -88,12 +87,13 @@ const together: readonly ConformanceCase[] = [
     await session.storeRaw(rawItem({}, { class: '' }));
     await session.pushAll(['a', 'b']);
     const first = textsOf(await session.reserve(2));
-    assert.ok(first.length <= 2, `expected at most 2 answers, came ${first.length}`);
+    assert.ok(first.length <= 2, `Expected at most 2 results, but got ${first.length}.`);
     const texts = [...first, ...textsOf(await session.gather(3 - first.length))];
     session.expectTexts(texts, ['MalformedJobSettledException', 'a', 'b']);
   }),
   malformedCase(
     'an unreadable header in a batch stops nothing',
+    { holds: 'header: unreadable' },
     async (session) => {
       await session.push('first');
       await session.storeRaw({ header: null, body: 'anything' });
@@ -102,35 +102,30 @@ const together: readonly ConformanceCase[] = [
       expectSame(
         texts.toSorted(),
         ['MalformedJobSettledException', 'first', 'second'],
-        'what comes of a batch with an unreadable header',
+        'the delivered items',
       );
     },
-    { holds: 'header: unreadable' },
   ),
   malformedCase('pop() throws for one bad item and gives the next job', async (session) => {
-    const { signal } = new AbortController();
     await session.storeRaw(rawItem({}, { metadata: { tenant: 7 } }));
-    await assert.rejects(
-      () => session.connection.pop(5, [session.queue], signal),
-      MalformedJobSettledException,
-    );
+    await assert.rejects(() => session.pop(5), MalformedJobSettledException);
     await session.push('good');
-    const job = await session.connection.pop(5, [session.queue], signal);
-    expectSame(job === null ? null : textOf(job), 'good', 'the job behind the bad item');
+    const job = await session.pop(5);
+    expectSame(job && textOf(job), 'good', 'the next job');
   }),
   malformedCase('fifty bad items in front of a job are worked off', async (session) => {
     for (let index = 0; index < 50; index += 1) await session.storeRaw(rawItem({}, { id: index }));
     await session.push('good');
-    const answers = await session.gather(51);
+    const results = await session.gather(51);
     expectSame(
-      answers.filter((answer) => answer instanceof MalformedJobSettledException).length,
+      results.filter((result) => result instanceof MalformedJobSettledException).length,
       50,
-      'how many bad items were told',
+      'the number of malformed items',
     );
     expectSame(
-      answers.filter((answer) => answer instanceof QueuedJob).map((job) => textOf(job)),
+      results.filter((result) => result instanceof QueuedJob).map((job) => textOf(job)),
       ['good'],
-      'the jobs behind them',
+      'the valid jobs',
     );
   }),
   malformedCase('no message shows what is stored', async (session) => {
@@ -142,57 +137,49 @@ const together: readonly ConformanceCase[] = [
       rawItem({}, { metadata: { password: [secret] } }),
     ]) {
       await session.storeRaw(item);
-      const answer = await session.look([session.queue]);
-      assertSettled(session, answer);
+      const result = await session.poll([session.queue]);
+      assertSettled(session, result);
       assert.ok(
-        !String((answer as Error).message).includes(secret),
-        'the message shows nothing of what is stored',
+        !String((result as Error).message).includes(secret),
+        'The message must not show stored data.',
       );
       assert.ok(
-        !String(((answer as Error).cause as Error).message).includes(secret),
-        'the cause’s message shows nothing of what is stored',
+        !String(((result as Error).cause as Error).message).includes(secret),
+        'The cause must not show stored data.',
       );
     }
   }),
-  malformedCase(
-    'a bad item frees its unique key',
-    async (session) => {
-      const options = { queue: session.queue, uniqueKey: 'k' };
-      await session.api.push(new Note('k'), options);
-      const held = await session.take();
-      const { uniqueKey } = held.header;
-      await session.connection.settler.ack(held);
-      await session.storeRaw(rawItem({ uniqueKey }, { class: '' }));
-      assertSettled(session, await session.look([session.queue]));
-      expectSame(
-        typeof (await session.api.push(new Note('k'), options)),
-        'string',
-        'the kind of id that a push with the freed key answers',
-      );
-    },
-    { unique: true },
-  ),
+  malformedCase('a bad item frees its unique key', { unique: true }, async (session) => {
+    const options = { queue: session.queue, uniqueKey: 'k' };
+    await session.api.push(new Note('k'), options);
+    const held = await session.take();
+    const { uniqueKey } = held.header;
+    await session.settler.ack(held);
+    await session.storeRaw(rawItem({ uniqueKey }, { class: '' }));
+    assertSettled(session, await session.poll([session.queue]));
+    expectSame(
+      typeof (await session.api.push(new Note('k'), options)),
+      'string',
+      "the type of the next push's id",
+    );
+  }),
   malformedCase('a class that no code knows is a job like any other to the queue', async (session) => {
     await session.storeRaw(rawItem({}, { class: 'nobody.knows', args: { a: [1, { b: null }] } }));
     const job = await session.take();
-    expectSame(
-      [job.class, job.args],
-      ['nobody.knows', { a: [1, { b: null }] }],
-      'class and arguments of a job that no code knows',
-    );
+    expectSame([job.class, job.args], ['nobody.knows', { a: [1, { b: null }] }], 'class and arguments');
   }),
   malformedCase(
     'counters at the edge of what is allowed are no damage',
+    { freeDeferral: true },
     async (session) => {
       const most = Number.MAX_SAFE_INTEGER - 2;
       await session.storeRaw(
         rawItem({ attempts: most, deferrals: most, graceRounds: most, serial: 2 ** 50 }),
       );
       const job = await session.take();
-      expectSame(job.header.attempts, most, 'attempts at the edge are kept');
-      expectSame(job.deferrals, most, 'deferrals at the edge are kept');
+      expectSame(job.header.attempts, most, 'attempts');
+      expectSame(job.deferrals, most, 'deferrals');
     },
-    { freeDeferral: true },
   ),
 ];
 
@@ -201,25 +188,25 @@ const NEWER = rawItem({ v: 3, future: 'field' }, { shape: 'unknown' });
 const newer: readonly ConformanceCase[] = [
   malformedCase('an envelope of a newer version is given back, not taken out', async (session) => {
     await session.storeRaw(NEWER);
-    expectSame(await session.rest(5), [], 'it is no answer');
-    await session.expectCounts({ ready: 0, delayed: 1, reserved: 0 }, 'it rests');
-    expectSame(session.warnings.length, 1, 'how often an envelope of a newer version is warned about');
+    expectSame(await session.available(5), [], 'the deliveries');
+    await session.expectCounts({ ready: 0, delayed: 1, reserved: 0 }, 'a newer envelope');
+    expectSame(session.warnings.length, 1, 'the number of warnings');
     assert.match(at(session.warnings, 0), /version 3/);
   }),
   malformedCase(
     'an envelope of a newer version comes again, with nothing spent',
+    { facilities: ['storeRaw', 'clock'], freeDeferral: true },
     async (session) => {
       await session.storeRaw(NEWER);
       for (const round of [1, 2, 3]) {
-        expectSame(await session.rest(5), [], `round ${round}`);
+        expectSame(await session.available(5), [], `round ${round}`);
         await session.pass(60);
       }
       const item = await session.item();
-      expectSame(item.body, NEWER.body, 'the body of the newer envelope');
-      expectSame(item.header?.v, 3, 'the version of the newer envelope');
-      expectSame(item.header?.attempts, 0, 'attempts that the newer envelope has spent');
+      expectSame(item.body, NEWER.body, 'the body');
+      expectSame(item.header?.v, 3, 'the version');
+      expectSame(item.header?.attempts, 0, 'attempts');
     },
-    { facilities: ['storeRaw', 'clock'], freeDeferral: true },
   ),
   malformedCase('in a batch a newer envelope holds nothing back', async (session) => {
     await session.push('first');

@@ -1,11 +1,9 @@
 import assert from 'node:assert/strict';
-import { InvalidQueueArgumentException } from '../../contract/index.js';
-import { concern, type ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect-same.js';
-import { Note } from './jobs.js';
-import { at, jobsOf, textOf, textsOf } from './session.js';
+import { topic, type ConformanceCase } from './conformance-case.js';
+import { at, expectInvalid, expectSame, jobsOf, textOf, textsOf } from './expect.js';
+import { Note } from './fixtures.js';
 
-const orderCase = concern('order');
+const orderCase = topic('order');
 const LETTERS = [...'abcdefghijklmnopqrst'];
 
 const withinOneQueue: readonly ConformanceCase[] = [
@@ -20,23 +18,20 @@ const withinOneQueue: readonly ConformanceCase[] = [
   }),
   orderCase(
     'a job released at once comes before every job not yet delivered',
+    { keepsPlace: true },
     async (session) => {
       await session.pushAll(['a', 'b', 'c', 'd']);
       const held = await session.takeMany(2);
-      await session.connection.settler.release(at(held, 1));
-      await session.connection.settler.release(at(held, 0));
+      await session.settler.release(at(held, 1));
+      await session.settler.release(at(held, 0));
       const others = ['a', 'b', 'c', 'd'].filter((text) => !held.some((job) => textOf(job) === text));
-      session.expectTexts(
-        (await session.takeMany(2)).map(textOf),
-        held.map(textOf),
-        'released jobs come first',
-      );
+      session.expectTexts((await session.takeMany(2)).map(textOf), held.map(textOf), 'the released jobs');
       session.expectTexts((await session.takeMany(2)).map(textOf), others);
     },
-    { keepsPlace: true },
   ),
   orderCase(
     'jobs released together return in their original order',
+    { keepsPlace: true },
     async (session) => {
       await session.pushAll(LETTERS.slice(0, 5));
       for (const order of [
@@ -44,33 +39,32 @@ const withinOneQueue: readonly ConformanceCase[] = [
         [2, 0, 3, 1],
       ]) {
         const held = await session.takeMany(4);
-        await Promise.all(order.map((index) => session.connection.settler.release(at(held, index))));
+        await Promise.all(order.map((index) => session.settler.release(at(held, index))));
         const again = await session.takeMany(4);
         session.expectTexts(again.map(textOf), held.map(textOf));
-        for (const job of again) await session.connection.settler.release(job);
+        for (const job of again) await session.settler.release(job);
       }
     },
-    { keepsPlace: true },
   ),
   orderCase(
     'jobs pushed in one call with the same delay keep their order',
+    { keepsPlace: true },
     async (session) => {
       const { queue, delaySeconds } = session;
       await session.api.pushMany(LETTERS.map((text) => ({ job: new Note(text), queue, delaySeconds })));
       await session.pass(delaySeconds + session.slackSeconds);
       session.expectTexts(textsOf(await session.gather(LETTERS.length)), LETTERS);
     },
-    { keepsPlace: true },
   ),
   orderCase(
     'a job given back comes before every job not yet delivered',
+    { keepsPlace: true, freeDeferral: true },
     async (session) => {
       await session.pushAll(['a', 'b']);
       const first = await session.take();
-      await session.connection.settler.giveBack(first);
-      expectSame((await session.take()).id, first.id, 'the job that was given back comes first');
+      await session.settler.giveBack(first);
+      expectSame((await session.take()).id, first.id, 'the next job');
     },
-    { keepsPlace: true, freeDeferral: true },
   ),
   orderCase('a delayed job at the front holds nothing back', async (session) => {
     await session.push('later', { delaySeconds: session.delaySeconds });
@@ -88,39 +82,27 @@ const withinOneQueue: readonly ConformanceCase[] = [
 const acrossQueues: readonly ConformanceCase[] = [
   orderCase('the order of the list goes before the order of pushes', async (session) => {
     const other = session.anotherQueue();
-    // Both ways round, so that an order of names does not pass for an order of the list.
+    // Try both orders, so that a backend that sorts by name does not pass.
     for (const [first, second] of [
       [session.queue, other],
       [other, session.queue],
     ] as const) {
       await session.push('older', { queue: second });
       await session.push('newer', { queue: first });
-      expectSame(
-        textsOf(await session.gather(1, [first, second])),
-        ['newer'],
-        'the queue that is first in the list is served first',
-      );
-      expectSame(
-        textsOf(await session.gather(1, [first, second])),
-        ['older'],
-        'the other queue is served next',
-      );
+      expectSame(textsOf(await session.gather(1, [first, second])), ['newer'], 'the first job');
+      expectSame(textsOf(await session.gather(1, [first, second])), ['older'], 'the second job');
     }
   }),
   orderCase(
     'the order of the list goes before priority',
+    { priorityLevels: ['full', 'levels'] },
     async (session) => {
       const other = session.anotherQueue();
       await session.push('urgent', { queue: other, priority: 100 });
       await session.push('idle', { priority: -100 });
       const jobs = await session.gather(2, [session.queue, other]);
-      expectSame(
-        textsOf(jobs),
-        ['idle', 'urgent'],
-        'the queue that is first in the list is served first, whatever the priority',
-      );
+      expectSame(textsOf(jobs), ['idle', 'urgent'], 'the delivered jobs');
     },
-    { priorityLevels: ['full', 'levels'] },
   ),
   orderCase('a batch fills up from the queues in list order', async (session) => {
     const [second, third] = [session.anotherQueue(), session.anotherQueue()];
@@ -139,15 +121,15 @@ const acrossQueues: readonly ConformanceCase[] = [
     const other = session.anotherQueue();
     await session.push('there', { queue: other });
     await session.expectNothing('the queue is empty');
-    await session.expectCounts({ ready: 1 }, 'the other queue was left alone', other);
-    expectSame((await session.take(other)).attempts, 1, 'attempts of a job that nobody asked for');
+    await session.expectCounts({ ready: 1 }, 'the other queue', other);
+    await session.expectAttempt(1, other);
   }),
   orderCase('a queue that never existed gives nothing', async (session) => {
-    await session.expectNothing('it is unknown', session.anotherQueue());
+    await session.expectNothing('the queue never existed', session.anotherQueue());
     expectSame(
       await session.connection.reserve([session.anotherQueue(), session.anotherQueue()], 3),
       [],
-      'what queues that never were give',
+      'reserve()',
     );
   }),
 ];
@@ -156,15 +138,15 @@ const limits: readonly ConformanceCase[] = [
   ...[1, 2, 5].map((limit) =>
     orderCase(`reserve() gives at most ${limit} when asked for ${limit}`, async (session) => {
       await session.pushAll(LETTERS.slice(0, 6));
-      const first = textsOf(await session.rest(limit));
+      const first = textsOf(await session.available(limit));
       if (session.backend.capabilities.keepsOrder)
-        expectSame(first, LETTERS.slice(0, limit), 'the oldest jobs come first');
+        expectSame(first, LETTERS.slice(0, limit), 'the first jobs');
       assert.ok(
         first.length >= 1 && first.length <= limit,
-        `expected 1 to ${limit} jobs, came ${first.length}`,
+        `Expected 1 to ${limit} jobs, but got ${first.length}.`,
       );
       const others = textsOf(await session.gather(6 - first.length));
-      session.expectTexts([...first, ...others], LETTERS.slice(0, 6), 'the others were left');
+      session.expectTexts([...first, ...others], LETTERS.slice(0, 6), 'all jobs');
     }),
   ),
   orderCase('the limit holds over several queues together', async (session) => {
@@ -173,17 +155,109 @@ const limits: readonly ConformanceCase[] = [
     await session.pushAll(['c', 'd'], { queue: other });
     const queues = [session.queue, other];
     const first = textsOf(await session.connection.reserve(queues, 3));
-    assert.ok(first.length <= 3, `expected at most 3 jobs, came ${first.length}`);
+    assert.ok(first.length <= 3, `Expected at most 3 jobs, but got ${first.length}.`);
     const texts = [...first, ...textsOf(await session.gather(4 - first.length, queues))];
-    session.expectTexts(texts, ['a', 'b', 'c', 'd'], 'one is left');
+    session.expectTexts(texts, ['a', 'b', 'c', 'd'], 'all jobs');
   }),
   orderCase('a limit that is no count is refused and nothing is reserved', async (session) => {
     await session.push('untouched');
     for (const limit of [0, -1, 1.5, Number.NaN, Infinity, '1', null]) {
-      await assert.rejects(() => session.reserve(limit as number), InvalidQueueArgumentException);
+      await expectInvalid(() => session.reserve(limit as number));
     }
-    expectSame((await session.take()).attempts, 1, 'attempts after refused reserves');
+    await session.expectAttempt(1);
   }),
 ];
 
 export const orderCases: readonly ConformanceCase[] = [...withinOneQueue, ...acrossQueues, ...limits];
+
+const priorityCase = topic('priority', { priorityLevels: 'full' });
+
+const order: readonly ConformanceCase[] = [
+  priorityCase('higher priorities come first', async (session) => {
+    for (const priority of [0, -100, 50, 100, -1, 1, 99, -99]) {
+      await session.push(String(priority), { priority });
+    }
+    const jobs = await session.takeMany(8);
+    expectSame(jobs.map(textOf), ['100', '99', '50', '1', '0', '-1', '-99', '-100'], 'the order');
+    expectSame(
+      jobs.map((job) => job.priority),
+      [100, 99, 50, 1, 0, -1, -99, -100],
+      'the priorities',
+    );
+  }),
+  priorityCase('a batch is in order of priority too', async (session) => {
+    for (const priority of [0, 10, -10, 20]) await session.push(String(priority), { priority });
+    expectSame(textsOf(await session.gather(3)), ['20', '10', '0'], 'the first batch');
+    expectSame(textsOf(await session.gather(1)), ['-10'], 'the second batch');
+  }),
+  priorityCase('within one priority the oldest comes first', async (session) => {
+    for (const [text, priority] of [
+      ['a', 5],
+      ['x', 0],
+      ['b', 5],
+      ['y', 0],
+      ['c', 5],
+    ] as const) {
+      await session.push(text, { priority });
+    }
+    const texts = (await session.takeMany(5)).map(textOf);
+    session.expectTexts(texts.slice(0, 3), ['a', 'b', 'c']);
+    session.expectTexts(texts.slice(3), ['x', 'y']);
+  }),
+  priorityCase('a priority that is left out is 0', async (session) => {
+    await session.push('low', { priority: -1 });
+    await session.push('plain');
+    await session.push('high', { priority: 1 });
+    await session.expectOrder(['high', 'plain', 'low']);
+  }),
+];
+
+const kept: readonly ConformanceCase[] = [
+  priorityCase('a released job keeps its priority', async (session) => {
+    await session.push('low', { priority: -5 });
+    await session.settler.release(await session.take());
+    await session.push('plain');
+    const jobs = await session.takeMany(2);
+    expectSame(jobs.map(textOf), ['plain', 'low'], 'the order');
+    expectSame(at(jobs, 1).priority, -5, 'the priority');
+  }),
+  priorityCase('a reclaimed job keeps its priority', { extend: true }, async (session) => {
+    await session.push('high', { priority: 5 });
+    await session.take();
+    await session.push('plain');
+    await session.expireLease();
+    await session.expectOrder(['high', 'plain']);
+  }),
+  priorityCase('a delayed job keeps its priority', async (session) => {
+    await session.push('high', { priority: 5, delaySeconds: session.delaySeconds });
+    await session.push('low', { priority: -5, delaySeconds: session.delaySeconds });
+    await session.push('plain');
+    await session.passDelay();
+    await session.expectOrder(['high', 'plain', 'low']);
+  }),
+  priorityCase('pushMany() keeps each entry’s priority', async (session) => {
+    await session.api.pushMany(
+      [0, 7, -7].map((priority) => ({ job: new Note(String(priority)), queue: session.queue, priority })),
+    );
+    await session.expectOrder(['7', '0', '-7']);
+  }),
+];
+
+/** The highest, middle and lowest priority never share a level. */
+const levels: readonly ConformanceCase[] = [
+  topic('priority', { priorityLevels: ['full', 'levels'] })(
+    'the highest, the middle and the lowest are apart',
+    async (session) => {
+      for (const priority of [0, -100, 100]) await session.push(String(priority), { priority });
+      const jobs = await session.takeMany(3);
+      expectSame(jobs.map(textOf), ['100', '0', '-100'], 'the order');
+      expectSame(
+        jobs.map((job) => job.priority),
+        [100, 0, -100],
+        'the priorities',
+      );
+    },
+  ),
+];
+
+export const priorityCases: readonly ConformanceCase[] = [...order, ...kept, ...levels];

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
-import { InvalidQueueArgumentException, UnserializableJobException } from '../../contract/index.js';
+import { type NewJob, type StoreOutcome, UnserializableJobException } from '../../contract/index.js';
 import type { JobInstance } from '../../jobs/index.js';
 import type { PushEntry, PushOptions } from '../../queue/index.js';
-import { concern, type ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect-same.js';
-import { NoJob, Note, NoteWithSettings, Parcel } from './jobs.js';
-import { at, jobsOf, textOf, textsOf } from './session.js';
+import { topic, type ConformanceCase } from './conformance-case.js';
+import { at, expectInvalid, expectSame, jobsOf, textOf, textsOf } from './expect.js';
+import { NoJob, Note, NoteWithSettings, Parcel, rawItem } from './fixtures.js';
+import type { Session } from './session.js';
 
-const pushCase = concern('push');
+const pushCase = topic('push');
 
 const badOptions: readonly (readonly [what: string, options: object])[] = [
   ['a negative delay', { delaySeconds: -1 }],
@@ -33,9 +33,9 @@ const badOptions: readonly (readonly [what: string, options: object])[] = [
 
 const refusals = badOptions.map(([what, options]) =>
   pushCase(`${what} is refused and nothing is stored`, async (session) => {
-    await assert.rejects(() => session.push('x', options as PushOptions), InvalidQueueArgumentException);
+    await expectInvalid(() => session.push('x', options as PushOptions));
     const entry = { job: new Note('y'), queue: session.queue, ...options } as PushEntry;
-    await assert.rejects(() => session.api.pushMany([entry]), InvalidQueueArgumentException);
+    await expectInvalid(() => session.api.pushMany([entry]));
     await session.expectNothing('nothing was stored');
   }),
 );
@@ -52,58 +52,55 @@ const notJobs: readonly (readonly [what: string, value: unknown])[] = [
 const single: readonly ConformanceCase[] = [
   ...notJobs.map(([what, value]) =>
     pushCase(`${what} is refused as a job`, async (session) => {
-      await assert.rejects(
-        () => session.api.push(value as JobInstance, { queue: session.queue }),
-        InvalidQueueArgumentException,
-      );
+      await expectInvalid(() => session.api.push(value as JobInstance, { queue: session.queue }));
       await session.expectNothing('nothing was stored');
     }),
   ),
   pushCase('the id is 32 hexadecimal digits and the delivery carries it', async (session) => {
     const id = await session.push('a');
     assert.match(id, /^[0-9a-f]{32}$/);
-    expectSame((await session.take()).id, id, 'the id of the delivery is the one that push() answered');
+    expectSame((await session.take()).id, id, "the delivery's id");
   }),
   pushCase('a delivery says what was pushed, when and how', async (session) => {
     const before = Date.now();
     const metadata = { tenant: 'acme', 'correlation-id': '42' };
     await session.push('hello', { maxAttempts: 4, metadata });
     const job = await session.take();
-    expectSame(job.class, 'conformance.note', 'the class by its wire name');
-    expectSame(job.args, { text: 'hello' }, 'the arguments by their names');
-    expectSame(job.queue, session.queue, 'the queue');
-    expectSame(job.attempts, 1, 'attempts of the first delivery');
-    expectSame(job.maxAttempts, 4, 'maxAttempts of the push');
-    expectSame(job.priority, 0, 'the priority that was left out');
-    expectSame(job.deferrals, 0, 'deferrals of the first delivery');
-    expectSame(job.metadata, metadata, 'the metadata of the push');
+    expectSame(job.class, 'conformance.note', 'class');
+    expectSame(job.args, { text: 'hello' }, 'args');
+    expectSame(job.queue, session.queue, 'queue');
+    expectSame(job.attempts, 1, 'attempts');
+    expectSame(job.maxAttempts, 4, 'maxAttempts');
+    expectSame(job.priority, 0, 'priority');
+    expectSame(job.deferrals, 0, 'deferrals');
+    expectSame(job.metadata, metadata, 'metadata');
     assert.ok(
       job.pushedAt.getTime() >= before && job.pushedAt.getTime() <= Date.now(),
-      'pushedAt is a moment of the push',
+      'pushedAt must be the time of the push.',
     );
   }),
   ...[null, 0, 1, 3, Number.MAX_SAFE_INTEGER].map((maxAttempts) =>
     pushCase(`maxAttempts ${maxAttempts} travels with the job`, async (session) => {
       await session.push('a', { maxAttempts });
-      expectSame((await session.take()).maxAttempts, maxAttempts, 'maxAttempts of the delivery');
+      expectSame((await session.take()).maxAttempts, maxAttempts, 'maxAttempts');
     }),
   ),
   pushCase('options left out are the job class’s own', async (session) => {
     const id = await session.api.push(new NoteWithSettings('own'));
     const own = await session.takeOwn(id, 'conformance-settled');
-    expectSame(own.maxAttempts, 7, 'maxAttempts of the job class');
-    await session.connection.settler.ack(own);
+    expectSame(own.maxAttempts, 7, "the class's maxAttempts");
+    await session.settler.ack(own);
     await session.push(new NoteWithSettings('explicit'), { maxAttempts: null });
-    expectSame((await session.take()).maxAttempts, null, 'an explicit null is the worker’s default');
+    expectSame((await session.take()).maxAttempts, null, 'an explicit null');
   }),
   pushCase('two identical jobs stay two', async (session) => {
     const [first, second] = await session.pushAll(['same', 'same']);
     assert.notEqual(first, second);
     const jobs = await session.takeMany(2);
-    expectSame(new Set(jobs.map((job) => job.id)), new Set([first, second]), 'ids of two identical jobs');
-    await session.connection.settler.ack(at(jobs, 0));
-    await session.connection.settler.release(at(jobs, 1));
-    expectSame((await session.take()).id, at(jobs, 1).id, 'settling one left the other');
+    expectSame(new Set(jobs.map((job) => job.id)), new Set([first, second]), 'the delivered ids');
+    await session.settler.ack(at(jobs, 0));
+    await session.settler.release(at(jobs, 1));
+    expectSame((await session.take()).id, at(jobs, 1).id, 'the released job');
   }),
   pushCase('what cannot be serialized is refused and nothing is stored', async (session) => {
     for (const contents of [Number.NaN, new Map(), 'lone \ud800 surrogate', [undefined], 1n]) {
@@ -117,27 +114,23 @@ const single: readonly ConformanceCase[] = [
 const lacking: readonly ConformanceCase[] = [
   pushCase(
     'a priority is refused by a backend without priorities',
-    async (session) => {
-      await assert.rejects(() => session.push('x', { priority: 5 }), InvalidQueueArgumentException);
-      await session.expectNothing('nothing was stored');
-    },
     { priorityLevels: 'none' },
-  ),
-  pushCase(
-    'a unique key is refused by a backend that keeps none',
     async (session) => {
-      await assert.rejects(() => session.push('x', { uniqueKey: 'k' }), InvalidQueueArgumentException);
+      await expectInvalid(() => session.push('x', { priority: 5 }));
       await session.expectNothing('nothing was stored');
     },
-    { unique: false },
   ),
+  pushCase('a unique key is refused by a backend that keeps none', { unique: false }, async (session) => {
+    await expectInvalid(() => session.push('x', { uniqueKey: 'k' }));
+    await session.expectNothing('nothing was stored');
+  }),
   pushCase(
     'a transaction is refused by a backend that can join none',
+    { transactionalPush: false },
     async (session) => {
-      await assert.rejects(() => session.push('x', { transaction: {} }), InvalidQueueArgumentException);
+      await expectInvalid(() => session.push('x', { transaction: {} }));
       await session.expectNothing('nothing was stored');
     },
-    { transactionalPush: false },
   ),
 ];
 
@@ -148,10 +141,10 @@ const many: readonly ConformanceCase[] = [
     const ids = await session.api.pushMany(entries);
     const jobs = await session.takeMany(texts.length);
     session.expectTexts(jobs.map(textOf), texts);
-    for (const job of jobs) expectSame(ids[texts.indexOf(textOf(job))], job.id, 'each id is its own entry’s');
+    for (const job of jobs) expectSame(ids[texts.indexOf(textOf(job))], job.id, "the job's id");
   }),
   pushCase('pushMany() of nothing answers nothing', async (session) => {
-    expectSame(await session.api.pushMany([]), [], 'what pushMany() of nothing answers');
+    expectSame(await session.api.pushMany([]), [], 'pushMany()');
   }),
   pushCase('pushMany() gives each entry its own options', async (session) => {
     const other = session.anotherQueue();
@@ -160,22 +153,17 @@ const many: readonly ConformanceCase[] = [
       { job: new Note('there'), queue: other, metadata: { tenant: 'b' } },
       { job: new Note('later'), queue: session.queue, delaySeconds: session.delaySeconds },
     ]);
-    const [here] = jobsOf(await session.rest(10));
-    expectSame(here?.maxAttempts, 2, 'maxAttempts of the first entry');
+    const [here] = jobsOf(await session.available(10));
+    expectSame(here?.maxAttempts, 2, "the first job's maxAttempts");
     const there = await session.take(other);
-    expectSame(
-      [textOf(there), there.metadata['tenant']],
-      ['there', 'b'],
-      'text and metadata of the second entry',
-    );
-    await session.expectNothing('the delayed entry is not there yet');
+    expectSame([textOf(there), there.metadata['tenant']], ['there', 'b'], 'the second job');
+    await session.expectNothing('the third job is delayed');
   }),
   pushCase('pushMany() with one bad entry stores none', async (session) => {
     const good = { job: new Note('good'), queue: session.queue };
     const { queue } = session;
-    await assert.rejects(
-      () => session.api.pushMany([good, { job: new Note('bad'), queue, delaySeconds: -1 }, good]),
-      InvalidQueueArgumentException,
+    await expectInvalid(() =>
+      session.api.pushMany([good, { job: new Note('bad'), queue, delaySeconds: -1 }, good]),
     );
     await assert.rejects(
       () => session.api.pushMany([good, { job: new Parcel(Number.NaN), queue }, good]),
@@ -185,33 +173,106 @@ const many: readonly ConformanceCase[] = [
   }),
   pushCase(
     'pushMany() stores a thousand in one step',
+    { atomicPushMany: [true, 'same-queue'] },
     async (session) => {
       const entries = Array.from({ length: 1_000 }, (_, index) => ({
         job: new Note(String(index)),
         queue: session.queue,
       }));
       const ids = await session.api.pushMany(entries);
-      expectSame(new Set(ids).size, 1_000, 'different ids');
+      expectSame(new Set(ids).size, 1_000, 'the number of distinct ids');
       session.expectTexts(
         textsOf(await session.gather(1_000)),
         entries.map((_, index) => String(index)),
       );
     },
-    { atomicPushMany: [true, 'same-queue'] },
   ),
   pushCase(
     'pushMany() refuses more than one step holds, by number and by bytes',
+    { atomicPushMany: [true, 'same-queue'] },
     async (session) => {
       const note = { job: new Note('x'), queue: session.queue };
       const tooMany = Array.from({ length: 10_001 }, () => note);
-      await assert.rejects(() => session.api.pushMany(tooMany), InvalidQueueArgumentException);
+      await expectInvalid(() => session.api.pushMany(tooMany));
       const large = { job: new Note('x'.repeat(1_100_000)), queue: session.queue };
       const tooLarge = Array.from({ length: 8 }, () => large);
-      await assert.rejects(() => session.api.pushMany(tooLarge), InvalidQueueArgumentException);
+      await expectInvalid(() => session.api.pushMany(tooLarge));
       await session.expectNothing('nothing was stored');
     },
-    { atomicPushMany: [true, 'same-queue'] },
   ),
 ];
 
 export const pushCases: readonly ConformanceCase[] = [...refusals, ...single, ...lacking, ...many];
+
+const allOrNoneCase = topic('push', { atomicPushMany: [true, 'same-queue'] });
+
+/** More than a backend sends in one statement or message. */
+const GOOD_ENTRIES = 250;
+
+/** Headers that no push writes. A backend may accept or reject them, but only for the whole batch. */
+const strangeHeaders: readonly (readonly [what: string, header: { readonly [field: string]: unknown }])[] = [
+  ['attempts that are null', { attempts: null }],
+  ['a priority that is missing', { priority: undefined }],
+  ['a text as version', { v: 'one' }],
+];
+
+type StrangeHeader = { readonly [field: string]: unknown };
+
+function entryOf(queue: string, header: StrangeHeader = {}): NewJob {
+  const raw = rawItem(header);
+  const { id } = JSON.parse(String(raw.body)) as { readonly id: string };
+  return { id, queue, header: raw.header, body: raw.body, delaySeconds: 0 } as never;
+}
+
+function goodEntries(queue: string, count = GOOD_ENTRIES): NewJob[] {
+  return Array.from({ length: count }, () => entryOf(queue));
+}
+
+/** A backend may treat such a header as an internal error and throw. It must then have stored nothing. */
+function refusedAll(entries: readonly NewJob[]): StoreOutcome[] {
+  return entries.map(() => ({ status: 'refused', error: new Error() }));
+}
+
+/** Stores a batch whose last entry the backend may reject. If it accepts it, every entry must be stored. */
+async function storesAllOrNone(session: Session, strange: StrangeHeader): Promise<void> {
+  const { queue } = session;
+  const entries = [...goodEntries(queue), entryOf(queue, strange)];
+  const outcomes = await session.backend.store(entries).catch(() => refusedAll(entries));
+  const statuses = [...new Set(outcomes.map(({ status }) => status))];
+  expectSame(statuses.length, 1, 'the number of distinct outcomes');
+  if (statuses[0] === 'applied') await session.gather(GOOD_ENTRIES + 1);
+  await session.expectNothing('all stored jobs were delivered');
+}
+
+/** Stores to two queues, with the invalid entry on the second. Each queue must hold what its outcomes say. */
+async function storesByQueue(session: Session, strange: StrangeHeader): Promise<void> {
+  const queues = [session.queue, session.anotherQueue()] as const;
+  const mixed = goodEntries(queues[0], 5).flatMap((entry) => [entry, entryOf(queues[1])]);
+  const entries = [...mixed, entryOf(queues[1], strange)];
+  const outcomes = await session.backend.store(entries).catch(() => refusedAll(entries));
+  const seen = queues.map((queue) => {
+    const statuses = new Set(
+      outcomes.filter((_, place) => entries[place]?.queue === queue).map(({ status }) => status),
+    );
+    expectSame(statuses.size, 1, 'the number of distinct outcomes');
+    return [...statuses][0];
+  });
+  if (session.backend.capabilities.atomicPushMany === true) {
+    expectSame(seen[0], seen[1], "the second queue's outcome");
+  }
+  for (const [index, queue] of queues.entries()) {
+    const { length } = entries.filter((entry) => entry.queue === queue);
+    if (seen[index] === 'applied') await session.gather(length, [queue]);
+    await session.expectNothing('all stored jobs were delivered', queue);
+  }
+}
+
+export const allOrNoneCases: readonly ConformanceCase[] = strangeHeaders.flatMap(([what, header]) => [
+  allOrNoneCase(`a store of many with one of ${what} stores all or none`, (session) =>
+    storesAllOrNone(session, header),
+  ),
+  allOrNoneCase(
+    `a store over two queues with one of ${what} answers for each queue what is there`,
+    (session) => storesByQueue(session, header),
+  ),
+]);

@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type QueueBackend, type QueueCounts, QueuedJob, type ReservedItem } from '../../contract/index.js';
+import {
+  type QueueBackend,
+  type QueueCounts,
+  type QueuedJob,
+  type ReservedItem,
+} from '../../contract/index.js';
 import type { JobInstance } from '../../jobs/index.js';
 import {
   ClearableQueue,
@@ -11,41 +16,39 @@ import {
   type PushOptions,
   type ReserveAnswer,
 } from '../../queue/index.js';
-import { expectSame } from './expect-same.js';
+import { at, expectSame, jobOf, textOf, textsOf } from './expect.js';
 import type { ConformanceHarness, OpenedStore, RawItem } from './harness.js';
-import { Note } from './jobs.js';
+import { Note } from './fixtures.js';
 
 const DEFAULT_PATIENCE_MS = 3_000;
 
 const NEVER = new AbortController().signal;
 
+/** The most jobs that earlier runs may have left on a shared queue. */
+const MOST_LEFTOVERS = 100;
+
 let names = 0;
 
-/** What a queue of one's own may hold from an earlier run at most, before it is somebody else's after all. */
-const MOST_STRANGERS = 100;
-
-/** A queue name that no other case and no other process uses. */
+/** A queue name that no other case or process uses. */
 function freshName(): string {
   names += 1;
   return `t${randomBytes(4).toString('hex')}-${names}`;
 }
 
-/** One case's view of a store: a connection on it, a queue of its own, and time that can be passed. */
+/** One case's view of a store: a connection, a dedicated queue, and a way to let time pass. */
 export class Session {
   readonly harness: ConformanceHarness;
   readonly backend: QueueBackend;
   readonly connection: QueueConnection;
   readonly api: Queue;
-  /** The case's own queue. */
   readonly queue = freshName();
-  /** Seconds of the lease that the backend was configured with. */
+  /** The lease that the backend was configured with. */
   readonly leaseSeconds: number;
-  /** Seconds of a delay that is long enough to look before it is over. */
+  /** A delay that is long enough to poll before it ends. */
   readonly delaySeconds: number;
-  /** What the connection warned about. */
   readonly warnings: string[] = [];
   readonly #store: OpenedStore;
-  /** By which the store's time was moved. */
+  /** How far the store's clock was advanced. */
   #passedSeconds = 0;
 
   private constructor(harness: ConformanceHarness, store: OpenedStore, leaseSeconds: number) {
@@ -61,28 +64,31 @@ export class Session {
   }
 
   static async open(harness: ConformanceHarness): Promise<Session> {
-    // In real time a case waits for whole leases, so they are short; longer than any look before their end.
+    // In real time a case waits for whole leases, so they are short.
     const { realLeaseSeconds = 3 } = harness;
     const leaseSeconds = harness.facilities.includes('clock') ? 600 : realLeaseSeconds;
     return new Session(harness, await harness.open({ leaseSeconds }), leaseSeconds);
+  }
+
+  get settler(): QueueConnection['settler'] {
+    return this.connection.settler;
   }
 
   close(): Promise<void> {
     return this.#store.close();
   }
 
-  /** Another queue of this case. */
   anotherQueue(): string {
     return freshName();
   }
 
-  /** Pushes a job onto the case's queue, unless the options name another. */
+  /** Pushes a job, or a note with this text. It goes to the case's queue unless the options name another. */
   async push(job: string | JobInstance, options: PushOptions = {}): Promise<string> {
     const id = await this.api.push(typeof job === 'string' ? new Note(job) : job, {
       queue: this.queue,
       ...options,
     });
-    expectSame(typeof id, 'string', 'push() of a job without a unique key answers its id');
+    expectSame(typeof id, 'string', 'the type of the id');
     return id as string;
   }
 
@@ -93,78 +99,91 @@ export class Session {
     return ids;
   }
 
-  /** The next delivery, which must be there by now; a job that does not come is a failure after some seconds. */
-  async take(queue: string = this.queue): Promise<QueuedJob> {
-    const answer = await this.look([queue]);
-    assert.ok(answer !== undefined, 'expected a job to be there, but the queue has none to give');
-    assert.ok(answer instanceof QueuedJob, `expected a job, came ${answer.constructor.name}`);
-    return answer;
+  /** Pushes numbered notes in one call. */
+  fill(count: number, options: PushOptions = {}): Promise<(string | null)[]> {
+    const { queue } = this;
+    return this.api.pushMany(
+      Array.from({ length: count }, (_, n) => ({ job: new Note(String(n)), queue, ...options })),
+    );
   }
 
-  /** The next deliveries one by one, exactly `count` of them. */
+  pop(timeoutSeconds: number, queues: readonly string[] = [this.queue]): Promise<QueuedJob | null> {
+    return this.connection.pop(timeoutSeconds, queues, NEVER);
+  }
+
+  async expectNext(text: string, queue?: string): Promise<void> {
+    expectSame(textOf(await this.take(queue)), text, 'the next job');
+  }
+
+  /** Takes the next job, and checks which attempt it is. */
+  async expectAttempt(attempts: number, queue?: string): Promise<void> {
+    expectSame((await this.take(queue)).attempts, attempts, "the next job's attempts");
+  }
+
+  async expectOrder(texts: readonly string[]): Promise<void> {
+    expectSame((await this.takeMany(texts.length)).map(textOf), texts, 'the order of the next jobs');
+  }
+
+  /** Returns the next delivery, and fails if none arrives within `patienceMs`. */
+  async take(queue: string = this.queue): Promise<QueuedJob> {
+    return jobOf(await this.poll([queue]));
+  }
+
   async takeMany(count: number, queue: string = this.queue): Promise<QueuedJob[]> {
     const jobs: QueuedJob[] = [];
     while (jobs.length < count) jobs.push(await this.take(queue));
     return jobs;
   }
 
-  /**
-   * The job with this id, from a queue whose name other runs use too: what a run that ended early left there is
-   * acknowledged on the way.
-   */
+  /** Returns the job with this id from a queue that other runs use too. Jobs that they left behind are acked. */
   async takeOwn(id: string, queue: string): Promise<QueuedJob> {
-    for (let strangers = 0; strangers <= MOST_STRANGERS; strangers += 1) {
+    for (let leftovers = 0; leftovers <= MOST_LEFTOVERS; leftovers += 1) {
       const job = await this.take(queue);
       if (job.id === id) return job;
       await this.connection.settler.ack(job);
     }
-    assert.fail(`expected the job that was pushed onto "${queue}", came more than ${MOST_STRANGERS} others`);
+    assert.fail(
+      `Expected the job that was pushed onto "${queue}", but got more than ${MOST_LEFTOVERS} others.`,
+    );
   }
 
-  /** What the queues have to give next, with some patience; undefined when nothing came. */
-  async look(queues: readonly string[]): Promise<ReserveAnswer | undefined> {
+  /** Returns the next result, or undefined if none arrives within `patienceMs`. */
+  async poll(queues: readonly string[]): Promise<ReserveAnswer | undefined> {
     const timeoutMs = this.patienceMs;
-    const { answers } = await this.connection.next(queues, { limit: 1, timeoutMs, signal: NEVER });
-    const [answer] = answers;
-    return answer;
+    return (await this.connection.next(queues, { limit: 1, timeoutMs, signal: NEVER })).answers[0];
   }
 
-  /** How long something that must be there is looked for. */
   get patienceMs(): number {
     return this.harness.patienceMs ?? DEFAULT_PATIENCE_MS;
   }
 
-  /** Exactly `count` answers, of as many looks as it takes: a sweep may find less than there is. */
+  /** Polls until it has exactly `count` results, because one reserve may miss some. */
   async gather(count: number, queues: readonly string[] = [this.queue]): Promise<ReserveAnswer[]> {
     const timeoutMs = this.patienceMs;
-    const answers: ReserveAnswer[] = [];
-    while (answers.length < count) {
-      const limit = count - answers.length;
+    const results: ReserveAnswer[] = [];
+    while (results.length < count) {
+      const limit = count - results.length;
       const { answers: found } = await this.connection.next(queues, { limit, timeoutMs, signal: NEVER });
-      assert.ok(found.length > 0, `expected ${count} items to be there, came ${answers.length}`);
-      assert.ok(found.length <= limit, `expected at most ${limit} items, came ${found.length}`);
-      answers.push(...found);
+      assert.ok(found.length > 0, `Expected ${count} items to be there, but got ${results.length}.`);
+      assert.ok(found.length <= limit, `Expected at most ${limit} items, but got ${found.length}.`);
+      results.push(...found);
     }
-    return answers;
+    return results;
   }
 
-  /**
-   * What the case's queue has to give now, at most `limit`. A store without order may find less in a sweep than there
-   * is, and one whose counts are estimates may show a job late: such a store is given some patience.
-   */
-  async rest(limit: number, connection: QueueConnection = this.connection): Promise<ReserveAnswer[]> {
+  /** Reserves up to `limit` jobs that are ready now. A backend without order or exact counts gets time to find them. */
+  async available(limit: number, connection: QueueConnection = this.connection): Promise<ReserveAnswer[]> {
     const { keepsOrder, exactCounts } = this.harness.capabilities;
     if (keepsOrder && exactCounts) return connection.reserve([this.queue], limit);
-    const look = { limit, timeoutMs: this.harness.quietMs ?? this.patienceMs, signal: NEVER };
-    return [...(await connection.next([this.queue], look)).answers];
+    const options = { limit, timeoutMs: this.harness.quietMs ?? this.patienceMs, signal: NEVER };
+    return [...(await connection.next([this.queue], options)).answers];
   }
 
-  /** The next item of the case's queue as the backend gives it, undecoded. */
   async item(): Promise<ReservedItem> {
     return at(await this.items(1), 0);
   }
 
-  /** Exactly `count` items of the case's queue as the backend gives them, undecoded. */
+  /** Reserves exactly `count` items directly from the backend, without decoding them. */
   async items(count: number): Promise<ReservedItem[]> {
     const items: ReservedItem[] = [];
     const deadline = performance.now() + this.patienceMs;
@@ -172,38 +191,40 @@ export class Session {
       const limit = count - items.length;
       items.push(...(await this.backend.reserve([this.queue], limit)));
       if (items.length >= count) break;
-      assert.ok(performance.now() < deadline, `expected ${count} items to be there, came ${items.length}`);
+      assert.ok(
+        performance.now() < deadline,
+        `Expected ${count} items to be there, but got ${items.length}.`,
+      );
       const options = { timeoutMs: 10, limit: count - items.length, signal: NEVER };
       items.push(...(await this.backend.waitForWork([this.queue], options)));
     }
     return items;
   }
 
-  /** Compares texts in their order, or without it where the backend keeps none. */
-  expectTexts(texts: readonly string[], expected: readonly string[], why = 'the jobs that come'): void {
-    if (this.backend.capabilities.keepsOrder) expectSame(texts, expected, why);
-    else expectSame(texts.toSorted(), expected.toSorted(), why);
+  /** Compares in order, or in any order if the backend keeps none. */
+  expectTexts(texts: readonly string[], expected: readonly string[], what = 'the delivered jobs'): void {
+    if (this.backend.capabilities.keepsOrder) expectSame(texts, expected, what);
+    else expectSame(texts.toSorted(), expected.toSorted(), what);
   }
 
-  /** One immediate sweep of the case's queue. */
   reserve(limit: number): Promise<ReserveAnswer[]> {
     return this.connection.reserve([this.queue], limit);
   }
 
-  /** Fails when the queue has anything to give now. */
+  /** Fails if the queue delivers anything now. */
   async expectNothing(why: string, queue: string = this.queue): Promise<void> {
-    const answers = await this.connection.reserve([queue], 10);
-    expectSame(textsOf(answers), [], why);
+    const texts = textsOf(await this.connection.reserve([queue], 10));
+    expectSame(texts, [], `reserve() when ${why}`);
   }
 
   counts(queue: string = this.queue): Promise<QueueCounts> {
     return this.connection.counts(queue);
   }
 
-  /** Compares the counts that were named, as far as the backend knows them for certain. */
+  /** Compares the given counts, as far as the backend knows them exactly. */
   async expectCounts(
     expected: Partial<QueueCounts>,
-    why = 'counts()',
+    what = 'the queue',
     queue: string = this.queue,
   ): Promise<void> {
     const counts: { readonly [name: string]: unknown } = { ...(await this.counts(queue)) };
@@ -211,22 +232,19 @@ export class Session {
       ([name]) => this.backend.capabilities.exactCounts || name === 'paused',
     );
     const named = Object.fromEntries(certain.map(([name]) => [name, counts[name]]));
-    expectSame(named, Object.fromEntries(certain), why);
+    expectSame(named, Object.fromEntries(certain), `the counts of ${what}`);
   }
 
-  /** Seconds of the store's time; good for differences only. */
+  /** The store's time in seconds. Only differences are meaningful. */
   get now(): number {
     return performance.now() / 1_000 + this.#passedSeconds;
   }
 
-  /**
-   * Fails when the queue has anything to give before `end` (in the time of `now`). A process that was held up past that
-   * moment has seen nothing that it could fail: then false.
-   */
+  /** Fails if the queue delivers anything before `end`. Returns false if the process was too slow to tell. */
   async expectNothingBefore(end: number, why: string): Promise<boolean> {
-    const answers = await this.reserve(10);
-    if (answers.length === 0) return true;
-    assert.ok(this.now >= end, why);
+    const results = await this.reserve(10);
+    if (results.length === 0) return true;
+    assert.ok(this.now >= end, `A job was delivered although ${why}.`);
     return false;
   }
 
@@ -234,7 +252,16 @@ export class Session {
     return new ClearableQueue(this.api).clear(queue);
   }
 
-  /** Lets time pass for the store: by its clock, or really. */
+  async expectCleared(count: number): Promise<void> {
+    expectSame(await this.clear(), count, 'clear()');
+  }
+
+  /** Waits until a delay of `delaySeconds` has certainly ended. */
+  passDelay(): Promise<void> {
+    return this.pass(this.delaySeconds + this.slackSeconds);
+  }
+
+  /** Advances the store's clock, or really waits. */
   async pass(seconds: number): Promise<void> {
     if (this.#store.advance === undefined) await sleep(seconds * 1_000 + 20);
     else {
@@ -243,44 +270,41 @@ export class Session {
     }
   }
 
-  /** Lets the configured lease, counted from now, run out; where nothing is leased there is nothing to wait for. */
+  /** Waits until a lease that began now has ended. Does nothing if the backend has no leases. */
   async expireLease(): Promise<void> {
     if (!this.harness.capabilities.extend) return;
     await this.pass(this.leaseSeconds + this.slackSeconds);
   }
 
-  /** Added to a time so that it is over for certain, whatever step the backend keeps time in. */
+  /** A margin that covers the granularity of the backend's clock. */
   get slackSeconds(): number {
     const { delayGranularitySeconds } = this.harness.capabilities;
     return this.#store.advance === undefined ? delayGranularitySeconds + 0.1 : delayGranularitySeconds + 1;
   }
 
   async storeRaw(item: Omit<RawItem, 'queue'> & { readonly queue?: string }): Promise<void> {
-    assert.ok(this.#store.storeRaw, 'a harness with the facility storeRaw has storeRaw()');
+    assert.ok(this.#store.storeRaw, 'The facility storeRaw needs the method storeRaw().');
     await this.#store.storeRaw({ queue: this.queue, ...item });
   }
 
-  /** Cuts the backend off. */
   async disconnect(): Promise<void> {
-    assert.ok(this.#store.disconnect, 'a harness with the facility disconnect has disconnect()');
+    assert.ok(this.#store.disconnect, 'The facility disconnect needs the method disconnect().');
     await this.#store.disconnect();
   }
 
-  /** Keeps the next request from being answered. */
   async silence(lost: 'request' | 'answer'): Promise<void> {
-    assert.ok(this.#store.silence, 'a harness with the facility silence has silence()');
+    assert.ok(this.#store.silence, 'The facility silence needs the method silence().');
     await this.#store.silence(lost);
   }
 
-  /** Lets the server refuse the entry at this place of the next batch. */
   async refuse(entry: number): Promise<void> {
-    assert.ok(this.#store.refuse, 'a harness with the facility refuse has refuse()');
+    assert.ok(this.#store.refuse, 'The facility refuse needs the method refuse().');
     await this.#store.refuse(entry);
   }
 
-  /** A connection on the same store that shares nothing else with this one. */
+  /** A separate connection to the same store. */
   async second(): Promise<QueueConnection> {
-    assert.ok(this.#store.second, 'a harness with the facility second has second()');
+    assert.ok(this.#store.second, 'The facility second needs the method second().');
     return this.#connect(await this.#store.second());
   }
 
@@ -290,38 +314,4 @@ export class Session {
     };
     return new QueueConnection({ name: 'default', backend, reporter: { warn: report, error: report } });
   }
-}
-
-/** The texts of notes, and the class names of answers that are no jobs. */
-export function textsOf(answers: readonly ReserveAnswer[]): string[] {
-  return answers.map((answer) => (answer instanceof QueuedJob ? textOf(answer) : answer.constructor.name));
-}
-
-export function textOf(job: QueuedJob): string {
-  return String(job.args['text']);
-}
-
-/** Only the jobs of an answer; anything else in it is a failure. */
-export function jobsOf(answers: readonly ReserveAnswer[]): QueuedJob[] {
-  return answers.map((answer) => {
-    assert.ok(answer instanceof QueuedJob, `expected a job, came ${answer.constructor.name}`);
-    return answer;
-  });
-}
-
-/** The job with this text, which must be among them. */
-export function withText(jobs: readonly QueuedJob[], text: string): QueuedJob {
-  const job = jobs.find((candidate) => textOf(candidate) === text);
-  assert.ok(
-    job !== undefined,
-    `expected "${text}" to be among the jobs, came ${jobs.map(textOf).join(', ')}`,
-  );
-  return job;
-}
-
-/** The entry of a list that must be there. */
-export function at<T>(list: readonly T[], index: number): T {
-  const entry = list[index];
-  assert.ok(entry !== undefined, `expected an entry ${index} of a list, came ${list.length} entries`);
-  return entry;
 }

@@ -1,25 +1,24 @@
 import assert from 'node:assert/strict';
 import { type QueuedJob, type SettleOperation, StaleJobHandleException } from '../../contract/index.js';
-import { concern, type ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect-same.js';
-import type { Needs } from './needs.js';
+import { topic, type ConformanceCase, type Needs } from './conformance-case.js';
+import { expectSame } from './expect.js';
 import type { Session } from './session.js';
 
-const staleCase = concern('stale', { fencedSettlement: true });
+const staleCase = topic('stale', { fencedSettlement: true });
 
 type Act = (session: Session, job: QueuedJob) => Promise<void>;
 
 const operations: readonly SettleOperation[] = ['ack', 'release', 'defer', 'fail', 'extend'];
 
 const acts: { readonly [Operation in SettleOperation]: Act } = {
-  ack: (session, job) => session.connection.settler.ack(job),
-  release: (session, job) => session.connection.settler.release(job),
-  defer: (session, job) => session.connection.settler.defer(job),
-  fail: (session, job) => session.connection.settler.fail(job, new Error('given up on')),
-  extend: (session, job) => session.connection.settler.extend(job, { seconds: session.leaseSeconds }),
+  ack: (session, job) => session.settler.ack(job),
+  release: (session, job) => session.settler.release(job),
+  defer: (session, job) => session.settler.defer(job),
+  fail: (session, job) => session.settler.fail(job, new Error('given up on')),
+  extend: (session, job) => session.settler.extend(job, { seconds: session.leaseSeconds }),
 };
 
-/** How the delivery ended, and whether the job is there again. */
+/** How the delivery ended, and whether the job is redelivered. */
 const endings: readonly { what: string; needs: Needs; again: boolean; act: Act }[] = [
   { what: 'an ack', needs: {}, again: false, act: acts.ack },
   { what: 'a fail', needs: {}, again: false, act: acts.fail },
@@ -29,17 +28,20 @@ const endings: readonly { what: string; needs: Needs; again: boolean; act: Act }
     what: 'a give-back',
     needs: { freeDeferral: true },
     again: true,
-    act: (session, job) => session.connection.settler.giveBack(job),
+    act: (session, job) => session.settler.giveBack(job),
   },
   { what: 'a reclaim', needs: { extend: true }, again: true, act: (session) => session.expireLease() },
 ];
 
 function isStale(job: QueuedJob, operation: SettleOperation): (error: unknown) => true {
   return (error) => {
-    assert.ok(error instanceof StaleJobHandleException, `expected ${operation}() to be stale, came ${error}`);
-    expectSame(error.operation, operation, 'the operation that the error names');
-    expectSame(error.queue, job.queue, 'the queue that the error names');
-    expectSame(error.jobId, job.id, 'the id that the error names');
+    assert.ok(
+      error instanceof StaleJobHandleException,
+      `Expected ${operation}() to be stale, but got ${error}.`,
+    );
+    expectSame(error.operation, operation, 'error.operation');
+    expectSame(error.queue, job.queue, 'error.queue');
+    expectSame(error.jobId, job.id, 'error.jobId');
     return true;
   };
 }
@@ -47,6 +49,7 @@ function isStale(job: QueuedJob, operation: SettleOperation): (error: unknown) =
 function afterEnding(ending: (typeof endings)[number], operation: SettleOperation): ConformanceCase {
   return staleCase(
     `${operation} after ${ending.what} is stale and changes nothing`,
+    operation === 'extend' ? { ...ending.needs, extend: true } : ending.needs,
     async (session) => {
       await session.push('a');
       const old = await session.take();
@@ -60,59 +63,58 @@ function afterEnding(ending: (typeof endings)[number], operation: SettleOperatio
         { ready: before.ready, delayed: before.delayed, reserved: before.reserved, failed: before.failed },
         'counts after a stale settlement',
       );
-      if (current === null) return session.expectNothing('nothing came back');
-      await session.expectNothing('the current delivery is nobody else’s');
-      await session.connection.settler.ack(current);
-      await session.expectCounts({ ready: 0, reserved: 0 }, 'the current delivery was still the current one');
+      if (current === null) return session.expectNothing('the job was removed');
+      await session.expectNothing('the job is reserved');
+      await session.settler.ack(current);
+      await session.expectCounts({ ready: 0, reserved: 0 }, 'an acked job');
     },
-    operation === 'extend' ? { ...ending.needs, extend: true } : ending.needs,
   );
 }
 
-/** The job waits and nobody holds it: a stale settlement must not reach it there either. */
+/** A stale settlement must not affect a job that is waiting either. */
 function whileItWaits(operation: SettleOperation): ConformanceCase {
   return staleCase(
     `${operation} does not reach a job that waits again`,
+    operation === 'extend' ? { extend: true } : {},
     async (session) => {
       await session.push('a');
       const old = await session.take();
-      await session.connection.settler.release(old, { delaySeconds: session.delaySeconds });
+      await session.settler.release(old, { delaySeconds: session.delaySeconds });
       await assert.rejects(() => acts[operation](session, old), isStale(old, operation));
-      await session.expectNothing('its delay goes on');
-      await session.pass(session.delaySeconds + session.slackSeconds);
-      expectSame((await session.take()).attempts, 2, 'attempts after its delay');
+      await session.expectNothing('the job is delayed');
+      await session.passDelay();
+      await session.expectAttempt(2);
     },
-    operation === 'extend' ? { extend: true } : {},
   );
 }
 
-/** A settlement by the delivery whose lease ended holds as long as nobody reclaimed it. */
+/** A settlement after the lease ended is valid until the job is reclaimed. */
 function beforeReclaim(operation: SettleOperation): ConformanceCase {
   return staleCase(
     `${operation} after the lease ended, but before anyone reclaimed it, holds`,
+    { extend: true, exactCounts: true },
     async (session) => {
       await session.push('a');
       const job = await session.take();
       await session.expireLease();
-      await session.expectCounts({ ready: 1, reserved: 0 }, 'by time the job is ready');
+      await session.expectCounts({ ready: 1, reserved: 0 }, 'an expired lease');
       await acts[operation](session, job);
-      if (operation === 'release') expectSame((await session.take()).attempts, 2, 'attempts after a release');
-      else if (operation === 'defer')
-        expectSame((await session.take()).id, job.id, 'the deferred job is there at once');
-      else await session.expectNothing('settled, or leased again');
+      if (operation === 'release') await session.expectAttempt(2);
+      else if (operation === 'defer') expectSame((await session.take()).id, job.id, 'the deferred job');
+      else await session.expectNothing('the job is settled or leased again');
     },
-    { extend: true, exactCounts: true },
   );
 }
 
 const others: readonly ConformanceCase[] = [
   staleCase(
     'an ack that is stale stores no follow-ups',
+    { atomicFollowUps: [true, 'same-queue'] },
     async (session) => {
       await session.pushAll(['a', 'follow-up']);
       const job = await session.take();
       const [template] = await session.items(1);
-      await session.connection.settler.ack(job);
+      await session.settler.ack(job);
       const followUp = {
         id: 'f'.repeat(32),
         queue: session.queue,
@@ -120,27 +122,26 @@ const others: readonly ConformanceCase[] = [
         body: String(template?.body),
         delaySeconds: 0,
       };
-      await assert.rejects(() => session.connection.settler.ack(job, [followUp]), isStale(job, 'ack'));
+      await assert.rejects(() => session.settler.ack(job, [followUp]), isStale(job, 'ack'));
       await session.expectNothing('no follow-up was stored');
     },
-    { atomicFollowUps: [true, 'same-queue'] },
   ),
   staleCase(
     'a worker that comes back after its lease cannot undo what another did',
+    { extend: true, facilities: ['second'] },
     async (session) => {
       const other = await session.second();
       await session.push('a');
       const lost = await session.take();
       await session.expireLease();
-      const [current] = await session.rest(1, other);
-      assert.ok(current !== undefined && 'handle' in current, 'the reclaiming process gets the job');
+      const [current] = await session.available(1, other);
+      assert.ok(current !== undefined && 'handle' in current, 'Another process must reclaim the job.');
       for (const operation of operations) {
         await assert.rejects(() => acts[operation](session, lost), isStale(lost, operation));
       }
       await other.settler.ack(current);
       await session.expectCounts({ ready: 0, reserved: 0 });
     },
-    { extend: true, facilities: ['second'] },
   ),
 ];
 

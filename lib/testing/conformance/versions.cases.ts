@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict';
 import { keepsFailedJobs, type QueuedJob } from '../../contract/index.js';
 import { Job } from '../../jobs/index.js';
-import { concern, type ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect-same.js';
-import { Note } from './jobs.js';
-import { rawItem } from './raw-items.js';
+import { topic, type ConformanceCase } from './conformance-case.js';
+import { expectSame } from './expect.js';
+import { Note, rawItem } from './fixtures.js';
 
 /** Without `remark`, this job needs envelope version 2. */
 @Job({ name: 'conformance.remark' })
@@ -18,7 +17,7 @@ class Remark {
 }
 
 // Earlier versions of this suite checked `v` only on harnesses with `storeRaw`. Other backends must keep passing.
-const versionCase = concern('versions', { facilities: ['storeRaw'] });
+const versionCase = topic('versions', { facilities: ['storeRaw'] });
 
 function expectVersion2(job: QueuedJob, when: string): void {
   expectSame(
@@ -38,20 +37,20 @@ export const versionCases: readonly ConformanceCase[] = [
   versionCase('a retry keeps the version', async (session) => {
     await session.push(new Remark('a'));
     const first = await session.take();
-    expectVersion2(first, 'at the first delivery');
-    await session.connection.settler.release(first);
+    expectVersion2(first, 'the first delivery');
+    await session.settler.release(first);
     expectVersion2(await session.take(), 'after a retry');
   }),
   versionCase(
     'a failed job keeps the version when it is retried',
+    { failedJobs: ['yes', 'scan'] },
     async (session) => {
       const id = await session.push(new Remark('a'));
-      await session.connection.settler.fail(await session.take(), new Error('no'));
+      await session.settler.fail(await session.take(), new Error('no'));
       assert.ok(keepsFailedJobs(session.backend), 'a backend that claims failedJobs keeps failed jobs');
       await session.backend.retryFailed(id, session.queue);
       expectVersion2(await session.take(), 'after retryFailed()');
     },
-    { failedJobs: ['yes', 'scan'] },
   ),
   versionCase('a chain has version 2 from its first job up to the job that needs it', async (session) => {
     const jobs = [new Note('a'), new Note('b'), new Remark('c')];
@@ -59,13 +58,13 @@ export const versionCases: readonly ConformanceCase[] = [
     for (const text of ['a', 'b']) {
       const job = await session.take();
       expectSame([job.args['text'], job.header.v], [text, 2], 'text and version of an earlier job');
-      await session.connection.settler.ack(job);
+      await session.settler.ack(job);
     }
     expectVersion2(await session.take(), 'of the last job');
   }),
   versionCase('a job that requires an unknown feature is requeued, not delivered', async (session) => {
     await session.storeRaw(rawItem({ v: 2 }, { requires: ['futureFeature'] }));
-    expectSame(await session.rest(5), [], 'the deliveries');
+    expectSame(await session.available(5), [], 'the deliveries');
     await session.expectCounts({ ready: 0, delayed: 1, reserved: 0 }, 'the job waits for a newer worker');
   }),
 ];

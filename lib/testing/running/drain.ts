@@ -1,13 +1,16 @@
 import { AssertionError } from 'node:assert';
-import { canBrowse, InvalidQueueArgumentException } from '../../contract/index.js';
+import { canBrowse, InvalidQueueArgumentException, type StoredJob } from '../../contract/index.js';
 import { describe } from '../../internal/describe.js';
-import { InAppWorker } from '../../module/worker/in-app-worker.js';
 import type { QueueApplication } from '../../module/queue-application.js';
+import { InAppWorker } from '../../module/worker/in-app-worker.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
-import { applicationOf, type ApplicationUnderTest } from './application-of.js';
-import { advanceToNext, readyQueue } from './due-jobs.js';
-import type { JobOutcome } from './job-outcome.js';
-import { ObservedWorker } from './observed-worker.js';
+import { RecordedConnection } from '../recorded/record-queues.js';
+import {
+  applicationOf,
+  type ApplicationUnderTest,
+  type JobOutcome,
+  ObservedWorker,
+} from './observed-worker.js';
 
 /**
  * What `drain` runs.
@@ -126,4 +129,61 @@ function endless(outcomes: readonly JobOutcome[], maxJobs: number): AssertionErr
       'If not, raise maxJobs.',
     stackStartFn: drain,
   });
+}
+
+const PAGE = 100;
+/** The queue that a worker sweeps last. */
+const LAST_QUEUE = 'default';
+
+/** The first queue with a ready job, in alphabetical order with `default` last. */
+export async function readyQueue(connection: QueueConnection): Promise<string | null> {
+  const queues = await connection.queues();
+  const ordered = queues.toSorted((a, b) => Number(a === LAST_QUEUE) - Number(b === LAST_QUEUE));
+  for (const queue of ordered) {
+    const { ready, paused } = await connection.counts(queue);
+    if (ready > 0 && !paused) return queue;
+  }
+  return null;
+}
+
+/** Makes the delayed job that is due next a ready one; false where there is none. */
+export async function advanceToNext(connections: readonly QueueConnection[]): Promise<boolean> {
+  let next: { readonly connection: QueueConnection; readonly job: StoredJob } | null = null;
+  for (const connection of connections) {
+    for (const job of await delayedJobs(connection)) {
+      if (next === null || dueMs(job) < dueMs(next.job)) next = { connection, job };
+    }
+  }
+  if (next === null) return false;
+  const { connection, job } = next;
+  if (connection instanceof RecordedConnection) {
+    connection.record.advanceTo(dueMs(job));
+    return true;
+  }
+  return canBrowse(connection.backend) && connection.backend.promoteJob(job.queue, job.id);
+}
+
+function dueMs({ dueAt }: StoredJob): number {
+  return dueAt?.getTime() ?? 0;
+}
+
+async function delayedJobs(connection: QueueConnection): Promise<readonly StoredJob[]> {
+  const { backend } = connection;
+  if (!canBrowse(backend)) return [];
+  const found: StoredJob[] = [];
+  for (const queue of await connection.queues()) {
+    if ((await connection.counts(queue)).paused) continue;
+    let cursor: string | null | undefined;
+    do {
+      const page = await backend.listJobs({
+        queue,
+        state: 'delayed',
+        limit: PAGE,
+        ...(cursor == null ? {} : { cursor }),
+      });
+      found.push(...page.jobs);
+      cursor = page.cursor;
+    } while (cursor !== null);
+  }
+  return found;
 }

@@ -9,42 +9,41 @@ import {
   type Settlement,
   StaleJobHandleException,
 } from '../../contract/index.js';
-import { concern, type ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect-same.js';
-import { Note } from './jobs.js';
-import { at, type Session, textOf, withText } from './session.js';
+import { topic, type ConformanceCase } from './conformance-case.js';
+import { at, expectSame, withText } from './expect.js';
+import { Note } from './fixtures.js';
+import type { Session } from './session.js';
 
-const lostCase = concern('lost', { extend: false, facilities: ['disconnect'] });
-const silenceCase = concern('silence', { facilities: ['silence'] });
-const refusalCase = concern('refusal', { facilities: ['refuse'] });
+const lostCase = topic('lost', { extend: false, facilities: ['disconnect'] });
+const silenceCase = topic('silence', { facilities: ['silence'] });
+const refusalCase = topic('refusal', { facilities: ['refuse'] });
 
-/** Deliveries that end with the channel that they came by. */
+/** Deliveries that end when their channel closes. */
 const lost: readonly ConformanceCase[] = [
   lostCase('a delivery whose channel was closed is told so, and comes again', async (session) => {
     await session.push('a');
     const job = await session.take();
-    expectSame(job.lost?.aborted, false, 'it is held until then');
+    expectSame(job.lost?.aborted, false, 'lost.aborted before the disconnect');
     await session.disconnect();
-    expectSame(job.lost?.aborted, true, 'the delivery is told that it was lost');
+    expectSame(job.lost?.aborted, true, 'lost.aborted');
     const again = await session.take();
-    expectSame(again.id, job.id, 'the lost job comes again');
-    expectSame(again.lost?.aborted, false, 'it came by another channel');
-    if (session.backend.capabilities.countsCrashes)
-      expectSame(again.attempts, 2, 'attempts count the lost channel');
+    expectSame(again.id, job.id, 'the redelivered job');
+    expectSame(again.lost?.aborted, false, 'lost.aborted of the new delivery');
+    if (session.backend.capabilities.countsCrashes) expectSame(again.attempts, 2, 'attempts');
   }),
   lostCase('an ack settles no delivery that came before it', async (session) => {
     await session.pushAll(['first', 'second']);
     const jobs = await session.takeMany(2);
-    await session.connection.settler.ack(withText(jobs, 'second'));
-    // Asked behind the ack, on its channel: an answer says that the ack has arrived.
-    await session.expectNothing('one is held, the other is gone');
+    await session.settler.ack(withText(jobs, 'second'));
+    // This request follows the ack on its channel, so its response proves that the ack arrived.
+    await session.expectNothing('one job is reserved and the other was acked');
     await session.disconnect();
-    expectSame(textOf(await session.take()), 'first', 'the job that was held when the channel was closed');
-    await session.expectNothing('the acknowledged job is gone');
+    await session.expectNext('first');
+    await session.expectNothing('the job was acked');
   }),
   ...(['ack', 'release', 'fail'] as const).map((operation) =>
     lostCase(`${operation} after its channel was closed is stale and reaches nobody`, async (session) => {
-      const { settler } = session.connection;
+      const { settler } = session;
       await session.push('a');
       const job = await session.take();
       await session.disconnect();
@@ -53,30 +52,33 @@ const lost: readonly ConformanceCase[] = [
         if (operation === 'fail') await settler.fail(job, new Error('no'));
         else await settler[operation](job);
       }, StaleJobHandleException);
-      await session.expectNothing('the current delivery is nobody else’s, and nothing was stored');
+      await session.expectNothing('the job is still reserved');
       await settler.ack(again);
-      await session.expectNothing('the current delivery was the current one');
+      await session.expectNothing('the job was acked');
     }),
   ),
 ];
 
-async function isLeftOpen(settling: Promise<void>): Promise<void> {
+async function expectUnknown(settling: Promise<void>): Promise<void> {
   await assert.rejects(settling, (error) => {
-    assert.ok(error instanceof QueueServerException, `expected an unknown outcome, came ${error}`);
-    assert.ok(!(error instanceof ServerRefused), 'it may have been applied');
+    assert.ok(error instanceof QueueServerException, `Expected an unknown outcome, but got ${error}.`);
+    assert.ok(
+      !(error instanceof ServerRefused),
+      'A request that may have been applied must not be reported as refused.',
+    );
     return true;
   });
 }
 
 /** Empties the queue and returns the ids that were in it. Waits for the first `atLeast` jobs, which must arrive. */
-async function rest(session: Session, atLeast = 0): Promise<string[]> {
+async function drain(session: Session, atLeast = 0): Promise<string[]> {
   const ids: string[] = [];
   for (;;) {
-    const [item] = ids.length < atLeast ? [await session.look([session.queue])] : await session.rest(1);
+    const [item] = ids.length < atLeast ? [await session.poll([session.queue])] : await session.available(1);
     if (item === undefined) return ids;
-    assert.ok('handle' in item, 'what is left is a job');
+    assert.ok('handle' in item, 'The queue must contain only valid jobs.');
     ids.push(item.id);
-    await session.connection.settler.ack(item);
+    await session.settler.ack(item);
   }
 }
 
@@ -88,13 +90,13 @@ const silences: readonly ConformanceCase[] = (['request', 'answer'] as const).fl
       await assert.rejects(session.push('a'), (error) => {
         assert.ok(
           !(error instanceof InvalidQueueArgumentException) && error instanceof QueueServerException,
-          'it is an error of the server and no refusal of the argument',
+          'The push must reject with a QueueServerException.',
         );
         return true;
       });
-      assert.ok((await rest(session)).length <= 1, 'it is there once or not at all');
+      assert.ok((await drain(session)).length <= 1, 'The job must be stored at most once.');
       const id = await session.push('b');
-      expectSame(await rest(session, 1), [id], 'the next push is none of it');
+      expectSame(await drain(session, 1), [id], 'the next push');
     },
   ),
   ...(['release', 'defer'] as const).map((operation) =>
@@ -104,11 +106,11 @@ const silences: readonly ConformanceCase[] = (['request', 'answer'] as const).fl
         const id = await session.push('a');
         const job = await session.take();
         await session.silence(part);
-        await isLeftOpen(session.connection.settler[operation](job));
+        await expectUnknown(session.settler[operation](job));
         await session.expireLease();
-        const ids = await rest(session, 1);
-        assert.ok(ids.length >= 1, 'it is not lost');
-        expectSame(new Set(ids), new Set([id]), 'only that job comes again');
+        const ids = await drain(session, 1);
+        assert.ok(ids.length >= 1, 'The job must not be lost.');
+        expectSame(new Set(ids), new Set([id]), 'the redelivered ids');
       },
     ),
   ),
@@ -118,12 +120,12 @@ const silences: readonly ConformanceCase[] = (['request', 'answer'] as const).fl
       const id = await session.push('a');
       const job = await session.take();
       await session.silence(part);
-      await isLeftOpen(session.connection.settler.fail(job, new Error('no')));
+      await expectUnknown(session.settler.fail(job, new Error('no')));
       await session.expireLease();
       const { backend } = session;
       const kept = keepsFailedJobs(backend) && (await backend.findFailed(id, session.queue)) !== null;
       const mayBeGone = kept || (part === 'answer' && !keepsFailedJobs(backend));
-      assert.ok(mayBeGone || (await rest(session, 1)).includes(id), 'it is not lost');
+      assert.ok(mayBeGone || (await drain(session, 1)).includes(id), 'The job must not be lost.');
     },
   ),
 ]);
@@ -131,23 +133,24 @@ const silences: readonly ConformanceCase[] = (['request', 'answer'] as const).fl
 const ackSilences: readonly ConformanceCase[] = (['request', 'answer'] as const).map((part) =>
   silenceCase(
     `an ack whose ${part} is lost is unknown, and leaves the other deliveries`,
+    { facilities: ['silence', 'silenceAck'] },
     async (session) => {
       await session.push('a');
       const job = await session.take();
       await session.silence(part);
-      await isLeftOpen(session.connection.settler.ack(job));
+      await expectUnknown(session.settler.ack(job));
       await session.expireLease();
-      assert.ok((await rest(session)).length <= 1, 'the acknowledged job is there once at most');
+      assert.ok((await drain(session)).length <= 1, 'The job must be redelivered at most once.');
       await session.push('b');
-      expectSame(textOf(await session.take()), 'b', 'the job that was pushed afterwards');
+      await session.expectNext('b');
     },
-    { facilities: ['silence', 'silenceAck'] },
   ),
 );
 
 const refusals: readonly ConformanceCase[] = [
   refusalCase(
     'pushMany() answers for each entry when one is refused',
+    { atomicPushMany: false },
     async (session) => {
       const entries = Array.from({ length: 25 }, (_, index) => ({
         job: new Note(String(index)),
@@ -155,16 +158,15 @@ const refusals: readonly ConformanceCase[] = [
       }));
       await session.refuse(3);
       const failure: unknown = await session.api.pushMany(entries).catch((error: unknown) => error);
-      assert.ok(failure instanceof PushManyException, `expected a PushManyException, came ${failure}`);
+      assert.ok(failure instanceof PushManyException, `Expected a PushManyException, but got ${failure}.`);
       const refused = failure.outcomes.flatMap(({ status }, index) => (status === 'applied' ? [] : [index]));
-      expectSame(refused, [3], 'places of the entries that were not stored');
-      expectSame(at(failure.outcomes, 3).status, 'refused', 'the outcome of the refused entry');
+      expectSame(refused, [3], 'the indexes that were not stored');
+      expectSame(at(failure.outcomes, 3).status, 'refused', "the rejected job's outcome");
       const expected = failure.ids.filter((_, index) => index !== 3);
       const stored = (await session.takeMany(24)).map(({ id }) => id);
-      expectSame(new Set(stored), new Set(expected), 'each outcome is its own entry’s');
-      await session.expectNothing('the refused one is not there');
+      expectSame(new Set(stored), new Set(expected), 'the stored ids');
+      await session.expectNothing('the rejected job was not stored');
     },
-    { atomicPushMany: false },
   ),
   refusalCase(
     'a settlement that is refused is named, and the others of its batch are applied',
@@ -177,11 +179,11 @@ const refusals: readonly ConformanceCase[] = [
       expectSame(
         statuses,
         items.map((_, index) => (index === 2 ? 'refused' : 'applied')),
-        'outcomes in the order of the entries',
+        'the outcomes',
       );
       await session.expireLease();
       const again = await session.take();
-      expectSame(JSON.stringify(again.body), String(at(items, 2).body), 'only the refused one comes again');
+      expectSame(JSON.stringify(again.body), String(at(items, 2).body), 'the redelivered job');
       await session.expectNothing('the others are gone');
     },
   ),
@@ -189,29 +191,25 @@ const refusals: readonly ConformanceCase[] = [
     await session.push('a');
     const job = await session.take();
     await session.refuse(0);
-    await assert.rejects(session.connection.settler.ack(job), ServerRefused);
-    await session.connection.settler.ack(job);
+    await assert.rejects(session.settler.ack(job), ServerRefused);
+    await session.settler.ack(job);
     await session.expireLease();
-    await session.expectNothing('it is gone');
+    await session.expectNothing('the job was removed');
   }),
 ];
 
 const lists: readonly ConformanceCase[] = [
-  concern('queues')(
+  topic('queues')(
     'are not offered where the backend cannot name them',
+    { listQueues: false },
     async (session) => {
-      expectSame(
-        canListQueues(session.backend),
-        false,
-        'a backend that does not claim listQueues lists queues',
-      );
+      expectSame(canListQueues(session.backend), false, 'canListQueues()');
       await assert.rejects(() => session.connection.queues(), { code: 'QUEUE_NOT_ADMINISTRABLE' });
     },
-    { listQueues: false },
   ),
 ];
 
-export const troubleCases: readonly ConformanceCase[] = [
+export const faultCases: readonly ConformanceCase[] = [
   ...lost,
   ...silences,
   ...ackSilences,

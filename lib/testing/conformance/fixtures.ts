@@ -1,13 +1,63 @@
 import { randomBytes } from 'node:crypto';
-import type { JobBody, JobHeader } from '../../contract/index.js';
+import 'reflect-metadata';
+import type { JobBody, JobHeader, WireValue } from '../../contract/index.js';
+import { Job } from '../../jobs/index.js';
 import type { RawItem } from './harness.js';
+
+/** Shorter than every lease that the suite configures. */
+export const SHORT_LEASE_SECONDS = 1;
+/** Longer than every lease that the suite configures. */
+export const LONG_LEASE_SECONDS = 1_800;
+
+/** A job that is identified by its text. */
+@Job({ name: 'conformance.note' })
+export class Note {
+  constructor(readonly text: string) {}
+
+  handle(): void {}
+}
+
+/** A job that carries any value at all. */
+@Job({ name: 'conformance.parcel' })
+export class Parcel {
+  constructor(readonly contents: WireValue) {}
+
+  handle(): void {}
+}
+
+@Job({ name: 'conformance.short-lease', leaseSeconds: SHORT_LEASE_SECONDS })
+export class ShortLeaseNote {
+  constructor(readonly text: string) {}
+
+  handle(): void {}
+}
+
+@Job({ name: 'conformance.long-lease', leaseSeconds: LONG_LEASE_SECONDS })
+export class LongLeaseNote {
+  constructor(readonly text: string) {}
+
+  handle(): void {}
+}
+
+/** A job with its own defaults. */
+@Job({ name: 'conformance.settled', queue: 'conformance-settled', maxAttempts: 7 })
+export class NoteWithSettings {
+  constructor(readonly text: string) {}
+
+  handle(): void {}
+}
+
+/** Not a job, because `@Job()` is missing. */
+export class NoJob {
+  handle(): void {}
+}
 
 type Raw = Omit<RawItem, 'queue'>;
 type Damage = (good: { readonly header: JobHeader; readonly body: JobBody }) => Raw;
 
-/** One way in which a stored item is no job. */
+/** One way in which a stored item can be malformed. */
 export interface MalformedKind {
-  /** Named in `ConformanceHarness.cannotHold` by a store that refuses it. */
+  /** The name to list in `ConformanceHarness.cannotHold`. */
   readonly kind: string;
   readonly make: () => Raw;
 }
@@ -24,7 +74,7 @@ const goodHeader: JobHeader = {
   uniqueKey: null,
 };
 
-export function goodBody(text = 'raw'): JobBody {
+function goodBody(text = 'raw'): JobBody {
   return {
     id: randomBytes(16).toString('hex'),
     pushedAt: new Date().toISOString(),
@@ -36,7 +86,7 @@ export function goodBody(text = 'raw'): JobBody {
   };
 }
 
-/** An item as a push writes it, with fields of header and body replaced; undefined leaves a field out. */
+/** A valid item with some fields replaced. A field that is undefined is left out. */
 export function rawItem(
   header: { readonly [field: string]: unknown } = {},
   body: { readonly [field: string]: unknown } = {},
@@ -61,7 +111,7 @@ const bytes: readonly MalformedKind[] = [
   ...['null', '[]', '"text"', '7', 'true', '{}'].map((json) => kind(`body: ${json}`, () => text(json))),
 ];
 
-/** Every field of the body, left out and in a shape that it cannot have. */
+/** Invalid values for each field of the body. */
 const bodyFields: readonly (readonly [field: keyof JobBody, ...values: unknown[]])[] = [
   ['id', undefined, null, 7, '', 'x'.repeat(32), 'a'.repeat(31), 'A'.repeat(32)],
   ['pushedAt', undefined, null, 1_700_000_000, 'yesterday', '2026-02-31T99:00:00Z', '2026-01-01 00:00:00'],
@@ -72,10 +122,7 @@ const bodyFields: readonly (readonly [field: keyof JobBody, ...values: unknown[]
   ['chain', undefined, null, {}, [7], [{}], [{ queue: 'bad name' }]],
 ];
 
-/**
- * Every header field that a delivery takes from the store, likewise. `rank` is the backend's own: what stands in it
- * orders a queue and reaches nobody.
- */
+/** Invalid values for each field of the header. `rank` is left out, because only the backend uses it. */
 const headerFields: readonly (readonly [field: keyof JobHeader, ...values: unknown[]])[] = [
   ['v', undefined, null, '1', 0, -1, 1.5],
   ['serial', undefined, null, 'many', -1, 1.5],
@@ -93,7 +140,7 @@ function shapeOf(value: unknown): string {
   return json.length > 20 ? `${json.slice(0, 8)}… (${json.length})` : json;
 }
 
-/** Every way in which the suite damages an item, for a harness to say which of them its store cannot hold. */
+/** Every kind of malformed item that the suite stores. */
 export const malformedKinds: readonly MalformedKind[] = [
   ...bytes,
   ...bodyFields.flatMap(([field, ...values]) =>
