@@ -1,1 +1,1 @@
-export * from './bull-board/index.js';
+export { type BullBoardOptions, bullBoardQueues } from './bull-board/bull-board-queues.js';

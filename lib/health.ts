@@ -1,1 +1,2 @@
-export * from './health/index.js';
+export type { BacklogCheckOptions, ConnectionCheckOptions } from './health/check-options.js';
+export * from './health/queue-health.indicator.js';

@@ -1,1 +1,2 @@
-export * from './telemetry/index.js';
+export { openTelemetry } from './telemetry/open-telemetry.js';
+export type { OpenTelemetryOptions } from './telemetry/open-telemetry.options.js';

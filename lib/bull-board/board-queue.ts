@@ -1,44 +1,73 @@
 import { Logger } from '@nestjs/common';
-import type { JobState, QueueBackend, QueueCounts } from '../contract/index.js';
-import { canBrowse, keepsFailedJobs } from '../contract/index.js';
-import { describeTrouble, type Trouble } from '../health/describe-trouble.js';
+import {
+  canBrowse,
+  InvalidQueueArgumentException,
+  keepsFailedJobs,
+  MAX_FAILED_SCAN,
+  type QueueBackend,
+  type QueueCounts,
+  QueueNotAdministrableException,
+  QueueNotClearableException,
+} from '../contract/index.js';
 import { within } from '../internal/deadline.js';
 import {
+  type BrowsedJob,
   ClearableQueue,
-  DEFAULT_CONNECTION,
   errorText,
-  type JobBrowser,
+  type FailedJob,
   type Queue,
   QueueAdmin,
 } from '../queue/index.js';
-import { BoardError } from './board-error.js';
-import { type BoardState, BROWSED_STATES, type HeldJob, heldBrowsed, heldFailed } from './held-job.js';
-import { readRange } from './read-range.js';
-import { refusalOf } from './refusal-of.js';
+import { type SafeError, safeError } from '../queue/safe-error.js';
 
-const DEFAULT_TIMEOUT_MS = 10_000;
-/** A board asks every few seconds; of the same trouble it is enough to read now and then. */
-const LOG_AGAIN_MS = 60_000;
-/** How many jobs are looked up at once by what is done to all of a state. */
-const STEP = 100;
-const GONE = 'The job is not there any more: it ran, or somebody retried or removed it meanwhile.';
+/** The dashboard polls every few seconds, so a repeated error is logged at most this often. */
+const LOG_INTERVAL_MS = 60_000;
+/** How many jobs a bulk action lists at a time. */
+const BULK_SIZE = 100;
+const MAX_PAGE_SIZE = 200;
+/** Lists are read with cursors, so a page costs as much as all pages before it. Later jobs are not shown. */
+const MAX_POSITION = 5_000;
+const GONE = 'The job no longer exists. It has run, or someone else has retried or removed it.';
+/** The messages of these errors never contain a host or a password, so the dashboard may show them. */
+const SAFE_ERRORS = [
+  QueueNotAdministrableException,
+  QueueNotClearableException,
+  InvalidQueueArgumentException,
+];
+
+export type StoredJob = BrowsedJob | (FailedJob & { readonly state: 'failed' });
+
+/** An error for the user of the dashboard. Bull Board sends its `statusCode` and `message` to the browser. */
+export class BoardError extends Error {
+  override readonly name = 'BoardError';
+  readonly code = 'QUEUE_BOARD_REFUSED';
+
+  constructor(
+    message: string,
+    readonly statusCode = 400,
+  ) {
+    super(message);
+  }
+}
 
 /**
- * One queue of a connection, as a board asks for it. What only looks never throws for its backend, since one that is
- * down would take the queues of all others off the board: `trouble` says what is wrong. What changes something throws
- * `BoardError`.
+ * Reads and changes one queue for the dashboard. Actions throw `BoardError`. `counts()` and `list()` set `readError`
+ * instead of throwing, because one unavailable backend would otherwise hide the queues of all the others.
  */
 export class BoardQueue {
-  readonly queue: string;
+  /** Why the backend could not be read. Every refresh starts with `counts()`, which resets it. */
+  readError: SafeError | null = null;
   readonly #facade: Queue;
   readonly #timeoutMs: number;
   readonly #logger = new Logger('KinetisQueue');
   #counting: Promise<QueueCounts | null> | null = null;
-  #trouble: Trouble | null = null;
-  #logged = { error: '', atMs: -Infinity };
+  #lastLogged = { error: '', atMs: -Infinity };
 
-  constructor(queue: string, facade: Queue, timeoutMs = DEFAULT_TIMEOUT_MS) {
-    this.queue = queue;
+  constructor(
+    readonly name: string,
+    facade: Queue,
+    timeoutMs: number,
+  ) {
     this.#facade = facade;
     this.#timeoutMs = timeoutMs;
   }
@@ -51,173 +80,144 @@ export class BoardQueue {
     return this.#facade.connection.backend;
   }
 
-  /** Unique among the queues of all connections: no name of one contains a dot. */
-  get name(): string {
-    return this.connection === DEFAULT_CONNECTION ? this.queue : `${this.connection}.${this.queue}`;
-  }
-
-  /** Why a look at the backend told nothing, or null: since it was last counted, which each look begins with. */
-  get trouble(): Trouble | null {
-    return this.#trouble;
-  }
-
-  /** null where the backend did not answer. Asked for twice at once, the backend is asked once. */
+  /** Concurrent calls share one request. */
   counts(): Promise<QueueCounts | null> {
-    this.#counting ??= this.#look(() => this.#count(), null).finally(() => {
-      this.#counting = null;
-    });
+    this.#counting ??= this.#read(async () => {
+      const counts = await this.#facade.counts(this.name);
+      this.readError = null;
+      return counts;
+    }).finally(() => (this.#counting = null));
     return this.#counting;
   }
 
-  /** The jobs from place `start` to place `end`, both included; none where the backend cannot list them. */
-  async list(state: BoardState, start: number, end: number): Promise<readonly HeldJob[]> {
-    const { queue } = this;
-    const from = (cursor: string | undefined) => (cursor === undefined ? {} : { cursor });
-    if (state === 'failed') {
-      if (!keepsFailedJobs(this.backend)) return [];
-      const { failed } = this.#admin;
-      const jobs = await this.#look(
-        () => readRange(start, end, (limit, cursor) => failed.list({ queue, limit, ...from(cursor) })),
-        [],
-      );
-      return jobs.map(heldFailed);
-    }
-    if (!canBrowse(this.backend)) return [];
-    const { browse } = this.#admin;
-    const wanted = { queue, state: BROWSED_STATES[state] };
-    const jobs = await this.#look(
-      () => readRange(start, end, (limit, cursor) => browse.list({ ...wanted, limit, ...from(cursor) })),
-      [],
-    );
-    return jobs.map(heldBrowsed);
+  /** Returns the jobs from position `start` to `end`, inclusive, or none if the backend cannot list them. */
+  async list(state: StoredJob['state'], start: number, end: number): Promise<StoredJob[]> {
+    if (!(state === 'failed' ? keepsFailedJobs : canBrowse)(this.backend)) return [];
+    const until = Math.min(end + 1, start + MAX_PAGE_SIZE, MAX_POSITION);
+    const jobs = await this.#read(async () => {
+      const found: StoredJob[] = [];
+      let from: { cursor?: string } = {};
+      for (let position = 0; position < until;) {
+        const query = { queue: this.name, limit: Math.min(MAX_FAILED_SCAN, until - position), ...from };
+        const page = await (state === 'failed'
+          ? this.#admin.failed.list(query)
+          : this.#admin.browse.list({ ...query, state }));
+        found.push(...page.jobs.slice(Math.max(start - position, 0)).map(withState));
+        position += page.jobs.length;
+        if (page.cursor === null) break;
+        from = { cursor: page.cursor };
+      }
+      return found;
+    });
+    return jobs ?? [];
   }
 
-  find(id: string): Promise<HeldJob | null> {
+  find(id: string): Promise<StoredJob | null> {
     return this.#act(async () => {
-      if (canBrowse(this.backend)) {
-        const job = await this.#admin.browse.find(this.queue, id);
-        if (job !== null) return heldBrowsed(job);
-      }
-      if (!keepsFailedJobs(this.backend)) return null;
-      const job = await this.#admin.failed.find(id, { queue: this.queue });
-      return job?.queue === this.queue ? heldFailed(job) : null;
+      const job = canBrowse(this.backend) ? await this.#admin.browse.find(this.name, id) : null;
+      if (job !== null || !keepsFailedJobs(this.backend)) return job;
+      const failed = await this.#admin.failed.find(id, { queue: this.name });
+      return failed?.queue === this.name ? withState(failed) : null;
     });
   }
 
-  /** False where another job holds its unique key by now: it stays among the failed. */
-  retry(id: string): Promise<boolean> {
-    return this.#act(async () => {
-      const outcome = await this.#admin.failed.retry(id, { queue: this.queue });
-      if (outcome === 'missing') throw new BoardError(GONE, 409);
-      return outcome === 'retried';
-    });
-  }
-
-  remove({ state, job: { id } }: HeldJob): Promise<void> {
-    return this.#act(async () => {
-      if (state === 'failed') {
-        if (await this.#admin.failed.forget(id, { queue: this.queue })) return;
-        throw new BoardError(GONE, 409);
-      }
-      if (await this.#admin.browse.remove(this.queue, id)) return;
-      if ((await this.#admin.browse.find(this.queue, id)) === null) throw new BoardError(GONE, 409);
+  async retry(id: string): Promise<void> {
+    const outcome = await this.#act(() => this.#admin.failed.retry(id, { queue: this.name }));
+    if (outcome === 'missing') throw new BoardError(GONE, 409);
+    if (outcome !== 'retried')
       throw new BoardError(
-        'A worker holds the job: it can be removed when it waits again or has failed.',
+        'Another job has the same unique key. Retry this job after that one has ended.',
         409,
       );
-    });
   }
 
-  promote(id: string): Promise<void> {
+  remove({ state, id }: StoredJob): Promise<void> {
     return this.#act(async () => {
-      if (await this.#admin.browse.promote(this.queue, id)) return;
-      throw new BoardError('The job is not delayed any more.', 409);
+      if (state === 'failed') {
+        if (await this.#admin.failed.forget(id, { queue: this.name })) return;
+        throw new BoardError(GONE, 409);
+      }
+      if (await this.#admin.browse.remove(this.name, id)) return;
+      if ((await this.#admin.browse.find(this.name, id)) === null) throw new BoardError(GONE, 409);
+      throw new BoardError('A worker is running the job. Remove it when it is waiting or has failed.', 409);
     });
   }
 
-  promoteAll(): Promise<void> {
-    return this.#act(() => this.#forEach('delayed', (browse, id) => browse.promote(this.queue, id)));
+  async promote(id: string): Promise<void> {
+    const isPromoted = await this.#act(() => this.#admin.browse.promote(this.name, id));
+    if (!isPromoted) throw new BoardError('The job is no longer delayed.', 409);
   }
 
-  removeAll(state: 'ready' | 'delayed'): Promise<void> {
-    return this.#act(() => this.#forEach(state, (browse, id) => browse.remove(this.queue, id)));
+  /** Promotes or removes as many jobs as the state has now, so that it ends even while new jobs arrive. */
+  applyToAll(action: 'promote' | 'remove', state: 'ready' | 'delayed'): Promise<void> {
+    return this.#act(async () => {
+      const { browse } = this.#admin;
+      let left = (await this.#facade.counts(this.name))[state] ?? 0;
+      while (left > 0) {
+        // No cursor is needed, because the action takes each job out of the list.
+        const { jobs } = await browse.list({ queue: this.name, state, limit: Math.min(BULK_SIZE, left) });
+        let done = 0;
+        for (const { id } of jobs) if (await browse[action](this.name, id)) done += 1;
+        if (done === 0) return;
+        left -= done;
+      }
+    });
   }
 
   async flushFailed(): Promise<void> {
-    await this.#act(() => this.#admin.failed.flush({ queue: this.queue }));
+    await this.#act(() => this.#admin.failed.flush({ queue: this.name }));
   }
 
-  pause(): Promise<void> {
-    return this.#act(() => this.#admin.pause(this.queue));
-  }
-
-  resume(): Promise<void> {
-    return this.#act(() => this.#admin.resume(this.queue));
+  setPaused(isPaused: boolean): Promise<void> {
+    return this.#act(() => (isPaused ? this.#admin.pause(this.name) : this.#admin.resume(this.name)));
   }
 
   async clear(): Promise<void> {
-    await this.#act(() => new ClearableQueue(this.#facade).clear(this.queue));
+    await this.#act(() => new ClearableQueue(this.#facade).clear(this.name));
   }
 
-  /** Made where it is needed: it refuses a backend that can do none of what it is for. */
+  /** Created on use, because the constructor throws for a backend that supports no administration. */
   get #admin(): QueueAdmin {
     return new QueueAdmin(this.#facade);
   }
 
-  /** Always from the start, since what was done to a job takes it out of the list; jobs that come meanwhile stay. */
-  async #forEach(state: JobState, act: (browse: JobBrowser, id: string) => Promise<boolean>): Promise<void> {
-    const { browse } = this.#admin;
-    const counts = await this.#facade.counts(this.queue);
-    let left = counts[state] ?? 0;
-    for (;;) {
-      const limit = Math.min(STEP, left);
-      if (limit < 1) return;
-      const { jobs } = await browse.list({ queue: this.queue, state, limit });
-      let done = 0;
-      for (const { id } of jobs) if (await act(browse, id)) done += 1;
-      if (done === 0) return;
-      left -= done;
-    }
-  }
-
-  async #count(): Promise<QueueCounts> {
-    const counts = await this.#facade.counts(this.queue);
-    this.#trouble = null;
-    return counts;
-  }
-
-  async #look<T>(look: () => Promise<T>, otherwise: T): Promise<T> {
+  async #read<T>(read: () => Promise<T>): Promise<T | null> {
     try {
-      return await within(this.#timeoutMs, look());
+      return await within(this.#timeoutMs, read());
     } catch (error) {
-      this.#trouble = describeTrouble(error);
-      this.#logNowAndThen(this.#trouble.error, error);
-      return otherwise;
+      this.readError = safeError(error);
+      const atMs = performance.now();
+      if (
+        this.readError.error !== this.#lastLogged.error ||
+        atMs - this.#lastLogged.atMs >= LOG_INTERVAL_MS
+      ) {
+        this.#lastLogged = { error: this.readError.error, atMs };
+        this.#log('read', error);
+      }
+      return null;
     }
-  }
-
-  #logNowAndThen(name: string, error: unknown): void {
-    const atMs = performance.now();
-    if (name === this.#logged.error && atMs - this.#logged.atMs < LOG_AGAIN_MS) return;
-    this.#logged = { error: name, atMs };
-    this.#log('cannot be shown', error);
   }
 
   async #act<T>(action: () => Promise<T>): Promise<T> {
     try {
       return await action();
     } catch (error) {
-      const refusal = refusalOf(error);
-      if (refusal !== null) throw refusal;
-      this.#log('refused what a board asked for', error);
-      throw new BoardError(describeTrouble(error).message, 503);
+      if (error instanceof BoardError) throw error;
+      if (SAFE_ERRORS.some((type) => error instanceof type)) throw new BoardError((error as Error).message);
+      this.#log('complete an action on', error);
+      throw new BoardError(safeError(error).message, 503);
     }
   }
 
-  #log(what: string, error: unknown): void {
+  #log(verb: string, error: unknown): void {
+    const { message, stack = message } = errorText(error);
     this.#logger.error(
-      `Board: the queue "${this.queue}" of connection "${this.connection}" ${what}.`,
-      errorText(error).stack ?? errorText(error).message,
+      `Bull Board could not ${verb} queue "${this.name}" of connection "${this.connection}".`,
+      stack,
     );
   }
+}
+
+function withState(job: BrowsedJob | FailedJob): StoredJob {
+  return 'failure' in job ? { ...job, state: 'failed' } : job;
 }

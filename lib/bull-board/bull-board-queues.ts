@@ -1,21 +1,66 @@
 import type { BaseAdapter } from '@bull-board/api/dist/queueAdapters/base.js';
 import type { INestApplicationContext } from '@nestjs/common';
-import { NAME, parseArgument } from '../contract/index.js';
+import * as v from 'valibot';
+import { LIMIT, NAME, parseArgument, QueueConfigurationException } from '../contract/index.js';
+import { BOOLEAN, type EntriesOf, must, strictOptions } from '../internal/options.js';
+import { checkPeer, type Peer } from '../internal/peer.js';
 import { QueueApplication } from '../module/queue-application.js';
-import { ConnectionDirectory, DEFAULT_CONNECTION, Queue, type QueueConnection } from '../queue/index.js';
+import { ConnectionDirectory, DEFAULT_CONNECTION, Queue } from '../queue/index.js';
 import { watchedQueues } from '../worker/index.js';
 import { BoardQueue } from './board-queue.js';
-import type { BullBoardOptions } from './bull-board-options.js';
-import { checkBoardOptions } from './check-board-options.js';
 import { JobPresenter } from './job-presenter.js';
 import { QueueBoardAdapter } from './queue-board.adapter.js';
 
+const BULL_BOARD: Peer = {
+  name: '@bull-board/api',
+  // The adapter extends a class that Bull Board does not document, so even a minor version may break it.
+  supported: '~9.10',
+  neededBy: 'bullBoardQueues()',
+  Exception: QueueConfigurationException,
+};
+
 /**
- * The queues of an application as `createBullBoard({ queues })` takes them: for each connection those that its listed
- * jobs name, as a worker watches them, and those of `queues`. Reads no backend until the board is looked at. Arguments
- * are redacted by the classes that the application lists; of a class that it does not list, all are.
+ * Options of `bullBoardQueues()`.
  *
- * Errors: `InvalidQueueArgumentException` for an unknown connection or an option of the wrong form.
+ * @publicApi
+ */
+export interface BullBoardOptions {
+  /** The connections to show. Defaults to all. */
+  readonly connections?: readonly string[];
+  /** Queues to show in addition to those of registered jobs, by connection name: `{ ledger: ['invoices'] }`. */
+  readonly queues?: Readonly<Record<string, readonly string[]>>;
+  /** Disables every action, such as retry, remove and pause. Defaults to false. */
+  readonly readOnly?: boolean;
+  /** Shows job metadata, which is not redacted. Defaults to false. */
+  readonly showMetadata?: boolean;
+  /** Truncates each value to this many characters, and a whole job to ten times as many. Defaults to 1000. */
+  readonly maxTextLength?: number;
+  /** How long to wait for a backend before its queues are marked as unavailable, in milliseconds. Defaults to 10000. */
+  readonly timeoutMs?: number;
+}
+
+/** Unknown options are rejected, because a misspelled one could expose what it was meant to hide. */
+export const BOARD_OPTIONS = strictOptions({
+  connections: v.nullish(must('an array of connection names', v.array(v.string()))),
+  queues: v.nullish(
+    must(
+      'an object that lists queues by connection name',
+      v.custom<NonNullable<BullBoardOptions['queues']>>((value) => typeof value === 'object'),
+    ),
+    {},
+  ),
+  readOnly: v.optional(BOOLEAN, false),
+  showMetadata: v.optional(BOOLEAN, false),
+  maxTextLength: v.optional(LIMIT, 1_000),
+  timeoutMs: v.optional(LIMIT, 10_000),
+} satisfies EntriesOf<BullBoardOptions>);
+
+/**
+ * Returns the `queues` for `createBullBoard()`: the queues of all registered jobs, and those in the `queues` option. No
+ * backend is read until the dashboard is opened. `@Sensitive()` arguments are redacted, and so are all arguments of a job
+ * whose class is not registered.
+ *
+ * Throws `InvalidQueueArgumentException` for an unknown connection or an invalid option.
  *
  * @example createBullBoard({ queues: bullBoardQueues(app), serverAdapter })
  * @publicApi
@@ -24,22 +69,22 @@ export function bullBoardQueues(
   app: Pick<INestApplicationContext, 'get'>,
   options: BullBoardOptions = {},
 ): BaseAdapter[] {
-  checkBoardOptions(options);
+  checkPeer(BULL_BOARD);
+  const settings = parseArgument('bullBoardQueues()', BOARD_OPTIONS, options);
   const directory = app.get(ConnectionDirectory, { strict: false });
   const { registry } = app.get(QueueApplication, { strict: false }).jobs;
-  const presenter = new JobPresenter(registry, options);
-  const connections = options.connections?.map((name) => directory.get(name)) ?? directory.all();
-  const further = options.queues ?? {};
-  for (const name of Object.keys(further)) directory.get(name);
+  const presenter = new JobPresenter(registry, settings);
+  const connections = settings.connections?.map((name) => directory.get(name)) ?? directory.all();
+  const extraQueues = new Map(
+    Object.entries(settings.queues).map(([name, queues]) => [directory.get(name), queues]),
+  );
   return connections.flatMap((connection) => {
-    const listed = watchedQueues(registry, connection.name, DEFAULT_CONNECTION);
-    const added = Object.hasOwn(further, connection.name) ? (further[connection.name] ?? []) : [];
-    for (const queue of added) parseArgument('bullBoardQueues(): queues', NAME, queue);
-    return [...new Set([...listed, ...added])].map((queue) => adapterOf(connection, queue));
+    const registered = watchedQueues(registry, connection.name, DEFAULT_CONNECTION);
+    const extra = extraQueues.get(connection) ?? [];
+    for (const name of extra) parseArgument('bullBoardQueues(): each name in queues', NAME, name);
+    return [...new Set([...registered, ...extra])].map((name) => {
+      const queue = new BoardQueue(name, new Queue(connection, directory), settings.timeoutMs);
+      return new QueueBoardAdapter(queue, presenter, settings.readOnly);
+    });
   });
-
-  function adapterOf(connection: QueueConnection, queue: string): BaseAdapter {
-    const board = new BoardQueue(queue, new Queue(connection, directory), options.timeoutMs);
-    return new QueueBoardAdapter(board, presenter, options.readOnly ?? false);
-  }
 }

@@ -1,102 +1,96 @@
 import type { QueueJobJson } from '@bull-board/api/dist/types.js';
-import { type JobDefinition, type JobRegistry, redactArguments } from '../jobs/index.js';
-import type { FailedJob, JobView } from '../queue/index.js';
-import type { BullBoardOptions } from './bull-board-options.js';
-import type { HeldJob } from './held-job.js';
-import { shorten, shortText } from './shorten.js';
-import { toldFailure } from './told-failure.js';
+import type { Failure } from '../contract/index.js';
+import { type JobDefinition, type JobRegistry, redactArguments, secretsOf } from '../jobs/index.js';
+import { type FailedJob, failureOf } from '../queue/index.js';
+import type { StoredJob } from './board-queue.js';
+import { truncate, truncateText } from './truncate.js';
 
-const DEFAULT_TEXT_LENGTH = 1_000;
-/** How many times the longest text a stack may have. */
-const STACK_TEXTS = 10;
+/** A stack may be this many times as long as `maxTextLength`. */
+const STACK_FACTOR = 10;
 
-/** Turns jobs into what Bull Board shows: arguments redacted by their class, everything cut to a length. */
+/** Converts jobs to the JSON that Bull Board shows. Sensitive arguments are redacted, and long values are truncated. */
 export class JobPresenter {
   readonly #registry: JobRegistry;
   readonly #showMetadata: boolean;
   readonly #maxTextLength: number;
 
-  constructor(registry: JobRegistry, options: BullBoardOptions) {
+  constructor(registry: JobRegistry, settings: { showMetadata: boolean; maxTextLength: number }) {
     this.#registry = registry;
-    this.#showMetadata = options.showMetadata ?? false;
-    this.#maxTextLength = options.maxTextLength ?? DEFAULT_TEXT_LENGTH;
+    this.#showMetadata = settings.showMetadata;
+    this.#maxTextLength = settings.maxTextLength;
   }
 
-  present(held: HeldJob): QueueJobJson {
-    const { id, job, body } = held.job;
+  present(stored: StoredJob): QueueJobJson {
+    const { id, job, body } = stored;
+    const isFailed = stored.state === 'failed';
     const definition = job === null ? null : this.#registry.find(job.class);
-    const failedAt = held.state === 'failed' ? held.job.failedAt.getTime() : null;
-    const timestamp = job?.pushedAt.getTime() ?? failedAt ?? Date.now();
-    const delay = delayOf(held, timestamp);
+    const timestamp = job?.pushedAt.getTime() ?? (isFailed ? stored.failedAt.getTime() : Date.now());
+    // Bull Board counts the delay from the push, in milliseconds.
+    const delay =
+      stored.state === 'delayed' && stored.dueAt !== null
+        ? { delay: Math.max(stored.dueAt.getTime() - timestamp, 0) }
+        : {};
     return {
       id,
-      name: shortText(job?.class ?? '(does not decode)', this.#maxTextLength),
+      name: truncateText(job?.class ?? '(malformed)', this.#maxTextLength),
       timestamp,
-      ...(delay === undefined ? {} : { delay }),
+      ...delay,
       ...(job === null || job.priority === 0 ? {} : { priority: job.priority }),
-      attemptsMade: attemptsMade(held),
-      data: job === null ? undecoded(body) : this.#dataOf(job, definition),
-      opts: { ...this.#optionsOf(held, definition), ...(delay === undefined ? {} : { delay }) },
+      // Unless the job has failed, `attempts` includes the current or next attempt.
+      attemptsMade: job === null ? 0 : job.attempts - (isFailed ? 0 : 1),
+      data:
+        job === null
+          ? {
+              bytes: Buffer.byteLength(body),
+              note: 'The message cannot be decoded. It is hidden because it may contain secrets.',
+            }
+          : truncate(redactArguments(definition, job.args), this.#maxTextLength),
+      opts: { ...this.#options(stored, definition), ...delay },
       progress: 0,
       returnvalue: null,
-      ...(held.state === 'failed'
-        ? this.#failureOf(held.job, definition)
-        : { failedReason: '', stacktrace: [] }),
+      ...(isFailed ? this.#failure(stored, definition) : { failedReason: '', stacktrace: [] }),
     };
   }
 
-  #dataOf(job: JobView, definition: JobDefinition | null): unknown {
-    return shorten(redactArguments(definition, job.args), this.#maxTextLength);
-  }
-
-  #optionsOf(held: HeldJob, definition: JobDefinition | null): Record<string, unknown> {
-    const { job } = held.job;
-    const where =
-      held.state === 'failed'
-        ? { cause: held.job.failure.cause, failedAt: held.job.failedAt.toISOString() }
-        : held.state === 'active' && held.job.dueAt !== null
-          ? { leaseEndsAt: held.job.dueAt.toISOString() }
+  #options(stored: StoredJob, definition: JobDefinition | null): Record<string, unknown> {
+    const { job } = stored;
+    const stateDetails =
+      stored.state === 'failed'
+        ? { cause: stored.failure.cause, failedAt: stored.failedAt.toISOString() }
+        : stored.state === 'reserved' && stored.dueAt !== null
+          ? { leaseEndsAt: stored.dueAt.toISOString() }
           : {};
-    if (job === null) return where;
+    if (job === null) return stateDetails;
     return {
       ...(job.maxAttempts === null ? {} : { attempts: job.maxAttempts }),
       priority: job.priority,
       deferrals: job.deferrals,
-      ...where,
-      ...(definition === null ? { class: 'not listed here: each argument is redacted' } : {}),
-      ...(this.#showMetadata ? { metadata: shorten(job.metadata, this.#maxTextLength) } : {}),
+      ...stateDetails,
+      ...(definition === null
+        ? { class: 'Not registered in this application, so all arguments are redacted.' }
+        : {}),
+      ...(this.#showMetadata ? { metadata: truncate(job.metadata, this.#maxTextLength) } : {}),
     };
   }
 
-  /**
-   * When it failed is a line of its own, above the stack: as Bull Board's `finishedOn` it would be shown with how long the
-   * last attempt took, which is not stored.
-   */
-  #failureOf({ job, failure, failedAt }: FailedJob, definition: JobDefinition | null) {
-    const { cause, error, message, stack } = toldFailure(failure, definition, job?.args ?? {});
-    const reason = shortText(`${error}: ${message}`, this.#maxTextLength);
-    const shownStack = stack === null ? reason : shortText(stack, this.#maxTextLength * STACK_TEXTS);
-    // The last one is shown first.
-    return {
-      failedReason: reason,
-      stacktrace: [shownStack, `Failed at ${failedAt.toISOString()} (${cause})`],
-    };
+  #failure({ job, failure, failedAt }: FailedJob, definition: JobDefinition | null) {
+    const { cause, error, message, stack } = redactAgain(failure, secretsOf(definition, job?.args ?? {}));
+    const failedReason = truncateText(`${error}: ${message}`, this.#maxTextLength);
+    const shownStack =
+      stack === null ? failedReason : truncateText(stack, this.#maxTextLength * STACK_FACTOR);
+    // Bull Board shows the last entry first. The time is not passed as `finishedOn`, because the dashboard would then
+    // show the duration of the last attempt, which is not stored.
+    return { failedReason, stacktrace: [shownStack, `Failed at ${failedAt.toISOString()} (${cause})`] };
   }
 }
 
-/** Of a job that waits or runs, `attempts` is the attempt that its delivery is. */
-function attemptsMade({ state, job: { job } }: HeldJob): number {
-  if (job === null) return 0;
-  return state === 'failed' ? job.attempts : job.attempts - 1;
-}
-
-/** From the push on, in milliseconds, which is how Bull Board reads it; undefined for a job that is not delayed. */
-function delayOf(held: HeldJob, timestamp: number): number | undefined {
-  if (held.state !== 'delayed' || held.job.dueAt === null) return undefined;
-  return Math.max(held.job.dueAt.getTime() - timestamp, 0);
-}
-
-/** Nothing of it: nobody can say what is secret in it. */
-function undecoded(body: string | Uint8Array): unknown {
-  return { bytes: Buffer.byteLength(body), note: 'The stored bytes do not decode and are not shown.' };
+/** The worker redacted the failure when it stored it, but an argument may have been marked as sensitive since then. */
+function redactAgain(failure: Failure, secrets: readonly string[]): Failure {
+  if (secrets.length === 0) return failure;
+  const error = Object.assign(new Error(failure.message), {
+    name: failure.error,
+    stack: failure.stack ?? '',
+  });
+  const redacted = failureOf(error, failure.cause, secrets);
+  return failure.stack === null ? { ...redacted, stack: null } : redacted;
 }

@@ -1,125 +1,151 @@
-import { Inject, Injectable } from '@nestjs/common';
+import { Inject, Injectable, Module } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
-import { HealthIndicatorService, type HealthIndicatorResult } from '@nestjs/terminus';
-import type { QueueCounts } from '../contract/index.js';
+import * as terminus from '@nestjs/terminus';
+import { parseArgument, QueueConfigurationException, type QueueCounts } from '../contract/index.js';
 import { within } from '../internal/deadline.js';
+import { checkPeer, type Peer } from '../internal/peer.js';
 import { InAppWorker } from '../module/worker/in-app-worker.js';
-import { ConnectionDirectory, DEFAULT_CONNECTION, type QueueConnection } from '../queue/index.js';
-import { checkBacklogOptions, checkTimeoutMs } from './check-health-options.js';
-import { describeTrouble } from './describe-trouble.js';
-import type { BacklogCheckOptions, ConnectionCheckOptions } from './queue-health-options.js';
+import { ConnectionDirectory, type QueueConnection } from '../queue/index.js';
+import { safeError } from '../queue/safe-error.js';
+import {
+  BACKLOG_CHECK,
+  type BacklogCheckOptions,
+  CONNECTION_CHECK,
+  type ConnectionCheckOptions,
+} from './check-options.js';
 
-const DEFAULT_TIMEOUT_MS = 1_000;
-/** Whose size is asked for where only the answer matters, not the number. */
-const ANY_QUEUE = 'default';
-const NO_WORKER =
-  'No worker runs inside this application. Give `worker` to KinetisQueueModule, or ask the health port of the worker ' +
-  'process instead.';
-const PAUSED = ' The queue is paused: resume it with QueueAdmin.';
+const TERMINUS: Peer = {
+  name: '@nestjs/terminus',
+  supported: '^10 || ^11 || ^12',
+  neededBy: 'QueueHealthIndicator',
+  Exception: QueueConfigurationException,
+};
+
+/** `HealthIndicatorResult<Key>`, which has no type parameter in Terminus 10. */
+type HealthResult<Key extends string> = Record<Key, terminus.HealthIndicatorResult[string]>;
 
 /**
- * Health of queues for `@nestjs/terminus`. A backend that cannot be reached, or is slow, is down and never an
- * exception; an unknown connection or an option of the wrong form is a mistake in code and throws
- * `InvalidQueueArgumentException`.
+ * Health checks for `@nestjs/terminus`. A slow or unreachable backend is reported as down. An unknown connection or an
+ * invalid option throws `InvalidQueueArgumentException`.
  *
  * @publicApi
  */
 @Injectable()
 export class QueueHealthIndicator {
   readonly #moduleRef: ModuleRef;
-  readonly #indicators: HealthIndicatorService;
 
-  // Tokens are named, so that the class works where no decorator metadata is emitted.
-  constructor(
-    @Inject(ModuleRef) moduleRef: ModuleRef,
-    @Inject(HealthIndicatorService) indicators: HealthIndicatorService,
-  ) {
+  /** `indicators` is not used. It is accepted for subclasses that pass Terminus's `HealthIndicatorService`. */
+  constructor(moduleRef: ModuleRef, indicators?: unknown);
+  // The token is explicit, so that the class also works without decorator metadata.
+  constructor(@Inject(ModuleRef) moduleRef: ModuleRef) {
+    checkPeer(TERMINUS);
     this.#moduleRef = moduleRef;
-    this.#indicators = indicators;
   }
 
-  /** Up when the backend of the connection answers. For readiness: without it a push would be refused. */
+  /** Up when the backend responds. Use it for readiness, because pushes fail while it is down. */
   async connectionCheck<const Key extends string>(
     key: Key,
     options: ConnectionCheckOptions = {},
-  ): Promise<HealthIndicatorResult<Key>> {
-    const { timeoutMs = DEFAULT_TIMEOUT_MS } = options;
-    checkTimeoutMs(timeoutMs, 'connectionCheck()');
-    const connection = this.#connection(options);
-    const session = this.#indicators.check(key);
-    const about = { connection: connection.name };
+  ): Promise<HealthResult<Key>> {
+    const { connection, timeoutMs } = parseArgument('connectionCheck()', CONNECTION_CHECK, options);
+    const checked = this.#connection(connection);
     try {
-      await within(timeoutMs, connection.size(ANY_QUEUE));
-      return session.up(about);
+      // Any queue will do. Only the response matters.
+      await within(timeoutMs, checked.size('default'));
     } catch (error) {
-      return session.down({ ...about, ...describeTrouble(error) });
+      return down(key, { connection, ...safeError(error) });
     }
+    return up(key, { connection });
   }
 
   /**
-   * Down when more jobs of a queue wait for a worker than `maxWaiting`, or one has waited longer than
-   * `maxOldestSeconds`. The answer holds the numbers. For alarms, not for readiness: taking a web server out of service
-   * shortens no queue.
+   * Down when a queue exceeds `maxWaiting` or `maxOldestSeconds`. The result includes the job counts. Use it for alerts,
+   * not for readiness: taking a web server out of service does not shorten a queue.
    */
   async backlogCheck<const Key extends string>(
     key: Key,
     options: BacklogCheckOptions,
-  ): Promise<HealthIndicatorResult<Key>> {
-    const { timeoutMs = DEFAULT_TIMEOUT_MS } = options;
-    checkTimeoutMs(timeoutMs, 'backlogCheck()');
-    checkBacklogOptions(options, 'backlogCheck()');
-    const connection = this.#connection(options);
-    const session = this.#indicators.check(key);
-    const about = { connection: connection.name, queue: options.queue };
+  ): Promise<HealthResult<Key>> {
+    const { connection, queue, timeoutMs, maxWaiting, maxOldestSeconds } = parseArgument(
+      'backlogCheck()',
+      BACKLOG_CHECK,
+      options,
+    );
+    const checked = this.#connection(connection);
+    let counts: QueueCounts;
     try {
-      const counts = await within(timeoutMs, connection.counts(options.queue));
-      const numbers = { ...about, ...numbersOf(counts), ...limitsOf(options) };
-      const message = tooFarBehind(counts, options);
-      if (message === null) return session.up(numbers);
-      return session.down({ ...numbers, message: counts.paused ? `${message}${PAUSED}` : message });
+      counts = await within(timeoutMs, checked.counts(queue));
     } catch (error) {
-      return session.down({ ...about, ...describeTrouble(error) });
+      return down(key, { connection, queue, ...safeError(error) });
     }
+    const { ready: waiting, delayed, reserved, failed, oldestReadySeconds: oldestSeconds, paused } = counts;
+    const details = {
+      connection,
+      queue,
+      waiting,
+      delayed,
+      reserved,
+      failed,
+      oldestSeconds,
+      paused,
+      ...(maxWaiting === undefined ? {} : { maxWaiting }),
+      ...(maxOldestSeconds === undefined ? {} : { maxOldestSeconds }),
+    };
+    const problem = exceededLimit(counts, options);
+    if (problem === null) return up(key, details);
+    const message = paused ? `${problem} The queue is paused. Resume it with QueueAdmin.` : problem;
+    return down(key, { ...details, message });
   }
 
   /**
-   * Down when the worker inside this application has ended by itself: it never ends the process, so nothing else tells.
-   * For liveness: only a restart brings it back. Down too where there is none; the message says so.
+   * Down when the in-app worker has stopped, or when there is none. Use it for liveness: a stopped worker does not end
+   * the process, and only a restart starts it again.
    */
-  workerCheck<const Key extends string>(key: Key): HealthIndicatorResult<Key> {
-    const worker = this.#moduleRef.get(InAppWorker, { strict: false });
-    const session = this.#indicators.check(key);
-    if (worker.running) return session.up();
-    if (worker.result === null) return session.down({ message: NO_WORKER });
-    const { exitCode } = worker.result;
-    return session.down({ exitCode, message: 'The worker has stopped; the logs say why.' });
+  workerCheck<const Key extends string>(key: Key): HealthResult<Key> {
+    const { running, result } = this.#moduleRef.get(InAppWorker, { strict: false });
+    if (running) return up(key, {});
+    if (result !== null)
+      return down(key, { exitCode: result.exitCode, message: 'The worker has stopped. Check the logs.' });
+    const message =
+      'No worker runs in this application. Set `worker` in KinetisQueueModule, or check the health port of the worker process.';
+    return down(key, { message });
   }
 
-  #connection({ connection = DEFAULT_CONNECTION }: ConnectionCheckOptions): QueueConnection {
-    return this.#moduleRef.get(ConnectionDirectory, { strict: false }).get(connection);
+  #connection(name: string): QueueConnection {
+    return this.#moduleRef.get(ConnectionDirectory, { strict: false }).get(name);
   }
 }
 
-function numbersOf(counts: QueueCounts) {
-  const { ready, delayed, reserved, failed, oldestReadySeconds, paused } = counts;
-  return { waiting: ready, delayed, reserved, failed, oldestSeconds: oldestReadySeconds, paused };
+/**
+ * Provides `QueueHealthIndicator`. Import it together with `TerminusModule`.
+ *
+ * @publicApi
+ */
+@Module({ providers: [QueueHealthIndicator], exports: [QueueHealthIndicator] })
+export class KinetisQueueHealthModule {}
+
+function up<Key extends string>(key: Key, details: object): HealthResult<Key> {
+  return { [key]: { ...details, status: 'up' } } as HealthResult<Key>;
 }
 
-function limitsOf({ maxWaiting, maxOldestSeconds }: BacklogCheckOptions) {
-  return {
-    ...(maxWaiting === undefined ? {} : { maxWaiting }),
-    ...(maxOldestSeconds === undefined ? {} : { maxOldestSeconds }),
-  };
+function down<Key extends string>(key: Key, details: object): HealthResult<Key> {
+  const result = { [key]: { ...details, status: 'down' } } as HealthResult<Key>;
+  if ('HealthIndicatorService' in terminus) return result;
+  // Terminus 10 treats every returned result as healthy. A check must throw to be down.
+  const HealthCheckError: new (message: string, causes: object) => Error = Reflect.get(
+    terminus,
+    'HealthCheckError',
+  );
+  throw new HealthCheckError(`The health check "${key}" failed.`, result);
 }
 
-/** In words, or null. An age that the backend cannot tell is not taken for a young one. */
-function tooFarBehind(counts: QueueCounts, options: BacklogCheckOptions): string | null {
+/** Describes the limit that the queue exceeds, or returns null. An unknown age counts as too old. */
+function exceededLimit(counts: QueueCounts, options: BacklogCheckOptions): string | null {
   const { maxWaiting = Infinity, maxOldestSeconds } = options;
   if (counts.ready > maxWaiting) return `More than ${maxWaiting} jobs are waiting.`;
   if (maxOldestSeconds === undefined || counts.ready === 0) return null;
-  if (counts.oldestReadySeconds === null) {
-    return 'Jobs are waiting and the backend cannot tell for how long: use maxWaiting instead of maxOldestSeconds.';
-  }
+  if (counts.oldestReadySeconds === null)
+    return 'Jobs are waiting, and this backend does not report their age. Use maxWaiting instead of maxOldestSeconds.';
   if (counts.oldestReadySeconds <= maxOldestSeconds) return null;
-  return `A job has been waiting for more than ${maxOldestSeconds} s.`;
+  return `A job has been waiting for more than ${maxOldestSeconds} seconds.`;
 }

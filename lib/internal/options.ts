@@ -90,3 +90,14 @@ function entriesOf(schema: object, input: unknown): Record<string, v.GenericSche
     return entriesOf(schema.getter(input), input);
   return 'entries' in schema ? (schema.entries as Record<string, v.GenericSchema>) : null;
 }
+
+/** An options object that rejects unknown keys. Use it only where a release already rejected them. */
+export function strictOptions<const Entries extends v.ObjectEntries>(
+  entries: Entries,
+): v.StrictObjectSchema<Entries, v.ErrorMessage<v.StrictObjectIssue>> {
+  return v.strictObject(entries, ({ input, path }) =>
+    path === undefined
+      ? `expects an object of options, but got ${describeType(input)}.`
+      : `is an unknown option. The options are ${Object.keys(entries).join(', ')}.`,
+  );
+}

@@ -1,45 +1,58 @@
-import type { Attributes } from '@opentelemetry/api';
+import { type Attributes, type Span, SpanStatusCode } from '@opentelemetry/api';
 
-/** The scope of tracer and meter. */
+/** The instrumentation scope of the tracer and the meter. */
 export const SCOPE_NAME = '@kinetis/nestjs-queue';
 
-/**
- * Names of the messaging conventions, https://opentelemetry.io/docs/specs/semconv/messaging/, which are still in
- * development: written here, so that no release of a package of names changes what is recorded.
- */
-export const MESSAGING_SYSTEM = 'messaging.system';
-export const DESTINATION_NAME = 'messaging.destination.name';
-export const OPERATION_NAME = 'messaging.operation.name';
-export const OPERATION_TYPE = 'messaging.operation.type';
+// The messaging conventions (https://opentelemetry.io/docs/specs/semconv/messaging/) are not stable yet. Their names are
+// written out in this file, so that an update of the conventions package cannot change what is recorded.
 export const MESSAGE_ID = 'messaging.message.id';
 export const BATCH_MESSAGE_COUNT = 'messaging.batch.message_count';
 export const ERROR_TYPE = 'error.type';
 
-/** What the conventions have no name for. */
-export const CONNECTION = 'kinetis_queue.connection';
+// The conventions have no names for these.
 export const JOB_NAME = 'kinetis_queue.job.name';
 export const JOB_ATTEMPT = 'kinetis_queue.job.attempt';
 export const OUTCOME = 'kinetis_queue.outcome';
 export const FAILURE_CAUSE = 'kinetis_queue.failure.cause';
 export const DISPOSITION = 'kinetis_queue.disposition';
 
-/**
- * This package, whatever the backend: a queue has one name and one meaning on all of them. The client of a broker has its
- * own instrumentation, with its own system.
- */
-export const SYSTEM = 'kinetis_queue';
+/** `queue` is null for a batch whose jobs go to several queues. */
+export function queueAttributes(connection: string, queue: string | null): Attributes {
+  return {
+    // The same on every backend. The instrumentation of a broker's client reports the broker as its system.
+    'messaging.system': 'kinetis_queue',
+    'kinetis_queue.connection': connection,
+    ...(queue === null ? {} : { 'messaging.destination.name': queue }),
+  };
+}
 
-/** Of spans and of metrics. A push of many has a queue only where all its jobs go to one. */
 export function operationAttributes(
   operation: 'push' | 'process',
   connection: string,
   queue: string | null,
 ): Attributes {
   return {
-    [MESSAGING_SYSTEM]: SYSTEM,
-    [OPERATION_NAME]: operation,
-    [OPERATION_TYPE]: operation === 'push' ? 'send' : 'process',
-    [CONNECTION]: connection,
-    ...(queue === null ? {} : { [DESTINATION_NAME]: queue }),
+    ...queueAttributes(connection, queue),
+    'messaging.operation.name': operation,
+    'messaging.operation.type': operation === 'push' ? 'send' : 'process',
   };
+}
+
+const CLASS_NAME = /^[A-Za-z_$][\w$]{0,127}$/;
+
+/** The name of the error's class. `name` is free text, so the constructor's name is used if it looks like anything else. */
+export function errorTypeOf(error: unknown): string {
+  try {
+    if (!(error instanceof Error)) return '_OTHER';
+    const names = [error.name, error.constructor.name].filter((name) => CLASS_NAME.test(name));
+    return names.find((name) => name !== 'Error') ?? names[0] ?? '_OTHER';
+  } catch {
+    return '_OTHER';
+  }
+}
+
+/** Records only the error's class, because a message may contain parts of a payload or a statement. */
+export function failSpan(span: Span, error: unknown): void {
+  span.setAttribute(ERROR_TYPE, errorTypeOf(error));
+  span.setStatus({ code: SpanStatusCode.ERROR });
 }

@@ -1,4 +1,7 @@
 import type { MeterProvider, TracerProvider } from '@opentelemetry/api';
+import * as v from 'valibot';
+import { parseArgument, QUEUE_NAMES, QueueConfigurationException } from '../contract/index.js';
+import { BOOLEAN, type EntriesOf, must, oneOf, parseOptions, strictOptions } from '../internal/options.js';
 
 /**
  * Options of `openTelemetry()`.
@@ -6,22 +9,48 @@ import type { MeterProvider, TracerProvider } from '@opentelemetry/api';
  * @publicApi
  */
 export interface OpenTelemetryOptions {
-  /** Where spans go; without it the global provider. */
+  /** Receives the spans. Defaults to the global provider. */
   readonly tracerProvider?: TracerProvider;
-  /** Where metrics go; without it the provider that is global when the application's connections are made. */
+  /** Receives the metrics. Defaults to the provider that is global when the application's connections are created. */
   readonly meterProvider?: MeterProvider;
   /**
-   * How the span of a delivery follows that of its push: as its child, in one trace (`parent`, the default), or in a trace
-   * of its own (`link`). It links to it either way.
+   * With `parent`, a job's span is a child of the span of its push. With `link`, it starts a new trace. It has a link to
+   * the push in both cases. Defaults to `parent`.
    */
   readonly follows?: 'parent' | 'link';
   /**
-   * Whether spans of failed deliveries record what the job threw: message, stack and causes, without the texts of
-   * `@Sensitive()` arguments (false). A message is what its author wrote, so it may hold parts of a payload.
+   * Records the message, stack and causes of a job's error on its span, with `@Sensitive()` arguments redacted. A message
+   * can still contain other parts of the payload. Defaults to false.
    */
   readonly recordExceptions?: boolean;
-  /** Whether the queues that a worker of this process watches are measured while it runs (true). */
+  /** Reports the size and age of the queues that a running worker in this process watches. Defaults to true. */
   readonly measureWatchedQueues?: boolean;
-  /** Queues that are measured whether or not a worker watches them, by connection. */
+  /** Queues whose size and age are reported even without a worker, by connection name. */
   readonly measureQueues?: Readonly<Record<string, readonly string[]>>;
+}
+
+type QueuesByConnection = NonNullable<OpenTelemetryOptions['measureQueues']>;
+
+const OPTIONS = strictOptions({
+  tracerProvider: v.nullish(v.custom<TracerProvider>(() => true)),
+  meterProvider: v.nullish(v.custom<MeterProvider>(() => true)),
+  follows: v.optional(oneOf('parent', 'link'), 'parent'),
+  recordExceptions: v.optional(BOOLEAN, false),
+  measureWatchedQueues: v.optional(BOOLEAN, true),
+  measureQueues: v.optional(
+    must(
+      'an object that lists queues by connection name',
+      v.custom<QueuesByConnection>((value) => typeof value === 'object' && value !== null),
+    ),
+  ),
+} satisfies EntriesOf<OpenTelemetryOptions>);
+
+export type TelemetrySettings = v.InferOutput<typeof OPTIONS>;
+
+export function telemetrySettings(options: OpenTelemetryOptions): TelemetrySettings {
+  const settings = parseOptions('openTelemetry()', OPTIONS, options, QueueConfigurationException);
+  // An invalid queue name throws another exception class than the other options.
+  for (const [connection, queues] of Object.entries(settings.measureQueues ?? {}))
+    parseArgument(`openTelemetry(): measureQueues.${connection}`, QUEUE_NAMES, queues);
+  return settings;
 }

@@ -1,81 +1,51 @@
-import { trace, type Tracer } from '@opentelemetry/api';
-import type {
-  JobSpan,
-  MalformedJobSettledException,
-  ObservedConnection,
-  PushDescription,
-  PushSpan,
-  QueuedJob,
-  QueueTelemetry,
-  StopObserving,
-} from '../contract/index.js';
+import { trace } from '@opentelemetry/api';
+import { QueueConfigurationException, type QueueTelemetry } from '../contract/index.js';
+import { checkPeer, type Peer } from '../internal/peer.js';
 import { DISPOSITION, operationAttributes, SCOPE_NAME } from './attributes.js';
-import { checkOptions } from './check-options.js';
-import { Instruments } from './instruments.js';
-import { type JobSpanOptions, startJobSpan } from './job-spans.js';
-import type { OpenTelemetryOptions } from './open-telemetry.options.js';
+import { createInstruments, type Instruments } from './instruments.js';
+import { startJobSpan } from './job-spans.js';
+import { type OpenTelemetryOptions, telemetrySettings } from './open-telemetry.options.js';
 import { startPushSpan } from './push-spans.js';
 import { QueueGauges } from './queue-gauges.js';
 
+const OPENTELEMETRY: Peer = {
+  name: '@opentelemetry/api',
+  supported: '^1.9',
+  neededBy: 'openTelemetry()',
+  Exception: QueueConfigurationException,
+};
+
 /**
- * Traces and metrics of queues through OpenTelemetry, by its conventions for messaging. Start the SDK before the
- * application is created: providers and the propagator are those that are global by then.
+ * Records traces and metrics that follow OpenTelemetry's messaging conventions. Start the SDK before you create the
+ * application, so that its global providers and propagator are used.
  *
- * Errors: `QueueConfigurationException` and `InvalidQueueArgumentException` for an option of the wrong form.
+ * Throws `QueueConfigurationException` or `InvalidQueueArgumentException` for an invalid option.
  *
  * @example KinetisQueueModule.forRoot({ connections, telemetry: openTelemetry() })
  * @publicApi
  */
 export function openTelemetry(options: OpenTelemetryOptions = {}): QueueTelemetry {
-  checkOptions(options);
-  return new OpenTelemetry(options);
-}
-
-class OpenTelemetry implements QueueTelemetry {
-  readonly #options: OpenTelemetryOptions;
-  readonly #spanOptions: JobSpanOptions;
-  readonly #tracer: Tracer;
-  readonly #gauges = new QueueGauges(() => this.#instruments);
-  #made: Instruments | null = null;
-
-  constructor(options: OpenTelemetryOptions) {
-    const { tracerProvider, follows = 'parent', recordExceptions = false } = options;
-    this.#options = options;
-    this.#spanOptions = { follows, recordExceptions };
-    // Of the global provider it is a proxy, which finds the real one later.
-    this.#tracer = (tracerProvider ?? trace.getTracerProvider()).getTracer(SCOPE_NAME);
-  }
-
-  startPush(push: PushDescription): PushSpan {
-    return startPushSpan(this.#tracer, this.#instruments, [push], false);
-  }
-
-  startPushMany(pushes: readonly PushDescription[]): PushSpan {
-    return startPushSpan(this.#tracer, this.#instruments, pushes, true);
-  }
-
-  startJob(job: QueuedJob, connection: string): JobSpan {
-    return startJobSpan(this.#tracer, this.#instruments, job, connection, this.#spanOptions);
-  }
-
-  malformed({ queue, disposition }: MalformedJobSettledException, connection: string): void {
-    const attributes = operationAttributes('process', connection, queue);
-    this.#instruments.malformed.add(1, { ...attributes, [DISPOSITION]: disposition });
-  }
-
-  openConnection(connection: ObservedConnection): StopObserving | undefined {
-    const queues = this.#options.measureQueues?.[connection.name];
-    return queues === undefined ? undefined : this.#gauges.observe(connection, queues);
-  }
-
-  startWorker(connection: ObservedConnection, queues: readonly string[]): StopObserving | undefined {
-    return this.#options.measureWatchedQueues === false
-      ? undefined
-      : this.#gauges.observe(connection, queues);
-  }
-
-  /** Not before they are needed: meters, unlike tracers, are of the provider that is global when they are made. */
-  get #instruments(): Instruments {
-    return (this.#made ??= new Instruments(this.#options.meterProvider));
-  }
+  checkPeer(OPENTELEMETRY);
+  const settings = telemetrySettings(options);
+  // The global tracer is a proxy that finds the SDK later. Meters have no such proxy, so they are created on first use.
+  const tracer = (settings.tracerProvider ?? trace.getTracerProvider()).getTracer(SCOPE_NAME);
+  let createdInstruments: Instruments | undefined;
+  let createdGauges: QueueGauges | undefined;
+  const instruments = () => (createdInstruments ??= createInstruments(settings.meterProvider ?? undefined));
+  const gauges = () => (createdGauges ??= new QueueGauges(instruments()));
+  return {
+    startPush: (push) => startPushSpan(tracer, instruments(), [push], false),
+    startPushMany: (pushes) => startPushSpan(tracer, instruments(), pushes, true),
+    startJob: (job, connection) => startJobSpan(tracer, instruments(), job, connection, settings),
+    malformed({ queue, disposition }, connection) {
+      const attributes = operationAttributes('process', connection, queue);
+      instruments().malformed.add(1, { ...attributes, [DISPOSITION]: disposition });
+    },
+    openConnection(connection) {
+      const queues = settings.measureQueues?.[connection.name];
+      return queues === undefined ? undefined : gauges().observe(connection, queues);
+    },
+    startWorker: (connection, queues) =>
+      settings.measureWatchedQueues ? gauges().observe(connection, queues) : undefined,
+  };
 }

@@ -1,96 +1,66 @@
 import { type BatchObservableResult, diag } from '@opentelemetry/api';
-import type { ObservedConnection, QueueCounts, StopObserving } from '../contract/index.js';
+import type { ObservedConnection, StopObserving } from '../contract/index.js';
 import { endsWithin } from '../internal/deadline.js';
-import { CONNECTION, DESTINATION_NAME, MESSAGING_SYSTEM, SYSTEM } from './attributes.js';
-import { errorTypeOf } from './error-type.js';
+import { errorTypeOf, queueAttributes } from './attributes.js';
 import type { Instruments } from './instruments.js';
 
-/** Longest wait for the answers of one collection: whatever a server does, the others' metrics are exported. */
-const LONGEST_MS = 5_000;
-
-/** How many observe a queue. */
-type Observers = Map<string, number>;
-
-/** Measures queues by asking for their counts when metrics are collected. */
+/** Reads the job counts of queues whenever metrics are collected. */
 export class QueueGauges {
-  readonly #instruments: () => Instruments;
-  readonly #longestMs: number;
-  readonly #observed = new Map<ObservedConnection, Observers>();
-  /** Still being asked, since an earlier collection: not asked once more. */
+  readonly #instruments: Instruments;
+  readonly #timeoutMs: number;
+  readonly #observations = new Set<{ connection: ObservedConnection; queues: readonly string[] }>();
+  /** Connections that have not responded to an earlier collection yet. They are skipped. */
   readonly #busy = new Set<ObservedConnection>();
-  #stop: StopObserving | null = null;
 
-  constructor(instruments: () => Instruments, longestMs = LONGEST_MS) {
+  /** A collection waits at most `timeoutMs`, so that a slow server cannot hold back the other metrics. */
+  constructor(instruments: Instruments, timeoutMs = 5_000) {
     this.#instruments = instruments;
-    this.#longestMs = longestMs;
+    this.#timeoutMs = timeoutMs;
   }
 
-  /** A queue that is observed twice, by its worker and by an option, is asked for once. */
   observe(connection: ObservedConnection, queues: readonly string[]): StopObserving {
-    this.#stop ??= this.#instruments().observeQueues((result) => this.#collect(result));
-    for (const queue of queues) this.#count(connection, queue, 1);
-    let stopped = false;
+    const { meter, waiting, oldest } = this.#instruments;
+    if (this.#observations.size === 0) meter.addBatchObservableCallback(this.#collect, [waiting, oldest]);
+    const observation = { connection, queues };
+    this.#observations.add(observation);
     return () => {
-      if (stopped) return;
-      stopped = true;
-      for (const queue of queues) this.#count(connection, queue, -1);
+      if (this.#observations.delete(observation) && this.#observations.size === 0)
+        meter.removeBatchObservableCallback(this.#collect, [waiting, oldest]);
     };
   }
 
-  #count(connection: ObservedConnection, queue: string, change: 1 | -1): void {
-    const observers: Observers = this.#observed.get(connection) ?? new Map<string, number>();
-    const left = (observers.get(queue) ?? 0) + change;
-    if (left > 0) observers.set(queue, left);
-    else observers.delete(queue);
-    if (observers.size > 0) this.#observed.set(connection, observers);
-    else this.#observed.delete(connection);
-    if (this.#observed.size > 0) return;
-    this.#stop?.();
-    this.#stop = null;
-  }
+  readonly #collect = async (result: BatchObservableResult): Promise<void> => {
+    const connections = new Set([...this.#observations].map(({ connection }) => connection));
+    const measuring = [...connections].map((connection) => this.#measure(connection, result));
+    await endsWithin(this.#timeoutMs, Promise.all(measuring));
+  };
 
-  async #collect(result: BatchObservableResult): Promise<void> {
-    const asking = [...this.#observed].map(([connection, observers]) =>
-      this.#ask(connection, [...observers.keys()], result),
+  /** A queue that both a worker and an option observe is listed once. */
+  #queuesOf(connection: ObservedConnection): Set<string> {
+    return new Set(
+      [...this.#observations].flatMap((each) => (each.connection === connection ? each.queues : [])),
     );
-    await endsWithin(this.#longestMs, Promise.all(asking));
   }
 
-  /** One queue after the other: jobs have more need of the connections than metrics. */
-  async #ask(
-    connection: ObservedConnection,
-    queues: readonly string[],
-    result: BatchObservableResult,
-  ): Promise<void> {
+  /** Reads one queue at a time, to leave the pool's connections to the jobs. */
+  async #measure(connection: ObservedConnection, result: BatchObservableResult): Promise<void> {
     if (this.#busy.has(connection)) return;
     this.#busy.add(connection);
     try {
-      for (const queue of queues) {
-        if (!this.#observed.has(connection)) return;
-        this.#record(connection.name, queue, await connection.counts(queue), result);
+      for (const queue of this.#queuesOf(connection)) {
+        // The connection may have closed while the previous queue was read.
+        if (this.#queuesOf(connection).size === 0) return;
+        const { ready, oldestReadySeconds } = await connection.counts(queue);
+        const attributes = queueAttributes(connection.name, queue);
+        result.observe(this.#instruments.waiting, ready, attributes);
+        // An unknown age is not reported, because 0 would look like a real age.
+        const age = ready === 0 ? 0 : oldestReadySeconds;
+        if (age !== null) result.observe(this.#instruments.oldest, age, attributes);
       }
     } catch (error) {
-      diag.warn(`Queues of the connection "${connection.name}" were not measured: ${errorTypeOf(error)}.`);
+      diag.warn(`Could not measure the queues of connection "${connection.name}": ${errorTypeOf(error)}.`);
     } finally {
       this.#busy.delete(connection);
     }
-  }
-
-  #record(
-    connection: string,
-    queue: string,
-    { ready, oldestReadySeconds }: QueueCounts,
-    result: BatchObservableResult,
-  ): void {
-    const { waiting, oldest } = this.#instruments();
-    const attributes = {
-      [MESSAGING_SYSTEM]: SYSTEM,
-      [DESTINATION_NAME]: queue,
-      [CONNECTION]: connection,
-    };
-    result.observe(waiting, ready, attributes);
-    // Of jobs whose age the backend cannot know nothing is said: 0 would be taken for an age.
-    const age = ready === 0 ? 0 : oldestReadySeconds;
-    if (age !== null) result.observe(oldest, age, attributes);
   }
 }

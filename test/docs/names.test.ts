@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { BOARD_OPTIONS } from '../../lib/bull-board/check-board-options.js';
+import { BOARD_OPTIONS } from '../../lib/bull-board/bull-board-queues.js';
 import { COMMANDS } from '../../lib/cli/commands.js';
 import { COMMON_OPTIONS } from '../../lib/cli/options.js';
 import * as events from '../../lib/events/index.js';
@@ -54,7 +54,7 @@ describe('the docs mention', () => {
       'failure cause': inLibrary(/type FailureCause =([^;]+);/g).flatMap((union) =>
         matches(union, /'([a-z-]+)'/g),
       ),
-      'option of the dashboard': BOARD_OPTIONS,
+      'option of the dashboard': Object.keys(BOARD_OPTIONS.entries),
       'option of a queued listener': QUEUED_EVENT_OPTIONS,
       'option of OpenTelemetry': inLibrary(/readonly (\w+)\?:/g, 'lib/telemetry/open-telemetry.options.ts'),
     }),

@@ -3,7 +3,7 @@ import { AggregationTemporality } from '@opentelemetry/sdk-metrics';
 import { afterEach, expect, test } from 'vitest';
 import type { ObservedConnection, QueueCounts } from '../../lib/index.js';
 import { Job, memory, provideJobs, Queue } from '../../lib/index.js';
-import { Instruments } from '../../lib/telemetry/instruments.js';
+import { createInstruments } from '../../lib/telemetry/instruments.js';
 import { QueueGauges } from '../../lib/telemetry/queue-gauges.js';
 import { WorkerBench } from '../support/worker-bench.js';
 import { mentions } from '../support/mentions.js';
@@ -83,8 +83,7 @@ class Connection implements ObservedConnection {
 }
 
 function gaugesOf(bench: TelemetryBench, longestMs?: number): QueueGauges {
-  const instruments = new Instruments(bench.meterProvider);
-  return new QueueGauges(() => instruments, longestMs);
+  return new QueueGauges(createInstruments(bench.meterProvider), longestMs);
 }
 
 test('a queue that is observed twice is asked for once, until nobody observes it', async () => {

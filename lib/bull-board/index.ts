@@ -1,2 +1,0 @@
-export * from './bull-board-options.js';
-export * from './bull-board-queues.js';

@@ -1,0 +1,50 @@
+import * as v from 'valibot';
+import { NAME } from '../contract/index.js';
+import { LONGEST_TIMER_MS } from '../internal/deadline.js';
+import { type EntriesOf, must, positive } from '../internal/options.js';
+import { DEFAULT_CONNECTION } from '../queue/index.js';
+
+/**
+ * Options of `connectionCheck()`.
+ *
+ * @publicApi
+ */
+export interface ConnectionCheckOptions {
+  /** The name of the connection. Defaults to `default`. */
+  readonly connection?: string;
+  /** How long the backend may take to respond, in milliseconds. Defaults to 1000. */
+  readonly timeoutMs?: number;
+}
+
+/**
+ * Options of `backlogCheck()`. Set at least one of the two limits.
+ *
+ * @publicApi
+ */
+export interface BacklogCheckOptions extends ConnectionCheckOptions {
+  readonly queue: string;
+  /** The maximum number of jobs that may wait for a worker. Delayed jobs are reported, but do not count. */
+  readonly maxWaiting?: number;
+  /** The maximum time that a job may wait for a worker, in seconds. */
+  readonly maxOldestSeconds?: number;
+}
+
+export const CONNECTION_CHECK = v.object({
+  connection: v.optional(must('the name of a connection', v.string()), DEFAULT_CONNECTION),
+  timeoutMs: v.optional(positive('milliseconds', LONGEST_TIMER_MS), 1_000),
+} satisfies EntriesOf<ConnectionCheckOptions>);
+
+const LIMIT = v.optional(must('a finite number of 0 or more', v.pipe(v.number(), v.finite(), v.minValue(0))));
+
+export const BACKLOG_CHECK = v.pipe(
+  v.object({
+    ...CONNECTION_CHECK.entries,
+    queue: NAME,
+    maxWaiting: LIMIT,
+    maxOldestSeconds: LIMIT,
+  } satisfies EntriesOf<BacklogCheckOptions>),
+  v.check(
+    ({ maxWaiting, maxOldestSeconds }) => maxWaiting !== undefined || maxOldestSeconds !== undefined,
+    'needs maxWaiting or maxOldestSeconds. Without a limit, the check would always be up.',
+  ),
+);

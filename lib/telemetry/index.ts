@@ -1,2 +1,0 @@
-export * from './open-telemetry.js';
-export * from './open-telemetry.options.js';
