@@ -1,1 +1,16 @@
-export * from './testing/index.js';
+// The conformance suite for custom backends. docs/writing-a-backend.md shows how to run it.
+export * from './testing/conformance/index.js';
+export { testBackendContext } from './testing/conformance/harness.js';
+
+// For applications under test.
+export {
+  recordQueues,
+  type RecordQueuesOptions,
+  type TestingBuilder,
+} from './testing/recorded/record-queues.js';
+export { type ChainedJob, PushedJobs, RecordedQueues } from './testing/recorded/recorded-queues.js';
+export type { AnyJob, JobArguments, PushExpectation, PushMatch } from './testing/recorded/push-match.js';
+export type { RecordedPush } from './testing/recorded/push-record.js';
+export { runJob, type RunJobOptions } from './testing/running/run-job.js';
+export { drain, type DrainOptions } from './testing/running/drain.js';
+export type { ApplicationUnderTest, JobOutcome } from './testing/running/observed-worker.js';

@@ -32,7 +32,7 @@ const LAYERS = {
   health: [...CORE, 'module', '@nestjs/terminus'],
   'bull-board': [...CORE, 'module', '@bull-board/api'],
   cli: [...CORE, 'module'],
-  testing: [...CORE, 'module', 'listeners'],
+  testing: [...CORE, 'module', 'backends/memory'],
   'index.ts': [...CORE, 'module', 'backends/memory', 'backends/sync'],
 };
 

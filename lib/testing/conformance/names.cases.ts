@@ -88,7 +88,7 @@ const lists: readonly ConformanceCase[] = [
   nameCase('what is no list is refused', async (session) => {
     for (const list of ['mail', null, undefined, new Set(['mail'])]) {
       const queues = list as never;
-      await expectInvalid(() => session.pop(1, queues));
+      await expectInvalid(() => session.connection.pop(1, queues, new AbortController().signal));
     }
   }),
 ];

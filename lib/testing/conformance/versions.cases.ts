@@ -23,7 +23,7 @@ function expectVersion2(job: QueuedJob, when: string): void {
   expectSame(
     [job.header.v, job.body.undefinedArgs],
     [2, ['remark']],
-    `version and undefined arguments ${when}`,
+    `the version and undefined arguments ${when}`,
   );
 }
 
@@ -37,7 +37,7 @@ export const versionCases: readonly ConformanceCase[] = [
   versionCase('a retry keeps the version', async (session) => {
     await session.push(new Remark('a'));
     const first = await session.take();
-    expectVersion2(first, 'the first delivery');
+    expectVersion2(first, 'of the first delivery');
     await session.settler.release(first);
     expectVersion2(await session.take(), 'after a retry');
   }),
@@ -47,7 +47,7 @@ export const versionCases: readonly ConformanceCase[] = [
     async (session) => {
       const id = await session.push(new Remark('a'));
       await session.settler.fail(await session.take(), new Error('no'));
-      assert.ok(keepsFailedJobs(session.backend), 'a backend that claims failedJobs keeps failed jobs');
+      assert.ok(keepsFailedJobs(session.backend));
       await session.backend.retryFailed(id, session.queue);
       expectVersion2(await session.take(), 'after retryFailed()');
     },
@@ -65,6 +65,6 @@ export const versionCases: readonly ConformanceCase[] = [
   versionCase('a job that requires an unknown feature is requeued, not delivered', async (session) => {
     await session.storeRaw(rawItem({ v: 2 }, { requires: ['futureFeature'] }));
     expectSame(await session.available(5), [], 'the deliveries');
-    await session.expectCounts({ ready: 0, delayed: 1, reserved: 0 }, 'the job waits for a newer worker');
+    await session.expectCounts({ ready: 0, delayed: 1, reserved: 0 }, 'a job for a newer worker');
   }),
 ];

@@ -14,16 +14,16 @@ import {
 import { hashUniqueKey } from '../../queue/unique-key.js';
 import type { PushRecord, RecordedPush } from './push-record.js';
 
-/** A job of whichever class. */
+/** A job of any class. */
 export type AnyJob = JobInstance & { readonly [argument: string]: unknown };
 
-/** What a job's constructor was given, as far as its properties show it. */
+/** The constructor arguments of a job, as its properties show them. */
 export type JobArguments<J> = {
   readonly [Name in keyof J as J[Name] extends (...args: never[]) => unknown ? never : Name]?: J[Name];
 };
 
 /**
- * What a push is expected to look like; what is left out may be anything.
+ * Describes an expected push. A field that is left out matches anything.
  *
  * @publicApi
  */
@@ -35,15 +35,14 @@ export interface PushExpectation<J = AnyJob> {
   readonly delaySeconds?: number;
   readonly priority?: number;
   readonly maxAttempts?: number | null;
-  /** As the push gave it; null: none. */
+  /** The key as it was passed to the push, or null for none. */
   readonly uniqueKey?: string | null;
-  /** Entries that have to be there; captured ones may be there too. */
+  /** Entries that must be present. Captured entries may be present too. */
   readonly metadata?: { readonly [key: string]: string };
 }
 
 /**
- * Which pushes are meant: those equal to a job in all arguments, those that an expectation describes, or those that a
- * function of the rebuilt job accepts.
+ * Selects pushes: by a job with equal arguments, by an expectation, or by a function that gets the rebuilt job.
  *
  * @publicApi
  */
@@ -61,14 +60,9 @@ const KNOWN: ReadonlySet<string> = new Set([
   'metadata',
 ] satisfies (keyof PushExpectation)[]);
 
-/** True for the pushes that are meant. `definitionOf` knows the class of each push. */
 export type PushTest = (push: RecordedPush, definition: JobDefinition) => boolean;
 
-/**
- * `target` is the class that all pushes in question have, null where they have several.
- *
- * @throws InvalidQueueArgumentException for an expectation of something that no push has
- */
+/** Compiles a match. `target` is the class of all candidate pushes, or null if they have several. */
 export function testOf<J>(match: PushMatch<J>, target: JobDefinition | null, what: string): PushTest {
   if (typeof match === 'function') {
     const accepts = match as (job: unknown, push: RecordedPush) => boolean;
@@ -87,7 +81,7 @@ export function testOf<J>(match: PushMatch<J>, target: JobDefinition | null, wha
 /** An instance of a class with `@Job()`. */
 export function isJob(value: unknown): value is JobInstance {
   if (typeof value !== 'object' || value === null) return false;
-  // Through the prototype: an argument may be named `constructor`.
+  // Read it from the prototype, because an argument may be named `constructor`.
   const prototype: unknown = Object.getPrototypeOf(value);
   return typeof prototype === 'object' && prototype !== null && isJobClass(prototype.constructor);
 }
@@ -96,13 +90,13 @@ function checkExpectation(expected: PushExpectation, target: JobDefinition | nul
   const known = [...KNOWN].join(', ');
   if (typeof expected !== 'object' || expected === null) {
     throw new InvalidQueueArgumentException(
-      `${what}: expected a job, a function or an object with some of ${known}; came ${describe(expected)}.`,
+      `${what} takes a job, a function or an object with some of ${known}, but got ${describe(expected)}.`,
     );
   }
   for (const key of Object.keys(expected)) {
     if (KNOWN.has(key)) continue;
     throw new InvalidQueueArgumentException(
-      `${what}: unknown "${key}". Known: ${known}. Arguments of the job go into args.`,
+      `${what}: "${key}" is unknown. Use ${known}, and put the arguments of the job in args.`,
     );
   }
   if (target === null) return;
@@ -110,7 +104,7 @@ function checkExpectation(expected: PushExpectation, target: JobDefinition | nul
   for (const name of Object.keys(expected.args ?? {})) {
     if (names.includes(name)) continue;
     throw new InvalidQueueArgumentException(
-      `${what}: args: expected arguments of ${target.name} (${names.join(', ') || 'it has none'}), came "${name}".`,
+      `${what}: ${target.name} has no argument "${name}". It has ${names.join(', ') || 'none'}.`,
     );
   }
 }
@@ -137,7 +131,7 @@ function hashOf(key: string | null): string | null {
 const MOST_LINES = 20;
 const LONGEST_ARGUMENTS = 300;
 
-/** What was pushed, a line each, the arguments redacted. */
+/** Lists the pushes, one per line, with sensitive arguments redacted. */
 export function describePushes(pushes: readonly RecordedPush[], record: PushRecord): string {
   if (pushes.length === 0) return 'Nothing was pushed.';
   const lines = pushes
@@ -145,7 +139,7 @@ export function describePushes(pushes: readonly RecordedPush[], record: PushReco
     .map((push, index) => `  ${index + 1}. ${described(push, record)}`);
   const left = pushes.length - lines.length;
   const more = left > 0 ? `\n  … and ${left} more` : '';
-  return `Pushed ${pushes.length === 1 ? 'was' : 'were'}:\n${lines.join('\n')}${more}`;
+  return `Pushed:\n${lines.join('\n')}${more}`;
 }
 
 function described(push: RecordedPush, record: PushRecord): string {
@@ -172,7 +166,7 @@ function shown(value: unknown): string {
   return value === REDACTED ? REDACTED : inspect(value, { breakLength: Infinity, depth: 4 });
 }
 
-/** What was looked for, in words: "with delaySeconds 30, args { … }"; sensitive arguments are not shown. */
+/** Describes a match, such as " with delaySeconds 30". Sensitive arguments are redacted. */
 export function describeMatch<J>(match: PushMatch<J> | undefined, target: JobDefinition | null): string {
   if (match === undefined) return '';
   if (typeof match === 'function') return ' that the function accepts';
@@ -191,7 +185,7 @@ function describeExpectation({ args, ...options }: PushExpectation, target: JobD
   return parts.length === 0 ? '' : ` with ${parts.join(', ')}`;
 }
 
-/** Of several classes nobody can say which argument is sensitive: then only the names are shown. */
+/** Without a single class, any argument may be sensitive, so only names are shown. */
 function expectedArguments(args: object, target: JobDefinition | null): string {
   const open = new Set(target?.args.filter(({ sensitive }) => !sensitive).map(({ property }) => property));
   const entries = Object.entries(args).map(

@@ -9,8 +9,7 @@ import type {
 import type { JobDefinition } from '../../jobs/index.js';
 
 /**
- * A push that a recorded queue accepted. Its arguments are those that travel, `@Sensitive()` ones too: take care where you
- * print them.
+ * A push that a recorded queue accepted. `args` includes `@Sensitive()` arguments, so take care when you print it.
  *
  * @publicApi
  */
@@ -26,19 +25,18 @@ export interface RecordedPush {
   readonly undefinedArgs?: readonly string[];
   readonly delaySeconds: number;
   readonly priority: number;
-  /** null: the worker's. */
+  /** Null means the worker's default. */
   readonly maxAttempts: number | null;
   readonly metadata: { readonly [key: string]: string };
   /** SHA-256 of the unique key, null without one. */
   readonly uniqueKeyHash: string | null;
-  /** The steps that come after it, where it begins a chain or is within one. */
+  /** The later steps of its chain. */
   readonly chain: readonly ChainStep[];
-  /** No push, but the next step of a chain, stored when the job before it succeeded. */
+  /** True for a chain step, which was stored when the step before it succeeded. */
   readonly followUp: boolean;
 }
 
-/** What a job on its way into a backend says of itself. */
-export function recordedPushOf(connection: string, job: NewJob, followUp: boolean): RecordedPush {
+function recordedPushOf(connection: string, job: NewJob, followUp: boolean): RecordedPush {
   const body = JSON.parse(job.body) as JobBody;
   return {
     id: job.id,
@@ -57,29 +55,29 @@ export function recordedPushOf(connection: string, job: NewJob, followUp: boolea
   };
 }
 
-/** What a test wants emptied: a store that can list, clear and forget, as the recorded ones can. */
+/** A backend that `clear()` can empty. */
 export type EmptiableStore = ClearingBackend & FailedJobsBackend & { queues(): Promise<readonly string[]> };
 
-/** What one application under test has pushed, on all its connections, in order. */
+/** The pushes of one application under test, on all its connections, in order. */
 export class PushRecord {
   readonly #pushes: RecordedPush[] = [];
   readonly #definitions = new Map<string, JobDefinition>();
   readonly #stores: EmptiableStore[] = [];
   #nowMs = Date.now();
 
-  /** Time stands still for recorded queues, so that no delay ends behind a test's back. */
+  /** Time stands still for recorded queues, so that no delay ends unexpectedly. */
   readonly clock = { now: (): number => this.#nowMs };
 
   get pushes(): readonly RecordedPush[] {
     return this.#pushes;
   }
 
-  /** The class behind a wire name that was pushed, null for any other. */
+  /** Returns the class of a job name that was pushed, or null. */
   definitionOf(wireName: string): JobDefinition | null {
     return this.#definitions.get(wireName) ?? null;
   }
 
-  /** Every class that is pushed is known by then: for its arguments are redacted by it. */
+  /** The class is needed to rebuild a job and to redact its arguments. */
   know(definition: JobDefinition): void {
     this.#definitions.set(definition.name, definition);
   }
@@ -92,12 +90,12 @@ export class PushRecord {
     this.#stores.push(store);
   }
 
-  /** Never back: a job that was due stays due. */
+  /** Time never moves back, so a job that was due stays due. */
   advanceTo(timeMs: number): void {
     this.#nowMs = Math.max(this.#nowMs, timeMs);
   }
 
-  /** Forgets what was pushed, and empties the queues and the failed stores. */
+  /** Forgets the pushes, and deletes all waiting and failed jobs. */
   async clear(): Promise<void> {
     this.#pushes.length = 0;
     for (const store of this.#stores) {

@@ -6,8 +6,9 @@ import {
   type Settlement,
   type SettleOutcome,
 } from '../../contract/index.js';
-import { memory } from '../../index.js';
+import { memory } from '../../backends/memory/memory.js';
 import type { JobDefinition, JobInstance } from '../../jobs/index.js';
+import { quoted } from '../../module/connections.js';
 import { QueueApplication, type QueueApplicationSettings } from '../../module/queue-application.js';
 import { CONNECTION_FACTORIES, CONNECTIONS_CLASS, QUEUE_SETTINGS } from '../../module/queue-providers.js';
 import { getQueueToken } from '../../module/queue-token.js';
@@ -36,22 +37,21 @@ export interface TestingBuilder {
   };
 }
 
-/** How queues are recorded. */
+/** Options of `recordQueues()`. */
 export interface RecordQueuesOptions {
   /**
-   * Connections beside `default`, where the environment names them (`KinetisQueueModule.forRoot()`) and the test has no
-   * such environment. An application that names them itself needs none of it.
+   * The connections other than `default`, if the application reads them from environment variables that the test does not
+   * set.
    */
   readonly connections?: readonly string[];
 }
 
 /**
- * Replaces every connection of an application under test by a queue in memory that nobody works, and keeps a record of
- * what is pushed. Call it before `compile()`. Nothing of the connections' configuration is read: no environment, no
- * `useFactory`, no server. Without a worker nothing runs, also where the module's options ask for one; `drain()` runs what
- * was pushed.
+ * Replaces every connection of an application under test with an in-memory queue that records pushes. Call it before
+ * `compile()`. No environment variable is read, no `useFactory` runs and no server is contacted. No worker starts either,
+ * even if the module's options ask for one. Use `drain()` to run the jobs.
  *
- * @throws QueueConfigurationException at `compile()`, for `connections` of an application that names its own
+ * @throws QueueConfigurationException at `compile()`, if `connections` names one that the application's own list lacks
  * @publicApi
  */
 export function recordQueues(builder: TestingBuilder, options: RecordQueuesOptions = {}): RecordedQueues {
@@ -79,14 +79,14 @@ async function openRecorded(application: QueueApplication, record: PushRecord): 
   return application.connections;
 }
 
-/** No worker, and no remarks on an environment that has no say. */
+/** Turns off the in-app worker and the environment. */
 function underTest(settings: QueueApplicationSettings, added: readonly string[]): QueueApplicationSettings {
   const { fromEnvironment, connections } = settings;
   const unknown = added.filter((name) => !connections.includes(name));
   if (unknown.length > 0 && !fromEnvironment) {
     throw new QueueConfigurationException(
-      `recordQueues(): connections: expected none beside those of KinetisQueueModule, ${quoted(connections)}; came ` +
-        `${quoted(unknown)}. The option is for an application whose connections the environment names.`,
+      `recordQueues(): the application has no connection ${quoted(unknown)}, only ${quoted(connections)}. Remove the ` +
+        'option `connections`, which is only for an application that reads its connections from the environment.',
     );
   }
   return {
@@ -97,7 +97,7 @@ function underTest(settings: QueueApplicationSettings, added: readonly string[])
   };
 }
 
-/** The module refuses what its environment does not name; these are to be there all the same. */
+/** The module rejects connections that the environment does not name, so these need their own providers. */
 function overrideFacades(builder: TestingBuilder, connection: string): void {
   if (connection === DEFAULT_CONNECTION) return;
   builder.overrideProvider(getQueueToken(connection)).useFactory({
@@ -112,11 +112,7 @@ function overrideFacades(builder: TestingBuilder, connection: string): void {
   }
 }
 
-function quoted(names: readonly string[]): string {
-  return names.map((name) => `"${name}"`).join(', ');
-}
-
-/** A connection of an application under test: a queue in memory that keeps a record of what was pushed. */
+/** An in-memory connection that records its pushes. */
 export class RecordedConnection extends QueueConnection {
   override readonly pusher: Pusher;
   readonly record: PushRecord;
@@ -142,7 +138,7 @@ export class RecordedConnection extends QueueConnection {
   }
 }
 
-/** Learns the classes of what is pushed: a body has only their names. */
+/** Records the class of each pushed job, because a body has only its name. */
 class RecordedPusher extends Pusher {
   readonly #record: PushRecord;
 
@@ -170,7 +166,7 @@ class RecordedPusher extends Pusher {
   }
 }
 
-/** The store, with a record of what it accepted. A transaction is accepted, and has no part in it. */
+/** Records what the backend stores. A transaction is accepted and ignored. */
 function recording(
   store: QueueBackend & EmptiableStore,
   connection: string,

@@ -20,12 +20,12 @@ import {
 } from './push-match.js';
 import type { PushRecord, RecordedPush } from './push-record.js';
 
-/** One job of a chain: its class, its wire name, or a job with the arguments that it is to have. */
+/** A job in a chain: its class, its name, or an instance with the expected arguments. */
 export type ChainedJob = JobClass | JobInstance | string;
 
 /**
- * What an application under test has pushed. An assertion that is not met throws an `AssertionError` of node:assert, which
- * says what was pushed instead, sensitive arguments redacted. A push that was refused, or was a duplicate, is none.
+ * Assertions on the pushes of an application under test. A failed assertion throws an `AssertionError` that lists the
+ * actual pushes, with sensitive arguments redacted. Rejected and duplicate pushes are not recorded.
  *
  * @publicApi
  */
@@ -41,29 +41,30 @@ export class RecordedQueues {
     return this.#record.pushes;
   }
 
-  /** A job was pushed, on whichever connection; by its class, or by its wire name. */
+  /** Asserts that a job of this class or name was pushed on any connection. */
   pushed<J extends JobInstance>(job: JobClass<J>, match?: PushMatch<J>): PushedJobs<J>;
   pushed(job: string, match?: PushMatch): PushedJobs;
   pushed<J>(job: JobClass | string, match?: PushMatch<J>): PushedJobs<J> {
     const named = this.#named(job);
-    if (named.pushes.length === 0) throw unmet(`${named.title}, came none`, this.#all(), this.pushed);
+    if (named.pushes.length === 0)
+      throw unmet(`a push of ${named.title}, but got none`, this.#all(), this.pushed);
     if (match === undefined) return new PushedJobs<J>(named);
     const pushes = accepted(named, testOf(match, named.target, 'pushed()'));
     const title = named.title + describeMatch(match, named.target);
-    if (pushes.length === 0) throw unmet(`${title}, came none`, named, this.pushed);
+    if (pushes.length === 0) throw unmet(`a push of ${title}, but got none`, named, this.pushed);
     return new PushedJobs<J>({ ...named, pushes, title });
   }
 
-  /** Something was pushed on a queue. */
+  /** Asserts that any job was pushed on a queue. */
   pushedOn(queue: string): PushedJobs<AnyJob> {
     const all = this.#all();
     const pushes = all.pushes.filter((push) => push.queue === queue);
     const title = `a job on "${queue}"`;
-    if (pushes.length === 0) throw unmet(`${title}, came none`, all, this.pushedOn);
+    if (pushes.length === 0) throw unmet(`a push of ${title}, but got none`, all, this.pushedOn);
     return new PushedJobs({ ...all, pushes, title });
   }
 
-  /** No such job was pushed. */
+  /** Asserts that no such job was pushed. */
   notPushed<J extends JobInstance>(job: JobClass<J>, match?: PushMatch<J>): void;
   notPushed(job: string, match?: PushMatch): void;
   notPushed<J>(job: JobClass | string, match?: PushMatch<J>): void {
@@ -72,26 +73,30 @@ export class RecordedQueues {
     const pushes = match === undefined ? named.pushes : accepted(named, testOf(match, target, 'notPushed()'));
     if (pushes.length === 0) return;
     const title = named.title + describeMatch(match, target);
-    throw unmet(`no ${title}, came ${pushes.length}`, { record: this.#record, pushes }, this.notPushed);
+    throw unmet(
+      `no push of ${title}, but got ${pushes.length}`,
+      { record: this.#record, pushes },
+      this.notPushed,
+    );
   }
 
-  /** Nothing was pushed at all. */
+  /** Asserts that no job was pushed. */
   nothingPushed(): void {
     const all = this.#all();
     if (all.pushes.length === 0) return;
-    throw unmet(`nothing, came ${all.pushes.length}`, all, this.nothingPushed);
+    throw unmet(`no push, but got ${all.pushes.length}`, all, this.nothingPushed);
   }
 
-  /** These jobs, and no others, were pushed as one chain, in this order. A push by itself is a chain of one. */
+  /** Asserts that exactly these jobs were pushed as one chain, in this order. A single push is a chain of one. */
   chained(jobs: readonly ChainedJob[]): PushedJobs<AnyJob> {
     const all = this.#all();
     const pushes = all.pushes.filter((push) => !push.followUp && isChainOf(push, jobs));
     const title = `the chain ${jobs.map(nameOf).join(', then ')}`;
-    if (pushes.length === 0) throw unmet(`${title}, came none`, all, this.chained);
+    if (pushes.length === 0) throw unmet(`a push of ${title}, but got none`, all, this.chained);
     return new PushedJobs({ ...all, pushes, title });
   }
 
-  /** Forgets what was pushed, and empties the queues: for tests that share one application. */
+  /** Forgets the pushes and empties the queues. Use it between tests that share an application. */
   clear(): Promise<void> {
     return this.#record.clear();
   }
@@ -126,19 +131,19 @@ function isChainOf(push: RecordedPush, jobs: readonly ChainedJob[]): boolean {
   });
 }
 
-/** Some of the pushes of a record, and how they were chosen. */
+/** Some of the recorded pushes, and how they were selected. */
 export interface Selection {
   readonly record: PushRecord;
   readonly pushes: readonly RecordedPush[];
-  /** The class that all of them have, null where they have several. */
+  /** Their class, or null if they have several. */
   readonly target: JobDefinition | null;
-  /** In words: "SendWelcomeEmail with priority 5". */
+  /** Describes the selection, such as "SendWelcomeEmail with priority 5". */
   readonly title: string;
 }
 
 /**
- * Pushes that an assertion has found, at least one. Each further step keeps those that fit, and throws an
- * `AssertionError` of node:assert when none does.
+ * The pushes that an assertion found. Each further call keeps those that match, and throws an `AssertionError` if none
+ * does.
  *
  * @publicApi
  */
@@ -149,57 +154,60 @@ export class PushedJobs<J = AnyJob> {
     this.#selection = selection;
   }
 
-  /** As they travel, in the order in which they were pushed. */
+  /** The serialized pushes, in order. */
   get pushes(): readonly RecordedPush[] {
     return this.#selection.pushes;
   }
 
-  /** As a worker would rebuild them. Throws `JobReconstructionException` where it could not. */
+  /** The jobs as a worker would rebuild them. Throws `JobReconstructionException` if it could not. */
   get jobs(): readonly J[] {
     const { record, pushes } = this.#selection;
     return pushes.map((push) => rebuildJob(record.definitionOf(push.job) as JobDefinition, push) as J);
   }
 
-  /** Those on a queue. */
+  /** Keeps the pushes on a queue. */
   pushedOn(queue: string): PushedJobs<J> {
     const found = this.#selection.pushes.filter((push) => push.queue === queue);
     return this.#narrowed(found, ` on "${queue}"`, this.pushedOn);
   }
 
-  /** Those that look like this. */
+  /** Keeps the pushes that match. */
   with(match: PushMatch<J>): PushedJobs<J> {
     const { target } = this.#selection;
     const found = accepted(this.#selection, testOf(match, target, 'with()'));
     return this.#narrowed(found, describeMatch(match, target), this.with);
   }
 
-  /** Exactly so many are left. */
+  /** Asserts that exactly this many pushes are left. */
   times(count: number): PushedJobs<J> {
     const { pushes, title } = this.#selection;
     if (pushes.length === count) return this;
-    throw unmet(`${count} of ${title}, came ${pushes.length}`, this.#selection, this.times);
+    throw unmet(
+      `${count} ${count === 1 ? 'push' : 'pushes'} of ${title}, but got ${pushes.length}`,
+      this.#selection,
+      this.times,
+    );
   }
 
   #narrowed(pushes: readonly RecordedPush[], words: string, caller: (...args: never[]) => unknown) {
     const title = this.#selection.title + words;
-    if (pushes.length === 0) throw unmet(`${title}, came none`, this.#selection, caller);
+    if (pushes.length === 0) throw unmet(`a push of ${title}, but got none`, this.#selection, caller);
     return new PushedJobs<J>({ ...this.#selection, pushes, title });
   }
 }
 
-/** The pushes of a selection that a test accepts. */
-export function accepted({ record, pushes }: Selection, test: PushTest): readonly RecordedPush[] {
+function accepted({ record, pushes }: Selection, test: PushTest): readonly RecordedPush[] {
   return pushes.filter((push) => test(push, record.definitionOf(push.job) as JobDefinition));
 }
 
-/** `caller` and what it called are left out of the stack, so that a runner shows the line of the test. */
-export function unmet(
+/** The stack ends above `caller`, so that a test runner shows the line of the test. */
+function unmet(
   expectation: string,
   { record, pushes }: Pick<Selection, 'record' | 'pushes'>,
   caller: (...args: never[]) => unknown,
 ): AssertionError {
   return new AssertionError({
-    message: `Expected a push of ${expectation}.\n${describePushes(pushes, record)}`,
+    message: `Expected ${expectation}.\n${describePushes(pushes, record)}`,
     stackStartFn: caller as () => void,
   });
 }

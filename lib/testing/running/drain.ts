@@ -1,6 +1,13 @@
 import { AssertionError } from 'node:assert';
-import { canBrowse, InvalidQueueArgumentException, type StoredJob } from '../../contract/index.js';
-import { describe } from '../../internal/describe.js';
+import * as v from 'valibot';
+import {
+  canBrowse,
+  InvalidQueueArgumentException,
+  LIMIT,
+  parseArgument,
+  type StoredJob,
+} from '../../contract/index.js';
+import { type EntriesOf, unknownOptions } from '../../internal/options.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import { InAppWorker } from '../../module/worker/in-app-worker.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
@@ -13,20 +20,29 @@ import {
 } from './observed-worker.js';
 
 /**
- * What `drain` runs.
+ * Options of `drain()`.
  *
  * @publicApi
  */
 export interface DrainOptions {
-  /** Only the jobs of this connection; those of every connection without it. */
+  /** Runs only the jobs of this connection. Defaults to all connections. */
   readonly connection?: string;
-  /** Delayed jobs too, released and deferred ones among them, by their times and without waiting for them (false). */
+  /**
+   * Also runs delayed jobs, including retries and deferrals, in order of due time and without waiting. Defaults to false.
+   */
   readonly delayed?: boolean;
-  /** So many deliveries at most: more are taken for a loop (1000). */
+  /** More deliveries than this count as an endless loop. Defaults to 1,000. */
   readonly maxJobs?: number;
-  /** The cap of jobs that name none, as of a worker (0, a single attempt). */
+  /** The max attempts of a job that sets none. Defaults to 0, which means a single attempt. */
   readonly maxAttempts?: number;
 }
+
+const OPTIONS = v.object({
+  connection: v.optional(v.unknown()),
+  delayed: v.optional(v.unknown()),
+  maxJobs: v.optional(LIMIT, 1_000),
+  maxAttempts: v.optional(v.any()),
+} satisfies EntriesOf<DrainOptions>);
 
 interface Drained {
   readonly connection: QueueConnection;
@@ -34,29 +50,25 @@ interface Drained {
 }
 
 /**
- * Runs everything that was pushed, one job at a time, and what these jobs push in turn, steps of chains among it;
- * resolves with what became of each delivery, in order, when nothing is ready. A job that throws does not end it: look at
- * the outcomes. For recorded queues, and for backends that can list their queues, such as `memory()`.
+ * Runs every pushed job, one at a time, including the jobs and chain steps that they push. When no job is ready, it returns
+ * the outcome of each delivery, in order. A job that throws does not end it, so check the outcomes. It works with recorded
+ * queues, and with backends that can list their queues, such as `memory()`.
  *
- * Errors: `AssertionError` of node:assert beyond `maxJobs`; `InvalidQueueArgumentException` for an unknown connection,
- * while a worker inside the application serves it, or for `delayed` where jobs cannot be browsed;
- * `QueueNotAdministrableException` where queues cannot be listed; `QueueConfigurationException` for an application
- * without queues.
- *
+ * @throws AssertionError after more than `maxJobs` deliveries
+ * @throws InvalidQueueArgumentException for an unknown connection, one that an in-app worker serves, or `delayed` on a
+ * backend that cannot list jobs
+ * @throws QueueNotAdministrableException if the backend cannot list queues
+ * @throws QueueConfigurationException if the application has no queues
  * @publicApi
  */
 export async function drain(app: ApplicationUnderTest, options: DrainOptions = {}): Promise<JobOutcome[]> {
   const application = applicationOf(app, 'drain()');
-  const { delayed = false, maxJobs = 1_000, maxAttempts } = options;
-  if (!Number.isSafeInteger(maxJobs) || maxJobs < 1) {
-    throw new InvalidQueueArgumentException(
-      `drain(): maxJobs: expected an integer of 1 or more, came ${describe(maxJobs)}.`,
-    );
-  }
+  const { delayed, maxJobs, maxAttempts } = parseArgument('drain()', OPTIONS, options);
+  for (const warning of unknownOptions('drain()', OPTIONS, options)) application.reporter.warn(warning);
   const connections = connectionsOf(application, options.connection);
   for (const connection of connections) {
-    refuseBesideWorker(app, application, connection);
-    if (delayed) refuseUnbrowsable(connection);
+    assertNoWorker(app, application, connection);
+    if (delayed) assertBrowsable(connection);
   }
   const drained = connections.map((connection) => ({
     connection,
@@ -72,7 +84,7 @@ export async function drain(app: ApplicationUnderTest, options: DrainOptions = {
   }
 }
 
-/** A connection without deliveries has run its jobs already: refused where it is named. */
+/** A `sync()` connection has already run its jobs. It is skipped, or rejected if it was named. */
 function connectionsOf(
   { connections }: QueueApplication,
   name: string | undefined,
@@ -92,8 +104,8 @@ async function runNext(drained: readonly Drained[]): Promise<JobOutcome | null> 
   return null;
 }
 
-/** Both would take jobs: what the test sees would be chance. */
-function refuseBesideWorker(
+/** Both would take jobs, which would make the test flaky. */
+function assertNoWorker(
   app: ApplicationUnderTest,
   { settings }: QueueApplication,
   { name }: QueueConnection,
@@ -101,17 +113,16 @@ function refuseBesideWorker(
   const serves = settings.worker !== undefined && (settings.worker.connection ?? DEFAULT_CONNECTION) === name;
   if (!serves || !(app.get(InAppWorker, { strict: false }) as InAppWorker).running) return;
   throw new InvalidQueueArgumentException(
-    `drain(): expected no worker on the connection "${name}", came one that runs inside the application. Record the ` +
-      'queues with recordQueues(), or leave `worker` out of the module’s options in this test.',
+    `drain(): an in-app worker already serves the connection "${name}". Use recordQueues(), or leave out the ` +
+      "module's `worker` option in this test.",
   );
 }
 
-/** Nobody could tell which of its delayed jobs is due next. */
-function refuseUnbrowsable({ name, backend }: QueueConnection): void {
+function assertBrowsable({ name, backend }: QueueConnection): void {
   if (canBrowse(backend)) return;
   throw new InvalidQueueArgumentException(
-    `drain(): delayed: expected a backend whose jobs can be browsed; "${backend.driver}" of connection "${name}" shows ` +
-      'none. Leave the option out, or record the queues with recordQueues().',
+    `drain(): the "${backend.driver}" backend of the connection "${name}" cannot list delayed jobs. Leave out the ` +
+      'option `delayed`, or use recordQueues().',
   );
 }
 
@@ -124,21 +135,19 @@ function endless(outcomes: readonly JobOutcome[], maxJobs: number): AssertionErr
   const most = [...counts].toSorted(([, a], [, b]) => b - a).slice(0, 3);
   return new AssertionError({
     message:
-      `drain(): expected nothing ready after ${maxJobs} deliveries, came more. Most often ran: ` +
-      `${most.map(([place, count]) => `${place} (${count})`).join(', ')}. Does a job push or defer itself without end? ` +
+      `drain(): jobs are still ready after ${maxJobs} deliveries. These ran most often: ` +
+      `${most.map(([place, count]) => `${place} (${count})`).join(', ')}. Does a job push or defer itself endlessly? ` +
       'If not, raise maxJobs.',
     stackStartFn: drain,
   });
 }
 
 const PAGE = 100;
-/** The queue that a worker sweeps last. */
-const LAST_QUEUE = 'default';
 
 /** The first queue with a ready job, in alphabetical order with `default` last. */
-export async function readyQueue(connection: QueueConnection): Promise<string | null> {
+async function readyQueue(connection: QueueConnection): Promise<string | null> {
   const queues = await connection.queues();
-  const ordered = queues.toSorted((a, b) => Number(a === LAST_QUEUE) - Number(b === LAST_QUEUE));
+  const ordered = queues.toSorted((a, b) => Number(a === 'default') - Number(b === 'default'));
   for (const queue of ordered) {
     const { ready, paused } = await connection.counts(queue);
     if (ready > 0 && !paused) return queue;
@@ -146,8 +155,8 @@ export async function readyQueue(connection: QueueConnection): Promise<string | 
   return null;
 }
 
-/** Makes the delayed job that is due next a ready one; false where there is none. */
-export async function advanceToNext(connections: readonly QueueConnection[]): Promise<boolean> {
+/** Makes the next delayed job ready. Returns false if there is none. */
+async function advanceToNext(connections: readonly QueueConnection[]): Promise<boolean> {
   let next: { readonly connection: QueueConnection; readonly job: StoredJob } | null = null;
   for (const connection of connections) {
     for (const job of await delayedJobs(connection)) {

@@ -17,19 +17,18 @@ import { planWorker } from '../../module/worker/build-worker.js';
 import type { QueueConnection } from '../../queue/index.js';
 import { type JobEventListener, QueueWorker } from '../../worker/index.js';
 
-/** An application or a testing module of Nest, in as far as it is asked for a provider. */
+/** A Nest application or testing module. */
 export interface ApplicationUnderTest {
   get(token: unknown, options: { readonly strict: false }): unknown;
 }
 
-/** The queues of an application. `what` begins the message where it has none. */
+/** `what` begins the error message if the application has no queues. */
 export function applicationOf(app: ApplicationUnderTest, what: string): QueueApplication {
   try {
     return app.get(QueueApplication, { strict: false }) as QueueApplication;
   } catch (cause) {
     throw new QueueConfigurationException(
-      `${what}: expected an application that imports KinetisQueueModule, came one without it. Pass what compile() or ` +
-        'NestFactory gave, of a module that registers the queues.',
+      `${what}: the application has no queues. Pass an application or testing module that imports KinetisQueueModule.`,
       { cause },
     );
   }
@@ -46,8 +45,9 @@ interface DeliveredJob {
 }
 
 /**
- * What became of one delivery: the handler returned (`acked`); it threw, and the job comes back (`released`) or is given
- * up on (`failed`); or it asked to come back without spending an attempt (`deferred`). `error` is what was thrown.
+ * The outcome of one delivery. `acked`: the handler returned. `released`: it threw, and the job will be retried. `failed`:
+ * the job failed permanently. `deferred`: the job asked to run later without spending an attempt. `error` is what was
+ * thrown.
  *
  * @publicApi
  */
@@ -64,22 +64,21 @@ export type JobOutcome =
       readonly error: unknown;
     });
 
-/** Never waited for: only queues that hold ready jobs are looked at. */
-const LOOK_SECONDS = 1;
+/** This never elapses, because only queues with ready jobs are polled. */
+const POLL_SECONDS = 1;
 
-/** A worker of the application that takes one delivery at a time and says what became of it. */
+/** A worker that runs one delivery at a time and returns its outcome. */
 export class ObservedWorker {
   readonly #worker: QueueWorker;
   readonly #watch = new OutcomeWatch();
 
-  /** `maxAttempts`: the cap of jobs that name none, undefined for a worker's own default. */
   constructor(application: QueueApplication, connection: QueueConnection, maxAttempts?: number) {
     const { registry, scopes, listeners, middleware } = application.jobs;
     const { options } = planWorker(application, {
       connection: connection.name,
       queues: ['default'],
       name: 'test',
-      // There is no other code that could know a job which this code cannot rebuild.
+      // No deploy will come to a test, so a job that cannot be rebuilt fails at once.
       schemaGraceSeconds: 0,
       ...(maxAttempts === undefined ? {} : { maxAttempts }),
     });
@@ -99,20 +98,20 @@ export class ObservedWorker {
     );
   }
 
-  /** Runs the next job of a queue; null where there is none. */
+  /** Runs the next job of a queue, or returns null if there is none. */
   async next(queue: string): Promise<JobOutcome | null> {
-    return (await this.#worker.processNext(LOOK_SECONDS, [queue])) ? this.#watch.outcome() : null;
+    return (await this.#worker.processNext(POLL_SECONDS, [queue])) ? this.#watch.outcome() : null;
   }
 }
 
-/** Hears from a worker what becomes of its deliveries, like a provider's `@OnJobEvent` method, without being one. */
-export class OutcomeWatch {
+/** Listens to a worker's events like an `@OnJobEvent` method, without being a provider. */
+class OutcomeWatch {
   readonly #ref: ProviderRef = { name: 'OutcomeWatch', wrapper: null, host: null };
-  #told: AnyJobEvent | null = null;
+  #lastEvent: AnyJobEvent | null = null;
 
   readonly listener: JobEventListener = {
     provider: this.#ref,
-    method: 'hear',
+    method: 'onEvent',
     events: [
       JobSucceeded,
       JobReleased,
@@ -124,11 +123,11 @@ export class OutcomeWatch {
     ],
   };
 
-  hear(event: AnyJobEvent): void {
-    this.#told = event;
+  onEvent(event: AnyJobEvent): void {
+    this.#lastEvent = event;
   }
 
-  /** The scopes of the application, in which this is a provider too. */
+  /** Wraps the application's scopes so that they resolve this listener too. */
   within(scopes: DeliveryScopes): DeliveryScopes {
     return {
       open: (definition, delivery) => this.#withinScope(scopes.open(definition, delivery)),
@@ -136,10 +135,10 @@ export class OutcomeWatch {
     };
   }
 
-  /** What became of the last delivery. Throws what kept it from being settled. */
+  /** Returns the outcome of the last delivery, or throws the error that kept it from being settled. */
   outcome(): JobOutcome {
-    const event = this.#told;
-    this.#told = null;
+    const event = this.#lastEvent;
+    this.#lastEvent = null;
     if (event instanceof JobSucceeded) return { ...delivered(event), outcome: 'acked' };
     if (event instanceof JobReleased) return { ...delivered(event), outcome: 'released', ...returned(event) };
     if (event instanceof JobDeferred) return { ...delivered(event), outcome: 'deferred', ...returned(event) };
@@ -150,7 +149,7 @@ export class OutcomeWatch {
     if (event instanceof JobSettlementLost) throw event.stale;
     if (event instanceof JobSettlementUnknown) throw event.failure;
     if (event instanceof JobMalformed) throw event.error;
-    throw new TypeError('A delivery ended, and its worker told nobody how.');
+    throw new TypeError('Internal error: a delivery ended without an event.');
   }
 
   #withinScope(scope: DeliveryScope): DeliveryScope {

@@ -1,7 +1,8 @@
+import * as v from 'valibot';
 import {
   type Capabilities,
   decodeItem,
-  InvalidQueueArgumentException,
+  parseArgument,
   JobDeclarationException,
   type JobHeader,
   leaseSecondsOf,
@@ -13,7 +14,7 @@ import {
   type SettleOutcome,
   type StoreOutcome,
 } from '../../contract/index.js';
-import { describe } from '../../internal/describe.js';
+import { integer } from '../../internal/options.js';
 import { type JobDefinition, type JobInstance, rebuildJob } from '../../jobs/index.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import { DEFAULT_CONNECTION, type PushOptions, QueueConnection } from '../../queue/index.js';
@@ -26,27 +27,29 @@ import {
 } from './observed-worker.js';
 
 /**
- * How the one delivery of `runJob` comes about.
+ * Options of `runJob()`.
  *
  * @publicApi
  */
 export interface RunJobOptions extends Pick<PushOptions, 'queue' | 'maxAttempts' | 'metadata' | 'priority'> {
-  /** Which attempt it is, from 1 (1). */
+  /** Which attempt this is. Defaults to 1. */
   readonly attempts?: number;
-  /** How often the job was deferred before (0). */
+  /** How often the job was deferred before. Defaults to 0. */
   readonly deferrals?: number;
-  /** The connection that the job was pushed to: its own, else `default`. */
+  /** Defaults to the job's own connection, or `default`. */
   readonly connection?: string;
 }
 
+const COUNTERS = v.object({ attempts: integer(1), deferrals: integer(0) });
+
 /**
- * Runs one job in the application as a worker would: encoded and rebuilt, in a scope of its own, through middleware,
- * with its events and its `failed()`; resolves with what became of it, also where it threw. Nothing is stored, and no
- * server is asked: the limits of the connection's backend hold.
+ * Runs one job as a worker would, and returns its outcome even if it throws. The job is serialized and rebuilt, gets its
+ * own scope, passes through middleware and emits its events. Nothing is stored and no server is contacted, but the limits
+ * of the connection's backend apply.
  *
- * Errors: those of a push (`UnserializableJobException`, `InvalidQueueArgumentException`); `JobReconstructionException`
- * where a worker could not rebuild the job; `JobDeclarationException` where no `provideJobs` lists it;
- * `QueueConfigurationException` for an application without queues.
+ * It throws the errors of a push, `JobReconstructionException` if a worker could not rebuild the job,
+ * `JobDeclarationException` if no `provideJobs()` lists it, and `QueueConfigurationException` if the application has no
+ * queues.
  *
  * @publicApi
  */
@@ -59,8 +62,7 @@ export async function runJob(
   const definition = definitionOfPushed(job, 'runJob()');
   assertListed(application, definition);
   const { attempts = 1, deferrals = 0, connection: name, ...push } = options;
-  assertInteger(attempts, 1, 'runJob(): attempts');
-  assertInteger(deferrals, 0, 'runJob(): deferrals');
+  parseArgument('runJob()', COUNTERS, { attempts, deferrals });
   const served = application.connections.get(name ?? definition.connection ?? DEFAULT_CONNECTION);
   const delivery = new OneDelivery(served.backend, { attempts: attempts - 1, deferrals });
   const { captureMetadata, telemetry } = application.settings;
@@ -71,21 +73,21 @@ export async function runJob(
   assertRebuilds(delivery, definition);
   const queue = push.queue ?? definition.queue;
   const outcome = await new ObservedWorker(application, connection).next(queue);
-  if (outcome === null) throw new TypeError('runJob(): the job was pushed, and not found again.');
+  if (outcome === null) throw new TypeError('Internal error: runJob() did not find the job that it pushed.');
   return outcome;
 }
 
 function assertListed({ jobs }: QueueApplication, { name, target }: JobDefinition): void {
   const listed = jobs.registry.find(name);
   if (listed?.target === target) return;
-  const came = listed === null ? 'none of that name' : 'another class of that name';
+  const problem = listed === null ? 'is not registered' : 'has the name of another registered class';
   throw new JobDeclarationException(
-    `runJob(): expected ${name} among the jobs that the application lists, came ${came}. Add it to a provideJobs(…) of ` +
-      'the module that has what its handle() needs, and import that module in the test.',
+    `runJob(): ${name} ${problem}. Add it to provideJobs(…) in the module that has its dependencies, and import that ` +
+      'module in the test.',
   );
 }
 
-/** Before it runs: in a worker such a job waits for newer code, and no code of a test will ever come. */
+/** A worker would wait for a deploy, which never comes in a test. Fail early instead. */
 function assertRebuilds({ job, leaseSeconds }: OneDelivery, definition: JobDefinition): void {
   if (job === null) return;
   const { queue, header, body } = job;
@@ -93,17 +95,10 @@ function assertRebuilds({ job, leaseSeconds }: OneDelivery, definition: JobDefin
   if (decoded.kind === 'job') rebuildJob(definition, decoded.job.body);
 }
 
-function assertInteger(value: unknown, least: number, what: string): void {
-  if (Number.isSafeInteger(value) && (value as number) >= least) return;
-  throw new InvalidQueueArgumentException(
-    `${what}: expected an integer of ${least} or more, came ${describe(value)}.`,
-  );
-}
-
 const APPLIED = { status: 'applied' } as const;
 
-/** Keeps one job, hands it out once, and applies whatever it is settled with. It stands in for a backend and its limits. */
-export class OneDelivery implements QueueBackend {
+/** Stands in for a backend. It holds one job and accepts any settlement. */
+class OneDelivery implements QueueBackend {
   readonly driver: string;
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number | null;
@@ -114,13 +109,12 @@ export class OneDelivery implements QueueBackend {
     const { capabilities } = model;
     this.driver = model.driver;
     this.capabilities = { ...capabilities, delivers: true, pushDelivery: false, atomicFollowUps: true };
-    // One that runs a job inside its push accepts every option.
+    // `sync()` accepts every option.
     if (!capabilities.delivers) Object.assign(this.capabilities, { unique: true, priorityLevels: 'full' });
     this.leaseSeconds = model.leaseSeconds ?? null;
     this.#changes = changes;
   }
 
-  /** What was stored. */
   get job(): NewJob | null {
     return this.#job;
   }
