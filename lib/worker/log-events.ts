@@ -31,6 +31,7 @@ const WORKER_MESSAGES = {
   'worker.queues-paused': 'Some queues are paused',
   'worker.unwatched-queues': 'Registered jobs use queues that this worker does not watch',
   'worker.unserved-connection': 'An in-memory connection has no worker',
+  'worker.runs-schedules': 'The worker also runs the schedules of @nestjs/schedule',
   'worker.connection-lost': 'The server is unavailable',
   'worker.connection-restored': 'The server is available again',
   'worker.stopping': 'The worker received a stop signal',

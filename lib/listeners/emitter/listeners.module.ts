@@ -9,6 +9,8 @@ import {
 } from '@nestjs/common';
 import { ModuleRef, ModulesContainer } from '@nestjs/core';
 import { EventEmitter2 } from '@nestjs/event-emitter';
+import { QueueConfigurationException } from '../../contract/index.js';
+import { checkPeer, type Peer } from '../../internal/peer.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { WorkerRootModule } from '../../module/worker/shutdown-order.js';
 import { errorText } from '../../queue/index.js';
@@ -18,6 +20,13 @@ import {
   type QueuedListener,
 } from '../discover-queued-listeners.js';
 import { callsListener, pushesEvents } from './dispatch-event.js';
+
+const EVENT_EMITTER: Peer = {
+  name: '@nestjs/event-emitter',
+  supported: '^2 || ^3 || ^12',
+  neededBy: 'KinetisQueueListenersModule',
+  Exception: QueueConfigurationException,
+};
 
 /**
  * Subscribes every queued listener to the application's EventEmitter2: one job, or one call, for each event. It is there
@@ -32,6 +41,7 @@ export class EventSubscriber implements OnModuleInit, OnModuleDestroy {
 
   // Tokens are named, so that the class works where no decorator metadata is emitted.
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef, @Inject(ModulesContainer) modules: ModulesContainer) {
+    checkPeer(EVENT_EMITTER);
     this.#moduleRef = moduleRef;
     this.#modules = modules;
   }

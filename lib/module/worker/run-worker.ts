@@ -1,10 +1,4 @@
-import {
-  ConsoleLogger,
-  type INestApplicationContext,
-  Logger,
-  type LoggerService,
-  type LogLevel,
-} from '@nestjs/common';
+import { type INestApplicationContext, Logger, type LoggerService, type LogLevel } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import {
   DuplicateQueueModuleException,
@@ -36,6 +30,8 @@ import type { GivenWorkerOptions } from '../configuration/worker-options.js';
 import { environmentNames } from '../environment-connections.js';
 import { QueueApplication } from '../queue-application.js';
 import { buildWorker, connectionOf, planWorker, workerNameOf } from './build-worker.js';
+import { defaultLogger } from './default-logger.js';
+import { countNestSchedules } from './nest-schedules.js';
 import { type ApplicationModule, WorkerDrain, WorkerRootModule } from './shutdown-order.js';
 
 /**
@@ -212,6 +208,7 @@ class WorkerProcess {
     const plan = planWorker(application, this.#given);
     plan.connection.assertDelivers();
     this.#warnOfUnserved(application, plan.connection);
+    this.#warnOfSchedules(app);
     const worker = buildWorker(application, plan, this.#logger);
     const health = await this.#listen(worker, plan.connection.backend.leaseSeconds ?? LIVE_WITHIN_SECONDS);
     try {
@@ -239,6 +236,16 @@ class WorkerProcess {
           'This connection keeps its jobs in memory and has no worker here, so they never run. Use a durable backend.',
       });
     }
+  }
+
+  #warnOfSchedules(app: INestApplicationContext): void {
+    const schedules = countNestSchedules(app);
+    if (schedules === 0) return;
+    this.#log.worker('warn', 'worker.runs-schedules', {
+      schedules,
+      reason:
+        'every worker process repeats them. Pass runWorker() a module that does not import ScheduleModule.forRoot().',
+    });
   }
 
   async #listen(worker: QueueWorker, leaseSeconds: number): Promise<WorkerHealthServer | null> {
@@ -297,11 +304,4 @@ function queueApplicationOf(app: INestApplicationContext): QueueApplication {
 
 function textOf(error: unknown): string {
   return error instanceof Error ? error.message : errorText(error).message;
-}
-
-/** One line per message: readable on a terminal, and JSON elsewhere. */
-function defaultLogger(): ConsoleLogger {
-  return process.stdout.isTTY
-    ? new ConsoleLogger({ compact: true, breakLength: Infinity })
-    : new ConsoleLogger({ json: true });
 }
