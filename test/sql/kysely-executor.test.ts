@@ -35,7 +35,7 @@ function oneConnection(file = '/data/queue.sqlite') {
   const close = (): Promise<void> => Promise.resolve();
   const executor = kyselySqliteExecutor({ connection: mikroOrm, kysely: () => kysely, owned: false, close });
   const texts = (): string[] => sent.map(({ sql }) => sql).filter((sql) => !sql.startsWith('pragma'));
-  return { executor, connection, mikroOrm, sent, texts };
+  return { executor, sent, texts };
 }
 
 const patient = { acquireTimeoutMs: 60_000 };
@@ -92,31 +92,5 @@ describe('the executor for MikroORM 7', () => {
     await expect(executor.session(patient, (session) => session.run('broken'))).rejects.toThrow('broken');
     const texts = sent.map(({ sql }) => sql).filter((sql) => /^broken|busy_timeout =/.test(sql));
     expect(texts).toEqual([expect.stringContaining('busy_timeout'), 'broken', 'pragma busy_timeout = 5000']);
-  });
-
-  it('joins a transaction of its own connection', async () => {
-    const { executor, connection, mikroOrm, sent } = oneConnection();
-    expect(await executor.within({ connection: mikroOrm, context: connection })).not.toBeNull();
-    expect(sent).toEqual([]);
-  });
-
-  it('joins a transaction of another connection to its file, and of no other file', async () => {
-    class SqliteConnection {}
-    const another = new SqliteConnection();
-    const { executor } = oneConnection();
-    const sameFile = oneConnection().connection;
-    expect(await executor.within({ connection: another, context: sameFile })).not.toBeNull();
-    const otherFile = oneConnection('/data/other.sqlite').connection;
-    expect(await executor.within({ connection: another, context: otherFile })).toBeNull();
-    const [memory, otherMemory] = [oneConnection(''), oneConnection('')];
-    expect(await memory.executor.within({ connection: another, context: otherMemory.connection })).toBeNull();
-  });
-
-  it('sends nothing into a transaction of another kind of database, which an error could end', async () => {
-    class PostgreSqlConnection {}
-    const { executor } = oneConnection();
-    const { connection, sent } = oneConnection();
-    expect(await executor.within({ connection: new PostgreSqlConnection(), context: connection })).toBeNull();
-    expect(sent).toEqual([]);
   });
 });

@@ -123,45 +123,6 @@ describeWithEachDriver('the executor over a pool', (driver) => {
     await closing;
   });
 
-  it('joins a transaction of the application, and is rolled back with it', async () => {
-    const { executor, orm, insert, notes } = await prepared(driver);
-    const store = (id: number) =>
-      orm.em.transactional(async (em) => {
-        const context = em.getTransactionContext<object>() ?? {};
-        const session = await executor.within({ connection: em.getConnection(), context });
-        if (session === null) throw new Error('Expected a session, came null.');
-        await session.atomically(() => insert(session, id));
-        if (id === 2) throw new Error('rolled back');
-      });
-    await store(1);
-    await expect(store(2)).rejects.toThrow('rolled back');
-    expect(await notes()).toEqual([1]);
-  });
-
-  it('refuses a statement in a transaction that has ended', async () => {
-    const { executor, orm, insert, notes } = await prepared(driver);
-    const session = await orm.em.transactional((em) =>
-      executor.within({ connection: em.getConnection(), context: em.getTransactionContext<object>() ?? {} }),
-    );
-    if (session === null) throw new Error('Expected a session, came null.');
-    await expect(insert(session, 1)).rejects.toThrow(/transaction/i);
-    expect(await notes()).toEqual([]);
-  });
-
-  it('joins a transaction of another ORM on the same database, and of no other database', async () => {
-    const { executor, name } = await prepared(driver);
-    const elsewhere = await newDatabase(driver);
-    const joins = async (dbName: string): Promise<boolean> => {
-      const orm = await openServerOrm(driver, dbName);
-      return orm.em.transactional(async (em) => {
-        const context = em.getTransactionContext<object>() ?? {};
-        return (await executor.within({ connection: em.getConnection(), context })) !== null;
-      });
-    };
-    expect(await joins(name)).toBe(true);
-    expect(await joins(elsewhere)).toBe(false);
-  });
-
   it('opens so many connections at most, and not those of the application', async () => {
     const { executor, orm } = await prepared(driver, 2, { pool: { min: 0, max: 1 } });
     const seen = new Set<number>();

@@ -1,6 +1,6 @@
 import { QueueException } from '../../contract/index.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
-import { AcquireFailed, type OpenTransaction, type SqlSession } from './executor/sql-executor.js';
+import { AcquireFailed, type SqlSession } from './executor/sql-executor.js';
 import type { SqlSchema } from './migrate.js';
 import type { DatabaseSource, SqlDatabase } from './open-database.js';
 import { StatementFailed, withoutValues } from './server-errors.js';
@@ -53,17 +53,6 @@ export class SqlGate {
     await eventLoopTurn();
     const database = await this.database();
     return this.pastLocks(() => hold(database, acquireTimeoutMs, work));
-  }
-
-  /** Work within a transaction of the application; null when that is on another database. */
-  async within<T>(transaction: OpenTransaction, work: Work<T>): Promise<T | null> {
-    const { executor, dialect } = await this.database();
-    try {
-      const session = await executor.within(transaction);
-      return session === null ? null : await work(session, dialect);
-    } catch (error) {
-      throw failureOf(dialect, error);
-    }
   }
 
   /** The database, once it was opened. */
@@ -139,7 +128,7 @@ async function hold<T>(
   }
 }
 
-function failureOf(dialect: SqlDialect, error: unknown): unknown {
+export function failureOf(dialect: SqlDialect, error: unknown): unknown {
   if (error instanceof AcquireFailed || error instanceof QueueException) return error;
   return new StatementFailed(dialect.classify(error), withoutValues(error));
 }

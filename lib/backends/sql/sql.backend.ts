@@ -42,7 +42,7 @@ import { outcomeOf, settleBatches, type SettleBatches, type TakenAcks } from './
 import { Blocked, withoutWaiting } from './sql-batcher.js';
 import type { SqlBackendParts, Work } from './sql-client.js';
 import { storeBatches, type StoreBatches } from './store-batches.js';
-import { storeWithin } from './transactions/store-within.js';
+import { storeInTransaction } from './transactions/store-in-transaction.js';
 
 export const SQL_CAPABILITIES: Capabilities = {
   durable: true,
@@ -134,7 +134,7 @@ export class SqlBackend
   async store(jobs: readonly NewJob[], options: StoreOptions = {}): Promise<readonly StoreOutcome[]> {
     for (const { header } of jobs) this.parts.gate.lease.met(header.leaseSeconds);
     if (options.transaction !== undefined) {
-      return storeWithin(this.parts, jobs, options.transaction, () => this.wake(jobs));
+      return storeInTransaction(this.parts, jobs, options.transaction, () => this.wake(jobs));
     }
     const outcomes = await this.stores.store(jobs);
     this.wake(jobs);

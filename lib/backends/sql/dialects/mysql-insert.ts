@@ -140,8 +140,8 @@ export function duplicateFilter(
     // Without a connection or the right to read the keys, the insert finds the duplicates.
     const taken = new Set(await committedKeys(caller, keys).catch(() => []));
 
-    const pushed = pushedBy.get(caller.context) ?? new Map<string, string>();
-    pushedBy.set(caller.context, pushed);
+    const pushed = pushedBy.get(caller.id) ?? new Map<string, string>();
+    pushedBy.set(caller.id, pushed);
     const earlier = keys.flatMap((key) => pushed.get(key) ?? []);
     // A rollback to a savepoint may have removed a job that this transaction pushed.
     const present = new Set<unknown>();

@@ -74,6 +74,11 @@ export function postgresqlDialect(names: TableNames, retention: FailedJobsRetent
       const found = await first(session, sql.findSchema, { table });
       return isTrue(found?.['present']) ? common.schemaVersion(session) : 0;
     },
+    async schemaOfTables(session) {
+      const table = `${tables.schema === null ? '' : `${tables.schema}.`}${tables.prefix}jobs`;
+      const found = await first(session, sql.schemaOfTables, { table });
+      return found === null ? null : String(found['name']);
+    },
     exclusively: (session, work) =>
       session.atomically(async () => {
         await all(session, sql.lockMigration);

@@ -80,7 +80,7 @@ export interface PruneDialect {
 /** The application's transaction that a push runs in. */
 export interface CallersTransaction {
   /** The same object for each push in this transaction. */
-  readonly context: object;
+  readonly id: object;
   /** Runs work on one of the queue's own connections. */
   readonly outside: <T>(work: (session: SqlSession) => Promise<T>) => Promise<T>;
 }
@@ -164,6 +164,8 @@ export interface SqlDialect {
   clear(session: SqlSession, queue: string, limit: number): Promise<number>;
   pause(session: SqlSession, queue: string): Promise<void>;
   resume(session: SqlSession, queue: string): Promise<void>;
+  /** Returns the quoted schema of the tables, or null if they do not exist. Only PostgreSQL has a search path. */
+  schemaOfTables?(session: SqlSession): Promise<string | null>;
   /** What shows whether the user may do what a role needs. */
   readonly grants: readonly GrantProbe[];
   /** The database's clock, in milliseconds since 1970. */

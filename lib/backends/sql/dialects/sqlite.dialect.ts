@@ -29,14 +29,20 @@ type Statements = { readonly [Name in keyof typeof SQLITE_STATEMENTS]: Statement
 export function sqliteDialect(tables: TableNames, retention: FailedJobsRetention | null): SqlDialect {
   const sql = statementsOn(SQLITE_STATEMENTS, tables);
   const common = commonDialect(sql);
+  // RETURNING is slower, but not every client of an application reports how many rows changed.
+  const insertReturning = { ...sql.insert, sql: `${sql.insert.sql} returning id` };
   return {
     name: 'sqlite',
     ...common,
     prune: pruneWithReturning(sql),
     hint: null,
     next: null,
-    insert: (session, jobs) =>
-      inOneStep(session, jobs, async (job) => (await run(session, sql.insert, columnsOf(job))) === 1),
+    insert: (session, jobs, { caller } = {}) =>
+      inOneStep(session, jobs, async (job) =>
+        caller === undefined
+          ? (await run(session, sql.insert, columnsOf(job))) === 1
+          : (await first(session, insertReturning, columnsOf(job))) !== null,
+      ),
     reserve: (session, request) => reserve(session, sql, request),
     settle: (session, settlements) =>
       inOneStep(session, settlements, (entry) => settle(session, sql, entry, retention)),

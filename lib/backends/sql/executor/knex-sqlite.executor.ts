@@ -1,4 +1,3 @@
-import { resolve } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { setDeadline } from '../../../internal/deadline.js';
 import { AcquireFailed, type SqlExecutor, type SqlSession } from './sql-executor.js';
@@ -10,7 +9,7 @@ import {
   limitBusyTimeout,
 } from './sqlite.executor.js';
 import type { KnexLike, PoolLike } from './mikro-orm.js';
-import { withSavepoints, withTransactions } from './transaction.js';
+import { withTransactions } from './transaction.js';
 
 /** Pause between two looks at a connection that was left with an open transaction, in milliseconds. */
 const OPEN_TRANSACTION_PAUSE_MS = 10;
@@ -47,13 +46,7 @@ export function knexSqliteExecutor(options: KnexSqliteOptions): SqlExecutor {
   };
   return {
     session: ({ acquireTimeoutMs }, work) => hold(acquireTimeoutMs, work),
-    async within({ connection, context }) {
-      const handle = await handleOf(context);
-      assertBetterSqlite(handle);
-      const own = options.knex();
-      const sameDatabase = connection === options.connection || isSameFile(handle.name, own);
-      return sameDatabase ? withSavepoints(betterSqliteSession(handle)) : null;
-    },
+    ormConnection: options.connection,
     close: options.close,
   };
 }
@@ -111,17 +104,4 @@ function assertBetterSqliteOf(pool: PoolLike, handle: unknown): asserts handle i
     pool.release(handle);
     throw error;
   }
-}
-
-function isSameFile(file: string, { client }: KnexLike): boolean {
-  const own = client.connectionSettings?.filename;
-  return own !== undefined && own !== ':memory:' && resolve(own) === resolve(file);
-}
-
-/** knex gives a transaction the connection that it runs on. */
-async function handleOf(context: object): Promise<unknown> {
-  const client: unknown = Reflect.get(context, 'client');
-  if (typeof client !== 'object' || client === null) return undefined;
-  const acquireConnection: unknown = Reflect.get(client, 'acquireConnection');
-  return typeof acquireConnection === 'function' ? await acquireConnection.call(client) : undefined;
 }

@@ -2,8 +2,8 @@ import { setDeadline } from '../../../internal/deadline.js';
 import { AcquireFailed, type SqlExecutor, type SqlSession } from './sql-executor.js';
 import { inTurn, LOCK_SLICE_MS } from './sqlite.executor.js';
 import { type KyselyConnectionLike, type KyselyLike, kyselyStatements } from './mikro-orm.js';
-import { fileOf, isSqliteConnection } from './same-file.js';
-import { type Statements, withSavepoints, withTransactions } from './transaction.js';
+import { fileOf } from './same-file.js';
+import { type Statements, withTransactions } from './transaction.js';
 
 export interface KyselySqliteOptions {
   /** MikroORM's connection, and the kysely instance that it has at the moment. */
@@ -13,9 +13,6 @@ export interface KyselySqliteOptions {
   readonly owned: boolean;
   readonly close: () => Promise<void>;
 }
-
-/** How long the queue waits for its own connection to ask for its file, in milliseconds. */
-const FILE_TIMEOUT_MS = 5_000;
 
 /** SQLite through MikroORM 7: kysely lends its one connection. */
 export function kyselySqliteExecutor(options: KyselySqliteOptions): SqlExecutor {
@@ -34,18 +31,9 @@ export function kyselySqliteExecutor(options: KyselySqliteOptions): SqlExecutor 
         if (!options.owned) await restore();
       }
     });
-  const isOwnFile = async (connection: unknown, theirs: Statements): Promise<boolean> => {
-    if (!isSqliteConnection(connection)) return false;
-    own ??= await hold(FILE_TIMEOUT_MS, fileOf);
-    return own !== null && (await fileOf(theirs)) === own;
-  };
   return {
     session: ({ acquireTimeoutMs }, work) => hold(acquireTimeoutMs, work),
-    async within({ connection, context }) {
-      const statements = kyselyStatements(context as KyselyConnectionLike);
-      const isOurs = connection === options.connection || (await isOwnFile(connection, statements));
-      return isOurs ? withSavepoints(statements) : null;
-    },
+    ormConnection: options.connection,
     close: options.close,
   };
 }

@@ -1,4 +1,3 @@
-import { InvalidQueueArgumentException } from '../../../contract/index.js';
 import { asConfigurationError, endsMysqlConnection } from '../dialects/driver-errors.js';
 import type { SqlRow, SqlValue } from './sql-executor.js';
 import type { Statements } from './transaction.js';
@@ -39,7 +38,6 @@ function typeCastOf({ config }: MysqlConnection): unknown {
 /** MySQL and MariaDB through mysql2 or mariadb. Both bind an array as the list in `in (?)`. */
 export const mysqlDriver: PooledDriver = {
   begin: () => 'begin',
-  identity: 'select database() as a, @@hostname as b, @@port as c, @@datadir as d',
   statements: (raw) => mysqlStatements(raw as MysqlConnection),
   async setUp({ run }, silenceMs) {
     await run('set session transaction isolation level read committed');
@@ -48,15 +46,6 @@ export const mysqlDriver: PooledDriver = {
       `set session sql_mode = 'STRICT_TRANS_TABLES,NO_ENGINE_SUBSTITUTION', session innodb_lock_wait_timeout = ${LOCK_WAIT_SECONDS}` +
         // To MySQL, which has no such setting, this is a comment.
         ` /*M! , session idle_transaction_timeout = ${Math.ceil(silenceMs / 1_000)} */`,
-    );
-  },
-  async assertSafe({ all }) {
-    const [row] = await all('select @@session.sql_mode as modes');
-    if (!String(row?.['modes']).includes('NO_BACKSLASH_ESCAPES')) return;
-    throw new InvalidQueueArgumentException(
-      'push(): transaction: expected a session without the sql_mode NO_BACKSLASH_ESCAPES, came one with it: the client ' +
-        'libraries escape values by backslashes, so that a text could end its literal and become a statement. Take the ' +
-        'mode away, or push outside the transaction.',
     );
   },
   endsConnection: endsMysqlConnection,

@@ -59,10 +59,6 @@ export function pgDriver(options: { readonly prepare: boolean }): PooledDriver {
   return {
     begin: (silenceMs) =>
       `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${Math.ceil(silenceMs)}`,
-    // The server's start, to the microsecond, tells servers apart; the port those that were started together.
-    identity:
-      `select current_database() as a, extract(epoch from pg_postmaster_start_time())::text as b, ` +
-      `current_setting('port') as c`,
     statements: (raw, isInTransaction) => pgStatements(queryOn(raw as PgClient, isInTransaction)),
     setUp: () => Promise.resolve(),
     get forgetPlans() {

@@ -28,16 +28,10 @@ export interface HoldOptions {
 export interface SqlExecutor {
   /** Runs work on one connection, outside any transaction, the application's too. */
   session<T>(options: HoldOptions, work: (session: SqlSession) => Promise<T>): Promise<T>;
-  /** Statements within a transaction that the application opened; null when it is on another database. */
-  within(transaction: OpenTransaction): Promise<SqlSession | null>;
+  /** MikroORM's connection, if the executor was made from one. Its transactions are on the queue's database. */
+  readonly ormConnection?: unknown;
   /** Ends connections that were opened for this executor alone. */
   close(): Promise<void>;
-}
-
-/** A transaction of the application, as far as an executor needs it. */
-export interface OpenTransaction {
-  readonly connection: unknown;
-  readonly context: object;
 }
 
 /**

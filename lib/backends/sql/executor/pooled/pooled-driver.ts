@@ -8,16 +8,9 @@ export interface PooledDriver {
    * MySQL cannot; MariaDB can.
    */
   begin(silenceMs: number): string;
-  /** Answers one row that is the same wherever it is asked in one database, and differs between databases. */
-  readonly identity: string;
   statements(raw: object, isInTransaction: () => boolean): Statements;
   /** Settings of a connection of the queue's own; run once for each. */
   setUp(statements: Statements, silenceMs: number): Promise<void>;
-  /**
-   * Throws where a session of the application is set up so that the client library would not keep values and statement
-   * apart.
-   */
-  assertSafe?(statements: Statements): Promise<void>;
   /**
    * Has a connection plan its prepared statements anew, from time to time; absent where it keeps no plans. A plan is made for
    * the size that a table has then, and a queue is often empty one second and holds a million jobs some seconds later:

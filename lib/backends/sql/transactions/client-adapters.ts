@@ -1,0 +1,144 @@
+import { InvalidQueueArgumentException } from '../../../contract/index.js';
+import { describeType } from '../../../internal/describe.js';
+import { mysqlDriver } from '../executor/mysql.driver.js';
+import { pgDriver } from '../executor/pg.driver.js';
+import type { SqlRow, SqlValue } from '../executor/sql-executor.js';
+import { type BetterSqliteHandle, betterSqliteSession } from '../executor/sqlite.executor.js';
+import type { Statements } from '../executor/transaction.js';
+
+/** A transaction of the application. Its one job is to run a statement inside that transaction. */
+export interface AdaptedTransaction {
+  readonly statements: Statements;
+  /** The same object for all statements that share a connection. */
+  readonly connection: object;
+  /** An object that belongs to this transaction only, if the library has one. */
+  readonly id?: object | undefined;
+  /** Absent if the library does not track it. The database is asked instead. */
+  readonly isOpen?: (() => boolean) | undefined;
+  /** Registers a callback for the commit, if the library reports it. */
+  readonly onCommit?: (callback: () => void) => void;
+  /** MikroORM's connection. If the queue uses it too, the database is known to be the same. */
+  readonly ormConnection?: unknown;
+}
+
+export const NOT_IN_TRANSACTION = 'a client that is not in a transaction, or whose transaction has ended';
+
+const PASS_THE_TRANSACTION =
+  'Pass the object that your transaction callback receives, and await the push inside that callback.';
+
+export function invalidTransaction(
+  got: string,
+  advice = PASS_THE_TRANSACTION,
+  options?: ErrorOptions,
+): InvalidQueueArgumentException {
+  return new InvalidQueueArgumentException(
+    `push(): transaction must be an open transaction on the queue's database, but got ${got}. ${advice}`,
+    options,
+  );
+}
+
+/** Recognises a library's object by its members, because class names do not survive proxies and bundlers. */
+export function has<Shape>(value: unknown, ...members: (keyof Shape & string)[]): value is Shape {
+  if (value === null || (typeof value !== 'object' && typeof value !== 'function')) return false;
+  return members.every((member) => Reflect.get(value, member) !== undefined);
+}
+
+interface MysqlConnection {
+  readonly beginTransaction: unknown;
+  readonly escapeId: unknown;
+  /** The callback connection inside a connection of mysql2/promise. */
+  readonly connection?: MysqlConnection;
+  query(options: object, values: unknown, done: (error: unknown, result?: unknown) => void): unknown;
+}
+
+interface PostgresJs {
+  unsafe(sql: string, values: readonly SqlValue[]): PromiseLike<unknown>;
+}
+
+interface Queryable {
+  query(sql: string, values: readonly SqlValue[]): unknown;
+}
+
+/** Adapts a connection of a database driver, or any object with `query(sql, values)`. */
+export function adaptClient(client: unknown): AdaptedTransaction {
+  if (has<{ escapeIdentifier: unknown; query: unknown }>(client, 'escapeIdentifier', 'query')) {
+    return { connection: client, statements: pgDriver({ prepare: false }).statements(client, () => true) };
+  }
+  if (has<MysqlConnection>(client, 'beginTransaction', 'escapeId')) {
+    return adaptMysql(client.connection ?? client);
+  }
+  if (has<BetterSqliteHandle>(client, 'prepare', 'inTransaction')) {
+    return {
+      connection: client,
+      statements: betterSqliteSession(client),
+      isOpen: () => client.inTransaction,
+    };
+  }
+  if (has<PostgresJs>(client, 'unsafe')) {
+    return {
+      connection: client,
+      statements: statementsOf((sql, values) => queryPostgresJs(client, sql, values)),
+    };
+  }
+  if (has<{ getConnection: unknown }>(client, 'getConnection')) throw invalidTransaction(NOT_IN_TRANSACTION);
+  if (has<Queryable>(client, 'query') && typeof client.query === 'function') {
+    return { connection: client, statements: statementsOf((sql, values) => client.query(sql, values)) };
+  }
+  throw invalidTransaction(
+    describeType(client),
+    'See docs/transactions.md for the supported libraries and drivers. For any other, pass { query(sql, values) }.',
+  );
+}
+
+function adaptMysql(connection: MysqlConnection): AdaptedTransaction {
+  // The promise API of the mariadb package, which Sequelize uses, ignores the callback.
+  const query: MysqlConnection['query'] = (options, values, settle) => {
+    const sent = connection.query(options, values, settle);
+    if (sent instanceof Promise) sent.then((result) => settle(null, result), settle);
+  };
+  const config: unknown = Reflect.get(connection, 'config');
+  return { connection, statements: mysqlDriver.statements({ config, query }, () => true) };
+}
+
+async function queryPostgresJs(
+  client: PostgresJs,
+  sql: string,
+  values: readonly SqlValue[],
+): Promise<unknown> {
+  try {
+    return await client.unsafe(sql, values);
+  } catch (error) {
+    if (!(error instanceof Error)) throw error;
+    // The error holds the statement's values in hidden properties that cannot be deleted, so it is copied.
+    throw Object.assign(new Error(error.message), error);
+  }
+}
+
+/** What a query function may return: the rows, or an object with the rows or the number of changed rows. */
+interface QueryResult {
+  readonly rows?: readonly SqlRow[];
+  readonly rowCount?: number | null;
+  readonly affectedRows?: number;
+  readonly count?: number | null;
+}
+
+function statementsOf(query: Queryable['query']): Statements {
+  async function send(sql: string, values: readonly SqlValue[] = []): Promise<QueryResult> {
+    const response = (await query(sql, values)) ?? [];
+    // mysql2/promise returns [result, fields].
+    const isPair = Array.isArray(response) && response.length === 2 && isFieldList(response[1]);
+    const result: QueryResult = isPair ? response[0] : response;
+    return Array.isArray(result) ? { rows: result, count: (result as QueryResult).count ?? null } : result;
+  }
+  return {
+    all: async (sql, values) => (await send(sql, values)).rows ?? [],
+    async run(sql, values) {
+      const { rowCount, affectedRows, count, rows } = await send(sql, values);
+      return rowCount ?? affectedRows ?? count ?? rows?.length ?? 0;
+    },
+  };
+}
+
+function isFieldList(value: unknown): boolean {
+  return value === undefined || Array.isArray(value);
+}

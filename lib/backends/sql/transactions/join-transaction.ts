@@ -1,0 +1,162 @@
+import type { SqlDialect } from '../dialects/sql-dialect.js';
+import type { SqlSession, SqlValue } from '../executor/sql-executor.js';
+import { type Statements, withSavepoints } from '../executor/transaction.js';
+import { failureOf, type SqlGate, type Work } from '../sql-client.js';
+import { withoutValues } from '../server-errors.js';
+import { type AdaptedTransaction, has, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
+
+/** Tells databases apart. On PostgreSQL, the start time identifies the server, and the port those started together. */
+const IDENTITY = {
+  postgresql: `select concat_ws(' ', current_database(), extract(epoch from pg_postmaster_start_time()), current_setting('port')) as id`,
+  mysql: `select concat_ws(' ', database(), @@hostname, @@port, @@datadir) as id, @@session.sql_mode as modes`,
+  sqlite: `select file as id from pragma_database_list where name = 'main'`,
+};
+
+/** How PostgreSQL, MySQL (no such savepoint), Prisma and postgres.js report that there is no open transaction. */
+const NO_TRANSACTION: readonly unknown[] = ['25P01', 1305, 'P2028', 'UNSAFE_TRANSACTION'];
+
+/** The codes with which one kind of database rejects the identity statement of another kind. */
+const UNKNOWN_SYNTAX = /^(42|1064|1146|ER_PARSE_ERROR|ER_NO_SUCH_TABLE|(ERR_)?SQLITE_ERROR)/;
+
+/** Where the queue's own connections find the tables. */
+interface Location {
+  readonly id: unknown;
+  readonly schema: string | null;
+}
+
+const locations = new WeakMap<SqlDialect, Location>();
+
+/** The last work that was started on each connection of the application. */
+const lastWork = new WeakMap<object, Promise<unknown>>();
+
+/**
+ * Runs work inside a transaction of the application, after checking that it is open and on the queue's database. The work
+ * runs in a savepoint: if it fails, only its own changes are undone, and the application can still commit.
+ */
+export function joinTransaction<T>(
+  gate: SqlGate,
+  tablePrefix: string,
+  transaction: AdaptedTransaction,
+  work: Work<T>,
+): Promise<T> {
+  // Savepoints nest, so concurrent pushes in one transaction would release or roll back each other's.
+  const run = (): Promise<T> => runInSavepoint(gate, tablePrefix, transaction, work);
+  const result = lastWork.get(transaction.connection)?.then(run, run) ?? run();
+  lastWork.set(transaction.connection, result);
+  return result;
+}
+
+async function runInSavepoint<T>(
+  gate: SqlGate,
+  tablePrefix: string,
+  transaction: AdaptedTransaction,
+  work: Work<T>,
+): Promise<T> {
+  const { executor, dialect } = await gate.database();
+  let schema: string | null = null;
+  const session = sessionIn(transaction, dialect, (sql) => qualified(sql, tablePrefix, schema));
+  const isOwnOrm =
+    executor.ormConnection !== undefined && executor.ormConnection === transaction.ormConnection;
+  const check = async (): Promise<void> => {
+    if (isOwnOrm && dialect.name !== 'mysql') return;
+    const id = await identify(session, dialect);
+    if (!isOwnOrm) ({ schema } = await locate(gate, dialect, id));
+  };
+  try {
+    // Only PostgreSQL rejects a savepoint outside a transaction. MySQL rejects its release, and SQLite accepts both.
+    const mustProbe = !isOwnOrm && dialect.name !== 'postgresql';
+    if (mustProbe) await session.atomically(check);
+    if (dialect.name === 'sqlite' && transaction.isOpen === undefined) await assertSqliteTransaction(session);
+    return await session.atomically(async () => {
+      if (!mustProbe) await check();
+      return work(session, dialect);
+    });
+  } catch (error) {
+    if (!meansNoTransaction(error)) throw failureOf(dialect, error);
+    throw invalidTransaction(NOT_IN_TRANSACTION, undefined, { cause: withoutValues(error) });
+  }
+}
+
+function meansNoTransaction(error: unknown): boolean {
+  if (!has<{ code: unknown; errno?: unknown }>(error, 'code')) return false;
+  return NO_TRANSACTION.includes(error.code) || NO_TRANSACTION.includes(error.errno);
+}
+
+function otherDatabase(cause?: unknown): Error {
+  return invalidTransaction(
+    'a transaction on another database',
+    'Connect the queue to the same database as your application, or push after the commit.',
+    cause === undefined ? undefined : { cause },
+  );
+}
+
+/** Returns the identity of the transaction's database, and rejects a session in which values cannot be sent safely. */
+async function identify(session: SqlSession, dialect: SqlDialect): Promise<unknown> {
+  const [row] = await session.all(IDENTITY[dialect.name]).catch((error: unknown) => {
+    throw has<{ code: string }>(error, 'code') && UNKNOWN_SYNTAX.test(error.code)
+      ? otherDatabase(error)
+      : error;
+  });
+  if (!String(row?.['modes']).includes('NO_BACKSLASH_ESCAPES')) return row?.['id'];
+  throw invalidTransaction(
+    'a session with the sql_mode NO_BACKSLASH_ESCAPES',
+    'The client libraries escape values with backslashes, so this mode would allow SQL injection. Remove the mode, or ' +
+      'push outside the transaction.',
+  );
+}
+
+/** Returns the location of the queue's tables, or throws if they are not in the database with this identity. */
+async function locate(gate: SqlGate, dialect: SqlDialect, id: unknown): Promise<Location> {
+  const known = locations.get(dialect);
+  if (known !== undefined && known.id === id) return known;
+  // A mismatch is checked again, because a restart or a failover changes the identity.
+  const own = await gate.session(async (session) => ({
+    id: (await session.all(IDENTITY[dialect.name]))[0]?.['id'],
+    schema: (await dialect.schemaOfTables?.(session)) ?? null,
+  }));
+  // An in-memory SQLite database has no file name, and is private to its connection.
+  if (own.id !== id || id === '') throw otherDatabase();
+  // The schema is unknown until the tables exist.
+  if (own.schema !== null || dialect.schemaOfTables === undefined) locations.set(dialect, own);
+  return own;
+}
+
+/** SQLite rejects `begin` inside a transaction. */
+async function assertSqliteTransaction(session: SqlSession): Promise<void> {
+  if ((await session.run('begin').catch(() => null)) === null) return;
+  await session.run('rollback');
+  throw invalidTransaction(NOT_IN_TRANSACTION);
+}
+
+/** Adds the schema to table names that have none, because the application may use another search_path. */
+function qualified(sql: string, tablePrefix: string, schema: string | null): string {
+  if (schema === null) return sql;
+  const tables = new RegExp(`(?<![\\w."])${tablePrefix}(jobs|failed_jobs|paused_queues|schema)\\b`, 'g');
+  return sql.replace(tables, (table) => `${schema}.${table}`);
+}
+
+function sessionIn(
+  { statements, isOpen }: AdaptedTransaction,
+  dialect: SqlDialect,
+  rewrite: (sql: string) => string,
+): SqlSession {
+  const prepare = (sql: string, values: readonly SqlValue[] = []): Parameters<Statements['run']> => {
+    // After the transaction, its connection may already serve another request.
+    if (isOpen?.() === false) throw invalidTransaction(NOT_IN_TRANSACTION);
+    // Libraries expand or convert arrays in different ways, so they only get strings, numbers and null.
+    if (dialect.name === 'postgresql') return [rewrite(sql), values.map(asPostgresqlValue)];
+    let index = 0;
+    return [sql.replaceAll('?', () => [values[index++]].flat().fill('?').join(', ')), values.flat()];
+  };
+  return withSavepoints({
+    run: async (sql, values) => statements.run(...prepare(sql, values)),
+    all: async (sql, values) => statements.all(...prepare(sql, values)),
+  });
+}
+
+/** Writes an array as a PostgreSQL array literal. */
+function asPostgresqlValue(value: SqlValue): SqlValue {
+  if (!Array.isArray(value)) return value;
+  const items = value.map((item) => (item === null ? 'null' : `"${String(item).replace(/["\\]/g, '\\$&')}"`));
+  return `{${items.join(',')}}`;
+}
