@@ -5,6 +5,7 @@ export type {
   SqlOptions,
   SqlServerConnectionOptions,
 } from './backends/sql/sql.options.js';
+export type { SqlPoolLike } from './backends/sql/executor/connectors.js';
 export type { EntityManagerLike, MikroOrmLike } from './backends/sql/executor/mikro-orm.js';
 export { kinetisQueueMigrations, kinetisQueueSql } from './backends/sql/migrations.js';
 export type {

@@ -21,7 +21,7 @@ const LAYERS = {
   worker: CORE,
   'backends/memory': ['contract'],
   'backends/sync': ['contract'],
-  'backends/sql': ['contract', '@mikro-orm'],
+  'backends/sql': ['contract', '@mikro-orm/core', 'pg', 'mysql2', 'better-sqlite3'],
   'backends/redis': ['contract', 'ioredis'],
   'backends/rabbitmq': ['contract', 'amqplib'],
   'backends/sqs': ['contract', '@aws-sdk'],

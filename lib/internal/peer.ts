@@ -1,4 +1,5 @@
 import { existsSync, readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
@@ -81,6 +82,12 @@ export function installedVersion(name: string): string | null {
     // The process may lack permission to read the file.
   }
   return null;
+}
+
+/** Loads the last package as a dependency of those before it. pnpm does not let this library import such a package itself. */
+export function requireThrough(...packages: readonly string[]): unknown {
+  const file = packages.reduce((from, name) => createRequire(from).resolve(name), ownFile());
+  return createRequire(file)(file);
 }
 
 /** Reads the path from a stack frame, because Jest cannot parse `import.meta` and ES modules have no `__filename`. */

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { AcquireFailed } from '../../lib/backends/sql/executor/sql-executor.js';
 import { kyselySqliteExecutor } from '../../lib/backends/sql/executor/kysely-sqlite.executor.js';
-import type { KyselyConnectionLike, KyselyLike } from '../../lib/backends/sql/executor/mikro-orm.js';
+import type { KyselyConnectionLike } from '../../lib/backends/sql/executor/mikro-orm-sqlite.js';
+import type { KyselyLike } from '../../lib/backends/sql/executor/mikro-orm.js';
 
 interface Query {
   readonly sql: string;

@@ -1,14 +1,11 @@
 import {
-  type BackendContext,
   QueueConfigurationException,
   SchemaOutdatedException,
   type SchemaState,
 } from '../../contract/index.js';
-import type { SqlDialect } from './dialects/sql-dialect.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
-import type { SqlSession } from './executor/sql-executor.js';
-import { migrationsOn, SCHEMA_VERSION, type SqlMigration } from './migrations.js';
-import { type DatabaseSource, databaseSource, openDatabase, ownSource } from './open-database.js';
+import { migrationsOn, SCHEMA_VERSION, type SqlDialectName } from './migrations.js';
+import { databaseSource, type SourceContext } from './open-database.js';
 import { StatementFailed, translateError } from './server-errors.js';
 import { ShortestLease, SqlGate } from './sql-client.js';
 import {
@@ -18,152 +15,111 @@ import {
   sqlSettings,
   unknownSqlOptions,
 } from './sql.options.js';
+import type { TableNames } from './tables.js';
 
 /**
- * How the queue's tables are found: as `sql()` is told.
+ * Where the tables go. Pass the same values as to `sql()`.
  *
  * @publicApi
  */
 export type MigrateSqlQueueOptions = Pick<SqlOptions, 'tablePrefix' | 'schema'>;
 
-/** How long a migration waits for the connection, and for another process that migrates, in milliseconds. */
+/** How long a migration waits for a connection, and for another process that migrates, in milliseconds. */
 const LONGEST_WAIT_MS = 30_000;
 
-/** How long one of its statements may take, in milliseconds: an index over many rows takes its time. */
-const LONGEST_STATEMENT_MS = 3_600_000;
+/** These override the settings of the backend. Building an index over many rows can take up to an hour. */
+const MIGRATION_SETTINGS = {
+  poolSize: 1,
+  acquireTimeoutMs: LONGEST_WAIT_MS,
+  commandTimeoutMs: 3_600_000,
+  prepareStatements: false,
+};
 
 /**
- * Creates the queue's tables, or brings older ones up to date. Safe to call at every start and by several processes at
- * once. Resolves with the version that the tables have then.
+ * Creates the queue's tables or brings them up to date, and returns their version. It is safe to call at every start, and
+ * from several processes at once. `database` is `{ url }`, `{ pool }`, a MikroORM, or the `connection` option of `sql()`.
  *
- * Rejects with a `QueueServerException` when the database cannot be reached or is locked for too long, and with a
- * `QueueConfigurationException` when the schema that the tables go to is not there.
+ * Rejects with a `QueueServerException` if the database cannot be reached or stays locked, and with a
+ * `QueueConfigurationException` if the schema does not exist.
  *
  * @publicApi
  */
 export async function migrateSqlQueue(
-  database: MikroOrmLike | SqlConnectionOptions,
+  database: MikroOrmLike | SqlConnectionOptions | Pick<SqlOptions, 'url' | 'ssl'> | Pick<SqlOptions, 'pool'>,
   options: MigrateSqlQueueOptions = {},
 ): Promise<number> {
-  const settings = settingsOf(database, options);
-  const given = isMikroOrm(database) ? options : { ...options, connection: database };
-  // No application is running here, so there is no logger.
-  for (const warning of unknownSqlOptions('migrateSqlQueue()', given)) process.emitWarning(warning);
-  return migrateTables(settings, await sourceOf(settings));
+  const { tablePrefix, schema } = options;
+  const tables = {
+    ...(tablePrefix === undefined ? {} : { tablePrefix }),
+    ...(schema === undefined ? {} : { schema }),
+  };
+  const settings = sqlSettings({ ...sourceOptions(database), ...tables }, 'migrateSqlQueue()');
+  // No application is running here, so there is no logger and no provider.
+  const context = {
+    connection: '',
+    resolve: () => undefined as never,
+    warn: (message: string) => process.emitWarning(message),
+  };
+  for (const warning of [...settings.warnings, ...unknownSqlOptions('migrateSqlQueue()', options)])
+    context.warn(warning);
+  return migrateTables(settings, context);
 }
 
-/** Makes the tables of a database, or brings them up to date. */
-export async function migrateTables(settings: SqlSettings, source: DatabaseSource): Promise<number> {
+function sourceOptions(database: Parameters<typeof migrateSqlQueue>[0]): SqlOptions {
+  if (isMikroOrm(database)) return { orm: database };
+  const given = Object(database);
+  return !('driver' in given) && ('url' in given || 'pool' in given) ? given : { connection: given };
+}
+
+/** Applies the pending migrations over a separate connection, and returns the version of the tables. */
+export async function migrateTables(settings: SqlSettings, context: SourceContext): Promise<number> {
   const gate = new SqlGate({
-    source,
+    source: await databaseSource({ ...settings, ...MIGRATION_SETTINGS }, context, true),
     lease: new ShortestLease(Number.POSITIVE_INFINITY),
     acquireTimeoutMs: LONGEST_WAIT_MS,
     longestLockWaitMs: LONGEST_WAIT_MS,
   });
   try {
+    const { tables } = await gate.database();
     return await gate.session((session, dialect) =>
-      dialect.exclusively(session, () => migrate(session, dialect, settings)),
+      dialect.exclusively(session, async () => {
+        const present = await dialect.presentVersion(session);
+        for (const statement of pendingStatements(dialect.name, tables, present))
+          await session.run(statement);
+        return Math.max(present, SCHEMA_VERSION);
+      }),
     );
   } catch (error) {
-    throw missingSchema(error, settings) ?? translateError(error, 'migrateSqlQueue()');
+    if (!(error instanceof StatementFailed && error.kind === 'schema'))
+      throw translateError(error, 'migrateSqlQueue()');
+    // The usual translation would advise a migration.
+    const schema = gate.opened?.tables.schema;
+    throw new QueueConfigurationException(
+      `migrateSqlQueue(): the schema or database${schema ? ` "${schema}"` : ''} does not exist. A migration creates only ` +
+        'tables. Create the schema first, or name another one in `schema`.',
+      { cause: error.cause },
+    );
   } finally {
     await gate.close();
   }
 }
 
-/** The settings of a migration, whatever those of the jobs are. */
-export const MIGRATION_SETTINGS = {
-  poolSize: 1,
-  commandTimeoutMs: LONGEST_STATEMENT_MS,
-  prepareStatements: false,
-} as const;
+/** Returns the version of the tables, and the statements that would bring them up to date. */
+export async function schemaState(gate: SqlGate, settings: SqlSettings): Promise<SchemaState> {
+  const needed = SCHEMA_VERSION;
+  try {
+    const { dialect, tables } = await gate.database();
+    const present = await gate.session((session) => dialect.presentVersion(session));
+    return { present, needed, statements: pendingStatements(dialect.name, tables, present) };
+  } catch (error) {
+    if (!(error instanceof SchemaOutdatedException)) throw translateError(error, 'schemaState()');
+    // The SQLite file does not exist yet.
+    return { present: 0, needed, statements: pendingStatements('sqlite', settings.tables, 0) };
+  }
+}
 
-/** What lacks the tables asks for a migration; what keeps a migration from making them needs other words. */
-function missingSchema(error: unknown, { tables: { schema } }: SqlSettings): Error | null {
-  if (!(error instanceof StatementFailed) || error.kind !== 'schema') return null;
-  const name = schema === null ? '' : ` "${schema}"`;
-  return new QueueConfigurationException(
-    `migrateSqlQueue(): expected the schema or database${name} to be there, came none. A migration makes tables alone: ` +
-      'create it first, or name another in `schema`.',
-    { cause: error.cause },
+function pendingStatements(dialect: SqlDialectName, tables: TableNames, present: number): string[] {
+  return migrationsOn(dialect, tables).flatMap(({ version, statements }) =>
+    version > present ? statements : [],
   );
-}
-
-function settingsOf(
-  database: MikroOrmLike | SqlConnectionOptions,
-  { tablePrefix, schema }: MigrateSqlQueueOptions,
-): SqlSettings {
-  const target = isMikroOrm(database) ? { orm: database } : { connection: database };
-  return sqlSettings({
-    ...target,
-    ...MIGRATION_SETTINGS,
-    ...(tablePrefix === undefined ? {} : { tablePrefix }),
-    ...(schema === undefined ? {} : { schema }),
-  });
-}
-
-async function sourceOf(settings: SqlSettings): Promise<DatabaseSource> {
-  const { source } = settings;
-  if (source.kind === 'own') return ownSource(settings, source.connection, true);
-  if (source.kind === 'context') throw new TypeError('migrateSqlQueue(): expected a database.');
-  const release = (): Promise<void> => Promise.resolve();
-  return { owned: false, open: () => openDatabase(settings, { orm: source.orm, release, owned: false }) };
-}
-
-async function migrate(session: SqlSession, dialect: SqlDialect, settings: SqlSettings): Promise<number> {
-  const present = await dialect.presentVersion(session);
-  let version = present;
-  for (const migration of pendingMigrations(dialect, settings, present)) {
-    for (const statement of migration.statements) await session.run(statement);
-    version = migration.version;
-  }
-  return version;
-}
-
-/** What lies between a version of the tables and this code, oldest first. */
-export function pendingMigrations(
-  { name }: Pick<SqlDialect, 'name'>,
-  { tables }: Pick<SqlSettings, 'tables'>,
-  present: number,
-): readonly SqlMigration[] {
-  return migrationsOn(name, tables).filter(({ version }) => version > present);
-}
-
-/** The tables of a backend, for whoever looks after them. */
-export class SqlSchema {
-  constructor(
-    private readonly settings: SqlSettings,
-    private readonly gate: SqlGate,
-    private readonly context: BackendContext,
-  ) {}
-
-  async state(): Promise<SchemaState> {
-    const { present, name } = await this.found();
-    const pending = pendingMigrations({ name }, this.settings, present);
-    return { present, needed: SCHEMA_VERSION, statements: pending.flatMap(({ statements }) => statements) };
-  }
-
-  async migrate(): Promise<number> {
-    const settings = { ...this.settings, ...MIGRATION_SETTINGS };
-    return migrateTables(settings, await this.source(settings));
-  }
-
-  private async found() {
-    try {
-      return await this.gate.session(async (session, dialect) => ({
-        present: await dialect.presentVersion(session),
-        name: dialect.name,
-      }));
-    } catch (error) {
-      // A file that only a migration makes.
-      if (error instanceof SchemaOutdatedException) return { present: 0, name: 'sqlite' as const };
-      throw translateError(error, 'schemaState()');
-    }
-  }
-
-  private source(settings: SqlSettings): Promise<DatabaseSource> {
-    const { source } = settings;
-    if (source.kind === 'own') return ownSource(settings, source.connection, true);
-    return databaseSource(settings, this.context);
-  }
 }

@@ -3,21 +3,29 @@ import { MIGRATIONS } from './migrations.generated.js';
 import { MIGRATE_HINT } from './server-errors.js';
 import { DEFAULT_TABLE_PREFIX, type TableNames, withTableNames } from './tables.js';
 
-/** A database that there are migrations for; `mysql` serves MariaDB too. */
+/** A database that there are migrations for. `mysql` covers MariaDB too. */
 export type SqlDialectName = keyof typeof MIGRATIONS;
 
-/** One step of the schema, as it is shipped in the folder migrations/ of the package. */
+/** One migration, as it is shipped in the package's migrations/ folder. */
 export interface SqlMigration {
   readonly version: number;
   readonly name: string;
   readonly statements: readonly string[];
 }
 
-/** The version that this code needs. */
+/** The version of the tables that this code needs. */
 export const SCHEMA_VERSION = Math.max(...MIGRATIONS.sqlite.map(({ version }) => version));
 
+/** Throws if the tables are older than this code needs. Newer ones are fine. */
+export function assertSchema(version: number): void {
+  if (version >= SCHEMA_VERSION) return;
+  throw new SchemaOutdatedException(
+    `The queue's tables have version ${version}, but version ${SCHEMA_VERSION} is needed. ${MIGRATE_HINT}`,
+  );
+}
+
 /**
- * The migrations of the queue's tables as plain SQL, oldest first, for applications that bring their own tool.
+ * Returns the queue's migrations as plain SQL, oldest first, for the application's own migration tool.
  *
  * @publicApi
  */
@@ -28,7 +36,6 @@ export function kinetisQueueSql(
   return migrationsOn(dialect, { prefix: tablePrefix, schema: null });
 }
 
-/** The migrations for tables that may be in a schema of their own. */
 export function migrationsOn(dialect: SqlDialectName, tables: TableNames): readonly SqlMigration[] {
   return MIGRATIONS[dialect].map(({ version, name, statements }) => ({
     version,
@@ -41,7 +48,7 @@ interface MigrationLike {
   addSql(sql: string): void;
 }
 
-/** The class `Migration` of @mikro-orm/migrations, 6 or 7. */
+/** The class `Migration` of @mikro-orm/migrations 6 or 7. */
 export type MigrationBase = abstract new (...values: never[]) => MigrationLike;
 
 /**
@@ -55,11 +62,10 @@ export interface QueueMigration<Base extends MigrationBase> {
 }
 
 /**
- * The migrations of the queue's tables for MikroORM's own migrator, beside those of the application:
- * `migrationsList: [...own, ...kinetisQueueMigrations('sqlite', Migration)]`, with `Migration` from
- * @mikro-orm/migrations. They change nothing where the tables are there already.
+ * Returns the queue's migrations for MikroORM's migrator: `migrationsList: [...own, ...kinetisQueueMigrations('sqlite',
+ * Migration)]`, with `Migration` from @mikro-orm/migrations. They change nothing if the tables exist already.
  *
- * MikroORM takes tables without an entity for removed ones: name them in `schemaGenerator.skipTables`.
+ * MikroORM's schema diff drops tables that have no entity, so list them in `schemaGenerator.skipTables`.
  *
  * @publicApi
  */
@@ -69,30 +75,14 @@ export function kinetisQueueMigrations<Base extends MigrationBase>(
   tablePrefix: string = DEFAULT_TABLE_PREFIX,
 ): QueueMigration<Base>[] {
   const suffix = tablePrefix === DEFAULT_TABLE_PREFIX ? '' : `_${tablePrefix}`;
-  return kinetisQueueSql(dialect, tablePrefix).map(({ name, statements }) => ({
-    name: `${name}${suffix}`,
-    class: migrationClass(base, statements),
-  }));
-}
-
-function migrationClass<Base extends MigrationBase>(
-  base: Base,
-  statements: readonly string[],
-): QueueMigration<Base>['class'] {
-  const Concrete = base as MigrationBase as new (...values: unknown[]) => MigrationLike;
-  class KinetisQueueMigration extends Concrete {
-    up(): void {
-      for (const statement of statements) this.addSql(`${statement};`);
+  const Migration = base as MigrationBase as new (...values: unknown[]) => MigrationLike;
+  return kinetisQueueSql(dialect, tablePrefix).map(({ name, statements }) => {
+    class KinetisQueueMigration extends Migration {
+      up(): void {
+        for (const statement of statements) this.addSql(`${statement};`);
+      }
     }
-  }
-  // It extends `base`, which the type of a class made at run time cannot say.
-  return KinetisQueueMigration as never;
-}
-
-/** A newer schema serves this code too; an older one does not. */
-export function assertSchema(version: number): void {
-  if (version >= SCHEMA_VERSION) return;
-  throw new SchemaOutdatedException(
-    `The tables of the queue: expected version ${SCHEMA_VERSION} or later, came ${version}. ${MIGRATE_HINT}`,
-  );
+    // It extends `base`, which the type of a class that is made at run time cannot express.
+    return { name: `${name}${suffix}`, class: KinetisQueueMigration as never };
+  });
 }

@@ -1,159 +1,175 @@
-import { existsSync } from 'node:fs';
-import {
-  type BackendContext,
-  QueueConfigurationException,
-  QueueUnavailableException,
-  SchemaOutdatedException,
-} from '../../contract/index.js';
+import { type BackendContext, QueueConfigurationException, QueueException } from '../../contract/index.js';
+import type { Server } from './database-url.js';
 import { mysqlDialect } from './dialects/mysql.dialect.js';
 import { postgresqlDialect } from './dialects/postgresql.dialect.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { sqliteDialect } from './dialects/sqlite.dialect.js';
-import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
-import { openPooled } from './executor/pooled/open-pooled.js';
-import type { SqlExecutor } from './executor/sql-executor.js';
-import { sqliteExecutor } from './executor/sqlite-executor.js';
-import { watchSqlite } from './executor/sqlite.executor.js';
-import { importDriver } from './import-driver.js';
-import { leaseOwnOrm, openServerOrm, type OwnOrmLease } from './own-orm.js';
-import type { SqlConnectionOptions, SqlSettings } from './sql.options.js';
+import { isPgPool, type LoadedLibrary, poolConnector, serverConnector } from './executor/connectors.js';
+import { loadServerDriver, loadSqliteDriver } from './executor/load-driver.js';
+import { mikroOrmSqliteExecutor } from './executor/mikro-orm-sqlite.js';
+import {
+  checkMikroOrmVersion,
+  clientLibraryOf,
+  mikroOrmConnector,
+  mikroOrmFinder,
+  type MikroOrmLike,
+} from './executor/mikro-orm.js';
+import { mysqlProtocol } from './executor/mysql.driver.js';
+import { PgListener } from './executor/pg-listener.js';
+import { pgProtocol } from './executor/pg.driver.js';
+import type { Connect } from './executor/server-connection.js';
+import { serverExecutor } from './executor/server.executor.js';
+import { AcquireFailed, cannotConnect, type SqlExecutor } from './executor/sql-executor.js';
+import { openSqliteFile, watchSqlite } from './executor/sqlite.executor.js';
+import type { SqlSettings } from './sql.options.js';
+import type { TableNames } from './tables.js';
 
-/** Called with the queue that got work, or with null when any may have got some. */
+/** Called with the queue that has new jobs, or with null when any queue may have some. */
 export type OnWork = (queue: string | null) => void;
 
-/** A database that was reached, and the words that it understands. */
 export interface SqlDatabase {
   readonly executor: SqlExecutor;
   readonly dialect: SqlDialect;
-  /** Hears of the work that other processes store; null where the database passes on nothing. */
+  readonly tables: TableNames;
+  /** Listens for the jobs that other processes store. It is null if the database has no notifications. */
   readonly listen: ((onWork: OnWork, onUndeliverable: () => void) => { close(): Promise<void> }) | null;
 }
 
-/** How a backend comes to its database. */
 export interface DatabaseSource {
-  /** True where the connection is the queue's own, so that its settings may be changed. */
+  /** Whether the connection is the queue's own, so that its settings may be changed. */
   readonly owned: boolean;
-  /** Reaches the database; called once, at first use. */
+  /** Opens the database. It is called on first use, and again if that fails. */
   open(): Promise<SqlDatabase>;
 }
 
-/** Loads what the settings need, at boot; no connection is opened yet. */
+export type SourceContext = Pick<BackendContext, 'connection' | 'resolve' | 'warn'>;
+
+/** Loads the driver at boot, but opens no connection. `mayCreate` lets a migration create a SQLite file. */
 export async function databaseSource(
   settings: SqlSettings,
-  context: BackendContext,
+  context: SourceContext,
+  mayCreate = false,
 ): Promise<DatabaseSource> {
-  const given = (orm: MikroOrmLike): Promise<SqlDatabase> =>
-    openDatabase(settings, { orm, release: () => Promise.resolve(), owned: false });
   const { source } = settings;
   switch (source.kind) {
     case 'orm':
-      return { owned: false, open: () => given(source.orm) };
+      return sourceOf(false, () => openMikroOrm(settings, source.orm));
     case 'context': {
-      const token = await tokenOf(source.contextName);
-      return { owned: false, open: async () => given(resolveOrm(context, token, source.contextName)) };
+      const find = await mikroOrmFinder(context, source.contextName);
+      return sourceOf(false, () => openMikroOrm(settings, find()));
     }
-    case 'own':
-      return ownSource(settings, source.connection);
+    case 'pool':
+      return sourceOf(true, () => openServer(settings, isPgPool(source.pool), poolConnector(source.pool)));
+    case 'file': {
+      const Database = await loadSqliteDriver();
+      return sourceOf(true, () =>
+        openSqlite(settings, () => openSqliteFile(Database, source.file, mayCreate)),
+      );
+    }
+    case 'server': {
+      const library = await loadServerDriver(source.server.driver);
+      return sourceOf(true, () =>
+        openUrl(settings, library, source.server, (message) => context.warn(message)),
+      );
+    }
   }
 }
 
-/** A database that the queue opens itself. */
-export async function ownSource(
-  settings: SqlSettings,
-  connection: SqlConnectionOptions,
-  mayCreate = false,
-): Promise<DatabaseSource> {
-  const init = await importDriver(connection.driver);
+function sourceOf(owned: boolean, open: () => SqlDatabase | Promise<SqlDatabase>): DatabaseSource {
   return {
-    owned: true,
+    owned,
     async open() {
-      if (connection.driver === 'sqlite' && !mayCreate) assertFileIsThere(connection.file);
-      const lease =
-        connection.driver === 'sqlite'
-          ? await leaseOwnOrm(init, connection.file)
-          : await openServerOrm(init, connection);
-      return openDatabase(settings, { ...lease, owned: true });
+      try {
+        return await open();
+      } catch (error) {
+        throw error instanceof QueueException || error instanceof AcquireFailed
+          ? error
+          : cannotConnect(error);
+      }
     },
   };
 }
 
-/** SQLite would make an empty file of a mistyped path, and jobs would wait in it for nobody. Only a migration makes one. */
-function assertFileIsThere(file: string): void {
-  if (file === ':memory:' || existsSync(file)) return;
-  throw new SchemaOutdatedException(
-    `sql(): expected the file "${file}" to be there; it is not. If the path is right, \`npx kinetis-queue migrate\`, or ` +
-      'migrateSqlQueue({ driver, file }) from @kinetis/nestjs-queue/sql, makes the file and its tables.',
-  );
+function openMikroOrm(settings: SqlSettings, orm: MikroOrmLike): SqlDatabase {
+  checkMikroOrmVersion();
+  const ormConnection = orm.em.getConnection();
+  const library = clientLibraryOf(ormConnection);
+  if (library === 'sqlite' || library === null) {
+    return openSqlite(settings, () => mikroOrmSqliteExecutor(orm, library === 'sqlite'));
+  }
+  const database = openServer(settings, library === 'pg', mikroOrmConnector(orm, library));
+  return { ...database, executor: { ...database.executor, ormConnection } };
 }
 
-/** The tokens of @mikro-orm/nestjs: a string for a named context, the class MikroORM for the only one. */
-async function tokenOf(contextName: string | null): Promise<unknown> {
-  if (contextName !== null) return `${contextName}_MikroORM`;
-  try {
-    const { MikroORM } = await import('@mikro-orm/core');
-    return MikroORM;
-  } catch (error) {
-    throw new QueueUnavailableException(
-      'sql(): expected @mikro-orm/core and a driver; they cannot be loaded. Install them: ' +
-        'npm install @mikro-orm/core@6.6.16 @mikro-orm/better-sqlite@6.6.16 @mikro-orm/nestjs@6.1.2 (or postgresql, ' +
-        'mariadb, mysql in place of better-sqlite), or give sql() a `connection`.',
-      { cause: error },
-    );
+function openSqlite({ tables, failedJobs }: SqlSettings, open: () => SqlExecutor): SqlDatabase {
+  if (tables.schema !== null) {
+    throw new QueueConfigurationException('sql(): SQLite has no schemas. Remove the `schema` option.');
   }
+  const executor = open();
+  const listen = (onWork: OnWork) => watchSqlite(executor, () => onWork(null));
+  return { executor, dialect: sqliteDialect(tables, failedJobs), tables, listen };
 }
 
-function resolveOrm(context: BackendContext, token: unknown, contextName: string | null): MikroOrmLike {
-  const named = contextName === null ? 'the default context' : `the context "${contextName}"`;
-  let orm: unknown;
-  try {
-    orm = context.resolve<unknown>(token);
-  } catch (error) {
-    throw new QueueConfigurationException(
-      `sql(): the connection "${context.connection}" found no MikroORM for ${named}. Import MikroOrmModule.forRoot() ` +
-        'with that contextName, or give sql() an `orm` or a `connection`.',
-      { cause: error },
-    );
-  }
-  if (!isMikroOrm(orm)) {
-    throw new QueueConfigurationException(`sql(): expected the provider of ${named} to be a MikroORM.`);
-  }
-  return orm;
+function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Connect): SqlDatabase {
+  const { tables, failedJobs, prepareStatements, commandTimeoutMs } = settings;
+  const dialect = (isPostgresql ? postgresqlDialect : mysqlDialect)(tables, failedJobs);
+  const protocol = isPostgresql
+    ? pgProtocol(prepareStatements, commandTimeoutMs)
+    : mysqlProtocol(commandTimeoutMs);
+  const executor = serverExecutor(connect, protocol, settings);
+  const channel = dialect.hint?.channel;
+  if (channel === undefined) return { executor, dialect, tables, listen: null };
+  const listen: SqlDatabase['listen'] = (onWork, onUndeliverable) =>
+    new PgListener({ connect, executor, commandTimeoutMs, channel, onWork, onUndeliverable });
+  return { executor, dialect, tables, listen };
 }
 
-/** What `orm` talks to, in the dialect of that database. Closing it calls `release`. */
-export async function openDatabase(
-  { tables, failedJobs, poolSize, prepareStatements, commandTimeoutMs }: SqlSettings,
-  { orm, release, owned }: OwnOrmLease & { readonly owned: boolean },
+/**
+ * Applies the `schema` and `options` parameters of a URL, unless the tables are found only without them. Version 0.1.0 ignored
+ * both, so its tables are in the default schema, and switching would strand their jobs.
+ */
+async function openUrl(
+  settings: SqlSettings,
+  library: LoadedLibrary,
+  server: Server,
+  warn: (message: string) => void,
 ): Promise<SqlDatabase> {
-  const pooled = openPooled({
-    orm,
-    poolSize,
-    prepare: prepareStatements,
-    commandTimeoutMs,
-    close: release,
-  });
-  if (pooled === null) {
-    if (tables.schema !== null) {
-      throw new QueueConfigurationException(
-        'sql(): schema: expected none on SQLite, whose tables are in its file, came one.',
+  const open = (target: Server): SqlDatabase => {
+    const tables = { ...settings.tables, schema: target.schema ?? settings.tables.schema };
+    return openServer({ ...settings, tables }, library.name === 'pg', serverConnector(library, target));
+  };
+  const applied = open(server);
+  const parameters = (['schema', 'options'] as const).filter((name) => server[name] !== undefined);
+  if (parameters.length === 0) return applied;
+  const plain = open({ ...server, schema: undefined, options: undefined });
+  let chosen: SqlDatabase | undefined;
+  try {
+    const isMoved = !(await hasTables(applied, settings)) && (await hasTables(plain, settings));
+    if (isMoved) {
+      warn(
+        `sql(): the URL parameter "${parameters.join('" and "')}" is ignored, because the queue's tables were found only ` +
+          'without it, in the default schema. They stay in use. Move the tables, or remove the parameter.',
       );
     }
-    const executor = sqliteExecutor({ orm, owned, close: release });
-    return {
-      executor,
-      dialect: sqliteDialect(tables, failedJobs),
-      listen: (onWork) => watchSqlite(executor, () => onWork(null)),
-    };
+    return (chosen = isMoved ? plain : applied);
+  } finally {
+    for (const database of [applied, plain]) if (database !== chosen) await database.executor.close();
   }
-  const { flavour, executor, listen } = pooled;
-  const dialect = (flavour === 'postgresql' ? postgresqlDialect : mysqlDialect)(tables, failedJobs);
-  const { hint } = dialect;
-  if (listen === undefined || hint === null) return { executor, dialect, listen: null };
-  return {
-    executor,
-    dialect,
-    listen: (onWork, onUndeliverable) =>
-      // What was told before it listened may have been missed.
-      listen({ channel: hint.channel, onMessage: onWork, onListening: () => onWork(null), onUndeliverable }),
-  };
+}
+
+/** Any failure that may pass is thrown, because a wrong guess would send jobs to other tables than the workers read. */
+async function hasTables({ executor, dialect }: SqlDatabase, settings: SqlSettings): Promise<boolean> {
+  try {
+    return (await executor.session(settings, (session) => dialect.presentVersion(session))) > 0;
+  } catch (error) {
+    // PgBouncer rejects a login with `options`, and some hosts reject one without.
+    if (error instanceof AcquireFailed) {
+      if (
+        /unsupported startup parameter|endpoint/i.test(String(error.cause)) &&
+        'severity' in Object(error.cause)
+      )
+        return false;
+    } else if (dialect.classify(error) === 'forbidden') return false;
+    throw error;
+  }
 }

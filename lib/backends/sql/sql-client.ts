@@ -1,7 +1,6 @@
-import { QueueException } from '../../contract/index.js';
+import { QueueException, type SchemaState } from '../../contract/index.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { AcquireFailed, type SqlSession } from './executor/sql-executor.js';
-import type { SqlSchema } from './migrate.js';
 import type { DatabaseSource, SqlDatabase } from './open-database.js';
 import { StatementFailed, withoutValues } from './server-errors.js';
 import { longestWaitMs, type SqlSettings } from './sql.options.js';
@@ -141,7 +140,7 @@ function isLocked(error: unknown): boolean {
 export interface SqlBackendParts {
   readonly settings: SqlSettings;
   readonly gate: SqlGate;
-  readonly schema: SqlSchema;
+  readonly schema: { state(): Promise<SchemaState>; migrate(): Promise<number> };
   /** For what the backend has to say about the database that it was given. */
   readonly warn: (message: string) => void;
 }

@@ -1,333 +1,254 @@
-import { FAILED_JOBS_KEYS } from '../../contract/failed-jobs-retention.js';
-import {
-  type FailedJobsOption,
-  failedJobsRetention,
-  type FailedJobsRetention,
-  QueueConfigurationException,
-} from '../../contract/index.js';
+import * as v from 'valibot';
+import { FAILED_JOBS } from '../../contract/failed-jobs-retention.js';
+import { type FailedJobsOption, QueueConfigurationException } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
-import { describe } from '../../internal/describe.js';
-import { type OptionKeys, unknownOptionWarnings } from '../../internal/unknown-options.js';
+import {
+  BOOLEAN,
+  type EntriesOf,
+  integer,
+  must,
+  oneOf,
+  parseOptions,
+  positive,
+  unknownOptions,
+} from '../../internal/options.js';
+import { readServerUrl, readUrl, type Server, type UrlContext } from './database-url.js';
+import { isPool, type SqlPoolLike } from './executor/connectors.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
-import { assertSchemaName, assertTablePrefix, DEFAULT_TABLE_PREFIX, type TableNames } from './tables.js';
+import { DEFAULT_TABLE_PREFIX, SCHEMA_NAME, TABLE_PREFIX } from './tables.js';
 
 /**
- * A database file of the queue's own.
+ * A SQLite file that the queue opens itself.
  *
  * @publicApi
  */
 export interface SqliteConnectionOptions {
   readonly driver: 'sqlite';
-  /** Path of the file, which `migrateSqlQueue()` creates. `:memory:` serves tests. */
+  /** The path of the file, which `migrateSqlQueue()` creates. */
   readonly file: string;
 }
 
 /**
- * A database server that the queue connects to by itself.
+ * A database server that the queue connects to itself.
  *
  * @publicApi
  */
 export interface SqlServerConnectionOptions {
   readonly driver: 'postgresql' | 'mariadb' | 'mysql';
-  /** An address such as `postgresql://user:password@host:5432/database`; the other options go before its parts. */
+  /** A URL such as `postgresql://user:password@host:5432/database`. The other options override its parts. */
   readonly url?: string;
-  /** Default: the server on this machine. */
+  /** Defaults to this machine. */
   readonly host?: string;
-  /** Default: the port that such a server has. */
+  /** Defaults to 5432 for PostgreSQL, and to 3306 for MySQL and MariaDB. */
   readonly port?: number;
   readonly user?: string;
   readonly password?: string;
   readonly database?: string;
-  /**
-   * `true`, or the options of `tls.connect()`, for an encrypted connection. The server's certificate is checked, its name
-   * too, unless the options say otherwise.
-   */
+  /** See `SqlOptions.ssl`. */
   readonly ssl?: boolean | object;
 }
 
 /**
- * A database that the queue opens by itself.
+ * A database that the queue opens itself.
  *
  * @publicApi
  */
 export type SqlConnectionOptions = SqliteConnectionOptions | SqlServerConnectionOptions;
 
-export const SQLITE_KEYS: OptionKeys<SqliteConnectionOptions> = { driver: true, file: true };
-
-export const SERVER_KEYS: OptionKeys<SqlServerConnectionOptions> = {
-  driver: true,
-  url: true,
-  host: true,
-  port: true,
-  user: true,
-  password: true,
-  database: true,
-  ssl: true,
-};
-
-const DRIVERS = ['sqlite', 'postgresql', 'mariadb', 'mysql'];
-
-/** How the address of such a server begins. */
-const SCHEMES = {
-  postgresql: ['postgresql:', 'postgres:'],
-  mariadb: ['mariadb:', 'mysql:'],
-  mysql: ['mysql:'],
-};
-
-function refuseConnection(option: string, expected: string, came: string): never {
-  throw new QueueConfigurationException(`sql(): connection.${option}: expected ${expected}, came ${came}.`);
-}
-
-function assertText(option: string, value: unknown, expected: string, isSecret = false): void {
-  if (value === undefined || (typeof value === 'string' && value !== '')) return;
-  refuseConnection(option, expected, isSecret ? 'something else' : describe(value));
-}
-
-function checkFile({ driver, file }: SqliteConnectionOptions): SqlConnectionOptions {
-  if (typeof file !== 'string' || file === '') refuseConnection('file', 'the path of a file', describe(file));
-  // Not shown: an address holds a password as often as not.
-  if (file.includes('://')) refuseConnection('file', 'the path of a file', 'an address');
-  return { driver, file };
-}
-
-function assertScheme(driver: keyof typeof SCHEMES, url: string): void {
-  const expected = SCHEMES[driver];
-  if (expected.includes(new URL(url).protocol)) return;
-  refuseConnection(
-    'url',
-    `an address that begins with ${expected.join('// or ')}//, as the driver is ${driver}`,
-    'another',
-  );
-}
-
-function checkServer(options: SqlServerConnectionOptions): SqlConnectionOptions {
-  const { url, host, port, user, password, database, ssl } = options;
-  if (url !== undefined && (typeof url !== 'string' || !URL.canParse(url))) {
-    refuseConnection('url', 'an address such as postgresql://user:password@host:5432/database', 'something else');
-  }
-  if (url !== undefined) assertScheme(options.driver, url);
-  assertText('host', host, 'the name of a host');
-  assertText('user', user, 'the name of a user');
-  assertText('database', database, 'the name of a database');
-  assertText('password', password, 'text', true);
-  if (port !== undefined && !(Number.isInteger(port) && port > 0 && port < 65_536)) {
-    refuseConnection('port', 'a port number', describe(port));
-  }
-  if (ssl !== undefined && typeof ssl !== 'boolean' && (typeof ssl !== 'object' || ssl === null)) {
-    refuseConnection('ssl', 'true, false or the options of tls.connect()', describe(ssl));
-  }
-  const asked = unheardEncryption(options);
-  if (asked !== null) {
-    refuseConnection(
-      'url',
-      `no "${asked}" in the address, which nobody reads there, but the option "ssl" (DB_SSL=true)`,
-      'one',
-    );
-  }
-  const named = database ?? (url === undefined ? '' : new URL(url).pathname.slice(1));
-  if (named === '') refuseConnection('database', 'the name of a database, here or in `url`', 'none');
-  return options;
-}
-
-/** Throws `QueueConfigurationException` for what cannot be connected to; never shows an address or a password. */
-export function checkConnection(options: SqlConnectionOptions): SqlConnectionOptions {
-  switch (options.driver) {
-    case 'sqlite':
-      return checkFile(options);
-    case 'postgresql':
-    case 'mariadb':
-    case 'mysql':
-      return checkServer(options);
-    default:
-      refuseConnection('driver', `one of ${DRIVERS.join(', ')}`, describe((options as { driver: unknown }).driver));
-  }
-}
-
-/** What tools of the databases call it in an address: `sslmode`, `ssl-mode`, `ssl`, `sslrootcert`, `useSSL`, `tls`, … */
-const OF_ENCRYPTION = /^(use|require)?_?(ssl|tls)/i;
-
-/** Values that ask for no encryption, or are content without. */
-const WITHOUT = new Set(['disable', 'disabled', 'allow', 'prefer', 'preferred', 'false', '0', 'no', 'off']);
-
 /**
- * The parameter by which an address asks for an encrypted connection that the options do not make; null where there is none.
- * MikroORM passes over it, so the password would be sent in the clear.
- */
-export function unheardEncryption({ url, ssl }: SqlServerConnectionOptions): string | null {
-  if (url === undefined || (ssl !== undefined && ssl !== false)) return null;
-  for (const [name, value] of new URL(url).searchParams) {
-    if (OF_ENCRYPTION.test(name) && !WITHOUT.has(value.toLowerCase())) return name.slice(0, 20);
-  }
-  return null;
-}
-
-/**
- * Where the jobs are kept, and for how long a worker may hold one. With none of `orm`, `contextName` and `connection`
- * the application's only MikroORM is used.
+ * The options of `sql()`. Set at most one of `url`, `pool`, `connection`, `orm` and `contextName`. With none of them, the
+ * application's default MikroORM is used.
  *
  * @publicApi
  */
 export interface SqlOptions {
-  /** Name of the MikroORM context (`contextName` of `MikroOrmModule.forRoot`). */
-  readonly contextName?: string;
-  /** A MikroORM of the application, which stays responsible for closing it. */
-  readonly orm?: MikroOrmLike;
-  /** A database that the queue opens itself (a SQLite file in WAL mode) and closes with the application. */
+  /**
+   * A `postgresql:`, `mysql:`, `mariadb:`, `sqlite:` or `file:` URL. Install pg, mysql2 or better-sqlite3 for it. Passing
+   * `undefined` throws, so that a missing environment variable is noticed.
+   */
+  readonly url?: string | undefined;
+  /**
+   * Encrypts the connections to `url`, and wins over its `sslmode`. Pass `true` or the options of `tls.connect()`. The
+   * server's certificate and host name are verified unless those options turn that off.
+   */
+  readonly ssl?: boolean | object;
+  /** A pool of pg or mysql2. The queue copies its settings and opens its own connections. */
+  readonly pool?: SqlPoolLike;
+  /** The database in parts, instead of a URL. */
   readonly connection?: SqlConnectionOptions;
-  /** What the names of tables and indexes begin with. Default `kinetis_queue_`. */
+  /** A MikroORM instance. The application stays responsible for closing it. */
+  readonly orm?: MikroOrmLike;
+  /** The `contextName` of a `MikroOrmModule.forRoot()`. */
+  readonly contextName?: string;
+  /** The prefix of table and index names. Defaults to `kinetis_queue_`. */
   readonly tablePrefix?: string;
-  /** The schema (PostgreSQL) or database (MySQL, MariaDB) of the tables. Default: the connection's own. */
+  /** The schema (PostgreSQL) or database (MySQL, MariaDB) of the tables. Defaults to that of the connection. */
   readonly schema?: string;
-  /** Visibility timeout in seconds: how long a delivery is a worker's alone. A job may name its own. Default 90. */
+  /** How many seconds a reserved job is hidden from other workers. A job can override it. Defaults to 90. */
   readonly leaseSeconds?: number;
-  /** How long failed jobs are kept; `false` keeps none. Default: 30 days and 10,000 of a queue. */
+  /** How long failed jobs are kept. `false` keeps none. Defaults to 30 days and 10,000 jobs per queue. */
   readonly failedJobs?: FailedJobsOption;
   /**
-   * Longest wait in milliseconds for a connection that others hold. On SQLite the application and the queue share one:
-   * a push that waits longer is refused and asks for the `transaction` option. Default 5,000, and never more than a
-   * sixth of `leaseSeconds`.
+   * The longest wait for a free connection, in milliseconds. On SQLite the queue shares MikroORM's only connection, so a
+   * push inside a transaction needs the `transaction` option. Defaults to 5,000, and is at most a sixth of `leaseSeconds`.
    */
   readonly acquireTimeoutMs?: number;
   /**
-   * PostgreSQL, MySQL, MariaDB: connections that the queue opens beside those of the application at most, so that
-   * handlers that hold all of the application's cannot keep it from settling. A worker on PostgreSQL has one more, that
-   * listens for new jobs. Default 4.
+   * The most connections that the queue opens to a server. They are separate from the application's, so busy handlers
+   * cannot block acks. A worker on PostgreSQL opens one more for LISTEN. Defaults to 4.
    */
   readonly poolSize?: number;
   /**
-   * PostgreSQL, MySQL, MariaDB: longest wait in milliseconds for the answer to one statement. Then its outcome is
-   * unknown, and its connection is given up: a server or a network that has gone silent says so no other way. PostgreSQL
-   * and MariaDB in turn end a transaction of the queue that is silent for so long. Default 30,000.
+   * The longest wait for a server's response to one statement, in milliseconds. After it, the outcome is unknown and the
+   * connection is closed. PostgreSQL and MariaDB also end a queue transaction that is idle for this long. Defaults to 30,000.
    */
   readonly commandTimeoutMs?: number;
   /**
-   * Hears of new jobs of other processes: on PostgreSQL at once, by LISTEN and NOTIFY, on SQLite within 20 ms, by a look
-   * at the file. With `false`, or behind a pooler that drops notifications, an idle worker polls every second. MariaDB and
-   * MySQL have no notifications and are polled every 100 ms. Default true.
+   * Wakes idle workers when another process pushes a job: at once on PostgreSQL, and within 20 ms on SQLite. Without
+   * notifications, workers poll every second. MySQL and MariaDB are always polled every 100 ms. Defaults to true.
    */
   readonly notify?: boolean;
   /**
-   * PostgreSQL: statements are prepared once for each connection. The queue stops doing so by itself behind a pooler that
-   * does not support it. Default true.
+   * Uses named prepared statements on PostgreSQL. The queue stops using them if a pooler rejects one. Defaults to true,
+   * or to false if the URL has `pgbouncer=true`.
    */
   readonly prepareStatements?: boolean;
 }
 
-/** `SqlOptions`, checked and complete. */
-export interface SqlSettings {
-  readonly source:
-    | { readonly kind: 'context'; readonly contextName: string | null }
-    | { readonly kind: 'orm'; readonly orm: MikroOrmLike }
-    | { readonly kind: 'own'; readonly connection: SqlConnectionOptions };
-  readonly tables: TableNames;
-  readonly leaseSeconds: number;
-  /** null where none are kept. */
-  readonly failedJobs: FailedJobsRetention | null;
-  readonly acquireTimeoutMs: number;
-  readonly poolSize: number;
-  readonly commandTimeoutMs: number;
-  readonly notify: boolean;
-  readonly prepareStatements: boolean;
-}
-
-const DEFAULT_LEASE_SECONDS = 90;
-const DEFAULT_ACQUIRE_TIMEOUT_MS = 5_000;
-const DEFAULT_POOL_SIZE = 4;
-const DEFAULT_COMMAND_TIMEOUT_MS = 30_000;
-
-const KEYS: OptionKeys<SqlOptions> = {
-  contextName: true,
-  orm: true,
-  connection: SERVER_KEYS,
-  tablePrefix: true,
-  schema: true,
-  leaseSeconds: true,
-  failedJobs: FAILED_JOBS_KEYS,
-  acquireTimeoutMs: true,
-  poolSize: true,
-  commandTimeoutMs: true,
-  notify: true,
-  prepareStatements: true,
-};
-
-/** Returns a warning for each option that is not known. `owner` begins the message, such as "sql()". */
-export function unknownSqlOptions(owner: string, options: SqlOptions): string[] {
-  const keys = options.connection?.driver === 'sqlite' ? { ...KEYS, connection: SQLITE_KEYS } : KEYS;
-  return unknownOptionWarnings(owner, options, keys);
-}
-
-function refuse(option: string, expected: string, came: string): never {
-  throw new QueueConfigurationException(`sql(): ${option}: expected ${expected}, came ${came}.`);
-}
-
-function positive(option: string, value: unknown): number {
-  if (typeof value !== 'number' || !Number.isFinite(value) || value <= 0) {
-    refuse(option, 'a positive finite number', describe(value));
-  }
-  return value;
-}
-
-function sourceOf({ contextName, orm, connection }: SqlOptions): SqlSettings['source'] {
-  const given = [contextName, orm, connection].filter((option) => option !== undefined).length;
-  if (given > 1) refuse('contextName, orm, connection', 'at most one of them', String(given));
-  if (orm !== undefined) {
-    if (!isMikroOrm(orm)) refuse('orm', 'an instance of MikroORM', describe(orm));
-    return { kind: 'orm', orm };
-  }
-  if (connection !== undefined) return { kind: 'own', connection: checkConnection(connection) };
-  if (contextName === undefined) return { kind: 'context', contextName: null };
-  if (typeof contextName !== 'string' || contextName === '') {
-    refuse('contextName', 'the name of a MikroORM context', describe(contextName));
-  }
-  return { kind: 'context', contextName };
-}
-
-function count(option: string, value: unknown): number {
-  if (typeof value !== 'number' || !Number.isInteger(value) || value < 1) {
-    refuse(option, 'an integer of 1 or more', describe(value));
-  }
-  return value;
-}
-
-function flag(option: string, value: unknown): boolean {
-  if (typeof value !== 'boolean') refuse(option, 'true or false', describe(value));
-  return value;
-}
-
-/** The tables that options name. Throws `QueueConfigurationException` for a name that cannot be used. */
-export function tablesOf({
-  tablePrefix = DEFAULT_TABLE_PREFIX,
-  schema,
-}: Pick<SqlOptions, 'tablePrefix' | 'schema'>): TableNames {
-  assertTablePrefix(tablePrefix);
-  if (schema !== undefined) assertSchemaName(schema);
-  return { prefix: tablePrefix, schema: schema ?? null };
-}
-
-/** Throws `QueueConfigurationException` for an option that cannot be used. */
-export function sqlSettings(options: SqlOptions): SqlSettings {
-  const leaseSeconds = positive('leaseSeconds', options.leaseSeconds ?? DEFAULT_LEASE_SECONDS);
-  const acquireTimeoutMs = positive(
-    'acquireTimeoutMs',
-    options.acquireTimeoutMs ?? DEFAULT_ACQUIRE_TIMEOUT_MS,
+const text = (expected: string, secret = false) =>
+  must(expected, v.pipe(v.string(), v.nonEmpty()), { secret });
+const identifier = (pattern: RegExp, length: number) =>
+  must(
+    `up to ${length} letters, digits and underscores that do not start with a digit`,
+    v.pipe(v.string(), v.regex(pattern)),
   );
+
+const URL_TEXT = text('a URL such as postgresql://user:password@host:5432/database', true);
+const SSL = must(
+  'true, false or the options of tls.connect()',
+  v.custom<boolean | object>((ssl) => typeof ssl === 'boolean' || (typeof ssl === 'object' && ssl !== null)),
+);
+
+const FILE = v.object({
+  driver: v.literal('sqlite'),
+  file: must('the path of a file', v.pipe(v.string(), v.nonEmpty(), v.excludes('://'))),
+} satisfies EntriesOf<SqliteConnectionOptions>);
+
+const SERVER = v.object({
+  // "sqlite" is listed for the error message. It selects the schema above.
+  driver: oneOf('sqlite', 'postgresql', 'mariadb', 'mysql') as v.GenericSchema<unknown, Server['driver']>,
+  url: v.optional(URL_TEXT),
+  host: v.optional(text('a host name')),
+  port: v.optional(integer(1, 65_535)),
+  user: v.optional(text('a user name')),
+  password: v.optional(text('a non-empty string', true)),
+  database: v.optional(text('a database name')),
+  ssl: v.optional(SSL),
+} satisfies EntriesOf<SqlServerConnectionOptions>);
+
+const OPTIONS = v.object({
+  url: v.optional(URL_TEXT),
+  ssl: v.optional(SSL),
+  pool: v.optional(must('a pool of pg or mysql2', v.custom<SqlPoolLike>(isPool), { secret: true })),
+  connection: v.optional(v.lazy((given) => (Object(given).driver === 'sqlite' ? FILE : SERVER))),
+  orm: v.optional(must('a MikroORM instance', v.custom<MikroOrmLike>(isMikroOrm))),
+  contextName: v.optional(text('the name of a MikroORM context')),
+  tablePrefix: v.optional(identifier(TABLE_PREFIX, 32), DEFAULT_TABLE_PREFIX),
+  schema: v.optional(identifier(SCHEMA_NAME, 63)),
+  leaseSeconds: v.nullish(positive('seconds'), 90),
+  failedJobs: FAILED_JOBS,
+  acquireTimeoutMs: v.nullish(positive('milliseconds'), 5_000),
+  poolSize: v.nullish(integer(1), 4),
+  commandTimeoutMs: v.nullish(positive('milliseconds'), 30_000),
+  notify: v.nullish(BOOLEAN, true),
+  prepareStatements: v.nullish(BOOLEAN),
+} satisfies EntriesOf<SqlOptions>);
+
+type Parsed = v.InferOutput<typeof OPTIONS>;
+
+/** Where the database is. */
+export type SqlSource =
+  | { readonly kind: 'context'; readonly contextName: string | undefined }
+  | { readonly kind: 'orm'; readonly orm: MikroOrmLike }
+  | { readonly kind: 'pool'; readonly pool: SqlPoolLike }
+  | { readonly kind: 'file'; readonly file: string }
+  | { readonly kind: 'server'; readonly server: Server };
+
+export type SqlSettings = ReturnType<typeof sqlSettings>;
+
+/** Validates the options and applies their defaults. `owner` begins each message, such as "sql()". */
+export function sqlSettings(options: SqlOptions, owner = 'sql()') {
+  const parsed = parseOptions(owner, OPTIONS, options, QueueConfigurationException);
+  const { leaseSeconds, failedJobs, poolSize, notify } = parsed;
+  const warnings = unknownSqlOptions(owner, options);
+  const source = sourceOf(parsed, owner, (warning) => warnings.push(warning));
+  const isBehindPgbouncer = source.kind === 'server' && source.server.isBehindPgbouncer === true;
   return {
-    source: sourceOf(options),
-    tables: tablesOf(options),
+    source,
+    warnings,
+    /** A URL can change the schema. `SqlDatabase.tables` has the final names. */
+    tables: { prefix: parsed.tablePrefix, schema: parsed.schema ?? null },
     leaseSeconds,
-    failedJobs: failedJobsRetention(options.failedJobs, 'sql()'),
-    acquireTimeoutMs: Math.min(acquireTimeoutMs, longestWaitMs(leaseSeconds)),
-    commandTimeoutMs: Math.min(
-      positive('commandTimeoutMs', options.commandTimeoutMs ?? DEFAULT_COMMAND_TIMEOUT_MS),
-      LONGEST_TIMER_MS,
-    ),
-    poolSize: count('poolSize', options.poolSize ?? DEFAULT_POOL_SIZE),
-    notify: flag('notify', options.notify ?? true),
-    prepareStatements: flag('prepareStatements', options.prepareStatements ?? true),
+    failedJobs,
+    poolSize,
+    notify,
+    acquireTimeoutMs: Math.min(parsed.acquireTimeoutMs, longestWaitMs(leaseSeconds)),
+    commandTimeoutMs: Math.min(parsed.commandTimeoutMs, LONGEST_TIMER_MS),
+    prepareStatements: parsed.prepareStatements ?? !isBehindPgbouncer,
   };
 }
 
-/** A wait for a lock or a connection must leave room for the renewals of a lease, which come at a third of it. */
+export function unknownSqlOptions(owner: string, options: object): string[] {
+  return unknownOptions(owner, OPTIONS, options);
+}
+
+/** A wait for a lock or a connection must leave time for a lease renewal, which is due after a third of the lease. */
 export function longestWaitMs(leaseSeconds: number): number {
   return (leaseSeconds * 1_000) / 6;
+}
+
+function sourceOf(options: Parsed, owner: string, warn: UrlContext['warn']): SqlSource {
+  const { url, ssl, pool, connection, orm, contextName } = options;
+  const given = Object.entries({ url, pool, connection, orm, contextName })
+    .filter(([, value]) => value !== undefined)
+    .map(([name]) => name);
+  if (given.length > 1) fail(`${owner}: ${given.join(' and ')} each name a database. Set only one of them.`);
+  const empty = ['url', 'pool'].find((name) => name in options);
+  if (given.length === 0 && empty !== undefined) {
+    fail(
+      `${owner}: ${empty} is undefined. If it comes from an environment variable, set that variable or load your .env file first.`,
+    );
+  }
+  const context = { owner: `${owner}: url`, ssl, hasSchema: options.schema !== undefined, warn };
+  const target = url === undefined ? undefined : readUrl(url, context);
+  if (target !== undefined && target.driver !== 'sqlite') {
+    if (!target.database)
+      fail(`${owner}: url must end with a database name, as in postgresql://host/database.`);
+    return { kind: 'server', server: target };
+  }
+  if (ssl !== undefined)
+    warn(`${owner}: the option "ssl" is ignored. It applies only to the "url" of a server.`);
+  if (target !== undefined) return { kind: 'file', file: target.file };
+  if (pool !== undefined) return { kind: 'pool', pool };
+  if (orm !== undefined) return { kind: 'orm', orm };
+  if (connection === undefined) return { kind: 'context', contextName };
+  if (connection.driver === 'sqlite') return { kind: 'file', file: connection.file };
+  const server = serverOf(connection, { ...context, owner: `${owner}: connection.url` });
+  if (!server.database)
+    fail(`${owner}: connection.database is required unless the URL ends with a database name.`);
+  return { kind: 'server', server };
+}
+
+function serverOf({ url, ssl, ...parts }: v.InferOutput<typeof SERVER>, context: UrlContext): Server {
+  const { driver } = parts;
+  const local = driver === 'postgresql' ? { port: 5432, user: 'postgres' } : { port: 3306, user: 'root' };
+  const base: Server =
+    url === undefined
+      ? { driver, host: '127.0.0.1', ...local, tls: [ssl] }
+      : readServerUrl(url, { ...context, ssl, driver });
+  return { ...base, ...Object.fromEntries(Object.entries(parts).filter(([, value]) => value !== undefined)) };
+}
+
+function fail(message: string): never {
+  throw new QueueConfigurationException(message);
 }

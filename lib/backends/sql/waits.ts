@@ -1,43 +1,43 @@
-import { setTimeout as pause } from 'node:timers/promises';
+import { sleep } from '../../internal/time.js';
 
-/** Shortest pause between two tries in milliseconds; up to twice as long, so that processes do not march in step. */
-const PAUSE_MS = 10;
+/** The shortest delay between two attempts, in milliseconds. It is up to twice as long, so that processes spread out. */
+const RETRY_DELAY_MS = 10;
 
-/** Tries again what a lock stopped, until `longestMs` have passed; the event loop turns in between. */
+/** How long SQLite may keep the event loop from running, in milliseconds. */
+const LONGEST_BLOCK_MS = 10;
+
+/** Captured, so that fake timers in an application's tests do not stop the queue. */
+const realSetImmediate = setImmediate;
+
+let yieldedAt = 0;
+
+/** Retries an operation that a lock stopped, for up to `longestMs`. */
 export async function retryWhileLocked<T>(
-  step: () => Promise<T>,
+  operation: () => Promise<T>,
   isLocked: (error: unknown) => boolean,
   longestMs: number,
 ): Promise<T> {
   let end = Date.now() + longestMs;
   for (;;) {
     try {
-      return await step();
+      return await operation();
     } catch (error) {
-      const pauseMs = PAUSE_MS * (1 + Math.random());
-      if (!isLocked(error) || Date.now() + pauseMs >= end) throw error;
-      const dueAt = Date.now() + pauseMs;
-      await pause(pauseMs);
+      const delayMs = RETRY_DELAY_MS * (1 + Math.random());
+      const dueAt = Date.now() + delayMs;
+      if (!isLocked(error) || dueAt >= end) throw error;
+      await sleep(delayMs);
       // Time for which this process was busy does not count against the other connection.
-      end += Math.max(Date.now() - dueAt - PAUSE_MS, 0);
+      end += Math.max(Date.now() - dueAt - RETRY_DELAY_MS, 0);
     }
   }
 }
 
-/** How long this process may work on a database in its own thread before it looks at anything else, in milliseconds. */
-const LONGEST_STRETCH_MS = 10;
-
-/** Kept, so that a test which replaces the timers of its process does not stop the queue. */
-const nextTurn = setImmediate;
-
-let lastTurn = 0;
-
 /**
- * SQLite answers within the calling thread, so a loop that awaits only the queue would never let timers, signals and
- * requests through. Resolves after a turn of the event loop when the last one is too long ago, else at once.
+ * Lets the event loop run if it has not run recently. SQLite responds synchronously, so a loop that awaits only the queue
+ * would otherwise starve timers, signals and requests.
  */
 export async function eventLoopTurn(): Promise<void> {
-  if (performance.now() - lastTurn < LONGEST_STRETCH_MS) return;
-  await new Promise((resolve) => nextTurn(resolve));
-  lastTurn = performance.now();
+  if (performance.now() - yieldedAt < LONGEST_BLOCK_MS) return;
+  await new Promise((resolve) => realSetImmediate(resolve));
+  yieldedAt = performance.now();
 }

@@ -1,8 +1,8 @@
 import { QueueConfigurationException } from '../../../contract/index.js';
 import { endsWithin, setDeadline, within } from '../../../internal/deadline.js';
-import { AcquireFailed } from './sql-executor.js';
-import type { NewConnector } from './pooled/connector.js';
-import { CONNECT_TIMEOUT_MS, ServerConnection } from './server-connection.js';
+import { InFlight } from '../../../internal/in-flight.js';
+import { type Connect, CONNECT_TIMEOUT_MS, ServerConnection } from './server-connection.js';
+import { AcquireFailed, cannotConnect } from './sql-executor.js';
 
 /** A connection that was unused for this long is closed, in milliseconds. */
 const IDLE_MS = 30_000;
@@ -13,16 +13,8 @@ const IDLE_MS = 30_000;
  */
 const LIFETIME_MS = 300_000;
 
-export interface ConnectionPoolOptions {
-  readonly newConnector: NewConnector;
-  /** The most connections that are in use at once. */
-  readonly size: number;
-  /** Runs once on each new connection. */
-  setUp(raw: object): Promise<void>;
-}
-
 export interface PooledConnection {
-  /** The client library's connection. */
+  /** The driver's connection. */
   readonly raw: object;
   readonly server: ServerConnection;
   readonly openedAt: number;
@@ -37,138 +29,129 @@ interface Waiter {
 
 /** The queue's connections to a server. They are opened on demand, and callers get them in the order of their requests. */
 export class ConnectionPool {
-  private readonly opening = new Set<ServerConnection>();
-  private readonly inUse = new Set<PooledConnection>();
-  private readonly closing = new Set<Promise<void>>();
-  private readonly waiters = new Set<Waiter>();
-  private idle: PooledConnection[] = [];
-  private idleTimer: NodeJS.Timeout | undefined;
-  private isClosed = false;
-  private onUnused = (): void => undefined;
+  readonly #size: number;
+  readonly #connect: Connect;
+  readonly #opening = new Set<ServerConnection>();
+  readonly #inUse = new Set<PooledConnection>();
+  readonly #closing = new InFlight();
+  readonly #waiters = new Set<Waiter>();
+  #idle: PooledConnection[] = [];
+  #idleTimer: NodeJS.Timeout | undefined;
+  #isClosed = false;
+  #onUnused = (): void => undefined;
 
-  constructor(private readonly options: ConnectionPoolOptions) {}
+  constructor(size: number, connect: Connect) {
+    this.#size = size;
+    this.#connect = connect;
+  }
 
   /** Rejects with `AcquireFailed`: `timeout` when no connection was free in time, `lost` when none can be opened. */
   acquire(timeoutMs: number): Promise<PooledConnection> {
-    if (this.isClosed) return Promise.reject(closed());
-    const connection = this.takeIdle();
+    if (this.#isClosed) return Promise.reject(closed());
+    const connection = this.#takeIdle();
     if (connection !== undefined) return Promise.resolve(connection);
     return new Promise((resolve, reject) => {
       const leaveWith =
         <T>(settle: (result: T) => void) =>
         (result: T): void => {
           cancel();
-          this.waiters.delete(waiter);
+          this.#waiters.delete(waiter);
           settle(result);
         };
       const waiter: Waiter = { timeoutMs, resolve: leaveWith(resolve), reject: leaveWith(reject) };
-      const cancel = setDeadline(timeoutMs, () => waiter.reject(timedOut(timeoutMs)));
-      this.waiters.add(waiter);
-      this.serveWaiters();
+      const cancel = setDeadline(timeoutMs, () =>
+        waiter.reject(
+          new AcquireFailed('timeout', `No connection of the queue was free within ${timeoutMs} ms.`),
+        ),
+      );
+      this.#waiters.add(waiter);
+      this.#serveWaiters();
     });
   }
 
   release(connection: PooledConnection): void {
     connection.releasedAt = performance.now();
-    if (this.isClosed) this.track(connection.server.end());
-    else this.idle.push(connection);
-    this.afterUse(connection);
+    if (this.#isClosed) void this.#closing.track(connection.server.end());
+    else this.#idle.push(connection);
+    this.#afterUse(connection);
   }
 
   /** Closes a connection that failed. The idle ones lead to the same server, so they are replaced too. */
   discard(connection: PooledConnection): void {
-    this.track(connection.server.destroy());
-    this.endIdle(0);
-    this.afterUse(connection);
+    void this.#closing.track(connection.server.destroy());
+    this.#endIdle(0);
+    this.#afterUse(connection);
   }
 
   /** Closes every connection. Those in use get `graceMs` to be released. */
   async close(graceMs: number): Promise<void> {
-    this.isClosed = true;
-    clearInterval(this.idleTimer);
-    for (const waiter of this.waiters) waiter.reject(closed());
-    for (const server of this.opening) this.track(server.destroy());
-    this.endIdle(0);
-    if (this.inUse.size > 0) {
-      await endsWithin(graceMs, new Promise<void>((resolve) => (this.onUnused = resolve)));
-    }
-    for (const { server } of this.inUse) this.track(server.destroy());
-    await Promise.all(this.closing);
+    this.#isClosed = true;
+    clearInterval(this.#idleTimer);
+    for (const waiter of this.#waiters) waiter.reject(closed());
+    for (const server of this.#opening) void this.#closing.track(server.destroy());
+    this.#endIdle(0);
+    if (this.#inUse.size > 0)
+      await endsWithin(graceMs, new Promise<void>((resolve) => (this.#onUnused = resolve)));
+    for (const { server } of this.#inUse) void this.#closing.track(server.destroy());
+    await this.#closing.ended();
   }
 
-  private afterUse(connection: PooledConnection): void {
-    this.inUse.delete(connection);
-    if (this.inUse.size === 0) this.onUnused();
-    this.serveWaiters();
+  #afterUse(connection: PooledConnection): void {
+    this.#inUse.delete(connection);
+    if (this.#inUse.size === 0) this.#onUnused();
+    this.#serveWaiters();
   }
 
-  private takeIdle(): PooledConnection | undefined {
-    for (let found = this.idle.pop(); found !== undefined; found = this.idle.pop()) {
+  #takeIdle(): PooledConnection | undefined {
+    for (let found = this.#idle.pop(); found !== undefined; found = this.#idle.pop()) {
       if (found.server.isOpen && performance.now() - found.openedAt < LIFETIME_MS) {
-        this.inUse.add(found);
+        this.#inUse.add(found);
         return found;
       }
-      this.track(found.server.end());
+      void this.#closing.track(found.server.end());
     }
     return undefined;
   }
 
-  private serveWaiters(): void {
-    for (const waiter of this.waiters) {
-      const connection = this.takeIdle();
+  #serveWaiters(): void {
+    for (const waiter of this.#waiters) {
+      const connection = this.#takeIdle();
       if (connection === undefined) break;
       waiter.resolve(connection);
     }
-    const { opening, waiters, inUse } = this;
-    while (opening.size < waiters.size && opening.size + inUse.size < this.options.size) void this.open();
+    while (this.#opening.size < Math.min(this.#waiters.size, this.#size - this.#inUse.size))
+      void this.#open();
   }
 
   /** A login continues after its waiter has left, so that a server that is slow to wake up is reached in the end. */
-  private async open(): Promise<void> {
-    this.idleTimer ??= setInterval(() => this.endIdle(IDLE_MS), IDLE_MS / 10).unref();
-    const server = new ServerConnection(this.options.newConnector);
-    this.opening.add(server);
-    const logIn = async (): Promise<object> => {
-      const raw = await server.ready;
-      await this.options.setUp(raw);
-      return raw;
-    };
+  async #open(): Promise<void> {
+    this.#idleTimer ??= setInterval(() => this.#endIdle(IDLE_MS), IDLE_MS / 10).unref();
+    const server = new ServerConnection(this.#connect);
+    this.#opening.add(server);
     try {
-      const raw = await within(Math.max(CONNECT_TIMEOUT_MS, this.firstWaiter?.timeoutMs ?? 0), logIn());
-      this.opening.delete(server);
+      const raw = await within(Math.max(CONNECT_TIMEOUT_MS, this.#firstWaiter?.timeoutMs ?? 0), server.ready);
+      this.#opening.delete(server);
       this.release({ raw, server, openedAt: performance.now(), releasedAt: 0 });
     } catch (error) {
-      this.opening.delete(server);
-      this.track(server.destroy());
-      this.firstWaiter?.reject(error instanceof QueueConfigurationException ? error : cannotOpen(error));
-      this.serveWaiters();
+      this.#opening.delete(server);
+      void this.#closing.track(server.destroy());
+      this.#firstWaiter?.reject(error instanceof QueueConfigurationException ? error : cannotConnect(error));
+      this.#serveWaiters();
     }
   }
 
-  private get firstWaiter(): Waiter | undefined {
-    return this.waiters.values().next().value;
+  get #firstWaiter(): Waiter | undefined {
+    return this.#waiters.values().next().value;
   }
 
-  private endIdle(unusedMs: number): void {
+  #endIdle(unusedMs: number): void {
     const before = performance.now() - unusedMs;
-    for (const { server, releasedAt } of this.idle) if (releasedAt <= before) this.track(server.end());
-    this.idle = this.idle.filter(({ releasedAt }) => releasedAt > before);
-  }
-
-  private track(closing: Promise<void>): void {
-    this.closing.add(closing);
-    void closing.then(() => this.closing.delete(closing));
+    for (const { server, releasedAt } of this.#idle)
+      if (releasedAt <= before) void this.#closing.track(server.end());
+    this.#idle = this.#idle.filter(({ releasedAt }) => releasedAt > before);
   }
 }
 
 function closed(): AcquireFailed {
-  return new AcquireFailed('lost', 'The connection pool of the queue was closed.');
-}
-
-function cannotOpen(cause: unknown): AcquireFailed {
-  return new AcquireFailed('lost', 'No connection to the database can be opened.', { cause });
-}
-
-function timedOut(timeoutMs: number): AcquireFailed {
-  return new AcquireFailed('timeout', `No connection of the queue's pool was free for ${timeoutMs} ms.`);
+  return new AcquireFailed('lost', "The queue's connection pool was closed.");
 }

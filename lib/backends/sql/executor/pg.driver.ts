@@ -1,26 +1,9 @@
 import { createHash } from 'node:crypto';
 import { endsPostgresqlConnection, isNameMismatch } from '../dialects/driver-errors.js';
-import type { PooledDriver } from './pooled/pooled-driver.js';
+import type { ServerProtocol } from './server.executor.js';
+import type { SqlRow } from './sql-executor.js';
 import type { Statements } from './transaction.js';
 
-/** The queue's statements are a bounded set; a text beyond this many is sent without a name. */
-const MOST_NAMES = 500;
-
-const names = new Map<string, string>();
-
-/**
- * A short name for a statement, by which PostgreSQL keeps it prepared on a connection. It depends on the text alone, so
- * two copies of this library on one connection cannot give one name to two texts.
- */
-export function statementName(text: string): string | undefined {
-  const known = names.get(text);
-  if (known !== undefined || names.size >= MOST_NAMES) return known;
-  const name = `kinetis_queue_${createHash('sha256').update(text).digest('hex').slice(0, 24)}`;
-  names.set(text, name);
-  return name;
-}
-
-/** A client of pg, as far as it is used here. */
 interface PgClient {
   query(query: { text: string; values?: unknown[]; name?: string }): Promise<PgResult | PgResult[]>;
 }
@@ -28,63 +11,72 @@ interface PgClient {
 interface PgResult {
   readonly command: string;
   readonly rowCount: number | null;
-  readonly rows: readonly { readonly [column: string]: unknown }[];
+  readonly rows: readonly SqlRow[];
 }
 
-type Query = (text: string, values?: readonly unknown[]) => Promise<PgResult>;
+type Query = (text: string, values: unknown[]) => ReturnType<PgClient['query']>;
 
-/**
- * PostgreSQL through pg. `prepare` keeps statements with values prepared on each connection, until the server shows that a
- * pooler shares its sessions between clients.
- */
-export function pgDriver(options: { readonly prepare: boolean }): PooledDriver {
-  let { prepare } = options;
-  /** A statement in a transaction is never named, because after its error it could not be sent again without the name. */
-  const queryOn =
-    (client: PgClient, isInTransaction: () => boolean): Query =>
-    async (text, values = []) => {
-      if (values.length === 0) return last(await client.query({ text }));
-      const unnamed = { text, values: [...values] };
-      const name = prepare && !isInTransaction() ? statementName(text) : undefined;
-      if (name !== undefined) {
-        try {
-          return last(await client.query({ ...unnamed, name }));
-        } catch (error) {
-          if (!isNameMismatch(error)) throw error;
-          prepare = false;
-        }
-      }
-      return last(await client.query(unnamed));
-    };
+/** The queue has a bounded set of statements. Any beyond this many are sent without a name. */
+const MAX_NAMES = 500;
+
+const names = new Map<string, string>();
+
+/** The name depends only on the text, so two copies of this library cannot give one name to two statements. */
+function statementName(text: string): string | undefined {
+  const known = names.get(text);
+  if (known !== undefined || names.size >= MAX_NAMES) return known;
+  const name = `kinetis_queue_${createHash('sha256').update(text).digest('hex').slice(0, 24)}`;
+  names.set(text, name);
+  return name;
+}
+
+/** `prepare` names the statements that have values, until the server shows that a pooler shares its sessions. */
+export function pgProtocol(prepare: boolean, idleTimeoutMs: number): ServerProtocol {
   return {
-    begin: (silenceMs) =>
-      `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${Math.ceil(silenceMs)}`,
-    statements: (raw, isInTransaction) => pgStatements(queryOn(raw as PgClient, isInTransaction)),
-    setUp: () => Promise.resolve(),
-    get forgetPlans() {
+    // Without the timeout, the rows that a frozen or vanished worker has locked would stay locked for hours.
+    begin: `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${Math.ceil(idleTimeoutMs)}`,
+    setUp: [],
+    get discardPlans() {
       return prepare ? 'discard plans' : undefined;
     },
+    statements: (raw, isInTransaction) =>
+      pgStatements(raw, async (text, values) => {
+        // In a transaction, a rejected name would abort it, so the statement could not be sent again.
+        const name = prepare && !isInTransaction() ? statementName(text) : undefined;
+        if (name !== undefined) {
+          try {
+            return await (raw as PgClient).query({ text, values, name });
+          } catch (error) {
+            if (!isNameMismatch(error)) throw error;
+            prepare = false;
+          }
+        }
+        return (raw as PgClient).query({ text, values });
+      }),
     endsConnection: endsPostgresqlConnection,
   };
 }
 
-function pgStatements(query: Query): Statements {
+/** Statements on a client of pg. `withValues` sends those that have values, by default without a name. */
+export function pgStatements(
+  raw: object,
+  withValues: Query = (text, values) => (raw as PgClient).query({ text, values }),
+): Statements {
+  const query = async (text: string, values: readonly unknown[] = []): Promise<PgResult | undefined> => {
+    const result = await (values.length === 0
+      ? (raw as PgClient).query({ text })
+      : withValues(text, [...values]));
+    return Array.isArray(result) ? result.at(-1) : result;
+  };
   return {
     async run(sql, values) {
       const result = await query(sql, values);
-      // PostgreSQL answers the commit of a transaction in which something failed with a rollback, not with an error.
-      if (sql === 'commit' && result.command === 'ROLLBACK') {
+      // PostgreSQL responds to the commit of a failed transaction with a rollback, not with an error.
+      if (sql === 'commit' && result?.command === 'ROLLBACK') {
         throw new Error('The transaction was rolled back, because a statement in it had failed.');
       }
-      return result.rowCount ?? 0;
+      return result?.rowCount ?? 0;
     },
-    async all(sql, values) {
-      return (await query(sql, values)).rows;
-    },
+    all: async (sql, values) => (await query(sql, values))?.rows ?? [],
   };
-}
-
-function last(result: PgResult | PgResult[]): PgResult {
-  if (!Array.isArray(result)) return result;
-  return result.at(-1) ?? { command: '', rowCount: 0, rows: [] };
 }

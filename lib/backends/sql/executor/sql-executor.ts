@@ -1,42 +1,37 @@
-/** A list is bound as an array where the database has arrays, and stands for the values of `in (?)` where it has none. */
+/** PostgreSQL binds a list as an array. MySQL expands it to the values of `in (?)`. */
 export type SqlValue = string | number | null | Uint8Array | readonly (string | number | null)[];
 
-/** A row as the driver gives it, by column name. */
+/** A row as the driver returns it, by column name. */
 export type SqlRow = { readonly [column: string]: unknown };
 
-/** Statements on one connection. Values are bound, never written into the text. */
+/** Statements on one connection. Values are bound, and never written into the text. */
 export interface SqlSession {
-  /** Runs a statement and says how many rows it changed. */
+  /** Runs a statement and returns the number of rows that it changed. */
   run(sql: string, values?: readonly SqlValue[]): Promise<number>;
   all(sql: string, values?: readonly SqlValue[]): Promise<readonly SqlRow[]>;
-  /**
-   * Runs statements all or none: when the work rejects, nothing of it was applied. Where the session is in a transaction
-   * already the work joins it, and then only its own part is taken back.
-   */
+  /** Applies all statements of the work or none. Inside the caller's transaction, only the work itself is rolled back. */
   atomically<T>(work: () => Promise<T>): Promise<T>;
 }
 
-export interface HoldOptions {
-  /** How long to wait for a connection before the work is given up, in milliseconds. */
-  readonly acquireTimeoutMs: number;
-}
-
-/**
- * How the backend reaches a database. Work that could not get a connection in time rejects with `AcquireFailed` and
- * never runs; any other rejection comes from the statements themselves.
- */
+/** How the backend reaches a database. */
 export interface SqlExecutor {
-  /** Runs work on one connection, outside any transaction, the application's too. */
-  session<T>(options: HoldOptions, work: (session: SqlSession) => Promise<T>): Promise<T>;
-  /** MikroORM's connection, if the executor was made from one. Its transactions are on the queue's database. */
+  /** The connection object of the MikroORM that the database came from, if any. */
   readonly ormConnection?: unknown;
-  /** Ends connections that were opened for this executor alone. */
+  /**
+   * Runs work on one connection, outside any transaction of the application. If there is no connection in time, it
+   * rejects with `AcquireFailed` and the work never runs.
+   */
+  session<T>(
+    options: { readonly acquireTimeoutMs: number },
+    work: (session: SqlSession) => Promise<T>,
+  ): Promise<T>;
+  /** Closes the connections that this executor opened. */
   close(): Promise<void>;
 }
 
 /**
- * No connection was to be had: `held` when the application has the only one, `timeout` when none was free or opened in
- * time, `lost` when none can be opened.
+ * There was no connection for the work. The reason is `held` when the application has the only one, `timeout` when none
+ * was free or open in time, and `lost` when none can be opened.
  */
 export class AcquireFailed extends Error {
   override readonly name = 'AcquireFailed';
@@ -50,7 +45,45 @@ export class AcquireFailed extends Error {
   }
 }
 
-/** Whether it was waited in vain for a connection that others had: the work never ran, and may be tried again. */
+/** Whether all connections were busy. The work never ran, so it can be retried. */
 export function waitedInVain(error: unknown): error is AcquireFailed {
   return error instanceof AcquireFailed && error.reason !== 'lost';
+}
+
+/** What to do about a failure to connect, by its code and message. The first match applies. */
+const ADVICE: readonly (readonly [RegExp, string])[] = [
+  [
+    /ALTNAME|TLS_IDENTITY|does not match certificate/i,
+    'Connect with a host name that the certificate lists, or use sslmode=verify-ca in the URL to skip the name check.',
+  ],
+  [
+    /self.signed|unable to (verify|get)/i,
+    "The server's certificate is not trusted. Set `ssl: { ca }` or NODE_EXTRA_CA_CERTS to trust its CA. Or remove `ssl` " +
+      'and DB_SSL, and end the URL with ?sslmode=verify-full&sslrootcert=<CA file>, or with ?sslmode=require to skip the check.',
+  ],
+  [/not support (SSL|secure)|SSL_DISABLED/i, 'Enable TLS on the server, or turn it off for this connection.'],
+  [
+    /no encryption|SSL off|insecure transport/i,
+    'If the server requires TLS, add sslmode=require to the URL.',
+  ],
+  [
+    /28P01|28000|ACCESS_DENIED|password/,
+    'Check the user name and the password. In a URL, percent-encode the password with encodeURIComponent().',
+  ],
+  [/3D000|ER_BAD_DB/, 'Create the database, or correct its name.'],
+  [/SQLITE/, 'Check the path and the permissions of the file.'],
+  [
+    /ECONN|ENOTFOUND|EAI_|ETIMEDOUT|UNREACH|ENOENT/,
+    'Check that the database is running, and that its host and port are right.',
+  ],
+];
+
+/** Returns the error for a failure to connect. Its message gives the cause, and the fix if that is known. */
+export function cannotConnect(cause: unknown): AcquireFailed {
+  const { code, message = cause } = Object(cause) as { code?: unknown; message?: unknown };
+  const reason = [code, message].filter(Boolean).join(': ');
+  const advice = ADVICE.find(([pattern]) => pattern.test(reason))?.[1] ?? '';
+  return new AcquireFailed('lost', `Could not connect to the database (${reason}). ${advice}`.trimEnd(), {
+    cause,
+  });
 }

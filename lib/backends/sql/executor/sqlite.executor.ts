@@ -1,144 +1,148 @@
-import { resolve } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
-import { QueueConfigurationException } from '../../../contract/index.js';
-import type { SqlExecutor, SqlRow, SqlValue } from './sql-executor.js';
-import type { Statements } from './transaction.js';
+import { existsSync, mkdirSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { SchemaOutdatedException } from '../../../contract/index.js';
+import { AcquireFailed, type SqlExecutor, type SqlRow, type SqlValue } from './sql-executor.js';
+import { type Statements, withTransactions } from './transaction.js';
 
-interface Statement {
-  readonly reader: boolean;
+/**
+ * The longest time for which one statement waits for another connection's lock, in milliseconds. SQLite blocks the event
+ * loop while it waits, so the queue waits in short slices.
+ */
+export const LOCK_SLICE_MS = 100;
+
+/** How often an idle worker checks the file for changes, and how long a check waits for the connection, in milliseconds. */
+const WATCH_INTERVAL_MS = 20;
+const WATCH_ACQUIRE_MS = 100;
+
+interface PreparedStatement {
   all(...values: readonly SqlValue[]): SqlRow[];
   run(...values: readonly SqlValue[]): { readonly changes: number };
-  safeIntegers(on: boolean): Statement;
+  columns(): readonly unknown[];
+  /** Only better-sqlite3 has these two. */
+  readonly reader?: boolean;
+  safeIntegers?(on: boolean): unknown;
 }
 
-/** A database handle of better-sqlite3, as far as it is used here. */
-export interface BetterSqliteHandle {
+/** A database of better-sqlite3 or node:sqlite. */
+export interface SqliteHandle {
+  prepare(sql: string): PreparedStatement;
+  close(): void;
+}
+
+export interface BetterSqliteHandle extends SqliteHandle {
   readonly open: boolean;
-  /** The file's path as it was given. */
   readonly name: string;
   readonly inTransaction: boolean;
-  prepare(sql: string): Statement;
 }
 
-export function assertBetterSqlite(handle: unknown): asserts handle is BetterSqliteHandle {
-  const fits =
-    typeof handle === 'object' &&
-    handle !== null &&
-    'prepare' in handle &&
-    typeof handle.prepare === 'function' &&
-    'inTransaction' in handle;
-  if (fits) return;
-  throw new QueueConfigurationException(
-    'sql(): expected a MikroORM over better-sqlite3, came another driver. Use @mikro-orm/better-sqlite (MikroORM 6).',
-  );
-}
+export type SqliteClass = new (file: string) => SqliteHandle;
 
-/** The statements that the queue uses are a fixed set, so they are prepared once for a handle. */
-const prepared = new WeakMap<BetterSqliteHandle, Map<string, Statement>>();
+/** The queue has a fixed set of statements, so each is prepared once per handle. */
+const prepared = new WeakMap<SqliteHandle, Map<string, PreparedStatement>>();
 
-export function prepareOn(handle: BetterSqliteHandle, sql: string): Statement {
+function prepare(handle: SqliteHandle, sql: string): PreparedStatement {
   let statements = prepared.get(handle);
   if (statements === undefined) prepared.set(handle, (statements = new Map()));
   let statement = statements.get(sql);
   if (statement === undefined) {
-    // An application may have asked its handle for bigint; the queue's numbers are all safe.
-    statement = handle.prepare(sql).safeIntegers(false);
-    statements.set(sql, statement);
+    statement = handle.prepare(sql);
+    // The application may have asked its handle for bigint. The queue's numbers are all safe.
+    statement.safeIntegers?.(false);
+    // SQLite runs this pragma while it is prepared.
+    if (!sql.startsWith('pragma busy_timeout =')) statements.set(sql, statement);
   }
   return statement;
 }
 
-/** Talks to better-sqlite3 itself: MikroORM's `execute()` writes values into the text, and SQLite ends that at a NUL. */
-export function betterSqliteSession(handle: BetterSqliteHandle): Statements {
+/** Talks to the driver itself. MikroORM's `execute()` writes values into the text, which SQLite ends at a NUL. */
+export function sqliteStatements(handle: SqliteHandle): Statements {
   return {
     async run(sql, values = []) {
-      const statement = prepareOn(handle, sql);
-      return statement.reader ? statement.all(...values).length : statement.run(...values).changes;
+      const statement = prepare(handle, sql);
+      const returnsRows = statement.reader ?? statement.columns().length > 0;
+      return returnsRows ? statement.all(...values).length : statement.run(...values).changes;
     },
     async all(sql, values = []) {
-      return prepareOn(handle, sql).all(...values);
+      return prepare(handle, sql).all(...values);
     },
   };
 }
 
-/**
- * The longest time in milliseconds that one statement of the queue waits for a lock of another connection. SQLite waits
- * by stopping this process's event loop, so the queue waits in short slices and lets the loop turn between them.
- */
-export const LOCK_SLICE_MS = 100;
-
-/** Shortens SQLite's wait for the queue's statements; the function that comes back restores the application's. */
-export function limitBusyTimeout(handle: BetterSqliteHandle): () => void {
-  const current = prepareOn(handle, 'pragma busy_timeout').all()[0]?.['timeout'];
-  if (typeof current !== 'number' || current <= LOCK_SLICE_MS) return () => undefined;
-  setBusyTimeout(handle, LOCK_SLICE_MS);
-  return () => {
-    if (handle.open) setBusyTimeout(handle, current);
+/** Opens a file for the queue alone. Only a migration may create it, or jobs would pile up in a mistyped path. */
+export function openSqliteFile(Database: SqliteClass, file: string, mayCreate: boolean): SqlExecutor {
+  const isInMemory = file === ':memory:';
+  if (!isInMemory && !existsSync(file)) {
+    if (!mayCreate) {
+      throw new SchemaOutdatedException(
+        `sql(): the file "${file}" does not exist. If the path is right, create the file and its tables with ` +
+          '`npx kinetis-queue migrate`, or with migrateSqlQueue() from @kinetis/nestjs-queue/sql.',
+      );
+    }
+    mkdirSync(dirname(file), { recursive: true });
+  }
+  const handle = new Database(file);
+  handle.prepare(`pragma busy_timeout = ${LOCK_SLICE_MS}`).all();
+  const statements = sqliteStatements(handle);
+  const key = isInMemory ? handle : resolve(file);
+  let isClosed = false;
+  return {
+    session: (_options, work) =>
+      withFileLock(key, () => {
+        if (isClosed) throw new AcquireFailed('lost', 'The connection to the database was closed.');
+        return work(withTransactions(statements, { begin: 'begin immediate' }));
+      }),
+    close: () =>
+      withFileLock(key, async () => {
+        if (!isClosed) handle.close();
+        isClosed = true;
+      }),
   };
 }
 
-/** Prepared anew each time: SQLite runs this pragma while it is prepared. */
-function setBusyTimeout(handle: BetterSqliteHandle, milliseconds: number): void {
-  handle.prepare(`pragma busy_timeout = ${milliseconds}`).all();
-}
-
-/** Work of this process on one file, in line; the promise resolves when the last of it has ended. */
-const turns = new Map<string, Promise<void>>();
+/** The last work in line for each file. */
+const fileLocks = new Map<unknown, Promise<void>>();
 
 /**
- * Lets only one piece of the queue's work at a time into a file, over however many connections of this process: two
- * transactions that took turns within one event loop would stop it, each waiting for the other.
+ * Runs the queue's work on one file in sequence, across all connections of this process. Two interleaved transactions would
+ * block the event loop while one waits for the other. `key` is the absolute path, or any identity of an in-memory database.
  */
-export async function inTurn<T>(file: string, work: () => Promise<T>): Promise<T> {
-  if (file === '' || file === ':memory:') return work();
-  const key = resolve(file);
-  const before = turns.get(key);
-  let done = (): void => undefined;
-  const turn = new Promise<void>((end) => (done = end));
-  turns.set(key, turn);
+export async function withFileLock<T>(key: unknown, work: () => Promise<T>): Promise<T> {
+  const previous = fileLocks.get(key);
+  let unlock = (): void => undefined;
+  const lock = new Promise<void>((done) => (unlock = done));
+  fileLocks.set(key, lock);
   try {
-    if (before !== undefined) await before;
+    if (previous !== undefined) await previous;
     return await work();
   } finally {
-    if (turns.get(key) === turn) turns.delete(key);
-    done();
+    if (fileLocks.get(key) === lock) fileLocks.delete(key);
+    unlock();
   }
 }
 
-/** Pause between two looks, in milliseconds. */
-const PAUSE_MS = 20;
-
-/** A look that cannot have the connection leaves it to the next. */
-const ACQUIRE_TIMEOUT_MS = 100;
-
-export interface ChangeWatch {
-  /** Stops to look; resolves when the last look has ended. */
-  close(): Promise<void>;
-}
-
 /**
- * SQLite tells nobody of what another process commits, but counts it for each connection: reading that takes microseconds
- * and locks nothing (https://sqlite.org/pragma.html#pragma_data_version). Keeps no process from ending.
+ * SQLite has no notifications, but it counts the commits of other connections. Reading the counter takes microseconds and no
+ * lock (https://sqlite.org/pragma.html#pragma_data_version). The watch does not keep the process running.
  */
-export function watchSqlite(executor: SqlExecutor, onChange: () => void): ChangeWatch {
+export function watchSqlite(executor: SqlExecutor, onChange: () => void): { close(): Promise<void> } {
   const stop = new AbortController();
   const { signal } = stop;
-  const look = async (): Promise<unknown> => {
-    const rows = await executor.session({ acquireTimeoutMs: ACQUIRE_TIMEOUT_MS }, (session) =>
-      session.all('pragma data_version'),
-    );
-    return rows[0]?.['data_version'];
-  };
-  const keepLooking = async (): Promise<void> => {
+  const watch = async (): Promise<void> => {
     let seen: unknown;
     while (!signal.aborted) {
-      const version = await look().catch(() => seen);
+      const version = await executor
+        .session({ acquireTimeoutMs: WATCH_ACQUIRE_MS }, (session) => session.all('pragma data_version'))
+        .then(
+          ([row]) => row?.['data_version'],
+          () => seen,
+        );
       if (seen !== undefined && version !== seen) onChange();
       seen = version;
-      await pause(PAUSE_MS, undefined, { signal, ref: false }).catch(() => undefined);
+      await delay(WATCH_INTERVAL_MS, undefined, { signal, ref: false }).catch(() => undefined);
     }
   };
-  const done = keepLooking();
+  const done = watch();
   return {
     close() {
       stop.abort();

@@ -1,9 +1,9 @@
 import { InvalidQueueArgumentException } from '../../../contract/index.js';
 import { describeType } from '../../../internal/describe.js';
-import { mysqlDriver } from '../executor/mysql.driver.js';
-import { pgDriver } from '../executor/pg.driver.js';
+import { mysqlStatements } from '../executor/mysql.driver.js';
+import { pgStatements } from '../executor/pg.driver.js';
 import type { SqlRow, SqlValue } from '../executor/sql-executor.js';
-import { type BetterSqliteHandle, betterSqliteSession } from '../executor/sqlite.executor.js';
+import { type BetterSqliteHandle, sqliteStatements } from '../executor/sqlite.executor.js';
 import type { Statements } from '../executor/transaction.js';
 
 /** A transaction of the application. Its one job is to run a statement inside that transaction. */
@@ -62,7 +62,7 @@ interface Queryable {
 /** Adapts a connection of a database driver, or any object with `query(sql, values)`. */
 export function adaptClient(client: unknown): AdaptedTransaction {
   if (has<{ escapeIdentifier: unknown; query: unknown }>(client, 'escapeIdentifier', 'query')) {
-    return { connection: client, statements: pgDriver({ prepare: false }).statements(client, () => true) };
+    return { connection: client, statements: pgStatements(client) };
   }
   if (has<MysqlConnection>(client, 'beginTransaction', 'escapeId')) {
     return adaptMysql(client.connection ?? client);
@@ -70,7 +70,7 @@ export function adaptClient(client: unknown): AdaptedTransaction {
   if (has<BetterSqliteHandle>(client, 'prepare', 'inTransaction')) {
     return {
       connection: client,
-      statements: betterSqliteSession(client),
+      statements: sqliteStatements(client),
       isOpen: () => client.inTransaction,
     };
   }
@@ -97,7 +97,7 @@ function adaptMysql(connection: MysqlConnection): AdaptedTransaction {
     if (sent instanceof Promise) sent.then((result) => settle(null, result), settle);
   };
   const config: unknown = Reflect.get(connection, 'config');
-  return { connection, statements: mysqlDriver.statements({ config, query }, () => true) };
+  return { connection, statements: mysqlStatements({ config, query }) };
 }
 
 async function queryPostgresJs(

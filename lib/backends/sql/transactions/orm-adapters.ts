@@ -1,8 +1,5 @@
-import {
-  type EntityManagerLike,
-  type KyselyConnectionLike,
-  kyselyStatements,
-} from '../executor/mikro-orm.js';
+import type { EntityManagerLike } from '../executor/mikro-orm.js';
+import { type KyselyConnectionLike, kyselyStatements } from '../executor/mikro-orm-sqlite.js';
 import type { SqlRow } from '../executor/sql-executor.js';
 import {
   adaptClient,

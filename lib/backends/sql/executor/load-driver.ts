@@ -1,0 +1,81 @@
+import { QueueUnavailableException } from '../../../contract/index.js';
+import { importPeer, requireThrough } from '../../../internal/peer.js';
+import type { ServerDriver } from '../database-url.js';
+import type { LoadedLibrary } from './connectors.js';
+import type { SqliteClass } from './sqlite.executor.js';
+
+/** The casts keep TypeScript from asking for type packages. Bundlers still see the plain names. */
+const PACKAGES = {
+  pg: { supported: '^8.9', load: () => import('pg' as string) },
+  mysql2: { supported: '^3.2', load: () => import('mysql2' as string) },
+  'better-sqlite3': { supported: '>=9', load: () => import('better-sqlite3' as string) },
+};
+
+async function importDriver(name: keyof typeof PACKAGES): Promise<unknown> {
+  const { supported, load } = PACKAGES[name];
+  const loaded = await importPeer(
+    { name, supported, neededBy: 'sql()', Exception: QueueUnavailableException },
+    load,
+  );
+  return loaded.default ?? loaded;
+}
+
+/** Returns the result of the first loader that works. If none does, it throws the error of the first one. */
+async function firstOf<T>(first: () => Promise<T>, ...others: (() => T | Promise<T>)[]): Promise<T> {
+  try {
+    return await first();
+  } catch (error) {
+    const [next, ...rest] = others;
+    if (next === undefined) throw error;
+    return firstOf(async () => next(), ...rest).catch(() => Promise.reject(error));
+  }
+}
+
+/**
+ * Loads the driver of a server. An application may have installed it only through a MikroORM package, where pnpm hides it
+ * from this one. Throws `QueueUnavailableException` if there is none.
+ */
+export function loadServerDriver(driver: ServerDriver): Promise<LoadedLibrary> {
+  const library = (name: LoadedLibrary['name'], exports: unknown) => ({ name, exports }) as LoadedLibrary;
+  if (driver === 'postgresql') {
+    return firstOf(
+      async () => library('pg', await importDriver('pg')),
+      () => library('pg', requireThrough('@mikro-orm/postgresql', 'pg')),
+    );
+  }
+  const mariadb = () => library('mariadb', requireThrough('@mikro-orm/mariadb', 'mariadb/callback'));
+  const any = (): Promise<LoadedLibrary> =>
+    firstOf(
+      async () => library('mysql2', await importDriver('mysql2')),
+      () => library('mysql2', requireThrough('@mikro-orm/mysql', 'mysql2')),
+      () => library('mysql2', requireThrough('@mikro-orm/mariadb', '@mikro-orm/mysql', 'mysql2')),
+      mariadb,
+    );
+  // MikroORM 6 installs MariaDB's own driver, which has login methods that mysql2 lacks.
+  return driver === 'mariadb' ? Promise.resolve().then(mariadb).catch(any) : any();
+}
+
+/** Loads better-sqlite3, or else node:sqlite. Throws `QueueUnavailableException` if there is neither. */
+export function loadSqliteDriver(): Promise<SqliteClass> {
+  return firstOf(
+    async () => usable(await importDriver('better-sqlite3')),
+    () => usable(requireThrough('@mikro-orm/better-sqlite', 'better-sqlite3')),
+    () => usable(Object(process.getBuiltinModule('node:sqlite')).DatabaseSync),
+  );
+}
+
+/** better-sqlite3 loads its binary on first use. node:sqlite has `columns()` since Node 22.16. */
+function usable(exported: unknown): SqliteClass {
+  const Database = exported as SqliteClass;
+  try {
+    const handle = new Database(':memory:');
+    handle.prepare('select 1').columns();
+    handle.close();
+    return Database;
+  } catch (cause) {
+    throw new QueueUnavailableException(
+      `sql(): better-sqlite3 is installed, but does not run. Rebuild it with \`npm rebuild better-sqlite3\`, and allow its install script. ${String(cause)}`,
+      { cause },
+    );
+  }
+}

@@ -1,0 +1,128 @@
+import { DeadlineExceeded, within } from '../../../internal/deadline.js';
+import { ConnectionPool, type PooledConnection } from './connection-pool.js';
+import type { Connect } from './server-connection.js';
+import { AcquireFailed, type SqlExecutor } from './sql-executor.js';
+import { type Statements, withTransactions } from './transaction.js';
+
+/** What differs between PostgreSQL and MySQL on a connection of the queue. */
+export interface ServerProtocol {
+  /** Opens a READ COMMITTED transaction. */
+  readonly begin: string;
+  /** These run once on each new connection. */
+  readonly setUp: readonly string[];
+  /**
+   * Makes a connection plan its prepared statements again. A plan fits the size that a table had when it was made. A queue
+   * can grow from empty to a million jobs in seconds, and the server's statistics follow a minute later.
+   */
+  readonly discardPlans?: string | undefined;
+  statements(raw: object, isInTransaction: () => boolean): Statements;
+  /** Whether a connection must be replaced after this error. */
+  endsConnection(error: unknown): boolean;
+}
+
+/** How long `close()` waits for running statements at most, in milliseconds. */
+const CLOSE_GRACE_MS = 5_000;
+
+/** How long a connection keeps its plans, in milliseconds. */
+const PLAN_LIFETIME_MS = 1_000;
+
+/** How often work runs at most when its transaction keeps expiring. */
+const MAX_ATTEMPTS = 3;
+
+/** A transaction counts as expired after this share of the server's idle timeout. The rest is for the network. */
+const EXPIRY_SHARE = 0.9;
+
+/** This process was blocked for so long that the server may have ended the transaction. Its commit was never sent. */
+class TransactionExpired extends AcquireFailed {
+  constructor() {
+    super('lost', 'The event loop was blocked for longer than commandTimeoutMs during a transaction.');
+  }
+}
+
+/** Runs sessions on the queue's own pool. No connection is opened until the first one. */
+export function serverExecutor(
+  connect: Connect,
+  protocol: ServerProtocol,
+  { poolSize, commandTimeoutMs }: { readonly poolSize: number; readonly commandTimeoutMs: number },
+): SqlExecutor {
+  const run = (raw: object, sql: string): Promise<number> => protocol.statements(raw, () => false).run(sql);
+  const pool = new ConnectionPool(poolSize, async (owner) => {
+    const raw = await connect(owner);
+    // An error event without a listener would end the process. The statement reports the error.
+    raw.on('error', () => undefined);
+    for (const sql of protocol.setUp) await run(raw, sql);
+    return raw;
+  });
+  const plannedAt = new WeakMap<PooledConnection, number>();
+
+  /** The caller already has its result, and does not wait for this. */
+  async function release(connection: PooledConnection): Promise<void> {
+    const { discardPlans } = protocol;
+    const since = plannedAt.get(connection) ?? connection.openedAt;
+    if (discardPlans !== undefined && performance.now() - since > PLAN_LIFETIME_MS) {
+      plannedAt.set(connection, performance.now());
+      try {
+        await within(commandTimeoutMs, run(connection.raw, discardPlans));
+      } catch {
+        return pool.discard(connection);
+      }
+    }
+    pool.release(connection);
+  }
+
+  return {
+    async session({ acquireTimeoutMs }, work) {
+      for (let attempt = 1; ; attempt += 1) {
+        const connection = await pool.acquire(acquireTimeoutMs);
+        const { statements, end } = guard(connection.raw, protocol, commandTimeoutMs);
+        try {
+          return await work(withTransactions(statements, { begin: protocol.begin }));
+        } catch (error) {
+          if (!(error instanceof TransactionExpired) || attempt === MAX_ATTEMPTS) throw error;
+        } finally {
+          if (end() === 'broken') pool.discard(connection);
+          else void release(connection);
+        }
+      }
+    },
+    close: () => pool.close(Math.min(commandTimeoutMs, CLOSE_GRACE_MS)),
+  };
+}
+
+/** Gives each statement of one session a deadline. After `end()` they reject, because the connection is back in the pool. */
+function guard(raw: object, protocol: ServerProtocol, timeoutMs: number) {
+  let failure: { readonly error: unknown } | undefined;
+  let hasEnded = false;
+  /** When the last statement of the open transaction was sent. It is null outside a transaction. */
+  let sentAt: number | null = null;
+  const unguarded = protocol.statements(raw, () => sentAt !== null);
+  const expiry = (): typeof failure =>
+    sentAt !== null && performance.now() - sentAt > timeoutMs * EXPIRY_SHARE
+      ? { error: new TransactionExpired() }
+      : undefined;
+  const send = async <T>(sql: string, statement: () => Promise<T>): Promise<T> => {
+    if (hasEnded) throw new AcquireFailed('lost', 'The session has ended, and its connection was released.');
+    failure ??= expiry();
+    // This skips the rollback too, which would wait for a silent server a second time.
+    if (failure !== undefined) throw failure.error;
+    if (sql === 'commit' || sql === 'rollback') sentAt = null;
+    else if (sql === protocol.begin || sentAt !== null) sentAt = performance.now();
+    try {
+      return await within(timeoutMs, statement());
+    } catch (error) {
+      // After a failed rollback, the transaction may still be open.
+      if (sql !== 'rollback' && !protocol.endsConnection(error)) throw error;
+      failure ??= (error instanceof DeadlineExceeded ? undefined : expiry()) ?? { error };
+      throw failure.error;
+    }
+  };
+  const statements: Statements = {
+    run: (sql, values) => send(sql, () => unguarded.run(sql, values)),
+    all: (sql, values) => send(sql, () => unguarded.all(sql, values)),
+  };
+  const end = (): 'broken' | 'reusable' => {
+    hasEnded = true;
+    return failure === undefined ? 'reusable' : 'broken';
+  };
+  return { statements, end };
+}
