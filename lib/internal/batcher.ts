@@ -6,6 +6,8 @@ const LONGEST_HOLD_MS = 20;
 /** A request and the promise of its caller. */
 export interface Pending<Request, Result> {
   readonly request: Request;
+  /** The value of `performance.now()` when it was added. */
+  readonly addedAt: number;
   readonly resolve: (result: Result) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -54,7 +56,7 @@ export class Batcher<Request, Result> {
 
   add(request: Request): Promise<Result> {
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ request, resolve, reject });
+      this.#waiting.push({ request, addedAt: performance.now(), resolve, reject });
       this.#schedule();
     });
   }
@@ -182,4 +184,16 @@ export function resolveAll<Request, Result>(batch: Batch<Request, Result>, resul
 
 export function rejectAll<Request, Result>(batch: Batch<Request, Result>, error: unknown): void {
   for (const { reject } of batch) reject(error);
+}
+
+/** Calls `remove` until it deletes fewer than `limit` items, and returns the total. */
+export async function deleteInBatches(
+  limit: number,
+  remove: (limit: number) => Promise<number>,
+): Promise<number> {
+  for (let total = 0; ;) {
+    const deleted = await remove(limit);
+    total += deleted;
+    if (deleted < limit) return total;
+  }
 }

@@ -1,176 +1,84 @@
-import { describe, expect, it } from 'vitest';
+import { setImmediate as nextIteration } from 'node:timers/promises';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { AcquireFailed } from '../../lib/backends/sql/executor/sql-executor.js';
-import { InFlightBatch } from '../../lib/backends/sql/sql-batcher.js';
+import { Blocked, StatementFailed } from '../../lib/backends/sql/server-errors.js';
+import { SqlBatcher } from '../../lib/backends/sql/sql-batcher.js';
 import { migrated, newJob } from '../support/sql-files.js';
 
-interface Request {
-  readonly key: string;
-  readonly broken?: boolean;
-}
+const INVALID = new StatementFailed('defect', new RangeError('invalid'));
 
-/** A batch whose steps end when the test says so; it records what each step held. */
-function recorded(options: { acquireTimeoutMs?: number; failFirst?: Error } = {}) {
-  const steps: string[][] = [];
-  let open = (): void => undefined;
-  const gate = new Promise<void>((resolve) => (open = resolve));
-  let failFirst = options.failFirst;
-  const batch = new InFlightBatch<Request, string>({
-    maxSize: 3,
-    acquireTimeoutMs: options.acquireTimeoutMs ?? 60_000,
-    keysOf: ({ key }) => [key],
-    sizeOf: () => 1,
-    mayBeTaken: ({ key }) => key.startsWith('ack'),
-    neverRan: (error) => error instanceof AcquireFailed,
-    mayBeOnesFault: (error) => error instanceof RangeError,
+/** Records each batch of requests such as "ack 1", where the number is the key. `errorOf` makes a batch fail. */
+function recording(errorOf: (requests: string[]) => Error | undefined = () => undefined) {
+  const batches: string[][] = [];
+  const batcher = new SqlBatcher<string, string>({
+    maxCount: 3,
+    acquireTimeoutMs: 60_000,
+    keyOf: (request) => request.slice(-1),
+    canBeTaken: (request) => request.startsWith('ack'),
     longestLockWaitMs: () => 60_000,
     async run(requests) {
-      steps.push(requests.map(({ key }) => key));
-      await gate;
-      if (failFirst !== undefined) {
-        const error = failFirst;
-        failFirst = undefined;
-        throw error;
-      }
-      if (requests.some(({ broken }) => broken === true)) throw new RangeError('broken');
-      return requests.map(({ key }) => `done ${key}`);
+      batches.push(requests);
+      const error = errorOf(requests);
+      if (error !== undefined) throw error;
+      return requests.map((request) => `done ${request}`);
     },
   });
-  return { batch, steps, open };
+  onTestFinished(() => batcher.close());
+  return { batcher, batches };
 }
 
-describe('requests in flight together', () => {
-  it('become one step when they come in one turn of the event loop, and nothing runs', async () => {
-    const { batch, steps, open } = recorded();
-    open();
-    const outcomes = [...batch.add([{ key: 'a' }]), ...batch.add([{ key: 'b' }])];
-    const inItsWake = Promise.resolve().then(() => batch.add([{ key: 'c' }])[0]);
-    expect(await Promise.all([...outcomes, inItsWake])).toEqual(['done a', 'done b', 'done c']);
-    expect(steps).toEqual([['a', 'b', 'c']]);
-  });
-
-  it('become one step, formed only while another step runs', async () => {
-    const { batch, steps, open } = recorded();
-    const first = batch.add([{ key: 'a' }]);
-    await new Promise(setImmediate);
-    const later = [...batch.add([{ key: 'b' }]), ...batch.add([{ key: 'c' }])];
-    expect(steps).toEqual([['a']]);
-    open();
-    expect(await Promise.all([...first, ...later])).toEqual(['done a', 'done b', 'done c']);
-    expect(steps).toEqual([['a'], ['b', 'c']]);
-  });
-
-  it('never hold the same receipt twice in one step', async () => {
-    const { batch, steps, open } = recorded();
-    const outcomes = batch.add([{ key: 'a' }, { key: 'a' }, { key: 'b' }]);
-    open();
-    await Promise.all(outcomes);
-    expect(steps).toEqual([['a'], ['a', 'b']]);
-  });
-
-  it('are split at the largest size of a step', async () => {
-    const { batch, steps, open } = recorded();
-    const outcomes = batch.add(['a', 'b', 'c', 'd'].map((key) => ({ key })));
-    open();
-    await Promise.all(outcomes);
-    expect(steps.map((step) => step.length)).toEqual([3, 1]);
-  });
-
-  it('are tried one by one when their step was refused for certain', async () => {
-    const { batch, steps, open } = recorded();
-    const outcomes = batch.add([{ key: 'a' }, { key: 'b', broken: true }, { key: 'c' }]);
-    open();
-    const settled = await Promise.allSettled(outcomes);
+describe('the requests of a batch', () => {
+  it('are tried one by one if one of them may have caused its error', async () => {
+    const { batcher, batches } = recording((requests) => (requests.includes('2') ? INVALID : undefined));
+    const settled = await Promise.allSettled(['1', '2', '3'].map((request) => batcher.add(request)));
     expect(settled.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
-    expect(steps).toEqual([['a', 'b', 'c'], ['a'], ['b'], ['c']]);
+    expect(batches).toEqual([['1', '2', '3'], ['1'], ['2'], ['3']]);
   });
 
-  it('are tried again together when their step got no connection and their own time is not over', async () => {
-    const { batch, steps, open } = recorded({ failFirst: new AcquireFailed('timeout', 'none') });
-    const outcomes = batch.add([{ key: 'a' }]);
-    open();
-    expect(await Promise.all(outcomes)).toEqual(['done a']);
-    expect(steps).toEqual([['a'], ['a']]);
+  it('are tried again if it got no connection and they have time left', async () => {
+    const errors = [new AcquireFailed('timeout', 'none')];
+    const { batcher, batches } = recording(() => errors.pop());
+    expect(await batcher.add('1')).toBe('done 1');
+    expect(batches).toEqual([['1'], ['1']]);
+  });
+
+  it('pass a blocked request, unless they have its key', async () => {
+    let isLocked = true;
+    const { batcher, batches } = recording((requests) =>
+      isLocked && requests.includes('extend 1') ? new Blocked(new Error('locked')) : undefined,
+    );
+    const blocked = batcher.add('extend 1');
+    expect(await batcher.add('ack 2')).toBe('done ack 2');
+    const behind = batcher.add('ack 1');
+    expect(batcher.take()).toEqual([]);
+    expect(await batcher.add('ack 3')).toBe('done ack 3');
+    isLocked = false;
+    await Promise.all([blocked, behind]);
+    expect(batches.flat().slice(-2)).toEqual(['extend 1', 'ack 1']);
   });
 });
 
-describe('requests that another step can take along', () => {
-  const turn = () => new Promise(setImmediate);
-
-  it('wait while such a step is under way, and run when none took them', async () => {
-    const { batch, steps, open } = recorded();
-    open();
-    const release = batch.hold(60_000);
-    const outcomes = batch.add([{ key: 'ack 1' }]);
-    await turn();
-    expect(steps).toEqual([]);
-    release();
-    expect(await Promise.all(outcomes)).toEqual(['done ack 1']);
+describe('requests whose taker failed', () => {
+  it('run by themselves if the taker may have caused the error', async () => {
+    const { batcher, batches } = recording();
+    const outcome = batcher.add('ack 1');
+    batcher.takerFailed(batcher.take(), INVALID);
+    expect(await outcome).toBe('done ack 1');
+    expect(batches).toEqual([['ack 1']]);
   });
 
-  it('wait no longer than they are held', async () => {
-    const { batch, open } = recorded();
-    open();
-    batch.hold(1);
-    expect(await Promise.all(batch.add([{ key: 'ack 1' }]))).toEqual(['done ack 1']);
-  });
-
-  it('are taken, and answered by that step', async () => {
-    const { batch, steps } = recorded();
-    batch.hold(60_000);
-    const outcomes = batch.add([{ key: 'ack 1' }, { key: 'ack 2' }]);
-    const taken = batch.take();
-    expect(taken?.requests.map(({ key }) => key)).toEqual(['ack 1', 'ack 2']);
-    taken?.answer(['taken 1', 'taken 2']);
-    expect(await Promise.all(outcomes)).toEqual(['taken 1', 'taken 2']);
-    expect(batch.take()).toBeNull();
-    expect(steps).toEqual([]);
-  });
-
-  it('keep nothing waiting that is not taken, though one such step follows another', async () => {
-    const { batch, steps, open } = recorded();
-    open();
-    let release = batch.hold(60_000);
-    const renewals = batch.add([{ key: 'extend 1' }]);
-    for (let times = 0; times < 20; times += 1) {
-      await turn();
-      const before = release;
-      release = batch.hold(60_000);
-      before();
-    }
-    expect(steps).toEqual([['extend 1']]);
-    await Promise.all(renewals);
-  });
-
-  it('leave one behind that an earlier one of its delivery is behind', async () => {
-    const { batch, steps, open } = recorded();
-    const outcomes = batch.add([{ key: 'ack 1' }, { key: 'ack 1' }]);
-    expect(batch.take()?.requests).toHaveLength(1);
-    open();
-    expect(await outcomes[1]).toBe('done ack 1');
-    expect(steps).toEqual([['ack 1']]);
-  });
-
-  it('go alone where the step that took them failed by a fault that may be its own', async () => {
-    const { batch, steps, open } = recorded();
-    open();
-    const outcomes = batch.add([{ key: 'ack 1' }]);
-    batch.take()?.fail(new RangeError('broken'));
-    expect(await Promise.all(outcomes)).toEqual(['done ack 1']);
-    expect(steps).toEqual([['ack 1']]);
-  });
-
-  it('fail with the step that took them where nobody knows how far it came', async () => {
-    const { batch, steps } = recorded();
-    const outcomes = batch.add([{ key: 'ack 1' }]);
-    batch.take()?.fail(new Error('connection lost'));
-    await expect(outcomes[0]).rejects.toThrow('connection lost');
-    await turn();
-    expect(steps).toEqual([]);
+  it('fail with it if they may have been applied', async () => {
+    const { batcher, batches } = recording();
+    const outcome = batcher.add('ack 1');
+    batcher.takerFailed(batcher.take(), new Error('connection lost'));
+    await expect(outcome).rejects.toThrow('connection lost');
+    await nextIteration();
+    expect(batches).toEqual([]);
   });
 });
 
 describe('the sql backend under many requests at once', () => {
-  it('answers each settlement for itself', async () => {
+  it('gives each settlement its own outcome', async () => {
     const { backend } = await migrated();
     await backend.store(Array.from({ length: 100 }, () => newJob()));
     const items = await backend.reserve(['mail'], 100);
@@ -209,13 +117,13 @@ describe('the sql backend under many requests at once', () => {
     expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 1 });
   });
 
-  it('brings back at most 100 due jobs a sweep, and all of them in the end', async () => {
+  it('promotes at most 100 due jobs in each reserve, and all of them in the end', async () => {
     const { backend, orm } = await migrated();
     await backend.store(Array.from({ length: 250 }, () => newJob({ delaySeconds: 60 })));
     await orm.em.getConnection().execute('update kinetis_queue_jobs set due_at = due_at - 120000');
-    const sweeps: number[] = [];
-    for (let sweep = 0; sweep < 4; sweep += 1) sweeps.push((await backend.reserve(['mail'], 1_000)).length);
-    expect(sweeps).toEqual([100, 100, 50, 0]);
+    const counts: number[] = [];
+    for (let round = 0; round < 4; round += 1) counts.push((await backend.reserve(['mail'], 1_000)).length);
+    expect(counts).toEqual([100, 100, 50, 0]);
   });
 
   it('lets timers through while a loop awaits nothing but the queue', async () => {
@@ -230,7 +138,7 @@ describe('the sql backend under many requests at once', () => {
     expect(timer.signal.aborted).toBe(true);
   });
 
-  it('stores ten thousand jobs in one step', async () => {
+  it('stores ten thousand jobs in one call', async () => {
     const { backend } = await migrated();
     const outcomes = await backend.store(Array.from({ length: 10_000 }, () => newJob()));
     expect(outcomes.every(({ status }) => status === 'applied')).toBe(true);

@@ -1,29 +1,31 @@
 import { clockFinding, type Finding, SchemaOutdatedException } from '../../contract/index.js';
 import { StatementFailed, translateError } from './server-errors.js';
-import type { SqlBackendParts, Work } from './sql-client.js';
+import { schemaState } from './migrate.js';
+import type { SqlClient, Work } from './sql-client.js';
+import type { SqlSettings } from './sql.options.js';
 import type { GrantProbe, GrantRole } from './dialects/findings.js';
 
 const ROLES: readonly GrantRole[] = ['push', 'work', 'operate'];
 
 /** Looks at the tables, at what the user may do, at settings and clocks. */
-export async function diagnoseSql(parts: SqlBackendParts): Promise<readonly Finding[]> {
+export async function diagnoseSql(client: SqlClient, options: SqlSettings): Promise<readonly Finding[]> {
   try {
-    const schema = await schemaFinding(parts);
+    const schema = await schemaFinding(client, options);
     if (schema.level === 'problem') return [schema];
     return [
       schema,
-      await grantsFinding(parts),
-      ...(await settings(parts)),
-      ...(await hazards(parts)),
-      await clock(parts),
+      await grantsFinding(client, options),
+      ...(await settings(client)),
+      ...(await hazards(client)),
+      await clock(client),
     ];
   } catch (error) {
     throw translateError(error, 'diagnose()');
   }
 }
 
-async function schemaFinding({ schema }: SqlBackendParts): Promise<Finding> {
-  const { present, needed } = await schema.state();
+async function schemaFinding(client: SqlClient, options: SqlSettings): Promise<Finding> {
+  const { present, needed } = await schemaState(client, options);
   const what = present === 0 ? 'there are no tables' : `the tables are of version ${present}`;
   return present < needed
     ? {
@@ -35,11 +37,11 @@ async function schemaFinding({ schema }: SqlBackendParts): Promise<Finding> {
     : { topic: 'schema', level: 'ok', message: `${what}; this code needs ${needed}`, mend: null };
 }
 
-async function grantsFinding({ gate, settings: { tables } }: SqlBackendParts): Promise<Finding> {
+async function grantsFinding(client: SqlClient, { tables }: SqlSettings): Promise<Finding> {
   const refused: GrantProbe[] = [];
-  const { dialect } = await gate.database();
+  const { dialect } = await client.database();
   for (const grant of dialect.grants) {
-    if (!(await mayDo(gate.session((session) => grant.probe(session))))) refused.push(grant);
+    if (!(await mayDo(client.session((session) => grant.probe(session))))) refused.push(grant);
   }
   const may = ROLES.filter((role) => !refused.some((probe) => probe.role === role));
   const what = `the user may ${may.length === 0 ? 'do nothing of what a queue needs' : may.join(', ')}`;
@@ -72,24 +74,24 @@ async function mayDo(probe: Promise<unknown>): Promise<boolean> {
   }
 }
 
-async function settings({ gate }: SqlBackendParts): Promise<readonly Finding[]> {
+async function settings(client: SqlClient): Promise<readonly Finding[]> {
   const advice: Work<string | null> = (session, dialect) => dialect.advice(session);
   const durability: Work<readonly Finding[]> = (session, dialect) => dialect.durability(session);
-  const message = await gate.session(advice);
-  const durable = await gate.session(durability);
+  const message = await client.session(advice);
+  const durable = await client.session(durability);
   if (message === null) return durable;
   const [what = message, mend = null] = message.split(/\. (?=Run )/);
   return [{ topic: 'settings', level: 'warning', message: what, mend }, ...durable];
 }
 
 /** A user who may not read the server's catalogs gets the other findings. */
-async function hazards({ gate }: SqlBackendParts): Promise<readonly Finding[]> {
-  const found = gate.session((session, dialect) => dialect.hazards(session));
+async function hazards(client: SqlClient): Promise<readonly Finding[]> {
+  const found = client.session((session, dialect) => dialect.hazards(session));
   return (await mayDo(found)) ? found : [];
 }
 
-async function clock({ gate }: SqlBackendParts): Promise<Finding> {
+async function clock(client: SqlClient): Promise<Finding> {
   const before = Date.now();
-  const serverMs = await gate.session((session, dialect) => dialect.now(session));
+  const serverMs = await client.session((session, dialect) => dialect.now(session));
   return clockFinding(serverMs, before, Date.now());
 }

@@ -12,7 +12,7 @@ import {
 } from '../../contract/index.js';
 import type { SqlRow } from './executor/sql-executor.js';
 
-/** One delivery: the row, and the random token that its reservation wrote there. */
+/** Identifies a delivery by its row and the random token that the reservation wrote there. */
 export class SqlReceipt {
   constructor(
     readonly seq: number,
@@ -20,24 +20,24 @@ export class SqlReceipt {
     readonly queue: string,
   ) {}
 
-  /** The same for two receipts of one delivery only. */
+  /** Two receipts have the same key only if they belong to the same delivery. */
   get key(): string {
     return `${this.seq}:${this.token}`;
   }
 }
 
-/** Receipts come back as they were handed out; anything else is a defect of the caller. */
 export function asSqlReceipt(receipt: Receipt): SqlReceipt {
   if (receipt instanceof SqlReceipt) return receipt;
-  throw new TypeError('settle(): expected a receipt of the sql backend, came one of another backend.');
+  throw new TypeError(
+    'settle(): the receipt is not from the sql backend. Pass the one that reserve() returned.',
+  );
 }
 
-/** A delay in whole milliseconds, rounded up: a delay is a floor. */
+/** Rounds up, because a job must never run early. */
 export function delayMsOf(delaySeconds: number): number {
   return Math.ceil(delaySeconds * 1_000);
 }
 
-/** Values of the insert statements. */
 export interface JobColumns {
   readonly [name: string]: string | number | null;
 }
@@ -46,7 +46,7 @@ export interface NewJobColumns extends JobColumns {
   readonly body: string;
 }
 
-/** The values of a new job, by the names that the insert statements have for them; `body` as it is stored. */
+/** Returns the named values of the insert statements. `body` is the encoded body. */
 export function columnsOf(job: NewJob, body = encodeStoredBody(job.body)): NewJobColumns {
   const { id, queue, delaySeconds, header } = job;
   const { rank, v, serial, attempts, deferrals, graceRounds, leaseSeconds, priority, uniqueKey } = header;
@@ -69,7 +69,7 @@ export function columnsOf(job: NewJob, body = encodeStoredBody(job.body)): NewJo
   };
 }
 
-/** The queues that have more to do at once when these jobs are stored. */
+/** Returns the queues of the jobs that have no delay. */
 export function readyQueuesOf(jobs: readonly NewJob[]): ReadonlySet<string> {
   return new Set(jobs.filter(({ delaySeconds }) => delaySeconds === 0).map(({ queue }) => queue));
 }
@@ -82,7 +82,7 @@ export function queuesOf(rows: readonly SqlRow[]): string[] {
   return rows.map((row) => String(row['queue']));
 }
 
-/** The values of a delivery that goes back to its queue; null for what stays as it is. */
+/** Returns the named values for a job that returns to its queue. A column that does not change is null. */
 export function returnOf({ changes, delaySeconds }: ReturnSettlement): JobColumns {
   const delayMs = delayMsOf(delaySeconds);
   return {
@@ -95,12 +95,12 @@ export function returnOf({ changes, delaySeconds }: ReturnSettlement): JobColumn
   };
 }
 
-/** Some drivers give the digits of an integer column whose values may exceed what a number holds exactly. */
+/** Some drivers return a 64-bit integer column as a string. */
 function numeric(value: unknown): unknown {
   return typeof value === 'string' && /^-?\d{1,16}$/.test(value) ? Number(value) : value;
 }
 
-/** The header as it stands in a row; a rank above the priority counts for the round that a reservation begins. */
+/** A rank that differs from the priority applies only until the job is reserved, so `rank` defaults to the priority. */
 function rawHeaderOf(row: SqlRow, rank: unknown = row['priority']): RawHeader {
   return {
     v: numeric(row['v']),
@@ -117,7 +117,7 @@ function rawHeaderOf(row: SqlRow, rank: unknown = row['priority']): RawHeader {
 
 const STATES: readonly JobState[] = ['ready', 'delayed', 'reserved'];
 
-/** A row that is looked at; its `state` is the one by time. */
+/** The browse statements compute `state` from the current time. */
 export function storedJobOf(row: SqlRow): StoredJob {
   const state = STATES[Number(row['state'])] ?? 'reserved';
   return {
@@ -147,36 +147,29 @@ export function storedFailedJobOf(row: SqlRow): StoredFailedJob {
   };
 }
 
-/** What a reserved row is to the layers above; nothing in it is checked here. */
-export function reservedItemOf(
-  row: SqlRow,
-  reservation: { readonly token: string; readonly leaseSeconds: number },
-): ReservedItem {
+/** Validates nothing: the worker decides what to do with a malformed job. */
+export function reservedItemOf(row: SqlRow, token: string, defaultLeaseSeconds: number): ReservedItem {
   const queue = String(row['queue']);
   return {
     queue,
-    receipt: new SqlReceipt(Number(row['seq']), reservation.token, queue),
+    receipt: new SqlReceipt(Number(row['seq']), token, queue),
     header: rawHeaderOf(row),
     body: decodeStoredBody(row['body']),
-    leaseSeconds: leaseSecondsOf(row['lease_seconds'], reservation.leaseSeconds),
+    leaseSeconds: leaseSecondsOf(row['lease_seconds'], defaultLeaseSeconds),
   };
 }
 
-/** What the narrowest of the id columns holds: ASCII, up to 64 characters. */
-const STORABLE = /^[\x20-\x7e]{1,64}$/;
-
 /**
- * Whether a job could be stored under this id. A server answers others with an error of its own: PostgreSQL a NUL, MariaDB
- * what its column's character set lacks.
+ * Whether the id fits the narrowest id column, which holds 64 ASCII characters. Looking up another id can be an error:
+ * PostgreSQL rejects NUL, and MariaDB rejects characters that the column's character set lacks.
  */
 export function isStorableId(id: string): boolean {
-  return STORABLE.test(id);
+  return /^[\x20-\x7e]{1,64}$/.test(id);
 }
 
 /**
- * How a body stands in a text column. Text is kept as it is. What a text column of some database would refuse or change
- * (bytes that are no UTF-8, NUL) stands as base64 behind a marker, and so does a text that begins with the marker
- * itself: nothing that is stored is ever taken for something else.
+ * A body is stored as plain text, unless some database would reject or change it (NUL, or invalid UTF-8). It is then
+ * stored as this marker followed by base64. So is a body that begins with the marker, to keep decoding unambiguous.
  */
 const MARKER = 'base64:';
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
@@ -189,17 +182,13 @@ function textOf(bytes: Uint8Array): string | null {
   }
 }
 
-function isPlain(text: string): boolean {
-  return !text.startsWith(MARKER) && !text.includes('\0');
-}
-
-// oxlint-disable-next-line no-control-regex -- every character that an ASCII column holds, NUL left out above
+// oxlint-disable-next-line no-control-regex -- every ASCII character except NUL
 const ASCII = /^[\x01-\x7f]*$/;
 
-export interface BodyOptions {
-  /** The database's encoding lacks characters, so that only ASCII stands as it is. */
+interface BodyOptions {
+  /** Set if the database's encoding lacks some characters. Only ASCII is then stored as plain text. */
   readonly asciiOnly?: boolean;
-  /** A character that the stored text must not have. */
+  /** A character that the stored text must not contain. */
   readonly without?: string;
 }
 
@@ -208,27 +197,23 @@ export function encodeStoredBody(
   { asciiOnly = false, without }: BodyOptions = {},
 ): string {
   const text = typeof body === 'string' ? body : textOf(body);
-  if (text !== null && isPlain(text) && (!asciiOnly || ASCII.test(text))) {
+  if (text !== null && !text.startsWith(MARKER) && !text.includes('\0') && (!asciiOnly || ASCII.test(text))) {
     if (without === undefined || !text.includes(without)) return text;
   }
-  return MARKER + Buffer.from(typeof body === 'string' ? Buffer.from(body) : body).toString('base64');
+  return MARKER + Buffer.from(body).toString('base64');
 }
 
-/** Text for people (an error's message) as a column can hold it: without NUL, and escaped where only ASCII is kept. */
+/** Makes an error message storable. It replaces NUL and, with `asciiOnly`, escapes other characters. */
 export function printable(text: string, asciiOnly = false): string {
   const whole = text.replaceAll('\0', '\uFFFD');
   if (!asciiOnly || ASCII.test(whole)) return whole;
   return whole.replace(/[^ -~\s]/gu, (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`);
 }
 
-/** The body's text, or its bytes where they are no text. What was not written by `encodeStoredBody` comes back as it is. */
+/** Returns bytes if the body is not valid UTF-8. A value that `encodeStoredBody()` did not write is returned unchanged. */
 export function decodeStoredBody(stored: unknown): string | Uint8Array {
-  if (typeof stored === 'string') return stored.startsWith(MARKER) ? decodeMarked(stored) : stored;
-  if (stored instanceof Uint8Array) return stored;
-  return String(stored);
-}
-
-function decodeMarked(stored: string): string | Uint8Array {
+  if (typeof stored !== 'string') return stored instanceof Uint8Array ? stored : String(stored);
+  if (!stored.startsWith(MARKER)) return stored;
   const encoded = stored.slice(MARKER.length);
   const bytes = Buffer.from(encoded, 'base64');
   if (bytes.toString('base64') !== encoded) return stored;

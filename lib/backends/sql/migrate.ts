@@ -7,7 +7,7 @@ import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
 import { migrationsOn, SCHEMA_VERSION, type SqlDialectName } from './migrations.js';
 import { databaseSource, type SourceContext } from './open-database.js';
 import { StatementFailed, translateError } from './server-errors.js';
-import { ShortestLease, SqlGate } from './sql-client.js';
+import { SqlClient } from './sql-client.js';
 import {
   type SqlConnectionOptions,
   type SqlOptions,
@@ -73,15 +73,15 @@ function sourceOptions(database: Parameters<typeof migrateSqlQueue>[0]): SqlOpti
 
 /** Applies the pending migrations over a separate connection, and returns the version of the tables. */
 export async function migrateTables(settings: SqlSettings, context: SourceContext): Promise<number> {
-  const gate = new SqlGate({
-    source: await databaseSource({ ...settings, ...MIGRATION_SETTINGS }, context, true),
-    lease: new ShortestLease(Number.POSITIVE_INFINITY),
+  const source = await databaseSource({ ...settings, ...MIGRATION_SETTINGS }, context, true);
+  const client = new SqlClient(source, {
+    leaseSeconds: Number.POSITIVE_INFINITY,
     acquireTimeoutMs: LONGEST_WAIT_MS,
     longestLockWaitMs: LONGEST_WAIT_MS,
   });
   try {
-    const { tables } = await gate.database();
-    return await gate.session((session, dialect) =>
+    const { tables } = await client.database();
+    return await client.session((session, dialect) =>
       dialect.exclusively(session, async () => {
         const present = await dialect.presentVersion(session);
         for (const statement of pendingStatements(dialect.name, tables, present))
@@ -93,23 +93,23 @@ export async function migrateTables(settings: SqlSettings, context: SourceContex
     if (!(error instanceof StatementFailed && error.kind === 'schema'))
       throw translateError(error, 'migrateSqlQueue()');
     // The usual translation would advise a migration.
-    const schema = gate.opened?.tables.schema;
+    const schema = client.opened?.tables.schema;
     throw new QueueConfigurationException(
       `migrateSqlQueue(): the schema or database${schema ? ` "${schema}"` : ''} does not exist. A migration creates only ` +
         'tables. Create the schema first, or name another one in `schema`.',
       { cause: error.cause },
     );
   } finally {
-    await gate.close();
+    await client.close();
   }
 }
 
 /** Returns the version of the tables, and the statements that would bring them up to date. */
-export async function schemaState(gate: SqlGate, settings: SqlSettings): Promise<SchemaState> {
+export async function schemaState(client: SqlClient, settings: SqlSettings): Promise<SchemaState> {
   const needed = SCHEMA_VERSION;
   try {
-    const { dialect, tables } = await gate.database();
-    const present = await gate.session((session) => dialect.presentVersion(session));
+    const { dialect, tables } = await client.database();
+    const present = await client.session((session) => dialect.presentVersion(session));
     return { present, needed, statements: pendingStatements(dialect.name, tables, present) };
   } catch (error) {
     if (!(error instanceof SchemaOutdatedException)) throw translateError(error, 'schemaState()');

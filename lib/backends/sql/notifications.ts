@@ -1,16 +1,8 @@
-import { NotificationThrottle, type Notifier } from '../../internal/notifier.js';
 import { endsWithin } from '../../internal/deadline.js';
-import type { SqlGate } from './sql-client.js';
+import { NotificationThrottle, Notifier } from '../../internal/notifier.js';
+import type { SqlClient } from './sql-client.js';
 
-export interface HintOptions {
-  readonly gate: SqlGate;
-  readonly notifier: Notifier;
-  /** False where connections go through a pooler that passes no hints on: nothing is told or heard. */
-  readonly enabled: boolean;
-  readonly warn: (message: string) => void;
-}
-
-/** How long `close()` waits for the last notifications to be sent, in milliseconds. */
+/** How long `close()` waits for the last notifications to be sent. */
 const CLOSE_TIMEOUT_MS = 1_000;
 
 const UNDELIVERABLE =
@@ -18,62 +10,71 @@ const UNDELIVERABLE =
   'polls every second instead. Connect it directly to PostgreSQL for faster pickup, or set `notify: false` ' +
   '(QUEUE_DB_NOTIFY=false) to turn this warning off.';
 
-type Listening = { close(): Promise<void> } | undefined;
+type Listener = { close(): Promise<void> } | undefined;
 
 /**
- * Tells waiting workers of other processes about work, and hears of theirs, where the database passes that on. The first
- * hint of a queue goes at once; those of the next moments become one, for PostgreSQL lets one transaction with a hint commit
- * at a time. A hint may be lost, and then costs the pause.
+ * Wakes idle workers when a queue has new jobs: those of this process, and on PostgreSQL also those of others. A lost
+ * notification delays a job until the next poll.
  */
-export class Hints {
-  // NOTIFY makes commits wait for each other.
-  private readonly pace = new NotificationThrottle((queue) => this.sendNow(queue), 10);
-  private listening: Promise<Listening> | undefined;
-  private tells: boolean;
+export class Notifications {
+  /** Wakes the workers of this process. */
+  readonly local = new Notifier();
+  /** PostgreSQL commits only one transaction with a NOTIFY at a time. */
+  readonly #throttle = new NotificationThrottle((queue) => this.#send(queue), 10);
+  readonly #client: SqlClient;
+  readonly #warn: (message: string) => void;
+  #isEnabled: boolean;
+  #listening: Promise<Listener> | undefined;
 
-  constructor(private readonly options: HintOptions) {
-    this.tells = options.enabled;
+  constructor(client: SqlClient, isEnabled: boolean, warn: (message: string) => void) {
+    this.#client = client;
+    this.#isEnabled = isEnabled;
+    this.#warn = warn;
   }
 
-  /** Call when somebody waits for work. Listens from the first call on; nobody waits for that. */
+  /** Starts to listen in the background, unless it has started. */
   listen(): void {
-    if (this.options.enabled) this.listening ??= this.startListening();
+    if (this.#isEnabled) this.#listening ??= this.#startListening();
   }
 
-  /** Call after work was stored. */
-  tell(queue: string): void {
-    if (this.tells) this.pace.notify(queue);
+  /** Wakes the workers of all processes. */
+  notify(queue: string): void {
+    this.local.notify(queue);
+    this.publish(queue);
   }
 
-  /** Those of the queues whose hint the caller sends by itself, now, with what it stores. */
+  /** Wakes the workers of other processes. */
+  publish(queue: string): void {
+    if (this.#isEnabled) this.#throttle.notify(queue);
+  }
+
+  /** Returns the queues that the caller must notify itself, in the transaction that stores their jobs. */
   claim(queues: Iterable<string>): ReadonlySet<string> {
-    return this.pace.claim(this.tells ? queues : []);
+    return this.#throttle.claim(this.#isEnabled ? queues : []);
   }
 
-  /** Sends what is due, and stops to listen. */
+  /** Sends the notifications that were held back, and stops listening. */
   async close(): Promise<void> {
-    const stopped = this.listening?.then((listener) => listener?.close());
-    await endsWithin(CLOSE_TIMEOUT_MS, Promise.all([this.pace.close(), stopped]));
+    const stopped = this.#listening?.then((listener) => listener?.close());
+    await endsWithin(CLOSE_TIMEOUT_MS, Promise.all([this.#throttle.close(), stopped]));
   }
 
-  private async sendNow(queue: string): Promise<void> {
-    const { gate } = this.options;
-    const { hint } = (await gate.database()).dialect;
-    if (hint === null) this.tells = false;
-    else await gate.session((session) => hint.send(session, queue));
+  async #send(queue: string): Promise<void> {
+    const { hint } = (await this.#client.database()).dialect;
+    if (hint === null) this.#isEnabled = false;
+    else await this.#client.session((session) => hint.send(session, queue));
   }
 
-  private async startListening(): Promise<Listening> {
-    const { gate, notifier, warn } = this.options;
+  async #startListening(): Promise<Listener> {
     try {
-      const { listen } = await gate.database();
+      const { listen } = await this.#client.database();
       return listen?.(
-        (queue) => (queue === null ? notifier.notifyAll() : notifier.notify(queue)),
-        () => warn(UNDELIVERABLE),
+        (queue) => (queue === null ? this.local.notifyAll() : this.local.notify(queue)),
+        () => this.#warn(UNDELIVERABLE),
       );
     } catch {
-      // The database cannot be reached: the next wait tries again.
-      this.listening = undefined;
+      // The database is unreachable. The next wait tries again.
+      this.#listening = undefined;
       return undefined;
     }
   }

@@ -8,7 +8,7 @@ import {
 import type { SqlFailure } from './dialects/sql-dialect.js';
 import { AcquireFailed } from './executor/sql-executor.js';
 
-/** A statement was sent and came back with an error, and what that means. The driver's error is the cause. */
+/** A statement was sent and failed. The cause is the driver's error. */
 export class StatementFailed extends Error {
   override readonly name = 'StatementFailed';
 
@@ -16,129 +16,131 @@ export class StatementFailed extends Error {
     readonly kind: SqlFailure,
     override readonly cause: unknown,
   ) {
-    super(`The database answered an error (${kind}).`);
+    super(`The database returned an error (${kind}).`);
   }
 }
 
-/** Whether it may be the fault of one entry of a batch, of which nothing was applied. */
-export function isDefect(error: unknown): boolean {
+/** A batch was not applied, because another transaction holds a row or a unique key that it needs. */
+export class Blocked extends StatementFailed {
+  constructor(cause: unknown) {
+    super('locked', withoutValues(cause));
+  }
+}
+
+/** Whether a batch was not applied, and a single request in it may be the reason. */
+export function mayBeCausedByOneRequest(error: unknown): boolean {
   if (error instanceof UnserializableJobException) return true;
   return error instanceof StatementFailed && error.kind === 'defect';
 }
 
-/** Where drivers note the statement with its values, or the row that was refused. */
-const NOTES = ['sql', 'parameters', 'values', 'query', 'internalQuery', 'detail', 'where', 'cmd'];
-
-/** The statement with its values behind the message of mariadb, and the piece of it that a syntax error quotes. */
-const QUOTED = /\n?sql: [\s\S]*$| near '[\s\S]*' at line \d+/g;
-
-/**
- * The same error without the values of its statement, which are a payload: it would be in the log of whoever logs the error
- * with its cause.
- */
-export function withoutValues(error: unknown): unknown {
-  if (!(error instanceof Error)) return error;
-  for (const note of NOTES) Reflect.deleteProperty(error, note);
-  for (const text of ['message', 'sqlMessage', 'stack'] as const) {
-    const said: unknown = Reflect.get(error, text);
-    if (typeof said !== 'string') continue;
-    const value = text === 'stack' ? stackWithout(said) : said.replaceAll(QUOTED, '');
-    if (value !== said) Object.defineProperty(error, text, { value, writable: true, configurable: true });
-  }
-  return error;
-}
-
-/** A stack begins with the message, and goes on with lines that a regular expression to the end would take along. */
-function stackWithout(stack: string): string {
-  const from = stack.search(/\n\s+at /);
-  const frames = from === -1 ? '' : stack.slice(from);
-  return (from === -1 ? stack : stack.slice(0, from)).replaceAll(QUOTED, '') + frames;
-}
-
-/** How an application brings its tables up to date; part of every message that asks for it. */
+/** The end of every message about missing or outdated tables. */
 export const MIGRATE_HINT =
-  'Run `npx kinetis-queue migrate` (docs/commands.md), or migrateSqlQueue(orm) from @kinetis/nestjs-queue/sql, or ' +
-  'migrateSqlQueue(connection) with what sql() is given as `connection`, or add kinetisQueueMigrations() to the ' +
-  'migrationsList of MikroORM and run `npx mikro-orm migration:up`, or apply the files in ' +
+  'Run `npx kinetis-queue migrate` (docs/commands.md). You can also call migrateSqlQueue() from ' +
+  '@kinetis/nestjs-queue/sql, add kinetisQueueMigrations() to the migrationsList of MikroORM, or apply the files in ' +
   'node_modules/@kinetis/nestjs-queue/migrations.';
 
-const TRY_AGAIN = 'try again; if it stays, check that the database runs and that its address is right';
-
-/** Why there was no connection, and what to do. */
-const WHY_NONE: { readonly [Reason in AcquireFailed['reason']]: (error: AcquireFailed) => string } = {
-  held: () =>
-    'a transaction of this application may hold it. Nothing was sent: try again, and keep transactions short',
-  timeout: () =>
-    "all of the queue's own are in use, or the server is slow to open one. Nothing was sent: try again; if it stays, " +
-    'raise `poolSize` or `acquireTimeoutMs`',
-  lost: (error) => `it cannot be opened (${codeOf(error.cause ?? error)}). Nothing was sent: ${TRY_AGAIN}`,
-};
-
-/** It was waited in vain for a connection: nothing was applied, and it may be tried again. */
-export function refusedForWant(error: AcquireFailed, action: string): ServerRefused {
-  return new ServerRefused(
-    `${action}: expected a connection to the database, came none in time: ${WHY_NONE[error.reason](error)}.`,
-    { cause: error },
-  );
-}
+const CHECK_SERVER =
+  'If this continues, check that the database is running and that its settings are correct.';
+const TRY_AGAIN = 'Nothing was changed, so you can try again. A worker retries automatically.';
 
 /**
- * What an error of the database is to the layers above: trouble with the server, tables to migrate, or, unchanged, a
- * defect. `action` begins the message, such as "reserve()".
+ * Turns an error of the database into the exception that callers expect. An internal error is returned unchanged. `action`
+ * begins the message, such as "reserve()".
  */
 export function translateError(error: unknown, action: string): unknown {
-  if (error instanceof AcquireFailed) {
-    return new ConnectionFailed(
-      `${action}: expected a connection to the database, came none: ${WHY_NONE[error.reason](error)}.`,
-      { cause: error },
-    );
-  }
-  return error instanceof StatementFailed ? translateFailure(error, action) : error;
-}
-
-function translateFailure({ kind, cause }: StatementFailed, action: string): unknown {
-  const options = { cause };
+  if (error instanceof AcquireFailed)
+    return new ConnectionFailed(noConnection(error, action), { cause: error });
+  if (!(error instanceof StatementFailed)) return error;
+  const { kind, cause } = error;
+  const code = codeOf(cause) ?? 'connection closed';
   switch (kind) {
     case 'locked':
       return new ServerRefused(
-        `${action}: expected the database to apply it, but it stayed locked by another connection (${codeOf(cause)}). ` +
-          'Nothing was changed: try again after a pause, as a worker does by itself; if it stays, look for a long ' +
-          'transaction, a backup or a shell that holds the lock.',
-        options,
+        `${action}: the database stayed locked by another connection (${code}). ${TRY_AGAIN} If this continues, look for ` +
+          'a long transaction, a backup or a shell that holds the lock.',
+        { cause },
       );
     case 'refused':
-      return new ServerRefused(
-        `${action}: expected the database to apply it, came a refusal (${codeOf(cause)}). Nothing was changed: try again ` +
-          'after a pause, as a worker does by itself.',
-        options,
-      );
+      return new ServerRefused(`${action}: the database rejected the statement (${code}). ${TRY_AGAIN}`, {
+        cause,
+      });
     case 'unreachable':
       return new ConnectionFailed(
-        `${action}: expected to reach the database, came ${codeOf(cause)}. Nothing was changed: ${TRY_AGAIN}.`,
-        options,
+        `${action}: the database is unreachable (${code}). Nothing was changed. ${CHECK_SERVER}`,
+        { cause },
       );
     case 'unknown':
       return new OutcomeUnknown(
-        `${action}: expected an answer of the database, came ${codeOf(cause)}: it may have applied it or not. Look before ` +
-          'you repeat a push: a second copy may be stored.',
-        options,
+        `${action}: the database did not respond (${code}). The change may have been applied, so repeating a push can ` +
+          'create a duplicate.',
+        { cause },
       );
     case 'schema':
       return new SchemaOutdatedException(
-        `${action}: expected the tables of the queue as this code knows them; they are missing or older. ${MIGRATE_HINT}`,
-        options,
+        `${action}: the queue's tables are missing or outdated. ${MIGRATE_HINT}`,
+        { cause },
       );
     case 'forbidden':
       return new ServerRefused(
-        `${action}: expected the database user to be allowed this, came a refusal (${codeOf(cause)}). Nothing was ` +
-          'changed: docs/sql.md lists what each role needs.',
-        options,
+        `${action}: the database user lacks a permission (${code}). Nothing was changed. Grant the permissions that ` +
+          'docs/sql.md lists.',
+        { cause },
       );
     case 'defect':
       return cause;
   }
 }
 
-function codeOf(error: unknown): string {
-  return error instanceof Error && 'code' in error ? String(error.code) : 'connection closed';
+/** For a settlement that found every connection in use. It was not applied, and may be tried again. */
+export function noFreeConnection(error: AcquireFailed, action: string): ServerRefused {
+  return new ServerRefused(noConnection(error, action), { cause: error });
+}
+
+function noConnection(error: AcquireFailed, action: string): string {
+  switch (error.reason) {
+    case 'held':
+      return (
+        `${action}: the database connection did not become free in time, probably because a transaction of this ` +
+        'application holds it. Nothing was sent. Try again, and keep transactions short.'
+      );
+    case 'timeout':
+      return (
+        `${action}: no database connection became available in time. All are in use, or the server is slow to open ` +
+        'one. Nothing was sent. If this continues, raise `poolSize` or `acquireTimeoutMs`.'
+      );
+    case 'lost':
+      return `${action}: could not connect to the database, so nothing was sent. ${error.message}${reasonOf(error.cause)} ${CHECK_SERVER}`;
+  }
+}
+
+/** An error from connecting contains no payload, so its message is shown. A URL in it may contain a password. */
+function reasonOf(cause: unknown): string {
+  if (!(cause instanceof Error)) return '';
+  const reason = [codeOf(cause), cause.message.replaceAll(/:\/\/\S*@/g, '://')].filter(Boolean).join(': ');
+  return ` The cause was "${reason}".`;
+}
+
+function codeOf(error: unknown): string | undefined {
+  return error instanceof Error && 'code' in error ? String(error.code) : undefined;
+}
+
+/** The properties in which drivers record the statement with its values, or the rejected row. */
+const VALUE_PROPERTIES = ['sql', 'parameters', 'values', 'query', 'internalQuery', 'detail', 'where', 'cmd'];
+
+/** The statement that mariadb appends to its message, and the part of a statement that a syntax error quotes. */
+const QUOTED = /\n?sql: [\s\S]*$| near '[\s\S]*' at line \d+/g;
+
+/** Removes the values of the statement from a driver's error. They are payloads, and the error may be logged. */
+export function withoutValues(error: unknown): unknown {
+  if (!(error instanceof Error)) return error;
+  for (const property of VALUE_PROPERTIES) Reflect.deleteProperty(error, property);
+  for (const property of ['message', 'sqlMessage', 'stack'] as const) {
+    const text: unknown = Reflect.get(error, property);
+    if (typeof text !== 'string') continue;
+    // A stack begins with the message. Its frames are set aside, because the pattern matches to the end of the text.
+    const framesAt = property === 'stack' ? text.search(/\n\s+at |$/) : text.length;
+    const value = text.slice(0, framesAt).replaceAll(QUOTED, '') + text.slice(framesAt);
+    if (value !== text) Object.defineProperty(error, property, { value, writable: true, configurable: true });
+  }
+  return error;
 }

@@ -5,148 +5,136 @@ import {
   UnserializableJobException,
 } from '../../contract/index.js';
 import { failedSettlement } from '../../contract/failed-outcomes.js';
-import { InFlightBatch, type Taken, withoutWaiting } from './sql-batcher.js';
-import type { FencedSettlement, SqlDialect } from './dialects/sql-dialect.js';
-import { type SqlSession, waitedInVain } from './executor/sql-executor.js';
-import { isDefect, refusedForWant, translateError } from './server-errors.js';
+import { type Batch, requestsOf, resolveAll } from '../../internal/batcher.js';
+import type { FencedSettlement, NextStep, ReserveRequest, SqlDialect } from './dialects/sql-dialect.js';
+import { type SqlRow, type SqlSession, waitedInVain } from './executor/sql-executor.js';
 import { asSqlReceipt } from './job-row.js';
-import type { SqlBackendParts } from './sql-client.js';
-import { longestWaitMs } from './sql.options.js';
+import { Blocked, noFreeConnection, translateError } from './server-errors.js';
+import { SqlBatcher } from './sql-batcher.js';
+import type { SqlClient } from './sql-client.js';
 
-/** Settlements that one step takes at most. */
-const MAX_SETTLE_BATCH = 500;
+/** The most settlements in one transaction. */
+const MAX_BATCH = 500;
 
-/** A reserve that takes longer holds no settlement back: its connection may be in trouble, and others not. */
-const LONGEST_HOLD_MS = 20;
+/** Batches settlements into transactions, and lets a reserve carry plain acks (ADR 0024). */
+export class SettleBatches {
+  readonly #client: SqlClient;
+  readonly #batcher: SqlBatcher<FencedSettlement, boolean>;
+  /** The unfinished settlements that may add a job to a queue, except those that wait for a lock. A reserve waits for them. */
+  readonly #requeuing = new Set<FencedSettlement>();
+  readonly #waitingReserves: (() => void)[] = [];
 
-/** How long a settlement waits for a row that another transaction has locked, before it is refused. */
-const LONGEST_LOCK_WAIT_MS = 5_000;
+  constructor(client: SqlClient, acquireTimeoutMs: number) {
+    this.#client = client;
+    this.#batcher = new SqlBatcher({
+      maxCount: MAX_BATCH,
+      acquireTimeoutMs,
+      keyOf: ({ receipt }) => receipt.key,
+      canBeTaken: isPlainAck,
+      longestLockWaitMs: () => client.longestLockWaitMs,
+      onBlocked: (entry) => this.#stopWaitingFor(entry),
+      run: (entries, timeoutMs) =>
+        client.sessionUnlessBlocked((session, dialect) => settle(session, dialect, entries), timeoutMs),
+    });
+  }
 
-export type TakenAcks = Taken<FencedSettlement, SettleOutcome>;
+  settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
+    const entries = settlements.map((settlement) => ({
+      settlement,
+      receipt: asSqlReceipt(settlement.receipt),
+    }));
+    return Promise.all(entries.map((entry) => this.#add(entry)));
+  }
 
-export interface SettleBatches {
-  settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]>;
   /**
-   * Acks that wait and end a delivery and nothing else, for a reserve that carries them out by the way; null where none
-   * wait. Whatever may give something back to a queue has ended by then, unless it waits for a lock.
+   * Reserves together with the waiting acks, and calls `reserveAlone` if there are none or that finds no job. Acks that
+   * arrive meanwhile are held, because the worker is about to reserve again.
    */
-  takeAcks(): Promise<TakenAcks | null>;
-  /** A reserve is under way: those who get what it brings are about to reserve again. Call what it answers at its end. */
-  reserving(): () => void;
-  close(): void;
-}
-
-/** Settlements that come while another is in flight become one transaction, never two of one delivery. */
-export function settleBatches({ gate, settings }: SqlBackendParts): SettleBatches {
-  /** Settlements other than bare acks and renewals that are waiting or in flight. */
-  const others = new Pending();
-  const batch = new InFlightBatch<FencedSettlement, SettleOutcome>({
-    maxSize: MAX_SETTLE_BATCH,
-    acquireTimeoutMs: settings.acquireTimeoutMs,
-    keysOf: ({ receipt }) => [receipt.key],
-    sizeOf: () => 1,
-    mayBeTaken: isBareAck,
-    neverRan: waitedInVain,
-    mayBeOnesFault: isDefect,
-    longestLockWaitMs: () => Math.min(LONGEST_LOCK_WAIT_MS, longestWaitMs(gate.lease.seconds)),
-    onBlocked: (entry) => others.delete(entry),
-    async run(entries, acquireTimeoutMs) {
-      const applied = await withoutWaiting(
-        gate,
-        (session, dialect) => settleWithFollowUps(session, dialect, entries),
-        acquireTimeoutMs,
-      );
-      return applied.map(outcomeOf);
-    },
-  });
-  return {
-    reserving: () => batch.hold(LONGEST_HOLD_MS),
-    close: () => batch.close(),
-    async takeAcks() {
-      while (others.size > 0) await others.emptied();
-      return batch.take();
-    },
-    settle(settlements) {
-      const entries = settlements.map((settlement) => ({
-        settlement,
-        receipt: asSqlReceipt(settlement.receipt),
-      }));
-      const outcomes = batch.add(entries);
-      return Promise.all(
-        entries.map((entry, index) => {
-          const { operation } = entry.settlement;
-          const outcome = (outcomes[index] as Promise<SettleOutcome>).catch((error: unknown) =>
-            notSettled(error, `${operation}()`),
-          );
-          if (isBareAck(entry) || operation === 'extend') return outcome;
-          others.add(entry);
-          return outcome.finally(() => others.delete(entry));
-        }),
-      );
-    },
-  };
-}
-
-/** A set of settlements that can be awaited until it is empty. */
-class Pending {
-  private readonly entries = new Set<FencedSettlement>();
-  private readonly waiters: (() => void)[] = [];
-
-  get size(): number {
-    return this.entries.size;
+  async reserve(
+    next: NextStep,
+    request: ReserveRequest,
+    reserveAlone: () => Promise<readonly SqlRow[]>,
+  ): Promise<readonly SqlRow[]> {
+    while (this.#requeuing.size > 0) await new Promise<void>((wake) => this.#waitingReserves.push(wake));
+    const acks = this.#batcher.take();
+    const release = this.#batcher.hold();
+    try {
+      const rows = acks.length === 0 ? [] : await this.#reserveWith(next, request, acks);
+      return rows.length > 0 ? rows : await reserveAlone();
+    } finally {
+      release();
+    }
   }
 
-  add(entry: FencedSettlement): void {
-    this.entries.add(entry);
+  close(): void {
+    this.#batcher.close();
   }
 
-  delete(entry: FencedSettlement): void {
-    this.entries.delete(entry);
-    if (this.entries.size === 0) for (const wake of this.waiters.splice(0)) wake();
+  #add(entry: FencedSettlement): Promise<SettleOutcome> {
+    const { operation } = entry.settlement;
+    const outcome = this.#batcher.add(entry).then(outcomeOf, (error) => notSettled(error, `${operation}()`));
+    if (isPlainAck(entry) || operation === 'extend') return outcome;
+    this.#requeuing.add(entry);
+    return outcome.finally(() => this.#stopWaitingFor(entry));
   }
 
-  emptied(): Promise<void> {
-    return new Promise((resolve) => this.waiters.push(resolve));
+  #stopWaitingFor(entry: FencedSettlement): void {
+    this.#requeuing.delete(entry);
+    if (this.#requeuing.size === 0) for (const wake of this.#waitingReserves.splice(0)) wake();
+  }
+
+  /** The acks get an outcome even if the reserve fails. */
+  async #reserveWith(
+    next: NextStep,
+    request: ReserveRequest,
+    acks: Batch<FencedSettlement, boolean>,
+  ): Promise<readonly SqlRow[]> {
+    let isUncommitted = false;
+    try {
+      const { rows, removed } = await this.#client.sessionUnlessBlocked((session) => {
+        isUncommitted = true;
+        return next(session, request, requestsOf(acks), () => (isUncommitted = false));
+      });
+      resolveAll(acks, removed);
+      return rows;
+    } catch (error) {
+      if (isUncommitted) this.#batcher.putBack(acks);
+      else this.#batcher.takerFailed(acks, error);
+      if (error instanceof Blocked) return [];
+      throw translateError(error, 'reserve()');
+    }
   }
 }
 
-function notSettled(error: unknown, action: string): SettleOutcome {
-  if (error instanceof UnserializableJobException) return refused(error);
-  if (waitedInVain(error)) return refused(refusedForWant(error, action));
-  return failedSettlement(translateError(error, action));
-}
-
-function isBareAck({ settlement }: FencedSettlement): boolean {
-  return settlement.operation === 'ack' && settlement.followUps.length === 0;
-}
-
-/** Settles, and stores the follow-ups of an ack that was applied, in the same step. */
-async function settleWithFollowUps(
+/** Settles, and stores the follow-ups of each applied ack in the same transaction. */
+async function settle(
   session: SqlSession,
   dialect: SqlDialect,
   entries: readonly FencedSettlement[],
 ): Promise<readonly boolean[]> {
-  if (entries.every(({ settlement }) => followUpsOf(settlement).length === 0)) {
-    return dialect.settle(session, entries);
-  }
+  if (entries.every((entry) => followUpsOf(entry).length === 0)) return dialect.settle(session, entries);
   return session.atomically(async () => {
     const applied = await dialect.settle(session, entries);
-    const due = entries.flatMap(({ settlement }, index) =>
-      applied[index] === true ? followUpsOf(settlement) : [],
-    );
+    const due = entries.flatMap((entry, index) => (applied[index] === true ? followUpsOf(entry) : []));
     if (due.length > 0) await dialect.insert(session, due);
     return applied;
   });
 }
 
-function followUpsOf(settlement: Settlement): readonly NewJob[] {
+function isPlainAck({ settlement }: FencedSettlement): boolean {
+  return settlement.operation === 'ack' && settlement.followUps.length === 0;
+}
+
+function followUpsOf({ settlement }: FencedSettlement): readonly NewJob[] {
   return settlement.operation === 'ack' ? settlement.followUps : [];
 }
 
-export function outcomeOf(applied: boolean): SettleOutcome {
+function outcomeOf(applied: boolean): SettleOutcome {
   return { status: applied ? 'applied' : 'stale' };
 }
 
-function refused(error: Error): SettleOutcome {
-  return { status: 'refused', error };
+function notSettled(error: unknown, action: string): SettleOutcome {
+  if (error instanceof UnserializableJobException) return { status: 'refused', error };
+  if (waitedInVain(error)) return { status: 'refused', error: noFreeConnection(error, action) };
+  return failedSettlement(translateError(error, action));
 }

@@ -1,4 +1,5 @@
 import {
+  type BackendContext,
   type BrowsePage,
   type BrowseQuery,
   type BrowsingBackend,
@@ -28,20 +29,28 @@ import {
   type StoreOutcome,
   type WaitOptions,
 } from '../../contract/index.js';
-import { Notifier } from '../../internal/notifier.js';
+import { deleteInBatches } from '../../internal/batcher.js';
 import { randomText } from '../../internal/random.js';
 import { diagnoseSql } from './diagnose.js';
-import type { NextStep, ReserveRequest } from './dialects/sql-dialect.js';
+import type { NextStep } from './dialects/sql-dialect.js';
 import type { SqlRow } from './executor/sql-executor.js';
-import { FailedJobsPruner, SqlFailedJobs } from './failed-jobs.js';
-import { asSqlReceipt, isStorableId, readyQueuesOf, reservedItemOf, storedJobOf } from './job-row.js';
+import { FAILED_BATCH_SIZE, FailedJobsPruner } from './failed-jobs-pruner.js';
+import {
+  asSqlReceipt,
+  isStorableId,
+  readyQueuesOf,
+  reservedItemOf,
+  storedFailedJobOf,
+  storedJobOf,
+} from './job-row.js';
+import { migrateTables, schemaState } from './migrate.js';
 import { assertSchema } from './migrations.js';
-import { Hints } from './notifications.js';
+import { Notifications } from './notifications.js';
 import { translateError } from './server-errors.js';
-import { outcomeOf, settleBatches, type SettleBatches, type TakenAcks } from './settle-batches.js';
-import { Blocked, withoutWaiting } from './sql-batcher.js';
-import type { SqlBackendParts, Work } from './sql-client.js';
-import { storeBatches, type StoreBatches } from './store-batches.js';
+import { SettleBatches } from './settle-batches.js';
+import type { SqlClient, Work } from './sql-client.js';
+import type { SqlSettings } from './sql.options.js';
+import { StoreBatches } from './store-batches.js';
 import { storeInTransaction } from './transactions/store-in-transaction.js';
 
 export const SQL_CAPABILITIES: Capabilities = {
@@ -70,16 +79,18 @@ export const SQL_CAPABILITIES: Capabilities = {
   pushDelivery: false,
 };
 
-/** Pause of an idle worker between two sweeps, in milliseconds: how late it finds a job of which it was not told. */
-const PAUSE_MS = 1_000;
+/** How often an idle worker polls, in case it missed a notification. */
+const POLL_MS = 1_000;
+/** The same on a database without notifications. A poll of an empty queue reads one index entry. */
+const POLL_WITHOUT_NOTIFICATIONS_MS = 100;
 
-/** The same on a database that tells of nothing: to find a queue empty takes it one row of an index. */
-const PAUSE_UNTOLD_MS = 100;
-
-/** Rows that one step of a clear removes: SQLite has one writer, and its steps stop this process. */
+/** The most rows that one statement of `clear()` deletes. SQLite has one writer, and its statements block this process. */
 const CLEAR_BATCH_SIZE = 1_000;
 
-/** Jobs as rows of a table. What is not told here is in the dialect. */
+/** Begins the error messages of the methods for failed jobs. */
+const FAILED = 'failed jobs';
+
+/** Stores jobs as rows of a table. The dialects contain the SQL. */
 export class SqlBackend
   implements
     ClearingBackend,
@@ -93,96 +104,98 @@ export class SqlBackend
   readonly driver = 'sql';
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number;
-  private readonly notifier = new Notifier();
-  private readonly hints: Hints;
-  private readonly stores: StoreBatches;
-  private readonly settlements: SettleBatches;
-  private readonly failed: SqlFailedJobs;
-  private readonly pruner: FailedJobsPruner | null;
+  readonly #settings: SqlSettings;
+  readonly #client: SqlClient;
+  readonly #context: BackendContext;
+  readonly #notifications: Notifications;
+  readonly #stores: StoreBatches;
+  readonly #settlements: SettleBatches;
+  readonly #pruner: FailedJobsPruner | null;
 
-  constructor(private readonly parts: SqlBackendParts) {
-    this.leaseSeconds = parts.settings.leaseSeconds;
-    const keepsFailed = parts.settings.failedJobs !== null;
-    this.capabilities = keepsFailed ? SQL_CAPABILITIES : { ...SQL_CAPABILITIES, failedJobs: 'no' };
-    const { gate, settings } = parts;
-    this.hints = new Hints({ gate, notifier: this.notifier, enabled: settings.notify, warn: parts.warn });
-    this.failed = new SqlFailedJobs(parts, (queue) => this.tell(queue));
-    this.pruner = settings.failedJobs === null ? null : new FailedJobsPruner(parts, settings.failedJobs);
-    this.stores = storeBatches(parts, this.hints);
-    this.settlements = settleBatches(parts);
+  constructor(client: SqlClient, settings: SqlSettings, context: BackendContext) {
+    const warn = (message: string): void => context.warn(message);
+    const { failedJobs } = settings;
+    this.leaseSeconds = settings.leaseSeconds;
+    this.capabilities = failedJobs === null ? { ...SQL_CAPABILITIES, failedJobs: 'no' } : SQL_CAPABILITIES;
+    this.#settings = settings;
+    this.#client = client;
+    this.#context = context;
+    this.#notifications = new Notifications(client, settings.notify, warn);
+    this.#stores = new StoreBatches(client, this.#notifications, settings);
+    this.#settlements = new SettleBatches(client, settings.acquireTimeoutMs);
+    this.#pruner = failedJobs === null ? null : new FailedJobsPruner(client, failedJobs, warn);
   }
 
-  /** Known once the database was reached. */
+  /** False until the database has been opened. */
   get settlesBeforeReserve(): boolean {
-    return this.nextStep !== null;
+    return this.#ackAndReserve !== null;
   }
 
-  /** A step of MySQL is a transaction of several round trips, whatever it brings: two of half the size are dearer. */
+  /** A reserve on MySQL is a transaction of several round trips, whatever its size, so it is not worth splitting. */
   get deliveriesPerRequest(): number {
-    return this.parts.gate.opened?.dialect.name === 'mysql' ? Infinity : 1;
+    return this.#client.opened?.dialect.name === 'mysql' ? Infinity : 1;
   }
 
   async connect(): Promise<void> {
-    const found = await this.session('connect()', async (session, dialect) => ({
+    const found = await this.#run('connect()', async (session, dialect) => ({
       version: await dialect.schemaVersion(session),
       advice: await dialect.advice(session),
     }));
     assertSchema(found.version);
-    if (found.advice !== null) this.parts.warn(`sql(): ${found.advice}`);
+    if (found.advice !== null) this.#context.warn(`sql(): ${found.advice}`);
   }
 
   async store(jobs: readonly NewJob[], options: StoreOptions = {}): Promise<readonly StoreOutcome[]> {
-    for (const { header } of jobs) this.parts.gate.lease.met(header.leaseSeconds);
+    for (const { header } of jobs) this.#client.noteLease(header.leaseSeconds);
     if (options.transaction !== undefined) {
-      return storeInTransaction(this.parts, jobs, options.transaction, () => this.wake(jobs));
+      return storeInTransaction(this.#client, this.#settings, jobs, options.transaction, () =>
+        this.#wake(jobs),
+      );
     }
-    const outcomes = await this.stores.store(jobs);
-    this.wake(jobs);
+    const outcomes = await this.#stores.store(jobs);
+    this.#wake(jobs);
     return outcomes;
   }
 
   async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
     if (queues.length === 0 || limit < 1) return [];
-    this.notifier.beforePoll(queues);
-    const { leaseSeconds } = this;
-    const token = randomText(16, 'hex');
-    const request = { queues, limit, token, leaseSeconds };
-    const next = queues.length === 1 ? this.nextStep : null;
-    const rows = next === null ? await this.lease(request) : await this.settleAndLease(next, request);
-    const items = rows.map((row) => reservedItemOf(row, { token, leaseSeconds }));
-    for (const item of items) this.parts.gate.lease.met(item.leaseSeconds);
+    this.#notifications.local.beforePoll(queues);
+    const request = { queues, limit, token: randomText(16, 'hex'), leaseSeconds: this.leaseSeconds };
+    const alone = (): Promise<readonly SqlRow[]> =>
+      this.#run('reserve()', (session, dialect) => dialect.reserve(session, request));
+    const next = queues.length === 1 ? this.#ackAndReserve : null;
+    const rows = await (next === null ? alone() : this.#settlements.reserve(next, request, alone));
+    const items = rows.map((row) => reservedItemOf(row, request.token, this.leaseSeconds));
+    for (const item of items) this.#client.noteLease(item.leaseSeconds);
     return items;
   }
 
-  async waitForWork(
-    queues: readonly string[],
-    { timeoutMs, signal }: WaitOptions,
-  ): Promise<readonly ReservedItem[]> {
-    this.hints.listen();
-    const pauseMs = this.parts.gate.opened?.listen === null ? PAUSE_UNTOLD_MS : PAUSE_MS;
-    await this.notifier.wait(queues, Math.min(timeoutMs, pauseMs), signal);
+  async waitForWork(queues: readonly string[], options: WaitOptions): Promise<readonly ReservedItem[]> {
+    this.#notifications.listen();
+    const pollMs = this.#client.opened?.listen === null ? POLL_WITHOUT_NOTIFICATIONS_MS : POLL_MS;
+    await this.#notifications.local.wait(queues, Math.min(options.timeoutMs, pollMs), options.signal);
     return [];
   }
 
   async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
-    const outcomes = await this.settlements.settle(settlements);
+    const outcomes = await this.#settlements.settle(settlements);
     const failedIn: string[] = [];
     for (const [index, settlement] of settlements.entries()) {
       if (outcomes[index]?.status !== 'applied') continue;
       if (settlement.operation === 'ack') {
-        for (const queue of readyQueuesOf(settlement.followUps)) this.tell(queue);
+        for (const queue of readyQueuesOf(settlement.followUps)) this.#notifications.notify(queue);
       } else if (settlement.operation === 'fail') {
         failedIn.push(asSqlReceipt(settlement.receipt).queue);
       } else if ('delaySeconds' in settlement && settlement.delaySeconds === 0) {
-        this.tell(asSqlReceipt(settlement.receipt).queue);
+        this.#notifications.notify(asSqlReceipt(settlement.receipt).queue);
       }
     }
-    if (failedIn.length > 0) await this.pruner?.prune(failedIn);
+    if (failedIn.length > 0) await this.#pruner?.prune(failedIn);
     return outcomes;
   }
 
   async count(queue: string): Promise<QueueCounts> {
-    const row = await this.session('count()', (session, dialect) => dialect.count(session, queue));
+    const row = await this.#run('count()', (session, dialect) => dialect.count(session, queue));
     return {
       ready: row.ready,
       delayed: row.delayed,
@@ -193,158 +206,137 @@ export class SqlBackend
     };
   }
 
-  async clear(queue: string): Promise<number> {
-    let removed = 0;
-    for (;;) {
-      const step = await this.session('clear()', (session, dialect) =>
-        dialect.clear(session, queue, CLEAR_BATCH_SIZE),
-      );
-      removed += step;
-      if (step < CLEAR_BATCH_SIZE) return removed;
-    }
+  clear(queue: string): Promise<number> {
+    return deleteInBatches(CLEAR_BATCH_SIZE, (limit) =>
+      this.#run('clear()', (session, dialect) => dialect.clear(session, queue, limit)),
+    );
   }
 
   queues(): Promise<readonly string[]> {
-    return this.session('queues()', (session, dialect) => dialect.queues(session));
+    return this.#run('queues()', (session, dialect) => dialect.queues(session));
   }
 
   pauseQueue(queue: string): Promise<void> {
-    return this.session('pause()', (session, dialect) => dialect.pause(session, queue));
+    return this.#run('pause()', (session, dialect) => dialect.pause(session, queue));
   }
 
   async resumeQueue(queue: string): Promise<void> {
-    await this.session('resume()', (session, dialect) => dialect.resume(session, queue));
-    this.tell(queue);
+    await this.#run('resume()', (session, dialect) => dialect.resume(session, queue));
+    this.#notifications.notify(queue);
   }
 
-  listFailed(query: FailedJobsQuery): Promise<FailedJobsPage> {
-    return this.failed.list(query);
+  async listFailed({ queue, limit, cursor }: FailedJobsQuery): Promise<FailedJobsPage> {
+    const seq = placeOfCursor(cursor, Number.MAX_SAFE_INTEGER);
+    const rows = await this.#run(FAILED, (session, { failed }) =>
+      failed.list(session, queue ?? null, seq, limit + 1),
+    );
+    return pageOf(rows, limit, storedFailedJobOf, (row) => row['seq']);
   }
 
-  findFailed(id: string): Promise<StoredFailedJob | null> {
-    return this.failed.find(id);
+  async findFailed(id: string): Promise<StoredFailedJob | null> {
+    if (!isStorableId(id)) return null;
+    const row = await this.#run(FAILED, (session, { failed }) => failed.find(session, id));
+    return row === null ? null : storedFailedJobOf(row);
   }
 
-  retryFailed(id: string): Promise<RetryOutcome> {
-    return this.failed.retry(id);
+  async retryFailed(id: string): Promise<RetryOutcome> {
+    if (!isStorableId(id)) return 'missing';
+    const batch = await this.#run(FAILED, async (session, { failed }) => {
+      const row = await failed.find(session, id);
+      return row === null ? null : failed.retry(session, [Number(row['seq'])]);
+    });
+    const [queue] = batch?.queues ?? [];
+    if (queue === undefined) return batch?.duplicates === 1 ? 'duplicate' : 'missing';
+    this.#notifications.notify(queue);
+    return 'retried';
   }
 
-  retryAllFailed(queue?: string): Promise<RetryAllResult> {
-    return this.failed.retryAll(queue);
+  /** Oldest first. It stops at the job that was newest at the start, so a job that fails again is not retried twice. */
+  async retryAllFailed(queue?: string): Promise<RetryAllResult> {
+    const counts = { retried: 0, duplicates: 0 };
+    const last = await this.#run(FAILED, (session, { failed }) => failed.last(session));
+    for (let after = 0; after < last;) {
+      const range = { queue: queue ?? null, after, last, limit: FAILED_BATCH_SIZE };
+      const seqs = await this.#run(FAILED, (session, { failed }) => failed.oldest(session, range));
+      if (seqs.length === 0) break;
+      const batch = await this.#run(FAILED, (session, { failed }) => failed.retry(session, seqs));
+      for (const name of new Set(batch.queues)) this.#notifications.notify(name);
+      counts.retried += batch.queues.length;
+      counts.duplicates += batch.duplicates;
+      after = Math.max(...seqs);
+    }
+    return counts;
   }
 
-  forgetFailed(id: string): Promise<boolean> {
-    return this.failed.forget(id);
+  async forgetFailed(id: string): Promise<boolean> {
+    return isStorableId(id) && this.#run(FAILED, (session, { failed }) => failed.forget(session, id));
   }
 
   flushFailed(queue?: string): Promise<number> {
-    return this.failed.flush(queue);
+    return deleteInBatches(FAILED_BATCH_SIZE, (limit) =>
+      this.#run(FAILED, (session, { failed }) => failed.flush(session, queue ?? null, limit)),
+    );
   }
 
   async listJobs({ queue, state, limit, cursor }: BrowseQuery): Promise<BrowsePage> {
     const position = { queue, state, seq: placeOfCursor(cursor, 0), limit: limit + 1 };
-    const rows = await this.session('browse()', (session, dialect) => dialect.browse.list(session, position));
+    const rows = await this.#run('browse()', (session, { browse }) => browse.list(session, position));
     return pageOf(rows, limit, storedJobOf, (row) => row['seq']);
   }
 
   async findJob(queue: string, id: string): Promise<StoredJob | null> {
     if (!isStorableId(id)) return null;
-    const row = await this.session('browse()', (session, dialect) => dialect.browse.find(session, queue, id));
+    const row = await this.#run('browse()', (session, { browse }) => browse.find(session, queue, id));
     return row === null ? null : storedJobOf(row);
   }
 
   async removeJob(queue: string, id: string): Promise<boolean> {
     if (!isStorableId(id)) return false;
-    return this.session('remove()', (session, dialect) => dialect.browse.remove(session, queue, id));
+    return this.#run('remove()', (session, { browse }) => browse.remove(session, queue, id));
   }
 
   async promoteJob(queue: string, id: string): Promise<boolean> {
     if (!isStorableId(id)) return false;
-    const promoted = await this.session('promote()', (session, dialect) =>
-      dialect.browse.promote(session, queue, id),
+    const promoted = await this.#run('promote()', (session, { browse }) =>
+      browse.promote(session, queue, id),
     );
-    if (promoted) this.tell(queue);
+    if (promoted) this.#notifications.notify(queue);
     return promoted;
   }
 
   schemaState(): Promise<SchemaState> {
-    return this.parts.schema.state();
+    return schemaState(this.#client, this.#settings);
   }
 
   migrate(): Promise<number> {
-    return this.parts.schema.migrate();
+    return migrateTables(this.#settings, this.#context);
   }
 
   diagnose(): Promise<readonly Finding[]> {
-    return diagnoseSql(this.parts);
+    return diagnoseSql(this.#client, this.#settings);
   }
 
   async close(): Promise<void> {
-    this.notifier.close();
-    this.stores.close();
-    this.settlements.close();
-    await this.pruner?.close();
-    await this.hints.close();
-    await this.parts.gate.close();
+    this.#notifications.local.close();
+    this.#stores.close();
+    this.#settlements.close();
+    await this.#pruner?.close();
+    await this.#notifications.close();
+    await this.#client.close();
   }
 
-  private get nextStep(): NextStep | null {
-    return this.parts.gate.opened?.dialect.next ?? null;
+  get #ackAndReserve(): NextStep | null {
+    return this.#client.opened?.dialect.next ?? null;
   }
 
-  private lease(request: ReserveRequest): Promise<readonly SqlRow[]> {
-    return this.session('reserve()', (session, dialect) => dialect.reserve(session, request));
+  /** Wakes the workers of this process. The transaction that stored the jobs has notified the others. */
+  #wake(jobs: readonly NewJob[]): void {
+    for (const queue of readyQueuesOf(jobs)) this.#notifications.local.notify(queue);
   }
 
-  /** Takes acks that wait along, and keeps others waiting for whoever gets what this brings: that one is about to reserve. */
-  private async settleAndLease(next: NextStep, request: ReserveRequest): Promise<readonly SqlRow[]> {
-    const acks = await this.settlements.takeAcks();
-    const ended = this.settlements.reserving();
+  async #run<T>(action: string, work: Work<T>): Promise<T> {
     try {
-      const rows = acks === null ? [] : await this.leaseWith(next, acks, request);
-      return rows.length > 0 ? rows : await this.lease(request);
-    } finally {
-      ended();
-    }
-  }
-
-  /** One step for both; the acks are answered whatever becomes of the rest. */
-  private async leaseWith(
-    next: NextStep,
-    acks: TakenAcks,
-    request: ReserveRequest,
-  ): Promise<readonly SqlRow[]> {
-    const { gate } = this.parts;
-    let isUncommitted = false;
-    try {
-      const { rows, removed } = await withoutWaiting(gate, (session) => {
-        isUncommitted = true;
-        return next(session, request, acks.requests, () => (isUncommitted = false));
-      });
-      acks.answer(removed.map(outcomeOf));
-      return rows;
-    } catch (error) {
-      if (isUncommitted) acks.runAlone();
-      else acks.fail(error);
-      // The caller then reserves without the acks.
-      if (error instanceof Blocked) return [];
-      throw translateError(error, 'reserve()');
-    }
-  }
-
-  /** Wakes those of this process; other processes are told in the step that stores. */
-  private wake(jobs: readonly NewJob[]): void {
-    for (const queue of readyQueuesOf(jobs)) this.notifier.notify(queue);
-  }
-
-  private tell(queue: string): void {
-    this.notifier.notify(queue);
-    this.hints.tell(queue);
-  }
-
-  private async session<T>(action: string, work: Work<T>): Promise<T> {
-    try {
-      return await this.parts.gate.session(work);
+      return await this.#client.session(work);
     } catch (error) {
       throw translateError(error, action);
     }

@@ -1,8 +1,7 @@
 import type { BackendFactory } from '../../contract/index.js';
 import { databaseSource } from './open-database.js';
-import { ShortestLease, SqlGate } from './sql-client.js';
+import { SqlClient } from './sql-client.js';
 import { SqlBackend } from './sql.backend.js';
-import { migrateTables, schemaState } from './migrate.js';
 import { sqlSettings, type SqlOptions } from './sql.options.js';
 
 /**
@@ -21,14 +20,7 @@ export function sql(options: SqlOptions = {}): BackendFactory {
   const settings = sqlSettings(options);
   return async (context) => {
     for (const warning of settings.warnings) context.warn(warning);
-    const lease = new ShortestLease(settings.leaseSeconds);
     const source = await databaseSource(settings, context);
-    const gate = new SqlGate({ source, lease, acquireTimeoutMs: settings.acquireTimeoutMs });
-    const warn = (message: string): void => context.warn(message);
-    const schema = {
-      state: () => schemaState(gate, settings),
-      migrate: () => migrateTables(settings, context),
-    };
-    return new SqlBackend({ settings, gate, schema, warn });
+    return new SqlBackend(new SqlClient(source, settings), settings, context);
   };
 }

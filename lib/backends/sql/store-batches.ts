@@ -6,84 +6,69 @@ import {
 } from '../../contract/index.js';
 import { failedStore } from '../../contract/failed-outcomes.js';
 import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/store.js';
-import { InFlightBatch, withoutWaiting } from './sql-batcher.js';
-import { AcquireFailed, waitedInVain } from './executor/sql-executor.js';
-import type { Hints } from './notifications.js';
+import { AcquireFailed } from './executor/sql-executor.js';
 import { readyQueuesOf } from './job-row.js';
-import { isDefect, translateError } from './server-errors.js';
-import type { SqlBackendParts } from './sql-client.js';
+import type { Notifications } from './notifications.js';
+import { translateError } from './server-errors.js';
+import { SqlBatcher } from './sql-batcher.js';
+import type { SqlClient } from './sql-client.js';
+import type { SqlSettings } from './sql.options.js';
 
-type Jobs = readonly NewJob[];
-type Outcomes = readonly StoreOutcome[];
+/** Batches pushes into transactions. The jobs of one push are stored together or not at all. */
+export class StoreBatches {
+  readonly #batcher: SqlBatcher<readonly NewJob[], boolean[]>;
+  readonly #acquireTimeoutMs: number;
 
-function weightOf(jobs: Jobs): number {
-  return jobs.reduce((weight, job) => weight + storeWeightOf(job), 0);
-}
-
-export interface StoreBatches {
-  store(jobs: Jobs): Promise<Outcomes>;
-  close(): void;
-}
-
-/** Stores that come while another is in flight become one transaction; each is all or nothing. */
-export function storeBatches({ gate, settings }: SqlBackendParts, hints: Hints): StoreBatches {
-  const batch = new InFlightBatch<Jobs, Outcomes>({
-    maxSize: MAX_STORE_WEIGHT,
-    acquireTimeoutMs: settings.acquireTimeoutMs,
-    keysOf: () => [],
-    sizeOf: weightOf,
-    mayBeTaken: () => false,
-    neverRan: waitedInVain,
-    mayBeOnesFault: isDefect,
-    longestLockWaitMs: () => settings.commandTimeoutMs,
-    isSuspect: (jobs) => jobs.some(({ header }) => header.uniqueKey !== null),
-    async run(requests, acquireTimeoutMs, wasBlocked) {
-      const jobs = requests.flat();
-      const queues = readyQueuesOf(jobs);
-      const told = hints.claim(queues);
-      // Many requests may be blocked, and each wait would delay the search for those that are not.
-      const options = wasBlocked ? { tell: told, lockWaitMs: 1 } : { tell: told };
-      const stored = await withoutWaiting(
-        gate,
-        (session, dialect) => dialect.insert(session, jobs, options),
-        acquireTimeoutMs,
-      );
-      for (const queue of queues) if (!told.has(queue)) hints.tell(queue);
-      let next = 0;
-      return requests.map((request) => {
-        const own = stored.slice(next, (next += request.length));
-        return own.map((applied) => ({ status: applied ? 'applied' : 'duplicate' }));
-      });
-    },
-  });
-  return {
-    close: () => batch.close(),
-    async store(jobs) {
-      if (jobs.length === 0) return [];
-      try {
-        const [outcomes = []] = await Promise.all(batch.add([jobs]));
-        return outcomes;
-      } catch (error) {
-        return jobs.map(() => notStored(error, settings.acquireTimeoutMs));
-      }
-    },
-  };
-}
-
-function notStored(error: unknown, acquireTimeoutMs: number): StoreOutcome {
-  if (error instanceof UnserializableJobException) return { status: 'refused', error };
-  if (error instanceof AcquireFailed && error.reason === 'held') {
-    return { status: 'refused', error: transactionRequired(acquireTimeoutMs, error) };
+  constructor(client: SqlClient, notifications: Notifications, settings: SqlSettings) {
+    this.#acquireTimeoutMs = settings.acquireTimeoutMs;
+    this.#batcher = new SqlBatcher({
+      maxSize: MAX_STORE_WEIGHT,
+      sizeOf: (jobs) => jobs.reduce((weight, job) => weight + storeWeightOf(job), 0),
+      acquireTimeoutMs: settings.acquireTimeoutMs,
+      longestLockWaitMs: () => settings.commandTimeoutMs,
+      isSuspect: (jobs) => jobs.some(({ header }) => header.uniqueKey !== null),
+      async run(pushes, timeoutMs, wasBlocked) {
+        const jobs = pushes.flat();
+        const queues = readyQueuesOf(jobs);
+        const claimed = notifications.claim(queues);
+        // Many pushes may be blocked, and each wait would delay the search for those that are not.
+        const options = wasBlocked ? { tell: claimed, lockWaitMs: 1 } : { tell: claimed };
+        const stored = await client.sessionUnlessBlocked(
+          (session, dialect) => dialect.insert(session, jobs, options),
+          timeoutMs,
+        );
+        for (const queue of queues) if (!claimed.has(queue)) notifications.publish(queue);
+        let next = 0;
+        return pushes.map((push) => stored.slice(next, (next += push.length)));
+      },
+    });
   }
-  return failedStore(translateError(error, 'push()'));
-}
 
-function transactionRequired(acquireTimeoutMs: number, cause: Error): TransactionRequiredException {
-  return new TransactionRequiredException(
-    `push(): expected the database connection, which the application and the queue share, came none for ` +
-      `${Math.ceil(acquireTimeoutMs)} ms: a transaction of this application holds it. Nothing was stored. ` +
-      'Pass the transaction, ' +
-      'push(job, { transaction: entityManager }), or push when it has ended.',
-    { cause },
-  );
+  async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
+    if (jobs.length === 0) return [];
+    try {
+      const stored = await this.#batcher.add(jobs);
+      return stored.map((applied) => ({ status: applied ? 'applied' : 'duplicate' }));
+    } catch (error) {
+      return jobs.map(() => this.#notStored(error));
+    }
+  }
+
+  close(): void {
+    this.#batcher.close();
+  }
+
+  #notStored(cause: unknown): StoreOutcome {
+    if (cause instanceof UnserializableJobException) return { status: 'refused', error: cause };
+    if (!(cause instanceof AcquireFailed && cause.reason === 'held')) {
+      return failedStore(translateError(cause, 'push()'));
+    }
+    const error = new TransactionRequiredException(
+      `push(): a transaction of this application held the database connection for ${Math.ceil(this.#acquireTimeoutMs)} ms, ` +
+        'and the queue shares that connection. Nothing was stored. Pass the transaction, as in ' +
+        'push(job, { transaction: entityManager }), or push after it has ended.',
+      { cause },
+    );
+    return { status: 'refused', error };
+  }
 }

@@ -43,8 +43,8 @@ export const postgresqlMutants: SourceMutants = {
     patches: [
       {
         file: 'lib/backends/sql/settle-batches.ts',
-        find: 'while (others.size > 0) await others.emptied();',
-        replace: '',
+        find: 'while (this.#requeuing.size > 0)',
+        replace: 'while (false)',
       },
     ],
     caughtBy: ackedWithReserve('do not take a release along, and the reserve comes behind it'),

@@ -6,8 +6,8 @@ export const sqlMutants: SourceMutants = {
     patches: [
       {
         file: 'lib/backends/sql/settle-batches.ts',
-        find: 'keysOf: ({ receipt }) => [receipt.key],',
-        replace: 'keysOf: () => [],',
+        find: 'keyOf: ({ receipt }) => receipt.key,',
+        replace: '',
       },
     ],
     caughtBy: {
@@ -32,8 +32,8 @@ export const sqlMutants: SourceMutants = {
     patches: [
       {
         file: 'lib/backends/sql/settle-batches.ts',
-        find: 'applied[index] === true ? followUpsOf(settlement) : [],',
-        replace: 'applied[index] === undefined ? [] : followUpsOf(settlement),',
+        find: 'applied[index] === true ? followUpsOf(entry) : []',
+        replace: 'applied[index] === undefined ? [] : followUpsOf(entry)',
       },
     ],
     caughtBy: { suite: 'sqlite', cases: ['stale: an ack that is stale stores no follow-ups'] },
@@ -56,9 +56,8 @@ export const sqlMutants: SourceMutants = {
     patches: [
       {
         file: 'lib/backends/sql/store-batches.ts',
-        find: 'const [outcomes = []] = await Promise.all(batch.add([jobs]));',
-        replace:
-          'const [outcomes = []] = await Promise.all(batch.add([jobs])).catch(() => Promise.all(batch.add([jobs])));',
+        find: 'const stored = await this.#batcher.add(jobs);',
+        replace: 'const stored = await this.#batcher.add(jobs).catch(() => this.#batcher.add(jobs));',
       },
     ],
     caughtBy: {

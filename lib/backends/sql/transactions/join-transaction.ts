@@ -1,7 +1,7 @@
 import type { SqlDialect } from '../dialects/sql-dialect.js';
 import type { SqlSession, SqlValue } from '../executor/sql-executor.js';
 import { type Statements, withSavepoints } from '../executor/transaction.js';
-import { failureOf, type SqlGate, type Work } from '../sql-client.js';
+import { failureOf, type SqlClient, type Work } from '../sql-client.js';
 import { withoutValues } from '../server-errors.js';
 import { type AdaptedTransaction, has, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
 
@@ -34,25 +34,25 @@ const lastWork = new WeakMap<object, Promise<unknown>>();
  * runs in a savepoint: if it fails, only its own changes are undone, and the application can still commit.
  */
 export function joinTransaction<T>(
-  gate: SqlGate,
+  client: SqlClient,
   tablePrefix: string,
   transaction: AdaptedTransaction,
   work: Work<T>,
 ): Promise<T> {
   // Savepoints nest, so concurrent pushes in one transaction would release or roll back each other's.
-  const run = (): Promise<T> => runInSavepoint(gate, tablePrefix, transaction, work);
+  const run = (): Promise<T> => runInSavepoint(client, tablePrefix, transaction, work);
   const result = lastWork.get(transaction.connection)?.then(run, run) ?? run();
   lastWork.set(transaction.connection, result);
   return result;
 }
 
 async function runInSavepoint<T>(
-  gate: SqlGate,
+  client: SqlClient,
   tablePrefix: string,
   transaction: AdaptedTransaction,
   work: Work<T>,
 ): Promise<T> {
-  const { executor, dialect } = await gate.database();
+  const { executor, dialect } = await client.database();
   let schema: string | null = null;
   const session = sessionIn(transaction, dialect, (sql) => qualified(sql, tablePrefix, schema));
   const isOwnOrm =
@@ -60,7 +60,7 @@ async function runInSavepoint<T>(
   const check = async (): Promise<void> => {
     if (isOwnOrm && dialect.name !== 'mysql') return;
     const id = await identify(session, dialect);
-    if (!isOwnOrm) ({ schema } = await locate(gate, dialect, id));
+    if (!isOwnOrm) ({ schema } = await locate(client, dialect, id));
   };
   try {
     // Only PostgreSQL rejects a savepoint outside a transaction. MySQL rejects its release, and SQLite accepts both.
@@ -106,11 +106,11 @@ async function identify(session: SqlSession, dialect: SqlDialect): Promise<unkno
 }
 
 /** Returns the location of the queue's tables, or throws if they are not in the database with this identity. */
-async function locate(gate: SqlGate, dialect: SqlDialect, id: unknown): Promise<Location> {
+async function locate(client: SqlClient, dialect: SqlDialect, id: unknown): Promise<Location> {
   const known = locations.get(dialect);
   if (known !== undefined && known.id === id) return known;
   // A mismatch is checked again, because a restart or a failover changes the identity.
-  const own = await gate.session(async (session) => ({
+  const own = await client.session(async (session) => ({
     id: (await session.all(IDENTITY[dialect.name]))[0]?.['id'],
     schema: (await dialect.schemaOfTables?.(session)) ?? null,
   }));

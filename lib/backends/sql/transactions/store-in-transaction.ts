@@ -8,7 +8,8 @@ import {
 import type { InsertOptions } from '../dialects/sql-dialect.js';
 import { readyQueuesOf } from '../job-row.js';
 import { StatementFailed, translateError } from '../server-errors.js';
-import type { SqlBackendParts } from '../sql-client.js';
+import type { SqlClient } from '../sql-client.js';
+import type { SqlSettings } from '../sql.options.js';
 import { joinTransaction } from './join-transaction.js';
 import { adaptTransaction } from './orm-adapters.js';
 
@@ -20,7 +21,8 @@ const ROLLS_BACK_ALL: readonly unknown[] = [1020, 1213];
 
 /** Stores jobs in a transaction of the application. Calls `onCommit` after the commit, if the library reports it. */
 export async function storeInTransaction(
-  { gate, settings }: SqlBackendParts,
+  client: SqlClient,
+  settings: SqlSettings,
   jobs: readonly NewJob[],
   given: unknown,
   onCommit: () => void,
@@ -31,11 +33,11 @@ export async function storeInTransaction(
     lockWaitMs: Math.ceil(settings.commandTimeoutMs),
     caller: {
       id: transaction.id ?? {},
-      outside: (work) => gate.session(work, Math.min(settings.acquireTimeoutMs, LONGEST_ACQUIRE_MS)),
+      outside: (work) => client.session(work, Math.min(settings.acquireTimeoutMs, LONGEST_ACQUIRE_MS)),
     },
   };
   try {
-    const stored = await joinTransaction(gate, settings.tables.prefix, transaction, (session, dialect) =>
+    const stored = await joinTransaction(client, settings.tables.prefix, transaction, (session, dialect) =>
       dialect.insert(session, jobs, options),
     );
     transaction.onCommit?.(onCommit);
