@@ -1,5 +1,5 @@
 import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/memory-backend.js';
-import { rabbitMqCapabilities } from '../../lib/backends/rabbitmq/rabbitmq.capabilities.js';
+import { rabbitMqCapabilities } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import { rabbitMqSettings } from '../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { REDIS_CAPABILITIES } from '../../lib/backends/redis/redis.capabilities.js';
 import { SQL_CAPABILITIES } from '../../lib/backends/sql/sql.backend.js';

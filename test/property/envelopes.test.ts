@@ -1,15 +1,13 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { deadHeaders, readDeath, retriedHeaders } from '../../lib/backends/rabbitmq/dead-letter-message.js';
 import {
-  deadHeaders,
   headersWithId,
   messageIdOf,
   newHeaders,
-  readDeath,
   readHeader,
-  retriedHeaders,
   returnedHeaders,
-} from '../../lib/backends/rabbitmq/topology/index.js';
+} from '../../lib/backends/rabbitmq/message.js';
 import { bodyOf, headOf, readMember } from '../../lib/backends/redis/member.js';
 import { decodeStoredBody, encodeStoredBody } from '../../lib/backends/sql/job-row.js';
 import { messageOf } from '../../lib/backends/sqs/message.js';

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/memory-backend.js';
-import { topologySettings } from '../../lib/backends/rabbitmq/topology/index.js';
+import { rabbitMqSettings } from '../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { redisSettings } from '../../lib/backends/redis/redis.options.js';
 import { kinetisQueueSql } from '../../lib/backends/sql/migrations.js';
 import { assertSchemaName, assertTablePrefix, withTableNames } from '../../lib/backends/sql/tables.js';
@@ -151,7 +151,7 @@ describe('a queue name that is none', () => {
 describe('a name that an option gives', () => {
   const options: { readonly [option: string]: readonly [(value: never) => unknown, RegExp] } = {
     'a prefix on redis': [(prefix) => redisSettings({ prefix }), /^[A-Za-z0-9_:.-]{1,100}$/],
-    'a prefix on rabbitmq': [(queuePrefix) => topologySettings({ queuePrefix }), /^[A-Za-z0-9_-]{0,80}$/],
+    'a prefix on rabbitmq': [(queuePrefix) => rabbitMqSettings({ queuePrefix }), /^[A-Za-z0-9_-]{0,80}$/],
     'a prefix on sqs': [(queuePrefix) => sqsSettings({ queuePrefix }), /^[A-Za-z0-9_-]{0,79}$/],
     'a prefix on sql': [(prefix) => assertTablePrefix(prefix), /^[A-Za-z_][A-Za-z0-9_]{0,31}$/],
     'a schema on sql': [(schema) => assertSchemaName(schema), /^[A-Za-z_][A-Za-z0-9_]{0,62}$/],

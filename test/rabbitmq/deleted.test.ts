@@ -1,6 +1,6 @@
 import type { Channel } from 'amqplib';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { deadQueueName } from '../../lib/backends/rabbitmq/topology/index.js';
+import { deadQueueName } from '../../lib/backends/rabbitmq/topology.js';
 import { waitFor } from '../support/eventually.js';
 import { idOf, newJob } from '../support/new-job.js';
 import { openRabbitMq, plainChannel, settleOne } from '../support/rabbitmq-queue.js';

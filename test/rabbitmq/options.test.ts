@@ -1,6 +1,6 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { brokerAddresses } from '../../lib/backends/rabbitmq/broker-address.js';
-import { hostAndPort } from '../../lib/backends/rabbitmq/no-connection.js';
+import { brokerAddresses, hostAndPort } from '../../lib/backends/rabbitmq/address.js';
+import { rabbitMqSettings } from '../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { QueueConfigurationException, QueueUnavailableException } from '../../lib/contract/index.js';
 import { rabbitmq, type RabbitMqOptions } from '../../lib/rabbitmq.js';
 import { bareContext } from '../support/bare-context.js';
@@ -16,6 +16,7 @@ const refused: readonly [why: string, options: { readonly [option: string]: unkn
   ['no address at all', { url: [] }, /\burl\b/],
   ['an address that is none', { url: 7 }, /\burl\b/],
   ['TLS options that are none', { tls: 'yes' }, /\btls\b/],
+  ['TLS options with an unencrypted URL', { url: 'amqp://a', tls: { key: 'hunter2' } }, /tls.*amqps/],
   ['no time to connect', { connectTimeoutMs: 0 }, /\bconnectTimeoutMs\b/],
   ['a timeout that no timer can hold', { confirmTimeoutMs: 3e9 }, /\bconfirmTimeoutMs\b/],
   ['no heartbeat', { heartbeatSeconds: 0 }, /heartbeatSeconds.*65,?535/],
@@ -88,6 +89,34 @@ describe('rabbitmq()', () => {
     expect(outcome).toHaveProperty('error.message', expect.not.stringContaining('hunter2'));
     expect(used.connections).toBeGreaterThan(0);
     expect(unused.connections).toBe(0);
+  });
+
+  it.each<[RabbitMqOptions, names: string[]]>([
+    [{ url: 'amqp://ada:pw@a,b/shop?frameMax=4096&password=hunter2&heartbeat=5' }, ['frameMax', 'password']],
+    [{ url: ['amqp://a?locale=en', 'amqp://b?channelMax=9'] }, ['locale', 'channelMax']],
+    [{ url: 'amqp://a?heartbeat=0' }, []],
+    [{ url: 'amqp://a?heartbeat=soon' }, ['heartbeat']],
+    [{ url: 'amqp://a?heartbeat=5', heartbeatSeconds: 10 }, ['heartbeat']],
+    [{ url: 'amqp://ada:12?hunter2@a' }, ['***']],
+  ])('warns once about each ignored URL parameter of %j', async (options, names) => {
+    const warnings: string[] = [];
+    await rabbitmq(options)(bareContext('default', (warning) => warnings.push(warning)));
+    expect(warnings).toEqual(names.map((name) => expect.stringContaining(`"${name}"`)));
+    expect(warnings.join()).not.toContain('hunter2');
+  });
+
+  it.each([
+    'url',
+    'connectTimeoutMs',
+    'confirmTimeoutMs',
+    'queuePrefix',
+    'queueType',
+    'delays',
+    'maxPriority',
+    'messageTtl',
+    'holdGranularityMs',
+  ])('uses the default for %s: null', (option) => {
+    expect(rabbitMqSettings({ [option]: null })).toEqual(rabbitMqSettings({}));
   });
 
   it('warns about an unknown option, but not about the keys of tls', async () => {

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { tierQueueName } from '../../lib/backends/rabbitmq/topology/names.js';
+import { tierQueueName } from '../../lib/backends/rabbitmq/topology.js';
 import type { ReservedItem } from '../../lib/contract/index.js';
 import type { AmqpMethod } from '../support/amqp-frames.js';
 import { deferred } from '../support/eventually.js';

@@ -1,5 +1,5 @@
 import type { Channel } from 'amqplib';
-import type { Topology } from '../../lib/backends/rabbitmq/topology/index.js';
+import type { Topology } from '../../lib/backends/rabbitmq/topology.js';
 
 /** Declares it as it stands, by the client library alone. */
 export async function declare(channel: Channel, topology: Topology): Promise<void> {

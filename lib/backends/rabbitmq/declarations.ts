@@ -1,66 +1,76 @@
+import type { Channel, ChannelModel } from 'amqplib';
 import { QueueConfigurationException } from '../../contract/index.js';
-import { ACCESS_REFUSED, brokerText, isMissing, replyCodeOf } from './broker-errors.js';
-import type { Declarer } from './declarer.js';
+import { DeadlineExceeded, within } from '../../internal/deadline.js';
+import type { Route } from './delays.js';
+import {
+  ACCESS_REFUSED,
+  brokerText,
+  isMissing,
+  isStopped,
+  PRECONDITION_FAILED,
+  replyCodeOf,
+} from './errors.js';
+import type { RabbitMqSettings } from './rabbitmq.options.js';
 import {
   deadQueue,
   type Declaration,
-  ladderFoot,
+  ladderExit,
   type QueueDeclaration,
   quorumDeadQueue,
-  type Route,
   type Topology,
-  type TopologySettings,
   workQueueName,
   workTopology,
-} from './topology/index.js';
-import { UNAVAILABLE, type UnreplicatedQueues } from './unreplicated-queues.js';
+} from './topology.js';
+
+export const UNAVAILABLE = 'unavailable';
 
 /** When the last declaration was sent, on the monotonic clock. */
-type Declared = number | typeof UNAVAILABLE;
+type DeclaredAt = number | typeof UNAVAILABLE;
 
-/**
- * What was declared over one connection, each thing once, until something says that it is gone. What several ask for at
- * the same time is declared once for all of them.
- */
+/** Declares queues and exchanges once per connection, until one is found missing. Concurrent callers share a request. */
 export class Declarations {
-  private readonly done = new Map<string, Promise<unknown>>();
-  private readonly underWay = new Map<string, Promise<Declared>>();
-  private readonly declarer: Declarer;
+  readonly #settings: RabbitMqSettings;
+  readonly #unreplicated: UnreplicatedQueues;
+  readonly #warn: (message: string) => void;
+  readonly #done = new Map<string, Promise<unknown>>();
+  readonly #inFlight = new Map<string, Promise<DeclaredAt>>();
+  readonly channel: DeclaringChannel;
   /** For the classic queues of a quorum setup, which can block their channel. */
-  private readonly classicDeclarer: Declarer;
+  readonly #classicChannel: DeclaringChannel;
 
   constructor(
-    private readonly settings: TopologySettings,
-    newDeclarer: () => Declarer,
-    private readonly unreplicated: UnreplicatedQueues,
-    private readonly warn: (message: string) => void,
+    client: ChannelModel,
+    settings: RabbitMqSettings,
+    unreplicated: UnreplicatedQueues,
+    warn: (message: string) => void,
   ) {
-    this.declarer = newDeclarer();
-    this.classicDeclarer = newDeclarer();
+    this.#settings = settings;
+    this.#unreplicated = unreplicated;
+    this.#warn = warn;
+    this.channel = new DeclaringChannel(client, settings.confirmTimeoutMs);
+    this.#classicChannel = new DeclaringChannel(client, settings.confirmTimeoutMs);
   }
 
-  /** The queue of jobs. */
-  async work(queue: string): Promise<void> {
-    await this.once(`work ${queue}`, () => this.declare(workTopology(this.settings, queue)));
+  async workQueue(queue: string): Promise<void> {
+    await this.#once(`work ${queue}`, () => this.#declare(workTopology(this.#settings, queue)));
   }
 
-  /** The classic dead-letter queue. */
-  async dead(queue: string): Promise<void> {
-    await this.once(`dead ${queue}`, () => this.classicDeclarer.apply([deadQueue(this.settings, queue)]));
+  async classicDeadQueue(queue: string): Promise<void> {
+    await this.#once(`dead ${queue}`, () => this.#classicChannel.declare([deadQueue(this.#settings, queue)]));
   }
 
   /** Declares the replicated dead-letter queue of a quorum setup. Returns whether failed jobs can be stored there. */
-  async quorumDead(queue: string): Promise<boolean> {
-    if (this.settings.queueType !== 'quorum') return false;
-    return this.once(`quorum-dead ${queue}`, async () => {
-      const [classic, quorum] = [deadQueue(this.settings, queue), quorumDeadQueue(this.settings, queue)];
+  async quorumDeadQueue(queue: string): Promise<boolean> {
+    if (this.#settings.queueType !== 'quorum') return false;
+    return this.#once(`quorum-dead ${queue}`, async () => {
+      const [classic, quorum] = [deadQueue(this.#settings, queue), quorumDeadQueue(this.#settings, queue)];
       try {
-        await this.declare([classic, quorum]);
+        await this.#declare([classic, quorum]);
         return true;
       } catch (error) {
         const isRejected = error instanceof QueueConfigurationException;
         if (!isRejected && replyCodeOf(error) !== ACCESS_REFUSED) throw error;
-        this.warn(
+        this.#warn(
           `rabbitmq(): cannot declare the dead-letter queue "${quorum.name}" (${brokerText(isRejected ? error.cause : error)}). ` +
             `Failed jobs go to "${classic.name}", which is not replicated. Check the user's permissions and the queue limit.`,
         );
@@ -70,73 +80,67 @@ export class Declarations {
   }
 
   /**
-   * What a delayed job passes on its way. Only the hold queue of a quorum setup can be reported as unavailable.
+   * Declares the route of a delayed job. Only the hold queue of a quorum setup can be reported as unavailable.
    *
-   * That the queue of jobs is there is made sure of each time: no broker tells a process that only pushes that a queue
-   * was deleted, and what leaves a wait finds no way then.
+   * The work queue is checked every time. RabbitMQ does not notify a producer that a queue was deleted, and the job would
+   * be dropped at the end of its delay.
    */
-  async wait(queue: string, route: Route): Promise<Declared> {
-    if (route.exchange === '') {
-      const topology = [...workTopology(this.settings, queue), ...route.waits];
-      return this.together(`hold ${route.routingKey}`, () => this.declare(topology));
-    }
-    return this.together(`ladder ${route.exchange}`, () => this.ladder(queue, route));
+  delayRoute(queue: string, route: Route): Promise<DeclaredAt> {
+    if (route.exchange !== '')
+      return this.#shared(`ladder ${route.exchange}`, () => this.#ladder(queue, route));
+    const topology = [...workTopology(this.#settings, queue), ...route.topology];
+    return this.#shared(`hold ${route.routingKey}`, () => this.#declare(topology));
   }
 
-  /** What is there already, as it would be declared now. Rejects as `Declarer` does where it is declared differently. */
-  async again(topology: Topology): Promise<void> {
-    await this.declarer.apply(topology);
-  }
-
-  /** Something of the queue is gone: all of it is declared again before it is used. */
+  /** Call when a part of a queue's topology is missing. All of it is declared again before its next use. */
   forget(queue: string): void {
-    for (const key of this.done.keys()) if (key.split(' ')[1] === queue) this.done.delete(key);
+    for (const key of this.#done.keys()) if (key.split(' ')[1] === queue) this.#done.delete(key);
   }
 
   /** A quorum setup goes on without its classic queues. RabbitMQ keeps expired jobs until their target is back. */
-  private async declare(topology: Topology): Promise<Declared> {
-    const classic = this.settings.queueType === 'quorum' ? topology.filter(isClassicQueue) : [];
-    if (classic.length === 0) return this.declarer.apply(topology);
+  async #declare(topology: Topology): Promise<DeclaredAt> {
+    const classic = this.#settings.queueType === 'quorum' ? topology.filter(isClassicQueue) : [];
+    if (classic.length === 0) return this.channel.declare(topology);
     const key = `declare ${classic.map(({ name }) => name).join(' ')}`;
-    const [declared] = await Promise.all([
-      this.unreplicated.ask(key, () => this.classicDeclarer.apply(classic)),
-      this.declarer.apply(topology.filter((step) => !isClassicQueue(step))),
+    const [declaredAt] = await Promise.all([
+      this.#unreplicated.request(key, () => this.#classicChannel.declare(classic)),
+      this.channel.declare(topology.filter((step) => !isClassicQueue(step))),
     ]);
-    return declared;
+    return declaredAt;
   }
 
-  private async ladder(queue: string, { exchange, waits }: Route): Promise<Declared> {
+  async #ladder(queue: string, { exchange, topology }: Route): Promise<DeclaredAt> {
     const key = `tiers ${queue} ${exchange}`;
-    if (this.done.has(`work ${queue}`) && this.done.has(key)) {
-      const foot = ladderFoot(workQueueName(this.settings.prefix, queue));
+    if (this.#done.has(`work ${queue}`) && this.#done.has(key)) {
+      const exit = ladderExit(workQueueName(this.#settings.queuePrefix, queue));
       try {
-        return await this.together(`foot ${queue}`, () => this.declarer.apply(foot));
+        return await this.#shared(`exit ${queue}`, () => this.channel.declare(exit));
       } catch (error) {
         if (!isMissing(error)) throw error;
         this.forget(queue);
       }
     }
-    await this.work(queue);
-    return this.once(key, () => this.declarer.apply(waits));
+    await this.workQueue(queue);
+    return this.#once(key, () => this.channel.declare(topology));
   }
 
-  private once<T>(key: string, declare: () => Promise<T>): Promise<T> {
-    let declared = this.done.get(key) as Promise<T> | undefined;
+  #once<T>(key: string, declare: () => Promise<T>): Promise<T> {
+    let declared = this.#done.get(key) as Promise<T> | undefined;
     if (declared === undefined) {
       declared = declare();
-      this.done.set(key, declared);
+      this.#done.set(key, declared);
       declared.catch(() => {
-        if (this.done.get(key) === declared) this.done.delete(key);
+        if (this.#done.get(key) === declared) this.#done.delete(key);
       });
     }
     return declared;
   }
 
-  private together(key: string, declare: () => Promise<Declared>): Promise<Declared> {
-    let declared = this.underWay.get(key);
+  #shared(key: string, declare: () => Promise<DeclaredAt>): Promise<DeclaredAt> {
+    let declared = this.#inFlight.get(key);
     if (declared === undefined) {
-      declared = declare().finally(() => this.underWay.delete(key));
-      this.underWay.set(key, declared);
+      declared = declare().finally(() => this.#inFlight.delete(key));
+      this.#inFlight.set(key, declared);
     }
     return declared;
   }
@@ -144,4 +148,94 @@ export class Declarations {
 
 function isClassicQueue(step: Declaration): step is QueueDeclaration {
   return step.kind === 'queue' && step.arguments['x-queue-type'] === 'classic';
+}
+
+/** A rejected declaration closes its channel. This channel therefore does nothing else, and one topology at a time. */
+class DeclaringChannel {
+  readonly #client: ChannelModel;
+  readonly #timeoutMs: number;
+  #channel: Channel | undefined;
+  #previous: Promise<unknown> = Promise.resolve();
+
+  constructor(client: ChannelModel, timeoutMs: number) {
+    this.#client = client;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  /**
+   * Returns when the last declaration was sent, on the monotonic clock. Rejects with `QueueConfigurationException` if an
+   * existing queue or exchange has other arguments.
+   */
+  declare(topology: Topology): Promise<number> {
+    const declared = this.#previous.then(() => this.#declareNow(topology));
+    this.#previous = declared.catch(() => undefined);
+    return within(this.#timeoutMs, declared);
+  }
+
+  async #declareNow(topology: Topology): Promise<number> {
+    let sentAt = performance.now();
+    const forget = (): void => (this.#channel = undefined);
+    this.#channel ??= (await this.#client.createChannel()).on('error', forget).on('close', forget);
+    const channel = this.#channel;
+    for (const step of topology) {
+      sentAt = performance.now();
+      try {
+        await sendDeclaration(channel, step);
+      } catch (error) {
+        if (step.kind === 'binding' || replyCodeOf(error) !== PRECONDITION_FAILED) throw error;
+        const wanted = step.kind === 'queue' ? JSON.stringify(step.arguments) : step.type;
+        throw new QueueConfigurationException(
+          `rabbitmq(): cannot declare the ${step.kind} "${step.name}" with ${wanted} (${brokerText(error)}). Give ` +
+            `all processes the same options, or drain and delete the existing ${step.kind} first.`,
+          { cause: error },
+        );
+      }
+    }
+    return sentAt;
+  }
+}
+
+function sendDeclaration(channel: Channel, step: Declaration): Promise<unknown> {
+  if (step.kind === 'queue')
+    return channel.assertQueue(step.name, { durable: step.durable, arguments: step.arguments });
+  if (step.kind === 'exchange')
+    return channel.assertExchange(step.name, step.type, { durable: step.durable });
+  return step.to.kind === 'queue'
+    ? channel.bindQueue(step.to.name, step.exchange, step.pattern)
+    : channel.bindExchange(step.to.name, step.exchange, step.pattern);
+}
+
+/** How long to wait for something that an operation can do without. One second by default. */
+export function briefTimeoutMs({ confirmTimeoutMs }: RabbitMqSettings): number {
+  return Math.ceil(confirmTimeoutMs / 5);
+}
+
+/**
+ * Guards requests to the classic queues of a quorum setup. While the node of such a queue is down, RabbitMQ either rejects
+ * a request or blocks its channel for about a minute. The request must therefore not share a channel with other work.
+ */
+export class UnreplicatedQueues {
+  readonly #timeoutMs: number;
+  /** The keys of requests that are overdue and have not ended yet. */
+  readonly #stalled = new Set<string>();
+
+  constructor(settings: RabbitMqSettings) {
+    this.#timeoutMs = briefTimeoutMs(settings);
+  }
+
+  /** The request is not sent while an earlier one with the same key is overdue. */
+  async request<T>(key: string, send: () => Promise<T>): Promise<T | typeof UNAVAILABLE> {
+    if (this.#stalled.has(key)) return UNAVAILABLE;
+    const response = send();
+    try {
+      return await within(this.#timeoutMs, response);
+    } catch (error) {
+      if (isStopped(error)) return UNAVAILABLE;
+      if (!(error instanceof DeadlineExceeded)) throw error;
+      this.#stalled.add(key);
+      const ended = (): void => void this.#stalled.delete(key);
+      response.then(ended, ended);
+      return UNAVAILABLE;
+    }
+  }
 }

@@ -1,23 +1,23 @@
 import type { QueueCounts } from '../../contract/index.js';
-import { findDeadQueues } from './dead-letters.js';
-import type { PassiveChannel } from './passive-channel.js';
-import type { RabbitMqBackendParts } from './rabbitmq-backend-parts.js';
-import { whenStarted } from './starting-queue.js';
-import { ladderQueues, workQueueName } from './topology/index.js';
+import type { PassiveChannel } from './channels.js';
+import type { Connection } from './connection.js';
+import { findDeadQueues } from './dead-letter-queues.js';
+import { ladderQueues } from './delays.js';
+import { workQueueName } from './topology.js';
 
-/** Reads what a queue and those beside it hold, one after the other; nothing is declared. */
-export async function countQueue(parts: RabbitMqBackendParts, queue: string): Promise<QueueCounts> {
-  const { topology, failedJobs } = parts.settings;
-  const name = workQueueName(topology.prefix, queue);
-  return whenStarted(parts, async (session) => {
-    const { ready, tiers } = await session.passively(async (channel) => ({
-      ready: (await channel.ready(name)) ?? 0,
-      tiers: topology.delays === 'ladder' ? await tiersThatAreThere(channel, name) : null,
+/** Declares nothing. A count uses `whenStarted()` because a poll can end the connection that they share. */
+export async function countQueue(connection: Connection, queue: string): Promise<QueueCounts> {
+  const { settings } = connection;
+  const name = workQueueName(settings.queuePrefix, queue);
+  return connection.whenStarted(async (session) => {
+    const { ready, tiers } = await session.withPassiveChannel(async (channel) => ({
+      ready: (await channel.checkQueue(name))?.messageCount ?? 0,
+      tiers: settings.delays === 'ladder' ? await existingTiers(channel, name) : null,
     }));
-    const dead = failedJobs ? await findDeadQueues(session, topology, queue) : null;
+    const dead = settings.failedJobs ? await findDeadQueues(session, settings, queue) : null;
     return {
       ready,
-      delayed: tiers?.reduce((sum, tier) => sum + tier.messages, 0) ?? null,
+      delayed: tiers?.reduce((sum, tier) => sum + tier.messageCount, 0) ?? null,
       reserved: null,
       failed: dead?.isComplete === true ? dead.messages : null,
       oldestReadySeconds: null,
@@ -26,41 +26,35 @@ export async function countQueue(parts: RabbitMqBackendParts, queue: string): Pr
   });
 }
 
-/** Removes what waits and what is ready; resolves with how many messages that were. */
-export async function clearQueue(parts: RabbitMqBackendParts, queue: string): Promise<number> {
-  const name = workQueueName(parts.settings.topology.prefix, queue);
-  // Of all tries.
+/** Deletes the delayed and ready jobs, and returns their number. */
+export async function clearQueue(connection: Connection, queue: string): Promise<number> {
+  const name = workQueueName(connection.settings.queuePrefix, queue);
+  // The total includes attempts that were cut short.
   let removed = 0;
-  return passively(parts, async (channel) => {
-    const tiers = await tiersThatAreThere(channel, name);
-    // From the top down: what moves on meanwhile is met further down.
-    for (const part of [...tiers.map((tier) => tier.name).toReversed(), name]) {
-      removed += (await channel.purge(part)) ?? 0;
-    }
-    return removed;
-  });
-}
-
-/** A count ends no connection, but shares it with the reserves that do. */
-function passively<T>(parts: RabbitMqBackendParts, ask: (channel: PassiveChannel) => Promise<T>): Promise<T> {
-  return whenStarted(parts, (session) => session.passively(ask));
-}
-
-interface Tier {
-  readonly name: string;
-  readonly messages: number;
+  await connection.whenStarted((session) =>
+    session.withPassiveChannel(async (channel) => {
+      const tiers = await existingTiers(channel, name);
+      // Going from the top down also catches the jobs that move meanwhile.
+      for (const tier of tiers.toReversed()) removed += await channel.purge(tier.queue);
+      removed += await channel.purge(name);
+    }),
+  );
+  return removed;
 }
 
 /**
- * The tiers of the ladder from the lowest up. They are declared in this order, so that behind one that is missing there
- * are none; and each question for a missing queue leaves a line in the broker's log.
+ * Returns the ladder's queues from the lowest up. They are declared in that order, so the search stops at the first missing
+ * one. Each request for a missing queue adds a line to the broker's log.
  */
-async function tiersThatAreThere(channel: PassiveChannel, workQueue: string): Promise<readonly Tier[]> {
-  const tiers: Tier[] = [];
+async function existingTiers(
+  channel: PassiveChannel,
+  workQueue: string,
+): Promise<readonly { readonly queue: string; readonly messageCount: number }[]> {
+  const tiers = [];
   for (const name of ladderQueues(workQueue).toReversed()) {
-    const messages = await channel.ready(name);
-    if (messages === null) break;
-    tiers.push({ name, messages });
+    const tier = await channel.checkQueue(name);
+    if (tier === null) break;
+    tiers.push(tier);
   }
   return tiers;
 }

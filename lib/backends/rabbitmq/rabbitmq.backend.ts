@@ -10,6 +10,7 @@ import type {
   FailedJobsQuery,
   Finding,
   NewJob,
+  QueueBackend,
   QueueCounts,
   ReservedItem,
   RetryAllResult,
@@ -20,144 +21,178 @@ import type {
   StoreOutcome,
   WaitOptions,
 } from '../../contract/index.js';
-import { Notifier } from '../../internal/notifier.js';
 import { InFlight } from '../../internal/in-flight.js';
-import { translateError } from './broker-errors.js';
-import { Broker } from './broker.js';
-import { consumeQueue } from './consume-queue.js';
+import { Notifier } from '../../internal/notifier.js';
+import { Connection } from './connection.js';
+import { longestHoldMs, MAX_LADDER_SECONDS } from './delays.js';
+import { diagnoseRabbitMq } from './diagnose.js';
+import { translateErrors } from './errors.js';
 import { RabbitMqFailedJobs } from './failed-jobs.js';
-import { diagnoseRabbitMq } from './diagnose-rabbitmq.js';
-import type { NamedSettings } from './open-connection.js';
+import { messageOf, sendMessage } from './publish.js';
 import { clearQueue, countQueue } from './queue-counts.js';
-import type { RabbitMqBackendParts } from './rabbitmq-backend-parts.js';
-import { asRabbitMqReceipt } from './rabbitmq-receipt.js';
-import { rabbitMqCapabilities } from './rabbitmq.capabilities.js';
-import { RequeueBackoff } from './requeue-backoff.js';
-import { reserveJobs } from './reserve-jobs.js';
-import { settleJobs } from './settle-jobs.js';
-import { storeJobs } from './store-jobs.js';
-import { whyNot } from './why-not.js';
+import type { RabbitMqSettings } from './rabbitmq.options.js';
+import { consumeQueue, reserveJobs } from './receive.js';
+import { asRabbitMqReceipt, Settler } from './settle.js';
 
-/** Pause between two sweeps in milliseconds: how late a job of another process is found at most. */
-const PAUSE_MS = 1_000;
+/** A polling worker finds a job from another process within this time. */
+const POLL_INTERVAL_MS = 1_000;
 
-/** Jobs as messages of durable queues. What is declared, and how a message looks, is in `topology/`. */
+/**
+ * Stores jobs as messages in durable queues. It uses two connections, because during a memory or disk alarm RabbitMQ stops
+ * reading from a connection that publishes. The other one can still send the acks that free up space.
+ */
 export class RabbitMqBackend
   implements ClearingBackend, FailedJobsBackend, ConsumingBackend, DiagnosingBackend
 {
   readonly driver = 'rabbitmq';
   readonly capabilities: Capabilities;
-  readonly whyNot: ReturnType<typeof whyNot>;
-  private readonly notifier = new Notifier();
-  private readonly parts: RabbitMqBackendParts;
-  private readonly failed: RabbitMqFailedJobs;
-  /** What publishes, and is waited for when the connection is closed. */
-  private readonly inFlight = new InFlight();
+  readonly whyNot: NonNullable<QueueBackend['whyNot']>;
+  readonly #publishing: Connection;
+  /** For everything except publishing. */
+  readonly #receiving: Connection;
+  readonly #settler: Settler;
+  readonly #failed: RabbitMqFailedJobs;
+  readonly #notifier = new Notifier();
+  readonly #inFlight = new InFlight();
 
-  constructor(settings: NamedSettings, warn: (message: string) => void) {
+  constructor(settings: RabbitMqSettings, warn: (message: string) => void) {
     this.capabilities = rabbitMqCapabilities(settings);
     this.whyNot = whyNot(settings);
-    const publishing = new Broker(settings, warn);
-    this.parts = {
-      settings,
-      publishing,
-      delivering: new Broker(settings, warn),
-      backoff: new RequeueBackoff(),
-      warn,
-    };
-    this.failed = new RabbitMqFailedJobs(this.parts, (queue) => this.notifier.notify(queue));
+    this.#publishing = new Connection(settings, warn);
+    this.#receiving = new Connection(settings, warn);
+    this.#settler = new Settler(this.#publishing);
+    this.#failed = new RabbitMqFailedJobs(this.#receiving, this.#publishing, (queue) =>
+      this.#notifier.notify(queue),
+    );
   }
 
   async connect(): Promise<void> {
-    const { publishing, delivering } = this.parts;
-    publishing.reopen();
-    delivering.reopen();
-    await this.asked('connect()', delivering.session());
+    this.#publishing.reopen();
+    this.#receiving.reopen();
+    await translateErrors('connect()', this.#receiving.session());
   }
 
+  /** Each job is its own publish. They are all in flight together, and those of one queue keep their order. */
   async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
-    const outcomes = await this.inFlight.track(storeJobs(this.parts, jobs));
-    for (const { queue, delaySeconds } of jobs) if (delaySeconds === 0) this.notifier.notify(queue);
+    const { maxPriority } = this.#publishing.settings;
+    const sending = jobs.map((job) => sendMessage(this.#publishing, 'push()', messageOf(job, maxPriority)));
+    const outcomes = await this.#inFlight.track(Promise.all(sending));
+    for (const { queue, delaySeconds } of jobs) if (delaySeconds === 0) this.#notifier.notify(queue);
     return outcomes;
   }
 
   reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
-    this.notifier.beforePoll(queues);
-    return reserveJobs(this.parts, queues, limit);
+    this.#notifier.beforePoll(queues);
+    return translateErrors('reserve()', reserveJobs(this.#receiving, queues, limit));
   }
 
   async waitForWork(
     queues: readonly string[],
     { timeoutMs, signal }: WaitOptions,
   ): Promise<readonly ReservedItem[]> {
-    await this.notifier.wait(queues, Math.min(timeoutMs, PAUSE_MS), signal);
+    await this.#notifier.wait(queues, Math.min(timeoutMs, POLL_INTERVAL_MS), signal);
     return [];
   }
 
   async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
-    const outcomes = await this.inFlight.track(settleJobs(this.parts, settlements));
+    const settling = settlements.map((settlement) => this.#settler.settle(settlement));
+    const outcomes = await this.#inFlight.track(Promise.all(settling));
     for (const settlement of settlements) {
       if (settlement.operation === 'ack') {
-        for (const { queue } of settlement.followUps) this.notifier.notify(queue);
+        for (const { queue } of settlement.followUps) this.#notifier.notify(queue);
       } else if ('delaySeconds' in settlement && settlement.delaySeconds === 0) {
-        this.notifier.notify(asRabbitMqReceipt(settlement.receipt).queue);
+        this.#notifier.notify(asRabbitMqReceipt(settlement.receipt).queue);
       }
     }
     return outcomes;
   }
 
   consume(queue: string, options: ConsumeOptions): Promise<Consumption> {
-    return this.asked('consume()', consumeQueue(this.parts, queue, options));
+    return translateErrors('consume()', consumeQueue(this.#receiving, queue, options));
   }
 
   count(queue: string): Promise<QueueCounts> {
-    return this.asked('count()', countQueue(this.parts, queue));
+    return translateErrors('count()', countQueue(this.#receiving, queue));
   }
 
   clear(queue: string): Promise<number> {
-    return this.asked('clear()', clearQueue(this.parts, queue));
+    return translateErrors('clear()', clearQueue(this.#receiving, queue));
   }
 
   listFailed(query: FailedJobsQuery): Promise<FailedJobsPage> {
-    return this.failed.list(query);
+    return this.#failed.list(query);
   }
 
   findFailed(id: string, queue?: string): Promise<StoredFailedJob | null> {
-    return this.failed.find(id, queue);
+    return this.#failed.find(id, queue);
   }
 
   retryFailed(id: string, queue?: string): Promise<RetryOutcome> {
-    return this.failed.retry(id, queue);
+    return this.#failed.retry(id, queue);
   }
 
   retryAllFailed(queue?: string): Promise<RetryAllResult> {
-    return this.failed.retryAll(queue);
+    return this.#failed.retryAll(queue);
   }
 
   forgetFailed(id: string, queue?: string): Promise<boolean> {
-    return this.failed.forget(id, queue);
+    return this.#failed.forget(id, queue);
   }
 
   flushFailed(queue?: string): Promise<number> {
-    return this.failed.flush(queue);
+    return this.#failed.flush(queue);
   }
 
   diagnose(queues: readonly string[]): Promise<readonly Finding[]> {
-    return this.asked('diagnose()', diagnoseRabbitMq(this.parts, queues));
+    return translateErrors('diagnose()', diagnoseRabbitMq(this.#receiving, queues));
   }
 
   async close(): Promise<void> {
-    this.notifier.close();
-    await this.inFlight.ended();
-    const { publishing, delivering } = this.parts;
-    await Promise.all([publishing.close(), delivering.close()]);
+    this.#notifier.close();
+    await this.#inFlight.ended();
+    await Promise.all([this.#publishing.close(), this.#receiving.close()]);
   }
+}
 
-  private async asked<T>(action: string, answer: Promise<T>): Promise<T> {
-    try {
-      return await answer;
-    } catch (error) {
-      throw translateError(error, action);
-    }
-  }
+export function rabbitMqCapabilities(settings: RabbitMqSettings): Capabilities {
+  const isLadder = settings.delays === 'ladder';
+  const maxDelaySeconds = isLadder ? MAX_LADDER_SECONDS : longestHoldMs(settings.holdGranularityMs) / 1_000;
+  return {
+    durable: true,
+    delivers: true,
+    fencedSettlement: false,
+    unique: false,
+    exactCounts: false,
+    failedJobs: settings.failedJobs ? 'scan' : 'no',
+    browse: false,
+    extend: false,
+    pause: false,
+    transactionalPush: false,
+    listQueues: false,
+    freeDeferral: true,
+    keepsOrder: true,
+    keepsPlace: false,
+    atomicFollowUps: false,
+    atomicPushMany: false,
+    pushDelivery: true,
+    priorityLevels: settings.maxPriority === null ? 'none' : 'levels',
+    maxPushDelaySeconds: maxDelaySeconds,
+    maxReleaseDelaySeconds: maxDelaySeconds,
+    delayGranularitySeconds: isLadder ? 1 : settings.holdGranularityMs / 1_000,
+    clear: isLadder,
+    countsCrashes: settings.queueType === 'quorum',
+  };
+}
+
+function whyNot({ delays, queueType, maxPriority, failedJobs }: RabbitMqSettings): RabbitMqBackend['whyNot'] {
+  const clear = "Hold queues cannot be listed. Set `delays: 'ladder'` in rabbitmq() to clear a queue.";
+  const priority =
+    queueType === 'quorum'
+      ? "Quorum queues have no priorities. Set `queueType: 'classic'` in rabbitmq() to use them."
+      : 'Remove `maxPriority: 0` from rabbitmq() to use priorities.';
+  return {
+    ...(delays === 'hold' ? { clear } : {}),
+    ...(maxPriority === null ? { priority } : {}),
+    ...(failedJobs ? {} : { failedJobs: 'Remove `failedJobs: false` from rabbitmq() to keep failed jobs.' }),
+  };
 }

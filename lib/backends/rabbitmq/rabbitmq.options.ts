@@ -1,128 +1,183 @@
 import type { ConnectionOptions as TlsOptions } from 'node:tls';
-import { describe } from '../../internal/describe.js';
+import * as v from 'valibot';
 import { QueueConfigurationException } from '../../contract/index.js';
-import type { OptionKeys } from '../../internal/unknown-options.js';
-import { type BrokerAddress, brokerAddresses } from './broker-address.js';
-import { type TopologyOptions, topologySettings, type TopologySettings } from './topology/index.js';
+import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
+import {
+  BOOLEAN,
+  type EntriesOf,
+  integer,
+  must,
+  oneOf,
+  parseOptions,
+  unknownOptions,
+} from '../../internal/options.js';
+import { type BrokerAddress, brokerAddresses } from './address.js';
 
 /**
- * Where the broker is, what its queues are declared with, and how long to wait for it.
+ * Where delayed jobs wait. `ladder` uses up to 22 queues that all delays of a queue share. `hold` uses one self-expiring
+ * queue for each distinct delay.
+ */
+export type DelayStrategy = 'ladder' | 'hold';
+
+/** The type of the RabbitMQ queues. `quorum` queues are replicated and count crashes, but have no priorities. */
+export type QueueType = 'classic' | 'quorum';
+
+/**
+ * The names and arguments of the RabbitMQ queues. Processes that share a queue must use the same values, because RabbitMQ
+ * rejects a declaration that differs from the existing queue.
+ *
+ * @publicApi
+ */
+export interface TopologyOptions {
+  /** The start of every queue name, with up to 80 letters, digits, "_" or "-". Defaults to no prefix. */
+  readonly queuePrefix?: string;
+  /** The type of the queues. Defaults to `classic`. */
+  readonly queueType?: QueueType;
+  /** Where delayed jobs wait. Defaults to `ladder`. */
+  readonly delays?: DelayStrategy;
+  /**
+   * The number of priority levels of a classic queue, from 3 to 255. Deferred jobs get one more level above them. 0 turns
+   * priorities off. Defaults to 10.
+   */
+  readonly maxPriority?: number;
+  /**
+   * How many milliseconds a job may be ready before RabbitMQ moves it to the failed jobs, from 1 to 4,294,967,295.
+   * Defaults to no limit.
+   */
+  readonly messageTtl?: number;
+  /** With `hold`, delays are rounded up to a multiple of this many milliseconds, at least 100. Defaults to 1,000. */
+  readonly holdGranularityMs?: number;
+}
+
+/**
+ * The options of `rabbitmq()`.
  *
  * @publicApi
  */
 export interface RabbitMqOptions extends TopologyOptions {
   /**
-   * `amqp://user:password@host:port/vhost`, or `amqps://` for TLS. Several hosts by comma, or a list: they are tried in
-   * turn at each connect. Default `amqp://127.0.0.1:5672`.
+   * `amqp://user:password@host:port/vhost`, or `amqps://` for TLS. For a cluster, pass an array or separate the hosts with
+   * commas, and they are tried in order. Defaults to `amqp://127.0.0.1:5672`.
    */
   readonly url?: string | readonly string[];
-  /** Options of Node's TLS sockets beside `amqps://` only: `ca`, `cert`, `key`, `servername`. */
+  /** Node's TLS options, such as `ca`, `cert`, `key` and `servername`. They require an `amqps://` URL. */
   readonly tls?: TlsOptions;
-  /** Longest wait for a connection to one host, in milliseconds. Default 5,000. */
+  /** How many milliseconds to wait for a connection to each host. Defaults to 5,000. */
   readonly connectTimeoutMs?: number;
-  /** Longest wait for the confirmation of a publish, or any other answer, in milliseconds. Default 5,000. */
+  /** How many milliseconds to wait for the confirmation of a publish, or for any other response. Defaults to 5,000. */
   readonly confirmTimeoutMs?: number;
-  /** A broker that is silent for about twice as long is taken for lost, and the other way round. Default 20. */
+  /**
+   * The heartbeat interval in seconds. A connection counts as lost after about two silent intervals. Defaults to the
+   * URL's `heartbeat` parameter, or 20.
+   */
   readonly heartbeatSeconds?: number;
-  /** What the broker shows this connection as. Default `kinetis <connection>`. */
+  /** The name of the connection in RabbitMQ's management UI. Defaults to `kinetis <connection>`. */
   readonly connectionName?: string;
-  /** `false` keeps no failed jobs: one that is given up on is removed. Default true. */
+  /** Whether jobs that fail permanently are kept in a dead-letter queue. Defaults to true. */
   readonly failedJobs?: boolean;
 }
 
-export const RABBITMQ_KEYS: OptionKeys<RabbitMqOptions> = {
-  url: true,
-  tls: true,
-  connectTimeoutMs: true,
-  confirmTimeoutMs: true,
-  heartbeatSeconds: true,
-  connectionName: true,
-  failedJobs: true,
-  queuePrefix: true,
-  queueType: true,
-  delays: true,
-  maxPriority: true,
-  messageTtl: true,
-  holdGranularityMs: true,
-};
+/** The longest `x-message-ttl` and `x-expires` that every RabbitMQ version accepts, about 49.7 days. */
+export const MAX_TTL_MS = 4_294_967_295;
+/** The longest TTL of a hold queue, which expires after twice its TTL. */
+export const MAX_HOLD_MS = Math.floor(MAX_TTL_MS / 2);
 
-/** `RabbitMqOptions`, checked and complete. */
-export interface RabbitMqSettings {
-  readonly addresses: readonly BrokerAddress[];
-  readonly tls: TlsOptions;
-  readonly connectTimeoutMs: number;
-  readonly confirmTimeoutMs: number;
-  /** null: what the address says, or the default. */
-  readonly heartbeatSeconds: number | null;
-  /** null: named after the connection of the queue. */
-  readonly connectionName: string | null;
-  readonly failedJobs: boolean;
-  readonly topology: TopologySettings;
-}
+const ADDRESSES = v.pipe(
+  v.unknown(),
+  v.transform((url) => {
+    const urls: readonly unknown[] = Array.isArray(url) ? url : [url];
+    return urls.flatMap((text) => (typeof text === 'string' ? brokerAddresses(text) : null));
+  }),
+  v.custom<BrokerAddress[]>(
+    (addresses) => Array.isArray(addresses) && addresses.length > 0 && !addresses.includes(null),
+    // The value is not shown, because it may contain a password.
+    'must be a URL such as amqp://user:password@host:5672/vhost, or an array of such URLs. Percent-encode any "/", ' +
+      '"?", "#" and "%" in the user name and password.',
+  ),
+);
 
-export const DEFAULT_HEARTBEAT_SECONDS = 20;
-const DEFAULT_URL = 'amqp://127.0.0.1:5672';
-const DEFAULT_TIMEOUT_MS = 5_000;
-/** Timers of Node take no longer time. */
-const MAX_TIMEOUT_MS = 2_147_483_647;
-/** The broker keeps it in two octets. */
-const MAX_HEARTBEAT_SECONDS = 65_535;
+const TLS = must(
+  "an object with Node's TLS options",
+  v.custom<TlsOptions>((value) => typeof value === 'object' && value !== null),
+  { secret: true },
+);
 
-function refuse(option: string, expected: string, came: string): never {
-  throw new QueueConfigurationException(`rabbitmq(): ${option}: expected ${expected}, came ${came}.`);
-}
+const QUEUE_PREFIX = must(
+  'up to 80 letters, digits, "_" or "-"',
+  v.pipe(v.string(), v.regex(/^[A-Za-z0-9_-]{0,80}$/)),
+  { advice: 'Dots are reserved for the names of delay queues and dead-letter queues.' },
+);
 
-function integer(option: string, value: unknown, min: number, max: number): number {
-  if (typeof value !== 'number' || !Number.isInteger(value) || value < min || value > max) {
-    refuse(option, `an integer from ${min} to ${max}`, describe(value));
-  }
-  return value;
-}
+const MAX_PRIORITY = must(
+  '0 or an integer from 3 to 255',
+  v.pipe(v.number(), v.integer(), v.minValue(0), v.notValues([1, 2]), v.maxValue(255)),
+  { advice: 'It takes 3 levels to separate the priorities -100, 0 and 100, and 0 turns priorities off.' },
+);
 
-function timeoutMs(option: string, value: unknown): number {
-  return integer(option, value ?? DEFAULT_TIMEOUT_MS, 1, MAX_TIMEOUT_MS);
-}
+export const RABBITMQ_OPTIONS = v.object({
+  url: v.nullish(ADDRESSES, 'amqp://127.0.0.1:5672'),
+  tls: v.optional(TLS, {}),
+  connectTimeoutMs: v.nullish(integer(1, LONGEST_TIMER_MS), 5_000),
+  confirmTimeoutMs: v.nullish(integer(1, LONGEST_TIMER_MS), 5_000),
+  // AMQP stores the interval in two bytes.
+  heartbeatSeconds: v.optional(integer(1, 65_535)),
+  connectionName: v.optional(
+    must('a string of 1 to 200 characters', v.pipe(v.string(), v.nonEmpty(), v.maxLength(200))),
+  ),
+  failedJobs: v.optional(BOOLEAN, true),
+  queuePrefix: v.nullish(QUEUE_PREFIX, ''),
+  queueType: v.nullish(oneOf('classic', 'quorum'), 'classic'),
+  delays: v.nullish(oneOf('ladder', 'hold'), 'ladder'),
+  maxPriority: v.nullish(MAX_PRIORITY),
+  // With a TTL of 0, a worker that polls would never find a job.
+  messageTtl: v.nullish(integer(1, MAX_TTL_MS), null),
+  // A push must be confirmed before its hold queue can expire. With less time, healthy pushes would fail.
+  holdGranularityMs: v.nullish(integer(100, MAX_HOLD_MS), 1_000),
+} satisfies EntriesOf<RabbitMqOptions>);
 
-function addressesOf(url: unknown): readonly BrokerAddress[] {
-  const texts: readonly unknown[] = Array.isArray(url) ? url : [url];
-  const addresses = texts.map((text) => (typeof text === 'string' ? brokerAddresses(text) : null));
-  if (addresses.length > 0 && addresses.every((list) => list !== null)) return addresses.flat();
-  // Not shown: an address holds a password as often as not.
-  return refuse(
-    'url',
-    'an address such as amqp://host:5672/vhost, several hosts by comma, or a list of addresses, with / ? # % in user and ' +
-      'password percent-encoded',
-    'something else',
-  );
-}
+const SETTINGS = v.pipe(
+  RABBITMQ_OPTIONS,
+  // amqplib would ignore the TLS options and send the password unencrypted.
+  v.forward(
+    v.check(
+      ({ url, tls }) => Object.keys(tls).length === 0 || url.every(({ protocol }) => protocol === 'amqps'),
+      'is set, but a URL starts with amqp://. Change it to amqps://, or remove the tls option.',
+    ),
+    ['tls'],
+  ),
+  v.forward(
+    v.check(
+      ({ queueType, maxPriority }) => queueType === 'classic' || !maxPriority,
+      "is set, but quorum queues have no priority levels. Remove it, or set `queueType: 'classic'`.",
+    ),
+    ['maxPriority'],
+  ),
+  v.transform(({ url, maxPriority, ...others }) => ({
+    ...others,
+    addresses: url,
+    /** It is null if the queues have no priority levels. */
+    maxPriority: others.queueType === 'quorum' || maxPriority === 0 ? null : (maxPriority ?? 10),
+  })),
+);
 
-function connectionNameOf(value: unknown): string | null {
-  if (value === undefined) return null;
-  if (typeof value === 'string' && value !== '' && value.length <= 200) return value;
-  return refuse('connectionName', 'a text of 1 to 200 characters', describe(value));
-}
+export type RabbitMqSettings = Readonly<v.InferOutput<typeof SETTINGS>>;
 
-/** Throws `QueueConfigurationException` for an option that cannot be used. */
 export function rabbitMqSettings(options: RabbitMqOptions): RabbitMqSettings {
-  const { tls = {}, heartbeatSeconds, failedJobs = true } = options;
-  if (typeof tls !== 'object' || tls === null) refuse('tls', 'options of a TLS socket', describe(tls));
-  if (typeof failedJobs !== 'boolean') refuse('failedJobs', 'true or false', describe(failedJobs));
-  const addresses = addressesOf(options.url ?? DEFAULT_URL);
-  // Who gives a certificate authority means TLS; the library would pass over it, and send the password in the clear.
-  if (Object.keys(tls).length > 0 && addresses.some(({ protocol }) => protocol === 'amqp')) {
-    refuse('tls', 'addresses that begin with amqps:// beside it', 'one that begins with amqp://');
-  }
-  return {
-    addresses,
-    tls,
-    connectTimeoutMs: timeoutMs('connectTimeoutMs', options.connectTimeoutMs),
-    confirmTimeoutMs: timeoutMs('confirmTimeoutMs', options.confirmTimeoutMs),
-    heartbeatSeconds:
-      heartbeatSeconds === undefined
-        ? null
-        : integer('heartbeatSeconds', heartbeatSeconds, 1, MAX_HEARTBEAT_SECONDS),
-    connectionName: connectionNameOf(options.connectionName),
-    failedJobs,
-    topology: topologySettings(options),
-  };
+  return parseOptions('rabbitmq()', SETTINGS, options, QueueConfigurationException);
+}
+
+/** Returns a warning for each option and each URL parameter that is ignored. */
+export function rabbitMqWarnings(options: RabbitMqOptions, settings: RabbitMqSettings): string[] {
+  const ignored = settings.addresses.flatMap(({ parameters, heartbeatSeconds }) => {
+    const isHeartbeatApplied = heartbeatSeconds !== undefined && settings.heartbeatSeconds === undefined;
+    return parameters.filter((name) => name !== 'heartbeat' || !isHeartbeatApplied);
+  });
+  const warnings = [...new Set(ignored)].map((name) => {
+    const advice =
+      name === 'heartbeat'
+        ? 'It applies only if it is a whole number of seconds and the heartbeatSeconds option is not set.'
+        : 'Only "heartbeat" is read from the URL. Use the options of rabbitmq() for TLS and timeouts.';
+    return `rabbitmq(): the URL parameter "${name}" is ignored. ${advice}`;
+  });
+  return [...unknownOptions('rabbitmq()', RABBITMQ_OPTIONS, options), ...warnings];
 }

@@ -18,13 +18,13 @@ export const rabbitMqMutants: SourceMutants = {
       ),
       code(
         'delivery-channel',
-        'this.settled(message, () => this.channel.ack(message))',
-        'this.settled(message, () => {})',
+        'this.#settle(message, () => this.channel.ack(message))',
+        'this.#settle(message, () => {})',
       ),
       code(
         'delivery-channel',
-        'this.settled(message, () => this.channel.nack(message, false, true))',
-        'this.settled(message, () => {})',
+        'this.#settle(message, () => this.channel.nack(message, false, true))',
+        'this.#settle(message, () => {})',
       ),
     ],
     caughtBy: caughtBy('lost: a delivery whose channel was closed is told so, and comes again'),
@@ -32,22 +32,22 @@ export const rabbitMqMutants: SourceMutants = {
   'rabbitmq acks what it is sent before it runs': {
     patches: [
       code(
-        'consume-queue',
+        'receive',
         'channel.consume(name, take, { noAck: false })',
         'channel.consume(name, take, { noAck: true })',
       ),
-      code('delivery-channel', 'this.channel.ack(last.message, true)', '{}'),
+      code('delivery-channel', 'this.channel.ack(last, true)', '{}'),
       code(
         'delivery-channel',
-        'this.settled(message, () => this.channel.ack(message))',
-        'this.settled(message, () => {})',
+        'this.#settle(message, () => this.channel.ack(message))',
+        'this.#settle(message, () => {})',
       ),
     ],
     caughtBy: caughtBy('consume: a consumer that was cut off is told, and what it held comes again'),
     judged: { cell: 'process/worker-killed', target: 'rabbitmq', seed: 1, rules: ['lost'] },
   },
   'rabbitmq takes a queue that just starts for trouble': {
-    patches: [code('starting-queue', '!== INTERNAL_ERROR) throw error;', '=== INTERNAL_ERROR) throw error;')],
+    patches: [code('connection', '!== INTERNAL_ERROR) throw error;', '=== INTERNAL_ERROR) throw error;')],
     caughtBy: {
       file: 'test/rabbitmq/starting-queue.test.ts',
       backend: 'rabbitmq',
@@ -59,13 +59,13 @@ export const rabbitMqMutants: SourceMutants = {
     caughtBy: caughtBy('lost: an ack settles no delivery that came before it'),
   },
   'rabbitmq acks up to a delivery with one before it that goes on': {
-    patches: [code('delivery-channel', 'if (ack === undefined) break;', 'if (ack === undefined) continue;')],
+    patches: [
+      code('delivery-channel', 'if (message === undefined) break;', 'if (message === undefined) continue;'),
+    ],
     caughtBy: caughtBy('consume: acks of one moment settle what they name, and nothing that came before'),
   },
   'rabbitmq acks the first of several that are done, and calls all settled': {
-    patches: [
-      code('delivery-channel', 'this.channel.ack(last.message, true)', 'this.channel.ack(last.message)'),
-    ],
+    patches: [code('delivery-channel', 'this.channel.ack(last, true)', 'this.channel.ack(last)')],
     caughtBy: caughtBy('consume: acks of one moment settle what they name, and nothing that came before'),
   },
   'rabbitmq settles on whatever channel is open': {
@@ -77,19 +77,19 @@ export const rabbitMqMutants: SourceMutants = {
       ),
       code(
         'delivery-channel',
-        "    channel.on('error', (error) => (this.lastError = error));",
-        "    newest = channel;\n    channel.on('error', (error) => (this.lastError = error));",
+        "    channel.on('error', (error) => (this.#lastError = error));",
+        "    newest = channel;\n    channel.on('error', (error) => (this.#lastError = error));",
       ),
       code(
         'delivery-channel',
-        'this.settled(message, () => this.channel.ack(message))',
-        'this.settled(message, () => newest?.ack(message))',
+        'this.#settle(message, () => this.channel.ack(message))',
+        'this.#settle(message, () => newest?.ack(message))',
       ),
-      code('delivery-channel', 'if (this.closed || !this.unsettled.delete(', 'if (!this.unsettled.delete('),
+      code('delivery-channel', 'if (this.closed || !this.#unsettled.delete(', 'if (!this.#unsettled.delete('),
       code(
-        'rabbitmq-receipt',
-        'if (this.claimed || this.channel.closed) return false;',
-        'if (this.claimed) return false;',
+        'settle',
+        'if (this.#isClaimed || this.channel.closed) return false;',
+        'if (this.#isClaimed) return false;',
       ),
     ],
     caughtBy: caughtBy('lost: ack after its channel was closed is stale and reaches nobody'),
@@ -97,18 +97,18 @@ export const rabbitMqMutants: SourceMutants = {
   'rabbitmq takes a publish without a confirmation for stored': {
     patches: [
       code(
-        'confirmed-writes',
+        'publish-channel',
         "write.state === 'sent' ? UNCONFIRMED",
         "write.state === 'sent' ? { status: 'confirmed' }",
       ),
       code(
-        'confirmed-writes',
-        "if (error !== null) return { status: 'unknown', cause: this.lastError ?? error };",
+        'publish-channel',
+        "if (error !== null) return { status: 'unknown', cause: this.#lastError ?? error };",
         '',
       ),
       code(
-        'confirmed-writes',
-        "performance.now() <= write.message.confirmBy ? { status: 'confirmed' } : UNCONFIRMED",
+        'publish-channel',
+        "performance.now() <= message.confirmBy ? { status: 'confirmed' } : UNCONFIRMED",
         "{ status: 'confirmed' }",
       ),
     ],
@@ -120,8 +120,8 @@ export const rabbitMqMutants: SourceMutants = {
   'rabbitmq acks a job whose place was not confirmed': {
     patches: [
       code(
-        'settle-jobs',
-        'if (failed !== undefined) return notReplaced(parts, settlement, receipt, failed.error, isUnchanged);',
+        'settle',
+        'if (failed !== undefined) return this.#notReplaced(settlement, receipt, failed.error, isUnchanged);',
         '',
       ),
     ],
@@ -130,18 +130,18 @@ export const rabbitMqMutants: SourceMutants = {
   'rabbitmq acks a job before it publishes it again': {
     patches: [
       code(
-        'settle-jobs',
-        '  const { operation } = settlement;\n',
-        '  const { operation } = settlement;\n  const acked = await channel.ack(message);\n',
+        'settle',
+        'const { channel, message } = receipt;',
+        'const { channel, message } = receipt;\n    const acked = await channel.ack(message);',
       ),
-      code('settle-jobs', 'if (await channel.ack(message)) return APPLIED;', 'if (acked) return APPLIED;'),
+      code('settle', 'if (await channel.ack(message)) return APPLIED;', 'if (acked) return APPLIED;'),
     ],
     caughtBy: caughtBy('silence: a release whose request is lost is unknown, and the job comes again'),
   },
   'rabbitmq releases a job and keeps it': {
     patches: [
       code(
-        'settle-jobs',
+        'settle',
         'if (await channel.ack(message)) return APPLIED;',
         'if (channel.requeue(message)) return APPLIED;',
       ),
@@ -149,42 +149,26 @@ export const rabbitMqMutants: SourceMutants = {
     caughtBy: caughtBy('clear: a job that was released is removed too'),
   },
   'rabbitmq repeats a push whose confirmation did not come': {
-    patches: [
-      code(
-        'send-message',
-        "if (status === 'unknown') return null;",
-        "if (status === 'unknown') return 'at once';",
-      ),
-    ],
+    patches: [code('publish', "${reason}`), retry: 'never' };", "${reason}`), retry: 'once' };")],
     caughtBy: caughtBy('silence: a push whose answer is lost rejects, and never as if nothing had been sent'),
   },
   'rabbitmq drops a job that is given up on': {
-    patches: [
-      code('replacements', 'if (!failedJobs) return [];', 'if (failedJobs || !failedJobs) return [];'),
-    ],
+    patches: [code('settle', 'if (!failedJobs) return [];', 'if (failedJobs || !failedJobs) return [];')],
     caughtBy: caughtBy('failed: a failed job is kept as it was, with what went wrong and when'),
   },
   'rabbitmq forgets the attempts of a released job': {
     patches: [
-      code(
-        'topology/message-headers',
-        "attempts: changes.attempts ?? kept['attempts'],",
-        "attempts: kept['attempts'],",
-      ),
+      code('message', "attempts: changes.attempts ?? kept['attempts'],", "attempts: kept['attempts'],"),
     ],
     caughtBy: caughtBy('attempts: a release adds 1 to attempts and 0 to deferrals'),
   },
   'rabbitmq releases at once what has a delay': {
-    patches: [code('replacements', 'delaySeconds: settlement.delaySeconds,', 'delaySeconds: 0,')],
+    patches: [code('settle', 'delaySeconds: settlement.delaySeconds,', 'delaySeconds: 0,')],
     caughtBy: caughtBy('delays: a released job waits for its delay'),
   },
   'rabbitmq loses the follow-ups of an ack': {
     patches: [
-      code(
-        'replacements',
-        'return settlement.followUps.map((job) => messageOf(job, maxPriority));',
-        'return [];',
-      ),
+      code('settle', 'return settlement.followUps.map((job) => messageOf(job, maxPriority));', 'return [];'),
     ],
     caughtBy: {
       file: 'test/rabbitmq/follow-ups.test.ts',

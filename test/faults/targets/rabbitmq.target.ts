@@ -1,14 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'amqplib';
-import {
-  deadQueueName,
-  ladderQueues,
-  ladderTopology,
-  type TopologyOptions,
-  topologySettings,
-  workQueueName,
-  workTopology,
-} from '../../../lib/backends/rabbitmq/topology/index.js';
+import { deadQueueName, workQueueName, workTopology } from '../../../lib/backends/rabbitmq/topology.js';
+import { ladderQueues, ladderTopology } from '../../../lib/backends/rabbitmq/delays.js';
+import { type TopologyOptions, rabbitMqSettings } from '../../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { rabbitmq, type RabbitMqOptions } from '../../../lib/rabbitmq.js';
 import { amqpConfirmations, amqpRequests } from '../../support/amqp-requests.js';
 import { newPrivateRabbitmq } from '../../support/private-rabbitmq.js';
@@ -97,10 +91,13 @@ async function open(
 async function declareLongAgo(url: URL, topology: TopologyOptions): Promise<void> {
   const connection = await connect(url.href);
   const channel = await connection.createChannel();
-  const settings = topologySettings(topology);
+  const settings = rabbitMqSettings(topology);
   await declare(channel, workTopology(settings, FAULT_QUEUE));
   // Where a job of a trial waits when it is released.
-  await declare(channel, ladderTopology(workQueueName(settings.prefix, FAULT_QUEUE), settings.queueType, 0));
+  await declare(
+    channel,
+    ladderTopology(workQueueName(settings.queuePrefix, FAULT_QUEUE), settings.queueType, 0),
+  );
   await connection.close();
   await sleep(DIRECTORY_WRITTEN_MS);
 }

@@ -3,11 +3,10 @@ import { expect, it } from 'vitest';
 import type { Failure, FailureCause } from '../../../lib/contract/index.js';
 import {
   deadHeaders,
-  publishProperties,
   readDeath,
-  readHeader,
   retriedHeaders,
-} from '../../../lib/backends/rabbitmq/topology/index.js';
+} from '../../../lib/backends/rabbitmq/dead-letter-message.js';
+import { publishProperties, readHeader } from '../../../lib/backends/rabbitmq/message.js';
 import { overTheWire } from './over-the-wire.js';
 
 const id = '0123456789abcdef0123456789abcdef';
@@ -118,13 +117,13 @@ it('what a stranger put among the dead letters is read too, whatever it is', () 
 
 it('a publish is persistent, mandatory and known by an id; it has a priority only where there are levels', () => {
   const message = { messageId: 'publish-1', headers: { attempts: 0 } };
-  expect(publishProperties({ ...message, level: undefined })).toEqual({
+  expect(publishProperties('publish-1', { ...message, contentType: 'application/json' })).toEqual({
     ...message,
     persistent: true,
     mandatory: true,
     contentType: 'application/json',
   });
-  expect(publishProperties({ ...message, level: 0, contentType: null })).toEqual({
+  expect(publishProperties('publish-1', { ...message, contentType: null }, 0)).toEqual({
     ...message,
     persistent: true,
     mandatory: true,

@@ -1,23 +1,21 @@
 import { connect, type ChannelModel, type ConfirmChannel } from 'amqplib';
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { deadHeaders, readDeath } from '../../../lib/backends/rabbitmq/dead-letter-message.js';
+import { deadQueue, workQueueName, workTopology } from '../../../lib/backends/rabbitmq/topology.js';
+import { ladderQueues, routeOf } from '../../../lib/backends/rabbitmq/delays.js';
 import {
-  deadHeaders,
-  deadQueue,
-  ladderQueues,
   levelOf,
   newHeaders,
   publishProperties,
-  readDeath,
   readHeader,
   returnedHeaders,
-  routeOf,
+} from '../../../lib/backends/rabbitmq/message.js';
+import {
   type TopologyOptions,
-  topologySettings,
-  type TopologySettings,
-  workQueueName,
-  workTopology,
-} from '../../../lib/backends/rabbitmq/topology/index.js';
+  rabbitMqSettings,
+  type RabbitMqSettings,
+} from '../../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { DEFERRED_RANK, newHeader } from '../../../lib/contract/index.js';
 import { waitFor } from '../../support/eventually.js';
 import { declare } from '../../support/rabbitmq-declare.js';
@@ -28,7 +26,7 @@ const id = '0123456789abcdef0123456789abcdef';
 
 /** One queue of the broker, declared as settings say. */
 class Bench {
-  readonly settings: TopologySettings;
+  readonly settings: RabbitMqSettings;
   readonly name: string;
 
   private constructor(
@@ -36,8 +34,8 @@ class Bench {
     readonly queue: string,
     options: TopologyOptions,
   ) {
-    this.settings = topologySettings({ queuePrefix: 'test-', ...options });
-    this.name = workQueueName(this.settings.prefix, queue);
+    this.settings = rabbitMqSettings({ queuePrefix: 'test-', ...options });
+    this.name = workQueueName(this.settings.queuePrefix, queue);
   }
 
   static async open(connection: ChannelModel, options: TopologyOptions): Promise<Bench> {
@@ -49,14 +47,14 @@ class Bench {
   }
 
   async push(text: string, delaySeconds = 0, priority = 0, rank: number = priority): Promise<void> {
-    const { exchange, routingKey, waits } = routeOf(this.settings, this.queue, delaySeconds);
-    await declare(this.channel, waits);
+    const { exchange, routingKey, topology } = routeOf(this.settings, this.queue, delaySeconds);
+    await declare(this.channel, topology);
     const header = newHeader({ leaseSeconds: null, priority, uniqueKey: null });
-    const { mandatory, ...properties } = publishProperties({
-      messageId: randomUUID(),
-      headers: { id, ...newHeaders(header) },
-      level: levelOf({ rank, priority }, this.settings.maxPriority),
-    });
+    const { mandatory, ...properties } = publishProperties(
+      randomUUID(),
+      { headers: { id, ...newHeaders(header) }, contentType: 'application/json' },
+      levelOf({ rank, priority }, this.settings.maxPriority),
+    );
     this.channel.publish(exchange, routingKey, Buffer.from(text), { mandatory, ...properties });
     await this.channel.waitForConfirms();
   }
@@ -95,7 +93,7 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
     const all = [
       ...workTopology(settings, queue),
       deadQueue(settings, queue),
-      ...routeOf(settings, queue, longest).waits,
+      ...routeOf(settings, queue, longest).topology,
     ];
     await declare(bench.channel, all);
     await declare(bench.channel, all);
@@ -103,7 +101,7 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
 
   it('the whole ladder is accepted', async () => {
     const bench = await Bench.open(connection, {});
-    await declare(bench.channel, routeOf(bench.settings, bench.queue, 4_194_303).waits);
+    await declare(bench.channel, routeOf(bench.settings, bench.queue, 4_194_303).topology);
     for (const name of ladderQueues(bench.name)) await bench.channel.checkQueue(name);
   });
 

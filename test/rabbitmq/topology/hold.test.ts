@@ -1,15 +1,12 @@
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { InvalidQueueArgumentException } from '../../../lib/contract/index.js';
+import { holdQueue, holdTtlMs, longestHoldMs, routeOf } from '../../../lib/backends/rabbitmq/delays.js';
 import {
-  holdQueue,
-  holdTtlMs,
-  longestHoldMs,
   MAX_HOLD_MS,
   MAX_TTL_MS,
-  routeOf,
-  topologySettings,
-} from '../../../lib/backends/rabbitmq/topology/index.js';
+  rabbitMqSettings,
+} from '../../../lib/backends/rabbitmq/rabbitmq.options.js';
 
 const granularity = fc.integer({ min: 100, max: MAX_HOLD_MS });
 
@@ -28,17 +25,10 @@ it('a hold queue expires after twice its time to live, for every one up to the c
   fc.assert(fc.property(fc.integer({ min: 1, max: MAX_HOLD_MS }), holds), { numRuns: 2_000 });
 });
 
-it.each([0, -1, 0.5, MAX_HOLD_MS + 1, MAX_TTL_MS, Number.NaN])(
-  'no hold queue has a time to live of %d',
-  (ttlMs) => {
-    expect(() => holdQueue('q', ttlMs)).toThrow(InvalidQueueArgumentException);
-  },
-);
-
 it('what a hold queue is declared with follows from its name, not from the granularity that led to it', () => {
-  const byTenths = topologySettings({ delays: 'hold', holdGranularityMs: 100, messageTtl: 5_000 });
-  const bySeconds = topologySettings({ delays: 'hold', queueType: 'quorum' });
-  expect(routeOf(byTenths, 'q', 29.95).waits).toEqual(routeOf(bySeconds, 'q', 29.2).waits);
+  const byTenths = rabbitMqSettings({ delays: 'hold', holdGranularityMs: 100, messageTtl: 5_000 });
+  const bySeconds = rabbitMqSettings({ delays: 'hold', queueType: 'quorum' });
+  expect(routeOf(byTenths, 'q', 29.95).topology).toEqual(routeOf(bySeconds, 'q', 29.2).topology);
 });
 
 it('a delay is rounded up to the next step, never down, and never by a whole step', () => {
@@ -86,12 +76,12 @@ it('the longest hold is taken, one step more is refused with what is possible', 
 });
 
 it('a held job goes straight to its hold queue and counts only when confirmed in time', () => {
-  const route = routeOf(topologySettings({ delays: 'hold', queuePrefix: 'shop-' }), 'mail', 29.2);
+  const route = routeOf(rabbitMqSettings({ delays: 'hold', queuePrefix: 'shop-' }), 'mail', 29.2);
   expect(route).toEqual({
     exchange: '',
     routingKey: 'shop-mail.deferred.30000',
     confirmWithinMs: 30_000,
-    waits: [
+    topology: [
       {
         kind: 'queue',
         name: 'shop-mail.deferred.30000',

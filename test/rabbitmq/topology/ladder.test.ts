@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { InvalidQueueArgumentException } from '../../../lib/contract/index.js';
+import type { BindingDeclaration, Topology } from '../../../lib/backends/rabbitmq/topology.js';
 import {
-  type BindingDeclaration,
   highestTier,
   LADDER_TIERS,
   ladderKey,
@@ -10,9 +10,8 @@ import {
   ladderTopology,
   MAX_LADDER_SECONDS,
   routeOf,
-  topologySettings,
-  type Topology,
-} from '../../../lib/backends/rabbitmq/topology/index.js';
+} from '../../../lib/backends/rabbitmq/delays.js';
+import { rabbitMqSettings } from '../../../lib/backends/rabbitmq/rabbitmq.options.js';
 
 /** What the broker does with a pattern of a topic binding, spelled out once for all words. */
 function matches(pattern: string, key: string): boolean {
@@ -52,7 +51,7 @@ function follow(
 }
 
 const whole = ladderTopology('q', 'classic');
-const settings = topologySettings({});
+const settings = rabbitMqSettings({});
 
 /** Every delay of the first 18 hours, and every eleventh of all others. */
 function* delays(): Generator<number> {
@@ -91,7 +90,7 @@ sample.add(3_600).add(MAX_LADDER_SECONDS);
 it('a message passes exactly the tiers of its bits, longest first, and arrives with its key', () => {
   for (const seconds of sample) {
     const route = routeOf(settings, 'q', seconds);
-    const { end, waits, key } = follow(route.waits, route);
+    const { end, waits, key } = follow(route.topology, route);
     expect(end).toBe('q');
     expect(key).toBe(route.routingKey);
     expect(waits.reduce((sum, wait) => sum + wait, 0)).toBe(seconds);
@@ -101,10 +100,10 @@ it('a message passes exactly the tiers of its bits, longest first, and arrives w
 });
 
 it('an hour enters at tier 2048 s and declares twelve tiers', () => {
-  const { exchange, waits, routingKey } = routeOf(settings, 'q', 3_600);
+  const { exchange, topology, routingKey } = routeOf(settings, 'q', 3_600);
   expect(exchange).toBe('q.delay.2048s.in');
   expect(routingKey).toBe('0.0.0.0.1.0.0.0.0.1.1.1');
-  expect(waits.filter(({ kind }) => kind === 'queue')).toHaveLength(12);
+  expect(topology.filter(({ kind }) => kind === 'queue')).toHaveLength(12);
 });
 
 it('every step names only what was declared before it, but for the queue of jobs', () => {

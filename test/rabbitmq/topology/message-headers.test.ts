@@ -8,7 +8,7 @@ import {
   newHeaders,
   readHeader,
   returnedHeaders,
-} from '../../../lib/backends/rabbitmq/topology/index.js';
+} from '../../../lib/backends/rabbitmq/message.js';
 import { overTheWire } from './over-the-wire.js';
 
 const id = '0123456789abcdef0123456789abcdef';

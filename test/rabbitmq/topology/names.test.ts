@@ -1,15 +1,12 @@
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { InvalidQueueArgumentException, NAME_PATTERN } from '../../../lib/contract/index.js';
-import {
-  deadQueue,
-  MAX_NAME_BYTES,
-  routeOf,
-  topologySettings,
-  type TopologySettings,
-  workQueueName,
-  workTopology,
-} from '../../../lib/backends/rabbitmq/topology/index.js';
+import { deadQueue, workQueueName, workTopology } from '../../../lib/backends/rabbitmq/topology.js';
+import { routeOf } from '../../../lib/backends/rabbitmq/delays.js';
+import { rabbitMqSettings, type RabbitMqSettings } from '../../../lib/backends/rabbitmq/rabbitmq.options.js';
+
+/** The limit of AMQP for the name of a queue or an exchange. */
+const MAX_NAME_BYTES = 255;
 
 const characters = [...'ABCXYZabcdeflmrqsty0123456789_-'];
 const name = fc.oneof(
@@ -22,17 +19,17 @@ const prefix = fc.oneof(
 );
 
 /** All names that the queue can ever bring into being, each once, as "kind name". */
-function madeBy(settings: TopologySettings, queue: string, delays: readonly number[]): Set<string> {
+function madeBy(settings: RabbitMqSettings, queue: string, delays: readonly number[]): Set<string> {
   const declared = [
     ...workTopology(settings, queue),
     deadQueue(settings, queue),
-    ...delays.flatMap((delay) => routeOf(settings, queue, delay).waits),
+    ...delays.flatMap((delay) => routeOf(settings, queue, delay).topology),
   ];
   return new Set(declared.flatMap((step) => (step.kind === 'binding' ? [] : [`${step.kind} ${step.name}`])));
 }
 
-function both(queuePrefix: string): readonly TopologySettings[] {
-  return (['ladder', 'hold'] as const).map((delays) => topologySettings({ queuePrefix, delays }));
+function both(queuePrefix: string): readonly RabbitMqSettings[] {
+  return (['ladder', 'hold'] as const).map((delays) => rabbitMqSettings({ queuePrefix, delays }));
 }
 
 const delays = fc.array(fc.integer({ min: 1, max: 2_147_483 }), { maxLength: 5 });
@@ -48,9 +45,7 @@ it('no name that is made is the name of a queue that the grammar allows', () => 
           .map((entry) => entry.slice(entry.indexOf(' ') + 1))
           .filter((other) => other !== `${queuePrefix}${queue}`);
         expect(others.filter((other) => NAME_PATTERN.test(other) || other.startsWith('amq.'))).toEqual([]);
-        expect(Math.max(...others.map((other) => Buffer.byteLength(other)))).toBeLessThanOrEqual(
-          MAX_NAME_BYTES,
-        );
+        expect(Math.max(...others.map((other) => Buffer.byteLength(other)))).toBeLessThanOrEqual();
       }
     }),
     { numRuns: 300 },
@@ -75,7 +70,7 @@ it('the names of one queue differ from each other', () => {
   const declared = [
     ...workTopology(settings, 'q'),
     deadQueue(settings, 'q'),
-    ...routeOf(settings, 'q', 4_194_303).waits,
+    ...routeOf(settings, 'q', 4_194_303).topology,
   ];
   const names = declared.flatMap((step) => (step.kind === 'binding' ? [] : [step.name]));
   // The foot of the ladder comes with the queue and with the ladder.

@@ -1,6 +1,6 @@
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
-import type { MessageHeaders } from '../../../lib/backends/rabbitmq/topology/index.js';
+import type { MessageHeaders } from '../../../lib/backends/rabbitmq/message.js';
 
 interface Codec {
   encodeTable(buffer: Buffer, table: object, offset: number): number;

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { DEFERRED_RANK } from '../../../lib/contract/index.js';
-import { levelOf } from '../../../lib/backends/rabbitmq/topology/index.js';
+import { levelOf } from '../../../lib/backends/rabbitmq/message.js';
 
 const everyMax = Array.from({ length: 253 }, (_, index) => index + 3);
 

@@ -1,21 +1,17 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { QueueConfigurationException } from '../../../lib/contract/index.js';
-import {
-  deadQueue,
-  topologyCapabilities,
-  type TopologyOptions,
-  topologySettings,
-  workTopology,
-} from '../../../lib/backends/rabbitmq/topology/index.js';
+import { deadQueue, workTopology } from '../../../lib/backends/rabbitmq/topology.js';
+import { rabbitMqCapabilities } from '../../../lib/backends/rabbitmq/rabbitmq.backend.js';
+import { type TopologyOptions, rabbitMqSettings } from '../../../lib/backends/rabbitmq/rabbitmq.options.js';
 
 it('without options: classic queues with ten levels for priorities, the ladder, no bound in time', () => {
-  expect(topologySettings({})).toEqual({
-    prefix: '',
+  expect(rabbitMqSettings({})).toMatchObject({
+    queuePrefix: '',
     queueType: 'classic',
     delays: 'ladder',
     maxPriority: 10,
-    messageTtlMs: null,
+    messageTtl: null,
     holdGranularityMs: 1_000,
   });
 });
@@ -41,7 +37,7 @@ it.each<[option: string, value: unknown, others?: TopologyOptions]>([
   ['holdGranularityMs', 99],
   ['holdGranularityMs', 2_147_483_648],
 ])('%s: %j is refused by name', (option, value, others = {}) => {
-  const call = (): unknown => topologySettings({ ...others, [option]: value });
+  const call = (): unknown => rabbitMqSettings({ ...others, [option]: value });
   expect(call).toThrow(QueueConfigurationException);
   expect(call).toThrow(option);
 });
@@ -50,10 +46,10 @@ it('a time to live is within what the broker takes, and sends to the dead letter
   fc.assert(
     fc.property(fc.oneof(fc.integer(), fc.integer({ min: -2, max: 2 ** 33 })), (messageTtl) => {
       if (messageTtl < 1 || messageTtl > 4_294_967_295) {
-        expect(() => topologySettings({ messageTtl })).toThrow(QueueConfigurationException);
+        expect(() => rabbitMqSettings({ messageTtl })).toThrow(QueueConfigurationException);
         return;
       }
-      const [dead, work] = workTopology(topologySettings({ messageTtl }), 'q');
+      const [dead, work] = workTopology(rabbitMqSettings({ messageTtl }), 'q');
       expect(dead).toMatchObject({ kind: 'queue', name: 'q.dead' });
       expect(work).toMatchObject({
         name: 'q',
@@ -86,23 +82,23 @@ describe('the queue of jobs', () => {
       },
     ],
   ])('%s', (_title, options, args) => {
-    const work = workTopology(topologySettings(options), 'q').find(
+    const work = workTopology(rabbitMqSettings(options), 'q').find(
       (step) => step.kind === 'queue' && step.name === 'q',
     );
     expect(work).toEqual({ kind: 'queue', name: 'q', durable: true, arguments: args });
   });
 
   it('comes with the end of the ladder, whose binding a deleted queue takes along', () => {
-    expect(workTopology(topologySettings({}), 'q').slice(1)).toEqual([
+    expect(workTopology(rabbitMqSettings({}), 'q').slice(1)).toEqual([
       { kind: 'exchange', name: 'q.delay.1s.in', type: 'topic', durable: true },
       { kind: 'binding', exchange: 'q.delay.1s.in', pattern: '0.#', to: { kind: 'queue', name: 'q' } },
     ]);
-    expect(workTopology(topologySettings({ delays: 'hold' }), 'q')).toHaveLength(1);
+    expect(workTopology(rabbitMqSettings({ delays: 'hold' }), 'q')).toHaveLength(1);
   });
 
   it('has classic dead letters, whatever it is itself', () => {
-    const { prefix } = topologySettings({ queueType: 'quorum', queuePrefix: 'p_' });
-    expect(deadQueue({ prefix }, 'q')).toEqual({
+    const settings = rabbitMqSettings({ queueType: 'quorum', queuePrefix: 'p_' });
+    expect(deadQueue(settings, 'q')).toEqual({
       kind: 'queue',
       name: 'p_q.dead',
       durable: true,
@@ -129,5 +125,5 @@ it.each<[TopologyOptions, object]>([
     { maxPushDelaySeconds: 2_147_460, delayGranularitySeconds: 60 },
   ],
 ])('%j can do %j', (options, capabilities) => {
-  expect(topologyCapabilities(topologySettings(options))).toMatchObject(capabilities);
+  expect(rabbitMqCapabilities(rabbitMqSettings(options))).toMatchObject(capabilities);
 });

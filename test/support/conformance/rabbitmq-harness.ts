@@ -1,14 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import { type ChannelModel, connect } from 'amqplib';
-import { rabbitMqCapabilities } from '../../../lib/backends/rabbitmq/rabbitmq.capabilities.js';
+import { rabbitMqCapabilities } from '../../../lib/backends/rabbitmq/rabbitmq.backend.js';
+import { levelOf } from '../../../lib/backends/rabbitmq/message.js';
 import {
-  levelOf,
   type QueueType,
-  topologySettings,
+  rabbitMqSettings,
   type TopologyOptions,
-  workQueueName,
-  workTopology,
-} from '../../../lib/backends/rabbitmq/topology/index.js';
+} from '../../../lib/backends/rabbitmq/rabbitmq.options.js';
+import { workQueueName, workTopology } from '../../../lib/backends/rabbitmq/topology.js';
 import type { QueueBackend } from '../../../lib/contract/index.js';
 import { rabbitmq } from '../../../lib/rabbitmq.js';
 import {
@@ -55,7 +54,7 @@ export async function openRabbitMqHarnesses(queueType: QueueType): Promise<Rabbi
 function harnessOn(url: URL, foreign: ChannelModel, topology: TopologyOptions): ConformanceHarness {
   return {
     name: `rabbitmq, ${topology.queueType} queues and ${topology.delays}`,
-    capabilities: rabbitMqCapabilities({ topology: topologySettings(topology), failedJobs: true }),
+    capabilities: rabbitMqCapabilities(rabbitMqSettings(topology)),
     facilities: ['storeRaw', 'second', 'disconnect', 'silence'],
     cannotHold: CANNOT_HOLD,
     // Delays are half of it, and a case has to look before they end; the cases run at the same time.
@@ -107,7 +106,7 @@ async function pushRaw(
   options: TopologyOptions,
   { queue, header, body }: RawItem,
 ): Promise<void> {
-  const settings = topologySettings(options);
+  const settings = rabbitMqSettings(options);
   const channel = await connection.createConfirmChannel();
   await declare(channel, workTopology(settings, queue));
   // A header that nothing stands in is left out where a push leaves it out, and a void where it is one of the damage.
@@ -118,7 +117,7 @@ async function pushRaw(
     ...(leaseSeconds === null ? {} : { leaseSeconds }),
   };
   const level = levelOf(header ?? {}, settings.maxPriority);
-  channel.sendToQueue(workQueueName(settings.prefix, queue), Buffer.from(body), {
+  channel.sendToQueue(workQueueName(settings.queuePrefix, queue), Buffer.from(body), {
     persistent: true,
     headers,
     ...(level === undefined ? {} : { priority: level }),

@@ -1,0 +1,95 @@
+import { type Finding, type FindingLevel, QueueConfigurationException } from '../../contract/index.js';
+import type { PassiveChannel } from './channels.js';
+import type { Connection } from './connection.js';
+import { findDeadQueues } from './dead-letter-queues.js';
+import { ACCESS_REFUSED, brokerText, isStopped, replyCodeOf } from './errors.js';
+import type { RabbitMqSettings } from './rabbitmq.options.js';
+import type { Session } from './session.js';
+import { deadQueue, quorumDeadQueue, type Topology, workQueueName, workTopology } from './topology.js';
+
+/** Checks for each queue whether a producer or a worker could declare it. Nothing is created. */
+export async function diagnoseRabbitMq(
+  connection: Connection,
+  queues: readonly string[],
+): Promise<readonly Finding[]> {
+  if (queues.length === 0) {
+    const message = 'no queue was named, so queue arguments and permissions were not checked';
+    return [
+      { topic: 'topology', level: 'warning', message, mend: 'name the queues, as in --queue=mail,default' },
+    ];
+  }
+  const session = await connection.session();
+  const findings: Finding[] = [];
+  for (const queue of queues) findings.push(await checkQueue(session, connection.settings, queue));
+  return findings;
+}
+
+async function checkQueue(session: Session, settings: RabbitMqSettings, queue: string): Promise<Finding> {
+  const finding = (level: FindingLevel, message: string, mend: string | null): Finding => {
+    return { topic: `queue ${queue}`, level, message, mend };
+  };
+  // Not every RabbitMQ version says which permission is missing.
+  let action = 'declare the queue, which needs the configure permission';
+  try {
+    if (!(await findDeadQueues(session, settings, queue)).isComplete) {
+      const { name } = deadQueue(settings, queue);
+      return finding(
+        'warning',
+        `its dead-letter queue "${name}" is unavailable`,
+        'start the node of that queue',
+      );
+    }
+    const name = workQueueName(settings.queuePrefix, queue);
+    const workQueue = await session.withPassiveChannel((channel) => channel.checkQueue(name));
+    if (workQueue === null) {
+      return finding(
+        'warning',
+        'the queue does not exist yet, so its arguments and permissions were not checked',
+        'push a job or start a worker to create it, or check the name and queuePrefix',
+      );
+    }
+    const existing = await session.withPassiveChannel((channel) =>
+      existingTopology(channel, settings, queue),
+    );
+    await session.declarations.channel.declare(existing.filter(({ kind }) => kind !== 'binding'));
+    action = 'bind the queue, which needs the write permission on it and the read permission on its exchange';
+    await session.declarations.channel.declare(existing.filter(({ kind }) => kind === 'binding'));
+    // A worker with several queues polls them, so it is not a consumer.
+    const consumers = `${workQueue.consumerCount} ${workQueue.consumerCount === 1 ? 'consumer' : 'consumers'}`;
+    return finding('ok', `its arguments match this connection, and it has ${consumers}`, null);
+  } catch (error) {
+    if (error instanceof QueueConfigurationException) {
+      return finding(
+        'problem',
+        `its arguments do not match this connection, so pushes are rejected (${brokerText(error.cause)})`,
+        'give all processes the same options, or drain and delete the queue first',
+      );
+    }
+    if (isStopped(error)) return finding('problem', brokerText(error), 'start the node of that queue');
+    if (replyCodeOf(error) !== ACCESS_REFUSED) throw error;
+    const message = `the user may not ${action} (${brokerText(error)})`;
+    return finding('problem', message, 'grant the permissions that docs/rabbitmq.md lists');
+  }
+}
+
+/** Returns the declarations of a queue that would create no queue or exchange. */
+async function existingTopology(
+  channel: PassiveChannel,
+  settings: RabbitMqSettings,
+  queue: string,
+): Promise<Topology> {
+  const dead = deadQueue(settings, queue);
+  const topology = [
+    dead,
+    ...(settings.queueType === 'quorum' ? [quorumDeadQueue(settings, queue)] : []),
+    ...workTopology(settings, queue).filter((step) => step.kind === 'binding' || step.name !== dead.name),
+  ];
+  const names = new Set<string>();
+  for (const step of topology) {
+    if (step.kind === 'queue' && (await channel.checkQueue(step.name)) !== null) names.add(step.name);
+    if (step.kind === 'exchange' && (await channel.hasExchange(step.name))) names.add(step.name);
+  }
+  return topology.filter((step) =>
+    step.kind === 'binding' ? names.has(step.exchange) && names.has(step.to.name) : names.has(step.name),
+  );
+}

@@ -1,2 +1,0 @@
-export { rabbitmq } from './rabbitmq.js';
-export type { RabbitMqOptions } from './rabbitmq.options.js';

@@ -1,0 +1,108 @@
+import type { ChannelModel } from 'amqplib';
+import { endsWithin } from '../../internal/deadline.js';
+import { openChannel, PassiveChannel } from './channels.js';
+import { Declarations, UnreplicatedQueues } from './declarations.js';
+import { DeliveryChannel } from './delivery-channel.js';
+import { PublishChannel } from './publish-channel.js';
+import type { RabbitMqSettings } from './rabbitmq.options.js';
+
+export interface OpenSocket {
+  readonly client: ChannelModel;
+  /** Destroys the socket. amqplib then closes the channels and stops its heartbeat timers. */
+  readonly destroy: () => void;
+}
+
+/** The channels and declarations of one open connection. A reconnect starts a new session. */
+export class Session {
+  readonly declarations: Declarations;
+  readonly unreplicated: UnreplicatedQueues;
+  /** Publishes to the default exchange, which always exists. */
+  readonly direct: PublishChannel;
+  /** Publishes to the delay exchanges. If one was deleted, the channel closes with every publish on it. */
+  readonly delayed: PublishChannel;
+  readonly #socket: OpenSocket;
+  readonly #timeoutMs: number;
+  readonly #pollChannels = new Map<string, Promise<DeliveryChannel>>();
+  readonly #deliveryChannels = new Set<DeliveryChannel>();
+  readonly #ended: Promise<void>;
+  #error: unknown;
+
+  constructor(
+    socket: OpenSocket,
+    settings: RabbitMqSettings,
+    onClose: () => void,
+    warn: (message: string) => void,
+  ) {
+    const { client } = socket;
+    this.#socket = socket;
+    this.#timeoutMs = settings.confirmTimeoutMs;
+    this.unreplicated = new UnreplicatedQueues(settings);
+    this.declarations = new Declarations(client, settings, this.unreplicated, warn);
+    this.direct = new PublishChannel(client, this.#timeoutMs);
+    this.delayed = new PublishChannel(client, this.#timeoutMs);
+    client.once('blocked', () =>
+      warn(
+        'rabbitmq(): RabbitMQ has blocked publishing (connection.blocked) because of a memory or disk alarm. Pushes ' +
+          'and retries time out until the alarm ends. Run `rabbitmqctl status` to see the alarm.',
+      ),
+    );
+    client.on('error', (error: unknown) => {
+      this.#error = error;
+      onClose();
+    });
+    this.#ended = new Promise((resolve) => {
+      client.on('close', () => {
+        onClose();
+        socket.destroy();
+        resolve();
+      });
+    });
+  }
+
+  /** The error that ended the connection, if any. Its channels report only that they were closed. */
+  get error(): unknown {
+    return this.#error;
+  }
+
+  /** Each polled queue has its own channel, because polling a deleted queue closes the channel. */
+  pollChannel(queue: string): Promise<DeliveryChannel> {
+    const known = this.#pollChannels.get(queue);
+    if (known !== undefined) return known;
+    const forget = (): void => void this.#pollChannels.delete(queue);
+    const opening = this.openDeliveryChannel();
+    this.#pollChannels.set(queue, opening);
+    opening.then(({ lost }) => lost.addEventListener('abort', forget), forget);
+    return opening;
+  }
+
+  async openDeliveryChannel(): Promise<DeliveryChannel> {
+    const channel = await openChannel(this.#socket.client, this.#timeoutMs);
+    const deliveries = new DeliveryChannel(channel, this.#timeoutMs);
+    this.#deliveryChannels.add(deliveries);
+    deliveries.lost.addEventListener('abort', () => this.#deliveryChannels.delete(deliveries));
+    return deliveries;
+  }
+
+  async withPassiveChannel<T>(use: (channel: PassiveChannel) => Promise<T>): Promise<T> {
+    const channel = new PassiveChannel(this.#socket.client, this.#timeoutMs);
+    try {
+      return await use(channel);
+    } finally {
+      await channel.close();
+    }
+  }
+
+  /** Closes the connection after the publishes in flight have ended and all acks were sent. */
+  async close(): Promise<void> {
+    // amqplib never settles a close if the connection is lost meanwhile.
+    await endsWithin(this.#timeoutMs, Promise.race([this.#ended, this.#closeInOrder()]));
+    this.#socket.destroy();
+  }
+
+  async #closeInOrder(): Promise<void> {
+    await Promise.all([this.direct.close(), this.delayed.close()]);
+    // Closing a channel sends its buffered frames first. Closing the connection does not.
+    await Promise.all([...this.#deliveryChannels].map((channel) => channel.close()));
+    await this.#socket.client.close();
+  }
+}

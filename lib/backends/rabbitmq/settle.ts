@@ -1,0 +1,198 @@
+import type { Message } from 'amqplib';
+import {
+  OutcomeUnknown,
+  PublishNotConfirmedException,
+  type Receipt,
+  ServerRefused,
+  type SettleOutcome,
+  type Settlement,
+  UnserializableJobException,
+} from '../../contract/index.js';
+import { randomText } from '../../internal/random.js';
+import { backoffMs } from '../../internal/time.js';
+import type { Connection } from './connection.js';
+import { deadHeaders } from './dead-letter-message.js';
+import type { DeliveryChannel } from './delivery-channel.js';
+import { levelOf, receivedContent, returnedHeaders } from './message.js';
+import { messageOf, type MessageToSend, sendMessage } from './publish.js';
+import type { RabbitMqSettings } from './rabbitmq.options.js';
+
+const APPLIED = { status: 'applied' } as const;
+const STALE = { status: 'stale' } as const;
+/** A delivery is requeued if nobody repeats its refused settlement for this long. */
+const ABANDONED_AFTER_MS = 35_000;
+const REMEMBERED_MESSAGES = 10_000;
+
+/** One delivery: a message and the channel that received it. */
+export class RabbitMqReceipt {
+  #isClaimed = false;
+  #cancelRequeue: (() => void) | undefined;
+
+  constructor(
+    readonly queue: string,
+    readonly channel: DeliveryChannel,
+    readonly message: Message,
+  ) {}
+
+  /**
+   * Call before sending anything for the delivery. Returns false if it has ended or is being settled. A tag that is settled
+   * twice makes the broker close the channel, with all its deliveries.
+   */
+  claim(): boolean {
+    if (this.#isClaimed || this.channel.closed) return false;
+    this.#isClaimed = true;
+    this.#cancelRequeue?.();
+    return true;
+  }
+
+  /** Allows another settlement after one that changed nothing. */
+  unclaim(): void {
+    this.#isClaimed = false;
+  }
+
+  /** Requeues the delivery later, unless it is claimed again or lost before then. */
+  requeueAfter(delayMs: number): void {
+    const { lost } = this.channel;
+    if (lost.aborted) return;
+    const cancel = (): void => {
+      clearTimeout(timer);
+      lost.removeEventListener('abort', cancel);
+    };
+    const timer = setTimeout(() => {
+      cancel();
+      this.#isClaimed = true;
+      this.channel.requeue(this.message);
+    }, delayMs);
+    lost.addEventListener('abort', cancel);
+    this.#cancelRequeue = cancel;
+  }
+}
+
+export function asRabbitMqReceipt(receipt: Receipt): RabbitMqReceipt {
+  if (receipt instanceof RabbitMqReceipt) return receipt;
+  throw new TypeError(
+    'settle(): the receipt is not from RabbitMQ. Settle a job on the backend that reserved it.',
+  );
+}
+
+/**
+ * Settles deliveries. A retry, a failure or a chain first publishes the messages that replace the delivery, and acks it
+ * once they are confirmed. A crash between the steps duplicates the job, but never loses it.
+ */
+export class Settler {
+  readonly #publishing: Connection;
+  /** How often each message id could not be settled, with the most recent last. */
+  readonly #failures = new Map<unknown, number>();
+
+  constructor(publishing: Connection) {
+    this.#publishing = publishing;
+  }
+
+  async settle(settlement: Settlement): Promise<SettleOutcome> {
+    const receipt = asRabbitMqReceipt(settlement.receipt);
+    if (!receipt.claim()) return STALE;
+    const replacements = replacementsOf(this.#publishing.settings, receipt, settlement);
+    if (replacements.length > 0) return this.#replace(settlement, receipt, replacements);
+    return (await receipt.channel.ack(receipt.message)) ? APPLIED : STALE;
+  }
+
+  async #replace(
+    settlement: Settlement,
+    receipt: RabbitMqReceipt,
+    replacements: readonly MessageToSend[],
+  ): Promise<SettleOutcome> {
+    const { channel, message } = receipt;
+    const action = `${settlement.operation}()`;
+    const sent = await Promise.all(
+      replacements.map((replacement) =>
+        sendMessage(this.#publishing, action, replacement, () => !channel.closed),
+      ),
+    ).catch((error: unknown) => {
+      this.#requeueWithBackoff(receipt);
+      throw error;
+    });
+    const failed = sent.find((outcome) => outcome.status !== 'applied');
+    const isUnchanged = sent.every(({ status }) => status === 'refused');
+    if (failed !== undefined) return this.#notReplaced(settlement, receipt, failed.error, isUnchanged);
+    if (await channel.ack(message)) return APPLIED;
+    const error = new OutcomeUnknown(
+      `${action}: the new message was stored, but the channel closed before the original was acked. RabbitMQ ` +
+        'redelivers the original, so the job may run twice.',
+      { cause: channel.lost.reason },
+    );
+    return { status: 'unknown', error };
+  }
+
+  /** Keeps the delivery if a repeat of the settlement is safe and may succeed. Otherwise the job is requeued. */
+  #notReplaced(
+    settlement: Settlement,
+    receipt: RabbitMqReceipt,
+    cause: Error,
+    isUnchanged: boolean,
+  ): SettleOutcome {
+    if (isUnchanged && receipt.channel.closed) return STALE;
+    if (isUnchanged && isPlainRequeue(settlement))
+      return receipt.channel.requeue(receipt.message) ? APPLIED : STALE;
+    if (isUnchanged && !(cause instanceof UnserializableJobException)) {
+      receipt.unclaim();
+      receipt.requeueAfter(ABANDONED_AFTER_MS);
+      return { status: 'refused', error: new ServerRefused(cause.message, { cause }) };
+    }
+    this.#requeueWithBackoff(receipt);
+    const message = `${cause.message} The job is requeued after a pause and will run again.`;
+    return { status: 'unknown', error: new PublishNotConfirmedException(message, { cause }) };
+  }
+
+  /** RabbitMQ redelivers at once, so a job that can never be settled would otherwise run in a tight loop. */
+  #requeueWithBackoff(receipt: RabbitMqReceipt): void {
+    const id: unknown = receipt.message.properties.messageId;
+    const failures = (this.#failures.get(id) ?? 0) + 1;
+    this.#failures.delete(id);
+    this.#failures.set(id, failures);
+    if (this.#failures.size > REMEMBERED_MESSAGES) this.#failures.delete(this.#failures.keys().next().value);
+    receipt.requeueAfter(backoffMs(failures, { firstMs: 250, longestMs: 30_000 }));
+  }
+}
+
+/** Such a release needs no copy. A copy is tried first, because a quorum queue counts a requeue as an attempt. */
+function isPlainRequeue(settlement: Settlement): boolean {
+  return (
+    settlement.operation === 'release' &&
+    settlement.delaySeconds === 0 &&
+    Object.keys(settlement.changes).length === 0
+  );
+}
+
+/** Returns the messages that must be stored before the delivery is acked. */
+function replacementsOf(
+  { queueType, maxPriority, failedJobs }: RabbitMqSettings,
+  { queue, message }: RabbitMqReceipt,
+  settlement: Settlement,
+): readonly MessageToSend[] {
+  if (settlement.operation === 'ack') return settlement.followUps.map((job) => messageOf(job, maxPriority));
+  if (settlement.operation === 'extend') throw new TypeError('extend(): RabbitMQ has no leases to extend.');
+  const { content, contentType, headers } = receivedContent(message);
+  const copy = { queue, content, contentType };
+  if (settlement.operation === 'fail') {
+    if (!failedJobs) return [];
+    const storedId = String(headers?.['id']);
+    const id = /^[0-9a-f]{32}$/.test(storedId) ? storedId : randomText(16, 'hex');
+    const dead = deadHeaders(headers, queueType, {
+      queue,
+      id,
+      failure: settlement.failure,
+      failedAt: new Date(),
+    });
+    return [{ ...copy, to: 'dead', delaySeconds: 0, level: undefined, headers: dead }];
+  }
+  const { rank, ...changes } = settlement.changes;
+  return [
+    {
+      ...copy,
+      to: 'work',
+      delaySeconds: settlement.delaySeconds,
+      level: levelOf({ rank, priority: headers?.['priority'] }, maxPriority),
+      headers: returnedHeaders(headers, queueType, changes),
+    },
+  ];
+}
