@@ -4,7 +4,8 @@ import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/memory-backend.js
 import { rabbitMqSettings } from '../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { redisSettings } from '../../lib/backends/redis/redis.options.js';
 import { kinetisQueueSql } from '../../lib/backends/sql/migrations.js';
-import { assertSchemaName, assertTablePrefix, withTableNames } from '../../lib/backends/sql/tables.js';
+import { sqlSettings } from '../../lib/backends/sql/sql.options.js';
+import { withTableNames } from '../../lib/backends/sql/tables.js';
 import { sqsSettings } from '../../lib/backends/sqs/sqs.options.js';
 import {
   InvalidQueueArgumentException,
@@ -153,8 +154,8 @@ describe('a name that an option gives', () => {
     'a prefix on redis': [(prefix) => redisSettings({ prefix }), /^[A-Za-z0-9_:.-]{1,100}$/],
     'a prefix on rabbitmq': [(queuePrefix) => rabbitMqSettings({ queuePrefix }), /^[A-Za-z0-9_-]{0,80}$/],
     'a prefix on sqs': [(queuePrefix) => sqsSettings({ queuePrefix }), /^[A-Za-z0-9_-]{0,79}$/],
-    'a prefix on sql': [(prefix) => assertTablePrefix(prefix), /^[A-Za-z_][A-Za-z0-9_]{0,31}$/],
-    'a schema on sql': [(schema) => assertSchemaName(schema), /^[A-Za-z_][A-Za-z0-9_]{0,62}$/],
+    'a prefix on sql': [(tablePrefix) => sqlSettings({ tablePrefix }), /^[A-Za-z_][A-Za-z0-9_]{0,31}$/],
+    'a schema on sql': [(schema) => sqlSettings({ schema }), /^[A-Za-z_][A-Za-z0-9_]{0,62}$/],
     'a connection': [
       (name) => assertConnectionNames(name === 'default' ? [name] : ['default', name]),
       /^[A-Za-z0-9_-]{1,80}$/,

@@ -176,9 +176,10 @@ const databases: readonly (readonly [SqlServerConnectionOptions['driver'], Param
 
 describe('a database that says it has no TLS, or somebody on the way who says so,', () => {
   test.each(databases)('gets no password: %s', async (driver, options) => {
-    for (const ssl of [true, { rejectUnauthorized: false }]) {
+    const requests = [{ ssl: true }, { ssl: { rejectUnauthorized: false } }, { query: '?sslmode=require' }, { query: '?ssl=true' }];
+    for (const { ssl, query = '' } of requests) {
       const eavesdropper = await listen(options);
-      const url = `${driver}://user:${SECRET}@127.0.0.1:${eavesdropper.port}/shop`;
+      const url = `${driver}://user:${SECRET}@127.0.0.1:${eavesdropper.port}/shop${query}`;
       const backend = await open(sql({ connection: { driver, url, ssl } }));
       const failure: unknown = await backend.connect().catch((error: unknown) => error);
       expect(inspect(failure, { depth: 9 })).toMatch(
@@ -192,22 +193,6 @@ describe('a database that says it has no TLS, or somebody on the way who says so
 
 describe('options that ask for TLS and would not get it are refused', () => {
   const refused: readonly (readonly [why: string, make: () => unknown, message: RegExp])[] = [
-    ...['sslmode=require', 'sslmode=verify-full', 'ssl=true', 'sslrootcert=ca.pem', 'requiressl=1'].map(
-      (query) =>
-        [
-          `postgresql://…?${query}`,
-          () => sql({ connection: { driver: 'postgresql', url: `postgresql://u:${SECRET}@h/d?${query}` } }),
-          mentions('connection.url', query.split('=', 1).join(), 'ssl'),
-        ] as const,
-    ),
-    ...['ssl-mode=REQUIRED', 'useSSL=true', 'ssl={"ca":"x"}', 'tls=1'].map(
-      (query) =>
-        [
-          `mysql://…?${query}`,
-          () => sql({ connection: { driver: 'mysql', url: `mysql://u:${SECRET}@h/d?${query}`, ssl: false } }),
-          mentions('connection.url'),
-        ] as const,
-    ),
     [
       'tls beside amqp://',
       () => rabbitmq({ url: ['amqps://a', `amqp://u:${SECRET}@b`], tls: { ca: 'x' } }),
@@ -238,18 +223,5 @@ describe('options that ask for TLS and would not get it are refused', () => {
     expect(make).toThrow(QueueConfigurationException);
     expect(make).toThrow(message);
     expect(make).not.toThrow(SECRET);
-  });
-
-  test.each(['sslmode=disable', 'ssl=false', 'charset=utf8mb4', 'connection_limit=5'])(
-    'an address that asks for none is taken: %s',
-    (query) => {
-      const url = `postgresql://h/d?${query}`;
-      expect(sql({ connection: { driver: 'postgresql', url } })).toBeTypeOf('function');
-    },
-  );
-
-  test('beside `ssl: true`, which checks more than any of them, they are taken', () => {
-    const url = 'postgresql://h/d?sslmode=verify-full';
-    expect(sql({ connection: { driver: 'postgresql', url, ssl: true } })).toBeTypeOf('function');
   });
 });

@@ -1,5 +1,7 @@
-import { chmodSync } from 'node:fs';
+import { chmodSync, writeFileSync } from 'node:fs';
+import { createConnection } from 'mysql2/promise';
 import { inspect } from 'node:util';
+import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import type { QueueBackend } from '../../lib/contract/index.js';
 import { rabbitmq } from '../../lib/rabbitmq.js';
@@ -17,6 +19,7 @@ import { newPrefix } from '../support/redis-queue.js';
 import { redisTestUrl } from '../support/redis-servers.js';
 import { runToEnd } from '../support/server-child.js';
 import { isTested } from '../support/servers.js';
+import { queryOnce } from '../support/sql-files.js';
 import { driverNamed } from '../support/sql-servers.js';
 import { temporaryFolder } from '../support/sqlite-queue.js';
 import { SqsEmulator } from '../support/sqs-emulator.js';
@@ -30,12 +33,12 @@ type Trust = 'default' | { readonly ca: string } | 'anybody';
 let folder: ReturnType<typeof temporaryFolder>;
 /** For the name and the address by which the tests come. */
 let right: Certificate;
-/** For another name. */
+/** For the address, and another name than localhost. */
 let wrong: Certificate;
 beforeAll(() => {
   folder = temporaryFolder();
   right = makeCertificate(folder.path, 'right', ['DNS:localhost', 'IP:127.0.0.1']);
-  wrong = makeCertificate(folder.path, 'wrong', ['DNS:elsewhere.example']);
+  wrong = makeCertificate(folder.path, 'wrong', ['DNS:elsewhere.example', 'IP:127.0.0.1']);
 });
 afterAll(() => folder.remove());
 
@@ -157,15 +160,17 @@ const TLS_HELLO = Buffer.from([0x16, 0x03, 0x01]);
 /** A server of the database's own, whose certificate can be another for each test. */
 function databaseCases(
   drivers: readonly SqlServerConnectionOptions['driver'][],
-  start: (certificate: Certificate) => Promise<PrivateServer>,
+  start: (certificate: Certificate | null) => Promise<PrivateServer>,
+  addCertifiedUser: (port: number) => Promise<void>,
 ): void {
-  const servers = new Map<Certificate, PrivateServer>();
+  const servers = new Map<Certificate | null, PrivateServer>();
   beforeAll(async () => {
-    for (const certificate of [right, wrong]) {
+    for (const certificate of [right, wrong, null]) {
       const server = await start(certificate);
       servers.set(certificate, server);
       await server.start();
     }
+    await addCertifiedUser(servers.get(right)?.port ?? 0);
   }, 120_000);
   afterAll(async () => {
     for (const server of servers.values()) await server.remove();
@@ -185,6 +190,52 @@ function databaseCases(
           return sql({ connection: { ...plain, ssl } })(bareContext());
         };
       },
+    });
+
+    /** Returns whether the queue's connection is encrypted. RIGHT and WRONG stand for the files of those certificates. */
+    async function isEncrypted(server: Certificate | null, query: string, login = `${user}@localhost`): Promise<boolean> {
+      const files = query.replaceAll('RIGHT', right.certFile).replaceAll('WRONG', wrong.certFile).replace('KEY', right.keyFile);
+      const url = `${driver}://${login}:${servers.get(server)?.port}/${database}?${files}`;
+      if (backend === 'postgres') {
+        return (await queryOnce({ url }, 'select ssl from pg_stat_ssl where pid = pg_backend_pid()'))[0]?.['ssl'] === true;
+      }
+      return (await queryOnce({ url }, `show status like 'Ssl_cipher'`))[0]?.['Value'] !== '';
+    }
+
+    test.each([
+      ['sslmode=disable', false],
+      ['sslmode=allow', backend !== 'postgres'],
+      ['sslmode=prefer', true],
+      ['sslmode=require', true],
+      ['sslmode=require&sslrootcert=WRONG', true],
+      ['sslmode=verify-ca&sslrootcert=WRONG', true],
+    ])('?%s connects to a certificate for another host (encrypted: %s)', async (query, encrypted) => {
+      expect(await isEncrypted(wrong, query)).toBe(encrypted);
+    });
+
+    test.each([
+      ['sslmode=require&sslrootcert=RIGHT', 'sslrootcert'],
+      ['sslmode=verify-ca&sslrootcert=RIGHT', 'sslrootcert'],
+      ['sslmode=verify-full', 'sslrootcert'],
+      ['sslmode=verify-full&sslrootcert=WRONG', 'verify-ca'],
+    ])('?%s rejects it, and the error mentions %s', async (query, fix) => {
+      await expect(isEncrypted(wrong, query)).rejects.toThrow(fix);
+    });
+
+    test('?sslmode=verify-full accepts a certificate for the IP address', async () => {
+      expect(await isEncrypted(wrong, 'sslmode=verify-full&sslrootcert=WRONG', `${user}@127.0.0.1`)).toBe(true);
+    });
+
+    test('?sslmode=prefer connects to a server without TLS, and require does not', async () => {
+      expect(await isEncrypted(null, 'sslmode=prefer')).toBe(false);
+      await expect(isEncrypted(null, 'sslmode=require')).rejects.toThrow('TLS');
+    });
+
+    test('?sslcert and ?sslkey log in a user who needs a client certificate, also with sslmode=allow', async () => {
+      await expect(isEncrypted(right, 'sslmode=require', 'certified@localhost')).rejects.toThrow('connect');
+      for (const mode of ['require', 'allow']) {
+        expect(await isEncrypted(right, `sslmode=${mode}&sslcert=RIGHT&sslkey=KEY`, 'certified@localhost')).toBe(true);
+      }
     });
 
     test('close() during the handshake rejects the waiting push and raises nothing else', async () => {
@@ -209,17 +260,34 @@ function databaseCases(
 }
 
 describe.runIf(isTested('postgres'))('PostgreSQL over TLS', () => {
-  databaseCases(['postgresql'], async ({ certFile, keyFile }) => {
-    // The server takes no key that others may read.
+  async function start(certificate: Certificate | null): Promise<PrivateServer> {
+    if (certificate === null) return newPrivatePostgres();
+    const { certFile, keyFile } = certificate;
+    // The server rejects a key that others may read.
     chmodSync(keyFile, 0o600);
     if (process.getuid?.() === 0) await runToEnd(['chown', 'postgres', keyFile]);
-    return newPrivatePostgres(['--ssl=on', `--ssl-cert-file=${certFile}`, `--ssl-key-file=${keyFile}`]);
+    const rules = `${certFile}.hba`;
+    writeFileSync(rules, 'hostssl all certified all trust clientcert=verify-ca\nhost all postgres all trust\n');
+    const files = [`--ssl-cert-file=${certFile}`, `--ssl-key-file=${keyFile}`, `--ssl-ca-file=${certFile}`];
+    return newPrivatePostgres(['--ssl=on', ...files, `--hba-file=${rules}`]);
+  }
+  databaseCases(['postgresql'], start, async (port) => {
+    const client = new pg.Client({ host: '127.0.0.1', port, user: 'postgres' });
+    await client.connect();
+    await client.query('create role certified login').finally(() => client.end());
   });
 });
 
 describe.runIf(isTested('mariadb'))('MariaDB over TLS', () => {
-  databaseCases(['mariadb', 'mysql'], ({ certFile, keyFile }) => {
+  function start(certificate: Certificate | null): Promise<PrivateServer> {
+    if (certificate === null) return newPrivateMariadb(['--skip-ssl']);
+    const { certFile, keyFile } = certificate;
     chmodSync(keyFile, 0o644);
-    return newPrivateMariadb([`--ssl-cert=${certFile}`, `--ssl-key=${keyFile}`]);
+    return newPrivateMariadb([`--ssl-cert=${certFile}`, `--ssl-key=${keyFile}`, `--ssl-ca=${certFile}`]);
+  }
+  databaseCases(['mariadb', 'mysql'], start, async (port) => {
+    const client = await createConnection({ host: '127.0.0.1', port, user: 'root' });
+    await client.query('create user certified@localhost require x509');
+    await client.query('grant select on mysql.* to certified@localhost').finally(() => client.end());
   });
 });

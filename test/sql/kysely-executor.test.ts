@@ -1,8 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { AcquireFailed } from '../../lib/backends/sql/executor/sql-executor.js';
-import { kyselySqliteExecutor } from '../../lib/backends/sql/executor/kysely-sqlite.executor.js';
-import type { KyselyConnectionLike } from '../../lib/backends/sql/executor/mikro-orm-sqlite.js';
-import type { KyselyLike } from '../../lib/backends/sql/executor/mikro-orm.js';
+import { type KyselyConnectionLike, mikroOrmSqliteExecutor } from '../../lib/backends/sql/executor/mikro-orm-sqlite.js';
 
 interface Query {
   readonly sql: string;
@@ -23,18 +21,17 @@ function oneConnection(file = '/data/queue.sqlite') {
       return { rows: [{ a: 1 }], numAffectedRows: 3n };
     },
   };
-  const kysely: KyselyLike = {
+  const kysely = {
     connection: () => ({
-      execute(work) {
+      execute(work: (lent: KyselyConnectionLike) => Promise<void>) {
         const turn = line.then(() => work(connection));
         line = turn.catch(() => undefined);
         return turn;
       },
     }),
   };
-  const mikroOrm = {};
-  const close = (): Promise<void> => Promise.resolve();
-  const executor = kyselySqliteExecutor({ connection: mikroOrm, kysely: () => kysely, owned: false, close });
+  const em = { getConnection: () => ({ getClient: () => kysely }), getTransactionContext: () => undefined };
+  const executor = mikroOrmSqliteExecutor({ em, close: () => Promise.resolve() }, true);
   const texts = (): string[] => sent.map(({ sql }) => sql).filter((sql) => !sql.startsWith('pragma'));
   return { executor, sent, texts };
 }
@@ -42,7 +39,7 @@ function oneConnection(file = '/data/queue.sqlite') {
 const patient = { acquireTimeoutMs: 60_000 };
 
 describe('the executor for MikroORM 7', () => {
-  it('binds values, and says how many rows a statement changed', async () => {
+  it('binds values, and returns the number of changed rows', async () => {
     const { executor, sent } = oneConnection();
     await executor.session(patient, async (session) => {
       expect(await session.run('update', ['?', null, 1])).toBe(3);
@@ -51,7 +48,7 @@ describe('the executor for MikroORM 7', () => {
     expect(sent.find(({ sql }) => sql === 'update')?.parameters).toEqual(['?', null, 1]);
   });
 
-  it('never runs work whose wait for the connection was given up', async () => {
+  it('never runs work whose wait for the connection has timed out', async () => {
     const { executor, texts } = oneConnection();
     let release = (): void => undefined;
     const held = executor.session(patient, async (session) => {
@@ -88,7 +85,7 @@ describe('the executor for MikroORM 7', () => {
     expect(steps).toEqual(['in', 'out', 'in', 'out']);
   });
 
-  it('gives the application back its busy_timeout', async () => {
+  it('restores the application\'s busy_timeout', async () => {
     const { executor, sent } = oneConnection();
     await expect(executor.session(patient, (session) => session.run('broken'))).rejects.toThrow('broken');
     const texts = sent.map(({ sql }) => sql).filter((sql) => /^broken|busy_timeout =/.test(sql));

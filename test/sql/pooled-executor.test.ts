@@ -2,12 +2,10 @@ import { connect, Socket } from 'node:net';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AcquireFailed, type SqlSession } from '../../lib/backends/sql/executor/sql-executor.js';
-import { openPooled, type PooledDatabase } from '../../lib/backends/sql/executor/pooled/open-pooled.js';
-import { QueueConfigurationException } from '../../lib/contract/index.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { freePort } from '../support/server-child.js';
 import { isTested } from '../support/servers.js';
-import { openBackend, stopTimers } from '../support/sql-files.js';
+import { openDatabase, queryOnce, stopTimers } from '../support/sql-files.js';
 import {
   administer,
   describeWithEachDriver,
@@ -16,16 +14,14 @@ import {
   openServerOrm,
   type ServerDriver,
   type ServerOrm,
+  urlOf,
 } from '../support/sql-servers.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 
 const patient = { acquireTimeoutMs: 45_000 };
 
-function open(orm: ServerOrm, poolSize = 2): PooledDatabase {
-  const database = openPooled({ orm, poolSize, close: () => Promise.resolve() });
-  if (database === null) throw new Error('Expected a pooled database, came null.');
-  onTestFinished(() => database.executor.close());
-  return database;
+function open(orm: ServerOrm, poolSize = 2) {
+  return openDatabase({ orm, poolSize });
 }
 
 /** A database with a table `notes`, an application's ORM on it, and the queue's way to it. */
@@ -34,7 +30,7 @@ async function prepared(driver: ServerDriver, poolSize?: number, options: object
   const orm = await openServerOrm(driver, name, options);
   const longText = driver.name === 'postgresql' ? 'text' : 'longtext character set utf8mb4';
   await orm.em.getConnection().execute(`create table notes (id bigint primary key, body ${longText} null)`);
-  const { executor, listen } = open(orm, poolSize);
+  const { executor, listen } = await open(orm, poolSize);
   const notes = (): Promise<unknown[]> =>
     executor.session(patient, async (session) => {
       const rows = await session.all('select id from notes order by id');
@@ -55,7 +51,7 @@ async function idOf(session: SqlSession, driver: ServerDriver): Promise<number> 
 }
 
 describeWithEachDriver('the executor over a pool', (driver) => {
-  it('says how many rows a statement changed, and gives rows by column name', async () => {
+  it('returns the number of changed rows, and rows by column name', async () => {
     const { executor, insert } = await prepared(driver);
     await executor.session(patient, async (session) => {
       expect(await insert(session, 1)).toBe(1);
@@ -93,7 +89,7 @@ describeWithEachDriver('the executor over a pool', (driver) => {
     });
   });
 
-  it('commits what belongs together, and takes it back when a part fails', async () => {
+  it('commits atomic work, and rolls it back when a part fails', async () => {
     const { executor, insert, notes } = await prepared(driver);
     await executor.session(patient, (session) => session.atomically(() => insert(session, 1)));
     const failed = executor.session(patient, (session) =>
@@ -106,14 +102,14 @@ describeWithEachDriver('the executor over a pool', (driver) => {
     expect(await notes()).toEqual([1]);
   });
 
-  it('refuses a statement after its work has ended', async () => {
+  it('rejects a statement after its session has ended', async () => {
     const { executor, insert, notes } = await prepared(driver);
     const kept = await executor.session(patient, async (session) => session);
     await expect(insert(kept, 1)).rejects.toBeInstanceOf(AcquireFailed);
     expect(await notes()).toEqual([]);
   });
 
-  it('closes when the work that is under way has ended', async () => {
+  it('closes when the work in flight has ended', async () => {
     const { executor } = await prepared(driver);
     let closing: Promise<void> | undefined;
     await executor.session(patient, async (session) => {
@@ -123,7 +119,7 @@ describeWithEachDriver('the executor over a pool', (driver) => {
     await closing;
   });
 
-  it('opens so many connections at most, and not those of the application', async () => {
+  it('opens at most poolSize connections, and uses none of the application', async () => {
     const { executor, orm } = await prepared(driver, 2, { pool: { min: 0, max: 1 } });
     const seen = new Set<number>();
     let running = 0;
@@ -182,7 +178,7 @@ describeWithEachDriver('the executor over a pool', (driver) => {
       const driverOptions =
         option === 'stream' ? { connection: { stream: hang } } : { pool: { afterCreate: hang } };
       const orm = await openServerOrm(driver, await newDatabase(driver), { driverOptions, connect: false });
-      const { executor } = open(orm);
+      const { executor } = await open(orm);
       stopTimers();
       const waiting = executor.session(patient, (session) => session.all('select 1')).catch(() => undefined);
       await called;
@@ -204,7 +200,7 @@ describeWithEachDriver('the executor over a pool', (driver) => {
       connect: false,
       driverOptions: { connection: () => Promise.resolve(settings) },
     });
-    expect(await open(orm).executor.session(patient, (session) => session.all('select 1'))).toHaveLength(1);
+    expect(await (await open(orm)).executor.session(patient, (session) => session.all('select 1'))).toHaveLength(1);
     expect(readUser).toHaveBeenCalled();
   });
 
@@ -241,19 +237,19 @@ describeWithEachDriver('the executor over a pool', (driver) => {
       });
       const connects = vi.spyOn(Socket.prototype, 'connect');
       onTestFinished(() => connects.mockRestore());
-      await open(orm).executor.session(patient, (session) => session.all('select 1'));
+      await (await open(orm)).executor.session(patient, (session) => session.all('select 1'));
       expect(connects.mock.calls.flat(2)).toContainEqual(expect.objectContaining({ port: proxy.port }));
     });
 
-    it('rejects a connection string in driverOptions instead of using another database', async () => {
-      const driverOptions = { connection: 'mysql://user:secret@127.0.0.1/other' };
-      const orm = await openServerOrm(driver, await newDatabase(driver), { driverOptions, connect: false });
-      const refused = open(orm).executor.session(patient, (session) => session.all('select 1'));
-      await expect(refused).rejects.toBeInstanceOf(QueueConfigurationException);
+    it('uses the database of a connection string in driverOptions', async () => {
+      const other = await newDatabase(driver);
+      const driverOptions = { connection: urlOf({ ...driver, name: 'mysql' }, other) };
+      const orm = await openServerOrm(driver, 'unused', { driverOptions, connect: false });
+      expect(await queryOnce({ orm }, 'select database() as name')).toEqual([{ name: other }]);
     });
   });
 
-  it('gives a wait up in time, and runs nothing later', async () => {
+  it('stops waiting at the timeout, and runs nothing later', async () => {
     const { executor, insert, notes } = await prepared(driver, 1);
     const { promise: held, resolve: release } = deferred();
     const holding = executor.session(patient, () => held);
@@ -264,7 +260,7 @@ describeWithEachDriver('the executor over a pool', (driver) => {
     expect(await notes()).toEqual([]);
   });
 
-  it('rejects the statement whose connection was ended, and goes on with another', async () => {
+  it('rejects the statement whose connection was ended, and continues with another', async () => {
     const { executor, insert, notes } = await prepared(driver, 1);
     const { promise: id, resolve: tell } = deferred<number>();
     const broken = executor.session(patient, (session) =>
@@ -282,7 +278,7 @@ describeWithEachDriver('the executor over a pool', (driver) => {
     expect(await notes()).toEqual([]);
   });
 
-  it('goes on after an idle connection was ended', async () => {
+  it('continues after an idle connection was ended', async () => {
     const { executor, notes } = await prepared(driver, 1);
     const id = await executor.session(patient, (session) => idOf(session, driver));
     await administer(driver, driver.kill(id));
@@ -309,20 +305,25 @@ describeWithEachDriver('the executor over a pool', (driver) => {
   });
 });
 
+describe.runIf(isTested('postgres'))("knex's searchPath", () => {
+  it("applies to the queue's connections", async () => {
+    const driverOptions = { searchPath: ['app', 'public'] };
+    const orm = await openServerOrm(driverNamed('postgresql'), 'postgres', { driverOptions });
+    expect(await queryOnce({ orm }, 'show search_path')).toEqual([{ search_path: 'app, public' }]);
+  });
+});
+
 describe.runIf(isTested('postgres'))('the listener on PostgreSQL', () => {
-  it('hears what is sent, and again after its connection was ended', async () => {
+  it('gets notifications, also after its connection was ended', async () => {
     const { listen, executor } = await prepared(driverNamed('postgresql'));
     const heard: string[] = [];
     let listening = 0;
-    const handle = listen?.({
-      channel: 'kinetis "test"',
-      onMessage: (payload) => void heard.push(payload),
-      onListening: () => void listening++,
-    });
+    const handle = listen?.(
+      (queue) => void (queue === null ? listening++ : heard.push(queue)),
+      () => undefined,
+    );
     const notify = (payload: string): Promise<number> =>
-      executor.session(patient, (session) =>
-        session.run('select pg_notify($1, $2)', ['kinetis "test"', payload]),
-      );
+      executor.session(patient, (session) => session.run(`select pg_notify('kinetis_queue_work', $1)`, [payload]));
     await eventually('the listener', () => listening === 1);
     await notify('first');
     await eventually('the first message', () => heard.includes('first'));
@@ -338,37 +339,15 @@ describe.runIf(isTested('postgres'))('the listener on PostgreSQL', () => {
   });
 });
 
-describe('a dependency that lacks what the queue needs', () => {
-  it.each([
-    [
-      'MikroORM',
-      class PostgreSqlConnection {
-        readonly type = 'write';
-      },
-    ],
-    [
-      'knex',
-      class PostgreSqlConnection {
-        getKnex = (): object => ({ client: {} });
-        getConnectionOptions = (): object => ({});
-      },
-    ],
-  ])('is a configuration error at startup: %s', async (_, Connection) => {
-    const em = { getConnection: () => new Connection(), getTransactionContext: () => undefined };
-    const backend = await openBackend({ orm: { em, close: () => Promise.resolve() } });
-    await expect(backend.connect()).rejects.toBeInstanceOf(QueueConfigurationException);
-  });
-});
-
 describe('a server that refuses connections', () => {
-  it.each(['postgresql', 'mariadb', 'mysql'] as const)('is told at once, through %s', async (name) => {
+  it.each(['postgresql', 'mariadb', 'mysql'] as const)('is reported at once, through %s', async (name) => {
     const driver = driverNamed(name);
     const orm = await openServerOrm(driver, 'test', {
       host: '127.0.0.1',
       port: await freePort(),
       connect: false,
     });
-    const { executor } = open(orm);
+    const { executor } = await open(orm);
     const refused = executor.session({ acquireTimeoutMs: 600_000 }, (session) => session.all('select 1'));
     await expect(refused).rejects.toMatchObject({ name: 'AcquireFailed', reason: 'lost' });
     await expect(refused).rejects.toHaveProperty('cause.code', 'ECONNREFUSED');

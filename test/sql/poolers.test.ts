@@ -6,7 +6,7 @@ import { startPgbouncer } from '../support/private-pgbouncer.js';
 import { newQueueDatabase } from '../support/server-queue.js';
 import { isTested } from '../support/servers.js';
 import { backendContext, newJob, openBackend } from '../support/sql-files.js';
-import { driverNamed, newDatabase, openServerOrm } from '../support/sql-servers.js';
+import { driverNamed, newDatabase, openServerOrm, urlOf } from '../support/sql-servers.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 
 const driver = driverNamed('postgresql');
@@ -128,6 +128,14 @@ describe.runIf(isTested('pgbouncer'))('PgBouncer with the default options of the
     await Promise.all([1, 2, 3].map(() => migrateSqlQueue(connection)));
     return { connection, orm: await openServerOrm(driver, database, pooler.address) };
   }
+
+  it('keeps working with ?options= in the URL, which it rejects, and warns', async () => {
+    const { connection } = await pooled('transaction');
+    const url = `${urlOf({ ...driver, address: connection }, connection.database)}?pgbouncer=true&options=-c%20search_path%3Dapp`;
+    const warnings: string[] = [];
+    await runOne(await openBackend({ url }, backendContext(new Map(), warnings)));
+    expect(warnings).toEqual([expect.stringContaining('"options"')]);
+  });
 
   it('serves several processes and table prefixes in transaction mode', async () => {
     const { connection, orm } = await pooled('transaction');

@@ -6,6 +6,8 @@ import { onTestFinished, vi } from 'vitest';
 import type { BackendContext, JobHeader, NewJob, QueueBackend } from '../../lib/contract/index.js';
 import { newHeader } from '../../lib/contract/index.js';
 import { migrateSqlQueue, sql, type SqlOptions } from '../../lib/sql.js';
+import { databaseSource, type SqlDatabase } from '../../lib/backends/sql/open-database.js';
+import { sqlSettings } from '../../lib/backends/sql/sql.options.js';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 
 /** The path of a database file in a folder that the test removes when it ends. */
@@ -49,6 +51,19 @@ export async function openBackend(options: SqlOptions, context = backendContext(
   const backend: QueueBackend = await sql(options)(context);
   onTestFinished(() => backend.close());
   return backend as SqlBackend;
+}
+
+/** The database below a backend, closed when the test ends. */
+export async function openDatabase(options: SqlOptions): Promise<SqlDatabase> {
+  const database = await (await databaseSource(sqlSettings(options), backendContext())).open();
+  onTestFinished(() => database.executor.close());
+  return database;
+}
+
+/** Runs one statement over a connection of the queue, and closes it. */
+export async function queryOnce(options: SqlOptions, statement: string) {
+  const { executor } = await openDatabase(options);
+  return executor.session({ acquireTimeoutMs: 45_000 }, ({ all }) => all(statement)).finally(() => executor.close());
 }
 
 /** A migrated file, an application's MikroORM on it, and a backend that uses that MikroORM. */

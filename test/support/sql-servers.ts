@@ -134,6 +134,12 @@ export function connectionTo({ name, address }: ServerDriver, database: string):
   return { driver: name, ...address, database };
 }
 
+/** The same as a URL. */
+export function urlOf({ name, address }: Pick<ServerDriver, 'name' | 'address'>, database: string): string {
+  const { host, port, user, password = '' } = address;
+  return `${name}://${encodeURIComponent(user)}:${encodeURIComponent(password)}@${host}:${port}/${database}`;
+}
+
 /** Makes an empty database, dropped when the test ends, whoever is still connected to it. `how` ends the statement. */
 export async function newDatabase(driver: ServerDriver, how = ''): Promise<string> {
   const name = `kinetis_test_${randomUUID().replaceAll('-', '').slice(0, 16)}`;

@@ -11,7 +11,7 @@ import {
 } from '../../../lib/testing.js';
 import { DEADLINE_MS } from '../eventually.js';
 import { sqlRequests } from '../sql-requests.js';
-import { administer, connectionTo, type ServerDriver, type ServerOrm } from '../sql-servers.js';
+import { administer, type ServerDriver, type ServerOrm, urlOf } from '../sql-servers.js';
 import { headerColumns } from './header-columns.js';
 import { TcpProxy } from '../tcp-proxy.js';
 
@@ -38,11 +38,13 @@ export async function openSqlServerHarness(driver: ServerDriver): Promise<SqlSer
   await administer(driver, `create database ${database}`);
   const { host, port } = driver.address;
   const wire = await TcpProxy.open({ host, port, reader: sqlRequests });
-  const own = { ...connectionTo(driver, database), host: '127.0.0.1', port: wire.port };
-  await migrateSqlQueue(own);
+  // A mariadb: URL would select the driver of MikroORM 6, which the other server tests cover.
+  const name = driver.name === 'mariadb' ? 'mysql' : driver.name;
+  const url = urlOf({ name, address: { ...driver.address, host: '127.0.0.1', port: wire.port } }, database);
+  await migrateSqlQueue({ url });
   const foreign = await driver.open({ dbName: database });
   const newBackend = async (leaseSeconds: number): Promise<QueueBackend> =>
-    sql({ connection: own, leaseSeconds, acquireTimeoutMs: DEADLINE_MS })(testBackendContext());
+    sql({ url, leaseSeconds, acquireTimeoutMs: DEADLINE_MS })(testBackendContext());
   const execute = (text: string, values: readonly unknown[] = []): Promise<unknown> =>
     foreign.em.getConnection().execute(text, [...values], 'run');
   return {

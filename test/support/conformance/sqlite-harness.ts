@@ -67,13 +67,10 @@ export interface SqliteHarness {
 export async function openSqliteHarness(): Promise<SqliteHarness> {
   const folder = await mkdtemp(join(tmpdir(), 'kinetis-conformance-test-'));
   const file = join(folder, 'queue.sqlite');
-  const connection = { driver: 'sqlite', file } as const;
-  await migrateSqlQueue(connection);
+  const url = `sqlite:${file}`;
+  await migrateSqlQueue({ url });
   const newBackend = async (leaseSeconds: number): Promise<QueueBackend> =>
-    sql({ connection, leaseSeconds, acquireTimeoutMs: DEADLINE_MS })(testBackendContext());
-  // Backends on one file share its MikroORM; this one keeps it open between the cases.
-  const keeper = await newBackend(90);
-  await keeper.connect();
+    sql({ url, leaseSeconds, acquireTimeoutMs: DEADLINE_MS })(testBackendContext());
   const database = new BetterSqlite(file);
   database.pragma('busy_timeout = 5000');
   return {
@@ -102,7 +99,6 @@ export async function openSqliteHarness(): Promise<SqliteHarness> {
     },
     async close() {
       database.close();
-      await keeper.close();
       await rm(folder, { recursive: true, force: true });
     },
   };
