@@ -176,7 +176,12 @@ const databases: readonly (readonly [SqlServerConnectionOptions['driver'], Param
 
 describe('a database that says it has no TLS, or somebody on the way who says so,', () => {
   test.each(databases)('gets no password: %s', async (driver, options) => {
-    const requests = [{ ssl: true }, { ssl: { rejectUnauthorized: false } }, { query: '?sslmode=require' }, { query: '?ssl=true' }];
+    const requests = [
+      { ssl: true },
+      { ssl: { rejectUnauthorized: false } },
+      { query: '?sslmode=require' },
+      { query: '?ssl=true' },
+    ];
     for (const { ssl, query = '' } of requests) {
       const eavesdropper = await listen(options);
       const url = `${driver}://user:${SECRET}@127.0.0.1:${eavesdropper.port}/shop${query}`;

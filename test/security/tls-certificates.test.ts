@@ -193,11 +193,22 @@ function databaseCases(
     });
 
     /** Returns whether the queue's connection is encrypted. RIGHT and WRONG stand for the files of those certificates. */
-    async function isEncrypted(server: Certificate | null, query: string, login = `${user}@localhost`): Promise<boolean> {
-      const files = query.replaceAll('RIGHT', right.certFile).replaceAll('WRONG', wrong.certFile).replace('KEY', right.keyFile);
+    async function isEncrypted(
+      server: Certificate | null,
+      query: string,
+      login = `${user}@localhost`,
+    ): Promise<boolean> {
+      const files = query
+        .replaceAll('RIGHT', right.certFile)
+        .replaceAll('WRONG', wrong.certFile)
+        .replace('KEY', right.keyFile);
       const url = `${driver}://${login}:${servers.get(server)?.port}/${database}?${files}`;
       if (backend === 'postgres') {
-        return (await queryOnce({ url }, 'select ssl from pg_stat_ssl where pid = pg_backend_pid()'))[0]?.['ssl'] === true;
+        return (
+          (await queryOnce({ url }, 'select ssl from pg_stat_ssl where pid = pg_backend_pid()'))[0]?.[
+            'ssl'
+          ] === true
+        );
       }
       return (await queryOnce({ url }, `show status like 'Ssl_cipher'`))[0]?.['Value'] !== '';
     }
@@ -223,7 +234,9 @@ function databaseCases(
     });
 
     test('?sslmode=verify-full accepts a certificate for the IP address', async () => {
-      expect(await isEncrypted(wrong, 'sslmode=verify-full&sslrootcert=WRONG', `${user}@127.0.0.1`)).toBe(true);
+      expect(await isEncrypted(wrong, 'sslmode=verify-full&sslrootcert=WRONG', `${user}@127.0.0.1`)).toBe(
+        true,
+      );
     });
 
     test('?sslmode=prefer connects to a server without TLS, and require does not', async () => {
@@ -234,7 +247,9 @@ function databaseCases(
     test('?sslcert and ?sslkey log in a user who needs a client certificate, also with sslmode=allow', async () => {
       await expect(isEncrypted(right, 'sslmode=require', 'certified@localhost')).rejects.toThrow('connect');
       for (const mode of ['require', 'allow']) {
-        expect(await isEncrypted(right, `sslmode=${mode}&sslcert=RIGHT&sslkey=KEY`, 'certified@localhost')).toBe(true);
+        expect(
+          await isEncrypted(right, `sslmode=${mode}&sslcert=RIGHT&sslkey=KEY`, 'certified@localhost'),
+        ).toBe(true);
       }
     });
 
@@ -267,7 +282,10 @@ describe.runIf(isTested('postgres'))('PostgreSQL over TLS', () => {
     chmodSync(keyFile, 0o600);
     if (process.getuid?.() === 0) await runToEnd(['chown', 'postgres', keyFile]);
     const rules = `${certFile}.hba`;
-    writeFileSync(rules, 'hostssl all certified all trust clientcert=verify-ca\nhost all postgres all trust\n');
+    writeFileSync(
+      rules,
+      'hostssl all certified all trust clientcert=verify-ca\nhost all postgres all trust\n',
+    );
     const files = [`--ssl-cert-file=${certFile}`, `--ssl-key-file=${keyFile}`, `--ssl-ca-file=${certFile}`];
     return newPrivatePostgres(['--ssl=on', ...files, `--hba-file=${rules}`]);
   }

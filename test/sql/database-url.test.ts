@@ -18,10 +18,16 @@ const VERIFIED = { host: 'h' };
 
 describe('the URL of a server', () => {
   it.each([
-    ['postgres://u%40x:p%23%2F@h:1/d%20b', { driver: 'postgresql', user: 'u@x', password: 'p#/', port: 1, database: 'd b' }],
+    [
+      'postgres://u%40x:p%23%2F@h:1/d%20b',
+      { driver: 'postgresql', user: 'u@x', password: 'p#/', port: 1, database: 'd b' },
+    ],
     ['postgresql://u:p@ss@[::1]/d', { driver: 'postgresql', password: 'p@ss', host: '::1' }],
     ['postgresql://%2Frun%2Fpg/d', { host: '/run/pg' }],
-    ['postgresql://u:p@/d?host=/cloudsql/a:b&sslmode=require', { user: 'u', host: '/cloudsql/a:b', tls: [undefined] }],
+    [
+      'postgresql://u:p@/d?host=/cloudsql/a:b&sslmode=require',
+      { user: 'u', host: '/cloudsql/a:b', tls: [undefined] },
+    ],
     ['postgresql://h/d?user=a@b&password=c/d&port=2', { user: 'a@b', password: 'c/d', port: 2 }],
     ['postgresql://h/d?application_name=shop', { applicationName: 'shop' }],
     ['mysql://localhost/d?socket=/run/my.sock', { driver: 'mysql', host: '/run/my.sock' }],
@@ -64,14 +70,24 @@ describe('the URL of a server', () => {
   });
 
   it.each<[SqlOptions, string[], object]>([
-    [{ url: 'postgres://h/d?connection_limit=secret&pool-timeout=1' }, ['connection_limit', 'pool-timeout'], {}],
+    [
+      { url: 'postgres://h/d?connection_limit=secret&pool-timeout=1' },
+      ['connection_limit', 'pool-timeout'],
+      {},
+    ],
     [{ url: 'mysql://h/d?options=secret&pgbouncer=true' }, ['options', 'pgbouncer'], {}],
     [{ url: 'postgres://h/d?schema=a;secret' }, ['schema'], { schema: undefined }],
     [{ url: 'postgres://h/d?schema=a', schema: 'b' }, ['schema'], { schema: undefined }],
     [{ url: 'postgres://h/d?sslmode=require', ssl: true }, ['sslmode'], { tls: [true] }],
     [{ url: 'postgres://h/d?sslmode=require&sslcrl=secret' }, ['sslcrl'], {}],
     [
-      { connection: { driver: 'postgresql', url: 'postgres://u@h/d?host=secret&sslrootcert=missing', ssl: true } },
+      {
+        connection: {
+          driver: 'postgresql',
+          url: 'postgres://u@h/d?host=secret&sslrootcert=missing',
+          ssl: true,
+        },
+      },
       ['host', 'sslrootcert'],
       { host: 'h', tls: [true] },
     ],
@@ -109,9 +125,20 @@ describe('an invalid source', () => {
     [{ url: 'postgres://h/d?sslmode=verify-ca' }, 'sslrootcert'],
     [{ url: 'postgres://h/d?sslmode=require&sslrootcert=missing.pem' }, 'missing.pem'],
     [{ url: 'postgres://h/d?sslnegotiation=direct' }, 'sslmode'],
-    ...['a#secret', 'a/secret', 'a?secret', '1#secret', '1/secret', '1?secret', '1?a=secret', 'a@b/secret', '%secret'].map(
-      (password): [object, string] => [{ url: `postgres://u:${password}@h:5432/d` }, 'encodeURIComponent'],
-    ),
+    ...[
+      'a#secret',
+      'a/secret',
+      'a?secret',
+      '1#secret',
+      '1/secret',
+      '1?secret',
+      '1?a=secret',
+      'a@b/secret',
+      '%secret',
+    ].map((password): [object, string] => [
+      { url: `postgres://u:${password}@h:5432/d` },
+      'encodeURIComponent',
+    ]),
   ])('%j throws an error that mentions %s and no secret', (options, fact) => {
     expect(() => sql(options)).toThrow(QueueConfigurationException);
     expect(() => sql(options)).toThrow(mentions(fact));

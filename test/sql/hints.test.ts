@@ -4,7 +4,7 @@ import { migrateSqlQueue } from '../../lib/sql.js';
 import { waitFor } from '../support/eventually.js';
 import { newQueueDatabase } from '../support/server-queue.js';
 import { isTested } from '../support/servers.js';
-import { newJob, openBackend, stopTimers } from '../support/sql-files.js';
+import { newJob, openBackend, openDatabase, stopTimers } from '../support/sql-files.js';
 import {
   administer,
   driverNamed,
@@ -137,14 +137,15 @@ describe.each([driverNamed('mariadb'), mysqlServer])('$server, which has no hint
 
 /** Listens beside the backends. */
 async function listening({ orm }: Two) {
-  const { openPooled } = await import('../../lib/backends/sql/executor/pooled/open-pooled.js');
-  const pooled = openPooled({ orm, poolSize: 1, close: () => Promise.resolve() });
-  onTestFinished(() => pooled?.executor.close());
+  const database = await openDatabase({ orm });
   return {
     listen(onMessage: (queue: string) => void) {
       let isReady = (): void => undefined;
       const ready = new Promise<void>((resolve) => (isReady = resolve));
-      const handle = pooled?.listen?.({ channel: 'kinetis_queue_work', onMessage, onListening: isReady });
+      const handle = database.listen?.(
+        (queue) => (queue === null ? isReady() : onMessage(queue)),
+        () => undefined,
+      );
       if (handle === undefined) throw new Error('expected PostgreSQL to listen');
       return { ready, close: () => handle.close() };
     },

@@ -1,6 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { AcquireFailed } from '../../lib/backends/sql/executor/sql-executor.js';
-import { type KyselyConnectionLike, mikroOrmSqliteExecutor } from '../../lib/backends/sql/executor/mikro-orm-sqlite.js';
+import {
+  type KyselyConnectionLike,
+  mikroOrmSqliteExecutor,
+} from '../../lib/backends/sql/executor/mikro-orm-sqlite.js';
 
 interface Query {
   readonly sql: string;
@@ -85,7 +88,7 @@ describe('the executor for MikroORM 7', () => {
     expect(steps).toEqual(['in', 'out', 'in', 'out']);
   });
 
-  it('restores the application\'s busy_timeout', async () => {
+  it("restores the application's busy_timeout", async () => {
     const { executor, sent } = oneConnection();
     await expect(executor.session(patient, (session) => session.run('broken'))).rejects.toThrow('broken');
     const texts = sent.map(({ sql }) => sql).filter((sql) => /^broken|busy_timeout =/.test(sql));

@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, describe, expect, it, vi } from 'vitest';
 import { loadServerDriver, loadSqliteDriver } from '../../lib/backends/sql/executor/load-driver.js';
 import { QueueConfigurationException, QueueUnavailableException } from '../../lib/contract/index.js';
 import type { Peer } from '../../lib/internal/peer.js';
@@ -6,8 +6,13 @@ import { mentions } from '../support/mentions.js';
 import { openBackend } from '../support/sql-files.js';
 
 /** The packages that this library cannot reach itself, and the versions that it is shown. */
-const { hidden, versions } = vi.hoisted(() => ({ hidden: new Set<string>(), versions: new Map<string, string>() }));
+const { hidden, versions } = vi.hoisted(() => ({
+  hidden: new Set<string>(),
+  versions: new Map<string, string>(),
+}));
 
+// Test files share their modules, so these are loaded again before and after this one.
+vi.hoisted(() => vi.resetModules());
 vi.mock('../../lib/internal/peer.js', async (importOriginal) => {
   const peer = await importOriginal<typeof import('../../lib/internal/peer.js')>();
   return {
@@ -15,13 +20,18 @@ vi.mock('../../lib/internal/peer.js', async (importOriginal) => {
     installedVersion: (name: string) => versions.get(name) ?? null,
     importPeer: (wanted: Peer, load: () => Promise<unknown>) =>
       peer.importPeer(wanted, hidden.has(wanted.name) ? () => Promise.reject(new Error('hidden')) : load),
-    requireThrough: (...names: string[]) => peer.requireThrough(...names.map((name, index) => (index === 0 && hidden.has(name) ? './missing' : name))),
+    requireThrough: (...names: string[]) =>
+      peer.requireThrough(
+        ...names.map((name, index) => (index === 0 && hidden.has(name) ? './missing' : name)),
+      ),
   };
 });
 
 function hide(...names: string[]): void {
   for (const name of names) hidden.add(name);
 }
+
+afterAll(() => void vi.resetModules());
 
 afterEach(() => {
   hidden.clear();

@@ -10,7 +10,13 @@ import { started } from '../support/private-server.js';
 import { freePort } from '../support/server-child.js';
 import { isTested } from '../support/servers.js';
 import { backendContext, newJob, openBackend, queryOnce } from '../support/sql-files.js';
-import { administer, describeWithEachDriver, driverNamed, newDatabase, urlOf } from '../support/sql-servers.js';
+import {
+  administer,
+  describeWithEachDriver,
+  driverNamed,
+  newDatabase,
+  urlOf,
+} from '../support/sql-servers.js';
 
 /** Stores, reserves and acks one job, and returns the warnings. */
 async function runJob(options: SqlOptions): Promise<string[]> {
@@ -30,7 +36,12 @@ async function runJob(options: SqlOptions): Promise<string[]> {
 
 describeWithEachDriver('a failure to connect', (driver) => {
   it.each([
-    ['a closed port', async () => urlOf({ ...driver, address: { host: '127.0.0.1', port: await freePort(), user: 'u' } }, 'd'), 'ECONNREFUSED'],
+    [
+      'a closed port',
+      async () =>
+        urlOf({ ...driver, address: { host: '127.0.0.1', port: await freePort(), user: 'u' } }, 'd'),
+      'ECONNREFUSED',
+    ],
     ['a missing database', async () => urlOf(driver, 'kinetis_test_missing'), 'kinetis_test_missing'],
   ])('names its cause: %s', async (_, url, cause) => {
     const backend = await openBackend({ url: await url() });
@@ -56,7 +67,7 @@ describe.runIf(isTested('postgres'))('the schema in a URL', () => {
   it.each(queries)('?%s holds the tables', async (query) => {
     const { url, schemas } = await withSchema(query);
     const { statements } = await (await openBackend({ url })).schemaState();
-    expect(statements.join().includes('"app".')).toBe(query === 'schema=app');
+    expect(statements.join().includes('app.')).toBe(query === 'schema=app');
     await migrateSqlQueue({ driver: 'postgresql', url });
     expect(await schemas()).toEqual(['app']);
     expect(await runJob({ url })).toEqual([]);
@@ -77,6 +88,14 @@ describe.runIf(isTested('postgres'))('the schema in a URL', () => {
     await migrateSqlQueue({ url: plain }, { schema: 'app' });
     await (await openBackend({ url })).store([newJob()]);
     expect(await queryOnce({ url: plain }, 'select id from app.kinetis_queue_jobs')).toHaveLength(1);
+  });
+
+  it('may need quotes', async () => {
+    const { plain, url, schemas } = await withSchema('schema=My-App');
+    await queryOnce({ url: plain }, 'create schema "My-App"');
+    await migrateSqlQueue({ url });
+    expect(await schemas()).toEqual(['My-App']);
+    expect(await runJob({ url })).toEqual([]);
   });
 
   it('causes no warning when it is the default one', async () => {
@@ -119,30 +138,35 @@ describe.runIf(isTested('postgres'))('a pool of pg', () => {
 describe.runIf(isTested('mariadb'))('a pool of mysql2', () => {
   const driver = driverNamed('mysql');
 
-  it.each(['callback', 'promise'])('with the %s API gives its login, but not its result formats', async (api) => {
-    const database = await newDatabase(driver);
-    const user = `kinetis_test_${randomBytes(6).toString('hex')}`;
-    await administer(driver, `create user ${user} identified by 'p#ss'`);
-    onTestFinished(() => administer(driver, `drop user ${user}`));
-    await administer(driver, `grant all on ${database}.* to ${user}`);
-    const core = mysql.createPool({
-      ...driver.address,
-      user,
-      password: 'p#ss',
-      database,
-      charset: 'latin1',
-      flags: ['-FOUND_ROWS'],
-      rowsAsArray: true,
-      namedPlaceholders: true,
-      queryFormat: () => 'select 1',
-      typeCast: () => null,
-    });
-    const connected = vi.fn<() => void>();
-    core.on('connection', connected);
-    const pool = api === 'promise' ? core.promise() : core;
-    await migrateSqlQueue({ pool });
-    expect(await runJob({ pool })).toEqual([]);
-    expect(await queryOnce({ pool }, 'select @@character_set_client as name')).toEqual([{ name: 'utf8mb4' }]);
-    expect(connected).not.toHaveBeenCalled();
-  });
+  it.each(['callback', 'promise'])(
+    'with the %s API gives its login, but not its result formats',
+    async (api) => {
+      const database = await newDatabase(driver);
+      const user = `kinetis_test_${randomBytes(6).toString('hex')}`;
+      await administer(driver, `create user ${user} identified by 'p#ss'`);
+      onTestFinished(() => administer(driver, `drop user ${user}`));
+      await administer(driver, `grant all on ${database}.* to ${user}`);
+      const core = mysql.createPool({
+        ...driver.address,
+        user,
+        password: 'p#ss',
+        database,
+        charset: 'latin1',
+        flags: ['-FOUND_ROWS'],
+        rowsAsArray: true,
+        namedPlaceholders: true,
+        queryFormat: () => 'select 1',
+        typeCast: () => null,
+      });
+      const connected = vi.fn<() => void>();
+      core.on('connection', connected);
+      const pool = api === 'promise' ? core.promise() : core;
+      await migrateSqlQueue({ pool });
+      expect(await runJob({ pool })).toEqual([]);
+      expect(await queryOnce({ pool }, 'select @@character_set_client as name')).toEqual([
+        { name: 'utf8mb4' },
+      ]);
+      expect(connected).not.toHaveBeenCalled();
+    },
+  );
 });

@@ -63,7 +63,9 @@ export async function openDatabase(options: SqlOptions): Promise<SqlDatabase> {
 /** Runs one statement over a connection of the queue, and closes it. */
 export async function queryOnce(options: SqlOptions, statement: string) {
   const { executor } = await openDatabase(options);
-  return executor.session({ acquireTimeoutMs: 45_000 }, ({ all }) => all(statement)).finally(() => executor.close());
+  return executor
+    .session({ acquireTimeoutMs: 45_000 }, ({ all }) => all(statement))
+    .finally(() => executor.close());
 }
 
 /** A migrated file, an application's MikroORM on it, and a backend that uses that MikroORM. */

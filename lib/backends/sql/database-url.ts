@@ -1,6 +1,5 @@
 import { fileURLToPath } from 'node:url';
 import { QueueConfigurationException } from '../../contract/index.js';
-import { SCHEMA_NAME } from './tables.js';
 import { readTls, type Tls, type UrlParameters } from './url-tls.js';
 
 export type ServerDriver = 'postgresql' | 'mariadb' | 'mysql';
@@ -41,6 +40,9 @@ const SCHEMES = {
   mysql: ['mysql:'],
   mariadb: ['mariadb:', 'mysql:'],
 };
+
+/** The name is written into statements, in quotes. */
+const SCHEMA_NAME = /^[\w-]{1,63}$/;
 
 /** Stands in for an empty host after a user name, which libpq allows and `URL` does not. */
 const NO_HOST = 'no-host';

@@ -1,7 +1,7 @@
 import { SchemaOutdatedException } from '../../contract/index.js';
 import { MIGRATIONS } from './migrations.generated.js';
 import { MIGRATE_HINT } from './server-errors.js';
-import { DEFAULT_TABLE_PREFIX, type TableNames, withTableNames } from './tables.js';
+import { DEFAULT_TABLE_PREFIX, quotedSchema, type TableNames, withTableNames } from './tables.js';
 
 /** A database that there are migrations for. `mysql` covers MariaDB too. */
 export type SqlDialectName = keyof typeof MIGRATIONS;
@@ -37,10 +37,13 @@ export function kinetisQueueSql(
 }
 
 export function migrationsOn(dialect: SqlDialectName, tables: TableNames): readonly SqlMigration[] {
+  // A plain name stays unquoted, because it is also a part of the migration's lock name.
+  const isPlain = /^[a-z_][a-z0-9_]*$/.test(tables.schema ?? '');
+  const quoted = isPlain ? tables : quotedSchema(tables, dialect === 'mysql' ? '`' : '"');
   return MIGRATIONS[dialect].map(({ version, name, statements }) => ({
     version,
     name: withTableNames(name, { ...tables, schema: null }),
-    statements: statements.map((statement) => withTableNames(statement, tables)),
+    statements: statements.map((statement) => withTableNames(statement, quoted)),
   }));
 }
 

@@ -15,7 +15,7 @@ import {
 import { readServerUrl, readUrl, type Server, type UrlContext } from './database-url.js';
 import { isPool, type SqlPoolLike } from './executor/connectors.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
-import { DEFAULT_TABLE_PREFIX, SCHEMA_NAME, TABLE_PREFIX } from './tables.js';
+import { DEFAULT_TABLE_PREFIX } from './tables.js';
 
 /**
  * A SQLite file that the queue opens itself.
@@ -117,10 +117,11 @@ export interface SqlOptions {
 
 const text = (expected: string, secret = false) =>
   must(expected, v.pipe(v.string(), v.nonEmpty()), { secret });
-const identifier = (pattern: RegExp, length: number) =>
+/** These names are written into statements. */
+const identifier = (length: number) =>
   must(
     `up to ${length} letters, digits and underscores that do not start with a digit`,
-    v.pipe(v.string(), v.regex(pattern)),
+    v.pipe(v.string(), v.regex(/^[A-Za-z_]\w*$/), v.maxLength(length)),
   );
 
 const URL_TEXT = text('a URL such as postgresql://user:password@host:5432/database', true);
@@ -153,8 +154,8 @@ const OPTIONS = v.object({
   connection: v.optional(v.lazy((given) => (Object(given).driver === 'sqlite' ? FILE : SERVER))),
   orm: v.optional(must('a MikroORM instance', v.custom<MikroOrmLike>(isMikroOrm))),
   contextName: v.optional(text('the name of a MikroORM context')),
-  tablePrefix: v.optional(identifier(TABLE_PREFIX, 32), DEFAULT_TABLE_PREFIX),
-  schema: v.optional(identifier(SCHEMA_NAME, 63)),
+  tablePrefix: v.optional(identifier(32), DEFAULT_TABLE_PREFIX),
+  schema: v.optional(identifier(63)),
   leaseSeconds: v.nullish(positive('seconds'), 90),
   failedJobs: FAILED_JOBS,
   acquireTimeoutMs: v.nullish(positive('milliseconds'), 5_000),

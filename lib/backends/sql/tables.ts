@@ -1,10 +1,6 @@
 /** The default prefix of the names of the queue's tables and indexes. */
 export const DEFAULT_TABLE_PREFIX = 'kinetis_queue_';
 
-/** Both are written into statements, the prefix even without quotes. */
-export const TABLE_PREFIX = /^[A-Za-z_][A-Za-z0-9_]{0,31}$/;
-export const SCHEMA_NAME = /^[A-Za-z_][A-Za-z0-9_]{0,62}$/;
-
 /** Where the tables are. */
 export interface TableNames {
   readonly prefix: string;

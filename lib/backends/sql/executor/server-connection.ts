@@ -67,7 +67,11 @@ export class ServerConnection {
 
   async #logIn(connect: Connect): Promise<RawConnection> {
     const keep: SocketOwner['keep'] = (socket, abort) => this.#keep(socket, abort);
-    const raw = await connect({ keep, lost: this.lost }).catch((error: unknown) => {
+    // A function of the application, such as one for the password, may never return.
+    const closed = this.lost.then(() =>
+      Promise.reject(new Error('The connection was closed during the login.')),
+    );
+    const raw = await Promise.race([connect({ keep, lost: this.lost }), closed]).catch((error: unknown) => {
       // knex removes its listeners after a failed login, so a socket error would become an uncaught exception in mysql2.
       this.#abort = () => this.#socket?.destroy();
       throw error;

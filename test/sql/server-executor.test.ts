@@ -200,7 +200,9 @@ describeWithEachDriver('the executor over a pool', (driver) => {
       connect: false,
       driverOptions: { connection: () => Promise.resolve(settings) },
     });
-    expect(await (await open(orm)).executor.session(patient, (session) => session.all('select 1'))).toHaveLength(1);
+    expect(
+      await (await open(orm)).executor.session(patient, (session) => session.all('select 1')),
+    ).toHaveLength(1);
     expect(readUser).toHaveBeenCalled();
   });
 
@@ -323,7 +325,9 @@ describe.runIf(isTested('postgres'))('the listener on PostgreSQL', () => {
       () => undefined,
     );
     const notify = (payload: string): Promise<number> =>
-      executor.session(patient, (session) => session.run(`select pg_notify('kinetis_queue_work', $1)`, [payload]));
+      executor.session(patient, (session) =>
+        session.run(`select pg_notify('kinetis_queue_work', $1)`, [payload]),
+      );
     await eventually('the listener', () => listening === 1);
     await notify('first');
     await eventually('the first message', () => heard.includes('first'));
