@@ -49,7 +49,7 @@ export async function checkCommand(place) {
   if (!/^ {2}stats /m.test(help)) throw new Error(`expected a list of commands; got "${help.trim()}"`);
   const env = { ...process.env, QUEUE_CONNECTION: 'sql', DB_DATABASE: 'queue.sqlite' };
   const { code, output } = await run(command, ['stats'], { cwd: place, env, capture: true });
-  if (code !== 64 || !output.includes('npm install @mikro-orm/core')) {
+  if (code !== 64 || !output.includes('better-sqlite3')) {
     throw new Error(`expected 64 and what to install; got ${code}, "${output.trim()}"`);
   }
 }
