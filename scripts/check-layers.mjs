@@ -25,7 +25,7 @@ const LAYERS = {
   'backends/redis': ['contract', 'ioredis'],
   'backends/rabbitmq': ['contract', 'amqplib'],
   'backends/sqs': ['contract', '@aws-sdk'],
-  module: [...CORE, 'backends', 'listeners', 'rxjs'],
+  module: [...CORE, 'backends', 'rxjs'],
   listeners: [...CORE, 'module'],
   'listeners/emitter': [...CORE, 'module', 'listeners', '@nestjs/event-emitter'],
   telemetry: ['contract', 'queue', '@opentelemetry/api'],

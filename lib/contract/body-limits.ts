@@ -1,24 +1,24 @@
-/** The longest body that is pushed, in bytes of UTF-8: what RabbitMQ takes unless it is told otherwise, and 16 times SQS's. */
+/** The largest body that can be pushed, in bytes of UTF-8. It is RabbitMQ's default limit, and 16 times that of SQS. */
 export const MAX_BODY_BYTES = 16 * 1_024 * 1_024;
 
 /**
- * The longest body that is parsed, in characters, or in bytes where it came as such. Longer than what is pushed by what
- * telemetry may add to the next job of a chain.
+ * The largest body that is parsed, in characters for a string and otherwise in bytes. It leaves room for the metadata that
+ * telemetry adds to the next job of a chain.
  */
 export const MAX_STORED_BODY_LENGTH = MAX_BODY_BYTES + 64 * 1_024;
 
 /**
- * How deep arrays and objects of a body may be nested. Far above what a push makes of 32 levels an argument, so that fields
- * which this code does not know survive; far below what ends a stack.
+ * How deeply a body may be nested. It is far above the 32 levels of an argument, so that unknown fields survive, and far
+ * below the depth that overflows the stack.
  */
 export const MAX_BODY_LEVELS = 1_000;
 
 const BACKSLASH = 0x5c;
 
-/** Whether a JSON text nests deeper than `most` levels. Reads the text only: nothing is parsed. */
-export function nestsDeeperThan(text: string, most: number): boolean {
-  // Each level takes two characters. Nearly every text is told apart here or by its number of brackets.
-  if (text.length <= 2 * most || !hasMoreThan(text, most)) return false;
+/** Whether a JSON text is nested more than `max` levels deep. The text is scanned, not parsed. */
+export function nestsDeeperThan(text: string, max: number): boolean {
+  // Each level takes two characters. These two quick checks accept nearly every text.
+  if (text.length <= 2 * max || !hasMoreBrackets(text, max)) return false;
   let levels = 0;
   for (let at = 0; at < text.length; at += 1) {
     switch (text[at]) {
@@ -28,7 +28,7 @@ export function nestsDeeperThan(text: string, most: number): boolean {
       case '[':
       case '{':
         levels += 1;
-        if (levels > most) return true;
+        if (levels > max) return true;
         break;
       case ']':
       case '}':
@@ -39,9 +39,9 @@ export function nestsDeeperThan(text: string, most: number): boolean {
   return false;
 }
 
-/** Whether more than `most` brackets are opened, those inside strings counted. */
-function hasMoreThan(text: string, most: number): boolean {
-  let left = most;
+/** Whether the text has more than `max` opening brackets, including those inside strings. */
+function hasMoreBrackets(text: string, max: number): boolean {
+  let left = max;
   for (const bracket of ['[', '{']) {
     for (let at = text.indexOf(bracket); at !== -1; at = text.indexOf(bracket, at + 1)) {
       left -= 1;
@@ -51,7 +51,7 @@ function hasMoreThan(text: string, most: number): boolean {
   return false;
 }
 
-/** Where the string that begins at `start` ends; the end of the text where it does not. */
+/** Returns the position of the string's closing quote, or the length of the text if there is none. */
 function endOfString(text: string, start: number): number {
   for (let at = text.indexOf('"', start + 1); at !== -1; at = text.indexOf('"', at + 1)) {
     if (!isEscaped(text, at)) return at;

@@ -15,8 +15,8 @@ import { QueuedJob } from './queued-job.js';
 import type { ReservedItem } from './queue-backend.js';
 
 /**
- * What the decoder made of an item: a job, an envelope that newer code wrote, bytes that are no envelope, or a failure
- * of the decoder itself, which says nothing about the item.
+ * The result of decoding an item. `newer` means that its version or a feature that it requires is unknown to this code.
+ * `defect` is an internal error of the decoder, which says nothing about the item.
  */
 export type Decoded =
   | { readonly kind: 'job'; readonly job: QueuedJob }
@@ -32,7 +32,7 @@ const SHA256 = /^[0-9a-f]{64}$/;
 const PUSHED_AT = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?Z$/;
 const UTF8 = new TextDecoder('utf-8', { fatal: true });
 
-/** The one decoder: turns what a backend reserved into a job. Never throws. */
+/** Validates an item that a backend reserved and turns it into a job. Never throws. */
 export function decodeItem(item: ReservedItem): Decoded {
   try {
     return decodeEnvelope(item);
@@ -41,8 +41,8 @@ export function decodeItem(item: ReservedItem): Decoded {
     return {
       kind: 'defect',
       error: new DecodingDefectException(
-        `Expected the decoder to read an item of queue "${item.queue}" or to refuse it; it failed. The item was left ` +
-          "where it is; this is a defect of the code, not of the item: report it with this error's cause.",
+        `An internal error occurred while decoding an item of queue "${item.queue}". The item was not removed. ` +
+          "Please report this as a bug, with this error's cause.",
         { cause: error },
       ),
     };
@@ -50,7 +50,7 @@ export function decodeItem(item: ReservedItem): Decoded {
 }
 
 function decodeEnvelope(item: ReservedItem): Decoded {
-  if (item.header === null) throw malformed('header', 'one that can be read');
+  if (item.header === null) throw malformed('header', 'readable');
   const version = integer(item.header, 'v', 1, Number.MAX_SAFE_INTEGER, 'header');
   if (version > FEATURES_VERSION) return { kind: 'newer', version };
   const fields = record(parse(item.body), 'body');
@@ -104,13 +104,13 @@ function decodeBody(body: Fields): JobBody {
   };
 }
 
-/** Jobs that were pushed together share their time, which is the dearest field to check. */
+/** Jobs that were pushed together have the same time, which is the slowest field to validate. */
 let lastPushedAt = new Date(0).toISOString();
 
 function decodePushedAt(body: Fields): string {
   if (body['pushedAt'] === lastPushedAt) return lastPushedAt;
   const pushedAt = matching(body, 'pushedAt', PUSHED_AT, 'body');
-  if (Number.isNaN(Date.parse(pushedAt))) throw malformed('body.pushedAt', 'a time that exists');
+  if (Number.isNaN(Date.parse(pushedAt))) throw malformed('body.pushedAt', 'a valid time');
   return (lastPushedAt = pushedAt);
 }
 
@@ -140,10 +140,10 @@ function decodeStep(value: unknown, at: string): ChainStep {
   };
 }
 
-/** Size and depth are looked at before anything is made of the bytes, which anybody may have written. */
+/** Size and depth are checked before parsing, because anything with access to the server may have written the body. */
 function parse(stored: string | Uint8Array): unknown {
   if (stored.length > MAX_STORED_BODY_LENGTH)
-    throw malformed('body', `of at most ${MAX_STORED_BODY_LENGTH} bytes`);
+    throw malformed('body', `at most ${MAX_STORED_BODY_LENGTH} bytes long`);
   let text: string;
   try {
     text = typeof stored === 'string' ? stored : UTF8.decode(stored);
@@ -163,7 +163,7 @@ function parse(stored: string | Uint8Array): unknown {
 
 function malformed(place: string, expected: string): MalformedQueuedJobDataException {
   return new MalformedQueuedJobDataException(
-    `Expected ${place} to be ${expected}; what is stored is not. Find what else writes to this queue.`,
+    `The stored job is malformed: ${place} must be ${expected}. Check whether another program writes to this queue.`,
   );
 }
 
@@ -221,7 +221,7 @@ function nonEmpty(fields: Fields, field: string, place: string): string {
 function matching(fields: Fields, field: string, pattern: RegExp, place: string): string {
   const value = fields[field];
   if (typeof value !== 'string' || !pattern.test(value)) {
-    throw malformed(`${place}.${field}`, `a string like ${pattern.source}`);
+    throw malformed(`${place}.${field}`, `a string that matches ${pattern.source}`);
   }
   return value;
 }

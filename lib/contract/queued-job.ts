@@ -1,9 +1,11 @@
+import { integer } from '../internal/options.js';
 import { MAX_ATTEMPTS, NAME, parseArgument, PRIORITY } from './checks.js';
-import { InvalidQueueArgumentException } from './exceptions.js';
 import type { JobBody, JobHeader, WireValue } from './envelope.js';
 import type { Receipt } from './settlement.js';
 
-/** What a `QueuedJob` is made of. */
+const ATTEMPTS = integer(0);
+
+/** The argument of `QueuedJob`'s constructor. */
 export interface QueuedJobFields {
   readonly queue: string;
   readonly handle: Receipt;
@@ -14,29 +16,27 @@ export interface QueuedJobFields {
 }
 
 /**
- * One delivery of a job: its decoded envelope and the receipt that settles it. The same job delivered again is another
- * `QueuedJob` with another `handle`.
+ * One delivery of a job: its decoded envelope and the receipt that settles it. A redelivery is a new `QueuedJob` with a
+ * new `handle`.
  *
  * @publicApi
  */
 export class QueuedJob {
   readonly queue: string;
-  /** The receipt of this delivery; opaque. */
+  /** The receipt of this delivery. Only the backend can interpret it. */
   readonly handle: Receipt;
   readonly header: JobHeader;
   readonly body: JobBody;
-  /** Length of this delivery's lease in seconds, null where there are no leases. */
+  /** The length of this delivery's lease in seconds, or null on a backend without leases. */
   readonly leaseSeconds: number | null;
-  /** Aborts when the delivery is lost with the channel that it came by; null where it outlives its connection. */
+  /** Aborts when the delivery is lost because its channel closed. It is null if deliveries outlive the connection. */
   readonly lost: AbortSignal | null;
 
   constructor(fields: QueuedJobFields) {
     parseArgument('QueuedJob: queue', NAME, fields.queue);
     parseArgument('QueuedJob: maxAttempts', MAX_ATTEMPTS, fields.body.maxAttempts);
     parseArgument('QueuedJob: priority', PRIORITY, fields.header.priority);
-    if (!Number.isSafeInteger(fields.header.attempts) || fields.header.attempts < 0) {
-      throw new InvalidQueueArgumentException('QueuedJob: expected attempts to be an integer of 0 or more.');
-    }
+    parseArgument('QueuedJob: attempts', ATTEMPTS, fields.header.attempts);
     this.queue = fields.queue;
     this.handle = fields.handle;
     this.header = fields.header;
@@ -49,7 +49,7 @@ export class QueuedJob {
     return this.body.id;
   }
 
-  /** The job's wire name. */
+  /** The job's name. */
   get class(): string {
     return this.body.class;
   }
@@ -58,7 +58,7 @@ export class QueuedJob {
     return this.body.args;
   }
 
-  /** Which attempt this delivery is, from 1. */
+  /** The number of this attempt, starting at 1. */
   get attempts(): number {
     return this.header.attempts + 1;
   }
@@ -75,7 +75,7 @@ export class QueuedJob {
     return this.header.deferrals;
   }
 
-  /** When the job was pushed, by the pushing process's clock. */
+  /** When the job was pushed, by the producer's clock. */
   get pushedAt(): Date {
     return new Date(this.body.pushedAt);
   }

@@ -1,49 +1,37 @@
 import type { JobDefinition } from './job-definition.js';
 import type { JobDelivery } from './job-delivery.js';
 
-/** A provider of the application, found at boot: an event listener, a middleware. */
+/** A provider that was found at boot, such as an event listener or a middleware. */
 export interface ProviderRef {
-  /** Its name, for messages. */
+  /** For error messages. */
   readonly name: string;
-  /** The Nest wrapper and module it lives in; opaque to everything but the scopes. */
+  /** Nest's records of the provider and of its module. Only the scopes read them. */
   readonly wrapper: unknown;
   readonly host: unknown;
 }
 
-/**
- * One delivery's view of the container. Its context is opened at the first need: by `handle()` unless every parameter is
- * static or the delivery, or by the first `resolve()` of a provider that is not static.
- */
+/** Resolves providers for one delivery. It opens a Nest context only when a provider is not a singleton. */
 export interface DeliveryScope {
   /**
-   * Resolves the parameters of `handle()` and calls it. A rejection is the job's failure, be it the handler's own, a
-   * constructor's or that of the application's ContextIdStrategy. Never throws synchronously.
+   * Resolves the parameters of `handle()` and calls it. It rejects with the error of the handler, of a provider's
+   * constructor or of the application's ContextIdStrategy. It never throws synchronously.
    */
   handle(job: object): Promise<unknown>;
-  /**
-   * Resolves the parameters of the job's method that `@OnJobFailed()` marks, as for `handle()`, and calls it; nothing
-   * happens where it has none. Rejects with what any of that threw.
-   */
+  /** Like `handle()`, for the job's `@OnJobFailed()` method. It does nothing if the job has none. */
   failed?(job: object, error: unknown): Promise<void>;
-  /**
-   * The instance of a provider in this scope: the static one, the tenant's, or one made for this delivery. Rejects with
-   * what its constructor or the application's strategy threw, and once the scope is disposed.
-   */
+  /** Returns the singleton, the tenant's instance or this delivery's instance. It rejects after `dispose()`. */
   resolve(provider: ProviderRef): Promise<object>;
   /**
-   * Disposes what was made for this delivery and only that, dependants first. Rejects with the only error, or with an
-   * AggregateError, after everything was tried. A second call waits for the first and never rejects.
+   * Disposes of every instance that was created for this delivery, dependants first. Then it rejects with the only error
+   * or with an AggregateError. A second call waits for the first and never rejects.
    */
   dispose(): Promise<void>;
 }
 
-/** Opens the scope of a delivery. Implemented over Nest by the jobs room; injected into the worker. */
+/** The worker's view of the Nest container. */
 export interface DeliveryScopes {
-  /** `definition` is null for a job whose class is unknown: `handle()` then rejects. Never throws, opens nothing yet. */
+  /** `definition` is null for an unknown job, whose `handle()` then rejects. Never throws. */
   open(definition: JobDefinition | null, delivery: JobDelivery): DeliveryScope;
-  /**
-   * The instance of a provider that needs no delivery; undefined for one that is made per delivery or per tenant. Serves
-   * listeners of events that belong to no delivery.
-   */
+  /** Returns a singleton, or undefined for any other provider. It serves events that belong to no delivery. */
   staticInstance?(provider: ProviderRef): object | undefined;
 }

@@ -1,10 +1,10 @@
-export * from './arguments/custom-codecs.js';
 export * from './arguments/arg.decorator.js';
-export * from './job-options.js';
-export * from './delivery-scope.js';
+export type { ArgCodec, StandardSchema } from './arguments/custom-codecs.js';
+export * from './arguments/redact.js';
 export * from './arguments/serialize.js';
-export * from './job.decorator.js';
+export * from './delivery-scope.js';
 export * from './job-definition.js';
 export * from './job-delivery.js';
+export * from './job-options.js';
 export * from './job-registry.js';
-export * from './arguments/redact.js';
+export * from './job.decorator.js';

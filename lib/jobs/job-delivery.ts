@@ -1,33 +1,33 @@
 import type { QueuedJob } from '../contract/index.js';
 
-/** What a worker knows of a delivery beside the job itself. */
+/** The argument of `JobDelivery`'s constructor. */
 export interface JobDeliveryFields {
   readonly job: QueuedJob;
   readonly connection: string;
-  /** The cap that holds for this delivery: the push's, else the job's, else the worker's. */
+  /** The first that is set on the push, the job or the worker. */
   readonly maxAttempts: number;
   readonly signal: AbortSignal;
   extend(seconds: number): Promise<void>;
 }
 
 /**
- * The delivery that a handler serves; inject it into `handle()` or into a request-scoped provider (it is Nest's
- * REQUEST there).
+ * Describes the current delivery of a job. Inject it into `handle()` or into a request-scoped provider, where it is also
+ * Nest's `REQUEST`.
  *
  * @publicApi
  */
 export class JobDelivery {
   readonly id: string;
-  /** The job's wire name. */
+  /** The job's name. */
   readonly name: string;
   readonly queue: string;
   readonly connection: string;
-  /** Which attempt this is, from 1. */
+  /** The number of this attempt, starting at 1. */
   readonly attempts: number;
   readonly maxAttempts: number;
   readonly deferrals: number;
   readonly metadata: Readonly<Record<string, string>>;
-  /** `metadata` under the name that strategies written for HTTP requests read. */
+  /** The same as `metadata`, for context strategies that were written for HTTP requests. */
   readonly headers: Readonly<Record<string, string>>;
   readonly #fields: JobDeliveryFields;
   #pushedAt: Date | null = null;
@@ -46,28 +46,28 @@ export class JobDelivery {
     this.#fields = fields;
   }
 
-  /** When the job was pushed, by the pushing process's clock. */
+  /** When the job was pushed, by the producer's clock. */
   get pushedAt(): Date {
     return (this.#pushedAt ??= this.#fields.job.pushedAt);
   }
 
-  /** Aborts when the delivery should end: its lease is lost, its time is over, or the worker is forced to stop. */
+  /** Aborts when the job loses its lease or times out, or when the worker is forced to stop. */
   get signal(): AbortSignal {
-    // Read through, so that a worker makes a signal only for the handlers that look at it.
+    // The worker creates a signal only when a handler reads it.
     return this.#fields.signal;
   }
 
-  /** True when a throw now is final. Caps 0 and 1 both mean a single attempt. */
+  /** True if the job will not be retried when this attempt fails. */
   get lastAttempt(): boolean {
     return this.attempts >= this.maxAttempts;
   }
 
   /**
-   * The lease ends `seconds` from now. Resolves without effect where there is no lease. A worker that renews leases does
-   * not cut short a longer one; a shorter one holds until its next renewal, when a third of it has passed.
+   * Makes the lease end `seconds` from now. It does nothing on a backend without leases. Automatic renewal never shortens
+   * a longer lease, and renews a shorter one when a third of it has passed.
    *
-   * Errors: `StaleJobHandleException` where the delivery is settled or another worker's, `InvalidQueueArgumentException`,
-   * those of the server.
+   * @throws StaleJobHandleException if the delivery is already settled, or another worker has the job
+   * @throws InvalidQueueArgumentException if `seconds` is invalid
    */
   extend(options: { readonly seconds: number }): Promise<void> {
     return this.#fields.extend(options.seconds);
@@ -75,16 +75,15 @@ export class JobDelivery {
 }
 
 /**
- * Runs around the delivery of every job: its scope, its rebuild and its `handle()`. A provider of the application, listed
- * in `KinetisQueueModule.forRoot({ middleware: [ThatClass] })`; the first of the list is the outermost.
+ * A provider that wraps every delivery, including rebuilding the job and calling `handle()`. List it in
+ * `KinetisQueueModule.forRoot({ middleware: [ThatClass] })`. The first in the list is the outermost.
  *
  * @publicApi
  */
 export interface JobMiddleware {
   /**
-   * Calls `next()` once and waits for it. `next()` rejects with what the job, or a middleware within, threw; what this
-   * method throws is the job's failure, and an error that it keeps for itself makes the job a success. One that ends
-   * without calling `next()` is the job's failure too.
+   * Must call `next()` once and await it. `next()` rejects with the error of the job or of an inner middleware. The attempt
+   * fails if this method throws or never calls `next()`. If it swallows the job's error, the job succeeds.
    */
   use(delivery: JobDelivery, next: () => Promise<unknown>): Promise<unknown>;
 }

@@ -1,27 +1,29 @@
+import * as v from 'valibot';
 import {
-  InvalidQueueArgumentException,
-  isName,
   JobDeclarationException,
   MAX_ATTEMPTS,
   NAME,
-  parseArgument,
   POSITIVE_SECONDS,
   PRIORITY,
 } from '../contract/index.js';
-import { describe } from '../internal/describe.js';
-import type { JobDefinition } from './job-definition.js';
+import { didYouMean } from '../internal/near-miss.js';
+import { type EntriesOf, must, parseOptions } from '../internal/options.js';
 
-/** Grows from `base` seconds by `factor` an attempt up to `max`; `jitter` (0…1) takes away up to that share at random. */
+/** A delay that grows with each attempt. */
 export interface ExponentialBackoff {
+  /** The delay after the first attempt, in seconds. */
   readonly base: number;
+  /** Each further delay is this many times longer. Defaults to 2. */
   readonly factor?: number;
+  /** The longest delay, in seconds. There is no limit by default. */
   readonly max?: number;
+  /** The largest share of the delay, from 0 to 1, that is randomly taken off. Defaults to 0. */
   readonly jitter?: number;
 }
 
 /**
- * Seconds to wait after a failed attempt: a number, a list by attempt (the last repeats), an exponential rule, or a
- * function of the attempt (from 1), the error and the job.
+ * The seconds to wait after a failed attempt. It is a number, a list by attempt whose last entry repeats, an exponential
+ * rule, or a function of the attempt (starting at 1), the error and the job.
  *
  * @publicApi
  */
@@ -29,182 +31,102 @@ export type Backoff<J = object> =
   number | readonly number[] | ExponentialBackoff | ((attempt: number, error: unknown, job: J) => number);
 
 /**
- * What a job class declares. Everything has a default.
+ * The options of `@Job()`.
  *
  * @publicApi
  */
 export interface JobOptions {
-  /** The name on the wire; the class's name without it. Give one to keep it through renames and minifiers. */
+  /** The name under which the job is stored. Defaults to the class name, which a rename or a minifier changes. */
   readonly name?: string;
-  /** Former wire names that are still answered to. */
+  /** Former names. Jobs that were stored under them still run. */
   readonly aliases?: readonly string[];
-  /** Where a push without `queue` goes: 1 to 80 of A-Z a-z 0-9 _ -; `default` without it. */
+  /** The queue for a push that names none: 1 to 80 letters, digits, `_` or `-`. Defaults to `default`. */
   readonly queue?: string;
-  /** The connection that the job belongs to; without it whichever queue pushes it. */
+  /** The job's connection. Defaults to the connection of the `Queue` that pushes it. */
   readonly connection?: string;
-  /** An integer of 0 or more, or null for the worker's default. 0 and 1: a single attempt. */
+  /** How many times the job may run. Both 0 and 1 mean once. Defaults to null, which uses the worker's setting. */
   readonly maxAttempts?: number | null;
-  /** Seconds between attempts; 0 without it. */
-  // oxlint-disable-next-line typescript/no-explicit-any -- the job's class is known only where this is applied
+  /** The delay between attempts, in seconds. Defaults to 0. */
+  // oxlint-disable-next-line typescript/no-explicit-any -- the job's class is known only where the decorator is applied
   readonly backoff?: Backoff<any>;
-  /** An integer from −100 to 100, higher first; 0 without it. */
+  /** An integer from -100 to 100. Jobs with a higher priority run first. Defaults to 0. */
   readonly priority?: number;
-  /** How long a worker may be silent before another takes the job over, in seconds; the connection's without it. */
+  /** The seconds after which the job of an unresponsive worker is redelivered. Defaults to the connection's lease. */
   readonly leaseSeconds?: number;
   /** How many seconds the job may take, including its middleware. There is no limit by default. */
   readonly timeoutSeconds?: number;
-  /**
-   * The properties that hold the constructor's arguments, in the parameters' order. Needed only where they cannot be
-   * read from the constructor itself.
-   */
+  /** The properties that hold the constructor's arguments, in order. By default they are read from its source. */
   readonly args?: readonly string[];
-  /** Tokens for the parameters of `handle()`, in order, for toolchains that emit no types. */
+  /** The injection tokens for the parameters of `handle()`, in order. Defaults to the parameters' emitted types. */
   readonly inject?: readonly unknown[];
 }
 
-/** Every option, for checks. */
-export const JOB_OPTIONS: { readonly [Option in keyof JobOptions]-?: true } = {
-  name: true,
-  aliases: true,
-  queue: true,
-  connection: true,
-  maxAttempts: true,
-  backoff: true,
-  priority: true,
-  leaseSeconds: true,
-  timeoutSeconds: true,
-  args: true,
-  inject: true,
-};
+/** The options that queued listeners have too. */
+export type SharedJobOptions = Omit<JobOptions, 'name' | 'args' | 'inject'>;
 
-/** Refuses what is no backoff. A function is taken as it is: what it answers is checked where it is asked. */
-export function checkBackoff(backoff: unknown, what: string): void {
-  if (typeof backoff === 'function') return;
-  if (Array.isArray(backoff)) {
-    if (backoff.length === 0) refuse(what, 'at least one number of seconds', backoff);
-    for (const seconds of backoff) checkSeconds(seconds, `${what}, entry`);
-    return;
-  }
-  if (typeof backoff === 'object' && backoff !== null) {
-    checkExponential(backoff, what);
-    return;
-  }
-  checkSeconds(backoff, what);
+export const STORED_NAME = must(
+  'a non-empty string of well-formed Unicode',
+  v.custom<string>((value) => typeof value === 'string' && value !== '' && value.isWellFormed()),
+);
+
+function finite(expected: string, min: number, max = Number.MAX_VALUE) {
+  return must(expected, v.pipe(v.number(), v.minValue(min), v.maxValue(max)));
 }
 
-function checkExponential(rule: object, what: string): void {
-  const known = ['base', 'factor', 'max', 'jitter'];
-  const unknown = Object.keys(rule).find((key) => !known.includes(key));
-  if (unknown !== undefined) refuse(what, `${known.join(', ')} only`, unknown);
-  const { base, factor = 2, max = 0, jitter = 0 } = rule as { readonly [key: string]: unknown };
-  checkSeconds(base, `${what}, base`);
-  checkSeconds(max, `${what}, max`);
-  if (!isFinite(factor) || factor < 1) refuse(`${what}, factor`, 'a number of 1 or more', factor);
-  if (!isFinite(jitter) || jitter < 0 || jitter > 1)
-    refuse(`${what}, jitter`, 'a number from 0 to 1', jitter);
-}
+const SECONDS = finite('a finite number of seconds, 0 or more', 0);
 
-function checkSeconds(value: unknown, what: string): void {
-  if (!isFinite(value) || value < 0) refuse(what, '0 or a positive finite number of seconds', value);
-}
-
-function isFinite(value: unknown): value is number {
-  return typeof value === 'number' && Number.isFinite(value);
-}
-
-function refuse(what: string, expected: string, came: unknown): never {
-  throw new JobDeclarationException(`${what}: expected ${expected}, came ${describe(came)}.`);
-}
-
-/**
- * Refuses options that cannot work.
- *
- * @throws JobDeclarationException naming the class, the option, what was expected and what came
- */
-export function checkJobOptions(target: Function, options: JobOptions): void {
-  checkOptions(
-    options,
-    Object.keys(JOB_OPTIONS),
-    (option) => `Job class ${target.name}: @Job({ ${option} })`,
+/** Unlike the options of a connection, those of a decorator have always rejected an unknown key. */
+export function decoratorOptions<const Entries extends v.ObjectEntries>(entries: Entries) {
+  const names = Object.keys(entries);
+  const unknownKey = (options: object): string | undefined =>
+    Object.keys(options).find((key) => !names.includes(key));
+  const message = ({ input }: { readonly input: unknown }): string => {
+    const key = unknownKey(input as object) ?? '';
+    return `has no option "${key}".${didYouMean(key, names)} The options are ${names.join(', ')}.`;
+  };
+  return v.pipe(
+    v.custom<object>((options) => unknownKey(options as object) === undefined, message),
+    v.transform((options) => options as v.InferInput<v.ObjectSchema<Entries, undefined>>),
+    v.object(entries),
   );
 }
 
-/** The same for a decorator that takes some of a job's options beside its own. */
-export function checkOptions(options: JobOptions, known: readonly string[], at: At): void {
-  const unknown = Object.keys(options).find((option) => !known.includes(option));
-  if (unknown !== undefined) {
-    throw new JobDeclarationException(`${at(unknown)} is no option. Known are ${known.join(', ')}.`);
-  }
-  checkNames(options, at);
-  try {
-    if (options.queue !== undefined) parseArgument(at('queue'), NAME, options.queue);
-    if (options.maxAttempts !== undefined)
-      parseArgument(at('maxAttempts'), MAX_ATTEMPTS, options.maxAttempts);
-    if (options.priority !== undefined) parseArgument(at('priority'), PRIORITY, options.priority);
-    if (options.leaseSeconds !== undefined)
-      parseArgument(at('leaseSeconds'), POSITIVE_SECONDS, options.leaseSeconds);
-    if (options.timeoutSeconds !== undefined)
-      parseArgument(at('timeoutSeconds'), POSITIVE_SECONDS, options.timeoutSeconds);
-  } catch (error) {
-    if (error instanceof InvalidQueueArgumentException) throw new JobDeclarationException(error.message);
-    throw error;
-  }
-  if (options.backoff !== undefined) checkBackoff(options.backoff, at('backoff'));
-  if (options.args !== undefined) checkList(options.args, at('args'), 'names of properties');
-  if (options.inject !== undefined) checkList(options.inject, at('inject'), 'tokens');
-}
+const BACKOFF_LIST = v.pipe(v.array(SECONDS), v.nonEmpty('must list at least one number of seconds.'));
 
-/** Where an option is, for messages. */
-type At = (option: string) => string;
+const EXPONENTIAL_BACKOFF = decoratorOptions({
+  base: SECONDS,
+  factor: v.optional(finite('a finite number of 1 or more', 1)),
+  max: v.optional(SECONDS),
+  jitter: v.optional(finite('a number from 0 to 1', 0, 1)),
+} satisfies EntriesOf<ExponentialBackoff>);
 
-function checkNames(options: JobOptions, at: At): void {
-  if (options.name !== undefined && !isWireName(options.name)) {
-    refuse(at('name'), 'a non-empty well-formed string', options.name);
-  }
-  if (options.connection !== undefined && !isName(options.connection)) {
-    refuse(at('connection'), '1 to 80 of the characters A-Z a-z 0-9 _ -', options.connection);
-  }
-  if (options.aliases === undefined) return;
-  checkList(options.aliases, at('aliases'), 'former names');
-  for (const alias of options.aliases) {
-    if (!isWireName(alias)) refuse(at('aliases'), 'non-empty well-formed strings', alias);
-  }
-}
+/** The result of a backoff function is checked when it is called. */
+const BACKOFF = v.lazy((input) => {
+  if (typeof input === 'function') return v.function();
+  if (Array.isArray(input)) return BACKOFF_LIST;
+  return typeof input === 'object' && input !== null ? EXPONENTIAL_BACKOFF : SECONDS;
+}) as v.GenericSchema<unknown, Backoff>;
 
-function isWireName(value: unknown): boolean {
-  return typeof value === 'string' && value !== '' && value.isWellFormed();
-}
+export const SHARED_JOB_OPTIONS = {
+  aliases: v.optional(must('an array of former names', v.array(STORED_NAME)), []),
+  queue: v.optional(NAME, 'default'),
+  connection: v.optional(NAME),
+  maxAttempts: v.optional(MAX_ATTEMPTS, null),
+  backoff: v.optional(BACKOFF, 0),
+  priority: v.optional(PRIORITY, 0),
+  leaseSeconds: v.optional(POSITIVE_SECONDS),
+  timeoutSeconds: v.optional(POSITIVE_SECONDS),
+} satisfies EntriesOf<SharedJobOptions>;
 
-function checkList(value: unknown, what: string, of: string): void {
-  if (!Array.isArray(value)) refuse(what, `an array of ${of}`, value);
-}
-/** What a job may declare whatever its class looks like. */
-export type SharedJobOptions = Pick<
-  JobOptions,
-  | 'aliases'
-  | 'queue'
-  | 'connection'
-  | 'maxAttempts'
-  | 'backoff'
-  | 'priority'
-  | 'leaseSeconds'
-  | 'timeoutSeconds'
->;
+export type SharedJobSettings = v.InferOutput<v.ObjectSchema<typeof SHARED_JOB_OPTIONS, undefined>>;
 
-/** The part of a definition that follows from these options, with the default of each. */
-export function declaredOptions(
-  name: string,
-  options: SharedJobOptions,
-): Pick<JobDefinition, 'name' | keyof SharedJobOptions> {
-  return {
-    name,
-    aliases: [...new Set(options.aliases)].filter((alias) => alias !== name),
-    queue: options.queue ?? 'default',
-    connection: options.connection ?? null,
-    maxAttempts: options.maxAttempts ?? null,
-    backoff: options.backoff ?? 0,
-    priority: options.priority ?? 0,
-    leaseSeconds: options.leaseSeconds ?? null,
-    timeoutSeconds: options.timeoutSeconds ?? null,
-  };
+const JOB_OPTIONS = decoratorOptions({
+  name: v.optional(STORED_NAME),
+  ...SHARED_JOB_OPTIONS,
+  args: v.optional(must('an array of property names', v.array(STORED_NAME))),
+  inject: v.optional(must('an array of injection tokens', v.array(v.unknown()))),
+} satisfies EntriesOf<JobOptions>);
+
+export function parseJobOptions(target: Function, options: JobOptions): v.InferOutput<typeof JOB_OPTIONS> {
+  return parseOptions(`@Job() of ${target.name}`, JOB_OPTIONS, options, JobDeclarationException);
 }

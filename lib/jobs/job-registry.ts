@@ -1,49 +1,46 @@
 import { JobDeclarationException } from '../contract/index.js';
 import type { JobDefinition } from './job-definition.js';
 
-/** The shortest name of a class that is not suspected to be a minifier's. */
-const SHORTEST_CLASS_NAME = 3;
+/** Throws for a class name that is probably minified, because jobs stored under it would be unknown to the next build. */
+export function assertNotMinified(className: string, subject: string, option: string): void {
+  if (className.length >= 3) return;
+  throw new JobDeclarationException(
+    `${subject}: the class name looks minified, so it may change with the next build. Set a stable name with ${option}.`,
+  );
+}
 
-/** The job classes that one application lists: the only ones that it ever constructs. */
+/** The job classes that an application registers. A worker never constructs any other class. */
 export class JobRegistry {
   readonly #byTarget = new Map<object, JobDefinition>();
   readonly #byName = new Map<string, JobDefinition>();
 
   /**
-   * Lists a class under its wire name and its aliases. The same class twice is fine.
+   * Registers a class under its name and its aliases. Adding the same class again does nothing.
    *
-   * @throws JobDeclarationException where another class has the name, or the name is a minifier's
+   * @throws JobDeclarationException if another class has one of the names, or the name looks minified
    */
   add(definition: JobDefinition): void {
-    if (this.#byTarget.has(definition.target)) return;
-    if (!definition.explicitName && definition.name.length < SHORTEST_CLASS_NAME) {
+    const { target, name, aliases } = definition;
+    if (this.#byTarget.has(target)) return;
+    if (!definition.explicitName) assertNotMinified(name, `Job class "${name}"`, "@Job({ name: '…' })");
+    const names = [name, ...aliases];
+    const taken = names.find((each) => this.#byName.has(each));
+    if (taken !== undefined) {
       throw new JobDeclarationException(
-        `Job class "${definition.name}": a class name this short is usually a minifier's and changes with the next ` +
-          `build. Give the job a name of its own: @Job({ name: '…' }).`,
+        `Job classes ${this.find(taken)?.target.name} and ${target.name} both use the name "${taken}". Rename one ` +
+          "with @Job({ name: '…' }), or remove the alias.",
       );
     }
-    const names = [definition.name, ...definition.aliases];
-    for (const name of names) this.#refuseTaken(name, definition);
-    for (const name of names) this.#byName.set(name, definition);
-    this.#byTarget.set(definition.target, definition);
+    for (const each of names) this.#byName.set(each, definition);
+    this.#byTarget.set(target, definition);
   }
 
-  /** The definition with this wire name or alias, null where no listed class has it. */
-  find(wireName: string): JobDefinition | null {
-    return this.#byName.get(wireName) ?? null;
+  find(nameOrAlias: string): JobDefinition | null {
+    return this.#byName.get(nameOrAlias) ?? null;
   }
 
-  /** Every listed class once, in the order of listing. */
+  /** Returns each class once, in the order of registration. */
   definitions(): readonly JobDefinition[] {
     return [...this.#byTarget.values()];
-  }
-
-  #refuseTaken(name: string, definition: JobDefinition): void {
-    const other = this.#byName.get(name);
-    if (other === undefined) return;
-    throw new JobDeclarationException(
-      `Job classes ${other.target.name} and ${definition.target.name} both answer to the name "${name}". Give one of ` +
-        `them another with @Job({ name: '…' }), or take the alias away.`,
-    );
   }
 }

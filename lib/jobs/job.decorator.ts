@@ -1,27 +1,105 @@
 import 'reflect-metadata';
 import { JobDeclarationException } from '../contract/index.js';
-import { jobSubject } from './arguments/argument-plan.js';
-import { planArguments } from './arguments/plan-constructor.js';
+import type { DeclarationMismatch } from './arguments/arg.decorator.js';
+import { planConstructor } from './arguments/plan-constructor.js';
 import {
+  defineJob,
   isJobClass,
   type JobClass,
-  type JobDefinition,
   type JobInstance,
-  keepJobDefinition,
+  type OnJobFailedOptions,
 } from './job-definition.js';
-import { checkJobOptions, declaredOptions, type JobOptions } from './job-options.js';
+import { type JobOptions, parseJobOptions } from './job-options.js';
 
-/** What the compiler shows where `@Job()` or `@Arg()` does not fit what it decorates. */
-export interface DeclarationMismatch<Problem extends string> {
-  readonly 'does not fit': Problem;
+const ON_FAILED = 'kinetis-queue:on-job-failed';
+
+/**
+ * Makes a class a job. Its instances can be pushed, and a worker runs them if `provideJobs()` registers the class.
+ *
+ * Each constructor argument is read from the property that it is assigned to, and stored under that property's name. It
+ * must be JSON data, a Date, a bigint, a Buffer or undefined, unless the parameter has `@Arg()`.
+ *
+ * @throws JobDeclarationException if the class or an option is invalid
+ * @publicApi
+ */
+export function Job<const O extends JobOptions = JobOptions>(options?: O) {
+  return <C extends JobClass>(target: C & JobCheck<C, O>): void => declareJob(target, options ?? {});
 }
 
-/** `unknown` when the options fit the class, else a type that no class has. */
-export type JobCheck<C extends JobClass, O> = UnknownOptionCheck<O> & BackoffCheck<C, O> & InjectCheck<C, O>;
+function declareJob(target: JobClass, options: JobOptions): void {
+  const title = `Job class ${target.name}`;
+  const prototype = target.prototype as object;
+  if (isJobClass(target)) throw new JobDeclarationException(`${title} has @Job() twice. Remove one.`);
+  const settings = parseJobOptions(target, options);
+  const name = settings.name ?? target.name;
+  if (name === '') {
+    throw new JobDeclarationException("A job class has no name. Name the class, or use @Job({ name: '…' }).");
+  }
+  if (typeof Reflect.get(prototype, 'handle') !== 'function') {
+    throw new JobDeclarationException(`${title} has no handle() method. Add one, and put @Handle() on it.`);
+  }
+  defineJob(settings, {
+    target,
+    name,
+    explicitName: settings.name !== undefined,
+    args: planConstructor(target, settings.args ?? null, { title, isJob: true, job: name, pathPrefix: '' }),
+    inject: options.inject ?? null,
+    onFailed: (Reflect.getMetadata(ON_FAILED, prototype) as OnJobFailedOptions | undefined) ?? null,
+  });
+}
 
-type UnknownOptionCheck<O> = [Exclude<keyof O, keyof JobOptions>] extends [never]
+/**
+ * Marks the `handle()` method of a job. The decorator makes the compiler emit the types of the method's parameters,
+ * which are needed to inject them.
+ *
+ * @throws JobDeclarationException on any other method
+ * @publicApi
+ */
+export function Handle() {
+  return (prototype: object, method: 'handle', _descriptor: PropertyDescriptor): void => {
+    assertInstanceMethod('@Handle()', 'handle', prototype, method);
+  };
+}
+
+/**
+ * Marks the `failed(error, ...providers)` method of a job. A worker calls it at most once, after the backend has recorded
+ * that the job failed permanently. Providers are injected as for `handle()`, and an error that it throws is only logged.
+ * It is not called for a job that cannot be rebuilt, or on the `sync` backend.
+ *
+ * @throws JobDeclarationException on any other method
+ * @publicApi
+ */
+export function OnJobFailed(options: OnJobFailedOptions = {}) {
+  return (prototype: object, method: 'failed', _descriptor: PropertyDescriptor): void => {
+    assertInstanceMethod('@OnJobFailed()', 'failed', prototype, method);
+    Reflect.defineMetadata(ON_FAILED, options, prototype);
+  };
+}
+
+function assertInstanceMethod(
+  decorator: string,
+  expected: string,
+  prototype: object,
+  method: PropertyKey,
+): void {
+  const isStatic = typeof prototype === 'function';
+  if (method === expected && !isStatic) return;
+  throw new JobDeclarationException(
+    `Class ${isStatic ? prototype.name : prototype.constructor.name}: ${decorator} must be on the instance method ` +
+      `${expected}(), but is on ${isStatic ? 'static ' : ''}${String(method)}(). Change the method, or remove ${decorator}.`,
+  );
+}
+
+/** `unknown` if the options match the class, and otherwise a `DeclarationMismatch`. */
+type JobCheck<C extends JobClass, O> = KnownOptions<O, JobOptions, '@Job()'> &
+  BackoffCheck<C, O> &
+  InjectCheck<C, O>;
+
+export type KnownOptions<O, Options, Decorator extends string> = [Exclude<keyof O, keyof Options>] extends [
+  never,
+]
   ? unknown
-  : DeclarationMismatch<`@Job() has no option ${Exclude<keyof O, keyof JobOptions> & string}`>;
+  : DeclarationMismatch<`${Decorator} has no option ${Exclude<keyof O, keyof Options> & string}`>;
 
 /** The third parameter of a backoff function is the job. */
 type BackoffCheck<C extends JobClass, O> = O extends {
@@ -51,108 +129,9 @@ type TokensFit<Tokens extends readonly unknown[], P extends readonly unknown[]> 
   ? unknown
   : DeclarationMismatch<'inject names a class that its parameter of handle() does not accept'>;
 
-/** Only a class says what it provides; any other token may provide anything. */
+/** Only a class token has a known type. Any other token may provide anything. */
 type TokenFits<Token, P> = Token extends abstract new (...args: never[]) => infer Provided
   ? Provided extends P
     ? true
     : false
   : true;
-
-/**
- * Makes a class a job: its instances can be pushed, and a worker of an application that lists it runs them.
- *
- * The constructor's arguments travel: each is read back from the property that the constructor assigns it to, under that
- * property's name, and must be a value that JSON carries, a Date, an enum's member, or have `@Arg()`.
- *
- * @throws JobDeclarationException where the class or an option cannot work
- * @publicApi
- */
-export function Job<const O extends JobOptions = JobOptions>(options?: O) {
-  return <C extends JobClass>(target: C & JobCheck<C, O>): void => {
-    declareJob(target, options ?? {});
-  };
-}
-
-function declareJob(target: JobClass, options: JobOptions): void {
-  if (isJobClass(target)) {
-    throw new JobDeclarationException(`Job class ${target.name} is decorated with @Job() twice. Keep one.`);
-  }
-  checkJobOptions(target, options);
-  const name = options.name ?? target.name;
-  if (name === '') {
-    throw new JobDeclarationException(
-      "A job class has no name. Name the class, or give @Job({ name: '…' }).",
-    );
-  }
-  if (typeof Reflect.get(target.prototype as object, 'handle') !== 'function') {
-    throw new JobDeclarationException(
-      `Job class ${target.name} has no method handle(), which a worker calls. Add one, with @Handle() on it.`,
-    );
-  }
-  keepJobDefinition(target, define(target, name, options));
-}
-
-function define(target: JobClass, name: string, options: JobOptions): JobDefinition {
-  return Object.freeze({
-    target,
-    ...declaredOptions(name, options),
-    explicitName: options.name !== undefined,
-    args: planArguments(target, options.args ?? null, jobSubject(target, name)),
-    inject: options.inject ?? null,
-    onFailed: onJobFailedOptions(target.prototype as object),
-  });
-}
-
-/**
- * Marks the method `handle` of a job class. A decorator on the method is what makes TypeScript emit the types of its
- * parameters, by which they are injected.
- *
- * @throws JobDeclarationException on any other method
- * @publicApi
- */
-export function Handle() {
-  return (prototype: object, method: 'handle', _descriptor: PropertyDescriptor): void => {
-    const isStatic = typeof prototype === 'function';
-    if (String(method) === 'handle' && !isStatic) return;
-    const owner = isStatic ? prototype.name : prototype.constructor.name;
-    throw new JobDeclarationException(
-      `Class ${owner}: @Handle() is on ${isStatic ? 'the static ' : ''}${String(method)}(). A worker calls the method ` +
-        'named handle of an instance. Name it so, or take @Handle() away.',
-    );
-  };
-}
-
-/** How the method `failed` of a job gets what it needs. */
-export interface OnJobFailedOptions {
-  /** Tokens for its parameters after the error, in order, for toolchains that emit no types. */
-  readonly inject?: readonly unknown[];
-}
-
-const MARK = 'kinetis-queue:on-job-failed';
-
-/**
- * Marks the method `failed(error, ...providers)` of a job class. A worker calls it after the job was given up on and the
- * backend has accepted that: at most once, with providers resolved as for `handle()`. What it throws is only reported.
- * It is not called for a job that today's code cannot rebuild, nor where a push runs the job itself (sync).
- *
- * @throws JobDeclarationException on any other method
- * @publicApi
- */
-export function OnJobFailed(options: OnJobFailedOptions = {}) {
-  return (prototype: object, method: 'failed', _descriptor: PropertyDescriptor): void => {
-    const isStatic = typeof prototype === 'function';
-    if (String(method) !== 'failed' || isStatic) {
-      const owner = isStatic ? prototype.name : prototype.constructor.name;
-      throw new JobDeclarationException(
-        `Class ${owner}: @OnJobFailed() is on ${isStatic ? 'the static ' : ''}${String(method)}(). A worker calls the ` +
-          'method named failed of an instance. Name it so, or take @OnJobFailed() away.',
-      );
-    }
-    Reflect.defineMetadata(MARK, options, prototype);
-  };
-}
-
-/** What `@OnJobFailed()` was given on the class or a superclass of it, null where there is none. */
-export function onJobFailedOptions(prototype: object): OnJobFailedOptions | null {
-  return (Reflect.getMetadata(MARK, prototype) as OnJobFailedOptions | undefined) ?? null;
-}

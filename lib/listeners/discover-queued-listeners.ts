@@ -1,138 +1,129 @@
 import type { ModulesContainer } from '@nestjs/core';
 import { JobDeclarationException } from '../contract/index.js';
-import type { JobDefinition } from '../jobs/index.js';
+import { assertNotMinified, type JobDefinition } from '../jobs/index.js';
 import {
-  durabilityWarnings,
-  type MethodPlan,
+  addJobSource,
+  componentsOf,
+  type JobSource,
+  MethodPlan,
   type NestModule,
   prototypeOf,
-  ProviderIndex,
-  ProviderPlan,
   type ProviderWrapper,
 } from '../jobs/scope/index.js';
-import { defineListenerJob, type ListenerMethod } from './listener-job.js';
-import { listenerParameters } from './listener-parameters.js';
-import { type QueuedEventMark, queuedEventMarks } from './on-queued-event.decorator.js';
-import { type EventName, SHARED_OPTIONS } from './queued-event-options.js';
+import { defineListenerJob } from './listener-job.js';
+import { type ListenerMethod, readListenerMethod } from './listener-parameters.js';
+import {
+  type EventName,
+  ignoredOptions,
+  type ListenerSettings,
+  type QueuedEventOptions,
+} from './queued-event-options.js';
 
-/** The provider that subscribes the listeners; known by its token where the emitter's package must not be imported. */
+/** The token of the provider that subscribes the listeners. Its class would import `@nestjs/event-emitter` here. */
 export const EVENT_SUBSCRIBER = Symbol('kinetis-queue:event-subscriber');
 
-/** A method that `@OnQueuedEvent()` marks, of a provider of this application. */
-export interface QueuedListener extends ListenerMethod {
-  readonly id: string;
+/** One use of `@OnQueuedEvent()`. */
+interface ListenerMark {
+  readonly method: string;
   readonly event: EventName;
-  readonly delaySeconds: number;
-  /** Of its jobs; null where it runs inside `emit()`. */
+  readonly options: QueuedEventOptions;
+  readonly settings: ListenerSettings;
+}
+
+/** A marked method of one of the application's providers. */
+export interface QueuedListener extends ListenerMark, ListenerMethod {
+  readonly id: string;
+  /** The listener's job, or null if the listener is inline. */
   readonly definition: JobDefinition | null;
   readonly wrapper: ProviderWrapper;
   readonly host: NestModule;
 }
 
-/** The queued listeners of an application, with what a worker needs to run their jobs. */
-export interface DiscoveredListeners {
-  readonly listeners: readonly QueuedListener[];
-  readonly definitions: readonly JobDefinition[];
-  readonly plans: readonly MethodPlan[];
-  /** For the log: what will work otherwise than it looks. */
-  readonly warnings: readonly string[];
+const MARKS = Symbol('kinetis-queue:queued-events');
+
+export function markListener(prototype: object, mark: ListenerMark): void {
+  Reflect.defineProperty(prototype, MARKS, { value: [...ownMarks(prototype), mark], configurable: true });
+  // This way, a worker runs the listener's jobs even if it does not import KinetisQueueListenersModule.
+  addJobSource(prototype, listenerJobs);
 }
 
-/** The shortest name of a class that is not suspected to be a minifier's. */
-const SHORTEST_CLASS_NAME = 3;
+/** Includes the marks of superclasses, except for methods that the class marks again. */
+export function queuedEventMarks(prototype: object): readonly ListenerMark[] {
+  const superclass = Reflect.getPrototypeOf(prototype);
+  const inherited = superclass === null ? [] : queuedEventMarks(superclass);
+  const own = ownMarks(prototype);
+  return [...inherited.filter((mark) => own.every(({ method }) => method !== mark.method)), ...own];
+}
+
+function ownMarks(prototype: object): readonly ListenerMark[] {
+  return (
+    (Reflect.getOwnPropertyDescriptor(prototype, MARKS)?.value as readonly ListenerMark[] | undefined) ?? []
+  );
+}
+
+/** The subscriber and the worker of one application must use the same job classes. */
+const listenersByApplication = new WeakMap<ModulesContainer, readonly QueuedListener[]>();
 
 /**
- * Finds every method that is marked with `@OnQueuedEvent`, in whichever module. Call it when all providers were made
- * (`onModuleInit` or later). Throws `JobDeclarationException` for two with one id, one whose class has a minifier's name, and one
- * whose parameters have no wire form.
+ * Finds the marked methods in all modules. Call it after all providers were created, in `onModuleInit` or later.
+ *
+ * @throws JobDeclarationException for a repeated id, a minified class name, or a parameter that is not serializable
  */
-export function discoverQueuedListeners(modules: ModulesContainer): DiscoveredListeners {
-  const places = new Map<string, string>();
-  const listeners: QueuedListener[] = [];
-  const ignored: string[] = [];
-  for (const host of modules.values()) {
-    for (const wrapper of [...host.providers.values(), ...host.controllers.values()]) {
-      if (wrapper.isAlias) continue;
-      for (const mark of queuedEventMarks(prototypeOf(wrapper))) {
-        const listener = listenerOf(mark, wrapper, host);
-        refuseTaken(places, listener);
-        listeners.push(listener);
-        ignored.push(...ignoredOptions(listener.id, mark));
-      }
-    }
-  }
-  const plans = listeners.flatMap(({ definition, wrapper, host }) =>
-    definition === null ? [] : [new ProviderPlan(definition, wrapper, host)],
+export function discoverQueuedListeners(modules: ModulesContainer): readonly QueuedListener[] {
+  const known = listenersByApplication.get(modules);
+  if (known !== undefined) return known;
+  const listeners = componentsOf(modules).flatMap(({ wrapper, host }) =>
+    queuedEventMarks(prototypeOf(wrapper)).map((mark) => createListener(mark, wrapper, host)),
   );
-  const definitions = plans.map(({ definition }) => definition);
-  const roots = plans.map(({ wrapper }) => wrapper);
-  return {
-    listeners,
-    definitions,
-    plans,
-    warnings: [
-      ...unheard(listeners, modules),
-      ...ignored,
-      ...definitions.flatMap(({ args }) => args.flatMap(({ warning }) => warning ?? [])),
-      ...(roots.length === 0 ? [] : durabilityWarnings(roots, new ProviderIndex(modules))),
-    ],
-  };
+  assertUniqueIds(listeners);
+  listenersByApplication.set(modules, listeners);
+  return listeners;
 }
 
-/** Nobody would notice otherwise: a listener that is not subscribed only stays silent. */
-function unheard(listeners: readonly QueuedListener[], modules: ModulesContainer): readonly string[] {
-  if (listeners.length === 0) return [];
-  if ([...modules.values()].some(({ providers }) => providers.has(EVENT_SUBSCRIBER))) return [];
-  const ids = listeners.map(({ id }) => id).join(', ');
-  return [
-    `No event of this process reaches the queued listeners ${ids}: import KinetisQueueListenersModule, of the subpath ` +
-      './event-emitter, in the application.',
-  ];
-}
-
-function ignoredOptions(id: string, { options }: QueuedEventMark): readonly string[] {
-  if (options.inline !== true) return [];
-  const names = [...SHARED_OPTIONS, 'delaySeconds' as const].filter((name) => options[name] !== undefined);
-  if (names.length === 0) return [];
-  return [
-    `Listener ${id} is inline and pushes no job, so it ignores ${names.join(', ')}. Remove these options, or remove inline.`,
-  ];
-}
-
-function listenerOf(mark: QueuedEventMark, wrapper: ProviderWrapper, host: NestModule): QueuedListener {
-  const { method, event, options } = mark;
+function createListener(mark: ListenerMark, wrapper: ProviderWrapper, host: NestModule): QueuedListener {
+  const { method, settings } = mark;
   const prototype = prototypeOf(wrapper);
-  const id = options.id ?? defaultId(prototype.constructor.name, method);
-  const parameters = listenerParameters(prototype, method, options.types ?? [], `Listener ${id}`);
-  const definition = options.inline === true ? null : defineListenerJob(id, { method, parameters }, options);
-  return {
-    id,
-    event,
-    method,
-    parameters,
-    delaySeconds: options.delaySeconds ?? 0,
-    definition,
-    wrapper,
-    host,
-  };
+  const className = prototype.constructor.name;
+  // Minifiers keep the method's name, because it is passed to the decorator as a string.
+  const id = settings.id ?? `${className}.${method}`;
+  if (settings.id === undefined)
+    assertNotMinified(className, `Listener "${id}"`, "@OnQueuedEvent(event, { id: '…' })");
+  const listener = readListenerMethod(prototype, method, settings.types, `Listener ${id}`);
+  const definition = settings.inline ? null : defineListenerJob(id, listener, settings);
+  return { ...mark, ...listener, id, definition, wrapper, host };
 }
 
-/** A method keeps its name under every minifier: the decorator knows it as text. */
-function defaultId(className: string, method: string): string {
-  if (className.length >= SHORTEST_CLASS_NAME) return `${className}.${method}`;
-  throw new JobDeclarationException(
-    `Queued listener "${className}.${method}": a class name this short is usually a minifier's and changes with the next ` +
-      "build. Give the listener a name of its own: @OnQueuedEvent(event, { id: '…' }).",
-  );
+function assertUniqueIds(listeners: readonly QueuedListener[]): void {
+  const places = new Map<string, string>();
+  for (const { id, method, wrapper, host } of listeners) {
+    const place = `${prototypeOf(wrapper).constructor.name}.${method}() in ${host.name}`;
+    if (places.has(id)) {
+      throw new JobDeclarationException(
+        `The queued listeners ${places.get(id)} and ${place} both have the id "${id}". Give one of them another with ` +
+          "@OnQueuedEvent(event, { id: '…' }). If two modules provide the same class, provide it in one and export it.",
+      );
+    }
+    places.set(id, place);
+  }
 }
 
-function refuseTaken(places: Map<string, string>, { id, method, wrapper, host }: QueuedListener): void {
-  const place = `${prototypeOf(wrapper).constructor.name}.${method}() of ${host.name}`;
-  const other = places.get(id);
-  places.set(id, place);
-  if (other === undefined) return;
-  throw new JobDeclarationException(
-    `Expected each queued listener to have an id of its own; ${other} and ${place} both have "${id}". Give one of them ` +
-      "another with @OnQueuedEvent(event, { id: '…' }); a class that two modules provide belongs to one, which exports it.",
-  );
+const listenerJobs: JobSource = (modules) => ({
+  plans: discoverQueuedListeners(modules).flatMap(({ definition, wrapper, host }) =>
+    definition === null ? [] : new MethodPlan(definition, 'handle', [wrapper, 'delivery'], wrapper, host),
+  ),
+  warnings: listenerWarnings(modules),
+});
+
+export function listenerWarnings(modules: ModulesContainer): readonly string[] {
+  const listeners = discoverQueuedListeners(modules);
+  const warnings = listeners.flatMap(({ id, options }) => {
+    const ignored = ignoredOptions(options).join(', ');
+    if (ignored === '') return [];
+    return `Listener ${id} is inline and pushes no job, so it ignores ${ignored}. Remove these options, or remove inline.`;
+  });
+  if ([...modules.values()].some(({ providers }) => providers.has(EVENT_SUBSCRIBER))) return warnings;
+  const unsubscribed =
+    `Events that this process emits do not reach the queued listeners ${listeners.map(({ id }) => id).join(', ')}. ` +
+    'Import KinetisQueueListenersModule from @kinetis/nestjs-queue/event-emitter.';
+  return [unsubscribed, ...warnings];
 }

@@ -1,73 +1,130 @@
+import { JobDeclarationException } from '../contract/index.js';
+import { type ArgumentPlan, planArgument } from '../jobs/arguments/argument-plan.js';
+import { builtInCodec, type Codec, plainCodec, stringCodec } from '../jobs/arguments/built-in-codecs.js';
+import { isClass, planConstructor } from '../jobs/arguments/plan-constructor.js';
 import {
-  declaredOptions,
-  type JobClass,
+  copyWireValue,
+  defineOwn,
+  InvalidValue,
+  isWireObject,
+  toWireValue,
+  wrongType,
+} from '../jobs/arguments/wire-value.js';
+import { isNative } from '../jobs/constructor/syntax.js';
+import {
+  declaredCodec,
+  defineJob,
+  encodeInstance,
   type JobDefinition,
   type JobDelivery,
-  keepJobDefinition,
+  rebuildInstance,
 } from '../jobs/index.js';
-import { type ListenerParameter, QueuedEvent } from './listener-parameters.js';
-import { planPayload } from './plan-payload.js';
-import type { QueuedEventOptions } from './queued-event-options.js';
+import {
+  callListener,
+  type ListenerMethod,
+  QueuedEvent,
+  type ValueParameter,
+} from './listener-parameters.js';
+import type { EventClass, ListenerSettings } from './queued-event-options.js';
 
-/** A method of a provider, and what its parameters get. */
-export interface ListenerMethod {
-  readonly method: string;
-  readonly parameters: readonly ListenerParameter[];
-}
+const ADVICE =
+  'Emit plain data, or an instance of exactly the class that is the parameter\'s type (not from "import type"). ' +
+  'Otherwise give the parameter an entry in @OnQueuedEvent(event, { types: [...] }): Object for a value that ' +
+  'contains dates, bigints or buffers, or a codec for anything else.';
 
 /**
- * The job of one listener. Its class is made here: jobs of different listeners differ in their name, options and arguments,
- * and logs, events and the failed store tell them apart.
+ * Defines the job of one listener. Each listener has its own job class, so that it has its own name, options and
+ * arguments. The arguments are the emitted name and then one value for each parameter.
  *
- * @throws JobDeclarationException where a parameter's type has no wire form
+ * @throws JobDeclarationException if the type of a parameter is not serializable
  */
 export function defineListenerJob(
   id: string,
   listener: ListenerMethod,
-  options: QueuedEventOptions,
+  settings: ListenerSettings,
 ): JobDefinition {
-  const target = listenerJobClass(id, listener);
-  const definition: JobDefinition = Object.freeze({
-    target,
-    ...declaredOptions(id, options),
-    explicitName: true,
-    args: planPayload(id, listener.parameters, options.sensitive ?? false),
-    inject: null,
-    onFailed: null,
-  });
-  keepJobDefinition(target, definition);
-  return definition;
-}
-
-function listenerJobClass(id: string, listener: ListenerMethod): JobClass {
-  const names = listener.parameters.flatMap((parameter) =>
-    parameter.kind === 'value' ? [parameter.name] : [],
-  );
+  const parameters = listener.parameters.filter((parameter) => parameter !== 'event');
   const target = class {
     constructor(
       readonly event: string,
       ...values: unknown[]
     ) {
-      for (const [index, name] of names.entries()) Reflect.set(this, name, values[index]);
+      for (const [index, { name }] of parameters.entries()) Reflect.set(this, name, values[index]);
     }
 
     handle(provider: object, delivery: JobDelivery): unknown {
-      const values = names.map((name): unknown => Reflect.get(this, name));
+      const values = parameters.map(({ name }): unknown => Reflect.get(this, name));
       return callListener(provider, listener, values, new QueuedEvent(this.event, delivery));
     }
   };
   Object.defineProperty(target, 'name', { value: id });
-  return target;
+  const event = { property: 'event', path: 'event', sensitive: false, optional: false, warning: null };
+  const args = [
+    planArgument({ ...event, job: id, codec: stringCodec, advice: 'Emit an event whose name is a string.' }),
+    ...parameters.map((parameter) => planValue(id, parameter, settings.sensitive)),
+  ];
+  return defineJob(settings, { target, name: id, explicitName: true, args, inject: null, onFailed: null });
 }
 
-/** Calls the method with the event's values, and the event itself where it asks for that. */
-export function callListener(
-  provider: object,
-  { method, parameters }: ListenerMethod,
-  values: readonly unknown[],
-  event: QueuedEvent,
-): unknown {
-  const left = [...values];
-  const args = parameters.map((parameter) => (parameter.kind === 'event' ? event : left.shift()));
-  return Reflect.apply(Reflect.get(provider, method) as (...args: unknown[]) => unknown, provider, args);
+/** Every value is optional. For a missing one, the listener gets undefined, as it would inside `emit()`. */
+function planValue(id: string, parameter: ValueParameter, sensitive: boolean): ArgumentPlan {
+  const { name } = parameter;
+  const codec = codecFor(id, parameter);
+  const { parts } = codec;
+  const warning = parts?.flatMap((part) => part.warning ?? []).join(' ') || null;
+  const plan = { property: name, path: name, sensitive, optional: true, warning, parts };
+  return planArgument({ ...plan, job: id, codec, advice: ADVICE });
+}
+
+type ValueCodec = Codec & Pick<ArgumentPlan, 'parts'>;
+
+function codecFor(id: string, { name, declared, emitted }: ValueParameter): ValueCodec {
+  const type = declared ?? emitted;
+  if (isEventClass(type)) return eventClassCodec(id, name, type);
+  if (declared !== null) return declaredCodec(`Listener ${id}: the entry of types for "${name}"`, declared);
+  return builtInCodec(emitted) ?? plainCodec;
+}
+
+/** False for a class that has a built-in codec, or that is itself a codec or a schema. */
+function isEventClass(type: unknown): type is EventClass {
+  if (!isClass(type) || builtInCodec(type) !== null) return false;
+  return !('~standard' in type || ('encode' in type && 'decode' in type));
+}
+
+/**
+ * Stores an instance of exactly this class as its constructor's arguments, like a job. If the constructor has no
+ * parameters, it stores the instance's own properties, and assigns them to a new instance. It accepts null.
+ */
+function eventClassCodec(id: string, name: string, target: EventClass): ValueCodec {
+  const title = `Listener ${id}: event class ${target.name}`;
+  if (isNative(target)) {
+    throw new JobDeclarationException(
+      `${title} is built in and is not serializable. Emit an id or a plain object instead.`,
+    );
+  }
+  const job = `${id}, event class ${target.name}`;
+  const args = planConstructor(target, null, { title, isJob: false, job, pathPrefix: `${name}.` });
+  const type = { name: job, target, args };
+  return {
+    parts: args.length > 0 ? args : undefined,
+    encode(value, undefinedArgs) {
+      if (value === null) return null;
+      if (typeof value !== 'object' || Object.getPrototypeOf(value) !== target.prototype) {
+        throw value instanceof target
+          ? new InvalidValue(`an instance of a subclass of ${target.name}`)
+          : wrongType(value, `an instance of ${target.name}`);
+      }
+      if (args.length > 0) return encodeInstance(type, value, undefinedArgs);
+      return toWireValue(Object.fromEntries(Object.entries(value)));
+    },
+    decode(value, undefinedArgs) {
+      const stored = copyWireValue(value);
+      if (stored === null) return null;
+      if (!isWireObject(stored)) throw wrongType(stored, `the arguments of ${target.name}`);
+      if (args.length > 0) return rebuildInstance(type, { args: stored, undefinedArgs });
+      const instance = rebuildInstance(type, { args: {} });
+      if (Object.entries(stored).every(([key, each]) => defineOwn(instance, key, each))) return instance;
+      throw new InvalidValue(`an object whose properties cannot be set on a new ${target.name}`);
+    },
+  };
 }

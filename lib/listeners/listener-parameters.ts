@@ -1,98 +1,89 @@
 import 'reflect-metadata';
 import { JobDeclarationException } from '../contract/index.js';
-import { hasRestParameter, parameterNames } from '../jobs/constructor/syntax.js';
+import { parseMethodParameters } from '../jobs/constructor/syntax.js';
 import { JobDelivery } from '../jobs/index.js';
-import type { EventValueType } from './queued-event-options.js';
+import { EMITTED_TYPES } from '../jobs/metadata.js';
 
 /**
- * What a queued listener can ask for beside the event's values: a parameter of this type gets it, wherever it stands.
+ * Describes the event that a queued listener is handling. Declare a parameter of this type, at any position, to get it.
  *
  * @publicApi
  */
 export class QueuedEvent {
   constructor(
-    /** The name that was emitted; with a wildcard not the one that the listener names. */
+    /** The name that was emitted. It differs from the listener's event name if that has a wildcard. */
     readonly name: string,
-    /** The delivery that a worker serves; null where the listener runs inside `emit()`. */
+    /** The current delivery, or null if the listener runs inside `emit()`. */
     readonly delivery: JobDelivery | null,
   ) {}
 }
 
-const EMITTED = 'design:paramtypes';
+/** A parameter that gets one of the emitted values. */
+export interface ValueParameter {
+  /** Its stored name. It depends only on the position, because a minifier renames parameters. */
+  readonly name: string;
+  /** Its entry in the option `types`, or null. */
+  readonly declared: unknown;
+  /** The type that the compiler emitted, if any. */
+  readonly emitted: unknown;
+}
 
-/** What one parameter of a listener gets: a value of the event, or what is known of the event itself. */
-export type ListenerParameter =
-  | { readonly kind: 'event' }
-  | {
-      readonly kind: 'value';
-      /** Its name on the wire: by position, since a minifier may rename parameters. */
-      readonly name: string;
-      /** What `types` says of it, null where it says nothing. */
-      readonly declared: EventValueType;
-      /** What TypeScript emitted for it, undefined where it emitted nothing. */
-      readonly emitted: unknown;
-    };
+export interface ListenerMethod {
+  readonly method: string;
+  /** `event` stands for a parameter of type `QueuedEvent`. */
+  readonly parameters: readonly (ValueParameter | 'event')[];
+}
 
-/**
- * Reads the parameters of a listener's method.
- *
- * @throws JobDeclarationException where there is no such method, or its values cannot be told apart
- */
-export function listenerParameters(
+/** Reads the parameters of a listener's method. Throws `JobDeclarationException`, which begins with `title`. */
+export function readListenerMethod(
   prototype: object,
   method: string,
-  types: readonly EventValueType[],
-  place: string,
-): readonly ListenerParameter[] {
-  const listener = methodOf(prototype, method, place);
-  if (hasRestParameter(listener)) {
-    throw new JobDeclarationException(
-      `${place}: expected a parameter for each value of the event, came one that gathers the rest. Name each.`,
-    );
+  types: readonly unknown[],
+  title: string,
+): ListenerMethod {
+  const invalid = (problem: string): Error => new JobDeclarationException(`${title}: ${problem}`);
+  const listener: unknown = Reflect.get(prototype, method);
+  if (typeof listener !== 'function') throw invalid(`${method} is not a method. Write it as a method.`);
+  const written = parseMethodParameters(listener);
+  if (written.at(-1)?.type === 'RestElement') {
+    throw invalid('a rest parameter is not supported. Declare one parameter for each value of the event.');
   }
-  // Those of an overridden method hold for an override that has no decorator: it has to take what that one took.
-  const emitted = Reflect.getMetadata(EMITTED, prototype, method) as readonly unknown[] | undefined;
-  const count = emitted?.length ?? Math.max(parameterNames(listener).length, listener.length);
+  // An override without a decorator inherits the types of the overridden method, whose values it has to accept.
+  const emitted = Reflect.getMetadata(EMITTED_TYPES, prototype, method) as readonly unknown[] | undefined;
+  const count = emitted?.length ?? Math.max(written.length, listener.length);
   if (types.length > count) {
-    throw new JobDeclarationException(
-      `${place}: types: expected at most ${count} entries, one for each parameter, came ${types.length}.`,
-    );
+    throw invalid(`types has ${types.length} entries for ${count} parameters. Remove the extra entries.`);
   }
   let values = 0;
-  return Array.from({ length: count }, (_, index): ListenerParameter => {
+  const parameters = Array.from({ length: count }, (_, index) => {
     const declared = types[index] ?? null;
-    const type: unknown = declared ?? emitted?.[index];
-    if (type === QueuedEvent) return { kind: 'event' };
-    refuseNoValue(
-      type,
-      index < types.length && types[index] === undefined,
-      `${place}, parameter ${index + 1}`,
-    );
+    const type = declared ?? emitted?.[index];
+    if (type === QueuedEvent) return 'event';
+    if (index < types.length && types[index] === undefined) {
+      throw invalid(
+        `the entry of types for parameter ${index + 1} is undefined, probably because of a circular import. Move what ` +
+          'it names to a separate file.',
+      );
+    }
+    if (type === JobDelivery) {
+      throw invalid(
+        `parameter ${index + 1} cannot be a JobDelivery. Declare a QueuedEvent and read its delivery.`,
+      );
+    }
     values += 1;
-    const name = values === 1 ? 'payload' : `payload${values}`;
-    return { kind: 'value', name, declared, emitted: emitted?.[index] };
+    return { name: values === 1 ? 'payload' : `payload${values}`, declared, emitted: emitted?.[index] };
   });
+  return { method, parameters };
 }
 
-function refuseNoValue(type: unknown, isMissing: boolean, where: string): void {
-  if (isMissing) {
-    throw new JobDeclarationException(
-      `${where}: its entry of types is undefined, as in a circular import. Import what it names from a file that does not ` +
-        'import this one.',
-    );
-  }
-  if (type === JobDelivery) {
-    throw new JobDeclarationException(
-      `${where}: expected a value of the event, came JobDelivery. Ask for QueuedEvent and read its delivery, which is null ` +
-        'where the listener runs inside emit().',
-    );
-  }
-}
-
-function methodOf(prototype: object, method: string, place: string): Function {
-  const listener: unknown = Reflect.get(prototype, method);
-  if (typeof listener === 'function') return listener;
-  throw new JobDeclarationException(
-    `${place}: expected a method, came none of that name. Write it as a method.`,
-  );
+/** Calls a listener's method. As in any call, values that no parameter takes are ignored. */
+export function callListener(
+  provider: object,
+  { method, parameters }: ListenerMethod,
+  values: readonly unknown[],
+  event: QueuedEvent,
+): unknown {
+  const remaining = [...values];
+  const args = parameters.map((parameter) => (parameter === 'event' ? event : remaining.shift()));
+  return Reflect.apply(Reflect.get(provider, method) as Function, provider, args);
 }

@@ -1,78 +1,27 @@
 import { JobDeclarationException } from '../contract/index.js';
-import type { ArgCheck } from '../jobs/arguments/arg.decorator.js';
-import type { DeclarationMismatch } from '../jobs/job.decorator.js';
-import { checkQueuedEvent, type EventName, type QueuedEventOptions } from './queued-event-options.js';
+import type { ArgCheck, DeclarationMismatch, KnownOptions } from '../jobs/index.js';
+import { markListener } from './discover-queued-listeners.js';
+import { type EventName, parseListenerOptions, type QueuedEventOptions } from './queued-event-options.js';
 
-/** `unknown` when the options fit the listener's method, else a type that no class has. */
-export type QueuedEventCheck<O, Method> = UnknownOptionCheck<O> & TypesCheck<O, Method>;
-
-type UnknownOptionCheck<O> = [Exclude<keyof O, keyof QueuedEventOptions>] extends [never]
-  ? unknown
-  : DeclarationMismatch<`@OnQueuedEvent() has no option ${Exclude<keyof O, keyof QueuedEventOptions> & string}`>;
-
-type TypesCheck<O, Method> = O extends { readonly types: infer Types extends readonly unknown[] }
-  ? // oxlint-disable-next-line typescript/no-explicit-any -- any parameters at all
-    Method extends (...values: infer Values extends any[]) => unknown
-    ? TypesFit<Types, Required<Values>>
-    : unknown
-  : unknown;
-
-type TypesFit<Types extends readonly unknown[], Values extends readonly unknown[]> = {
-  [I in keyof Types]: I extends keyof Values ? TypeFit<Types[I], Values[I]> : TooMany;
-}[number] extends infer Checks
-  ? [Checks] extends [Fine]
-    ? unknown
-    : Exclude<Checks, Fine>
-  : never;
-
-/** Distinct from `unknown`, which would swallow the mismatches of the other types. */
-interface Fine {
-  readonly fits: true;
-}
-
-type TooMany = DeclarationMismatch<'types has more entries than the method has parameters'>;
-
-type TypeFit<Type, Value> = Type extends null
-  ? Fine
-  : Type extends DateConstructor | StringConstructor | NumberConstructor | BooleanConstructor
-    ? ArgFit<Type, Value>
-    : // oxlint-disable-next-line typescript/no-explicit-any -- any class
-      Type extends abstract new (...args: any[]) => infer Instance
-      ? [NonNullable<Value>] extends [Instance]
-        ? Fine
-        : DeclarationMismatch<'types names a class that its parameter is not of'>
-      : ArgFit<Type, Value>;
-
-type ArgFit<Type, Value> = unknown extends ArgCheck<Type, Value> ? Fine : ArgCheck<Type, Value>;
-
-/** One mark of a method: the event it listens to, and how. */
-export interface QueuedEventMark {
-  readonly method: string;
-  readonly event: EventName;
-  readonly options: QueuedEventOptions;
-}
-
-const MARKS = Symbol('kinetis-queue:queued-events');
+/* oxlint-disable typescript/no-explicit-any -- `unknown[]` would reject every typed method and constructor */
 
 /**
- * Makes a method of a provider a listener whose work is a job: whoever emits the event only pushes it, and a worker makes
- * the provider and calls the method, once an attempt. The application imports `KinetisQueueListenersModule` beside its
- * `EventEmitterModule`.
+ * Makes a method of a provider a queued listener. Emitting the event pushes a job, and a worker calls the method on each
+ * attempt. The application must import `KinetisQueueListenersModule` and `EventEmitterModule`.
  *
- * The event's values are checked as a job's arguments are. An instance of a class travels where the parameter's type is that
- * class, and comes back as one; a parameter of type `QueuedEvent` gets the emitted name.
+ * The event's values are serialized like a job's arguments. An instance of a class is supported if the parameter has
+ * exactly that class as its type. A parameter of type `QueuedEvent` gets the name that was emitted.
  *
- * @throws JobDeclarationException where an option cannot work
+ * @throws JobDeclarationException if the event name or an option is invalid
  * @publicApi
  */
 export function OnQueuedEvent<const O extends QueuedEventOptions = QueuedEventOptions>(
   event: EventName,
   options?: O,
 ) {
-  // Generic, for a descriptor's type is invariant.
-  // oxlint-disable-next-line typescript/no-explicit-any -- any parameters at all
+  // It is generic because the type of a descriptor is invariant.
   return <Method extends (...values: any[]) => unknown>(
-    prototype: object & QueuedEventCheck<O, Method>,
+    prototype: object & KnownOptions<O, QueuedEventOptions, '@OnQueuedEvent()'> & TypesCheck<O, Method>,
     method: string,
     _descriptor: TypedPropertyDescriptor<Method>,
   ): void => {
@@ -80,25 +29,42 @@ export function OnQueuedEvent<const O extends QueuedEventOptions = QueuedEventOp
     const owner = isStatic ? (prototype as Function).name : prototype.constructor.name;
     if (isStatic || typeof method !== 'string') {
       throw new JobDeclarationException(
-        `Class ${owner}: @OnQueuedEvent() is on ${isStatic ? 'the static ' : ''}${String(method)}(). A worker calls a method ` +
-          'of an instance, by its name. Make it one.',
+        `Class ${owner}: @OnQueuedEvent() is on ${isStatic ? 'static ' : ''}${String(method)}(). Put it on an instance ` +
+          'method whose name is not a symbol.',
       );
     }
-    checkQueuedEvent(`${owner}.${method}()`, event, options ?? {});
-    const mark: QueuedEventMark = { method, event, options: options ?? {} };
-    Reflect.defineProperty(prototype, MARKS, { value: [...ownMarks(prototype), mark], configurable: true });
+    const given = options ?? {};
+    const settings = parseListenerOptions(`${owner}.${method}()`, event, given);
+    markListener(prototype, { method, event, options: given, settings });
   };
 }
 
-/** The marks of a class's methods, its superclasses' included, but for methods that it marks anew. */
-export function queuedEventMarks(prototype: object): readonly QueuedEventMark[] {
-  const superclass = Reflect.getPrototypeOf(prototype);
-  const inherited = superclass === null ? [] : queuedEventMarks(superclass);
-  const own = ownMarks(prototype);
-  return [...inherited.filter((mark) => own.every(({ method }) => method !== mark.method)), ...own];
-}
+/** `unknown` if the option `types` matches the method's parameters, and otherwise a `DeclarationMismatch`. */
+type TypesCheck<O, Method> = O extends { readonly types: infer Types extends readonly unknown[] }
+  ? Method extends (...values: infer Values extends any[]) => unknown
+    ? TypesFit<Types, Required<Values>>
+    : unknown
+  : unknown;
 
-function ownMarks(prototype: object): readonly QueuedEventMark[] {
-  const own: unknown = Reflect.getOwnPropertyDescriptor(prototype, MARKS)?.value;
-  return (own as readonly QueuedEventMark[] | undefined) ?? [];
-}
+type TypesFit<Types extends readonly unknown[], Values extends readonly unknown[]> = {
+  [I in keyof Types]: I extends keyof Values
+    ? TypeFit<Types[I], Values[I]>
+    : DeclarationMismatch<'types has more entries than the method has parameters'>;
+}[number] extends infer Checks
+  ? [Checks] extends [true]
+    ? unknown
+    : Exclude<Checks, true>
+  : never;
+
+/** A match is `true`, because in a union, `unknown` would swallow the mismatches of the other entries. */
+type TypeFit<Type, Value> = Type extends null | ObjectConstructor
+  ? true
+  : Type extends DateConstructor | StringConstructor | NumberConstructor | BooleanConstructor
+    ? ArgFit<Type, Value>
+    : Type extends abstract new (...args: any[]) => infer Instance
+      ? [NonNullable<Value>] extends [Instance]
+        ? true
+        : DeclarationMismatch<'types names a class that is not the type of its parameter'>
+      : ArgFit<Type, Value>;
+
+type ArgFit<Type, Value> = unknown extends ArgCheck<Type, Value> ? true : ArgCheck<Type, Value>;

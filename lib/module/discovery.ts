@@ -4,21 +4,15 @@ import { QueueConfigurationException } from '../contract/index.js';
 import { markedListeners } from '../events/index.js';
 import { describe } from '../internal/describe.js';
 import type { JobMiddleware, ProviderRef } from '../jobs/index.js';
-import { prototypeOf } from '../jobs/scope/index.js';
+import { componentsOf, prototypeOf } from '../jobs/scope/index.js';
 import type { JobEventListener } from '../worker/index.js';
 
 /** Finds the `@OnJobEvent` methods of all providers and controllers. */
 export function discoverListeners(modules: ModulesContainer): readonly JobEventListener[] {
-  const listeners: JobEventListener[] = [];
-  for (const host of modules.values()) {
-    for (const wrapper of [...host.providers.values(), ...host.controllers.values()]) {
-      if (wrapper.isAlias) continue;
-      for (const { method, events } of markedListeners(prototypeOf(wrapper))) {
-        listeners.push({ provider: { name: wrapper.name, wrapper, host }, method, events });
-      }
-    }
-  }
-  return listeners;
+  return componentsOf(modules).flatMap(({ wrapper, host }) => {
+    const provider = { name: wrapper.name, wrapper, host };
+    return markedListeners(prototypeOf(wrapper)).map(({ method, events }) => ({ provider, method, events }));
+  });
 }
 
 /** Finds the provider of each middleware class, in any module. */

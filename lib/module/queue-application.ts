@@ -16,7 +16,6 @@ import {
 } from '../contract/index.js';
 import { type JobDefinition, type JobMiddleware, JobRegistry, type ProviderRef } from '../jobs/index.js';
 import { checkNest, discoverJobs, NestDeliveryScopes } from '../jobs/scope/index.js';
-import { discoverQueuedListeners, type QueuedListener } from '../listeners/discover-queued-listeners.js';
 import {
   type CaptureMetadata,
   ConnectionDirectory,
@@ -47,7 +46,6 @@ export interface ApplicationJobs {
   readonly registry: JobRegistry;
   readonly scopes: NestDeliveryScopes;
   readonly listeners: readonly JobEventListener[];
-  readonly queuedListeners: readonly QueuedListener[];
   /** The first one is the outermost. */
   readonly middleware: readonly ProviderRef[];
 }
@@ -156,18 +154,16 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
 
   #discover(): ApplicationJobs {
     const jobs = discoverJobs(this.#modules);
-    const queued = discoverQueuedListeners(this.#modules);
     const registry = new JobRegistry();
-    for (const definition of [...jobs.definitions, ...queued.definitions]) {
+    for (const definition of jobs.definitions) {
       this.#assertConnection(definition);
       registry.add(definition);
     }
-    for (const warning of [...jobs.warnings, ...queued.warnings]) this.#logger.warn(warning);
+    for (const warning of jobs.warnings) this.#logger.warn(warning);
     return {
       registry,
-      scopes: new NestDeliveryScopes(this.#modules, this.#moduleRef, [...jobs.plans, ...queued.plans]),
+      scopes: new NestDeliveryScopes(this.#modules, this.#moduleRef, jobs.plans),
       listeners: discoverListeners(this.#modules),
-      queuedListeners: queued.listeners,
       middleware: findMiddleware(this.#modules, this.settings.middleware),
     };
   }

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import {
   canBrowse,
-  encodeBody,
+  encodeBody, encodeEnvelope,
   type NewJob,
   type QueueBackend,
   type StoredJob,
@@ -52,6 +52,10 @@ function jobOf(fields: Parameters<typeof newJob>[0] = {}, attempts = 0): NewJob 
   return { ...job, body, header: { ...job.header, attempts } };
 }
 
+function withUndefinedArgument(job: NewJob): NewJob {
+  return { ...job, ...encodeEnvelope({ ...JSON.parse(job.body), undefinedArgs: ['note'] }, job.header) };
+}
+
 /** From each store to SQLite, and from each other one to Redis. */
 const PAIRS: readonly (readonly [string, string, OpenStore, OpenStore])[] = STORES.flatMap(([name, open]) => [
   [name, 'sqlite', open, sqliteStore] as const,
@@ -71,6 +75,7 @@ describe.each(PAIRS)('from %s to %s', (_, __, openSource, openTarget) => {
     const key = 'b'.repeat(64);
     const sent = [
       jobOf({}, 2),
+      withUndefinedArgument(jobOf()),
       jobOf({ priority: 7, leaseSeconds: 12, uniqueKey: key }),
       jobOf({ delaySeconds: 3_600 }),
       jobOf({ delaySeconds: 7_200, priority: -5 }, 1),

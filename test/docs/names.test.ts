@@ -55,7 +55,7 @@ describe('the docs mention', () => {
         matches(union, /'([a-z-]+)'/g),
       ),
       'option of the dashboard': Object.keys(BOARD_OPTIONS.entries),
-      'option of a queued listener': QUEUED_EVENT_OPTIONS,
+      'option of a queued listener': Object.keys(QUEUED_EVENT_OPTIONS),
       'option of OpenTelemetry': inLibrary(/readonly (\w+)\?:/g, 'lib/telemetry/open-telemetry.options.ts'),
     }),
   )('every %s', (_, names: readonly string[]) => {

@@ -24,7 +24,6 @@ const EXPECTED: Readonly<Record<string, Readonly<Record<string, readonly string[
   QUEUE_CONFIGURATION: { 'unknown-connection': ['Invoices', 'ledgr', 'ledger'] },
   UNSERIALIZABLE_JOB: {
     'class-instance': ['ImportOrders', 'orders[0]'],
-    undefined: ['SendMail', 'address', 'undefined'],
     'wrong-type': ['SendMail', 'address', 'number', 'string'],
     sensitive: ['Login', 'token'],
     'too-large': ['ImportOrders', '16777216'],

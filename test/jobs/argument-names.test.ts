@@ -135,7 +135,7 @@ function classesOf(compile: Compile): { readonly [name: string]: JobClass } {
 
 function argumentsOf(target: JobClass, options: JobOptions = {}): string[] {
   Job({ name: 'Declared', ...options })(target);
-  return jobDefinition(target).args.map((plan) => plan.parameter + (plan.optional ? '?' : ''));
+  return jobDefinition(target).args.map((plan) => plan.property + (plan.optional ? '?' : ''));
 }
 
 /** What the classes come to: class by class, the names of their arguments. */
@@ -362,7 +362,7 @@ describe('@Job({ args })', () => {
     ['a name twice', ['a', 'a'], ['"a"']],
     ['a private name', ['#a', 'b'], ['#a']],
     ['__proto__', ['__proto__', 'b'], ['__proto__']],
-    ['an empty name', ['', 'b'], [1]],
+    ['an empty name', ['', 'b'], [0]],
     ['a typing error', ['a', 'bee'], ['bee']],
   ])('refuses %s', (_what, args, facts) => {
     const declare = (): unknown => argumentsOf(opaque(), { args });

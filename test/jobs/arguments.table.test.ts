@@ -123,6 +123,8 @@ const TRAVELS: readonly (readonly [what: string, make: Make, value: unknown, bac
   ['a sensitive argument', Secret, { token: 'abc' }],
   ['undefined where there is a default', Defaulted, undefined, 'default'],
   ['undefined where it is @Optional()', Marked, undefined],
+  ['undefined without a default', Text, undefined],
+  ['an object without its undefined properties', Anything, { a: undefined, b: [{ c: undefined }] }, { b: [{}] }],
   ['null where there is a default', Defaulted, null],
 ];
 
@@ -132,13 +134,11 @@ const REFUSED: readonly (readonly [
   value: unknown,
   facts: readonly (string | number)[],
 ])[] = [
-  ['undefined', Anything, undefined, ['undefined', '@Optional()']],
-  ['undefined within an object', Anything, { a: undefined }, ['value.{0}']],
   ['undefined within an array', List, [undefined], ['value[0]']],
   ['NaN', Count, NaN, []],
   ['Infinity', Count, Infinity, []],
   ['minus Infinity within', List, [1, [2, -Infinity]], ['value[1][1]']],
-  ['a bigint', Anything, 1n, ['bigint', 'string']],
+  ['a bigint', Anything, 1n, ['bigint', '@Arg(BigInt)']],
   ['a symbol', Anything, Symbol('s'), ['symbol']],
   ['a symbol as a key of an array', List, Object.assign([1], { [Symbol('key')]: 2 }), ['symbol']],
   ['a class instance of another realm', Anything, runInNewContext('new Map()'), []],
@@ -183,12 +183,12 @@ const REFUSED: readonly (readonly [
   ['33 levels', Anything, nested(33), [32]],
   ['a place deep inside', Anything, { items: [0, 1, 2, { key: NaN }] }, ['value.{0}[3].{0}']],
   ['a number for text', Text, 5, ['number', 'string']],
-  ['text for a number', Count, '5', ['number', 'string']],
+  ['text for a number', Count, '5', ['number', 'string', 'Number()', 'ParseIntPipe']],
   ['a number for a flag', Flag, 1, ['number', 'boolean']],
   ['an object for text', Text, {}, ['string', 'object']],
   ['a Date for text', Text, new Date(0), ['string', 'Date']],
   ['a Date of which the parameter says nothing', Anything, new Date(0), ['@Arg(Date)']],
-  ['a Date inside a value', Anything, { at: new Date(0) }, ['value.{0}', 'toISOString', 'Date']],
+  ['a Date inside a value', Anything, { at: new Date(0) }, ['value.{0}', '@Arg(Object)', 'Date']],
   ['text for a Date', At, '2024-01-01T00:00:00Z', ['string', 'Date']],
   ['an invalid Date', At, new Date(NaN), ['Date']],
   ['a subclass of Date', At, new (class Moment extends Date {})(0), ['Date']],
@@ -320,8 +320,8 @@ describe('arguments and prototypes', () => {
     Job()(target);
     const definition = jobDefinition(target);
     const encoded = encodeArguments(definition, Reflect.construct(target, ['x']) as JobInstance);
-    expect(JSON.stringify(encoded)).toBe('{"constructor":"x"}');
+    expect(JSON.stringify(encoded.args)).toBe('{"constructor":"x"}');
     expect(Reflect.get(rebuildJob(definition, encoded), 'constructor')).toBe('x');
-    expect(() => rebuildJob(definition, {})).toThrow(expect.objectContaining({ reason: 'missing-argument' }));
+    expect(() => rebuildJob(definition, { args: {} })).toThrow(expect.objectContaining({ reason: 'missing-argument' }));
   });
 });

@@ -46,7 +46,7 @@ function jobOf(type: unknown): JobClass {
 const warningOf = (type: unknown) => jobDefinition(jobOf(type)).args[0]?.warning;
 
 describe('an argument whose type is a class', () => {
-  it.each([Mailer, NightMailer, Map, Set, Uint8Array, Buffer, Promise, RegExp, URL, BigInt, Symbol])(
+  it.each([Mailer, NightMailer, Map, Set, Uint8Array, Promise, RegExp, URL, Symbol])(
     'is refused at decoration where nothing that fits has a wire form: %o',
     (type) => {
       expect(() => jobOf(type)).toThrow(JobDeclarationException);
@@ -60,18 +60,18 @@ describe('an argument whose type is a class', () => {
       expect(warningOf(type)).toMatch(mentions('SendLetter', 'value', type.name, '@Arg'));
       const SendLetter = jobOf(type);
       const value = { street: 'Elm', zip: '1' };
-      expect(encodeArguments(jobDefinition(SendLetter), new SendLetter(value))).toEqual({ value });
+      expect(encodeArguments(jobDefinition(SendLetter), new SendLetter(value)).args).toEqual({ value });
     },
   );
 
   it('carries its instances with a codec, without a word', () => {
     expect(jobDefinition(Price).args[0]?.warning).toBeNull();
-    expect(encodeArguments(jobDefinition(Price), new Price(new Money(5n, 'EUR')))).toEqual({
+    expect(encodeArguments(jobDefinition(Price), new Price(new Money(5n, 'EUR'))).args).toEqual({
       value: money.encode(new Money(5n, 'EUR')),
     });
   });
 
-  it.each([String, Number, Boolean, Date, Object, Array, Function, undefined, { Open: 'open' }])(
+  it.each([String, Number, Boolean, Date, BigInt, Buffer, Object, Array, Function, undefined, { Open: 'open' }])(
     'is not meant by %o',
     (type) => {
       expect(warningOf(type)).toBeNull();

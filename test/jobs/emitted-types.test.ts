@@ -59,6 +59,8 @@ const SOURCE = `
       readonly list: string[],
       readonly shape: { a: number },
       readonly either: string | number,
+      readonly big: bigint,
+      readonly bytes: Buffer,
       @Optional() readonly optional?: string,
       @Arg(Date) readonly declared: Date | null = null,
     ) {}
@@ -94,6 +96,8 @@ function argumentsWith(replaced: { readonly [name: string]: unknown } = {}): unk
     list: ['a'],
     shape: { a: 1 },
     either: 2,
+    big: 2n ** 64n,
+    bytes: Buffer.from('hi'),
     optional: undefined,
     declared: new Date(7),
     ...replaced,
@@ -151,8 +155,9 @@ describe('a Date | null', () => {
 describe('a toolchain that emits no types', () => {
   it('checks nothing but what can travel, and @Arg() still holds', () => {
     const { Mixed } = evaluate(withoutMetadata);
-    expect(Reflect.get(roundTrip(Mixed, { at: null, text: 5 }), 'text')).toBe(5);
-    expect(Reflect.get(roundTrip(Mixed, { at: null }), 'declared')).toEqual(new Date(7));
+    const untyped = { at: null, big: null, bytes: null };
+    expect(Reflect.get(roundTrip(Mixed, { ...untyped, text: 5 }), 'text')).toBe(5);
+    expect(Reflect.get(roundTrip(Mixed, untyped), 'declared')).toEqual(new Date(7));
     expect(() => roundTrip(Mixed)).toThrow(mentions('at', '@Arg(Date)'));
   });
 });

@@ -42,7 +42,7 @@ function roundTrip(job: JobInstance): JobInstance {
 }
 
 const planOf = (target: unknown): unknown[] =>
-  jobDefinition(target).args.map(({ parameter, sensitive, optional }) => [parameter, sensitive, optional]);
+  jobDefinition(target).args.map(({ property, sensitive, optional }) => [property, sensitive, optional]);
 
 describe('@Job()', () => {
   it('reads what a class declares, once, with defaults for the rest', () => {
@@ -72,7 +72,7 @@ describe('@Job()', () => {
 
   it('carries the arguments of an instance to an equal one, and leaves out what is undefined', () => {
     const job = new SendWelcomeEmail('a@b.c', 'secret', new Date(5));
-    expect(encodeArguments(jobDefinitionOf(job), job)).toEqual({
+    expect(encodeArguments(jobDefinitionOf(job), job).args).toEqual({
       email: 'a@b.c',
       token: 'secret',
       at: '1970-01-01T00:00:00.005000Z',
@@ -131,7 +131,7 @@ describe('@Job()', () => {
         handle(): void {}
       }
       Job({ backoff })(Mail);
-      expect(jobDefinition(Mail).backoff).toBe(backoff);
+      expect(jobDefinition(Mail).backoff).toEqual(backoff);
     },
   );
 

@@ -85,21 +85,21 @@ const REFUSED: readonly (readonly [what: string, args: object, reason: string, f
     ['a number beyond doubles within', { ...GOOD, any: [Infinity] }, 'argument-refused', ['any']],
     ['text for a flag', { ...GOOD, flag: 'true' }, 'argument-type', ['flag', 'string', 'boolean']],
     ['a number for a Date', { ...GOOD, at: 1 }, 'argument-type', ['at', 'number', 'Date']],
-    ['a Date in words', { ...GOOD, at: 'today' }, 'argument-refused', ['at', 'RFC 3339']],
+    ['a Date in words', { ...GOOD, at: 'today' }, 'argument-refused', ['at', 'Date']],
     [
       'a Date with an offset',
       { ...GOOD, at: '2024-01-01T00:00:00+02:00' },
       'argument-refused',
-      ['at', 'RFC 3339'],
+      ['at', 'Date'],
     ],
     [
       'a 30th of February',
       { ...GOOD, at: '2024-02-30T00:00:00.000000Z' },
       'argument-refused',
-      ['at', 'RFC 3339'],
+      ['at', 'Date'],
     ],
-    ['24 hours', { ...GOOD, at: '2024-02-28T24:00:00.000000Z' }, 'argument-refused', ['at', 'RFC 3339']],
-    ['a 13th month', { ...GOOD, at: '2024-13-01T00:00:00.000000Z' }, 'argument-refused', ['at', 'RFC 3339']],
+    ['24 hours', { ...GOOD, at: '2024-02-28T24:00:00.000000Z' }, 'argument-refused', ['at', 'Date']],
+    ['a 13th month', { ...GOOD, at: '2024-13-01T00:00:00.000000Z' }, 'argument-refused', ['at', 'Date']],
     ['no member of an enum', { ...GOOD, status: 'lost' }, 'argument-refused', ['status', 'enum']],
     ['an object for an enum', { ...GOOD, status: {} }, 'argument-refused', ['status', 'enum']],
     ['what a codec refuses', { ...GOOD, even: 31337 }, 'argument-refused', ['even', 'codec', 'RangeError']],
@@ -123,17 +123,17 @@ const REFUSED: readonly (readonly [what: string, args: object, reason: string, f
 
 describe('a stored job that does not fit the class of today', () => {
   it.each(REFUSED)('is refused: %s', (_what, args, reason, facts) => {
-    const error = thrownBy(() => rebuildJob(jobDefinition(Mail), args as never));
+    const error = thrownBy(() => rebuildJob(jobDefinition(Mail), { args } as never));
     expect(error).toBeInstanceOf(JobReconstructionException);
     expect(error).toMatchObject({ reason, message: expect.stringMatching(mentions('mail', ...facts)) });
     expect((error as Error).message).not.toMatch(/secret|31337/);
   });
 
   it('shows no stored value, not in a cause either, but for what the constructor itself threw', () => {
-    const error = thrownBy(() => rebuildJob(jobDefinition(Mail), { ...GOOD, even: 31337 }));
+    const error = thrownBy(() => rebuildJob(jobDefinition(Mail), { args: { ...GOOD, even: 31337 } }));
     expect(inspect(error)).not.toContain('31337');
     const cause = thrownBy(() =>
-      rebuildJob(jobDefinition(Mail), { ...GOOD, email: 'throw-away-secret' }),
+      rebuildJob(jobDefinition(Mail), { args: { ...GOOD, email: 'throw-away-secret' } }),
     ).cause;
     expect(cause).toBeInstanceOf(TypeError);
   });
@@ -141,7 +141,7 @@ describe('a stored job that does not fit the class of today', () => {
 
 describe('a stored job that fits', () => {
   it('is made by the constructor, with defaults for what is not stored', () => {
-    const job = rebuildJob(jobDefinition(Mail), GOOD) as Mail;
+    const job = rebuildJob(jobDefinition(Mail), { args: GOOD }) as Mail;
     expect(job).toBeInstanceOf(Mail);
     expect(job.flag).toBe(true);
     expect(job.at).toEqual(new Date('2024-02-29T12:00:00.123Z'));
@@ -149,25 +149,25 @@ describe('a stored job that fits', () => {
 
   it('takes a time of any precision, down to the millisecond', () => {
     for (const fraction of ['', '.1', '.100', '.100999', '.100000000']) {
-      const job = rebuildJob(jobDefinition(Mail), { ...GOOD, at: `2024-01-01T00:00:00${fraction}Z` }) as Mail;
+      const job = rebuildJob(jobDefinition(Mail), { args: { ...GOOD, at: `2024-01-01T00:00:00${fraction}Z` } }) as Mail;
       expect(job.at).toEqual(new Date(fraction === '' ? '2024-01-01T00:00:00Z' : '2024-01-01T00:00:00.100Z'));
     }
   });
 
   it('gets null where only an emitted type says otherwise', () => {
-    const job = rebuildJob(jobDefinition(Mail), {
+    const job = rebuildJob(jobDefinition(Mail), { args: {
       ...GOOD,
       email: null,
       count: null,
       at: null,
       flag: null,
-    }) as Mail;
+    } }) as Mail;
     expect([job.email, job.count, job.at, job.flag]).toEqual([null, null, null, null]);
   });
 
   it('may change its arguments without changing what is stored', () => {
     const stored = { anything: { list: [1] } };
-    const job = rebuildJob(jobDefinition(Opaque), stored) as Opaque;
+    const job = rebuildJob(jobDefinition(Opaque), { args: stored }) as Opaque;
     (job.anything as { list: number[] }).list.push(2);
     expect(stored).toEqual({ anything: { list: [1] } });
   });

@@ -103,9 +103,9 @@ describe('a value without a wire form', () => {
   }
 
   it.each<[string, string, readonly unknown[], string[]]>([
-    ['an instance for a plain type', 'any', [user()], ['payload']],
+    ['an instance for a plain type', 'any', [user()], ['payload', '@OnQueuedEvent']],
     ['a Date for a plain type', 'any', [new Date()], ['payload', 'Date']],
-    ['a Date inside', 'any', [{ list: [1, new Date()] }], ['payload.{0}[1]', 'Date']],
+    ['a Date inside', 'any', [{ list: [1, new Date()] }], ['payload.{0}[1]', 'Date', 'types', 'Object']],
     ['a function', 'any', [() => 1], ['payload', 'function']],
     ['a number for text', 'text', [1], ['payload', 'number', 'string']],
     ['text for a Date', 'text', ['a', 'b'], ['payload2', 'string', 'Date']],
@@ -120,7 +120,7 @@ describe('a value without a wire form', () => {
     const { emitter, queue } = await open([Users, Plain]);
     const emitting = emitter.emitAsync(event, ...values);
     await expect(emitting).rejects.toBeInstanceOf(UnserializableJobException);
-    await expect(emitting).rejects.toThrow(mentions('@OnQueuedEvent', ...facts));
+    await expect(emitting).rejects.toThrow(mentions(...facts));
     expect(await queue.size()).toBe(0);
   });
 
@@ -157,7 +157,7 @@ describe('a value without a wire form', () => {
     }
     const { emitter } = await open([Late]);
     await expect(emitter.emitAsync('late', new Undecorated(new Date()))).rejects.toThrow(
-      mentions('Undecorated', '"at"', 'decorator', '@Arg(Date)'),
+      mentions('Undecorated', '"at"', '@Arg(Date)'),
     );
   });
 

@@ -33,7 +33,7 @@ const shaped = fc
 
 function read(text: unknown): Date | null {
   try {
-    return Reflect.get(rebuildJob(definition, { value: text } as never), 'value') as Date;
+    return Reflect.get(rebuildJob(definition, { args: { value: text } } as never), 'value') as Date;
   } catch (error) {
     if (error instanceof QueueException) return null;
     throw error;
@@ -67,7 +67,7 @@ it('a time as RFC 3339 writes it is read to the millisecond, and one that does n
 it('what is read is written as the same time again', () => {
   fc.assert(
     fc.property(shaped.filter(exists), (text) => {
-      const { value } = encodeArguments(definition, new At(read(text) as Date));
+      const { value } = encodeArguments(definition, new At(read(text) as Date)).args;
       expect(read(value)).toEqual(read(text));
     }),
     MANY,

@@ -111,7 +111,7 @@ describe('arguments', () => {
     fc.assert(
       fc.property(dates, (value) => {
         const encoded = encodeArguments(jobDefinition(At), new At(value));
-        expect(encoded['value']).toMatch(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z$/);
+        expect(encoded.args['value']).toMatch(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z$/);
         expect(rebuildJob(jobDefinition(At), encoded)).toEqual(new At(value));
       }),
     );
@@ -125,7 +125,7 @@ describe('arguments', () => {
     fc.assert(
       fc.property(stored, fc.constantFrom(Anything, At, Secret), (args, target) => {
         try {
-          rebuildJob(jobDefinition(target), args as never);
+          rebuildJob(jobDefinition(target), { args } as never);
         } catch (error) {
           if (!(error instanceof QueueException)) throw error;
         }
@@ -144,14 +144,15 @@ describe('arguments', () => {
   });
 });
 
-/** Zero without its sign and objects without the difference that a missing prototype makes. */
+/** Removes what storing may change: the sign of zero, a null prototype and undefined properties. */
 function normalized(value: unknown): unknown {
   if (value === 0) return 0;
   if (Array.isArray(value)) return value.map(normalized);
   if (typeof value !== 'object' || value === null) return value;
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype !== null && prototype !== Object.prototype) return value;
-  return new Map(Object.keys(value).map((name) => [name, normalized(Reflect.get(value, name))]));
+  const entries = Object.entries(value).filter(([, entry]) => entry !== undefined);
+  return new Map(entries.map(([name, entry]) => [name, normalized(entry)]));
 }
 
 function containersOf(value: unknown): object[] {

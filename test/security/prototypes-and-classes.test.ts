@@ -128,7 +128,7 @@ describe.each(testedStores)('keys that name prototypes, on $name,', ({ open }) =
         const job = byId.get(jobs[at]?.id ?? '') as QueuedJob;
         expect(JSON.stringify(job.args['payload'])).toBe(payload);
         expect(JSON.stringify(job.metadata)).toBe(METADATA);
-        const rebuilt = rebuildJob(definition, job.args) as Carry;
+        const rebuilt = rebuildJob(definition, job.body) as Carry;
         expect(JSON.stringify(rebuilt.payload)).toBe(payload);
         expect(Object.getPrototypeOf(rebuilt)).toBe(Carry.prototype);
         redactArguments(definition, job.args);
@@ -153,7 +153,7 @@ describe.each(testedStores)('keys that name prototypes, on $name,', ({ open }) =
     await session.backend.store([{ ...storedWith(args, METADATA, 0xffff), queue: session.queue }]);
     const job = await session.take();
     expect(JSON.stringify(job.args)).toBe(args);
-    expect(() => rebuildJob(definition, job.args)).toThrow(
+    expect(() => rebuildJob(definition, job.body)).toThrow(
       expect.objectContaining({ reason: 'extra-argument', message: expect.stringContaining('__proto__') }),
     );
     await session.connection.settler.ack(job);
@@ -249,13 +249,13 @@ describe('a class name that nobody listed', () => {
     '{"payload":1,"__proto__":1}',
     '{"payload":1,"toString":1}',
   ])('arguments that a class does not have are refused: %s', (json) => {
-    expect(() => rebuildJob(definition, JSON.parse(json) as Record<string, WireValue>)).toThrow(
+    expect(() => rebuildJob(definition, { args: JSON.parse(json) as Record<string, WireValue> })).toThrow(
       expect.objectContaining({ reason: expect.stringMatching(/^(missing|extra)-argument$/) }),
     );
   });
 
   test('an argument that is not stored is not taken from what every object inherits', () => {
-    expect(() => rebuildJob(jobDefinition(Odd), { other: 1 })).toThrow(
+    expect(() => rebuildJob(jobDefinition(Odd), { args: { other: 1 } })).toThrow(
       expect.objectContaining({ reason: 'missing-argument' }),
     );
   });

@@ -1,46 +1,51 @@
 import 'reflect-metadata';
 import { JobDeclarationException } from '../../contract/index.js';
-import type { DeclarationMismatch } from '../job.decorator.js';
-import type { EnumObject } from './built-in-codecs.js';
-import { codecForDeclaration } from './choose-codec.js';
-import type { ArgCodec, StandardSchema } from './custom-codecs.js';
+import { describeType } from '../../internal/describe.js';
+import { classChain } from '../constructor/syntax.js';
+import { builtInCodec, type Codec, type EnumObject } from './built-in-codecs.js';
+import { type ArgCodec, customCodec, type StandardSchema } from './custom-codecs.js';
+import { isDataClass, taggedCodec } from './tagged-codec.js';
 
-/** Any class, abstract ones included: a job's superclass may mark parameters for it. */
-// oxlint-disable-next-line typescript/no-explicit-any -- unknown[] refuses every class with typed parameters
-export type AnyClass = abstract new (...args: any[]) => object;
+/* oxlint-disable typescript/no-explicit-any -- `unknown` would reject every typed class, codec and schema */
 
-/** Refuses a parameter decorator in a place that the compiler did not refuse. */
-export function assertConstructorParameter(
-  decorator: string,
-  target: unknown,
-  method: unknown,
-  index: unknown,
-): void {
-  if (typeof target === 'function' && method === undefined && typeof index === 'number') return;
-  const owner =
-    typeof target === 'function'
-      ? target.name
-      : ((target as object | undefined)?.constructor.name ?? 'unknown');
-  throw new JobDeclarationException(
-    `Class ${owner}: ${decorator} is on ${method === undefined ? 'no parameter' : `a parameter of ${String(method)}()`}. ` +
-      "It belongs on a parameter of the job's constructor.",
-  );
+/** It may be abstract, because a job's superclass can decorate parameters too. */
+type AnyClass = abstract new (...args: any[]) => object;
+
+/** A built-in type, enum, codec or schema for `@Arg()`. `@Arg()` also accepts BigInt, Buffer, Object and classes. */
+export type ArgDeclaration =
+  | DateConstructor
+  | StringConstructor
+  | NumberConstructor
+  | BooleanConstructor
+  | ArgCodec<any>
+  | StandardSchema<any, any>
+  | EnumObject;
+
+/** Makes the compiler show `Problem` when a decorator does not match what it decorates. */
+export interface DeclarationMismatch<Problem extends string> {
+  readonly 'does not fit': Problem;
 }
 
-/** `unknown` when `@Arg(declaration)` fits a parameter of type P, else a type that no parameter's index has. */
+/** `unknown` if the declaration `A` matches a parameter of type `P`, and otherwise a `DeclarationMismatch`. */
 export type ArgCheck<A, P> =
   A extends StandardSchema<infer Input, infer Output>
     ? Fits<Output, P, Exclude<P, undefined>, Input>
     : A extends ArgCodec<infer T>
       ? Fits<T, P, Exclude<P, undefined>, T>
-      : Fits<BuiltIn<A>, P, NonNullable<P>, BuiltIn<A>>;
+      : [BuiltIn<A>] extends [never]
+        ? ClassCheck<P>
+        : Fits<BuiltIn<A>, P, NonNullable<P>, BuiltIn<A>>;
 
-/** What is rebuilt must suit the parameter, and what the parameter accepts must be taken at the push. */
-type Fits<Rebuilt, P, Pushed, Taken> = [Rebuilt] extends [P]
-  ? [Pushed] extends [Taken]
+type Fits<Rebuilt, P, Pushed, Accepted> = [Rebuilt] extends [P]
+  ? [Pushed] extends [Accepted]
     ? unknown
-    : DeclarationMismatch<'the parameter accepts values that @Arg() does not carry'>
-  : DeclarationMismatch<'@Arg() makes values that the parameter does not accept'>;
+    : DeclarationMismatch<'the parameter accepts values that @Arg() cannot store'>
+  : DeclarationMismatch<'@Arg() produces values that the parameter does not accept'>;
+
+/** The class may be nested anywhere in the value, so only a primitive parameter is certainly wrong. */
+type ClassCheck<P> = [NonNullable<P>] extends [string | number | boolean]
+  ? DeclarationMismatch<'@Arg() names a class, but the parameter is a primitive'>
+  : unknown;
 
 type BuiltIn<A> = A extends DateConstructor
   ? Date
@@ -50,90 +55,117 @@ type BuiltIn<A> = A extends DateConstructor
       ? number
       : A extends BooleanConstructor
         ? boolean
-        : A[keyof A];
-
-/** What `@Arg()` can be given: a built-in type, an enum, a codec, a schema. */
-export type ArgDeclaration =
-  | DateConstructor
-  | StringConstructor
-  | NumberConstructor
-  | BooleanConstructor
-  // oxlint-disable-next-line typescript/no-explicit-any -- unknown would refuse every codec of something
-  | ArgCodec<any>
-  // oxlint-disable-next-line typescript/no-explicit-any -- the same
-  | StandardSchema<any, any>
-  | EnumObject;
+        : A extends BigIntConstructor
+          ? bigint
+          : A extends { isBuffer(value: any): value is infer NodeBuffer }
+            ? NodeBuffer
+            : A extends AnyClass
+              ? never
+              : A[keyof A];
 
 /**
- * Says how a constructor argument travels where its type does not: `@Arg(Date)` for `Date | null`, `@Arg(Status)` for
- * an enum, `@Arg(codec)` for a class of one's own, `@Arg(schema)` for a check by any Standard Schema. Checked against
- * the parameter's type. With a type or an enum null passes; a codec or a schema decides about null itself.
+ * Declares how a constructor argument is serialized when its type is not enough.
  *
- * @throws JobDeclarationException where the declaration can carry nothing, or on anything but a constructor's parameter
+ * - `@Arg(Date)`, `@Arg(BigInt)` or `@Arg(Buffer)` for a union such as `Date | null`, and `@Arg(Status)` for an enum.
+ * - `@Arg(Object)` for an object or array that contains dates, bigints or buffers, such as a database row.
+ * - `@Arg(OrderDto, ItemDto)` for a value that is or contains instances of these classes, and may contain dates too.
+ * - `@Arg(codec)` for a custom format, and `@Arg(schema)` for a Standard Schema. Only these two can reject null.
+ *
+ * @throws JobDeclarationException if the declaration is not supported, or is not on a constructor parameter
  * @publicApi
  */
-export function Arg<const A extends ArgDeclaration>(declaration: A) {
+export function Arg<const A extends ArgDeclaration | BigIntConstructor | AnyClass>(
+  declaration: A,
+  ...nestedClasses: readonly AnyClass[]
+) {
   return <C extends AnyClass, I extends number>(
     target: C,
     method: undefined,
     index: I & ArgCheck<A, ConstructorParameters<C>[I]>,
   ): void => {
     assertConstructorParameter('@Arg()', target, method, index);
-    codecForDeclaration(declaration, `Class ${target.name}, constructor parameter ${index + 1}`);
-    markParameter(target, index, { declaration: { of: declaration } });
+    const where = `Class ${target.name}, constructor parameter ${index + 1}: @Arg()`;
+    const codec = declaredCodec(where, declaration, ...nestedClasses);
+    mark(target, index, { codec });
+    // Instances are stored by their properties, so a sensitive parameter of their class can only be hidden with the rest.
+    if (codec.classes?.some(hasSensitiveParameter)) mark(target, index, { sensitive: true });
   };
 }
 
 /**
- * Marks a constructor argument as a secret: it travels as it is, and is shown as `[redacted]` wherever arguments are
- * logged or told; errors do not even say where in it something was wrong.
+ * Marks a constructor argument as a secret. Logs, events and the dashboard show `[redacted]` instead, and errors reveal
+ * nothing about its content. The stored value is not encrypted.
  *
- * @throws JobDeclarationException on anything but a constructor's parameter
+ * @throws JobDeclarationException if it is not on a constructor parameter
  * @publicApi
  */
 export function Sensitive() {
   return (target: AnyClass, method: undefined, index: number): void => {
     assertConstructorParameter('@Sensitive()', target, method, index);
-    markParameter(target, index, { sensitive: true });
+    mark(target, index, { sensitive: true });
   };
 }
 
-/** What parameter decorators noted for one parameter of a constructor. */
-export interface ParameterMarks {
-  readonly sensitive: boolean;
-  /** What `@Arg()` was given; absent without one. */
-  readonly declaration?: { readonly of: unknown };
+function assertConstructorParameter(
+  decorator: string,
+  target: unknown,
+  method: unknown,
+  index: unknown,
+): void {
+  if (typeof target === 'function' && method === undefined && typeof index === 'number') return;
+  const owner = typeof target === 'function' ? target : (target as object | undefined)?.constructor;
+  const place = method === undefined ? 'is not on a parameter' : `is on a parameter of ${String(method)}()`;
+  throw new JobDeclarationException(
+    `Class ${owner?.name}: ${decorator} ${place}. Put it on a parameter of the job's constructor.`,
+  );
+}
+
+/** Returns the codec for what `@Arg()` was given. `where` begins the error message. */
+export function declaredCodec(where: string, ...declarations: readonly unknown[]): Codec {
+  const codec = customCodec(declarations[0]) ?? builtInCodec(declarations[0]);
+  if (codec !== null) return codec;
+  const classes = [...new Set(declarations)].filter((type) => type !== Object && type !== Array);
+  if (!classes.every(isDataClass)) {
+    const unsupported = classes.find((type) => !isDataClass(type));
+    throw new JobDeclarationException(`${where} ${whyUnsupported(unsupported)}`);
+  }
+  if (new Set(classes.map(({ name }) => name)).size < classes.length) {
+    throw new JobDeclarationException(`${where} lists two classes with the same name. Rename one of them.`);
+  }
+  return taggedCodec(classes);
+}
+
+function whyUnsupported(declaration: unknown): string {
+  if (declaration === undefined || declaration === null) {
+    return `got ${declaration}, probably because of a circular import. Move what it names to a separate file.`;
+  }
+  return typeof declaration === 'function' && declaration.prototype !== undefined
+    ? `cannot copy instances of ${declaration.name}, because it is built in or has #private members. Pass a codec ` +
+        'with encode() and decode() instead.'
+    : 'needs Date, String, Number, Boolean, BigInt, Buffer, Object, a class, an enum, a codec with encode() and ' +
+        `decode(), or a Standard Schema, but got ${describeType(declaration)}.`;
+}
+
+/** What `@Arg()` and `@Sensitive()` recorded for one constructor parameter. */
+interface ParameterMarks {
+  readonly sensitive?: true;
+  readonly codec?: Codec;
 }
 
 const MARKS = 'kinetis-queue:parameters';
-/** Where Nest's `@Optional()` keeps the indexes of a constructor's parameters. */
-const NEST_OPTIONAL = 'optional:paramtypes';
-const EMITTED_TYPES = 'design:paramtypes';
 
-type MarksByIndex = ReadonlyMap<number, ParameterMarks>;
-
-/** Adds to what is noted for a parameter, on the class itself. */
-export function markParameter(target: object, index: number, marks: Partial<ParameterMarks>): void {
-  const all = new Map(marksOf(target));
-  all.set(index, { sensitive: false, ...all.get(index), ...marks });
-  Reflect.defineMetadata(MARKS, all, target);
+/** The marks of a class's own constructor, by parameter index. */
+export function parameterMarks(target: object): ReadonlyMap<number, ParameterMarks> {
+  return (Reflect.getOwnMetadata(MARKS, target) as Map<number, ParameterMarks> | undefined) ?? new Map();
 }
 
-export function parameterMarks(target: object, index: number): ParameterMarks | null {
-  return marksOf(target).get(index) ?? null;
+function mark(target: object, index: number, marks: ParameterMarks): void {
+  const all = new Map(parameterMarks(target));
+  Reflect.defineMetadata(MARKS, all.set(index, { ...all.get(index), ...marks }), target);
 }
 
-export function isMarkedOptional(target: object, index: number): boolean {
-  const optional: unknown = Reflect.getOwnMetadata(NEST_OPTIONAL, target);
-  return Array.isArray(optional) && optional.includes(index);
-}
-
-/** The constructor's types as TypeScript emitted them, null where it emitted none. */
-export function emittedTypes(target: object): readonly unknown[] | null {
-  const types: unknown = Reflect.getOwnMetadata(EMITTED_TYPES, target);
-  return Array.isArray(types) ? types : null;
-}
-
-function marksOf(target: object): MarksByIndex {
-  return (Reflect.getOwnMetadata(MARKS, target) as MarksByIndex | undefined) ?? new Map();
+function hasSensitiveParameter(type: Function): boolean {
+  return classChain(type).some((each) =>
+    [...parameterMarks(each).values()].some(({ sensitive }) => sensitive),
+  );
 }

@@ -3,100 +3,96 @@ import {
   UnserializableJobException,
   type WireValue,
 } from '../../contract/index.js';
-import type { Codec } from './built-in-codecs.js';
-import type { ArgumentPlan } from '../job-definition.js';
-import { Refusal } from './wire-value.js';
+import { type Codec, plainCodec } from './built-in-codecs.js';
+import { suggestArg } from './tagged-codec.js';
+import { InvalidValue } from './wire-value.js';
 
-/** How messages call what a value belongs to. */
-export interface PlanSubject {
-  /** Where it is declared: `Job class SendMail`. */
-  readonly declared: string;
-  /** Where it is pushed or rebuilt: `Job SendMail`. */
-  readonly pushed: string;
-  /** The option that names properties by hand; null where there is none. */
-  readonly argsOption: '@Job({ args })' | null;
-}
-
-/** `name`: the name on the wire. */
-export function jobSubject(target: Function, name: string): PlanSubject {
-  return {
-    declared: `Job class ${target.name}`,
-    pushed: `Job ${name}`,
-    argsOption: '@Job({ args })',
-  };
-}
-
-/** A value that is told of by this name. */
-export interface NamedValue {
-  readonly name: string;
+/** How one argument is serialized. It is computed once, when its class is decorated. */
+export interface ArgumentPlan {
+  /** The property that holds the value, and its stored name. Minifiers rename parameters, but not properties. */
+  readonly property: string;
+  /** Its entry in `undefinedArgs`: the property, or `payload.property` for an argument of an event's constructor. */
+  readonly path: string;
+  readonly codec: Codec;
   readonly sensitive: boolean;
-  /** Whose parameter takes it. */
-  readonly of: 'constructor' | 'method';
-  /** Instead of what the codec advises, where that would not help here. */
-  readonly mend?: string;
+  /** The parameter has a default, a `??` fallback or `@Optional()`, so a stored job may lack it. */
+  readonly optional: boolean;
+  /** A warning to log at boot. */
+  readonly warning: string | null;
+  /** For an event instance, the plans of its constructor's arguments. */
+  readonly parts?: readonly ArgumentPlan[] | undefined;
+  /** Throws `UnserializableJobException`. */
+  encode(value: unknown, undefinedArgs: string[]): WireValue;
+  /** Throws `JobReconstructionException`. */
+  decode(value: WireValue, undefinedArgs: readonly string[]): unknown;
 }
 
-const WIRE_MEND = 'Push plain values, such as ids, or give the parameter a codec, @Arg(...).';
-const REBUILD_MEND = 'Give the parameter a codec that reads what older code pushed, @Arg(...).';
-
-/** To the wire and back, with refusals as errors that name the value's place and never the value. */
-export function planValue(
-  { pushed }: PlanSubject,
-  value: NamedValue,
-  codec: Codec,
-): Pick<ArgumentPlan, 'encode' | 'decode'> {
-  return { encode: encoder(pushed, value, codec), decode: decoder(pushed, value, codec) };
+interface ArgumentSettings extends Omit<ArgumentPlan, 'encode' | 'decode'> {
+  /** The job's name, for error messages. */
+  readonly job: string;
+  /** Replaces the advice to use `@Arg()`, for a parameter on which it cannot be used. */
+  readonly advice?: string;
 }
 
-function encoder(
-  subject: string,
-  { name, sensitive, mend }: NamedValue,
-  codec: Codec,
-): ArgumentPlan['encode'] {
-  return (value) => {
-    let encoded;
-    try {
-      encoded = codec.encode(value);
-    } catch (error) {
-      // A value of several parts has said already which of them it is.
-      if (error instanceof UnserializableJobException && !sensitive) throw error;
-      // A proxy or an inherited getter; what it says may be data.
-      encoded = new Refusal('a value that throws when it is read');
-    }
-    if (!(encoded instanceof Refusal)) return encoded;
-    const { place, problem } = encoded;
-    throw new UnserializableJobException(
-      sensitive
-        ? `${subject}: argument "${name}" has no wire form. It is sensitive: what came is not told. ${mend ?? WIRE_MEND}`
-        : `${subject}: argument "${name}" has no wire form: ${name}${place} is ${problem}. ` +
-            (mend ?? encoded.mend ?? WIRE_MEND),
-    );
+const ARG_ADVICE =
+  'Pass plain data, such as an id, or declare the parameter with @Arg(Object) for nested dates, @Arg(ItsClass) for ' +
+  'a DTO, or @Arg(codec) for anything else.';
+
+/** Wraps a codec so that it throws public exceptions. They name the position of a problem, never a key or a value. */
+export function planArgument(settings: ArgumentSettings): ArgumentPlan {
+  const { codec } = settings;
+  return {
+    ...settings,
+    encode(value, undefinedArgs) {
+      try {
+        return codec.encode(value, undefinedArgs);
+      } catch (error) {
+        throw pushError(settings, error, value);
+      }
+    },
+    decode(value, undefinedArgs) {
+      try {
+        return codec.decode(value, undefinedArgs);
+      } catch (error) {
+        throw rebuildError(settings, error);
+      }
+    },
   };
 }
 
-function decoder(
-  subject: string,
-  { name, sensitive, of, mend }: NamedValue,
-  codec: Codec,
-): ArgumentPlan['decode'] {
-  const decodeValue = (value: WireValue): unknown => {
-    try {
-      return codec.decode(value);
-    } catch (error) {
-      // A value of several parts has said already which of them it is.
-      if (!(error instanceof JobReconstructionException) || !sensitive) throw error;
-      return new Refusal('a value that its class does not take', null, error.reason);
-    }
-  };
-  return (value) => {
-    const decoded = decodeValue(value);
-    if (!(decoded instanceof Refusal)) return decoded;
-    const { place, problem, reason } = decoded;
-    throw new JobReconstructionException(
-      reason,
-      `${subject}: the stored argument "${name}" does not fit today's ${of}` +
-        (sensitive ? '; it is sensitive: what came is not told.' : `: ${name}${place} is ${problem}.`) +
-        ` ${mend ?? REBUILD_MEND}`,
-    );
-  };
+function pushError(settings: ArgumentSettings, error: unknown, value: unknown): Error {
+  const { job, property, sensitive, codec, advice } = settings;
+  const start = `Job ${job}: argument "${property}" is not serializable`;
+  if (sensitive) {
+    const hidden =
+      'The details are hidden because it is sensitive. Check that the value has the declared type.';
+    return new UnserializableJobException(`${start}. ${hidden} ${advice ?? ARG_ADVICE}`);
+  }
+  // The plan of one of an event's arguments has already described the problem.
+  if (error instanceof UnserializableJobException) return error;
+  // Any other error comes from a proxy or a getter, and its message may contain data.
+  const invalid =
+    error instanceof InvalidValue ? error : new InvalidValue('an object that throws when it is read');
+  const listed = codec === plainCodec ? [] : codec.classes;
+  const line = listed === undefined || advice !== undefined ? null : suggestArg(value, listed);
+  const fix =
+    line === null
+      ? (invalid.advice ?? advice ?? ARG_ADVICE)
+      : `Declare the constructor parameter as "${line} readonly ${property}", or pass plain data, such as an id.`;
+  return new UnserializableJobException(`${start}: ${property}${invalid.path} is ${invalid.problem}. ${fix}`);
+}
+
+function rebuildError({ job, property, sensitive, advice }: ArgumentSettings, error: unknown): unknown {
+  const isInvalid = error instanceof InvalidValue;
+  if (!isInvalid && !(sensitive && error instanceof JobReconstructionException)) return error;
+  const details =
+    isInvalid && !sensitive
+      ? `: ${property}${error.path} is ${error.problem}.`
+      : '. The details are hidden because it is sensitive.';
+  const option = advice === undefined ? '@Arg(codec)' : 'the option "types"';
+  return new JobReconstructionException(
+    error.reason,
+    `Job ${job}: the stored argument "${property}" does not match the deployed code${details} If its type changed, ` +
+      `use ${option} to give the parameter a codec that reads both forms.`,
+  );
 }

@@ -1,134 +1,153 @@
 import { types } from 'node:util';
 import type { WireValue } from '../../contract/index.js';
-import { checkWireValue, copyWireValue, kindOf, Refusal } from './wire-value.js';
+import { copyWireValue, InvalidValue, toWireValue, wrongType } from './wire-value.js';
 
-/** How one parameter's values travel. Refusals are returned, the argument's plan turns them into named errors. */
+/**
+ * Converts one parameter's values. Both methods throw `InvalidValue`, and return nothing that is shared with their
+ * input. Only the codec of an event class, which has arguments of its own, uses `undefinedArgs`.
+ */
 export interface Codec {
-  encode(value: unknown): WireValue | Refusal;
-  /** What it returns shares nothing with `value`. */
-  decode(value: WireValue): unknown;
+  encode(value: unknown, undefinedArgs: string[]): WireValue;
+  decode(value: WireValue, undefinedArgs: readonly string[]): unknown;
+  /** The classes that `@Arg()` lists. Set only by `taggedCodec()`. */
+  readonly classes?: readonly Function[];
 }
 
-/** For parameters of which nothing is known: any wire value. */
-export const plainCodec: Codec = { encode: encodePlain, decode: decodePlain };
+/** For a parameter whose type is unknown at run time. It accepts any JSON value. */
+export const plainCodec: Codec = {
+  encode: (value) => toWireValue(value),
+  decode: (value) => copyWireValue(value),
+};
 
-/**
- * The value itself when JSON carries it: it becomes text at once, so that no copy is needed. Only a −0 makes one.
- */
-export function encodePlain(value: unknown): WireValue | Refusal {
-  const checked = checkWireValue(value);
-  if (checked === null) return value as WireValue;
-  return checked instanceof Refusal ? checked : (copyWireValue(value) ?? new Refusal('no wire value'));
+/** Every codec in this file accepts null, because without `strictNullChecks`, `string | null` is emitted as String. */
+function primitiveCodec(type: 'string' | 'number' | 'boolean', advice: string): Codec {
+  const checked = (value: unknown): unknown => {
+    if (typeof value === type || value === null) return value;
+    throw wrongType(value, `a ${type}`, advice);
+  };
+  return { encode: (value) => toWireValue(checked(value)), decode: (value) => copyWireValue(checked(value)) };
 }
 
-/** A copy, so that a job that changes its arguments changes nothing of the delivery. */
-export function decodePlain(value: WireValue): WireValue | Refusal {
-  if (typeof value === 'string' || typeof value === 'boolean' || value === null) return value;
-  const copy = copyWireValue(value);
-  return copy === undefined ? new Refusal('a value that no push could have stored') : copy;
+const FROM_REQUEST = 'Route and query parameters are strings unless they go through a pipe such as';
+
+export const stringCodec = primitiveCodec('string', 'Convert it to a string before you push the job.');
+const numberCodec = primitiveCodec('number', `Convert it with Number(). ${FROM_REQUEST} ParseIntPipe.`);
+const booleanCodec = primitiveCodec('boolean', `Pass true or false. ${FROM_REQUEST} ParseBoolPipe.`);
+
+/** A type that is stored as a string. */
+interface TextFormat<T> {
+  readonly name: string;
+  /** How to get such a value from another one. */
+  readonly convert: string;
+  is(value: unknown): value is T;
+  write(value: T): string;
+  /** Returns null if the text is invalid. */
+  read(text: string): T | null;
 }
 
-type Primitive = 'string' | 'number' | 'boolean';
-
-/**
- * For parameters that TypeScript emitted as String, Number or Boolean. null passes: without strictNullChecks
- * `string | null` is emitted as String as well.
- */
-function primitiveCodec(primitive: Primitive): Codec {
-  const misfit = (value: unknown): Refusal =>
-    new Refusal(`${kindOf(value)} where a ${primitive} is expected`, null, 'argument-type');
+function textCodec<T>(format: TextFormat<T>): Codec {
   return {
-    encode: (value) => (typeof value === primitive || value === null ? encodePlain(value) : misfit(value)),
-    decode: (value: WireValue) => {
-      if (typeof value !== primitive && value !== null) return misfit(value);
-      if (typeof value === 'number') return decodeNumber(value);
-      return value;
+    encode(value) {
+      if (value === null) return null;
+      if (format.is(value)) return format.write(value);
+      throw wrongType(value, `a ${format.name}`, `Convert it with ${format.convert}.`);
+    },
+    decode(value) {
+      if (value === null) return null;
+      if (typeof value !== 'string') throw wrongType(value, `a ${format.name} stored as a string`);
+      const decoded = format.read(value);
+      if (decoded === null) throw new InvalidValue(`a string that is not a valid ${format.name}`);
+      return decoded;
     },
   };
 }
 
-function decodeNumber(value: number): number | Refusal {
-  // JSON.parse makes Infinity of 1e400.
-  if (!Number.isFinite(value)) return new Refusal('a number beyond the range of doubles');
-  return value === 0 ? 0 : value;
-}
-
-export const stringCodec = primitiveCodec('string');
-export const numberCodec = primitiveCodec('number');
-export const booleanCodec = primitiveCodec('boolean');
-
-/** RFC 3339 in UTC. What is written always has six digits of a second; a Date keeps three. */
 const RFC3339_UTC = /^(\d{4}-\d\d-(\d\d)T\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?Z$/;
 
-/** For parameters that are a Date, by emitted metadata or by `@Arg(Date)`. null passes, for `Date | null`. */
-export const dateCodec: Codec = {
-  encode(value: unknown): WireValue | Refusal {
-    if (value === null) return null;
-    if (typeof value !== 'object') return misfit(value);
-    const prototype: unknown = Object.getPrototypeOf(value);
-    if (prototype === Date.prototype) return write(value);
-    if (!types.isDate(value)) return misfit(value);
-    // Date of another realm, or the real one while a test's clock stands in for it.
-    if (Object.hasOwn(prototype as object, 'toISOString')) return write(value);
-    return new Refusal('an instance of a subclass of Date', 'Pass a Date, or give the parameter a codec.');
-  },
-  decode(value: WireValue): unknown {
-    if (value === null) return null;
-    if (typeof value !== 'string') {
-      return new Refusal(`${kindOf(value)} where the text of a Date is expected`, null, 'argument-type');
+/** Writes RFC 3339 in UTC with six decimal places, of which a Date fills three. */
+export const dateCodec = textCodec({
+  name: 'Date',
+  convert: 'new Date()',
+  is: types.isDate,
+  write(date) {
+    // The second test accepts a Date of another realm, and a real Date while a test's fake clock replaces the class.
+    const prototype = Object.getPrototypeOf(date) as object;
+    if (prototype !== Date.prototype && !Object.hasOwn(prototype, 'toISOString')) {
+      throw new InvalidValue('an instance of a subclass of Date', 'Convert it with new Date().');
     }
-    return read(value);
+    if (Number.isNaN(Date.prototype.getTime.call(date))) {
+      throw new InvalidValue('an invalid Date', 'Check the value that it was created from.');
+    }
+    const text = Date.prototype.toISOString.call(date);
+    if (text.length !== 24) throw new InvalidValue('a Date outside the years 0 to 9999', 'Pass getTime().');
+    return `${text.slice(0, 23)}000Z`;
   },
-};
-
-function misfit(value: unknown): Refusal {
-  return new Refusal(`${kindOf(value)} where a Date is expected`, null, 'argument-type');
-}
-
-function write(date: object): string | Refusal {
-  const time = Date.prototype.getTime.call(date);
-  if (Number.isNaN(time)) return new Refusal('an invalid Date');
-  const text = Date.prototype.toISOString.call(date);
-  if (text.length !== 24) return new Refusal('a Date outside the years 0 to 9999');
-  return `${text.slice(0, 23)}000Z`;
-}
-
-function read(text: string): Date | Refusal {
-  const parts = RFC3339_UTC.exec(text);
-  if (parts !== null) {
+  read(text) {
+    const parts = RFC3339_UTC.exec(text);
+    if (parts === null) return null;
     const date = new Date(`${parts[1]}.${`${parts[3] ?? ''}000`.slice(0, 3)}Z`);
-    // The 30th of February parses, as a day in March, and 24:00 as the next day.
-    if (date.getUTCDate() === Number(parts[2])) return date;
-  }
-  return new Refusal('text that is no time in RFC 3339, UTC');
-}
+    // February 30 parses as a day in March, and 24:00 as the next day.
+    return date.getUTCDate() === Number(parts[2]) ? date : null;
+  },
+});
 
-/** An enum as a value, or a constant object used like one. */
+export const bigintCodec = textCodec({
+  name: 'bigint',
+  convert: 'BigInt()',
+  is: (value) => typeof value === 'bigint',
+  write: String,
+  read: (text) => (/^-?\d+$/.test(text) ? BigInt(text) : null),
+});
+
+export const bufferCodec = textCodec<Buffer>({
+  name: 'Buffer',
+  convert: 'Buffer.from()',
+  is: (value) => Buffer.isBuffer(value),
+  write: (buffer) => buffer.toString('base64'),
+  read(text) {
+    // Buffer.from() skips invalid characters.
+    const buffer = Buffer.from(text, 'base64');
+    return buffer.toString('base64') === text ? buffer : null;
+  },
+});
+
+/** An enum, or a constant object that is used as one. */
 export type EnumObject = { readonly [member: string]: string | number };
 
-/** For an enum's members: they travel as their values. null passes, for `Status | null`. */
-export function enumCodec(enumeration: EnumObject): Codec {
-  const members: ReadonlySet<unknown> = new Set(enumMembers(enumeration));
-  const check = (value: unknown): WireValue | Refusal =>
-    value === null || members.has(value)
-      ? ((Object.is(value, -0) ? 0 : value) as WireValue)
-      : new Refusal(`a value that is none of the ${members.size} members of its enum`);
-  return { encode: check, decode: check };
-}
-
-/** Whether an object can be an enum: at least one entry, strings and numbers only. */
-export function isEnumObject(value: unknown): value is EnumObject {
+function isEnumObject(value: unknown): value is EnumObject {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return false;
-  const entries = Object.values(value);
+  const members = Object.values(value);
   return (
-    entries.length > 0 &&
-    entries.every((entry) => typeof entry === 'string' || Number.isFinite(entry as number))
+    members.length > 0 && members.every((member) => typeof member === 'string' || Number.isFinite(member))
   );
 }
 
-/** The values, without the reverse mapping (`Color[0] === 'Red'`) that TypeScript adds for numbers. */
-function enumMembers(enumeration: EnumObject): (string | number)[] {
-  return Object.entries(enumeration)
-    .filter(([name, value]) => !(String(Number(name)) === name && enumeration[value] === Number(name)))
-    .map(([, value]) => value);
+function enumCodec(enumeration: EnumObject): Codec {
+  // TypeScript adds a reverse mapping for numbers, such as `Color[0] === 'Red'`. Those entries are not members.
+  const members = new Set<unknown>(
+    Object.entries(enumeration)
+      .filter(([name, value]) => !(String(Number(name)) === name && enumeration[value] === Number(name)))
+      .map(([, value]) => value),
+  );
+  const convert = (value: unknown): WireValue => {
+    if (value === null || members.has(value)) return copyWireValue(value);
+    throw new InvalidValue('not a member of its enum', 'Pass one of the members.');
+  };
+  return { encode: convert, decode: convert };
+}
+
+const CODECS = new Map<unknown, Codec>([
+  [String, stringCodec],
+  [Number, numberCodec],
+  [Boolean, booleanCodec],
+  [Date, dateCodec],
+  [BigInt, bigintCodec],
+  [Buffer, bufferCodec],
+]);
+
+/** Returns the codec for a type that the compiler emitted or that `@Arg()` names, or null if there is none. */
+export function builtInCodec(type: unknown): Codec | null {
+  // A test's fake clock may have replaced Date since this file was loaded.
+  if (type === Date) return dateCodec;
+  return CODECS.get(type) ?? (isEnumObject(type) ? enumCodec(type) : null);
 }

@@ -1,23 +1,22 @@
 import type { WireValue } from '../../contract/index.js';
-import { type Codec, decodePlain, encodePlain } from './built-in-codecs.js';
-import { Refusal } from './wire-value.js';
+import type { Codec } from './built-in-codecs.js';
+import { copyWireValue, InvalidValue, toWireValue } from './wire-value.js';
 
 /**
- * Carries a constructor argument that JSON cannot: `encode` at the push, `decode` at the rebuild. Both are synchronous;
- * `decode` refuses a value by throwing. It is given null too when null is pushed. A class with these two as static
- * methods is one as well.
+ * Converts a constructor argument to JSON when the job is pushed, and back in the worker. Both methods are synchronous,
+ * may throw to reject a value, and also receive null. A class with these two static methods is a codec too.
  *
  * @publicApi
  */
 export interface ArgCodec<T> {
-  /** What it returns must be a wire value: null, boolean, finite number, string, arrays and plain objects of those. */
+  /** Must return null, a boolean, a finite number, a string, or arrays and plain objects of those. */
   encode(value: T): WireValue;
   decode(value: WireValue): T;
 }
 
 /**
- * The part of the Standard Schema specification, version 1, that `@Arg(schema)` needs; valibot, zod, arktype and others
- * implement it. Its own declaration, so that the package's types depend on no other package.
+ * The part of Standard Schema, version 1, that `@Arg(schema)` uses. Valibot, Zod, ArkType and others implement it. It is
+ * declared here so that the types of this package depend on no other package.
  *
  * @publicApi
  */
@@ -30,126 +29,94 @@ export interface StandardSchema<Input = unknown, Output = Input> {
   };
 }
 
-/** What a schema answers: a value, or issues. */
-export type SchemaResult<Output> =
+type SchemaResult<Output> =
   { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly SchemaIssue[] };
 
-export interface SchemaIssue {
+interface SchemaIssue {
   readonly message: string;
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
-/**
- * For `@Arg(codec)`. What the codec's own errors say is not repeated and they are no cause: they may quote the value.
- */
-export function customCodec(codec: ArgCodec<unknown>): Codec {
+/** Returns the codec for an application's schema or `ArgCodec`, or null if the declaration is neither. */
+export function customCodec(declaration: unknown): Codec | null {
+  const given = declaration as Partial<StandardSchema & ArgCodec<unknown>> | null | undefined;
+  if (typeof given?.['~standard']?.validate === 'function') return schemaCodec(given as StandardSchema);
+  const isCodec = typeof given?.encode === 'function' && typeof given.decode === 'function';
+  return isCodec ? argCodec(given as ArgCodec<unknown>) : null;
+}
+
+function argCodec(codec: ArgCodec<unknown>): Codec {
   return {
-    encode(value: unknown): WireValue | Refusal {
-      let encoded: unknown;
+    encode(value) {
+      const encoded = callApplication('codec', () => codec.encode(value));
       try {
-        encoded = codec.encode(value);
+        return toWireValue(encoded);
       } catch (error) {
-        return new Refusal(`a value that its codec did not encode (${errorName(error)})`);
+        if (!(error instanceof InvalidValue)) throw error;
+        const problem = `encoded by its codec to something that is ${error.problem}`;
+        throw new InvalidValue(problem, 'Make encode() return JSON data synchronously.');
       }
-      const checked = encodePlain(encoded);
-      return checked instanceof Refusal
-        ? new Refusal(
-            `a value that its codec encodes to ${checked.problem}`,
-            'Encode to a wire value, synchronously.',
-          )
-        : checked;
     },
-    decode(value: WireValue): unknown {
-      const copy = decodePlain(value);
-      if (copy instanceof Refusal) return copy;
-      try {
-        return codec.decode(copy);
-      } catch (error) {
-        return new Refusal(`a value that its codec did not decode (${errorName(error)})`);
-      }
+    decode(value) {
+      const copy = copyWireValue(value);
+      return callApplication('codec', () => codec.decode(copy));
     },
   };
 }
 
-export function isArgCodec(value: unknown): value is ArgCodec<unknown> {
-  if ((typeof value !== 'object' && typeof value !== 'function') || value === null) return false;
-  return (
-    typeof Reflect.get(value, 'encode') === 'function' && typeof Reflect.get(value, 'decode') === 'function'
-  );
-}
-
-/** The class of an error, which is code; never its message, which may be data. */
-export function errorName(error: unknown): string {
-  if (!(error instanceof Error)) return 'it threw no Error';
-  const { name } = error.constructor;
-  return name === '' ? 'an Error' : name;
-}
-
-/**
- * For `@Arg(schema)`. The push checks and sends the value as it is; the rebuild hands the constructor what the schema
- * makes of it, so a schema may fill in defaults for what older code sent. Issues are told by number and place only.
- */
-export function schemaCodec(schema: StandardSchema): Codec {
+/** Stores the schema's input and gives the constructor its output, so a schema can add defaults to older jobs. */
+function schemaCodec(schema: StandardSchema): Codec {
   return {
-    encode(value: unknown): WireValue | Refusal {
-      const encoded = encodePlain(value);
-      if (encoded instanceof Refusal) return encoded;
-      const result = validate(schema, encoded);
-      return result instanceof Refusal ? result : encoded;
+    encode(value) {
+      const encoded = toWireValue(value);
+      validate(schema, encoded);
+      return encoded;
     },
-    decode(value: WireValue): unknown {
-      const copy = decodePlain(value);
-      if (copy instanceof Refusal) return copy;
-      const result = validate(schema, copy);
-      return result instanceof Refusal ? result : result.value;
-    },
+    decode: (value) => validate(schema, copyWireValue(value)),
   };
 }
 
-export function isStandardSchema(value: unknown): value is StandardSchema {
-  if ((typeof value !== 'object' && typeof value !== 'function') || value === null) return false;
-  const standard: unknown = Reflect.get(value, '~standard');
-  return (
-    typeof standard === 'object' &&
-    standard !== null &&
-    typeof Reflect.get(standard, 'validate') === 'function'
-  );
-}
-
-function validate(schema: StandardSchema, value: unknown): { readonly value: unknown } | Refusal {
-  let result: SchemaResult<unknown> | Promise<SchemaResult<unknown>>;
-  try {
-    result = schema['~standard'].validate(value);
-  } catch (error) {
-    return new Refusal(`a value on which its schema threw (${errorName(error)})`);
-  }
-  if (isThenable(result)) {
-    // Nobody waits for it: its rejection would otherwise end the process.
+function validate(schema: StandardSchema, value: unknown): unknown {
+  const result = callApplication('schema', () => schema['~standard'].validate(value));
+  if ('then' in result) {
+    // An unhandled rejection would end the process.
     result.then(undefined, () => undefined);
-    return new Refusal('a schema that answers asynchronously', 'Use a synchronous schema.');
+    throw new InvalidValue('checked by an asynchronous schema', 'Use a synchronous schema.');
   }
-  return result.issues ? issuesRefusal(result.issues, value) : result;
+  if (!result.issues) return result.value;
+  // An issue's message may quote the value, so only the count and the path are shown.
+  const count = result.issues.length === 1 ? '1 issue' : `${result.issues.length} issues`;
+  const invalid = new InvalidValue(
+    `rejected by its schema (${count})`,
+    'Pass a value that the schema accepts.',
+  );
+  throw invalid.within(pathOf(result.issues[0], value));
 }
 
-function isThenable(value: object): value is Promise<unknown> {
-  return 'then' in value && typeof value.then === 'function';
-}
-
-function issuesRefusal(issues: readonly SchemaIssue[], value: unknown): Refusal {
-  const count = issues.length === 1 ? '1 issue' : `${issues.length} issues`;
-  return new Refusal(`a value that its schema refuses (${count})`).within(placeOf(issues[0], value));
-}
-
-/** The first issue's path as a place: ordinals instead of keys; it ends where a key is missing. */
-function placeOf(issue: SchemaIssue | undefined, value: unknown): string {
-  let place = '';
+/** Converts an issue's path to positions. It ends at the first key that is missing. */
+function pathOf(issue: SchemaIssue | undefined, value: unknown): string {
+  let path = '';
   let current = value;
   for (const step of issue?.path ?? []) {
-    if (typeof current !== 'object' || current === null) break;
     const key = typeof step === 'object' ? step.key : step;
-    if (!Object.hasOwn(current, key)) break;
-    place += Array.isArray(current) ? `[${String(key)}]` : `.{${Object.keys(current).indexOf(String(key))}}`;
+    if (typeof current !== 'object' || current === null || !Object.hasOwn(current, key)) break;
+    path += Array.isArray(current) ? `[${String(key)}]` : `.{${Object.keys(current).indexOf(String(key))}}`;
     current = Reflect.get(current, key);
   }
-  return place;
+  return path;
+}
+
+/** The application's error is neither quoted nor kept as a cause, because it may contain the value. */
+function callApplication<T>(what: 'codec' | 'schema', call: () => T): T {
+  try {
+    return call();
+  } catch (error) {
+    const problem = `rejected by its ${what}, which threw ${errorName(error)}`;
+    throw new InvalidValue(problem, `Pass a value that the ${what} accepts.`);
+  }
+}
+
+/** Names the class of an error. Its message may contain payload data. */
+export function errorName(error: unknown): string {
+  return error instanceof Error ? error.constructor.name || 'Error' : 'something that is not an Error';
 }

@@ -1,100 +1,80 @@
-import type { WireValue } from '../../contract/index.js';
-import type { ArgumentPlan, JobDefinition } from '../job-definition.js';
-import { copyWireValue, putOwn } from './wire-value.js';
+import type { WireObject } from '../../contract/index.js';
+import type { JobDefinition } from '../job-definition.js';
+import type { ArgumentPlan } from './argument-plan.js';
+import { bufferCodec } from './built-in-codecs.js';
+import { BUFFER_TAG } from './tagged-codec.js';
+import { copyWireValue, isWireObject } from './wire-value.js';
 
 export const REDACTED = '[redacted]';
 
+/** Removing shorter strings would remove ordinary words from every message. */
+const MIN_SECRET_LENGTH = 4;
+
 /**
- * Stored arguments for logs and events: `[redacted]` in place of sensitive ones, of those that the class does not
- * (any longer) have, and of all when the class is unknown or redacting fails. Never throws.
+ * Copies stored arguments for logs and events. An argument is replaced by `[redacted]` if it is sensitive or the class
+ * does not have it. All are replaced if the class is unknown or the copy fails. Never throws.
  */
-export function redactArguments(
-  definition: JobDefinition | null,
-  args: { readonly [name: string]: WireValue },
-): Record<string, unknown> {
+export function redactArguments(definition: JobDefinition | null, args: WireObject): Record<string, unknown> {
   try {
-    return redactBy(definition?.args ?? [], args);
+    return redact(definition?.args ?? [], args);
   } catch {
     return redactAll(args);
   }
 }
 
-function redactBy(
-  plans: readonly ArgumentPlan[],
-  args: { readonly [name: string]: WireValue },
-): Record<string, unknown> {
-  const open = new Map(plans.filter((plan) => !plan.sensitive).map((plan) => [plan.parameter, plan]));
-  return mapArguments(args, (name) => {
-    const plan = open.get(name);
-    if (plan === undefined) return REDACTED;
-    const value = args[name];
-    if (plan.parts === undefined || value === null) return shown(value);
-    return isObject(value) ? redactBy(plan.parts, value) : REDACTED;
-  });
-}
-
-function isObject(value: WireValue | undefined): value is { readonly [key: string]: WireValue } {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
-function redactAll(args: object): Record<string, unknown> {
+function redactAll(args: WireObject): Record<string, unknown> {
   try {
-    return mapArguments(args, () => REDACTED);
+    return redact([], args);
   } catch {
     return {};
   }
 }
 
-function mapArguments(args: object, show: (name: string) => unknown): Record<string, unknown> {
-  const redacted: Record<string, unknown> = {};
-  for (const name of Object.keys(args)) putOwn(redacted, name, show(name));
-  return redacted;
+function redact(plans: readonly ArgumentPlan[], args: WireObject): Record<string, unknown> {
+  const show = (name: string): unknown => {
+    const plan = plans.find(({ property }) => property === name);
+    if (plan === undefined || plan.sensitive) return REDACTED;
+    const value = args[name];
+    if (plan.parts === undefined || value === null) return copyWireValue(value);
+    return isWireObject(value) ? redact(plan.parts, value) : REDACTED;
+  };
+  return Object.fromEntries(Object.keys(args).map((name) => [name, show(name)]));
 }
-
-function shown(value: unknown): WireValue {
-  const copy = copyWireValue(value);
-  if (copy === undefined) throw new TypeError('not a wire value');
-  return copy;
-}
-
-/** Shorter ones would take ordinary words out of every message. */
-const SHORTEST_SECRET = 4;
 
 /**
- * The texts in a job's sensitive arguments, however deep, that must not appear in what is kept of its error. Where they
- * cannot be told, as of a class that nobody lists, those in all arguments. Never throws.
+ * Returns the strings in a job's sensitive arguments, at any depth, so that they can be removed from its errors. If the
+ * class is unknown, every argument counts as sensitive. Never throws.
  */
-export function secretsOf(
-  definition: JobDefinition | null,
-  args: { readonly [name: string]: WireValue },
-): readonly string[] {
+export function secretsOf(definition: JobDefinition | null, args: WireObject): readonly string[] {
   try {
-    return textsIn(definition === null ? [args] : sensitiveValues(definition.args, args));
+    return stringsIn(definition === null ? [args] : sensitiveValues(definition.args, args));
   } catch {
-    return textsIn([args]);
+    return stringsIn([args]);
   }
 }
 
-function sensitiveValues(plans: readonly ArgumentPlan[], args: object): readonly unknown[] {
-  return plans.flatMap(({ parameter, sensitive, parts }) => {
-    if (!Object.hasOwn(args, parameter)) return [];
-    const value: unknown = Reflect.get(args, parameter);
-    if (sensitive) return [value];
-    return parts !== undefined && typeof value === 'object' && value !== null
-      ? sensitiveValues(parts, value)
-      : [];
+function sensitiveValues(plans: readonly ArgumentPlan[], args: WireObject, all = false): readonly unknown[] {
+  return plans.flatMap(({ property, sensitive, codec, parts }) => {
+    const value = Object.hasOwn(args, property) ? args[property] : undefined;
+    const isSecret = all || sensitive;
+    const nested = parts !== undefined && isWireObject(value) ? sensitiveValues(parts, value, isSecret) : [];
+    return isSecret ? [codec === bufferCodec ? { [BUFFER_TAG]: value } : value, ...nested] : nested;
   });
 }
 
-function textsIn(values: readonly unknown[]): readonly string[] {
+function stringsIn(values: readonly unknown[]): readonly string[] {
   const pending = [...values];
-  const texts = new Set<string>();
+  const strings = new Set<string>();
   while (pending.length > 0) {
     const value = pending.pop();
-    if (typeof value === 'string' && value.length >= SHORTEST_SECRET) texts.add(value);
-    else if (typeof value === 'object' && value !== null) {
-      for (const nested of Object.values(value)) pending.push(nested);
+    if (typeof value === 'string' && value.length >= MIN_SECRET_LENGTH) strings.add(value);
+    if (typeof value !== 'object' || value === null) continue;
+    for (const nested of Object.values(value)) pending.push(nested);
+    if (BUFFER_TAG in value && typeof value[BUFFER_TAG] === 'string') {
+      // A Buffer is stored as base64, but an error is more likely to contain it in another encoding.
+      const buffer = Buffer.from(value[BUFFER_TAG], 'base64');
+      pending.push(buffer.toString(), buffer.toString('hex'), buffer.toString('base64url'));
     }
   }
-  return [...texts];
+  return [...strings];
 }

@@ -2,129 +2,119 @@ import {
   JobReconstructionException,
   type StoredArguments,
   UnserializableJobException,
+  type WireObject,
   type WireValue,
 } from '../../contract/index.js';
-import type { ArgumentPlan, JobDefinition, JobInstance } from '../job-definition.js';
+import type { JobDefinition, JobInstance } from '../job-definition.js';
+import type { ArgumentPlan } from './argument-plan.js';
 import { errorName } from './custom-codecs.js';
 
-/**
- * A job's constructor arguments, read from its properties, by wire name. Arrays and objects in the result are the
- * job's own: make text of it before anything else runs.
- *
- * @throws UnserializableJobException where an argument has no wire form
- */
-export function encodeArguments(
-  definition: Pick<JobDefinition, 'name' | 'args'>,
-  job: object,
-): StoredArguments {
-  const undefinedArgs: string[] = [];
-  const encoded: { [name: string]: WireValue } = {};
-  for (const plan of definition.args) {
-    const value = readProperty(definition, plan, job);
-    if (value !== undefined) encoded[plan.parameter] = plan.encode(value);
-    else if (plan.optional) continue;
-    else if (plan.property in job) undefinedArgs.push(plan.parameter);
-    else refuseUndefined(definition, plan, job);
-  }
-  return undefinedArgs.length === 0 ? { args: encoded } : { args: encoded, undefinedArgs };
-}
-
-type NameOnly = Pick<JobDefinition, 'name'>;
-
-function readProperty({ name }: NameOnly, plan: ArgumentPlan, job: object): unknown {
-  try {
-    return (job as { readonly [property: string]: unknown })[plan.property];
-  } catch {
-    throw new UnserializableJobException(
-      `Job ${name}: argument "${plan.parameter}" cannot be read, its getter threw. Mend the getter, or ` +
-        'name another property in @Job({ args }).',
-    );
-  }
-}
-
-function refuseUndefined({ name }: NameOnly, plan: ArgumentPlan, job: object): never {
-  const problem =
-    plan.property in job
-      ? 'is undefined. Pass null, give the parameter a default, or mark it with @Optional() of @nestjs/common'
-      : `has no property "${plan.property}" on the instance to be read from. Name the right one with @Job({ args })`;
-  throw new UnserializableJobException(
-    `Job ${name}: argument "${plan.parameter}" has no wire form: it ${problem}.`,
-  );
-}
-
-/**
- * A job made anew from its stored arguments, through its constructor. Shares nothing with `args`.
- *
- * @throws JobReconstructionException where the arguments do not fit today's constructor, or it throws
- */
-export function rebuildJob(
-  definition: JobDefinition,
-  { args, undefinedArgs = [] }: StoredArguments,
-): JobInstance {
-  const plans = definition.args.map((plan) =>
-    undefinedArgs.includes(plan.parameter) ? { ...plan, optional: true } : plan,
-  );
-  return rebuildInstance({ ...definition, args: plans }, args) as JobInstance;
-}
-
-/** What is known of a class whose instances travel by their constructor's arguments. */
-export interface Rebuildable {
+/** A job class or an event class, whose instances are stored as their constructor's arguments. */
+interface SerializableClass {
   readonly name: string;
-  // oxlint-disable-next-line typescript/no-explicit-any -- its arguments are checked by their plans
+  // oxlint-disable-next-line typescript/no-explicit-any -- the plans check the arguments
   readonly target: new (...args: any[]) => object;
   readonly args: readonly ArgumentPlan[];
 }
 
-/** The same for a class that is no job's. */
-export function rebuildInstance(
-  definition: Rebuildable,
-  args: { readonly [name: string]: WireValue },
-): object {
-  const values = argumentValues(definition, args);
+/**
+ * Reads a job's constructor arguments from its properties and encodes them.
+ *
+ * @throws UnserializableJobException
+ */
+export function encodeArguments(definition: JobDefinition, job: object): StoredArguments {
+  const undefinedArgs: string[] = [];
+  const args = encodeInstance(definition, job, undefinedArgs);
+  return undefinedArgs.length === 0 ? { args } : { args, undefinedArgs };
+}
+
+/**
+ * `note?: string` compiles like a required parameter. So an undefined argument is added to `undefinedArgs`, which lets a
+ * worker distinguish it from a parameter that was added after the push.
+ */
+export function encodeInstance(
+  type: SerializableClass,
+  instance: object,
+  undefinedArgs: string[],
+): WireObject {
+  const args: Record<string, WireValue> = {};
+  for (const plan of type.args) {
+    const value = readArgument(type, plan, instance);
+    if (value !== undefined) args[plan.property] = plan.encode(value, undefinedArgs);
+    else if (!plan.optional) undefinedArgs.push(plan.path);
+  }
+  return args;
+}
+
+function readArgument(
+  { name }: SerializableClass,
+  { property, optional }: ArgumentPlan,
+  instance: object,
+): unknown {
+  let problem = `the instance has no property "${property}"`;
   try {
-    return new definition.target(...values);
+    const value: unknown = Reflect.get(instance, property);
+    if (value !== undefined || optional || property in instance) return value;
+  } catch {
+    problem = 'its getter threw';
+  }
+  throw new UnserializableJobException(
+    `Job ${name}: argument "${property}" cannot be read, because ${problem}. Fix the property, or name another one ` +
+      'in @Job({ args }).',
+  );
+}
+
+/**
+ * Calls the job's constructor with its decoded arguments. The job shares no object with `stored`.
+ *
+ * @throws JobReconstructionException if the arguments do not match the constructor, or if the constructor throws
+ */
+export function rebuildJob(definition: JobDefinition, stored: StoredArguments): JobInstance {
+  return rebuildInstance(definition, stored) as JobInstance;
+}
+
+export function rebuildInstance(type: SerializableClass, stored: StoredArguments): object {
+  const values = decodeArguments(type, stored);
+  try {
+    return new type.target(...values);
   } catch (error) {
     throw new JobReconstructionException(
       'constructor-threw',
-      `Job ${definition.name}: the constructor threw (${errorName(error)}) when the job was rebuilt. Let it only assign its ` +
-        'arguments, and check them in handle().',
+      `Job ${type.name}: the constructor threw ${errorName(error)} when the job was rebuilt. Only assign the ` +
+        'arguments in the constructor, and validate them in handle().',
       { cause: error },
     );
   }
 }
 
-function argumentValues(definition: Rebuildable, args: { readonly [name: string]: WireValue }): unknown[] {
-  const values: unknown[] = [];
-  let known = 0;
-  for (const plan of definition.args) {
-    // Own keys only: `constructor` is a name that every object answers to.
-    const value = Object.hasOwn(args, plan.parameter) ? args[plan.parameter] : undefined;
+function decodeArguments(type: SerializableClass, { args, undefinedArgs = [] }: StoredArguments): unknown[] {
+  let used = 0;
+  const values = type.args.map((plan) => {
+    // Every object inherits some names, such as `constructor`.
+    const value = Object.hasOwn(args, plan.property) ? args[plan.property] : undefined;
     if (value !== undefined) {
-      known += 1;
-      values.push(plan.decode(value));
-    } else if (plan.optional) {
-      values.push(undefined);
-    } else {
-      throw new JobReconstructionException(
-        'missing-argument',
-        `Job ${definition.name}: no argument "${plan.parameter}" is stored, but today's constructor requires it. Give ` +
-          'it a default or @Optional() for jobs that older code pushed.',
-      );
+      used += 1;
+      return plan.decode(value, undefinedArgs);
     }
-  }
-  if (Object.keys(args).length !== known) refuseExtra(definition, args);
+    if (plan.optional || undefinedArgs.includes(plan.path)) return undefined;
+    throw new JobReconstructionException(
+      'missing-argument',
+      `Job ${type.name}: the stored job has no argument "${plan.property}", but the deployed constructor requires ` +
+        'it. Give the parameter a default value or @Optional(), so that older jobs can run.',
+    );
+  });
+  if (Object.keys(args).length !== used) throw extraArguments(type, args);
   return values;
 }
 
-function refuseExtra(definition: Rebuildable, args: object): never {
-  const names = new Set(definition.args.map((plan) => plan.parameter));
-  const extra = Object.keys(args).filter((name) => !names.has(name));
-  const told = extra
-    .map((name) => (/^[\w$]{1,80}$/.test(name) ? `"${name}"` : 'one that is no name'))
-    .slice(0, 3);
-  throw new JobReconstructionException(
+function extraArguments(type: SerializableClass, args: WireObject): Error {
+  const extra = Object.keys(args).filter((name) => type.args.every(({ property }) => property !== name));
+  const shown = extra
+    .slice(0, 3)
+    .map((name) => (/^[\w$]{1,80}$/.test(name) ? `"${name}"` : 'an invalid name'));
+  return new JobReconstructionException(
     'extra-argument',
-    `Job ${definition.name}: ${extra.length === 1 ? 'an argument is' : `${extra.length} arguments are`} stored that ` +
-      `today's constructor does not have: ${told.join(', ')}. Keep the parameter until the jobs of older code have run.`,
+    `Job ${type.name}: the stored job has ${extra.length === 1 ? 'an argument' : `${extra.length} arguments`} that ` +
+      `the deployed constructor lacks: ${shown.join(', ')}. Keep a parameter until the older jobs have run.`,
   );
 }

@@ -4,36 +4,24 @@ import {
   childrenOf,
   lastValue,
   ownPropertyName,
-  passedParameter,
+  type PassedVariable,
+  passedVariable,
   stringValue,
 } from './syntax.js';
 
-/** One write of a property of the instance. */
-export interface PropertyWrite {
+/** One write to a property of the instance. */
+interface PropertyWrite {
   readonly property: string;
-  /** null: written by something that is no plain assignment. */
-  readonly value: Expression | null;
-  /** Happens whenever the constructor runs. */
+  /** The variable that is assigned, or null if the property gets any other value. */
+  readonly value: PassedVariable | null;
+  /** The write happens every time the constructor runs. */
   readonly always: boolean;
 }
 
-/** What a constructor does that matters for its parameters. */
-export interface ConstructorWrites {
-  readonly writes: readonly PropertyWrite[];
-  /** Parameters that get another value. */
-  readonly changed: ReadonlySet<string>;
-  /** The arguments of `super(…)`; null where there is none or more than one. */
-  readonly superArguments: readonly AnyNode[] | null;
-}
-
-type FunctionNode = Extract<
-  AnyNode,
-  { readonly type: 'FunctionDeclaration' | 'FunctionExpression' | 'ArrowFunctionExpression' }
->;
-
-/** Helpers that compilers call for class fields, by the names they give them. */
+/** The helper functions that compilers call to define a class field. */
 const DEFINE_HELPERS = new Set(['_define_property', '_defineProperty', '__publicField', '__defNormalProp']);
 
+/** The children of each node type that may not run. */
 const CONDITIONAL_PARTS: { readonly [type: string]: readonly string[] } = {
   IfStatement: ['consequent', 'alternate'],
   ConditionalExpression: ['consequent', 'alternate'],
@@ -47,186 +35,162 @@ const CONDITIONAL_PARTS: { readonly [type: string]: readonly string[] } = {
   TryStatement: ['block', 'handler'],
 };
 
-/** Reads a constructor. Nothing is run. */
-export function readConstructor(method: FunctionExpression): ConstructorWrites {
-  const reader = new ConstructorReader();
-  for (const parameter of method.params) {
-    if (parameter.type === 'AssignmentPattern') reader.visit(parameter.right, false, new Set());
-  }
-  reader.visit(method.body, true, new Set());
-  const calls = reader.superCalls;
-  const [only] = calls;
-  return {
-    writes: reader.writes,
-    changed: reader.changed,
-    superArguments: calls.length === 1 && only !== undefined ? only.arguments : null,
-  };
-}
-
-class ConstructorReader {
+/** Finds what a constructor writes by walking its syntax tree. Nothing is run. */
+export class ConstructorWrites {
   readonly writes: PropertyWrite[] = [];
-  readonly changed = new Set<string>();
-  readonly superCalls: CallExpression[] = [];
+  /** The parameters that are assigned a new value. */
+  readonly reassigned = new Set<string>();
+  readonly #superCalls: CallExpression[] = [];
 
-  /** `hidden`: names that an inner function or block declares anew. */
-  visit(node: AnyNode, always: boolean, outer: ReadonlySet<string>): void {
-    const hidden = hiding(outer, namesDeclaredBy(node));
+  static of(constructor: FunctionExpression): ConstructorWrites {
+    const found = new ConstructorWrites();
+    for (const parameter of constructor.params) {
+      if (parameter.type === 'AssignmentPattern') found.#visit(parameter.right, false, []);
+    }
+    found.#visit(constructor.body, true, []);
+    return found;
+  }
+
+  /** The arguments of `super(…)`. It is empty unless there is exactly one such call. */
+  get superArguments(): readonly AnyNode[] {
+    const [call, ...others] = this.#superCalls;
+    return call === undefined || others.length > 0 ? [] : call.arguments;
+  }
+
+  /** `outer` has the names that enclosing blocks and functions declare. Minifiers reuse the parameters' names there. */
+  #visit(node: AnyNode, always: boolean, outer: readonly string[]): void {
+    const shadowed = [...outer, ...namesDeclaredBy(node)];
     switch (node.type) {
       case 'ClassDeclaration':
       case 'ClassExpression':
-        // Another `this`; its computed names and heritage are not worth the case.
+        // It has its own `this`. Its computed names and its `extends` clause are not examined.
         return;
       case 'FunctionDeclaration':
-      case 'FunctionExpression':
-      case 'ArrowFunctionExpression':
-        this.visitFunction(node, hidden);
+      case 'FunctionExpression': {
+        // It has its own `this`, but can still reassign the constructor's parameters.
+        const inner = new ConstructorWrites();
+        inner.#visitChildren(node, false, shadowed);
+        for (const name of inner.reassigned) this.reassigned.add(name);
         return;
+      }
       case 'AssignmentExpression':
-        this.readAssignment(node, always, hidden);
+        this.#readAssignment(node, always, shadowed);
         break;
       case 'VariableDeclarator':
-        if (node.init) this.readTargets(node.id, always, hidden);
+        if (node.init) this.#readTargets(node.id, always, shadowed);
         break;
       case 'UpdateExpression':
-        this.readTargets(node.argument, always, hidden);
-        break;
       case 'UnaryExpression':
-        if (node.operator === 'delete') this.readTargets(node.argument, always, hidden);
+        if (['++', '--', 'delete'].includes(node.operator))
+          this.#readTargets(node.argument, always, shadowed);
         break;
       case 'ForInStatement':
       case 'ForOfStatement':
-        this.readTargets(node.left, false, hidden);
+        this.#readTargets(node.left, false, shadowed);
         break;
       case 'CallExpression':
-        this.readCall(node, always);
+        this.#readCall(node, always);
         break;
       default:
     }
-    this.visitChildren(node, always, hidden);
+    this.#visitChildren(node, always && node.type !== 'ArrowFunctionExpression', shadowed);
   }
 
-  private visitChildren(node: AnyNode, always: boolean, hidden: ReadonlySet<string>): void {
-    const conditional = (CONDITIONAL_PARTS[node.type] ?? []).flatMap(
-      (part) => Reflect.get(node, part) as unknown,
+  #visitChildren(node: AnyNode, always: boolean, shadowed: readonly string[]): void {
+    const conditional = (CONDITIONAL_PARTS[node.type] ?? []).flatMap((part): unknown =>
+      Reflect.get(node, part),
     );
-    for (const child of childrenOf(node)) this.visit(child, always && !conditional.includes(child), hidden);
+    for (const child of childrenOf(node))
+      this.#visit(child, always && !conditional.includes(child), shadowed);
   }
 
-  private visitFunction(node: FunctionNode, hidden: ReadonlySet<string>): void {
-    const inner = hiding(hidden, [...node.params.flatMap(declaredNames), ...varNames(node.body)]);
-    if (node.type !== 'ArrowFunctionExpression') {
-      // `this` is another one in there, but the constructor's parameters are the same.
-      const apart = new ConstructorReader();
-      apart.visitChildren(node, false, inner);
-      for (const name of apart.changed) this.changed.add(name);
-      return;
-    }
-    this.visitChildren(node, false, inner);
+  #readAssignment(node: AssignmentExpression, always: boolean, shadowed: readonly string[]): void {
+    const property = ownPropertyName(node.left);
+    if (property === null || node.operator !== '=') return this.#readTargets(node.left, always, shadowed);
+    const value = passedVariable(lastValue(node.right));
+    this.writes.push({
+      property,
+      value: value !== null && shadowed.includes(value.name) ? null : value,
+      always,
+    });
   }
 
-  private readAssignment(node: AssignmentExpression, always: boolean, hidden: ReadonlySet<string>): void {
-    const property = node.left.type === 'MemberExpression' ? ownPropertyName(node.left) : null;
-    if (property === null) {
-      this.readTargets(node.left, always, hidden);
-      return;
-    }
-    const value = node.operator === '=' ? visible(lastValue(node.right), hidden) : null;
-    this.writes.push({ property, value, always });
-  }
-
-  private readTargets(pattern: AnyNode, always: boolean, hidden: ReadonlySet<string>): void {
+  #readTargets(pattern: AnyNode, always: boolean, shadowed: readonly string[]): void {
     for (const target of assignedTargets(pattern)) {
       const property = ownPropertyName(target);
       if (property !== null) this.writes.push({ property, value: null, always });
-      else if (target.type === 'Identifier' && !hidden.has(target.name)) this.changed.add(target.name);
+      else if (target.type === 'Identifier' && !shadowed.includes(target.name))
+        this.reassigned.add(target.name);
     }
   }
 
-  /** `super(…)`, and the calls that define a field: `Object.defineProperty(this, 'x', { value })` and helpers. */
-  private readCall(node: CallExpression, always: boolean): void {
-    if (node.callee.type === 'Super') {
-      this.superCalls.push(node);
-      return;
-    }
-    const [object, name, given] = node.arguments;
+  /** Reads `super(…)`, `Object.defineProperty(this, 'x', { value })` and the compilers' helpers. */
+  #readCall(node: CallExpression, always: boolean): void {
+    if (node.callee.type === 'Super') this.#superCalls.push(node);
+    const [object, name] = node.arguments;
     const property = stringValue(name);
-    if (object?.type !== 'ThisExpression' || property === null || given === undefined) return;
-    const value = definedValue(node, given);
-    if (value !== undefined && !isVoid(value))
-      this.writes.push({ property, value: lastValue(value), always });
+    if (object?.type !== 'ThisExpression' || property === null) return;
+    const value = definedValue(node);
+    if (value === undefined || (value.type === 'UnaryExpression' && value.operator === 'void')) return;
+    this.writes.push({ property, value: passedVariable(lastValue(value)), always });
   }
 }
 
-function definedValue(call: CallExpression, given: AnyNode): Expression | undefined {
-  if (calleeName(call.callee) === 'defineProperty' && given.type === 'ObjectExpression') {
-    const found = given.properties.find(
-      (entry) => entry.type === 'Property' && entry.key.type === 'Identifier' && entry.key.name === 'value',
-    );
-    return found?.type === 'Property' ? found.value : undefined;
+function definedValue({ callee, arguments: [, , given] }: CallExpression): Expression | undefined {
+  const name = calleeName(callee);
+  if (name === 'defineProperty' && given?.type === 'ObjectExpression') {
+    const entries = given.properties.filter((entry) => entry.type === 'Property');
+    return entries.find(({ key }) => key.type === 'Identifier' && key.name === 'value')?.value;
   }
-  return DEFINE_HELPERS.has(calleeName(call.callee) ?? '') && given.type !== 'SpreadElement'
-    ? (given as Expression)
-    : undefined;
+  return DEFINE_HELPERS.has(name) && given?.type !== 'SpreadElement' ? given : undefined;
 }
 
-function calleeName(callee: AnyNode): string | null {
+function calleeName(callee: AnyNode): string {
   if (callee.type === 'Identifier') return callee.name;
-  // A bundler's `(0, helpers._define_property)(…)`.
+  // Bundlers emit `(0, helpers._define_property)(…)`, and SWC emits `_define_property._(…)`.
   if (callee.type === 'SequenceExpression') return calleeName(lastValue(callee));
-  if (callee.type !== 'MemberExpression') return null;
+  if (callee.type !== 'MemberExpression') return '';
   if (callee.property.type === 'Identifier' && callee.property.name !== '_') return callee.property.name;
   return calleeName(callee.object);
 }
 
-function isVoid(node: AnyNode): boolean {
-  return node.type === 'UnaryExpression' && node.operator === 'void';
-}
-
-/** An inner name that hides a parameter is not the parameter. */
-function visible(node: Expression, hidden: ReadonlySet<string>): Expression | null {
-  return hidden.has(passedParameter(node)?.name ?? '') ? null : node;
-}
-
-/** Names that a block, a loop, a switch or a catch declares for itself. Minifiers give them the parameters' names. */
-export function namesDeclaredBy(node: AnyNode): string[] {
+/** The names that a block, loop, switch, catch clause or function declares for its own scope. */
+function namesDeclaredBy(node: AnyNode): string[] {
   switch (node.type) {
     case 'BlockStatement':
-      return lexicalNames(node.body);
+      return node.body.flatMap(lexicalNames);
     case 'SwitchStatement':
-      return lexicalNames(node.cases.flatMap((branch) => branch.consequent));
+      return node.cases.flatMap((branch) => branch.consequent).flatMap(lexicalNames);
     case 'ForStatement':
-      return lexicalNames(node.init == null ? [] : [node.init]);
+      return lexicalNames(node.init);
     case 'ForInStatement':
     case 'ForOfStatement':
-      return lexicalNames([node.left]);
+      return lexicalNames(node.left);
     case 'CatchClause':
-      return declaredNames(node.param ?? null);
+      return declaredNames(node.param);
+    case 'FunctionDeclaration':
+    case 'FunctionExpression':
+    case 'ArrowFunctionExpression':
+      return [...node.params.flatMap(declaredNames), ...varNames(node.body)];
     default:
       return [];
   }
 }
 
-/** Names that an inner function declares with `var`, at any depth but that of functions within. */
-export function varNames(node: AnyNode): string[] {
+function lexicalNames(node: AnyNode | null | undefined): string[] {
+  if (node?.type === 'VariableDeclaration') return node.kind === 'var' ? [] : declaredNames(node);
+  return node?.type === 'FunctionDeclaration' || node?.type === 'ClassDeclaration'
+    ? declaredNames(node.id)
+    : [];
+}
+
+/** The names that are declared with `var` at any depth, except in nested functions. */
+function varNames(node: AnyNode): string[] {
   if (/Function|Class/.test(node.type)) return [];
   const own = node.type === 'VariableDeclaration' && node.kind === 'var' ? declaredNames(node) : [];
   return [...own, ...childrenOf(node).flatMap(varNames)];
 }
 
-export function declaredNames(pattern: AnyNode | null): string[] {
+function declaredNames(pattern: AnyNode | null | undefined): string[] {
   return assignedTargets(pattern).flatMap((target) => (target.type === 'Identifier' ? [target.name] : []));
-}
-
-export function hiding(hidden: ReadonlySet<string>, names: readonly string[]): ReadonlySet<string> {
-  return names.length === 0 ? hidden : new Set([...hidden, ...names]);
-}
-
-function lexicalNames(statements: readonly AnyNode[]): string[] {
-  return statements.flatMap((statement) => {
-    if (statement.type === 'VariableDeclaration')
-      return statement.kind === 'var' ? [] : declaredNames(statement);
-    return statement.type === 'FunctionDeclaration' || statement.type === 'ClassDeclaration'
-      ? declaredNames(statement.id)
-      : [];
-  });
 }

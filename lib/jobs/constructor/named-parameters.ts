@@ -1,119 +1,101 @@
 import { JobDeclarationException } from '../../contract/index.js';
-import type { PlanSubject } from '../arguments/argument-plan.js';
-import { constructorShape, type ConstructorShape, type ParameterShape } from './constructor-shape.js';
+import { type ConstructorShape, constructorShape, type ParameterShape } from './constructor-shape.js';
+import { classChain, isNative, sourceOf } from './syntax.js';
 
-/** A parameter whose property is known. */
-export interface NamedParameter extends ParameterShape {
+/** A constructor parameter whose property is known. */
+export interface NamedParameter extends Pick<ParameterShape, 'hasDefault' | 'sources'> {
   readonly property: string;
 }
 
+export interface ClassSubject {
+  /** Begins an error message, such as "Job class SendMail". */
+  readonly title: string;
+  /** False for an event class, which has neither `@Job({ args })` nor `handle()`. */
+  readonly isJob: boolean;
+}
+
 /**
- * The constructor's parameters with their properties, read from the class's text, or as `@Job({ args })` names them.
+ * Returns the constructor's parameters with their properties, which come from `args` or else from the class's source.
  *
- * @throws JobDeclarationException naming the class, the parameters and the mend
+ * @throws JobDeclarationException if a parameter has no property of its own
  */
 export function namedParameters(
   target: Function,
   args: readonly string[] | null,
-  subject: PlanSubject,
+  subject: ClassSubject,
 ): readonly NamedParameter[] {
   const shape = constructorShape(target);
-  if (args !== null) return nameByHand(target, args, shape);
+  if (args !== null) return fromArgsOption(target, args, shape, `${subject.title}: @Job({ args })`);
   if (shape === null) {
     throw new JobDeclarationException(
-      `${subject.declared}: the constructor cannot be read, because the class or a superclass is not written as a class ` +
-        `where it runs (ES5 output, native code). ${mend([], subject)}`,
+      `${subject.title}: the constructor cannot be read, because the class or a superclass is native code or was ` +
+        `compiled to ES5. ${advice([], subject)}`,
     );
   }
-  const problems = shape.filter((parameter) => parameter.property === null);
-  if (problems.length === 0) return shape.filter(isNamed);
-  const told = problems.map(
-    (parameter) =>
-      `parameter ${shape.indexOf(parameter) + 1} (${parameter.name}) ${parameter.problem ?? 'has no property'}`,
+  const problems = shape.flatMap(({ name, property, problem }, index) =>
+    property === null ? [`parameter ${index + 1}${name === null ? '' : ` (${name})`} ${problem}`] : [],
   );
+  if (problems.length > 0) {
+    throw new JobDeclarationException(
+      `${subject.title}: the constructor's arguments cannot be read from an instance, because ` +
+        `${problems.join(', and ')}. ${advice(shape, subject)}`,
+    );
+  }
+  const named = shape.filter((parameter) => parameter.property !== null);
+  const repeated = firstRepeated(named.map(({ property }) => property));
+  if (repeated === undefined) return named;
   throw new JobDeclarationException(
-    `${subject.declared}: a constructor argument is read back from the one property that it is assigned to, but ` +
-      `${told.join('; ')}. ${mend(shape, subject)}`,
+    `${subject.title}: two constructor parameters are assigned to "${repeated}". Give each its own property.`,
   );
 }
 
-function isNamed(parameter: ParameterShape): parameter is NamedParameter {
-  return parameter.property !== null;
+function advice(shape: readonly ParameterShape[], { isJob }: ClassSubject): string {
+  const assign = 'Assign each parameter unchanged to one property, as in "readonly email: string"';
+  if (!isJob) return `${assign}.`;
+  const names = shape.map(({ property, name }, index) => `'${property ?? name ?? `property${index + 1}`}'`);
+  return `${assign}, or list the properties in order with @Job({ args: [${names.join(', ') || "'first', …"}] }).`;
 }
 
-function mend(shape: readonly ParameterShape[], { argsOption }: PlanSubject): string {
-  if (argsOption === null) return 'Assign each parameter as it is to one property ("readonly x: string").';
-  const names = shape.map(
-    (parameter) => `'${parameter.property ?? parameter.name.replace(/^#/, 'property')}'`,
-  );
-  return (
-    'Assign each parameter as it is to one property ("readonly x: string"), or name the properties that hold them in ' +
-    `order with @Job({ args: [${names.length > 0 ? names.join(', ') : "'first', …"}] }).`
-  );
-}
-
-function nameByHand(
+function fromArgsOption(
   target: Function,
   args: readonly string[],
   shape: ConstructorShape,
+  option: string,
 ): readonly NamedParameter[] {
-  const named = `Job class ${target.name}: @Job({ args })`;
-  checkNames(named, args);
-  const missing = args.find((name) => !mayBeProperty(target, name));
+  const problem = argsProblem(target, args, shape);
+  if (problem !== null) throw new JobDeclarationException(`${option} ${problem}`);
+  return args.map((property, index) => ({
+    property,
+    hasDefault: shape?.[index]?.hasDefault ?? (shape === null && index >= target.length),
+    sources: shape?.[index]?.sources ?? [{ owner: target, index }],
+  }));
+}
+
+function argsProblem(target: Function, args: readonly string[], shape: ConstructorShape): string | null {
+  const unreadable = args.find((name) => name === '__proto__' || name.startsWith('#'));
+  if (unreadable !== undefined)
+    return `lists "${unreadable}", which cannot be read. List a getter that returns it.`;
+  const repeated = firstRepeated(args);
+  if (repeated !== undefined) return `lists "${repeated}" twice. List each property once.`;
+  const missing = args.find((name) => !mayHaveProperty(target, name));
   if (missing !== undefined) {
-    throw new JobDeclarationException(
-      `${named}: class ${target.name} has no property "${missing}" to read the argument from. Correct the name, or add ` +
-        'a property or a getter with it.',
-    );
+    return `lists "${missing}", but the class has no such property. Correct the name, or add a property or a getter.`;
   }
-  const rest = shape !== null && shape.at(-1)?.problem === 'is a rest parameter';
-  if (shape !== null && !rest && shape.length !== args.length) {
-    throw new JobDeclarationException(
-      `${named} expects ${shape.length} names, one for each constructor parameter in order, came ${args.length}.`,
-    );
-  }
-  return args.map((property, index) => {
-    const parameter = shape?.[index];
-    return {
-      name: parameter?.name ?? property,
-      property,
-      problem: null,
-      hasDefault: parameter?.hasDefault ?? (shape === null && index >= target.length),
-      sources: parameter?.sources ?? [{ owner: target, index }],
-    };
-  });
+  if (shape === null || shape.at(-1)?.isRest || shape.length === args.length) return null;
+  return `must list ${shape.length} properties, one for each constructor parameter, but lists ${args.length}.`;
 }
 
-function checkNames(named: string, args: readonly unknown[]): void {
-  for (const [index, name] of args.entries()) {
-    if (typeof name !== 'string' || name === '' || !name.isWellFormed()) {
-      throw new JobDeclarationException(`${named} expects names of properties, entry ${index + 1} is none.`);
-    }
-    if (name === '__proto__' || name.startsWith('#')) {
-      throw new JobDeclarationException(
-        `${named}: "${name}" cannot be read from outside. Name a property, such as a getter that returns it.`,
-      );
-    }
-    if (args.indexOf(name) !== index) {
-      throw new JobDeclarationException(`${named} expects each name once, "${name}" came twice.`);
-    }
-  }
+function firstRepeated(names: readonly string[]): string | undefined {
+  return names.find((name, index) => names.indexOf(name) !== index);
 }
 
-/** `this` handed to something else, or indexed: what properties come of it cannot be seen. */
-const HANDS_THIS_ON = /\bthis\s*[,)[]/;
-const NATIVE = /\{\s*\[native code\]\s*\}\s*$/;
+/** When `this` is passed to a function or indexed, the source does not show which properties it gets. */
+const ESCAPING_THIS = /\bthis\s*[,)[]/;
 
-/**
- * Whether instances of a class can have a property of that name. False only where that is certain: neither the
- * prototypes nor the text of any class in the chain knows the name.
- */
-export function mayBeProperty(target: Function, name: string): boolean {
+/** Returns false only if it is certain that instances have no such property. */
+function mayHaveProperty(target: Function, name: string): boolean {
   if (name in (target.prototype as object)) return true;
-  for (let owner: unknown = target; typeof owner === 'function'; owner = Object.getPrototypeOf(owner)) {
-    if (owner === Function.prototype) break;
-    const text = Function.prototype.toString.call(owner);
-    if (text.includes(name) || HANDS_THIS_ON.test(text) || NATIVE.test(text)) return true;
-  }
-  return false;
+  return classChain(target).some(
+    (type) => isNative(type) || sourceOf(type).includes(name) || ESCAPING_THIS.test(sourceOf(type)),
+  );
 }

@@ -2,81 +2,61 @@ import {
   type AnyNode,
   type Class,
   type Expression,
-  type MethodDefinition,
+  type Options,
   parseExpressionAt,
   type Pattern,
 } from 'acorn';
 
-/** A class from its own text, as the running JavaScript has it: compiled, bundled and minified as it may be. */
-export interface ParsedClass {
-  readonly node: Class;
-  /** null: the superclass's constructor is inherited. */
-  readonly constructorMethod: MethodDefinition | null;
+/** The source text of a class or function as it runs: compiled, and perhaps bundled and minified. */
+export function sourceOf(target: object): string {
+  return Function.prototype.toString.call(target);
 }
 
-/** null where the text is no class: native code, a bound function, a class transpiled down to a function. */
-export function parseClass(target: object): ParsedClass | null {
-  const expression = parseText(`(${Function.prototype.toString.call(target)})`);
-  if (expression?.type !== 'ClassExpression') return null;
-  const constructorMethod = expression.body.body.find(
-    (member): member is MethodDefinition =>
-      member.type === 'MethodDefinition' && member.kind === 'constructor',
-  );
-  return { node: expression, constructorMethod: constructorMethod ?? null };
+export function isNative(target: object): boolean {
+  return /\{\s*\[native code\]\s*\}\s*$/.test(sourceOf(target));
 }
 
-function parseText(text: string): Expression | null {
-  // A class of a script may use names that a module reserves, and the other way round.
-  for (const sourceType of ['module', 'script'] as const) {
-    try {
-      return parseExpressionAt(text, 0, {
-        ecmaVersion: 'latest',
-        sourceType,
-        allowAwaitOutsideFunction: sourceType === 'module',
-        allowSuperOutsideMethod: true,
-        // A nested class may use the private names of the one around it.
-        checkPrivateFields: false,
-      });
-    } catch {
-      continue;
-    }
-  }
-  return null;
+/** A class and its superclasses. */
+export function classChain(target: Function): readonly Function[] {
+  const parent: unknown = Object.getPrototypeOf(target);
+  // The chain ends at Function.prototype, which is a function too, but has no `prototype`.
+  return typeof parent === 'function' && 'prototype' in parent ? [target, ...classChain(parent)] : [target];
 }
 
-/** The names of a method's parameters as they are in its source, for messages; null for one that has none. */
-export function parameterNames(method: object): readonly (string | null)[] {
-  return parametersOf(method).map(nameOf);
+/** Returns null for native code, a bound function, or a class that was compiled to an ES5 function. */
+export function parseClass(target: object): Class | null {
+  const text = `(${sourceOf(target)})`;
+  // A nested class may use the private names of the class around it.
+  const options = { allowSuperOutsideMethod: true, checkPrivateFields: false };
+  // A script may use names that are reserved in a module, and the other way round.
+  const expression = parse(text, { ...options, sourceType: 'module' }) ?? parse(text, options);
+  return expression?.type === 'ClassExpression' ? expression : null;
 }
 
-/** Whether the last parameter of a method gathers all that are left. */
-export function hasRestParameter(method: object): boolean {
-  return parametersOf(method).at(-1)?.type === 'RestElement';
+/** Returns no parameters if the method's source cannot be parsed. */
+export function parseMethodParameters(method: object): readonly Pattern[] {
+  const literal = parse(`({${sourceOf(method)}})`);
+  const property = literal?.type === 'ObjectExpression' ? literal.properties[0] : undefined;
+  return property?.type === 'Property' && property.value.type === 'FunctionExpression'
+    ? property.value.params
+    : [];
 }
 
-function parametersOf(method: object): readonly Pattern[] {
-  if (typeof method !== 'function') return [];
+function parse(text: string, options: Partial<Options> = {}): Expression | null {
   try {
-    const literal = parseExpressionAt(`({${Function.prototype.toString.call(method)}})`, 0, {
-      ecmaVersion: 'latest',
-    });
-    if (literal.type !== 'ParenthesizedExpression' && literal.type !== 'ObjectExpression') return [];
-    const object = literal.type === 'ObjectExpression' ? literal : literal.expression;
-    const property = object.type === 'ObjectExpression' ? object.properties[0] : undefined;
-    if (property?.type !== 'Property' || property.value.type !== 'FunctionExpression') return [];
-    return property.value.params;
+    return parseExpressionAt(text, 0, { ecmaVersion: 'latest', ...options });
   } catch {
-    // Native or decorated beyond recognition: a message without names still has the positions.
-    return [];
+    return null;
   }
 }
 
-function nameOf(parameter: Pattern): string | null {
-  if (parameter.type === 'Identifier') return parameter.name;
-  return parameter.type === 'AssignmentPattern' ? nameOf(parameter.left) : null;
+/** Returns null for a destructured parameter or a rest parameter. */
+export function parameterName(parameter: Pattern | undefined): string | null {
+  const pattern = parameter?.type === 'AssignmentPattern' ? parameter.left : parameter;
+  return pattern?.type === 'Identifier' ? pattern.name : null;
 }
 
-/** The property's name in `this.name` or `this['name']`, null for all else; `#name` for a private one. */
+/** Returns the property in `this.name`, `this['name']` or `this.#name`, and null for any other node. */
 export function ownPropertyName(node: AnyNode): string | null {
   if (node.type !== 'MemberExpression' || node.object.type !== 'ThisExpression') return null;
   if (node.property.type === 'PrivateIdentifier') return `#${node.property.name}`;
@@ -88,16 +68,15 @@ export function stringValue(node: AnyNode | undefined): string | null {
   return node?.type === 'Literal' && typeof node.value === 'string' ? node.value : null;
 }
 
-/** What an expression comes to when nothing is done to its value: `(count(), x)` and `a = x` are x. */
+/** The part of an expression that gives its value. For `(count(), x)` and `a = x`, it is `x`. */
 export function lastValue(node: Expression): Expression {
-  if (node.type === 'ParenthesizedExpression') return lastValue(node.expression);
   if (node.type === 'AssignmentExpression' && node.operator === '=') return lastValue(node.right);
   const last = node.type === 'SequenceExpression' ? node.expressions.at(-1) : undefined;
   return last === undefined ? node : lastValue(last);
 }
 
-/** What a pattern, or a declaration, assigns to: names and member expressions. */
-export function assignedTargets(node: AnyNode | null): AnyNode[] {
+/** The variables and member expressions that a pattern or a declaration assigns to. */
+export function assignedTargets(node: AnyNode | null | undefined): AnyNode[] {
   switch (node?.type) {
     case undefined:
       return [];
@@ -118,64 +97,52 @@ export function assignedTargets(node: AnyNode | null): AnyNode[] {
   }
 }
 
-/** The children of a node, in the order of the text. */
+/** The children of a node, in source order. */
 export function childrenOf(node: AnyNode): AnyNode[] {
-  const children: AnyNode[] = [];
-  for (const value of Object.values(node)) {
-    if (Array.isArray(value)) children.push(...value.filter(isNode));
-    else if (isNode(value)) children.push(value);
-  }
-  return children;
+  return Object.values(node)
+    .flat()
+    .filter((value): value is AnyNode => typeof (value as Partial<AnyNode> | null)?.type === 'string');
 }
 
-function isNode(value: unknown): value is AnyNode {
-  return typeof value === 'object' && value !== null && 'type' in value && typeof value.type === 'string';
-}
-
-/** A parameter as it is, or with a default for a missing one. */
-export interface PassedParameter {
+/** A variable that is used unchanged, or with a `??` fallback. */
+export interface PassedVariable {
   readonly name: string;
-  readonly defaulted: boolean;
+  readonly hasFallback: boolean;
 }
 
 /**
- * Reads `p` and `p ?? …`, and what compilers make of the second for older targets:
- * `p !== null && p !== void 0 ? p : …`, `null == p ? … : p`. null for all else.
+ * Recognises `p` and `p ?? …`, and what compilers emit for the latter on older targets:
+ * `p !== null && p !== void 0 ? p : …` and `null == p ? … : p`.
  */
-export function passedParameter(node: Expression): PassedParameter | null {
-  if (node.type === 'Identifier') return { name: node.name, defaulted: false };
-  if (node.type === 'LogicalExpression' && node.operator === '??') return defaulted(node.left);
+export function passedVariable(node: Expression): PassedVariable | null {
+  if (node.type === 'Identifier') return { name: node.name, hasFallback: false };
+  if (node.type === 'LogicalExpression' && node.operator === '??' && node.left.type === 'Identifier') {
+    return { name: node.left.name, hasFallback: true };
+  }
   if (node.type !== 'ConditionalExpression') return null;
   const test = nullTest(node.test);
-  if (test === null) return null;
-  const kept = defaulted(test.present ? node.consequent : node.alternate);
-  return kept?.name === test.name ? kept : null;
+  const kept = test?.isTrueIfSet ? node.consequent : node.alternate;
+  return kept.type === 'Identifier' && kept.name === test?.name
+    ? { name: kept.name, hasFallback: true }
+    : null;
 }
 
-function defaulted(node: Expression): PassedParameter | null {
-  return node.type === 'Identifier' ? { name: node.name, defaulted: true } : null;
-}
-
-interface NullTest {
-  readonly name: string;
-  /** The test holds when the name has a value. */
-  readonly present: boolean;
-}
-
-function nullTest(node: Expression): NullTest | null {
+function nullTest(node: Expression): { readonly name: string; readonly isTrueIfSet: boolean } | null {
   if (node.type === 'LogicalExpression' && node.operator !== '??') {
     const left = nullTest(node.left);
     const right = nullTest(node.right);
-    const agree = left !== null && left.name === right?.name && left.present === right.present;
-    return agree && left.present === (node.operator === '&&') ? left : null;
+    const agree = left !== null && left.name === right?.name && left.isTrueIfSet === right.isTrueIfSet;
+    return agree && left.isTrueIfSet === (node.operator === '&&') ? left : null;
   }
   if (node.type !== 'BinaryExpression' || !/^[!=]==?$/.test(node.operator)) return null;
-  const name = isNothing(node.left) ? node.right : isNothing(node.right) ? node.left : null;
-  return name?.type === 'Identifier' ? { name: name.name, present: node.operator.startsWith('!') } : null;
+  const tested = isNullish(node.left) ? node.right : isNullish(node.right) ? node.left : null;
+  return tested?.type === 'Identifier'
+    ? { name: tested.name, isTrueIfSet: node.operator.startsWith('!') }
+    : null;
 }
 
-function isNothing(node: AnyNode): boolean {
-  if (node.type === 'Literal') return node.value === null && node.raw === 'null';
+function isNullish(node: AnyNode): boolean {
+  if (node.type === 'Literal') return node.raw === 'null';
   if (node.type === 'Identifier') return node.name === 'undefined';
   return node.type === 'UnaryExpression' && node.operator === 'void' && node.argument.type === 'Literal';
 }

@@ -1,19 +1,15 @@
-import { readFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
-import { dirname, join, resolve } from 'node:path';
 import { Inject, Optional, type FactoryProvider, Scope } from '@nestjs/common';
 import { ContextIdFactory, type ModuleRef, type ModulesContainer } from '@nestjs/core';
 import { QueueConfigurationException } from '../../contract/index.js';
+import { installedVersion } from '../../internal/peer.js';
 import {
-  disposeInstances,
-  forgetContext,
-  madeInstances,
-  RecordedContext,
-  settledHosts,
-} from './delivery-context.js';
-import { INJECTED_PARAMETERS, OPTIONAL_PARAMETERS } from './nest-container.js';
-import { requestContextKey } from './nest-delivery-scopes.js';
-import { ProviderIndex } from './provider-index.js';
+  INJECTED_PARAMETERS,
+  type InjectedParameter,
+  OPTIONAL_PARAMETERS,
+  ownMetadataList,
+} from '../metadata.js';
+import { DeliveryContext, disposeInstances } from './delivery-context.js';
+import { ProviderIndex, requestContextKey } from './nest-container.js';
 
 const OUTER = Symbol('KinetisQueueScopeProbe');
 const INNER = Symbol('KinetisQueueScopeProbeDependency');
@@ -56,42 +52,28 @@ function recordsParameters(): boolean {
   const prototype = {};
   Inject(OUTER)(prototype, 'handle', 0);
   Optional()(prototype, 'handle', 0);
-  const [injected] = Reflect.getOwnMetadata(INJECTED_PARAMETERS, prototype) ?? [];
-  const [optional] = Reflect.getOwnMetadata(OPTIONAL_PARAMETERS, prototype) ?? [];
+  const [injected] = ownMetadataList<InjectedParameter>(INJECTED_PARAMETERS, prototype);
+  const [optional] = ownMetadataList(OPTIONAL_PARAMETERS, prototype);
   return injected?.index === 0 && injected.param === OUTER && optional === 0;
 }
 
 async function disposesProbes(index: ProviderIndex, moduleRef: ModuleRef): Promise<boolean> {
-  const context = new RecordedContext(ContextIdFactory.create(), index);
+  const context = new DeliveryContext(ContextIdFactory.create(), index);
   const { disposed } = await moduleRef.resolve<Probe>(OUTER, context.id);
-  const hosts = await settledHosts(context);
-  const made = madeInstances(context, hosts);
-  forgetContext(context, index);
+  const created = await context.close();
   // Reversed, so that only the dependency between them can put them in the right order.
-  await disposeInstances(made.toReversed(), index);
+  await disposeInstances(created.toReversed(), index);
   // Disposal waits for providers that are still being created through these two fields.
-  const isAwaitable = hosts.every(({ host }) => 'isPending' in host && host.donePromise !== undefined);
+  const isAwaitable = created.every(({ host }) => 'isPending' in host && host.donePromise !== undefined);
   return isAwaitable && disposed[0] === OUTER && disposed[1] === INNER;
 }
 
 /** The error for a version of Nest whose private parts have changed. */
 export function unsupportedNest(ability: string, options?: ErrorOptions): QueueConfigurationException {
+  const version = installedVersion('@nestjs/core') ?? '(unknown version)';
   return new QueueConfigurationException(
-    `Kinetis Queue cannot ${ability} with @nestjs/core ${nestVersion()}, because the internals of Nest have changed. ` +
+    `Kinetis Queue cannot ${ability} with @nestjs/core ${version}, because the internals of Nest have changed. ` +
       'Upgrade @kinetis/nestjs-queue, or go back to the previous version of Nest.',
     options,
   );
-}
-
-/** Nest does not export its version. The search starts at the application, because Jest cannot load `import.meta`. */
-function nestVersion(): string {
-  for (const start of [process.argv[1], 'package.json']) {
-    try {
-      const entry = createRequire(resolve(start ?? '')).resolve('@nestjs/core');
-      return JSON.parse(readFileSync(join(dirname(entry), 'package.json'), 'utf8')).version;
-    } catch {
-      // A bundled application has no such file.
-    }
-  }
-  return '(unknown version)';
 }

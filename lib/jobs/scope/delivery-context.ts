@@ -1,86 +1,73 @@
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate } from 'node:timers/promises';
 import type { InjectionToken } from '@nestjs/common';
 import { type ContextId, type HostComponentInfo, REQUEST } from '@nestjs/core';
 import {
   dependenciesOf,
   hostsByContext,
   type InstanceHost,
+  isDurable,
   isStatic,
+  type ProviderIndex,
   type ProviderWrapper,
   transientHostsByContext,
 } from './nest-container.js';
-import type { ProviderIndex } from './provider-index.js';
+
+interface ContextInstance {
+  readonly wrapper: ProviderWrapper;
+  readonly host: InstanceHost;
+}
 
 /**
- * A context that remembers which providers the injector asked it for: all that it makes for a context, it asks
- * `getParent` for first.
+ * The Nest context of one delivery. It records which providers are created in it, so that they can be disposed of. That
+ * works because the injector calls the context's `getParent()` before it creates anything.
  */
-export class RecordedContext {
+export class DeliveryContext {
   readonly id: ContextId;
   readonly #index: ProviderIndex;
   readonly #strategy: ((component: HostComponentInfo) => ContextId) | undefined;
+  /** The context that was chosen for each token. One token can have a durable and a non-durable provider. */
   readonly #durable = new Map<InjectionToken, ContextId>();
-  readonly #others = new Map<InjectionToken, ContextId>();
-  #own: readonly ProviderWrapper[] = [];
-  /** How many providers had been asked for when `#own` was made. */
-  #ownOf = 0;
+  readonly #nonDurable = new Map<InjectionToken, ContextId>();
   #failure: { readonly error: unknown } | null = null;
 
   constructor(id: ContextId, index: ProviderIndex) {
     this.id = id;
     this.#index = index;
     this.#strategy = id.getParent;
-    id.getParent = (component) => this.#contextOf(component);
+    id.getParent = (component) => this.#contextFor(component);
   }
 
-  /** Throws what the application's strategy threw in this context, if it did. */
+  /** Throws the error of the application's ContextIdStrategy, if it has thrown in this context. */
   assertUsable(): void {
     if (this.#failure !== null) throw this.#failure.error;
   }
 
-  /** Providers whose instances live in this context, in the order in which they were asked for. */
-  ownProviders(): readonly ProviderWrapper[] {
-    const asked = this.#others.size + this.#durable.size;
-    if (this.#ownOf !== asked) {
-      this.#own = this.#findOwn();
-      this.#ownOf = asked;
-    }
-    return this.#own;
-  }
-
-  #findOwn(): readonly ProviderWrapper[] {
-    const own: ProviderWrapper[] = [];
-    for (const [token, context] of this.#others) {
-      if (context === this.id) own.push(...this.#index.find(token).filter((each) => !isDurable(each)));
-    }
-    for (const [token, context] of this.#durable) {
-      if (context === this.id) own.push(...this.#index.find(token).filter(isDurable));
-    }
-    return own;
-  }
-
-  /** The other context that holds this provider's instance, null where that is this one. */
-  parentOf(wrapper: ProviderWrapper): ContextId | null {
-    const context = (isDurable(wrapper) ? this.#durable : this.#others).get(wrapper.token);
-    return context === undefined || context === this.id ? null : context;
+  /** Removes the context from the container. Returns the instances that were created for it alone, in request order. */
+  async close(): Promise<readonly ContextInstance[]> {
+    const instances = await this.#settledInstances();
+    const created = instances.filter((each) => each.host.isResolved === true && !this.#isBorrowed(each));
+    // Nest holds contexts weakly, but a WeakMap's table shrinks only on delete. It would keep the size of a burst.
+    for (const { hosts } of this.#hostMaps()) hosts?.delete(this.id);
+    // REQUEST is registered even if nothing injected it.
+    for (const request of this.#index.find(REQUEST)) hostsByContext(request)?.delete(this.id);
+    return created;
   }
 
   /**
-   * One answer for each provider, kept: when the strategy throws half-way, the injector's own clearing up asks again,
-   * and must meet the same contexts or it leaves a tenant with an instance that is pending for ever.
+   * The choice is remembered. When the strategy throws, the injector asks again while it cleans up, and another answer
+   * would leave a tenant with an instance that is pending forever.
    */
-  #contextOf({ token, isTreeDurable: saidDurable }: HostComponentInfo): ContextId {
-    // Nest 11 counts a transient provider over a durable one as durable, and would share it between deliveries.
-    const isTreeDurable = saidDurable && !this.#index.isTransient(token);
-    const answers = isTreeDurable ? this.#durable : this.#others;
-    const known = answers.get(token);
-    if (known !== undefined) return known;
-    const context = this.#ask({ token, isTreeDurable });
-    answers.set(token, context);
+  #contextFor(component: HostComponentInfo): ContextId {
+    const { token } = component;
+    // Nest 11 counts a transient provider with a durable dependency as durable, and would share it between deliveries.
+    const isTreeDurable = component.isTreeDurable && !this.#index.isTransient(token);
+    const chosen = isTreeDurable ? this.#durable : this.#nonDurable;
+    const context = chosen.get(token) ?? this.#askStrategy({ token, isTreeDurable });
+    chosen.set(token, context);
     return context;
   }
 
-  #ask(component: HostComponentInfo): ContextId {
+  #askStrategy(component: HostComponentInfo): ContextId {
     if (this.#strategy === undefined || this.#failure !== null) return this.id;
     try {
       return this.#strategy.call(this.id, component) ?? this.id;
@@ -89,131 +76,108 @@ export class RecordedContext {
       throw error;
     }
   }
-}
 
-function isDurable(wrapper: ProviderWrapper): boolean {
-  return !wrapper.isTransient && wrapper.isDependencyTreeDurable();
-}
-
-export interface MadeInstance {
-  readonly wrapper: ProviderWrapper;
-  readonly instance: unknown;
-}
-
-/** What was made for this context and no other, in the order in which it was asked for. */
-export function madeInstances(context: RecordedContext, hosts: readonly HostIn[]): readonly MadeInstance[] {
-  return hosts
-    .filter(({ wrapper, host }) => host.isResolved === true && !isBorrowed(host.instance, wrapper, context))
-    .map(({ wrapper, host }) => ({ wrapper, instance: host.instance }));
-}
-
-/**
- * Resolves with what the context holds, when nothing is being made in it any more. A resolution fails at the first error, while what
- * stands beside the failing provider is still on its way; and Nest before 11.2 finishes a cycle (`forwardRef`) after it
- * handed out what asked for it.
- */
-export async function settledHosts(context: RecordedContext): Promise<readonly HostIn[]> {
-  const awaited = new Set<Promise<unknown>>();
-  let idle = false;
-  for (;;) {
-    const hosts = hostsIn(context);
-    const unfinished = hosts.filter(({ host }) => host.isResolved !== true);
-    if (unfinished.length === 0) return hosts;
-    const pending = unfinished
-      .map(({ host }) => (host.isPending === true ? host.donePromise : undefined))
-      .filter((done) => done !== undefined && !awaited.has(done));
-    if (pending.length === 0) {
-      // A placeholder whose making has yet to begin: it begins in this turn of the event loop, or never.
-      if (idle) return hosts;
-      await turn();
+  /**
+   * Waits until nothing is being created. A resolution fails at its first error, while other providers are still being
+   * created. And Nest before 11.2 finishes a `forwardRef` cycle after it has returned the provider that needed it.
+   */
+  async #settledInstances(): Promise<readonly ContextInstance[]> {
+    const awaited = new Set<Promise<unknown>>();
+    let wasIdle = false;
+    for (;;) {
+      const instances = this.#instances();
+      const unfinished = instances.filter(({ host }) => host.isResolved !== true);
+      const pending = unfinished
+        .flatMap(({ host }) =>
+          host.isPending === true && host.donePromise !== undefined ? [host.donePromise] : [],
+        )
+        .filter((done) => !awaited.has(done));
+      const isIdle = pending.length === 0;
+      if (unfinished.length === 0 || (isIdle && wasIdle)) return instances;
+      // Nest starts to create a placeholder's instance in this iteration of the event loop, or never.
+      await (isIdle ? setImmediate() : Promise.all(pending));
+      for (const done of pending) awaited.add(done);
+      wasIdle = isIdle;
     }
-    idle = pending.length === 0;
-    for (const done of pending) if (done !== undefined) awaited.add(done);
-    await Promise.all(pending);
+  }
+
+  #instances(): readonly ContextInstance[] {
+    const instances: ContextInstance[] = [];
+    for (const { wrapper, hosts } of this.#hostMaps()) {
+      const host = hosts?.get(this.id);
+      if (host !== undefined && !isStatic(wrapper)) instances.push({ wrapper, host });
+    }
+    return instances;
+  }
+
+  /** Every map in which the container may keep an instance for this context. */
+  #hostMaps(): readonly { wrapper: ProviderWrapper; hosts: WeakMap<ContextId, InstanceHost> | undefined }[] {
+    const own: ProviderWrapper[] = [];
+    for (const chosen of [this.#nonDurable, this.#durable]) {
+      for (const [token, context] of chosen) {
+        if (context === this.id)
+          own.push(...this.#index.find(token).filter((each) => this.#mapFor(each) === chosen));
+      }
+    }
+    const maps = [];
+    for (const wrapper of own) {
+      maps.push({ wrapper, hosts: hostsByContext(wrapper) });
+      if (!wrapper.isTransient) continue;
+      // Only consumers in this context count. A transient instance of a durable consumer lives as long as the consumer.
+      for (const consumer of own) maps.push({ wrapper, hosts: transientHostsByContext(wrapper, consumer) });
+    }
+    return maps;
+  }
+
+  #mapFor(wrapper: ProviderWrapper): ReadonlyMap<InjectionToken, ContextId> {
+    return isDurable(wrapper) ? this.#durable : this.#nonDurable;
+  }
+
+  /** A factory may return one of its dependencies: a singleton or a tenant's instance under another token. */
+  #isBorrowed({ wrapper, host: { instance } }: ContextInstance): boolean {
+    if (!wrapper.isFactory) return false;
+    return dependenciesOf(wrapper).some((dependency) => {
+      if (isStatic(dependency)) return dependency.instance === instance;
+      const context = this.#mapFor(dependency).get(dependency.token) ?? this.id;
+      return context !== this.id && hostsByContext(dependency)?.get(context)?.instance === instance;
+    });
   }
 }
 
 /**
- * Takes the context out of the container. Its maps hold contexts weakly, but a weak map only shrinks when entries are
- * deleted: left to the collector, its tables stay as large as a burst of deliveries made them.
+ * Calls `Symbol.asyncDispose`, or else `Symbol.dispose`, on one instance after another, dependants first. After it has
+ * tried them all, it rejects with the only error or with an AggregateError.
  */
-export function forgetContext(context: RecordedContext, index: ProviderIndex): void {
-  // It is there though nobody may have asked for it.
-  for (const request of index.find(REQUEST)) hostsByContext(request)?.delete(context.id);
-  const own = context.ownProviders();
-  for (const wrapper of own) {
-    hostsByContext(wrapper)?.delete(context.id);
-    if (!wrapper.isTransient) continue;
-    for (const consumer of own) transientHostsByContext(wrapper, consumer)?.delete(context.id);
-  }
-}
-
-export interface HostIn {
-  readonly wrapper: ProviderWrapper;
-  readonly host: InstanceHost;
-}
-
-function hostsIn(context: RecordedContext): readonly HostIn[] {
-  const own = context.ownProviders().filter((wrapper) => !isStatic(wrapper));
-  const found: HostIn[] = [];
-  const add = (wrapper: ProviderWrapper, hosts: WeakMap<ContextId, InstanceHost> | undefined): void => {
-    const host = hosts?.get(context.id);
-    if (host !== undefined) found.push({ wrapper, host });
-  };
-  for (const wrapper of own) {
-    add(wrapper, hostsByContext(wrapper));
-    if (!wrapper.isTransient) continue;
-    // Only consumers in this context count: a transient instance made for a durable one lives as long as that.
-    for (const consumer of own) add(wrapper, transientHostsByContext(wrapper, consumer));
-  }
-  return found;
-}
-
-/** A factory may hand on what it was given: the application's or a tenant's instance under another token. */
-function isBorrowed(instance: unknown, wrapper: ProviderWrapper, context: RecordedContext): boolean {
-  if (!wrapper.isFactory) return false;
-  return dependenciesOf(wrapper).some((dependency) => {
-    if (isStatic(dependency)) return dependency.instance === instance;
-    const parent = context.parentOf(dependency);
-    return parent !== null && hostsByContext(dependency)?.get(parent)?.instance === instance;
-  });
-}
-
-/**
- * Disposes instances through `Symbol.asyncDispose`, else `Symbol.dispose`: dependants first, one after another, each
- * once. Every one is tried. Rejects with the only error, or with an AggregateError.
- */
-export async function disposeInstances(made: readonly MadeInstance[], index: ProviderIndex): Promise<void> {
-  const disposable = made.filter(({ instance }) => isDisposable(instance));
-  if (disposable.length === 0) return;
-  const ordered =
-    disposable.length < 2
-      ? disposable
-      : disposable.toSorted((a, b) => index.rank(b.wrapper) - index.rank(a.wrapper));
+export async function disposeInstances(
+  created: readonly ContextInstance[],
+  index: ProviderIndex,
+): Promise<void> {
+  const ordered = created
+    .filter(({ host }) => isDisposable(host.instance))
+    .toSorted((a, b) => index.rank(b.wrapper) - index.rank(a.wrapper));
   const errors: unknown[] = [];
-  // One instance may stand under several tokens (an alias, a factory that hands it on).
-  for (const instance of new Set(ordered.map((each) => each.instance))) {
+  // An alias or a factory can provide one instance under several tokens.
+  for (const instance of new Set(
+    ordered.map(({ host }) => host.instance as Partial<AsyncDisposable & Disposable>),
+  )) {
     try {
-      await dispose(instance);
+      const disposeAsync = instance[Symbol.asyncDispose];
+      if (disposeAsync === undefined) instance[Symbol.dispose]?.();
+      else await disposeAsync.call(instance);
     } catch (error) {
       errors.push(error);
     }
   }
   if (errors.length === 1) throw errors[0];
   if (errors.length > 1) {
-    throw new AggregateError(errors, `${errors.length} providers of the delivery failed to be disposed.`);
+    throw new AggregateError(
+      errors,
+      `Disposing of ${errors.length} request-scoped providers of the job failed.`,
+    );
   }
 }
 
-function isDisposable(instance: unknown): instance is object {
-  const holdsMembers = (typeof instance === 'object' && instance !== null) || typeof instance === 'function';
-  return holdsMembers && (Symbol.asyncDispose in instance || Symbol.dispose in instance);
-}
-
-async function dispose(instance: unknown): Promise<void> {
-  const { [Symbol.asyncDispose]: asyncDispose, [Symbol.dispose]: syncDispose } = instance as Partial<
-    AsyncDisposable & Disposable
-  >;
-  if (asyncDispose !== undefined) await asyncDispose.call(instance as AsyncDisposable);
-  else syncDispose?.call(instance as Disposable);
+function isDisposable(instance: unknown): boolean {
+  const isObject = (typeof instance === 'object' && instance !== null) || typeof instance === 'function';
+  return isObject && (Symbol.asyncDispose in instance || Symbol.dispose in instance);
 }

@@ -1,150 +1,143 @@
-import type {
-  FactoryProvider,
-  ForwardReference,
-  InjectionToken,
-  OptionalFactoryDependency,
-} from '@nestjs/common';
+import type { FactoryProvider, InjectionToken } from '@nestjs/common';
 import { type ModulesContainer, REQUEST } from '@nestjs/core';
 import { JobDeclarationException, UnresolvableJobParameterException } from '../../contract/index.js';
 import type { JobDefinition } from '../job-definition.js';
+import { JobDelivery } from '../job-delivery.js';
 import { durabilityWarnings } from './durability-warnings.js';
+import { type HandlerParameter, type MethodName, readHandlerParameters } from './handler-parameters.js';
+import { MethodPlan, onlyScopedSource } from './method-plan.js';
 import {
-  FAILED,
-  HANDLE,
-  type HandlerParameter,
-  type HandlerParameters,
-  type JobMethod,
-  type ParameterProblem,
-  readHandlerParameters,
-} from './handler-parameters.js';
-import { HandlerPlan } from './method-plan.js';
-import type { NestModule, ProviderWrapper } from './nest-container.js';
-import { ProviderIndex } from './provider-index.js';
+  componentsOf,
+  type NestModule,
+  prototypeOf,
+  ProviderIndex,
+  type ProviderWrapper,
+} from './nest-container.js';
 
-/** A method of a job class as one module lists it. */
-export interface JobListing extends HandlerParameters {
+/** One method of a job class that `provideJobs()` registered. */
+interface Listing {
   readonly definition: JobDefinition;
-  readonly method: JobMethod;
+  readonly method: MethodName;
+  readonly parameters: readonly HandlerParameter[];
+  readonly problems: readonly string[];
 }
+
+type ModuleListing = Listing & { readonly wrapper: ProviderWrapper; readonly host: NestModule };
 
 const LISTING = Symbol('kinetis.job-listing');
 
-/**
- * The provider that lists a job: it asks for what `handle()` needs, so that the container looks it up as this module
- * sees it, and fails at boot where it cannot. Its own token is known to nobody else.
- *
- * It asks for REQUEST too, last: so it is never made at boot, and neither are the transient providers below it, while
- * its dependencies are looked up at boot on every Nest. (Later 11.x skip the look-up for a provider that is itself
- * request-scoped or transient.)
- */
+/** The provider that registers a job and its `handle()` method. */
 export function listJob(definition: JobDefinition): FactoryProvider {
-  return listMethod(definition, HANDLE);
+  return listMethod(definition, 'handle');
 }
 
-/** The provider for what the method needs that `@OnJobFailed()` marks; none where the job has no such method. */
+/** The provider for a job's `@OnJobFailed()` method, if it has one. */
 export function listFailedMethod(definition: JobDefinition): readonly FactoryProvider[] {
-  return definition.onFailed == null ? [] : [listMethod(definition, FAILED)];
+  return definition.onFailed == null ? [] : [listMethod(definition, 'failed')];
 }
 
-function listMethod(definition: JobDefinition, method: JobMethod): FactoryProvider {
-  const { parameters, problems } = readHandlerParameters(definition, method);
-  const listing: JobListing = { definition, method, parameters, problems };
-  const useFactory = (...resolved: unknown[]): unknown[] => resolved;
+/**
+ * The provider injects the method's parameters, so Nest looks them up in the provider's module and fails at boot if one
+ * is missing. It also injects REQUEST, so that neither it nor its transient dependencies are created at boot. Declaring
+ * it request-scoped would not do, because later versions of Nest 11 then skip the lookup.
+ */
+function listMethod(definition: JobDefinition, method: MethodName): FactoryProvider {
+  const listing: Listing = { definition, method, ...readHandlerParameters(definition, method) };
+  // The delivery keeps its position, so that an index in Nest's error message is the index of the parameter.
+  const inject = listing.parameters.map(({ token, optional }) =>
+    isDelivery(token) ? REQUEST : optional ? { token, optional } : token,
+  );
   return {
-    provide: Symbol(`${definition.target.name}.${method.name}()`),
-    useFactory: Object.assign(useFactory, { [LISTING]: listing }),
-    inject: [...(problems.length === 0 ? parameters : []).map(dependency), REQUEST],
+    provide: Symbol(`${definition.target.name}.${method}()`),
+    useFactory: Object.assign((...resolved: unknown[]) => resolved, { [LISTING]: listing }),
+    inject: [...inject, REQUEST],
   };
 }
 
-/** The listing that a provider's factory carries, null for any other provider. */
-export function listingOf(factory: unknown): JobListing | null {
-  if (typeof factory !== 'function') return null;
-  const listing = Reflect.get(factory, LISTING) as JobListing | undefined;
-  return listing ?? null;
+/** REQUEST is always the delivery here, so neither token needs a context. */
+function isDelivery(token: InjectionToken): boolean {
+  return token === JobDelivery || token === REQUEST;
 }
 
-function dependency(parameter: HandlerParameter): InjectionToken | OptionalFactoryDependency {
-  // The delivery keeps its place, so that an index in Nest's message is the parameter's.
-  if (parameter.kind === 'delivery') return REQUEST;
-  // Nest takes a forward reference as a factory's dependency; its types do not say so.
-  const token = parameter.token as Exclude<typeof parameter.token, ForwardReference>;
-  return parameter.optional ? { token, optional: true } : token;
+/** Finds the jobs that a feature derives from the application's providers, as queued listeners do. */
+export type JobSource = (modules: ModulesContainer) => {
+  readonly plans: readonly MethodPlan[];
+  readonly warnings: readonly string[];
+};
+
+const JOB_SOURCES = Symbol('kinetis.job-sources');
+
+/** Makes `discoverJobs()` call `source` once if the application has a provider or controller with this prototype. */
+export function addJobSource(prototype: object, source: JobSource): void {
+  const value = [...jobSourcesOf(prototype), source];
+  Reflect.defineProperty(prototype, JOB_SOURCES, { value, configurable: true });
 }
 
-/** The jobs that an application lists, each once. */
+function jobSourcesOf(prototype: object): readonly JobSource[] {
+  // A provider may be a proxy that returns something for every key.
+  const sources: unknown = Reflect.get(prototype, JOB_SOURCES);
+  return Array.isArray(sources) ? sources : [];
+}
+
 export interface DiscoveredJobs {
   readonly definitions: readonly JobDefinition[];
-  readonly plans: readonly HandlerPlan[];
-  /** For the log: what will work otherwise than it looks. */
+  readonly plans: readonly MethodPlan[];
+  /** Warnings to log at boot. */
   readonly warnings: readonly string[];
 }
 
-interface Found {
-  readonly listing: JobListing;
-  readonly wrapper: ProviderWrapper;
-  readonly host: NestModule;
-}
-
 /**
- * Finds what `provideJobs` listed in any module of the application and plans it. Call it when all providers were made
- * (`onModuleInit` or later). Throws one `UnresolvableJobParameterException` for the parameters of all jobs that name no
- * provider, and `JobDeclarationException` for a class that two modules list.
+ * Finds and plans the jobs of all modules. Call it after all providers were created, in `onModuleInit` or later.
+ *
+ * @throws UnresolvableJobParameterException that lists every parameter that cannot be injected
+ * @throws JobDeclarationException if two modules register the same class
  */
 export function discoverJobs(modules: ModulesContainer): DiscoveredJobs {
-  const found = oncePerClass(findListings(modules));
-  const problems = found.flatMap(({ listing }) => listing.problems);
-  if (problems.length > 0) throw unresolvableParameters(problems);
-  const definitions = found.flatMap(({ listing }) => (listing.method === HANDLE ? [listing.definition] : []));
-  return {
-    definitions,
-    plans: found.map(({ listing, wrapper, host }) => new HandlerPlan(listing, wrapper, host)),
-    warnings: [
-      ...definitions.flatMap(({ args }) => args.flatMap(({ warning }) => warning ?? [])),
-      ...durabilityWarnings(
-        found.map(({ wrapper }) => wrapper),
-        new ProviderIndex(modules),
-      ),
-    ],
-  };
+  const listings = findListings(modules);
+  const problems = listings.flatMap((listing) => listing.problems);
+  if (problems.length > 0) {
+    const count = problems.length === 1 ? '1 parameter' : `${problems.length} parameters`;
+    throw new UnresolvableJobParameterException(
+      `${count} of job methods cannot be injected:\n- ${problems.join('\n- ')}`,
+    );
+  }
+  const sources = new Set(componentsOf(modules).flatMap(({ wrapper }) => jobSourcesOf(prototypeOf(wrapper))));
+  const derived = [...sources].map((source) => source(modules));
+  const plans = [...listings.map(planListing), ...derived.flatMap((each) => each.plans)];
+  const definitions = [...new Set(plans.map(({ definition }) => definition))];
+  const warnings = [
+    ...derived.flatMap((each) => each.warnings),
+    ...definitions.flatMap(({ args }) => args.flatMap(({ warning }) => warning ?? [])),
+    ...durabilityWarnings(
+      plans.map(({ wrapper }) => wrapper),
+      new ProviderIndex(modules),
+    ),
+  ];
+  return { definitions, plans, warnings };
 }
 
-function findListings(modules: ModulesContainer): Found[] {
-  const found: Found[] = [];
-  for (const host of modules.values()) {
-    for (const wrapper of host.providers.values()) {
-      const listing = listingOf(wrapper.metatype);
-      if (listing !== null) found.push({ listing, wrapper, host });
+/** A module may register a class more than once. Only the first registration counts. */
+function findListings(modules: ModulesContainer): readonly ModuleListing[] {
+  const found: ModuleListing[] = [];
+  for (const { wrapper, host } of componentsOf(modules)) {
+    const listing = (wrapper.metatype as { readonly [LISTING]?: Listing } | null)?.[LISTING];
+    if (listing === undefined) continue;
+    const { target } = listing.definition;
+    const earlier = found.filter(({ definition }) => definition.target === target);
+    const other = earlier.find((each) => each.host !== host);
+    if (other !== undefined) {
+      throw new JobDeclarationException(
+        `Job class ${target.name} is registered in both ${other.host.name} and ${host.name}. Its handle() can get ` +
+          'providers from only one module, so keep it in one provideJobs() call.',
+      );
     }
+    if (earlier.every(({ method }) => method !== listing.method)) found.push({ ...listing, wrapper, host });
   }
   return found;
 }
 
-function oncePerClass(found: readonly Found[]): readonly Found[] {
-  const byClass = new Map<JobDefinition['target'], Found[]>();
-  for (const each of found) {
-    const { target } = each.listing.definition;
-    const known = byClass.get(target) ?? [];
-    const [first = each] = known;
-    if (first.host === each.host) {
-      const again = known.some(({ listing }) => listing.method === each.listing.method);
-      if (!again) byClass.set(target, [...known, each]);
-    } else {
-      throw new JobDeclarationException(
-        `Expected one module to list job ${target.name}; ${first.host.name} and ${each.host.name} both do. Its ` +
-          'handle() sees the providers of the module that lists it: keep provideJobs in one, and import that module.',
-      );
-    }
-  }
-  return [...byClass.values()].flat();
-}
-
-/** One exception for the problems of all listed jobs. */
-export function unresolvableParameters(
-  problems: readonly ParameterProblem[],
-): UnresolvableJobParameterException {
-  const lines = problems.map(({ where, reason }) => `- ${where}: ${reason}`);
-  return new UnresolvableJobParameterException(
-    `Expected every parameter of handle(), and of failed() after the error, to name a provider; ${problems.length} did not:\n${lines.join('\n')}`,
-  );
+function planListing({ definition, method, parameters, wrapper, host }: ModuleListing): MethodPlan {
+  const providers = wrapper.getCtorMetadata() ?? [];
+  const sources = parameters.map(({ token }, index) => (isDelivery(token) ? 'delivery' : providers[index]));
+  return new MethodPlan(definition, method, sources, onlyScopedSource(sources) ?? wrapper, host);
 }

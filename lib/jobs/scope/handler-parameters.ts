@@ -1,291 +1,179 @@
-import type { ForwardReference, InjectionToken } from '@nestjs/common';
-import { REQUEST } from '@nestjs/core';
-import { parameterNames } from '../constructor/syntax.js';
+import type { InjectionToken } from '@nestjs/common';
+import { parameterName, parseMethodParameters } from '../constructor/syntax.js';
 import type { JobDefinition } from '../job-definition.js';
-import { JobDelivery } from '../job-delivery.js';
-import { INJECTED_PARAMETERS, OPTIONAL_PARAMETERS } from './nest-container.js';
+import {
+  EMITTED_TYPES,
+  INJECTED_PARAMETERS,
+  type InjectedParameter,
+  OPTIONAL_PARAMETERS,
+  ownMetadataList,
+} from '../metadata.js';
 
-/** A method of a job class that is called with providers. */
-export interface JobMethod {
-  readonly name: 'handle' | 'failed';
-  /** The decorator that makes TypeScript emit the types of its parameters. */
-  readonly decorator: string;
-  /** How its tokens are named, for toolchains that emit no types. */
-  readonly injectOption: string;
-  /** Parameters at the front that the worker gives itself. */
-  readonly given: number;
-  inject(definition: JobDefinition): readonly unknown[] | null;
+/** The methods of a job that get providers. `first` is the index of the first injected parameter. */
+const METHODS = {
+  handle: { decorator: '@Handle()', option: '@Job({ inject: [...] })', first: 0 },
+  failed: { decorator: '@OnJobFailed()', option: '@OnJobFailed({ inject: [...] })', first: 1 },
+} as const;
+
+export type MethodName = keyof typeof METHODS;
+
+export interface HandlerParameter {
+  /** It can also be a `forwardRef()`, which Nest accepts although its types do not say so. */
+  readonly token: InjectionToken;
+  readonly optional: boolean;
 }
 
-export const HANDLE: JobMethod = {
-  name: 'handle',
-  decorator: '@Handle()',
-  injectOption: '@Job({ inject: [...] })',
-  given: 0,
-  inject: (definition) => definition.inject,
-};
+/** A parameter, or sentences that say why it cannot be injected. */
+type ParameterOrProblem = HandlerParameter | string;
 
-/** Called with the error of the job before its providers. */
-export const FAILED: JobMethod = {
-  name: 'failed',
-  decorator: '@OnJobFailed()',
-  injectOption: '@OnJobFailed({ inject: [...] })',
-  given: 1,
-  inject: (definition) => definition.onFailed?.inject ?? null,
-};
+/**
+ * With ESM or SWC, a class that is a parameter's type is read while the two files are still loading, and that throws.
+ * `InstanceType<…>` is the same type, but no compiler emits the class for it.
+ */
+const CIRCULAR_IMPORT_ADVICE =
+  'If the class and the job import each other, declare the parameter as ' +
+  '"@Inject(forwardRef(() => TheClass)) name: InstanceType<typeof TheClass>".';
 
-/** What one parameter of `handle()` gets: the delivery itself, or a provider of the job's module. */
-export type HandlerParameter =
-  | { readonly kind: 'delivery' }
-  | {
-      readonly kind: 'provider';
-      readonly token: InjectionToken | ForwardReference;
-      /** Undefined where no provider is found, instead of an error at boot. */
-      readonly optional: boolean;
-    };
-
-/** A parameter that names nothing the container could provide. */
-export interface ParameterProblem {
-  /** Which one: `SendMail.handle(), parameter 1 "mailer"`. */
-  readonly where: string;
-  /** What came, and what to do. */
-  readonly reason: string;
-}
-
-/** The parameters of one job class, read from its metadata without a container. */
-export interface HandlerParameters {
-  readonly parameters: readonly HandlerParameter[];
-  readonly problems: readonly ParameterProblem[];
-}
-
-/** The key under which TypeScript keeps the types of parameters. */
-const EMITTED = 'design:paramtypes';
-
-/** A parameter, or the reason why it is none. */
-type Reading = HandlerParameter | string;
-
-/** Reads the parameters of a job's method from the tokens it is given, `@Inject`, `@Optional` or emitted types. */
+/** Reads what to inject into a job's method from its `inject` option, or from `@Inject()` and the emitted types. */
 export function readHandlerParameters(
   definition: JobDefinition,
-  method: JobMethod = HANDLE,
-): HandlerParameters {
-  const { target } = definition;
-  const called = `${target.name}.${method.name}()`;
-  const owner = ownerOf(target.prototype, method);
-  if (owner === null) {
-    const reason = `the class has no method of that name. Write ${method.name}() as a method, not as a property.`;
-    return { parameters: [], problems: [{ where: called, reason }] };
-  }
-  const inject = method.inject(definition);
-  const readings =
-    inject === null ? fromMetadata(definition, owner, method) : fromInject(inject, owner, method);
-  const names = parameterNames(owner.method);
-  const parameters: HandlerParameter[] = [];
-  const problems: ParameterProblem[] = [];
-  for (const [index, reading] of readings.entries()) {
-    if (typeof reading !== 'string') {
-      parameters.push(reading);
-      continue;
-    }
-    const position = index + method.given;
-    const name = names[position];
-    const which =
-      typeof name === 'string' ? `parameter ${position + 1} "${name}"` : `parameter ${position + 1}`;
-    problems.push({ where: `${called}, ${which}`, reason: reading });
-  }
-  return { parameters, problems };
-}
-
-interface MethodOwner {
-  readonly prototype: object;
-  readonly method: (...dependencies: never[]) => unknown;
-}
-
-/** The prototype that defines the method: what was said about an overridden one does not hold for its override. */
-function ownerOf(prototype: object, { name }: JobMethod): MethodOwner | null {
-  let owner: object | null = prototype;
+  name: MethodName,
+): { readonly parameters: readonly HandlerParameter[]; readonly problems: readonly string[] } {
+  const title = `${definition.target.name}.${name}()`;
+  // The metadata of an overridden method does not apply to its override.
+  let owner = definition.target.prototype as object | null;
   while (owner !== null && !Object.hasOwn(owner, name)) owner = Reflect.getPrototypeOf(owner);
-  const method: unknown = owner === null ? undefined : Reflect.get(owner, name);
-  return owner !== null && isMethod(method) ? { prototype: owner, method } : null;
+  const method: unknown = owner && Reflect.get(owner, name);
+  if (owner === null || typeof method !== 'function') {
+    return {
+      parameters: [],
+      problems: [`${title}: The class has no such method. Write it as a method, not a property.`],
+    };
+  }
+  const inject = injectOptionOf(definition, name);
+  const found =
+    inject === null ? fromMetadata(definition, name, owner, method) : fromInject(inject, name, method);
+  const problems = found.flatMap((problem, offset) => {
+    if (typeof problem !== 'string') return [];
+    const index = offset + METHODS[name].first;
+    const parameter = parameterName(parseMethodParameters(method)[index]);
+    return `${title}, parameter ${index + 1}${parameter === null ? '' : ` "${parameter}"`}: ${problem}`;
+  });
+  return { parameters: problems.length > 0 ? [] : (found as readonly HandlerParameter[]), problems };
 }
 
-function isMethod(value: unknown): value is MethodOwner['method'] {
-  return typeof value === 'function';
+function injectOptionOf(definition: JobDefinition, name: MethodName): readonly unknown[] | null {
+  return name === 'handle' ? definition.inject : (definition.onFailed?.inject ?? null);
 }
 
 function fromInject(
   inject: readonly unknown[],
-  owner: MethodOwner,
-  { given, injectOption }: JobMethod,
-): readonly Reading[] {
-  const option = injectOption.replace(': [...]', '');
-  const readings = inject.map((entry): Reading => {
+  name: MethodName,
+  method: Function,
+): readonly ParameterOrProblem[] {
+  const { option, first } = METHODS[name];
+  const count = method.length - first;
+  return Array.from({ length: Math.max(inject.length, count) }, (_, index) => {
+    const entry = inject[index];
+    if (index >= inject.length)
+      return `${option} has ${inject.length} tokens for ${count} parameters. Add its token.`;
     if (entry === undefined || entry === null) {
-      return `its entry of ${option} is undefined, as in a circular import. Use forwardRef(() => Class).`;
+      return (
+        `Its token in ${option} is undefined, probably because of a circular import. Write the token as ` +
+        '"forwardRef(() => TheClass)", and the parameter as "name: InstanceType<typeof TheClass>".'
+      );
     }
-    if (isOptionalEntry(entry)) return provider(entry.token, entry.optional === true);
-    return provider(entry as InjectionToken | ForwardReference, false);
-  });
-  const length = owner.method.length - given;
-  for (let index = inject.length; index < length; index++) {
-    readings.push(`${option} has ${inject.length} entries for ${length} parameters. Add its token.`);
-  }
-  return readings;
-}
-
-function fromMetadata(definition: JobDefinition, owner: MethodOwner, method: JobMethod): readonly Reading[] {
-  const { prototype } = owner;
-  const rival = rivalOf(definition, prototype, method);
-  const emitted = Reflect.getOwnMetadata(EMITTED, prototype, method.name) as readonly unknown[] | undefined;
-  const injected = injectedTokens(prototype);
-  const optional = new Set(
-    (Reflect.getOwnMetadata(OPTIONAL_PARAMETERS, prototype) as readonly number[] | undefined) ?? [],
-  );
-  const count = emitted?.length ?? owner.method.length;
-  return Array.from({ length: Math.max(count - method.given, 0) }, (_, position): Reading => {
-    const index = position + method.given;
-    const found = injected.get(index);
-    const token = found === undefined ? undefined : tokenFor(found, index, emitted, rival);
-    if (token === null) return ambiguous(method);
-    if (token !== undefined && token !== Function) return provider(token, optional.has(index));
-    if (emitted === undefined) return noMetadata(definition, method);
-    const type = emitted[index];
-    const refusal = refuseEmittedType(type, method.injectOption);
-    return refusal ?? provider(type as InjectionToken, optional.has(index));
+    return typeof entry === 'object' && 'token' in entry
+      ? { token: entry.token as InjectionToken, optional: Reflect.get(entry, 'optional') === true }
+      : { token: entry as InjectionToken, optional: false };
   });
 }
 
-type InjectToken = InjectionToken | ForwardReference;
+function fromMetadata(
+  definition: JobDefinition,
+  name: MethodName,
+  prototype: object,
+  method: Function,
+): readonly ParameterOrProblem[] {
+  const { option, first } = METHODS[name];
+  const types = emittedTypes(prototype, name);
+  const count = Math.max((types ?? method).length - first, 0);
+  return Array.from({ length: count }, (_, offset) => {
+    const index = offset + first;
+    const optional = ownMetadataList(OPTIONAL_PARAMETERS, prototype).includes(index);
+    const token = injectedToken(definition, name, prototype, index);
+    if (token === null) {
+      return (
+        'Nest stores @Inject() by position only, and another method of the class has a parameter at this position. ' +
+        `Use ${option} for ${name}().`
+      );
+    }
+    // `@Inject()` without an argument records the type of the method, which is Function.
+    if (token !== undefined && token !== Function) return { token: token as InjectionToken, optional };
+    if (types === undefined) return missingTypes(definition, name);
+    return typeProblem(types[index], option) ?? { token: types[index] as InjectionToken, optional };
+  });
+}
 
-/** What `@Inject` says of one position: the token, null where methods contradict each other, and how often it was said. */
-interface Injected {
-  readonly token: InjectToken | null;
-  readonly times: number;
+function emittedTypes(prototype: object, name: MethodName): readonly unknown[] | undefined {
+  return Reflect.getOwnMetadata(EMITTED_TYPES, prototype, name) as readonly unknown[] | undefined;
 }
 
 /**
- * `@Inject` on a parameter of a method, by its index. Nest keeps it without the method's name, so that the same index in
- * another method of the class looks the same. Bare, it records the type of the method, which is Function.
+ * Returns the token of a parameter's `@Inject()`, undefined if it has none, or null if that is ambiguous. Nest stores
+ * the token without the method's name, so it may belong to the job's other method.
  */
-function injectedTokens(owner: object): ReadonlyMap<number, Injected> {
-  const entries = (Reflect.getOwnMetadata(INJECTED_PARAMETERS, owner) ?? []) as readonly {
-    readonly index: number;
-    readonly param: InjectToken;
-  }[];
-  const tokens = new Map<number, Injected>();
-  for (const { index, param } of entries) {
-    const known = tokens.get(index);
-    const same = known === undefined || known.token === param;
-    tokens.set(index, { token: same ? param : null, times: (known?.times ?? 0) + 1 });
-  }
-  return tokens;
-}
-
-/** The other method that is called with providers: where each of its parameters stands, and of which type. */
-interface Rival {
-  readonly given: number;
-  readonly emitted: readonly unknown[];
-}
-
-function rivalOf(definition: JobDefinition, prototype: object, method: JobMethod): Rival | null {
-  const other = method === HANDLE ? FAILED : HANDLE;
-  const isCalled = other === HANDLE || definition.onFailed != null;
-  if (!isCalled || other.inject(definition) !== null) return null;
-  const emitted: unknown = Reflect.getOwnMetadata(EMITTED, prototype, other.name);
-  return Array.isArray(emitted) ? { given: other.given, emitted } : null;
-}
-
-/**
- * Whose a token is that was given once for a position of two methods: it belongs to the parameter whose type names no
- * provider by itself. undefined: the other's; null: nobody can tell.
- */
-function tokenFor(
-  { token, times }: Injected,
+function injectedToken(
+  definition: JobDefinition,
+  name: MethodName,
+  prototype: object,
   index: number,
-  emitted: readonly unknown[] | undefined,
-  rival: Rival | null,
-): InjectToken | null | undefined {
-  if (token === null || times > 1 || rival === null) return token;
-  if (index < rival.given || index >= rival.emitted.length) return token;
-  const needsIt = refuseEmittedType(emitted?.[index], '') !== null;
-  const rivalNeedsIt = refuseEmittedType(rival.emitted[index], '') !== null;
-  if (needsIt === rivalNeedsIt) return null;
-  return needsIt ? token : undefined;
+): unknown {
+  const tokens = ownMetadataList<InjectedParameter>(INJECTED_PARAMETERS, prototype)
+    .filter((entry) => entry.index === index)
+    .map(({ param }) => param);
+  const [token] = tokens;
+  if (tokens.length !== 1) return tokens.every((each) => each === token) ? token : null;
+  const other = name === 'handle' ? 'failed' : 'handle';
+  const isInjected =
+    (other === 'handle' || definition.onFailed != null) && injectOptionOf(definition, other) === null;
+  const otherTypes = (isInjected && emittedTypes(prototype, other)) || [];
+  if (index < METHODS[other].first || index >= otherTypes.length) return token;
+  // Both methods have a parameter here. The token belongs to the one whose type does not identify a provider.
+  const needsToken = typeProblem(emittedTypes(prototype, name)?.[index]) !== null;
+  if (needsToken === (typeProblem(otherTypes[index]) !== null)) return null;
+  return needsToken ? token : undefined;
 }
 
-function ambiguous({ name, injectOption }: JobMethod): string {
-  return (
-    '@Inject names another token for a parameter of the same position in another method of the class, and Nest keeps ' +
-    `both alike. Use ${injectOption} for ${name}().`
-  );
+/** If the constructor has emitted types, the compiler is set up correctly, and only the decorator is missing. */
+function missingTypes({ target }: JobDefinition, name: MethodName): string {
+  const { decorator, option } = METHODS[name];
+  return Reflect.hasOwnMetadata(EMITTED_TYPES, target)
+    ? `Its type is unknown, because ${name}() has no decorator. Add ${decorator} to the method.`
+    : `Its type is unknown. Add ${decorator} to ${name}(), and compile with tsc or SWC and emitDecoratorMetadata. ` +
+        `esbuild and tsx emit no types, so use ${option} with them.`;
 }
 
-/** Tells a missing decorator from a toolchain that emits no types, as far as the class itself shows it. */
-function noMetadata({ target }: JobDefinition, { name, decorator, injectOption }: JobMethod): string {
-  const emits = Reflect.hasOwnMetadata(EMITTED, target);
-  if (emits) {
-    return `TypeScript emitted no type for it, since ${name}() has no decorator. Add ${decorator} to it.`;
-  }
-  return (
-    `no type was emitted for it: ${name}() has no ${decorator}, or the toolchain (esbuild, tsx and those over them) ` +
-    `emits none. Add ${decorator} and compile with tsc or SWC with decorator metadata, or use ${injectOption}.`
-  );
-}
-
-function provider(token: InjectionToken | ForwardReference, optional: boolean): HandlerParameter {
-  // REQUEST is the delivery in every context of a delivery, so that neither needs a context of its own.
-  return token === JobDelivery || token === REQUEST
-    ? { kind: 'delivery' }
-    : { kind: 'provider', token, optional };
-}
-
-function isOptionalEntry(
-  entry: unknown,
-): entry is { readonly token: InjectionToken; readonly optional?: boolean } {
-  return typeof entry === 'object' && entry !== null && 'token' in entry;
-}
-
-const BUILT_IN: ReadonlySet<unknown> = new Set([
-  String,
-  Number,
-  Boolean,
-  Symbol,
-  BigInt,
-  Array,
-  Date,
-  Map,
-  Set,
-  WeakMap,
-  WeakSet,
-  Promise,
-  RegExp,
-  Error,
-  ArrayBuffer,
-  Uint8Array,
-  Buffer,
-  AbortSignal,
+const BUILT_IN_TYPES: ReadonlySet<unknown> = new Set([
+  ...[String, Number, Boolean, Symbol, BigInt, Array, Date, Map, Set, WeakMap, WeakSet],
+  ...[Promise, RegExp, Error, ArrayBuffer, Uint8Array, Buffer, AbortSignal],
 ]);
 
-/** Why the type that TypeScript emitted for a parameter names no provider; null when it is a class. */
-export function refuseEmittedType(type: unknown, injectOption: string): string | null {
-  const nameIt = `name the provider with @Inject(token) or ${injectOption}`;
+/** Says why an emitted type does not identify a provider. Returns null for a class of the application. */
+function typeProblem(type: unknown, option = ''): string | null {
+  const useToken = `name the provider with @Inject(token) or ${option}.`;
   if (type === Object) {
     return (
-      'its type is an interface, a union, any or unknown, or a class that was not there yet when this file was ' +
-      `loaded (import type, a circular import). Import a class as a value and use it as the type, or ${nameIt}.`
+      'Its type is an interface, a union, any or unknown, or a class from "import type" or from a circular import. ' +
+      `Use a class with a regular import, or ${useToken} ${CIRCULAR_IMPORT_ADVICE}`
     );
   }
-  if (type === Function) {
-    return `its type is a function or was imported with import type. Import the class as a value, or ${nameIt}.`;
-  }
-  if (BUILT_IN.has(type)) {
-    const { name } = type as { readonly name: string };
-    return `its type is ${name}, which nothing provides. Pass values to the job's constructor, or ${nameIt}.`;
-  }
   if (type === undefined || type === null) {
-    return `its type is undefined, void or null, or the class of a circular import. Use @Inject(forwardRef(() => Class)), or ${nameIt}.`;
+    return `Its type is undefined, probably because of a circular import. ${CIRCULAR_IMPORT_ADVICE} Otherwise ${useToken}`;
   }
-  if (typeof type !== 'function')
-    return `its type is an enum or a value, not a class. To get a provider, ${nameIt}.`;
-  return null;
+  if (type === Function)
+    return `Its type is a function or comes from "import type". Use a regular import, or ${useToken}`;
+  if (typeof type !== 'function') return `Its type is an enum, not a class. Use a class, or ${useToken}`;
+  if (!BUILT_IN_TYPES.has(type)) return null;
+  return `Its type is ${type.name}, which is not a provider. Pass data to the job's constructor, or ${useToken}`;
 }

@@ -1,35 +1,34 @@
-import type { ContextId, DiscoveryService, ModulesContainer } from '@nestjs/core';
-import { ModuleRef } from '@nestjs/core';
+import type { InjectionToken } from '@nestjs/common';
+import {
+  type ContextId,
+  ContextIdFactory,
+  type DiscoveryService,
+  ModuleRef,
+  type ModulesContainer,
+} from '@nestjs/core';
 
-/** Nest's record of one provider. Its class is not exported, so that its type is taken from where one is handed out. */
+/** Nest's record of one provider. Nest does not export its class. */
 export type ProviderWrapper = ReturnType<DiscoveryService['getProviders']>[number];
 
 /** Nest's record of one module. */
 export type NestModule = ModulesContainer extends Map<string, infer Module> ? Module : never;
 
-/** The metadata keys of `@Inject()` and `@Optional()` on a parameter. The main entry of Nest does not export them. */
-export const INJECTED_PARAMETERS = 'self:paramtypes';
-export const OPTIONAL_PARAMETERS = 'optional:paramtypes';
-
-/** What Nest keeps for one context: the instance, or how its making stands. */
+/** Nest's record of a provider's instance in one context. */
 export interface InstanceHost {
   readonly instance: unknown;
   readonly isResolved?: boolean;
   readonly isPending?: boolean;
-  /** Resolves, never rejects, when the instance was made or its making failed. */
+  /** Resolves when creating the instance has succeeded or failed. It never rejects. */
   readonly donePromise?: Promise<unknown>;
 }
 
-/**
- * The hosts by context. Read instead of `getInstanceByContextId`, which makes a placeholder where there is none. Nest
- * holds contexts weakly in both collections, from 11.0 on.
- */
+/** Use this instead of `getInstanceByContextId()`, which creates a placeholder when there is no instance. */
 export function hostsByContext(wrapper: ProviderWrapper): WeakMap<ContextId, InstanceHost> | undefined {
   const values: unknown = Reflect.get(wrapper, 'values');
   return values instanceof WeakMap ? values : undefined;
 }
 
-/** The hosts of a transient provider, which has one for each consumer. */
+/** A transient provider has separate instances for each consumer. */
 export function transientHostsByContext(
   wrapper: ProviderWrapper,
   consumer: ProviderWrapper,
@@ -39,37 +38,113 @@ export function transientHostsByContext(
   return hosts instanceof WeakMap ? hosts : undefined;
 }
 
-/** One instance for the whole application: nothing below it is request-scoped, durable or made per consumer. */
+/** Whether the provider is a singleton: it is not transient, and depends on nothing request-scoped or durable. */
 export function isStatic(wrapper: ProviderWrapper): boolean {
   return !wrapper.isTransient && wrapper.isDependencyTreeStatic();
 }
 
-/** Providers that a provider gets through its constructor, its factory or its properties. */
+/** Whether the provider has one instance for each tenant. */
+export function isDurable(wrapper: ProviderWrapper): boolean {
+  return !wrapper.isTransient && wrapper.isDependencyTreeDurable();
+}
+
+/** The providers that are injected into a provider's constructor, factory or properties. */
 export function dependenciesOf(wrapper: ProviderWrapper): readonly ProviderWrapper[] {
   const parameters = wrapper.getCtorMetadata() ?? [];
   const properties = wrapper.getPropertiesMetadata() ?? [];
-  // The list of parameters has holes where an optional provider is missing.
+  // The list of parameters has a hole for each optional provider that is missing.
   return [...parameters, ...properties.map((property) => property.wrapper)].filter(Boolean);
 }
 
-/** The `ModuleRef` that sees what this module sees. */
+/** A provider and its direct and indirect dependencies, leaving out singletons and what they depend on. */
+export function reachable(root: ProviderWrapper): ReadonlySet<ProviderWrapper> {
+  const seen = new Set([root]);
+  for (const wrapper of seen) {
+    for (const dependency of dependenciesOf(wrapper)) if (!isStatic(dependency)) seen.add(dependency);
+  }
+  return seen;
+}
+
+/** The `ModuleRef` that sees the providers of this module. */
 export function moduleRefOf(module: NestModule): ModuleRef {
   const ref: unknown = module.providers.get(ModuleRef)?.instance;
   if (ref instanceof ModuleRef) return ref;
-  throw new Error(`Expected module ${module.name} to have a ModuleRef; it has none.`);
+  throw new Error(
+    `Module ${module.name} has no ModuleRef. Check that only one copy of @nestjs/core is installed.`,
+  );
 }
 
-export function wrapperName(wrapper: ProviderWrapper): string {
-  const name: unknown = wrapper.name ?? wrapper.token;
-  return typeof name === 'function' ? name.name : String(name);
-}
-
-/** A class provider's own prototype; for a value or a factory, that of what it gave, where that is known. */
-export function prototypeOf(wrapper: ProviderWrapper): object {
-  const { instance, isNotMetatype, metatype } = wrapper;
+/** The prototype of a class provider. For a value or a factory, it is the prototype of the instance, if there is one. */
+export function prototypeOf({ instance, isNotMetatype, metatype }: ProviderWrapper): object {
   const found: unknown =
     !isNotMetatype && typeof metatype === 'function'
       ? Reflect.get(metatype, 'prototype')
       : typeof instance === 'object' && instance !== null && Reflect.getPrototypeOf(instance);
   return typeof found === 'object' && found !== null ? found : {};
+}
+
+/** Every provider and controller of the application, except aliases, with its module. */
+export function componentsOf(
+  modules: ModulesContainer,
+): readonly { wrapper: ProviderWrapper; host: NestModule }[] {
+  return [...modules.values()].flatMap((host) =>
+    [...host.providers.values(), ...host.controllers.values()]
+      .filter((wrapper) => !wrapper.isAlias)
+      .map((wrapper) => ({ wrapper, host })),
+  );
+}
+
+/**
+ * The key under which Nest stores a request's context. It is not exported, but it is the first key that a lookup reads.
+ * Returns null if a test has replaced the lookup with a stub that reads nothing.
+ */
+export function requestContextKey(): string | symbol | null {
+  let firstKey: string | symbol | null = null;
+  const get = (_: object, key: string | symbol): ContextId => {
+    firstKey ??= key;
+    return { id: 0 };
+  };
+  ContextIdFactory.getByRequest(new Proxy({}, { get }));
+  return firstKey;
+}
+
+/** Finds providers by token, because a token is all that the injector passes to a context. */
+export class ProviderIndex {
+  readonly #modules: ModulesContainer;
+  readonly #byToken = new Map<InjectionToken, ProviderWrapper[]>();
+  readonly #ranks = new WeakMap<ProviderWrapper, number>();
+  #indexedModules = 0;
+
+  constructor(modules: ModulesContainer) {
+    this.#modules = modules;
+  }
+
+  /** The providers with this token in all modules. */
+  find(token: InjectionToken): readonly ProviderWrapper[] {
+    // Modules can be loaded while the application runs.
+    if (this.#indexedModules !== this.#modules.size || !this.#byToken.has(token)) this.#build();
+    return this.#byToken.get(token) ?? [];
+  }
+
+  isTransient(token: InjectionToken): boolean {
+    const wrappers = this.find(token);
+    return wrappers.length > 0 && wrappers.every((wrapper) => wrapper.isTransient);
+  }
+
+  /** A dependant ranks above its dependency, because it reaches itself and everything that the dependency reaches. */
+  rank(wrapper: ProviderWrapper): number {
+    const rank = this.#ranks.get(wrapper) ?? reachable(wrapper).size;
+    this.#ranks.set(wrapper, rank);
+    return rank;
+  }
+
+  #build(): void {
+    this.#byToken.clear();
+    for (const { providers, injectables, controllers } of this.#modules.values()) {
+      for (const wrapper of [...providers.values(), ...injectables.values(), ...controllers.values()]) {
+        this.#byToken.set(wrapper.token, [...(this.#byToken.get(wrapper.token) ?? []), wrapper]);
+      }
+    }
+    this.#indexedModules = this.#modules.size;
+  }
 }

@@ -4,20 +4,21 @@ import { UnresolvableJobParameterException } from '../../contract/index.js';
 import type { DeliveryScope, DeliveryScopes, ProviderRef } from '../delivery-scope.js';
 import type { JobDefinition, JobInstance } from '../job-definition.js';
 import { JobDelivery } from '../job-delivery.js';
-import {
-  disposeInstances,
-  forgetContext,
-  madeInstances,
-  RecordedContext,
-  settledHosts,
-} from './delivery-context.js';
-import { FAILED, HANDLE, type JobMethod } from './handler-parameters.js';
+import { DeliveryContext, disposeInstances } from './delivery-context.js';
 import type { MethodPlan } from './method-plan.js';
-import { isStatic, moduleRefOf, type NestModule, type ProviderWrapper } from './nest-container.js';
-import { handsOutPayloads, PayloadFirst } from './payload-first.js';
-import { ProviderIndex } from './provider-index.js';
+import {
+  dependenciesOf,
+  isDurable,
+  isStatic,
+  moduleRefOf,
+  type NestModule,
+  ProviderIndex,
+  type ProviderWrapper,
+  reachable,
+  requestContextKey,
+} from './nest-container.js';
 
-/** Makes `JobDelivery` injectable into request-scoped providers. The queue's module provides and exports it. */
+/** Makes `JobDelivery` injectable into request-scoped providers. */
 export const jobDeliveryProvider: FactoryProvider = {
   provide: JobDelivery,
   scope: Scope.REQUEST,
@@ -25,214 +26,167 @@ export const jobDeliveryProvider: FactoryProvider = {
   useFactory: (delivery: unknown) => delivery,
 };
 
-/** What a scope needs of its application. */
-export interface ScopeHost {
-  readonly index: ProviderIndex;
-  /** Opens the context of a delivery; throws what the application's strategy throws. */
-  openContext(delivery: JobDelivery): RecordedContext;
-  /** Makes what takes the strategy's payload as its REQUEST, before `wrapper` is resolved. */
-  preparePayload(
-    context: RecordedContext,
-    wrapper: ProviderWrapper,
-    delivery: JobDelivery,
-  ): Promise<void> | undefined;
-}
+type JobPlans = Partial<Record<MethodPlan['method'], MethodPlan>>;
 
-/** Shared by all scopes that have nothing to dispose. */
-const NOTHING: Promise<void> = Promise.resolve();
-
-/** The scope of one delivery. Its context is opened at the first need, so that most deliveries never have one. */
-export class NestDeliveryScope implements DeliveryScope {
-  readonly #host: ScopeHost;
-  readonly #plan: MethodPlan | Error;
-  readonly #failedPlan: MethodPlan | undefined;
-  readonly #delivery: JobDelivery;
-  #context: RecordedContext | null = null;
-  #openFailure: { readonly error: unknown } | null = null;
-  #disposal: Promise<void> | null = null;
-
-  constructor(
-    host: ScopeHost,
-    plan: MethodPlan | Error,
-    delivery: JobDelivery,
-    failedPlan: MethodPlan | undefined,
-  ) {
-    this.#host = host;
-    this.#plan = plan;
-    this.#failedPlan = failedPlan;
-    this.#delivery = delivery;
-  }
-
-  handle(job: object): Promise<unknown> {
-    const plan = this.#plan;
-    if (plan instanceof Error) return Promise.reject(plan);
-    if (!plan.isStatic) return this.#handleInContext(job, plan);
-    const resolved = plan.staticArguments(this.#delivery);
-    return resolved instanceof Promise ? resolved.then((args) => call(job, args)) : call(job, resolved);
-  }
-
-  async failed(job: object, error: unknown): Promise<void> {
-    const plan = this.#failedPlan;
-    if (plan === undefined) return;
-    const args = plan.isStatic
-      ? await plan.staticArguments(this.#delivery)
-      : plan.argumentsFrom(await this.#load(moduleRefOf(plan.host), plan.wrapper), this.#delivery);
-    await (job as { failed(error: unknown, ...dependencies: unknown[]): unknown }).failed(error, ...args);
-  }
-
-  async resolve(provider: ProviderRef): Promise<object> {
-    const wrapper = provider.wrapper as ProviderWrapper;
-    if (isStatic(wrapper)) return (await wrapper.instance) as object;
-    return (await this.#load(moduleRefOf(provider.host as NestModule), wrapper)) as object;
-  }
-
-  dispose(): Promise<void> {
-    // The first call answers for errors; a later one only waits.
-    if (this.#disposal !== null) return this.#disposal.catch(() => undefined);
-    const context = this.#context;
-    this.#context = null;
-    this.#disposal = context === null ? NOTHING : this.#disposeContext(context);
-    return this.#disposal;
-  }
-
-  async #handleInContext(job: object, plan: MethodPlan): Promise<unknown> {
-    const resolved = await this.#load(moduleRefOf(plan.host), plan.wrapper);
-    return call(job, plan.argumentsFrom(resolved, this.#delivery));
-  }
-
-  async #load(moduleRef: ModuleRef, wrapper: ProviderWrapper): Promise<unknown> {
-    const context = this.#openContext();
-    const preparing = this.#host.preparePayload(context, wrapper, this.#delivery);
-    if (preparing !== undefined) await preparing;
-    return moduleRef.resolve<unknown>(wrapper.token, context.id, { strict: true });
-  }
-
-  #openContext(): RecordedContext {
-    if (this.#disposal !== null) {
-      throw new Error(
-        'The delivery is over and its scope was disposed: nothing can be resolved in it any more.',
-      );
-    }
-    if (this.#openFailure !== null) throw this.#openFailure.error;
-    if (this.#context === null) {
-      try {
-        this.#context = this.#host.openContext(this.#delivery);
-      } catch (error) {
-        this.#openFailure = { error };
-        throw error;
-      }
-    }
-    this.#context.assertUsable();
-    return this.#context;
-  }
-
-  async #disposeContext(context: RecordedContext): Promise<void> {
-    const hosts = await settledHosts(context);
-    const { payload } = context.id;
-    // REQUEST is in the context, but nobody made it there.
-    const made = madeInstances(context, hosts).filter(
-      ({ instance }) => instance !== this.#delivery && (instance !== payload || payload === undefined),
-    );
-    forgetContext(context, this.#host.index);
-    await disposeInstances(made, this.#host.index);
-  }
-}
-
-function call(job: object, args: readonly unknown[]): Promise<unknown> {
-  try {
-    const returned = (job as JobInstance).handle(...args);
-    return returned instanceof Promise ? returned : Promise.resolve(returned);
-  } catch (error) {
-    return Promise.reject(error);
-  }
-}
-
-/** Scopes of deliveries over one Nest application. */
+/** Opens delivery scopes in one Nest application. */
 export class NestDeliveryScopes implements DeliveryScopes {
-  readonly #plans: ReadonlyMap<JobDefinition['target'], MethodPlan>;
-  readonly #failedPlans: ReadonlyMap<JobDefinition['target'], MethodPlan>;
-  readonly #host: ScopeHost;
+  readonly index: ProviderIndex;
+  readonly #plans = new Map<JobDefinition['target'], JobPlans>();
+  readonly #moduleRef: ModuleRef;
+  readonly #contextKey = requestContextKey();
+  /** Nest 12 and later versions of Nest 11 give durable providers the strategy's payload as their REQUEST. */
+  readonly #injectsPayload: boolean;
 
-  /** `moduleRef` is of any module of the application; `plans` are those of its jobs and of its queued listeners. */
+  /** `moduleRef` can belong to any module of the application. */
   constructor(modules: ModulesContainer, moduleRef: ModuleRef, plans: Iterable<MethodPlan>) {
-    const all = [...plans];
-    this.#plans = plansOf(all, HANDLE);
-    this.#failedPlans = plansOf(all, FAILED);
-    this.#host = new ApplicationHost(modules, moduleRef);
+    this.index = new ProviderIndex(modules);
+    this.#moduleRef = moduleRef;
+    this.#injectsPayload = 'shouldInjectDurablePayload' in Object(Reflect.get(moduleRef, 'injector'));
+    for (const plan of plans) {
+      const { target } = plan.definition;
+      this.#plans.set(target, { ...this.#plans.get(target), [plan.method]: plan });
+    }
   }
 
   open(definition: JobDefinition | null, delivery: JobDelivery): DeliveryScope {
-    const plan = definition === null ? null : this.#plans.get(definition.target);
-    const failedPlan = definition === null ? undefined : this.#failedPlans.get(definition.target);
-    return new NestDeliveryScope(this.#host, plan ?? notListed(delivery.name), delivery, failedPlan);
+    const plans = definition === null ? undefined : this.#plans.get(definition.target);
+    return new NestDeliveryScope(this, plans ?? {}, delivery);
   }
 
   staticInstance(provider: ProviderRef): object | undefined {
     const wrapper = provider.wrapper as ProviderWrapper;
     return isStatic(wrapper) ? (wrapper.instance as object) : undefined;
   }
-}
 
-function plansOf(
-  plans: readonly MethodPlan[],
-  method: JobMethod,
-): ReadonlyMap<JobDefinition['target'], MethodPlan> {
-  return new Map(
-    plans.filter((plan) => plan.method === method).map((plan) => [plan.definition.target, plan]),
-  );
-}
-
-class ApplicationHost implements ScopeHost {
-  readonly index: ProviderIndex;
-  readonly #moduleRef: ModuleRef;
-  readonly #payloads: PayloadFirst | null;
-  readonly #contextKey = requestContextKey();
-
-  constructor(modules: ModulesContainer, moduleRef: ModuleRef) {
-    this.index = new ProviderIndex(modules);
-    this.#moduleRef = moduleRef;
-    this.#payloads = handsOutPayloads(moduleRef) ? null : new PayloadFirst(moduleRef);
-  }
-
-  openContext(delivery: JobDelivery): RecordedContext {
-    const context = new RecordedContext(ContextIdFactory.getByRequest(delivery), this.index);
+  /** Throws the error of the application's ContextIdStrategy. */
+  openContext(delivery: JobDelivery): DeliveryContext {
+    const context = new DeliveryContext(ContextIdFactory.getByRequest(delivery), this.index);
     this.#moduleRef.registerRequestByContextId(delivery, context.id);
-    // As Nest does for HTTP: `getByRequest(delivery)` in a handler finds this context again.
+    // Nest does the same for HTTP, so that `getByRequest()` in a handler finds this context again.
     if (this.#contextKey !== null) Object.defineProperty(delivery, this.#contextKey, { value: context.id });
     return context;
   }
 
-  preparePayload(
-    context: RecordedContext,
-    wrapper: ProviderWrapper,
+  needsPayloadFirst({ id }: DeliveryContext): boolean {
+    return !this.#injectsPayload && id.payload !== undefined;
+  }
+
+  /**
+   * Older versions of Nest have one REQUEST for each context, so a durable provider would keep its tenant's first
+   * delivery forever. This creates the durable providers below `root` while REQUEST is the strategy's payload.
+   */
+  async createWithPayload(
+    { id }: DeliveryContext,
+    root: ProviderWrapper,
     delivery: JobDelivery,
-  ): Promise<void> | undefined {
-    return this.#payloads?.prepare(context, wrapper, delivery);
+  ): Promise<void> {
+    const durables = [...reachable(root)].filter(
+      (wrapper) => isDurable(wrapper) && dependenciesOf(wrapper).some(({ token }) => token === REQUEST),
+    );
+    if (durables.length === 0) return;
+    this.#moduleRef.registerRequestByContextId(id.payload, id);
+    try {
+      for (const { host, token } of durables) {
+        if (host !== undefined) await moduleRefOf(host).resolve(token, id, { strict: true });
+      }
+    } finally {
+      this.#moduleRef.registerRequestByContextId(delivery, id);
+    }
   }
 }
 
-function notListed(name: string): Error {
-  return new UnresolvableJobParameterException(
-    `Expected job "${name}" to be listed in this application; its handle() has no module to take providers from. ` +
-      'List its class with provideJobs(...) among the providers of the module that has them.',
-  );
+/** It opens its context only when one is needed. Most deliveries never need one. */
+class NestDeliveryScope implements DeliveryScope {
+  readonly #scopes: NestDeliveryScopes;
+  readonly #plans: JobPlans;
+  readonly #delivery: JobDelivery;
+  #context: DeliveryContext | null = null;
+  #openFailure: { readonly error: unknown } | null = null;
+  #disposal: Promise<void> | null = null;
+
+  constructor(scopes: NestDeliveryScopes, plans: JobPlans, delivery: JobDelivery) {
+    this.#scopes = scopes;
+    this.#plans = plans;
+    this.#delivery = delivery;
+  }
+
+  handle(job: object): Promise<unknown> {
+    const plan = this.#plans.handle;
+    // It is not an async method, which would add promises to every delivery.
+    try {
+      if (plan === undefined) throw notRegistered(this.#delivery.name);
+      const handler = job as JobInstance;
+      const args = this.#argumentsOf(plan);
+      if (args instanceof Promise) return args.then((resolved) => handler.handle(...resolved));
+      return Promise.resolve(handler.handle(...args));
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  async failed(job: object, error: unknown): Promise<void> {
+    const plan = this.#plans.failed;
+    if (plan === undefined) return;
+    const args = await this.#argumentsOf(plan);
+    await (job as { failed(error: unknown, ...dependencies: unknown[]): unknown }).failed(error, ...args);
+  }
+
+  async resolve(provider: ProviderRef): Promise<object> {
+    const wrapper = provider.wrapper as ProviderWrapper;
+    return (await (isStatic(wrapper)
+      ? wrapper.instance
+      : this.#load(wrapper, provider.host as NestModule))) as object;
+  }
+
+  dispose(): Promise<void> {
+    if (this.#disposal !== null) return this.#disposal.catch(() => undefined);
+    this.#disposal = this.#context === null ? Promise.resolve() : this.#disposeContext(this.#context);
+    this.#context = null;
+    return this.#disposal;
+  }
+
+  #argumentsOf(plan: MethodPlan): unknown[] | Promise<unknown[]> {
+    if (plan.isStatic) return plan.staticArguments(this.#delivery);
+    return this.#load(plan.wrapper, plan.host).then((resolved) =>
+      plan.argumentsFrom(resolved, this.#delivery),
+    );
+  }
+
+  async #load(wrapper: ProviderWrapper, host: NestModule): Promise<unknown> {
+    const context = this.#openContext();
+    if (this.#scopes.needsPayloadFirst(context))
+      await this.#scopes.createWithPayload(context, wrapper, this.#delivery);
+    return moduleRefOf(host).resolve<unknown>(wrapper.token, context.id, { strict: true });
+  }
+
+  #openContext(): DeliveryContext {
+    if (this.#disposal !== null) {
+      throw new Error(
+        'A provider cannot be resolved, because the delivery has ended and its scope was disposed of.',
+      );
+    }
+    if (this.#openFailure !== null) throw this.#openFailure.error;
+    try {
+      this.#context ??= this.#scopes.openContext(this.#delivery);
+    } catch (error) {
+      this.#openFailure = { error };
+      throw error;
+    }
+    this.#context.assertUsable();
+    return this.#context;
+  }
+
+  async #disposeContext(context: DeliveryContext): Promise<void> {
+    // REQUEST is in the context, but was not created there.
+    const requests: unknown[] = [this.#delivery, context.id.payload];
+    const created = (await context.close()).filter(({ host }) => !requests.includes(host.instance));
+    await disposeInstances(created, this.#scopes.index);
+  }
 }
 
-/**
- * The key under which Nest looks for a request's context. It is not exported, but the first that a look-up reads. Null
- * if a test has replaced the look-up with a stub that reads nothing.
- */
-export function requestContextKey(): string | symbol | null {
-  let asked: string | symbol | null = null;
-  const probe = new Proxy(
-    {},
-    {
-      get(_, key) {
-        asked ??= key;
-        return { id: 0 };
-      },
-    },
+function notRegistered(name: string): Error {
+  return new UnresolvableJobParameterException(
+    `Job "${name}" is not registered in this application, so the parameters of handle() cannot be injected. Add ` +
+      'its class to provideJobs(…) in the module that has those providers.',
   );
-  ContextIdFactory.getByRequest(probe);
-  return asked;
 }

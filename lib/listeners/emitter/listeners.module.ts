@@ -7,19 +7,23 @@ import {
   type OnModuleDestroy,
   type OnModuleInit,
 } from '@nestjs/common';
-import { ModuleRef, ModulesContainer } from '@nestjs/core';
+import { ContextIdFactory, ModuleRef, ModulesContainer } from '@nestjs/core';
 import { EventEmitter2 } from '@nestjs/event-emitter';
 import { QueueConfigurationException } from '../../contract/index.js';
 import { checkPeer, type Peer } from '../../internal/peer.js';
+import type { JobDefinition } from '../../jobs/index.js';
+import { isStatic, moduleRefOf } from '../../jobs/scope/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
+import { getQueueToken } from '../../module/queue-token.js';
 import { WorkerRootModule } from '../../module/worker/shutdown-order.js';
-import { errorText } from '../../queue/index.js';
+import { errorText, type Queue } from '../../queue/index.js';
 import {
   discoverQueuedListeners,
   EVENT_SUBSCRIBER,
+  listenerWarnings,
   type QueuedListener,
 } from '../discover-queued-listeners.js';
-import { callsListener, pushesEvents } from './dispatch-event.js';
+import { callListener, QueuedEvent } from '../listener-parameters.js';
 
 const EVENT_EMITTER: Peer = {
   name: '@nestjs/event-emitter',
@@ -28,18 +32,18 @@ const EVENT_EMITTER: Peer = {
   Exception: QueueConfigurationException,
 };
 
-/**
- * Subscribes every queued listener to the application's EventEmitter2: one job, or one call, for each event. It is there
- * from `onModuleInit` on, so that what other providers emit from their own hooks is heard.
- */
+/** Handles one event for one listener. If it rejects, so does `emitAsync()`. */
+type Dispatch = (name: string, values: readonly unknown[]) => Promise<unknown>;
+
+/** Subscribes the queued listeners in `onModuleInit`, so that they receive what other providers emit in their hooks. */
 @Injectable()
-export class EventSubscriber implements OnModuleInit, OnModuleDestroy {
+class EventSubscriber implements OnModuleInit, OnModuleDestroy {
   readonly #moduleRef: ModuleRef;
   readonly #modules: ModulesContainer;
   readonly #logger = new Logger('QueuedListeners');
   readonly #pushes = new Set<Promise<unknown>>();
 
-  // Tokens are named, so that the class works where no decorator metadata is emitted.
+  // The tokens are explicit, so that the class works without decorator metadata.
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef, @Inject(ModulesContainer) modules: ModulesContainer) {
     checkPeer(EVENT_EMITTER);
     this.#moduleRef = moduleRef;
@@ -47,89 +51,102 @@ export class EventSubscriber implements OnModuleInit, OnModuleDestroy {
   }
 
   onModuleInit(): void {
-    const application = this.#find(QueueApplication);
-    const listeners = application?.jobs.queuedListeners ?? this.#discover();
+    const listeners = discoverQueuedListeners(this.#modules);
     if (listeners.length === 0) return;
-    const emitter = this.#find(EventEmitter2);
-    if (emitter === null) return this.#remarkOnNoEmitter();
-    const queued = listeners.filter(({ definition }) => definition !== null);
-    if (application === null && queued.length > 0) {
-      const ids = queued.map(({ id }) => id).join(', ');
-      this.#logger.log(`There is no KinetisQueueModule here: queued listeners run inside emit(): ${ids}.`);
+    const hasQueue = this.#isProvided(QueueApplication);
+    // Otherwise KinetisQueueModule logs them.
+    if (!hasQueue) for (const warning of listenerWarnings(this.#modules)) this.#logger.warn(warning);
+    if (!this.#isProvided(EventEmitter2)) return this.#reportMissingEmitter();
+    const queued = listeners.filter(({ definition }) => definition !== null).map(({ id }) => id);
+    if (!hasQueue && queued.length > 0) {
+      this.#logger.log(
+        `KinetisQueueModule is not imported, so these listeners run inside emit(): ${queued.join(', ')}.`,
+      );
     }
-    for (const listener of listeners) {
-      const isInline = application === null || listener.definition === null;
-      this.#subscribe(emitter, listener, isInline);
-    }
+    const emitter = this.#moduleRef.get(EventEmitter2, { strict: false });
+    for (const listener of listeners)
+      this.#subscribe(emitter, listener, hasQueue ? listener.definition : null);
   }
 
   /**
-   * Waits for the pushes that `emit()` has begun and nobody else waits for. This module is global, and destroyed after all
-   * others. Nest waits for no listener that runs inside `emit()`, and neither is it waited for here.
+   * Waits for the pushes that `emit()` started, which nothing else awaits. This module is global, so it is destroyed after
+   * all others. Like Nest, it does not wait for inline listeners.
    */
   async onModuleDestroy(): Promise<void> {
     while (this.#pushes.size > 0) await Promise.all(this.#pushes);
   }
 
-  #subscribe(emitter: EventEmitter2, listener: QueuedListener, isInline: boolean): void {
-    const dispatch = (isInline ? callsListener : pushesEvents)(listener, this.#moduleRef);
-    const heard = (...values: unknown[]): Promise<unknown> => {
-      // The emitter keeps it until the next event: read before anything else runs.
+  /** `job` is null if the listener runs inline. */
+  #subscribe(emitter: EventEmitter2, listener: QueuedListener, job: JobDefinition | null): void {
+    const dispatch = job === null ? this.#caller(listener) : this.#pusher(listener, job);
+    const onEvent = (...values: unknown[]): Promise<unknown> => {
+      // The next event overwrites the name, so it is read before anything else runs.
       const name: unknown = Reflect.get(emitter, 'event');
-      const dispatching = dispatch(name as string, values);
-      // `emit()` drops the promise: without this a failure would end the process.
-      const told = dispatching
-        .catch((error: unknown) => this.#report(listener, isInline, name, error))
-        // A logger that throws is nobody's business.
+      const dispatched = dispatch(name as string, values);
+      // `emit()` drops the promise, and an unhandled rejection would end the process. So would a logger that throws.
+      const handled = dispatched
+        .catch((error: unknown) => this.#reportFailure(listener, job === null, name, error))
         .catch(() => undefined);
-      if (!isInline) this.#keepUntil(told);
-      return dispatching;
+      if (job !== null) {
+        this.#pushes.add(handled);
+        void handled.finally(() => this.#pushes.delete(handled));
+      }
+      return dispatched;
     };
-    // oxlint-disable-next-line typescript/no-misused-promises -- emitAsync() awaits it, and a rejection is handled above.
-    emitter.on(listener.event as string | string[], heard);
+    // oxlint-disable-next-line typescript/no-misused-promises -- emitAsync() awaits it, and a rejection is handled above
+    emitter.on(listener.event as string | string[], onEvent);
   }
 
-  #keepUntil(pushed: Promise<unknown>): void {
-    this.#pushes.add(pushed);
-    void pushed.finally(() => this.#pushes.delete(pushed));
+  #pusher({ settings: { delaySeconds } }: QueuedListener, { connection, target }: JobDefinition): Dispatch {
+    let queue: Queue | undefined;
+    return async (name, values) => {
+      queue ??= this.#moduleRef.get<Queue>(getQueueToken(connection ?? undefined), { strict: false });
+      // Nothing is awaited first, so a value that changes after `emit()` is pushed as it was.
+      return queue.push(new target(name, ...values), { delaySeconds });
+    };
   }
 
-  /** Also where `emitAsync()` rejects: that tells of the first of several failures only. */
-  #report(listener: QueuedListener, isInline: boolean, name: unknown, error: unknown): void {
-    const event = typeof name === 'string' ? `"${name}"` : 'an event';
-    const what = isInline
-      ? `Listener ${listener.id} failed on`
-      : `Listener ${listener.id}: its push failed for`;
+  #caller(listener: QueuedListener): Dispatch {
+    return async (name, values) =>
+      callListener(await this.#providerFor(listener, values), listener, values, new QueuedEvent(name, null));
+  }
+
+  /** As with `@OnEvent()`, a request-scoped provider is created for each event, with the event's values as REQUEST. */
+  async #providerFor({ wrapper, host }: QueuedListener, values: readonly unknown[]): Promise<object> {
+    if (isStatic(wrapper)) return (await wrapper.instance) as object;
+    const request: unknown = values.length > 1 ? values : values[0];
+    const contextId = ContextIdFactory.getByRequest({ payload: request });
+    this.#moduleRef.registerRequestByContextId(request, contextId);
+    return moduleRefOf(host).resolve<object>(wrapper.token, contextId, { strict: true });
+  }
+
+  /** It logs after `emitAsync()` too, which rejects with only the first of several failures. */
+  #reportFailure({ id }: QueuedListener, isInline: boolean, name: unknown, error: unknown): void {
+    const event = typeof name === 'string' ? `the event "${name}"` : 'an event';
+    const problem = isInline
+      ? `Listener ${id} failed on ${event}`
+      : `The push for listener ${id} failed on ${event}`;
     const { message, stack } = errorText(error);
-    this.#logger.error(`${what} ${event}. ${message}`, stack);
+    this.#logger.error(`${problem}. ${message}`, stack);
   }
 
-  /** Where there is no KinetisQueueModule to do it. */
-  #discover(): readonly QueuedListener[] {
-    const { listeners, warnings } = discoverQueuedListeners(this.#modules);
-    for (const warning of warnings) this.#logger.warn(warning);
-    return listeners;
-  }
-
-  /** A worker runs the jobs of others, and may be without. */
-  #remarkOnNoEmitter(): void {
+  /** This is normal in a worker, which may only run the jobs that other processes push. */
+  #reportMissingEmitter(): void {
     const isWorker = [...this.#modules.values()].some(({ metatype }) => metatype === WorkerRootModule);
-    const message =
-      'There is no EventEmitter2 here: no event of this process reaches its queued listeners. Import ' +
-      'EventEmitterModule.forRoot() where events are emitted.';
-    if (isWorker) this.#logger.debug(message);
-    else this.#logger.warn(message);
+    this.#logger[isWorker ? 'debug' : 'warn'](
+      'This application has no EventEmitter2, so its queued listeners receive no events from this process. Import ' +
+        'EventEmitterModule.forRoot() if the process emits events.',
+    );
   }
 
-  #find<T>(token: abstract new (...args: never[]) => T): T | null {
-    const isProvided = [...this.#modules.values()].some(({ providers }) => providers.has(token));
-    return isProvided ? this.#moduleRef.get<T>(token as never, { strict: false }) : null;
+  #isProvided(token: Function): boolean {
+    return [...this.#modules.values()].some(({ providers }) => providers.has(token));
   }
 }
 
 /**
- * Subscribes the methods that `@OnQueuedEvent` marks to the application's EventEmitter2. Import it once, beside
- * `EventEmitterModule.forRoot()` and `KinetisQueueModule`; without the latter the listeners run inside `emit()`.
+ * Subscribes the `@OnQueuedEvent()` methods to the application's EventEmitter2. Import it once, with
+ * `EventEmitterModule.forRoot()` and `KinetisQueueModule`. Without `KinetisQueueModule`, the listeners run inside `emit()`.
  *
  * @publicApi
  */

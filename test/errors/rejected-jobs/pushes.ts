@@ -62,13 +62,6 @@ export const pushes: Examples = {
       await queue.push(new ImportOrders([order])); // { customer: new Map(…) }
       // #endregion
     }),
-  undefined: () =>
-    pushedTo('memory', async (queue) => {
-      const customer: { address?: string } = {};
-      // #region undefined
-      await queue.push(new SendMail(customer.address as string)); // which the customer does not have
-      // #endregion
-    }),
   'wrong-type': () =>
     pushedTo('memory', async (queue) => {
       const body = { address: 7 as unknown as string };

@@ -3,8 +3,7 @@ import { ContextIdFactory, REQUEST } from '@nestjs/core';
 import { describe, expect, it } from 'vitest';
 import { JobDelivery } from '../../../lib/jobs/index.js';
 import { listJob } from '../../../lib/jobs/scope/index.js';
-import { hostsByContext } from '../../../lib/jobs/scope/nest-container.js';
-import { ProviderIndex } from '../../../lib/jobs/scope/provider-index.js';
+import { hostsByContext, ProviderIndex } from '../../../lib/jobs/scope/nest-container.js';
 import { aModule, cleanUpAfterEach, define, start } from './application.js';
 
 @Injectable()

@@ -43,6 +43,10 @@ export class Bill {
     @Arg(moneyCodec) readonly amount: Money,
     @Arg(v.pipe(v.string(), v.email())) readonly contact: string,
     @Arg(v.array(v.string())) readonly tags: string[],
+    @Arg(BigInt) readonly cents: bigint | null,
+    @Arg(Buffer) readonly file: Buffer | null,
+    @Arg(Object) readonly rows: { at: Date }[],
+    @Arg(Money, Mailer) readonly prices: Money[],
     @Arg(Date) @Sensitive() readonly later?: Date,
     @Arg(String) readonly note: string = 'none',
   ) {}
@@ -136,8 +140,12 @@ export class WrongArguments {
     @Arg(Status) readonly status: string,
     // @ts-expect-error the parameter is another enum
     @Arg(Status) readonly color: Color,
-    // @ts-expect-error the class is not a codec
-    @Arg(Mailer) readonly mailer: Mailer,
+    // @ts-expect-error a string cannot hold an instance
+    @Arg(Mailer) readonly mailer: string,
+    // @ts-expect-error the parameter is not a bigint
+    @Arg(BigInt) readonly cents: number,
+    // @ts-expect-error the parameter is not a Buffer
+    @Arg(Buffer) readonly file: Date,
     // @ts-expect-error the codec makes Money
     @Arg(moneyCodec) readonly amount: number,
     // @ts-expect-error the schema makes numbers

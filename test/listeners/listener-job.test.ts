@@ -3,8 +3,8 @@ import { OnQueuedEvent, QueuedEvent } from '../../lib/event-emitter.js';
 import { Arg, JobReconstructionException, UnserializableJobException } from '../../lib/index.js';
 import { encodeArguments, rebuildJob } from '../../lib/jobs/index.js';
 import { defineListenerJob } from '../../lib/listeners/listener-job.js';
-import { listenerParameters } from '../../lib/listeners/listener-parameters.js';
-import { queuedEventMarks } from '../../lib/listeners/on-queued-event.decorator.js';
+import { readListenerMethod } from '../../lib/listeners/listener-parameters.js';
+import { queuedEventMarks } from '../../lib/listeners/discover-queued-listeners.js';
 import { mentions } from '../support/mentions.js';
 
 class Invited {
@@ -45,18 +45,18 @@ class Guarded {
 function jobOf(listener: abstract new () => object) {
   const [mark] = queuedEventMarks(listener.prototype as object);
   if (mark === undefined) throw new Error('Expected a listener.');
-  const { method, options } = mark;
+  const { method, settings } = mark;
   const id = `${listener.name}.${method}`;
-  const parameters = listenerParameters(listener.prototype as object, method, options.types ?? [], id);
-  const definition = defineListenerJob(id, { method, parameters }, options);
+  const parameters = readListenerMethod(listener.prototype as object, method, settings.types, id);
+  const definition = defineListenerJob(id, parameters, settings);
   return {
     push: (...values: readonly unknown[]) =>
-      encodeArguments(definition, new definition.target('it', ...values)),
+      encodeArguments(definition, new definition.target('it', ...values)).args,
     /** What the listener is called with. */
-    async run(args: Parameters<typeof rebuildJob>[1]): Promise<readonly unknown[]> {
+    async run(args: Parameters<typeof rebuildJob>[1]['args']): Promise<readonly unknown[]> {
       let came: readonly unknown[] = [];
       const provider = { [method]: (...values: unknown[]) => void (came = values) };
-      await rebuildJob(definition, args).handle(provider, null);
+      await rebuildJob(definition, { args }).handle(provider, null);
       return came;
     },
   };

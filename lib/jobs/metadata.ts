@@ -1,0 +1,21 @@
+import 'reflect-metadata';
+
+/** The metadata key of the parameter types that the compiler emits. */
+export const EMITTED_TYPES = 'design:paramtypes';
+
+/** The metadata keys of Nest's `@Inject()` and `@Optional()`. The main entry of Nest does not export them. */
+export const INJECTED_PARAMETERS = 'self:paramtypes';
+export const INJECTED_PROPERTIES = 'self:properties_metadata';
+export const OPTIONAL_PARAMETERS = 'optional:paramtypes';
+
+/** An entry of `INJECTED_PARAMETERS`. */
+export interface InjectedParameter {
+  readonly index: number;
+  readonly param: unknown;
+}
+
+/** Reads a list that is stored on `target` itself. Returns an empty list if there is none. */
+export function ownMetadataList<Entry = unknown>(key: string, target: object): readonly Entry[] {
+  const list: unknown = Reflect.getOwnMetadata(key, target);
+  return Array.isArray(list) ? list : [];
+}
