@@ -76,6 +76,16 @@ describe.each(tested('memory', 'sqlite', 'redis'))('a board over $name', ({ open
     expect((await bench.queue(QUEUE)).counts['failed']).toBe(0);
   });
 
+  it('shows and retries a job with an undefined argument', async () => {
+    const bench = await BoardBench.open({ default: await open() }, providers);
+    const id = await bench.app.get(Queue).push(new SendInvoice(undefined as never));
+    await failNext(bench);
+    expect((await bench.queue(QUEUE, 'failed')).jobs).toMatchObject([{ id, name: 'SendInvoice' }]);
+    expect(await bench.put(`/queues/${QUEUE}/${id}/retry`)).toMatchObject({ status: 204 });
+    const job = await (await bench.app.resolve(QueueConsumer)).pop(45, [QUEUE]);
+    expect(job).toMatchObject({ id, header: { v: 2 }, body: { undefinedArgs: ['customer'] } });
+  });
+
   it('removes what waits or has failed, and not what a worker holds', async () => {
     const bench = await BoardBench.open({ default: await open() }, providers);
     const queue = bench.app.get(Queue);

@@ -1,7 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import {
   canBrowse,
-  encodeBody, encodeEnvelope,
+  encodeBody,
+  encodeEnvelope,
   type NewJob,
   type QueueBackend,
   type StoredJob,
@@ -53,7 +54,8 @@ function jobOf(fields: Parameters<typeof newJob>[0] = {}, attempts = 0): NewJob 
 }
 
 function withUndefinedArgument(job: NewJob): NewJob {
-  return { ...job, ...encodeEnvelope({ ...JSON.parse(job.body), undefinedArgs: ['note'] }, job.header) };
+  const { header, body } = encodeEnvelope({ ...JSON.parse(job.body), undefinedArgs: ['note'] }, job.header);
+  return { ...job, body, header: { ...job.header, v: header.v } };
 }
 
 /** From each store to SQLite, and from each other one to Redis. */
@@ -74,8 +76,7 @@ describe.each(PAIRS)('from %s to %s', (_, __, openSource, openTarget) => {
     const target = await openTarget('target');
     const key = 'b'.repeat(64);
     const sent = [
-      jobOf({}, 2),
-      withUndefinedArgument(jobOf()),
+      withUndefinedArgument(jobOf({}, 2)),
       jobOf({ priority: 7, leaseSeconds: 12, uniqueKey: key }),
       jobOf({ delaySeconds: 3_600 }),
       jobOf({ delaySeconds: 7_200, priority: -5 }, 1),
@@ -87,11 +88,11 @@ describe.each(PAIRS)('from %s to %s', (_, __, openSource, openTarget) => {
     expect((await storedOn(source.backend, 'mail')).size).toBe(0);
     const there = await storedOn(target.backend, 'mail');
     for (const job of sent) {
-      const { attempts, priority, leaseSeconds, uniqueKey, deferrals } = job.header;
+      const { v, attempts, priority, leaseSeconds, uniqueKey, deferrals } = job.header;
       expect(there.get(job.id)).toMatchObject({
         state: job.delaySeconds > 0 ? 'delayed' : 'ready',
         body: job.body,
-        header: { attempts, priority, rank: priority, leaseSeconds, uniqueKey, deferrals },
+        header: { v, attempts, priority, rank: priority, leaseSeconds, uniqueKey, deferrals },
       });
       const due = there.get(job.id)?.dueAt?.getTime();
       if (job.delaySeconds > 0)

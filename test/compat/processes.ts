@@ -44,6 +44,14 @@ class Program<Message> {
     }
   }
 
+  /** Waits until the released version has warned `count` times that it requeued a job of a newer format. */
+  async untilRequeued(count: number): Promise<void> {
+    while (this.output.split('newer than this code reads').length <= count) {
+      if (this.#isClosed) throw this.#failure();
+      await sleep(10);
+    }
+  }
+
   /** Waits until the program has exited with code 0, after sending it `signal` if there is one. */
   async exit(signal?: NodeJS.Signals): Promise<void> {
     if (signal !== undefined) this.child.kill(signal);

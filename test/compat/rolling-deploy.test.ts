@@ -41,3 +41,28 @@ test.for(BACKENDS)('released and current processes drain one queue together on %
   const { ready, delayed, reserved, failed } = await oldProducer.call('counts', 'shared');
   expect([ready, delayed ?? 0, reserved ?? 0, failed ?? 0]).toEqual([0, 0, 0, 0]);
 });
+
+test.for(BACKENDS)(
+  'a released worker requeues jobs of envelope version 2 without running them on %s',
+  async (backend) => {
+    const env = await newStore(backend);
+    await migrate(current, env);
+    const producer = await Client.start(current, env);
+    const ids = await producer.call('pushUndefined', 'shared');
+    const oldWorker = new Worker(released, env, '--queue=shared');
+    await oldWorker.untilRequeued(ids.length);
+    await oldWorker.kill();
+    expect(oldWorker.messages).toEqual([]);
+    expect((await producer.call('counts', 'shared')).failed ?? 0).toBe(0);
+
+    // RabbitMQ cannot promote a job, so there the worker waits for the 30 seconds to pass.
+    if (backend !== 'rabbitmq') for (const id of ids) await producer.call('promote', 'shared', id);
+    const worker = new Worker(current, env, '--queue=shared', '--max-jobs=3');
+    await worker.exit();
+    expect(worker.messages.toSorted((a, b) => a.label.localeCompare(b.label))).toMatchObject([
+      { label: 'single', attempts: 1, data: undefined },
+      { label: 'step 1', attempts: 1, data: expect.any(Object) },
+      { label: 'step 2', attempts: 1, data: undefined },
+    ]);
+  },
+);

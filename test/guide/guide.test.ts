@@ -15,7 +15,7 @@ import { NotifyPartner } from './notify-partner.job.js';
 import { openOrm } from './open-orm.js';
 import { placeOrder } from './place-order.js';
 import { Receipts } from './receipts.js';
-import { Money, Plan, RegisterCustomer } from './register-customer.job.js';
+import { Money, Plan, RegisterCustomer, SignUpDto } from './register-customer.job.js';
 import { Greet } from './greet.job.js';
 import { Support } from './support.js';
 
@@ -60,8 +60,21 @@ describe('the examples in the docs', () => {
     const address = { street: 'Lane 1', zip: '12345' };
     const since = new Date('2024-02-01');
     const credit = new Money(41n);
-    await queue.push(new RegisterCustomer('Ada', since, null, Plan.Paid, credit, address, 'a-secret'));
+    await queue.push(
+      new RegisterCustomer(
+        'Ada',
+        since,
+        null,
+        Plan.Paid,
+        credit,
+        address,
+        new SignUpDto(),
+        [{ placedAt: since }],
+        'a-secret',
+      ),
+    );
     await written('Ada, 2024 to now, paid, 42, 12345');
+    await written('SignUpDto, 2024');
   });
 
   it('fail a job without retrying, and defer one', async () => {

@@ -1,4 +1,3 @@
-import { Optional } from '@nestjs/common';
 import { Arg, Handle, Job, Sensitive } from '@kinetis/nestjs-queue';
 import * as v from 'valibot';
 import { Journal } from './journal.js';
@@ -21,6 +20,14 @@ export class Money {
   }
 }
 
+export class SignUpDto {
+  source = 'web';
+}
+
+interface OrderRow {
+  readonly placedAt: Date;
+}
+
 /** Any Standard Schema works, such as those of valibot, zod and arktype. */
 const Address = v.object({ street: v.string(), zip: v.pipe(v.string(), v.digits()) });
 
@@ -34,15 +41,18 @@ export class RegisterCustomer {
     @Arg(Plan) readonly plan: Plan, // an enum
     @Arg(Money) readonly credit: Money, // has static encode() and decode()
     @Arg(Address) readonly address: v.InferOutput<typeof Address>, // a schema
+    @Arg(SignUpDto) readonly form: SignUpDto, // an instance of a class
+    @Arg(Object) readonly orders: OrderRow[], // contains dates
     @Sensitive() readonly token: string,
-    @Optional() readonly note?: string,
+    readonly note?: string,
   ) {}
   // #endregion
 
   @Handle()
   handle(journal: Journal): void {
-    const { name, since, until, plan, credit, address } = this;
+    const { name, since, until, plan, credit, address, form, orders } = this;
     const years = `${since.getUTCFullYear()} to ${until?.getUTCFullYear() ?? 'now'}`;
     journal.write(`${name}, ${years}, ${plan}, ${credit.cents + 1n}, ${address.zip}`);
+    journal.write(`${form.constructor.name}, ${orders[0]?.placedAt.getUTCFullYear()}`);
   }
 }

@@ -1,5 +1,5 @@
 import { EntitySchema } from '@mikro-orm/core';
-import { MikroORM } from '@mikro-orm/sqlite';
+import { MikroORM } from '@mikro-orm/better-sqlite';
 import * as fc from 'fast-check';
 import ts from 'typescript';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -127,7 +127,16 @@ describe('@Arg(Object)', () => {
   });
 
   it('never reads data as a tag', () => {
-    const key = fc.constantFrom('$date', '$bigint', '$buffer', '$object', '$instance', '$instance:A', '$gt', 'a');
+    const key = fc.constantFrom(
+      '$date',
+      '$bigint',
+      '$buffer',
+      '$object',
+      '$instance',
+      '$instance:A',
+      '$gt',
+      'a',
+    );
     const { value } = fc.letrec((tie) => ({
       value: fc.oneof(
         { maxDepth: 4 },
@@ -179,10 +188,14 @@ describe('@Arg(SomeClass)', () => {
 
   it('allows a single class to be renamed, and several to be reordered', () => {
     class Renamed extends ItemDto {}
-    expect(load(declared(Renamed, OrderDto), store(declared(ItemDto), new ItemDto()))).toBeInstanceOf(Renamed);
+    expect(load(declared(Renamed, OrderDto), store(declared(ItemDto), new ItemDto()))).toBeInstanceOf(
+      Renamed,
+    );
     const stored = store(declared(OrderDto, ItemDto), new ItemDto());
     expect(load(declared(ItemDto, OrderDto), stored)).toBeInstanceOf(ItemDto);
-    expect(() => load(declared(OrderDto), stored)).toThrow(expect.objectContaining({ code: 'JOB_RECONSTRUCTION' }));
+    expect(() => load(declared(OrderDto), stored)).toThrow(
+      expect.objectContaining({ code: 'JOB_RECONSTRUCTION' }),
+    );
   });
 
   const es2021 = ts.transpile('class Old { #code = 1; open() { return this.#code } }', {
@@ -246,7 +259,9 @@ describe('the error of a push', () => {
   });
 
   it('is announced at boot, with the same line, if the type is a class', () => {
-    expect(jobDefinition(jobWith({ type: ItemDto })).args[0]?.warning).toContain('@Arg(ItemDto) readonly value');
+    expect(jobDefinition(jobWith({ type: ItemDto })).args[0]?.warning).toContain(
+      '@Arg(ItemDto) readonly value',
+    );
   });
 });
 

@@ -124,7 +124,12 @@ const TRAVELS: readonly (readonly [what: string, make: Make, value: unknown, bac
   ['undefined where there is a default', Defaulted, undefined, 'default'],
   ['undefined where it is @Optional()', Marked, undefined],
   ['undefined without a default', Text, undefined],
-  ['an object without its undefined properties', Anything, { a: undefined, b: [{ c: undefined }] }, { b: [{}] }],
+  [
+    'an object without its undefined properties',
+    Anything,
+    { a: undefined, b: [{ c: undefined }] },
+    { b: [{}] },
+  ],
   ['null where there is a default', Defaulted, null],
 ];
 
@@ -322,6 +327,8 @@ describe('arguments and prototypes', () => {
     const encoded = encodeArguments(definition, Reflect.construct(target, ['x']) as JobInstance);
     expect(JSON.stringify(encoded.args)).toBe('{"constructor":"x"}');
     expect(Reflect.get(rebuildJob(definition, encoded), 'constructor')).toBe('x');
-    expect(() => rebuildJob(definition, { args: {} })).toThrow(expect.objectContaining({ reason: 'missing-argument' }));
+    expect(() => rebuildJob(definition, { args: {} })).toThrow(
+      expect.objectContaining({ reason: 'missing-argument' }),
+    );
   });
 });

@@ -59,13 +59,17 @@ function run(format: Format, first: 'service' | 'job', job: { options?: string; 
   for (const [name, source] of Object.entries(sources)) {
     writeFileSync(join(folder, `${name}.${format}`), compile(source, format));
   }
-  const { stdout, stderr } = spawnSync(process.execPath, [join(folder, `main.${format}`)], { encoding: 'utf8' });
+  const { stdout, stderr } = spawnSync(process.execPath, [join(folder, `main.${format}`)], {
+    encoding: 'utf8',
+  });
   return stdout || stderr;
 }
 
 /** The code that an error message quotes, for the class Orders. */
 function adviceIn(message: string): string[] {
-  return [...message.matchAll(/"([^"]*TheClass[^"]*)"/g)].map(([, code]) => code!.replaceAll('TheClass', 'Orders'));
+  return [...message.matchAll(/"([^"]*TheClass[^"]*)"/g)].map(([, code]) =>
+    code!.replaceAll('TheClass', 'Orders'),
+  );
 }
 
 function expectToRun(job: Parameters<typeof run>[2]): void {
@@ -74,10 +78,14 @@ function expectToRun(job: Parameters<typeof run>[2]): void {
   }
 }
 
-it('the advice for a circular import works in CommonJS and ESM, whichever file loads first', { timeout: 60_000 }, () => {
-  const [parameter = ''] = adviceIn(run('cjs', 'service', { parameter: 'name: Orders' }));
-  expectToRun({ parameter });
-});
+it(
+  'the advice for a circular import works in CommonJS and ESM, whichever file loads first',
+  { timeout: 60_000 },
+  () => {
+    const [parameter = ''] = adviceIn(run('cjs', 'service', { parameter: 'name: Orders' }));
+    expectToRun({ parameter });
+  },
+);
 
 it('so does the advice for a token in the inject option', { tags: ['release'], timeout: 60_000 }, () => {
   const message = run('cjs', 'service', { options: '{ inject: [Orders] }', parameter: 'name: Orders' });

@@ -71,10 +71,19 @@ describe('an argument whose type is a class', () => {
     });
   });
 
-  it.each([String, Number, Boolean, Date, BigInt, Buffer, Object, Array, Function, undefined, { Open: 'open' }])(
-    'is not meant by %o',
-    (type) => {
-      expect(warningOf(type)).toBeNull();
-    },
-  );
+  it.each([
+    String,
+    Number,
+    Boolean,
+    Date,
+    BigInt,
+    Buffer,
+    Object,
+    Array,
+    Function,
+    undefined,
+    { Open: 'open' },
+  ])('is not meant by %o', (type) => {
+    expect(warningOf(type)).toBeNull();
+  });
 });

@@ -149,19 +149,23 @@ describe('a stored job that fits', () => {
 
   it('takes a time of any precision, down to the millisecond', () => {
     for (const fraction of ['', '.1', '.100', '.100999', '.100000000']) {
-      const job = rebuildJob(jobDefinition(Mail), { args: { ...GOOD, at: `2024-01-01T00:00:00${fraction}Z` } }) as Mail;
+      const job = rebuildJob(jobDefinition(Mail), {
+        args: { ...GOOD, at: `2024-01-01T00:00:00${fraction}Z` },
+      }) as Mail;
       expect(job.at).toEqual(new Date(fraction === '' ? '2024-01-01T00:00:00Z' : '2024-01-01T00:00:00.100Z'));
     }
   });
 
   it('gets null where only an emitted type says otherwise', () => {
-    const job = rebuildJob(jobDefinition(Mail), { args: {
-      ...GOOD,
-      email: null,
-      count: null,
-      at: null,
-      flag: null,
-    } }) as Mail;
+    const job = rebuildJob(jobDefinition(Mail), {
+      args: {
+        ...GOOD,
+        email: null,
+        count: null,
+        at: null,
+        flag: null,
+      },
+    }) as Mail;
     expect([job.email, job.count, job.at, job.flag]).toEqual([null, null, null, null]);
   });
 

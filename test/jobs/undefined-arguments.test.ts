@@ -115,13 +115,20 @@ describe('the stored job', () => {
     await queue.chain([new Remind('a', 'x'), new Remind('b'), new Remind('c', 'x')]);
     await drain(app);
     expect(versions()).toEqual([2, 2, 1]);
-    expect(ran).toEqual([['a', 'x'], ['b', undefined], ['c', 'x']]);
-    expect(Object.keys(JSON.parse(stored[2]!.body)).join()).toBe('id,pushedAt,class,args,maxAttempts,metadata,chain');
+    expect(ran).toEqual([
+      ['a', 'x'],
+      ['b', undefined],
+      ['c', 'x'],
+    ]);
+    expect(Object.keys(JSON.parse(stored[2]!.body)).join()).toBe(
+      'id,pushedAt,class,args,maxAttempts,metadata,chain',
+    );
   });
 });
 
 describe('rebuilding', () => {
-  const rebuild = (undefinedArgs: string[]) => rebuildJob(jobDefinition(Remind), { args: { text: 'a' }, undefinedArgs });
+  const rebuild = (undefinedArgs: string[]) =>
+    rebuildJob(jobDefinition(Remind), { args: { text: 'a' }, undefinedArgs });
 
   it('fails for an argument that is neither stored nor listed', () => {
     expect(() => rebuild(['other'])).toThrow(expect.objectContaining({ reason: 'missing-argument' }));
@@ -156,7 +163,11 @@ it('sync() runs a job and a chain with an omitted argument', async () => {
   const { queue } = await start(application(sync()));
   await queue.push(new Remind('a'));
   await queue.chain([new Remind('b', 'x'), new Remind('c')]);
-  expect(ran).toEqual([['a', undefined], ['b', 'x'], ['c', undefined]]);
+  expect(ran).toEqual([
+    ['a', undefined],
+    ['b', 'x'],
+    ['c', undefined],
+  ]);
 });
 
 it('the test helpers match, rebuild and run a job with an omitted argument', async () => {
@@ -164,13 +175,17 @@ it('the test helpers match, rebuild and run a job with an omitted argument', asy
   const queues = recordQueues(builder);
   const { app, queue } = await start(builder);
   await queue.chain([new Remind('a'), new Remind('b')]);
-  queues.expectPushed(Remind, new Remind('a'));
-  queues.expectPushed(Remind, { args: { text: 'a', note: undefined } });
-  queues.expectChain([new Remind('a'), new Remind('b')]);
+  queues.pushed(Remind, new Remind('a'));
+  queues.pushed(Remind, { args: { text: 'a', note: undefined } });
+  queues.chained([new Remind('a'), new Remind('b')]);
   expect(queues.pushed(Remind).jobs).toEqual([new Remind('a')]);
   await drain(app);
   expect(await runJob(app, new Remind('c'))).toMatchObject({ outcome: 'acked' });
-  expect(ran).toEqual([['a', undefined], ['b', undefined], ['c', undefined]]);
+  expect(ran).toEqual([
+    ['a', undefined],
+    ['b', undefined],
+    ['c', undefined],
+  ]);
 });
 
 describe('a queued listener', () => {

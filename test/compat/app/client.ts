@@ -21,6 +21,16 @@ const operations = {
     return queues.push(job, { ...common, ...rest });
   },
   chain: (queue: string, labels: string[]) => queues.chain(labels.map((label) => entry(queue, label))),
+  /** Pushes a job with an undefined argument, and a chain in which only the second job has one. */
+  async pushUndefined(queue: string) {
+    const omitting = (label: string) => ({
+      job: new Report(label, 'succeed', PAYLOAD.date, undefined),
+      queue,
+    });
+    const id = await queues.push(omitting('single').job, { queue });
+    const [first] = await queues.chain([entry(queue, 'step 1'), omitting('step 2')]);
+    return [id, first as string];
+  },
   /** Reserves a job and never settles it. */
   async reserve(queue: string, leaseSeconds?: number) {
     const job = await consumer.pop(300, [queue]);
