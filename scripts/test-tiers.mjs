@@ -7,7 +7,7 @@ import { checkDependencies } from './check-dependencies.mjs';
 import { checkNode24 } from './check-node24.mjs';
 import { checkGettingStarted, checkPackage } from './check-package.mjs';
 import { countResults } from './count-results.mjs';
-import { binOf, root, runNode, runNodeContained } from './run.mjs';
+import { binOf, mustRun, root, run as runProgram, runNode, runNodeContained } from './run.mjs';
 import { EMBEDDED, SERVERS, VARIANTS } from './test-backends.mjs';
 import { checkCompatibility } from './test-compat.mjs';
 import { runFaultMatrix } from './test-faults.mjs';
@@ -33,12 +33,17 @@ const fileIs = {
   seeded: (file) => sourceOf(file).includes("from 'fast-check'"),
 };
 
+function testFilesIn(folder) {
+  return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
+    const path = join(folder, entry.name);
+    if (entry.isDirectory()) return entry.name === 'node_modules' ? [] : testFilesIn(path);
+    return path.endsWith('.test.ts') ? [path] : [];
+  });
+}
+
 async function vitest({ backends, vitestArguments }, { files, tags, builds, env = {}, launch = runNode }) {
   await ensureBuilt(...builds);
-  const excluded = readdirSync(join(root, 'test'), { recursive: true })
-    .filter((file) => file.endsWith('.test.ts'))
-    .map((file) => join(root, 'test', file))
-    .filter((file) => !files(file));
+  const excluded = testFilesIn(join(root, 'test')).filter((file) => !files(file));
   const report = join(root, `build/test-results-${process.pid}.json`);
   mkdirSync(dirname(report), { recursive: true });
   const { code } = await launch(
@@ -64,6 +69,20 @@ async function vitest({ backends, vitestArguments }, { files, tags, builds, env 
 function serverTests(run, options = {}) {
   const files = (file) => fileIs.perBackend(file) && !fileIs.releaseOnly(file);
   return vitest(run, { files, tags: '!release', builds: ['sample', 'fixtures', 'faults'], ...options });
+}
+
+/** Installs the libraries of test/orms unless they are current, and runs its tests. */
+async function ormTests(run) {
+  if (!run.backends.some((name) => ['postgres', 'mariadb'].includes(name))) return null;
+  const cwd = join(root, 'test/orms');
+  if ((await runProgram('npm', ['ls'], { cwd, capture: true })).code !== 0) await mustRun('npm', ['ci'], { cwd });
+  // Generating a client needs no engine. Naming an existing file keeps Prisma from downloading one.
+  const env = { ...process.env, CHECKPOINT_DISABLE: '1', PRISMA_SCHEMA_ENGINE_BINARY: process.execPath };
+  for (const schema of readdirSync(join(cwd, 'prisma'))) {
+    await mustRun('npx', ['--no-install', 'prisma', 'generate', `--schema=prisma/${schema}`], { cwd, env });
+  }
+  const vitestArguments = ['--config=test/orms/vitest.config.ts', ...run.vitestArguments];
+  return vitest({ ...run, vitestArguments }, { files: () => true, tags: '!release', builds: ['lib'] });
 }
 
 function variantTests(run) {
@@ -136,7 +155,7 @@ export const TIERS = {
     command: 'npm run test:servers',
     summary: 'PostgreSQL, MariaDB, Redis, RabbitMQ, SQS and the packed package',
     backends: SERVERS,
-    steps: { tests: serverTests, package: general(checkPackage) },
+    steps: { tests: serverTests, orms: ormTests, package: general(checkPackage) },
   },
   release: {
     command: 'npm run test:release',

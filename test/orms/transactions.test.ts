@@ -1,0 +1,287 @@
+import { Handle, InvalidQueueArgumentException, Job, type Queue, Sensitive } from '@kinetis/nestjs-queue';
+import Sqlite from 'better-sqlite3';
+import { drizzle } from 'drizzle-orm/better-sqlite3';
+import { inspect } from 'node:util';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { MAX_DELAY_SECONDS } from '../../lib/contract/checks.js';
+import type { QueueBackend } from '../../lib/contract/index.js';
+import { migrateSqlQueue, sql } from '../../lib/sql.js';
+import { queueOver } from '../support/server-queue.js';
+import { backendContext, openBackend } from '../support/sql-files.js';
+import { createDatabase, type Database, isAvailable, type Kind } from './databases.js';
+import { type Client, LIBRARIES, type Library, openKysely } from './libraries.js';
+
+@Job({ queue: 'orders' })
+class BookOrder {
+  constructor(@Sensitive() readonly note: string = '') {}
+
+  @Handle()
+  handle(): void {}
+}
+
+const KINDS = (['postgresql', 'mysql', 'sqlite'] as const).filter(isAvailable);
+const DECLINED = new Error('The card was declined.');
+const SECRET = 'card-4242424242424242';
+
+/** Makes the database reject the jobs of the queue `rejected`. PostgreSQL quotes the row in that error. */
+const REJECT_JOBS: Record<Kind, string> = {
+  postgresql: "alter table kinetis_queue_jobs add check (queue <> 'rejected')",
+  mysql: "alter table kinetis_queue_jobs add check (queue <> 'rejected')",
+  sqlite: `create trigger reject before insert on kinetis_queue_jobs when new.queue = 'rejected'
+    begin select raise(abort, 'rejected'); end`,
+};
+
+/** A queue's database, and one more of each kind. */
+const databases = new Map<Kind, { own: Database; other: Database }>();
+let database: Database;
+let backend: QueueBackend;
+let queue: Queue;
+let client: Client;
+let logged: unknown[];
+
+beforeAll(async () => {
+  for (const kind of KINDS) {
+    const [own, other] = [await createDatabase(kind), await createDatabase(kind)];
+    databases.set(kind, { own, other });
+    await migrateSqlQueue(own.connection);
+    await migrateSqlQueue(other.connection);
+    await own.query('create table orders (n integer primary key)');
+    await own.query(REJECT_JOBS[kind]);
+  }
+});
+
+afterAll(async () => {
+  for (const { own, other } of databases.values()) await Promise.all([own.drop(), other.drop()]);
+});
+
+function useLibrary(library: Library, kind: Kind): void {
+  beforeAll(async () => {
+    database = databases.get(kind).own;
+    backend = await sql({ connection: database.connection })(backendContext());
+    queue = queueOver(backend);
+    logged = [];
+    client = await library.open(database, (...details) => logged.push(details));
+  });
+  beforeEach(async () => {
+    await database.query('delete from orders');
+    await database.query('delete from kinetis_queue_jobs');
+  });
+  afterAll(async () => {
+    await client.close();
+    await backend.close();
+  });
+}
+
+async function column(name: string, from: string): Promise<unknown[]> {
+  return (await database.query(`select ${name} as v from ${from}`)).map(({ v }) => v);
+}
+
+const storedIds = (): Promise<unknown[]> => column('id', 'kinetis_queue_jobs order by seq');
+const orders = (): Promise<unknown[]> => column('n', 'orders order by n');
+
+async function inSavepoint(tx: unknown, work: (tx: unknown) => Promise<unknown>): Promise<unknown> {
+  if (client.nested !== undefined) return client.nested(tx, work);
+  await client.execute(tx, 'savepoint application');
+  return work(tx).catch(async (error: unknown) => {
+    await client.execute(tx, 'rollback to savepoint application');
+    throw error;
+  });
+}
+
+function sharedCases(): void {
+  it('stores a push, a bulk push and a chain with the commit, and not before', async () => {
+    const ids = await client.transaction(async (transaction) => {
+      await client.execute(transaction, 'insert into orders values (1)');
+      const pushed = await queue.push(new BookOrder(), { transaction });
+      const many = await queue.pushMany([new BookOrder(), new BookOrder()], { transaction });
+      const [firstStep] = await queue.chain([new BookOrder(), new BookOrder()], { transaction });
+      expect(await storedIds()).toEqual([]);
+      return [pushed, ...many, firstStep];
+    });
+    expect(await storedIds()).toEqual(ids);
+    expect(await orders()).toEqual([1]);
+  });
+
+  it('stores nothing after a rollback', async () => {
+    const failed = client.transaction(async (transaction) => {
+      await client.execute(transaction, 'insert into orders values (1)');
+      await queue.push(new BookOrder(), { transaction });
+      await queue.pushMany([new BookOrder(), { job: new BookOrder(), uniqueKey: 'a' }], { transaction });
+      await queue.chain([new BookOrder(), new BookOrder()], { transaction });
+      throw DECLINED;
+    });
+    await expect(failed).rejects.toBe(DECLINED);
+    expect(await storedIds()).toEqual([]);
+    expect(await orders()).toEqual([]);
+  });
+
+  it('drops only the jobs of a savepoint that is rolled back, and frees their unique keys', async () => {
+    const ids = await client.transaction(async (transaction) => {
+      const before = await queue.push(new BookOrder(), { transaction });
+      const failed = inSavepoint(transaction, async (nested) => {
+        await queue.push(new BookOrder(), { transaction: nested, uniqueKey: 'a' });
+        throw DECLINED;
+      });
+      await expect(failed).rejects.toBe(DECLINED);
+      return [before, await queue.push(new BookOrder(), { transaction, uniqueKey: 'a' })];
+    });
+    expect(await storedIds()).toEqual(ids);
+  });
+
+  it.each([1, 1_000])('stores %i jobs in order, with the same options or different ones', async (length) => {
+    const same = Array.from({ length }, () => new BookOrder());
+    const different = same.map((job, index) => ({ job, uniqueKey: `key ${index}`, priority: index % 3 }));
+    const ids = await client.transaction(async (transaction) => [
+      ...(await queue.pushMany(same, { transaction })),
+      ...(await queue.pushMany(different, { transaction })),
+    ]);
+    expect(ids).toHaveLength(2 * length);
+    expect(await storedIds()).toEqual(ids);
+  });
+
+  it('returns null for a duplicate unique key, and the transaction still commits', async () => {
+    const committed = await queue.push(new BookOrder(), { uniqueKey: 'a' });
+    const id = await client.transaction(async (transaction) => {
+      const entries = ['a', 'b', 'b'].map((uniqueKey) => ({ job: new BookOrder(), uniqueKey }));
+      const ids = await queue.pushMany(entries, { transaction });
+      expect(ids).toEqual([null, expect.any(String), null]);
+      expect(await queue.push(new BookOrder(), { transaction, uniqueKey: 'b' })).toBeNull();
+      await client.execute(transaction, 'insert into orders values (1)');
+      return ids[1];
+    });
+    expect(await storedIds()).toEqual([committed, id]);
+    expect(await orders()).toEqual([1]);
+  });
+
+  it('keeps fractional and very long delays to the millisecond', async () => {
+    const delays = [0.0005, 1.5, 100 * 365 * 86_400 + 0.25, MAX_DELAY_SECONDS];
+    const entries = delays.map((delaySeconds) => ({ job: new BookOrder(), delaySeconds }));
+    await client.transaction(async (transaction) => {
+      for (const { job, delaySeconds } of entries) await queue.push(job, { transaction, delaySeconds });
+      await queue.pushMany(entries, { transaction });
+    });
+    const stored = await column('due_at - stored_at', 'kinetis_queue_jobs order by seq');
+    const expected = [1, 1_500, 3_153_600_000_250, MAX_DELAY_SECONDS * 1_000];
+    expect(stored.map(Number)).toEqual([...expected, ...expected]);
+  });
+
+  it('keeps a payload that looks like placeholders', async () => {
+    const note = `? $1 :a ?? \\? $$ $& @a ' " \\ {,} -- /* 🐘`;
+    await client.transaction(async (transaction) => {
+      await queue.push(new BookOrder(note), { transaction });
+      await queue.push(new BookOrder(note), { transaction, uniqueKey: note });
+    });
+    const items = await backend.reserve(['orders'], 5);
+    expect(items.map(({ body }) => JSON.parse(String(body)).args)).toEqual([{ note }, { note }]);
+  });
+
+  it('rejects a push after the transaction has ended', async () => {
+    const ended: unknown[] = [];
+    await client.transaction(async (transaction) => void ended.push(transaction));
+    const failed = client.transaction(async (transaction) => {
+      ended.push(transaction);
+      throw DECLINED;
+    });
+    await expect(failed).rejects.toBe(DECLINED);
+    for (const transaction of ended) {
+      await expect(queue.push(new BookOrder(), { transaction })).rejects.toThrow(InvalidQueueArgumentException);
+    }
+    expect(await storedIds()).toEqual([]);
+  });
+
+  it('rejects a client with no transaction', async () => {
+    for (const transaction of client.outside) {
+      await expect(queue.push(new BookOrder(), { transaction })).rejects.toThrow(InvalidQueueArgumentException);
+    }
+    expect(await storedIds()).toEqual([]);
+  });
+}
+
+function safetyCases(library: Library, kind: Kind): void {
+  it('stores pushes that run concurrently', async () => {
+    const ids = await client.transaction((transaction) =>
+      Promise.all(['a', 'b', 'c'].map((uniqueKey) => queue.push(new BookOrder(), { transaction, uniqueKey }))),
+    );
+    expect(await storedIds()).toEqual(ids);
+  });
+
+  it('undoes only a push that fails, and keeps its payload out of the error and the log', async () => {
+    let error: unknown;
+    const committed = client.transaction(async (transaction) => {
+      await client.execute(transaction, 'insert into orders values (1)');
+      const entries = ['orders', 'rejected'].map((name) => ({ job: new BookOrder(SECRET), queue: name }));
+      error = await queue.pushMany(entries, { transaction }).catch((thrown: unknown) => thrown);
+    });
+    await committed.catch(() => undefined);
+    expect(error).toBeInstanceOf(Error);
+    expect(await storedIds()).toEqual([]);
+    expect(await orders()).toEqual(library.failsTransaction ? [] : [1]);
+    const everything = { depth: 6, showHidden: true, maxStringLength: null, maxArrayLength: null };
+    expect(inspect([error, logged], everything)).not.toContain(SECRET);
+  });
+
+  it.each(KINDS)('rejects a transaction if the queue is in another database (%s)', async (otherKind) => {
+    const { other } = databases.get(otherKind);
+    const elsewhere = queueOver(await openBackend({ connection: other.connection }));
+    let error: unknown;
+    const committed = client.transaction(async (transaction) => {
+      error = await elsewhere.push(new BookOrder(), { transaction }).catch((thrown: unknown) => thrown);
+      await client.execute(transaction, 'insert into orders values (1)');
+    });
+    await committed.catch(() => undefined);
+    expect(error).toBeInstanceOf(InvalidQueueArgumentException);
+    expect(await storedIds()).toEqual([]);
+    expect(await orders()).toEqual(library.failsTransaction && otherKind !== kind ? [] : [1]);
+  });
+
+  it.runIf(kind === 'postgresql')("finds the queue's tables whatever the transaction's search_path is", async () => {
+    const id = await client.transaction(async (transaction) => {
+      await client.execute(transaction, 'set local search_path = tenant');
+      return queue.push(new BookOrder(), { transaction });
+    });
+    expect(await storedIds()).toEqual([id]);
+  });
+
+  it.runIf(kind === 'mysql')('rejects a session with NO_BACKSLASH_ESCAPES', async () => {
+    await client.transaction(async (transaction) => {
+      await client.execute(transaction, "set session sql_mode = 'NO_BACKSLASH_ESCAPES'");
+      await expect(queue.push(new BookOrder(), { transaction })).rejects.toThrow(InvalidQueueArgumentException);
+      await client.execute(transaction, 'set session sql_mode = default');
+    });
+    expect(await storedIds()).toEqual([]);
+  });
+}
+
+for (const library of LIBRARIES) {
+  for (const kind of library.kinds.filter(isAvailable)) {
+    describe(`a push in a transaction of ${library.name} (${kind})`, () => {
+      useLibrary(library, kind);
+      sharedCases();
+      describe('safety', () => safetyCases(library, kind));
+    });
+  }
+}
+
+it("rejects Drizzle's synchronous SQLite transactions, which end before a push can finish", async () => {
+  const { own } = databases.get('sqlite');
+  const sqliteQueue = queueOver(await openBackend({ connection: own.connection }));
+  const db = drizzle(new Sqlite(own.file));
+  onTestFinished(() => void db.$client.close());
+  const [pushed] = db.transaction((transaction) => [sqliteQueue.push(new BookOrder(), { transaction })]);
+  await expect(pushed).rejects.toThrow(InvalidQueueArgumentException);
+});
+
+it.each(KINDS)('joins a controlled Kysely transaction, also as MikroORM 7 holds it (%s)', async (kind) => {
+  database = databases.get(kind).own;
+  await database.query('delete from kinetis_queue_jobs');
+  const ownQueue = queueOver(await openBackend({ connection: database.connection }));
+  const db = openKysely(database);
+  onTestFinished(() => db.destroy());
+  const trx = await db.startTransaction().execute();
+  const forms = [trx, { getConnection: () => db, getTransactionContext: () => trx }];
+  const push = (transaction: unknown): Promise<string> => ownQueue.push(new BookOrder(), { transaction });
+  const ids = [await push(forms[0]), await push(forms[1])];
+  await trx.commit().execute();
+  for (const ended of forms) await expect(push(ended)).rejects.toThrow(InvalidQueueArgumentException);
+  expect(await storedIds()).toEqual(ids);
+});
