@@ -3,7 +3,7 @@ import { rabbitMqCapabilities } from '../../lib/backends/rabbitmq/rabbitmq.backe
 import { rabbitMqSettings } from '../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { REDIS_CAPABILITIES } from '../../lib/backends/redis/redis.capabilities.js';
 import { SQL_CAPABILITIES } from '../../lib/backends/sql/sql.backend.js';
-import { SQS_CAPABILITIES } from '../../lib/backends/sqs/sqs.capabilities.js';
+import { SQS_CAPABILITIES } from '../../lib/backends/sqs/sqs.backend.js';
 import type { Capabilities } from '../../lib/contract/index.js';
 
 const BACKENDS = {

@@ -10,8 +10,7 @@ import {
 } from '../../lib/backends/rabbitmq/message.js';
 import { bodyOf, headOf, readMember } from '../../lib/backends/redis/member.js';
 import { decodeStoredBody, encodeStoredBody } from '../../lib/backends/sql/job-row.js';
-import { messageOf } from '../../lib/backends/sqs/message.js';
-import { headerOf } from '../../lib/backends/sqs/read-message.js';
+import { headerOf, messageOf } from '../../lib/backends/sqs/message.js';
 import {
   decodeItem,
   encodeBody,

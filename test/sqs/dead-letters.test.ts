@@ -1,6 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { deadLetterCopy } from '../../lib/backends/sqs/dead-letter-copy.js';
-import { number, text } from '../../lib/backends/sqs/message.js';
+import { deadLetterCopy, number, text } from '../../lib/backends/sqs/message.js';
 import type { Failure, ReservedItem, Settlement } from '../../lib/contract/index.js';
 import { isTested } from '../support/servers.js';
 import { SqsEmulator } from '../support/sqs-emulator.js';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { bytesOf, escapeRefused, messageOf, number, text } from '../../lib/backends/sqs/message.js';
+import { bytesOf, escapeForbidden, messageOf, number, text } from '../../lib/backends/sqs/message.js';
 import { encodeBody, newHeader } from '../../lib/contract/index.js';
 
 const header = newHeader({ leaseSeconds: null, priority: 0, uniqueKey: null });
@@ -29,7 +29,7 @@ describe('a message', () => {
     for (let first = 0; first < 0x11000; first += 0x100) {
       const points = Array.from({ length: 0x100 }, (_, index) => first + index);
       const value = String.fromCodePoint(...points.filter((point) => point < 0xd800 || point > 0xdfff));
-      const escaped = escapeRefused(JSON.stringify(value));
+      const escaped = escapeForbidden(JSON.stringify(value));
       expect([...escaped].filter((character) => !isTaken(character.codePointAt(0) ?? 0))).toEqual([]);
       expect(JSON.parse(escaped)).toBe(value);
     }
@@ -37,11 +37,11 @@ describe('a message', () => {
 
   it('leaves alone what SQS takes, such as an emoji', () => {
     const json = JSON.stringify('tab \t newline \n βÅ® 😀 \u{10FFFF}');
-    expect(escapeRefused(json)).toBe(json);
+    expect(escapeForbidden(json)).toBe(json);
   });
 
   it('escapes halves of characters too', () => {
-    expect(escapeRefused('"\uD83D"')).toBe('"\\ud83d"');
+    expect(escapeForbidden('"\uD83D"')).toBe('"\\ud83d"');
   });
 
   it('is counted as SQS does: UTF-8 of the body, and of names, types and values of its attributes', () => {

@@ -1,5 +1,6 @@
 import { SQSClient } from '@aws-sdk/client-sqs';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { sqsSettings } from '../../lib/backends/sqs/sqs.options.js';
 import { QueueConfigurationException, QueueUnavailableException } from '../../lib/contract/index.js';
 import { sqs, type SqsOptions } from '../../lib/sqs.js';
 import { bareContext } from '../support/bare-context.js';
@@ -40,6 +41,13 @@ describe('sqs()', () => {
     expect(call).toThrow(names);
     expect(call).not.toThrow(/hunter2/);
   });
+
+  it.each(['leaseSeconds', 'waitTimeSeconds', 'maxMessageBytes', 'requestTimeoutMs'])(
+    'uses the default for %s: null',
+    (option) => {
+      expect(sqsSettings({ [option]: null })).toEqual(sqsSettings({}));
+    },
+  );
 
   it('warns about an unknown option, and names the nearest known one', async () => {
     const warnings: string[] = [];

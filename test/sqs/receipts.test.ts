@@ -1,12 +1,11 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { hiddenTime } from '../../lib/backends/sqs/hidden-time.js';
-import { asSqsReceipt, SqsReceipt } from '../../lib/backends/sqs/sqs-receipt.js';
+import { asSqsReceipt, SqsReceipt } from '../../lib/backends/sqs/receipt.js';
 
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
 
 function receipt(): SqsReceipt {
-  return new SqsReceipt('mail', 'handle', 0, { body: '', attributes: {} });
+  return new SqsReceipt('mail', 'handle', 1_000, { body: '', attributes: {} });
 }
 
 it('a delivery is told when its time is over', () => {
@@ -32,15 +31,15 @@ it('a receipt of another backend is a mistake', () => {
 });
 
 it.each([
-  ['as long as asked for, in whole seconds', 29.2, 0, { seconds: 30, cut: false }],
-  ['at once', 0, 0, { seconds: 0, cut: false }],
-  ['12 hours from the receive at most', 43_200, 0, { seconds: 43_195, cut: true }],
-  ['12 hours from the receive, not from now', 3_600, 43_000, { seconds: 195, cut: true }],
-  ['not for less than nothing', 60, 43_199, { seconds: 0, cut: true }],
+  ['as long as asked for, in whole seconds', 29.2, 0, { seconds: 30, isCapped: false }],
+  ['at once', 0, 0, { seconds: 0, isCapped: false }],
+  ['12 hours from the receive at most', 43_200, 0, { seconds: 43_195, isCapped: true }],
+  ['12 hours from the receive, not from now', 3_600, 43_000, { seconds: 195, isCapped: true }],
+  ['not for less than nothing', 60, 43_199, { seconds: 0, isCapped: true }],
 ])('a message is hidden %s', (_what, wanted, sinceSeconds, expected) => {
-  expect(hiddenTime(wanted, 1_000, 1_000 + sinceSeconds * 1_000)).toMatchObject(expected);
+  expect(receipt().visibility(wanted, 1_000 + sinceSeconds * 1_000)).toMatchObject(expected);
 });
 
 it('a message is not hidden any more after 12 hours', () => {
-  expect(hiddenTime(60, 1_000, 1_000 + 43_200_000)).toBeNull();
+  expect(receipt().visibility(60, 1_000 + 43_200_000)).toBeNull();
 });

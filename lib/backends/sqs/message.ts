@@ -1,22 +1,37 @@
-import type { MessageAttributeValue, SendMessageBatchRequestEntry } from '@aws-sdk/client-sqs';
-import { FIRST_VERSION, type NewJob } from '../../contract/index.js';
+// The released format of a job's message, and the limits of SQS that apply to it. docs/sqs.md describes the format.
+import type { Message, MessageAttributeValue } from '@aws-sdk/client-sqs';
+import { type Failure, FIRST_VERSION, type NewJob, type RawHeader } from '../../contract/index.js';
 
-export type MessageAttributes = Readonly<Record<string, MessageAttributeValue>>;
+/** The most entries in a batch, and the most messages from one receive. */
+export const BATCH_ENTRIES = 10;
+/** The limit for a message with its attributes, and for a whole batch. It was 262,144 until August 2025. */
+export const BATCH_BYTES = 1_048_576;
+/** A message is hidden for at most 12 hours after its receive, however often its visibility is changed. */
+export const MAX_VISIBILITY_SECONDS = 43_200;
+export const MAX_NAME_LENGTH = 80;
+const MAX_ATTRIBUTES = 10;
 
-/** A message that is ready to be sent, and what SQS will count of it. */
-export interface OutgoingMessage {
+type MessageAttributes = Readonly<Record<string, MessageAttributeValue>>;
+
+export interface MessageContent {
   readonly body: string;
   readonly attributes: MessageAttributes;
+}
+
+export interface OutgoingMessage extends MessageContent {
   readonly delaySeconds: number;
   readonly bytes: number;
 }
 
-/** What SQS takes in a body and in a text attribute, from its API reference ("SendMessage"). */
-const REFUSED = /[^\t\n\r\u0020-\uD7FF\uE000-\uFFFD\u{10000}-\u{10FFFF}]/gu;
+/** The characters that SQS rejects in a body or a string attribute, from the API reference of SendMessage. */
+const FORBIDDEN = /[^\t\n\r\u0020-\uD7FF\uE000-\uFFFD\u{10000}-\u{10FFFF}]/gu;
 
-/** The same JSON value in characters that SQS takes. Outside of its strings JSON has no others. */
-export function escapeRefused(json: string): string {
-  return json.replace(REFUSED, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`);
+/** The value stays the same, because JSON can contain such characters only inside strings. */
+export function escapeForbidden(json: string): string {
+  return json.replace(
+    FORBIDDEN,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  );
 }
 
 export function text(value: string): MessageAttributeValue {
@@ -27,59 +42,95 @@ export function number(value: number): MessageAttributeValue {
   return { DataType: 'Number', StringValue: String(value) };
 }
 
-/** As SQS counts: body, and of each attribute its name, type and value, in UTF-8. */
+/** SQS counts the body and the name, type and value of each attribute, in UTF-8. */
 export function bytesOf(body: string, attributes: MessageAttributes): number {
-  return Object.entries(attributes).reduce(
-    (bytes, [name, { DataType = '', StringValue = '', BinaryValue }]) =>
-      bytes +
-      Buffer.byteLength(name) +
-      Buffer.byteLength(DataType) +
-      Buffer.byteLength(StringValue) +
-      (BinaryValue?.byteLength ?? 0),
-    Buffer.byteLength(body),
-  );
+  let bytes = Buffer.byteLength(body);
+  for (const [name, { DataType = '', StringValue = '', BinaryValue }] of Object.entries(attributes)) {
+    bytes += Buffer.byteLength(name + DataType + StringValue) + (BinaryValue?.byteLength ?? 0);
+  }
+  return bytes;
 }
 
-/** The message of a job that is pushed. */
 export function messageOf({ header, body: json, delaySeconds }: NewJob): OutgoingMessage {
-  const body = escapeRefused(json);
+  const body = escapeForbidden(json);
+  // Defaults are left out, because SQS hashes every attribute and the SDK parses it at every receive.
   const attributes = {
-    // Most messages have no attribute so: each is hashed by the service and parsed by the SDK at every receive.
     ...(header.v === FIRST_VERSION ? {} : { v: number(header.v) }),
     ...(header.leaseSeconds === null ? {} : { leaseSeconds: number(header.leaseSeconds) }),
-    ...mirrored(json),
+    ...attributesForOtherReaders(json),
   };
   return { body, attributes, delaySeconds: Math.ceil(delaySeconds), bytes: bytesOf(body, attributes) };
 }
 
 /**
- * What other readers of the queue (the console, a filter, a function of AWS) want to see without knowing the envelope:
- * `maxAttempts`, and `metadata` as one JSON text, for SQS takes ten attributes at most. Nothing here reads it back.
+ * Copies two fields of the body for the console, filters and Lambda functions. This package never reads the copies.
+ * `metadata` is one JSON string, because SQS allows only ten attributes.
  */
-function mirrored(json: string): MessageAttributes {
+function attributesForOtherReaders(json: string): MessageAttributes {
   const { maxAttempts, metadata } = fieldsOf(json);
   const hasMetadata = typeof metadata === 'object' && metadata !== null && Object.keys(metadata).length > 0;
   return {
     ...(typeof maxAttempts === 'number' ? { maxAttempts: number(maxAttempts) } : {}),
-    ...(hasMetadata ? { metadata: text(escapeRefused(JSON.stringify(metadata))) } : {}),
+    ...(hasMetadata ? { metadata: text(escapeForbidden(JSON.stringify(metadata))) } : {}),
   };
 }
 
-function fieldsOf(json: string): { readonly [field: string]: unknown } {
+function fieldsOf(json: string): Readonly<Record<string, unknown>> {
   try {
-    return Object(JSON.parse(json)) as { readonly [field: string]: unknown };
+    return Object(JSON.parse(json));
   } catch {
     return {};
   }
 }
 
-export function entryOf(message: OutgoingMessage, id: string): SendMessageBatchRequestEntry {
-  const { body, attributes, delaySeconds } = message;
+/** The attributes that `headerOf()` reads. */
+export const HEADER_ATTRIBUTES = ['v', 'leaseSeconds'];
+
+/** A message on SQS cannot be changed, so the counters come from its receive count. Without that, it is malformed. */
+export function headerOf({ Attributes, MessageAttributes = {} }: Message): RawHeader {
+  const receives = Attributes?.ApproximateReceiveCount;
+  if (receives === undefined) return null;
+  const { v, leaseSeconds } = MessageAttributes;
   return {
-    Id: id,
-    MessageBody: body,
-    // Given always: a queue may have a delay of its own.
-    DelaySeconds: delaySeconds,
-    ...(Object.keys(attributes).length === 0 ? {} : { MessageAttributes: { ...attributes } }),
+    v: v === undefined ? FIRST_VERSION : valueOf(v),
+    serial: Number(receives),
+    attempts: Number(receives) - 1,
+    deferrals: 0,
+    graceRounds: 0,
+    leaseSeconds: leaseSeconds === undefined ? null : valueOf(leaseSeconds),
+    priority: 0,
+    rank: 0,
+    uniqueKey: null,
   };
+}
+
+function valueOf({ DataType = '', StringValue, BinaryValue }: MessageAttributeValue): unknown {
+  return DataType.startsWith('Number') ? Number(StringValue) : (StringValue ?? BinaryValue);
+}
+
+/** Returns the received body with as many details of the failure as fit into `maxBytes`. */
+export function deadLetterCopy(
+  { queue, message }: { readonly queue: string; readonly message: MessageContent },
+  failure: Failure,
+  maxBytes: number,
+): OutgoingMessage {
+  const { body, attributes: received } = message;
+  const origin = { failedQueue: text(queue), failedAt: text(new Date().toISOString()) };
+  const withoutStack = { ...failure, stack: null };
+  const details = [failure, withoutStack, { ...withoutStack, message: failure.message.slice(0, 200) }];
+  const largestFirst = [
+    ...details.map((kept) =>
+      merged(received, { ...origin, failure: text(escapeForbidden(JSON.stringify(kept))) }),
+    ),
+    merged(received, origin),
+    received,
+  ];
+  const attributes = largestFirst.find((choice) => bytesOf(body, choice) <= maxBytes) ?? {};
+  return { body, attributes, delaySeconds: 0, bytes: bytesOf(body, attributes) };
+}
+
+/** Returns all of `added`, and as many received attributes as SQS still allows. */
+function merged(received: MessageAttributes, added: MessageAttributes): MessageAttributes {
+  const others = Object.entries(received).filter(([name]) => !Object.hasOwn(added, name));
+  return { ...Object.fromEntries(others.slice(0, MAX_ATTRIBUTES - Object.keys(added).length)), ...added };
 }

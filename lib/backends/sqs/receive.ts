@@ -1,93 +1,186 @@
 import type { Message } from '@aws-sdk/client-sqs';
-import { leaseSecondsOf, type ReservedItem } from '../../contract/index.js';
-import { hiddenTime } from './hidden-time.js';
-import { HEADER_ATTRIBUTES, headerOf } from './read-message.js';
-import { BATCH_ENTRIES } from './service-limits.js';
-import type { SqsBackendParts } from './sqs-backend-parts.js';
-import { SqsReceipt } from './sqs-receipt.js';
-import type { SettleLines } from './settle-lines.js';
+import { leaseSecondsOf, type ReservedItem, ServerRefused, type WaitOptions } from '../../contract/index.js';
+import { BATCH_ENTRIES, HEADER_ATTRIBUTES, headerOf } from './message.js';
+import type { SqsQueues } from './queues.js';
+import { SqsReceipt } from './receipt.js';
+import type { SettlementBatches } from './settlement-batches.js';
 
-export interface ReceiveOptions {
-  readonly limit: number;
-  /** How long SQS waits for a message, in whole seconds; 0 for not at all. */
-  readonly waitSeconds: number;
-  readonly action: string;
-  /** Once it is aborted, a failed receive is not retried. */
-  readonly signal?: AbortSignal;
-}
+/** The most receives that one poll of a queue has in flight. */
+const MAX_IN_FLIGHT = 10;
+/** Requests are billed, so a queue that rejected one is skipped for this long while other queues work. */
+const SKIP_SECONDS = 5;
 
-/**
- * One receive. It is never aborted: what SQS has handed over by then would be hidden until its visibility ends, and
- * nobody would know of it.
- */
-export async function receive(
-  parts: SqsBackendParts,
-  lines: SettleLines,
-  queue: string,
-  { limit, waitSeconds, action, signal }: ReceiveOptions,
-): Promise<readonly ReservedItem[]> {
-  const { settings, wire, urls } = parts;
-  // The caller counts the lease from before the first attempt, so retries must leave most of it.
-  const lastRetryAtMs = parts.now() + (settings.leaseSeconds * 1_000) / 3;
-  const mayRetry = (): boolean => signal?.aborted !== true && parts.now() < lastRetryAtMs;
-  const attempt = async (url: string): Promise<readonly ReservedItem[]> => {
-    const askedAtMs = parts.now();
-    const { Messages = [] } = await wire.send(
-      'ReceiveMessage',
-      {
-        QueueUrl: url,
+/** Receives jobs. A queue that rejects requests, usually because it is missing, does not hold up the other queues. */
+export class Receiver {
+  readonly #queues: SqsQueues;
+  readonly #batches: SettlementBatches;
+  readonly #now: () => number;
+  readonly #warn: (message: string) => void;
+  /** The queues that had more jobs than their last poll could take in one receive. */
+  readonly #busy = new Set<string>();
+  readonly #rejecting = new Map<string, { error: ServerRefused; skipUntilMs: number; isReported: boolean }>();
+
+  constructor(
+    queues: SqsQueues,
+    batches: SettlementBatches,
+    now: () => number,
+    warn: (message: string) => void,
+  ) {
+    this.#queues = queues;
+    this.#batches = batches;
+    this.#now = now;
+    this.#warn = warn;
+  }
+
+  /** Polls the queues in order, without waiting. Throws `ServerRefused` only if every polled queue rejects. */
+  async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
+    // A job that was just requeued must be found.
+    await this.#batches.requeued(queues);
+    const nowMs = this.#now();
+    const items: ReservedItem[] = [];
+    let hasResponded = false;
+    let rejection: ServerRefused | null = null;
+    for (const queue of someOrAll(
+      queues,
+      (name) => (this.#rejecting.get(name)?.skipUntilMs ?? nowMs) <= nowMs,
+    )) {
+      if (items.length >= limit) break;
+      try {
+        items.push(...(await this.#poll(queue, limit - items.length)));
+        this.#rejecting.delete(queue);
+        hasResponded = true;
+      } catch (error) {
+        if (error instanceof ServerRefused) {
+          this.#skip(queue, error);
+          rejection ??= error;
+        } else if (items.length === 0) throw error;
+        // Jobs that were received must reach the caller. The next poll meets the error again.
+        else break;
+      }
+    }
+    if (hasResponded) this.#reportRejecting(queues);
+    else if (rejection !== null) throw rejection;
+    return items;
+  }
+
+  /** Long-polls the first queue that does not reject. */
+  async waitForWork(
+    queues: readonly string[],
+    { timeoutMs, limit, signal }: WaitOptions,
+  ): Promise<readonly ReservedItem[]> {
+    if (signal.aborted) return [];
+    const { waitTimeSeconds, leaseSeconds } = this.#queues.settings;
+    // The lease is counted from when the receive was sent, so the wait must leave most of it.
+    const waitSeconds = Math.max(
+      1,
+      Math.min(Math.ceil(timeoutMs / 1_000), waitTimeSeconds, Math.floor(leaseSeconds / 3)),
+    );
+    let rejection: ServerRefused | null = null;
+    for (const queue of someOrAll(queues, (name) => !this.#rejecting.has(name))) {
+      try {
+        const items = await this.#receive(queue, limit, waitSeconds, signal);
+        this.#rejecting.delete(queue);
+        this.#reportRejecting(queues);
+        return items;
+      } catch (error) {
+        if (!(error instanceof ServerRefused)) throw error;
+        this.#skip(queue, error);
+        rejection ??= error;
+      }
+    }
+    if (rejection !== null) throw rejection;
+    return [];
+  }
+
+  /** A busy queue gets several receives at once. Any other gets one first, because an empty receive is billed too. */
+  async #poll(queue: string, limit: number): Promise<readonly ReservedItem[]> {
+    const length = Math.min(Math.ceil(limit / BATCH_ENTRIES), MAX_IN_FLIGHT);
+    const limits = Array.from({ length }, (_, index) =>
+      Math.min(BATCH_ENTRIES, limit - index * BATCH_ENTRIES),
+    );
+    const items: ReservedItem[] = [];
+    if (!this.#busy.has(queue)) {
+      const first = limits.shift() ?? 0;
+      items.push(...(await this.#receive(queue, first)));
+      if (items.length < first) return items;
+    }
+    const results = await Promise.allSettled(limits.map((share) => this.#receive(queue, share)));
+    for (const result of results) if (result.status === 'fulfilled') items.push(...result.value);
+    for (const result of results) if (result.status === 'rejected' && items.length === 0) throw result.reason;
+    if (items.length >= Math.min(limit, BATCH_ENTRIES)) this.#busy.add(queue);
+    else this.#busy.delete(queue);
+    return items;
+  }
+
+  /** The signal only stops retries. Aborting the request would leave its messages hidden without anyone running them. */
+  #receive(queue: string, limit: number, waitSeconds = 0, signal?: AbortSignal): Promise<ReservedItem[]> {
+    const { settings, transport } = this.#queues;
+    // The caller counts the lease from before the first attempt, so retries must leave most of it.
+    const lastRetryAtMs = this.#now() + (settings.leaseSeconds * 1_000) / 3;
+    const mayRetry = (): boolean => signal?.aborted !== true && this.#now() < lastRetryAtMs;
+    const attempt = async (QueueUrl: string): Promise<ReservedItem[]> => {
+      const requestedAtMs = this.#now();
+      const input = {
+        QueueUrl,
         MaxNumberOfMessages: Math.min(limit, BATCH_ENTRIES),
         VisibilityTimeout: settings.leaseSeconds,
         WaitTimeSeconds: waitSeconds,
-        // The count of receives, by the parameter's older name, which SQS keeps: what does not know the newer would leave
-        // the count out, and a message without it is taken for malformed. The SDK's type has it among a queue's attributes.
+        // SQS still supports this older parameter. An older SDK or emulator would ignore the newer one, and every message
+        // would then be malformed. The SDK's type wrongly lists the attributes of a queue.
         AttributeNames: ['ApproximateReceiveCount' as 'All'],
-        // A copy for the dead-letter queue keeps what others have written too.
-        MessageAttributeNames: settings.deadLetterQueue === null ? HEADER_ATTRIBUTES : ['All'],
-      },
-      waitSeconds * 1_000,
-    );
-    return Promise.all(Messages.map((message) => itemOf(parts, lines, queue, message, askedAtMs)));
-  };
-  return urls.asking(queue, action, attempt, mayRetry);
+        // A copy in the dead-letter queue also keeps the attributes that other programs have set.
+        MessageAttributeNames: settings.deadLetterQueue === undefined ? HEADER_ATTRIBUTES : ['All'],
+      };
+      const { Messages = [] } = await transport.send('ReceiveMessage', input, waitSeconds * 1_000);
+      return Promise.all(Messages.map((message) => this.#itemOf(queue, message, requestedAtMs)));
+    };
+    return this.#queues.request(queue, waitSeconds === 0 ? 'reserve()' : 'waitForWork()', attempt, mayRetry);
+  }
+
+  async #itemOf(queue: string, message: Message, requestedAtMs: number): Promise<ReservedItem> {
+    const { Body: body = '', ReceiptHandle = '', MessageAttributes: attributes = {} } = message;
+    const header = headerOf(message);
+    const receipt = new SqsReceipt(queue, ReceiptHandle, requestedAtMs, { body, attributes });
+    receipt.hiddenUntilMs = requestedAtMs + this.#queues.settings.leaseSeconds * 1_000;
+    const leaseSeconds = await this.#applyJobLease(receipt, header?.leaseSeconds ?? null);
+    return { queue, receipt, header, body, leaseSeconds, lost: receipt.lost };
+  }
+
+  /**
+   * All messages of a receive share one visibility timeout, so a job's own lease is set afterwards. A failure is not
+   * reported. The returned lease is then the one that the message certainly has.
+   */
+  async #applyJobLease(receipt: SqsReceipt, jobLease: unknown): Promise<number> {
+    const { leaseSeconds } = this.#queues.settings;
+    if (jobLease === null) return leaseSeconds;
+    const seconds = receipt.visibility(leaseSecondsOf(jobLease, leaseSeconds), this.#now())?.seconds ?? 0;
+    if (seconds === leaseSeconds) return leaseSeconds;
+    const { status } = await this.#batches.hide({ receipt, seconds, action: 'reserve()' });
+    if (status === 'applied') return seconds;
+    return status === 'unknown' ? Math.min(seconds, leaseSeconds) : leaseSeconds;
+  }
+
+  #skip(queue: string, error: ServerRefused): void {
+    const isReported = this.#rejecting.get(queue)?.isReported ?? false;
+    this.#rejecting.set(queue, { error, skipUntilMs: this.#now() + SKIP_SECONDS * 1_000, isReported });
+  }
+
+  /** Warns once about each rejecting queue. Call it when another queue works, so that the error is not thrown. */
+  #reportRejecting(queues: readonly string[]): void {
+    for (const queue of queues) {
+      const rejecting = this.#rejecting.get(queue);
+      if (rejecting === undefined || rejecting.isReported) continue;
+      rejecting.isReported = true;
+      this.#warn(
+        `${rejecting.error.message} The worker continues with its other queues, and checks this one every ` +
+          `${SKIP_SECONDS} seconds. If you do not need the queue, remove it from --queue.`,
+      );
+    }
+  }
 }
 
-async function itemOf(
-  parts: SqsBackendParts,
-  lines: SettleLines,
-  queue: string,
-  message: Message,
-  askedAtMs: number,
-): Promise<ReservedItem> {
-  const { Body = '', ReceiptHandle = '', MessageAttributes = {} } = message;
-  const header = headerOf(message);
-  const received = { body: Body, attributes: MessageAttributes };
-  const receipt = new SqsReceipt(queue, ReceiptHandle, askedAtMs, received);
-  receipt.hiddenUntilMs = askedAtMs + parts.settings.leaseSeconds * 1_000;
-  return {
-    queue,
-    receipt,
-    header,
-    body: Body,
-    leaseSeconds: await ownLease(parts, lines, receipt, header?.leaseSeconds),
-    lost: receipt.lost,
-  };
-}
-
-/**
- * All messages of a receive have one visibility timeout; a job's own is set afterwards. What cannot be set is not told:
- * the lease is what the message really has, and at worst shorter than that.
- */
-async function ownLease(
-  { settings, now }: SqsBackendParts,
-  lines: SettleLines,
-  receipt: SqsReceipt,
-  own: unknown,
-): Promise<number> {
-  const { leaseSeconds } = settings;
-  const wanted = hiddenTime(leaseSecondsOf(own, leaseSeconds), receipt.askedAtMs, now())?.seconds ?? 0;
-  if (wanted === leaseSeconds || own === null || own === undefined) return leaseSeconds;
-  const { status } = await lines.hide({ receipt, seconds: wanted, action: 'reserve()' });
-  if (status === 'applied') return wanted;
-  return status === 'unknown' ? Math.min(wanted, leaseSeconds) : leaseSeconds;
+/** Returns the matching queues, or all of them if none matches. */
+function someOrAll(queues: readonly string[], matches: (queue: string) => boolean): readonly string[] {
+  const matching = queues.filter(matches);
+  return matching.length > 0 ? matching : queues;
 }

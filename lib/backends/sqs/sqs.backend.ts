@@ -1,31 +1,51 @@
-import type {
-  DiagnosingBackend,
-  Finding,
-  NewJob,
-  QueueCounts,
-  ReservedItem,
-  SettleOutcome,
-  Settlement,
-  StoreOutcome,
-  WaitOptions,
+import {
+  type Capabilities,
+  type DiagnosingBackend,
+  type Finding,
+  type NewJob,
+  type QueueCounts,
+  type ReservedItem,
+  ServerRefused,
+  type SettleOutcome,
+  type Settlement,
+  type StoreOutcome,
+  type WaitOptions,
 } from '../../contract/index.js';
-import { diagnoseSqs } from './diagnose-sqs.js';
-import { QueueUrls } from './queue-urls.js';
-import { RefusingQueues } from './refusing-queues.js';
-import { RequestFailed } from './request-failed.js';
-import { Sweeps } from './reserve-jobs.js';
-import { translateError } from './server-errors.js';
-import { settleJobs } from './settle-jobs.js';
-import { BATCH_ENTRIES } from './service-limits.js';
-import { SettleLines } from './settle-lines.js';
-import type { SqsBackendParts } from './sqs-backend-parts.js';
-import { SQS_CAPABILITIES } from './sqs.capabilities.js';
+import { BATCH_ENTRIES, MAX_VISIBILITY_SECONDS } from './message.js';
+import { SqsQueues } from './queues.js';
+import { Receiver } from './receive.js';
+import { Settler } from './settle.js';
+import { SettlementBatches } from './settlement-batches.js';
 import type { SqsSettings } from './sqs.options.js';
-import { Stores } from './store-jobs.js';
-import { waitForWork } from './wait-for-work.js';
-import { Wire } from './wire.js';
+import { Sender } from './store.js';
 
-/** Jobs as messages of standard queues. The visibility timeout is the lease. */
+export const SQS_CAPABILITIES: Capabilities = {
+  durable: true,
+  delivers: true,
+  fencedSettlement: false,
+  priorityLevels: 'none',
+  unique: false,
+  maxPushDelaySeconds: 900,
+  maxReleaseDelaySeconds: MAX_VISIBILITY_SECONDS,
+  delayGranularitySeconds: 1,
+  exactCounts: false,
+  clear: false,
+  failedJobs: 'no',
+  browse: false,
+  extend: true,
+  pause: false,
+  transactionalPush: false,
+  listQueues: false,
+  countsCrashes: false,
+  freeDeferral: false,
+  keepsOrder: false,
+  keepsPlace: false,
+  atomicFollowUps: false,
+  atomicPushMany: false,
+  pushDelivery: false,
+};
+
+/** Stores jobs as messages in standard queues. The visibility timeout is the lease. */
 export class SqsBackend implements DiagnosingBackend {
   readonly driver = 'sqs';
   readonly capabilities = SQS_CAPABILITIES;
@@ -35,71 +55,56 @@ export class SqsBackend implements DiagnosingBackend {
   readonly keepsFailedElsewhere: boolean;
   readonly whyNot = {
     clear:
-      'PurgeQueue of SQS deletes what workers hold along with what waits, and what comes within a minute after it, is ' +
-      'allowed once in 60 seconds, and does not say how much it deleted.',
+      'The PurgeQueue action of SQS also deletes running jobs, and jobs that are pushed in the next minute. If that is ' +
+      'acceptable, purge the queue in the AWS console.',
     failedJobs:
-      'SQS shows a message only by receiving it, so that failed jobs cannot be listed: give `deadLetterQueue` to keep ' +
-      'them, and read them where you read that queue.',
+      'SQS shows a message only by delivering it, so failed jobs cannot be listed. Set `deadLetterQueue` to keep ' +
+      'them, and read that queue in the AWS console.',
   };
-  private readonly parts: SqsBackendParts;
-  private readonly lines: SettleLines;
-  private readonly stores: Stores;
-  private readonly sweeps: Sweeps;
+  readonly #queues: SqsQueues;
+  readonly #sender: Sender;
+  readonly #receiver: Receiver;
+  readonly #settler: Settler;
 
-  constructor(
-    settings: SqsSettings,
-    warn: (message: string) => void,
-    now: () => number = () => performance.now(),
-  ) {
+  /** `now` returns the milliseconds of a monotonic clock. */
+  constructor(settings: SqsSettings, warn: (message: string) => void, now = (): number => performance.now()) {
     this.leaseSeconds = settings.leaseSeconds;
-    this.keepsFailedElsewhere = settings.deadLetterQueue !== null;
-    const wire = new Wire(settings);
-    const urls = new QueueUrls(wire, settings);
-    this.parts = { settings, wire, urls, refusing: new RefusingQueues(warn, now), now };
-    this.lines = new SettleLines(this.parts);
-    this.stores = new Stores(this.parts);
-    this.sweeps = new Sweeps(this.parts, this.lines);
+    this.keepsFailedElsewhere = settings.deadLetterQueue !== undefined;
+    this.#queues = new SqsQueues(settings);
+    const batches = new SettlementBatches(this.#queues, now);
+    this.#sender = new Sender(this.#queues);
+    this.#receiver = new Receiver(this.#queues, batches, now, warn);
+    this.#settler = new Settler(this.#queues, batches, now);
   }
 
-  /** SQS asks nothing of who comes but for a queue: where one is known it is looked up. */
+  /** Every request to SQS needs a queue, so SQS is contacted only if a dead-letter queue is set. */
   async connect(): Promise<void> {
-    const { wire, urls, settings } = this.parts;
-    try {
-      await wire.prepare();
-    } catch (error) {
-      throw error instanceof RequestFailed ? translateError(error, 'connect()', '') : error;
-    }
-    if (settings.deadLetterQueue !== null) await urls.check(settings.deadLetterQueue, 'connect()');
+    const { transport, settings } = this.#queues;
+    await transport.prepare();
+    if (settings.deadLetterQueue !== undefined)
+      await this.#queues.check(settings.deadLetterQueue, 'connect()');
   }
 
   store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
-    return this.stores.store(jobs);
+    return this.#sender.store(jobs);
   }
 
-  async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
-    // What goes back to a queue is there when it is asked.
-    await this.lines.returned(queues);
-    return this.sweeps.reserve(queues, limit);
+  reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
+    return this.#receiver.reserve(queues, limit);
   }
 
-  async waitForWork(
-    queues: readonly string[],
-    { timeoutMs, limit, signal }: WaitOptions,
-  ): Promise<readonly ReservedItem[]> {
-    if (signal.aborted) return [];
-    const waitSeconds = Math.max(1, Math.min(Math.ceil(timeoutMs / 1_000), this.longestWaitSeconds));
-    return waitForWork(this.parts, this.lines, queues, { limit, waitSeconds, signal });
+  waitForWork(queues: readonly string[], options: WaitOptions): Promise<readonly ReservedItem[]> {
+    return this.#receiver.waitForWork(queues, options);
   }
 
   settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
-    return settleJobs(this.parts, this.lines, settlements);
+    return Promise.all(settlements.map((settlement) => this.#settler.settle(settlement)));
   }
 
   async count(queue: string): Promise<QueueCounts> {
-    const { urls, wire } = this.parts;
-    const { Attributes } = await urls.asking(queue, 'count()', (url) =>
-      wire.send('GetQueueAttributes', {
-        QueueUrl: url,
+    const { Attributes } = await this.#queues.request(queue, 'count()', (QueueUrl) =>
+      this.#queues.transport.send('GetQueueAttributes', {
+        QueueUrl,
         AttributeNames: [
           'ApproximateNumberOfMessages',
           'ApproximateNumberOfMessagesDelayed',
@@ -110,7 +115,7 @@ export class SqsBackend implements DiagnosingBackend {
     return {
       ready: Number(Attributes?.ApproximateNumberOfMessages ?? 0),
       delayed: Number(Attributes?.ApproximateNumberOfMessagesDelayed ?? 0),
-      // Those that were given back with a delay are among them: to SQS both are messages that are hidden for a while.
+      // This includes jobs that wait for a delayed retry, because SQS only knows that they are hidden.
       reserved: Number(Attributes?.ApproximateNumberOfMessagesNotVisible ?? 0),
       failed: null,
       oldestReadySeconds: null,
@@ -118,17 +123,21 @@ export class SqsBackend implements DiagnosingBackend {
     };
   }
 
-  diagnose(queues: readonly string[]): Promise<readonly Finding[]> {
-    return diagnoseSqs(this.parts, queues);
+  /** Checks that SQS responds, which `connect()` may not have done. */
+  async diagnose(queues: readonly string[]): Promise<readonly Finding[]> {
+    const queue = queues[0] ?? this.#queues.settings.deadLetterQueue;
+    if (queue === undefined) {
+      const message = 'SQS was not contacted, because every request needs a queue and none was named';
+      return [{ topic: 'server', level: 'warning', message, mend: 'name a queue, as in --queue=mail' }];
+    }
+    await this.#queues.check(queue, 'diagnose()').catch((error: unknown) => {
+      // A rejection is a response too. The check of the queue reports it.
+      if (!(error instanceof ServerRefused)) throw error;
+    });
+    return [{ topic: 'server', level: 'ok', message: `SQS responds for the queue "${queue}"`, mend: null }];
   }
 
   close(): Promise<void> {
-    return this.parts.wire.close();
-  }
-
-  /** A lease is counted from when the receive was sent: a wait must leave the most of it. */
-  private get longestWaitSeconds(): number {
-    const { waitTimeSeconds, leaseSeconds } = this.parts.settings;
-    return Math.min(waitTimeSeconds, Math.floor(leaseSeconds / 3));
+    return this.#queues.transport.close();
   }
 }

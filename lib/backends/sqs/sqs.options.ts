@@ -1,41 +1,40 @@
 import type { SQSClient, SQSClientConfig } from '@aws-sdk/client-sqs';
-import { describe } from '../../internal/describe.js';
+import * as v from 'valibot';
 import { QueueConfigurationException } from '../../contract/index.js';
-import type { OptionKeys } from '../../internal/unknown-options.js';
-import { BATCH_BYTES, MAX_VISIBILITY_SECONDS } from './service-limits.js';
+import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
+import { BOOLEAN, type EntriesOf, integer, must, parseOptions } from '../../internal/options.js';
+import { BATCH_BYTES, MAX_NAME_LENGTH, MAX_VISIBILITY_SECONDS } from './message.js';
 
 /**
- * Where the queues are, and for how long a worker may hold a job. What is left out of `region` and `credentials` the SDK
- * finds by itself: environment, shared files, the role of the machine.
+ * The options of `sqs()`.
  *
  * @publicApi
  */
 export interface SqsOptions {
+  /** The AWS region. Defaults to the one that the SDK finds in the environment or the shared config files. */
   readonly region?: string;
-  /** Another address than the region's own: a VPC endpoint, an emulator. */
+  /** The URL of a VPC endpoint or an emulator. Defaults to the endpoint of the region. */
   readonly endpoint?: string;
+  /** Credentials, or a provider of the SDK. Defaults to the SDK's provider chain. */
   readonly credentials?: SQSClientConfig['credentials'];
-  /** A client of the application, instead of the three above. It is used as it is and not closed. */
+  /** An existing client, instead of `region`, `endpoint` and `credentials`. The queue neither changes nor closes it. */
   readonly client?: SQSClient;
-  /** The account that owns the queues, 12 digits, where that is not the one of the credentials. */
+  /** The 12-digit id of the account that owns the queues. Defaults to the account of the credentials. */
   readonly accountId?: string;
-  /** What the name of every queue on SQS begins with. One for each application and environment. Default: nothing. */
+  /** The start of every queue name on SQS. Use one for each application and environment. Defaults to no prefix. */
   readonly queuePrefix?: string;
-  /**
-   * The queue, named as a job names one, that gets a copy of each job which is given up on, before that is deleted.
-   * Default: none; it is deleted.
-   */
+  /** The queue, without the prefix, that gets a copy of each job that fails permanently. By default, no copy is kept. */
   readonly deadLetterQueue?: string;
   /**
-   * Visibility timeout in whole seconds, at most 43,200: how long a delivery is a worker's alone, as far as SQS promises
-   * that. It is asked for at each receive, whatever the queue's own is. A job may name its own. Default 90.
+   * The visibility timeout in whole seconds, up to 43,200. It overrides the setting of the queue, and a job can set its
+   * own. Defaults to 90 seconds.
    */
   readonly leaseSeconds?: number;
-  /** Longest wait of one receive for work, in whole seconds from 1 to 5; a stop waits for it. Default 5. */
+  /** The long-poll time in whole seconds, from 1 to 5. Graceful shutdown waits for the poll. Defaults to 5 seconds. */
   readonly waitTimeSeconds?: number;
-  /** Longest message, attributes included, and longest batch, in bytes. Default 1,048,576, as SQS has it since 2025. */
+  /** The largest size in bytes of a message with its attributes, and of a batch. Defaults to 1,048,576. */
   readonly maxMessageBytes?: number;
-  /** Longest wait for an answer, beside the wait for work, in milliseconds. Default 10,000. */
+  /** How many milliseconds to wait for a response, in addition to the long poll. Defaults to 10,000. */
   readonly requestTimeoutMs?: number;
   /**
    * Also retry a push after a timeout, a connection reset or an internal error of SQS. The first attempt may have
@@ -44,138 +43,67 @@ export interface SqsOptions {
   readonly retrySends?: boolean;
 }
 
-export const SQS_KEYS: OptionKeys<SqsOptions> = {
-  region: true,
-  endpoint: true,
-  credentials: true,
-  client: true,
-  accountId: true,
-  queuePrefix: true,
-  deadLetterQueue: true,
-  leaseSeconds: true,
-  waitTimeSeconds: true,
-  maxMessageBytes: true,
-  requestTimeoutMs: true,
-  retrySends: true,
-};
+const MAX_WAIT_SECONDS = 5;
 
-/** `SqsOptions`, checked and complete. */
-export interface SqsSettings {
-  /** null: one is made of `clientConfig`. */
-  readonly client: SQSClient | null;
-  readonly clientConfig: SQSClientConfig;
-  readonly accountId: string | null;
-  readonly queuePrefix: string;
-  readonly deadLetterQueue: string | null;
-  readonly leaseSeconds: number;
-  readonly waitTimeSeconds: number;
-  readonly maxMessageBytes: number;
-  readonly requestTimeoutMs: number;
-  readonly retrySends: boolean;
+const ENDPOINT = must(
+  'a URL such as https://sqs.eu-central-1.amazonaws.com',
+  v.pipe(v.string(), v.regex(/^https?:\/\//), v.url()),
+  { secret: true },
+);
+
+const CREDENTIALS = must(
+  'a credentials object or a credential provider of the SDK',
+  v.custom<NonNullable<SqsOptions['credentials']>>((value) => Object(value) === value),
+  { secret: true },
+);
+
+const CLIENT = must(
+  'an SQSClient from @aws-sdk/client-sqs',
+  v.custom<SQSClient>((value) => typeof Object(value).send === 'function'),
+);
+
+function nameOfLength(min: number, max: number, advice = '') {
+  const schema = v.pipe(v.string(), v.regex(/^[\w-]*$/), v.minLength(min), v.maxLength(max));
+  return must(`${min} to ${max} letters, digits, "_" or "-"`, schema, { advice });
 }
 
-const DEFAULT_LEASE_SECONDS = 90;
-const MAX_WAIT_TIME_SECONDS = 5;
-const DEFAULT_REQUEST_TIMEOUT_MS = 10_000;
+export const SQS_OPTIONS = v.object({
+  region: v.optional(must('a region such as eu-central-1', v.pipe(v.string(), v.nonEmpty()))),
+  endpoint: v.optional(ENDPOINT),
+  credentials: v.optional(CREDENTIALS),
+  client: v.optional(CLIENT),
+  accountId: v.optional(must('a string of 12 digits', v.pipe(v.string(), v.regex(/^\d{12}$/)))),
+  queuePrefix: v.optional(nameOfLength(0, MAX_NAME_LENGTH - 1), ''),
+  deadLetterQueue: v.optional(
+    nameOfLength(1, MAX_NAME_LENGTH, 'Use the name of a standard queue, not a FIFO queue.'),
+  ),
+  leaseSeconds: v.nullish(integer(1, MAX_VISIBILITY_SECONDS), 90),
+  waitTimeSeconds: v.nullish(integer(1, MAX_WAIT_SECONDS), MAX_WAIT_SECONDS),
+  maxMessageBytes: v.nullish(integer(1), BATCH_BYTES),
+  requestTimeoutMs: v.nullish(integer(1, LONGEST_TIMER_MS - MAX_WAIT_SECONDS * 1_000), 10_000),
+  retrySends: v.optional(BOOLEAN, false),
+} satisfies EntriesOf<SqsOptions>);
 
-/** A prefix leaves room for a name of one character at least. */
-const PREFIX = /^[\w-]{0,79}$/;
-const NAME = /^[\w-]{1,80}$/;
-const ACCOUNT = /^\d{12}$/;
-const ADDRESS = /^https?:\/\//;
+const SETTINGS = v.pipe(
+  SQS_OPTIONS,
+  v.forward(
+    v.check(
+      ({ client, region, endpoint, credentials }) => !client || !(region ?? endpoint ?? credentials),
+      'cannot be combined with region, endpoint or credentials. Set those on the client instead.',
+    ),
+    ['client'],
+  ),
+  v.forward(
+    v.check(
+      ({ queuePrefix, deadLetterQueue = '' }) => (queuePrefix + deadLetterQueue).length <= MAX_NAME_LENGTH,
+      `must have at most ${MAX_NAME_LENGTH} characters including queuePrefix. Shorten one of them.`,
+    ),
+    ['deadLetterQueue'],
+  ),
+);
 
-function refuse(option: string, expected: string, came: string): never {
-  throw new QueueConfigurationException(`sqs(): ${option}: expected ${expected}, came ${came}.`);
-}
+export type SqsSettings = Readonly<v.InferOutput<typeof SETTINGS>>;
 
-function wholeNumber(option: string, value: unknown, most: number): number {
-  if (!Number.isSafeInteger(value) || (value as number) < 1 || (value as number) > most) {
-    refuse(option, `a whole number from 1 to ${most}`, describe(value));
-  }
-  return value as number;
-}
-
-function matching(option: string, value: unknown, pattern: RegExp, expected: string): string {
-  if (typeof value === 'string' && value.endsWith('.fifo')) {
-    refuse(option, 'a standard queue', 'the name of a FIFO queue, which has no delays of a job');
-  }
-  if (typeof value !== 'string' || !pattern.test(value)) refuse(option, expected, describe(value));
-  return value;
-}
-
-function clientConfigOf({ region, endpoint, credentials }: SqsOptions): SQSClientConfig {
-  if (region !== undefined && (typeof region !== 'string' || region === '')) {
-    refuse('region', 'a region such as eu-central-1', describe(region));
-  }
-  // Not shown: an address may hold a password.
-  if (
-    endpoint !== undefined &&
-    (typeof endpoint !== 'string' || !ADDRESS.test(endpoint) || !URL.canParse(endpoint))
-  ) {
-    refuse('endpoint', 'an address such as https://sqs.eu-central-1.amazonaws.com', 'something else');
-  }
-  const given = typeof credentials === 'object' || typeof credentials === 'function';
-  if (credentials !== undefined && (!given || credentials === null)) {
-    refuse('credentials', 'credentials or a provider of the SDK', 'something else');
-  }
-  return {
-    ...(region === undefined ? {} : { region }),
-    ...(endpoint === undefined ? {} : { endpoint }),
-    ...(credentials === undefined ? {} : { credentials }),
-  };
-}
-
-function clientOf(options: SqsOptions): SQSClient | null {
-  const { client, region, endpoint, credentials } = options;
-  if (client === undefined) return null;
-  if (typeof client?.send !== 'function') refuse('client', 'an SQSClient of the SDK', describe(client));
-  if ([region, endpoint, credentials].some((option) => option !== undefined)) {
-    refuse('client', 'no region, endpoint or credentials beside it, for it has its own', 'some');
-  }
-  return client;
-}
-
-function deadLetterQueueOf({ deadLetterQueue }: SqsOptions, prefix: string): string | null {
-  if (deadLetterQueue === undefined) return null;
-  const expected = '1 to 80 of the characters A-Z a-z 0-9 _ -, the prefix counted';
-  matching('deadLetterQueue', deadLetterQueue, NAME, expected);
-  if ((prefix + deadLetterQueue).length > 80) refuse('deadLetterQueue', expected, 'a longer name');
-  return deadLetterQueue;
-}
-
-/** Throws `QueueConfigurationException` for an option that cannot be used. */
 export function sqsSettings(options: SqsOptions): SqsSettings {
-  const { accountId, queuePrefix = '', retrySends = false } = options;
-  if (typeof retrySends !== 'boolean') refuse('retrySends', 'true or false', describe(retrySends));
-  const prefixed = '0 to 79 of the characters A-Z a-z 0-9 _ -';
-  matching('queuePrefix', queuePrefix, PREFIX, prefixed);
-  if (accountId !== undefined) matching('accountId', accountId, ACCOUNT, '12 digits');
-  return {
-    client: clientOf(options),
-    clientConfig: clientConfigOf(options),
-    accountId: accountId ?? null,
-    queuePrefix,
-    retrySends,
-    deadLetterQueue: deadLetterQueueOf(options, queuePrefix),
-    leaseSeconds: wholeNumber(
-      'leaseSeconds',
-      options.leaseSeconds ?? DEFAULT_LEASE_SECONDS,
-      MAX_VISIBILITY_SECONDS,
-    ),
-    waitTimeSeconds: wholeNumber(
-      'waitTimeSeconds',
-      options.waitTimeSeconds ?? MAX_WAIT_TIME_SECONDS,
-      MAX_WAIT_TIME_SECONDS,
-    ),
-    maxMessageBytes: wholeNumber(
-      'maxMessageBytes',
-      options.maxMessageBytes ?? BATCH_BYTES,
-      Number.MAX_SAFE_INTEGER,
-    ),
-    requestTimeoutMs: wholeNumber(
-      'requestTimeoutMs',
-      options.requestTimeoutMs ?? DEFAULT_REQUEST_TIMEOUT_MS,
-      2 ** 31 - 1 - MAX_WAIT_TIME_SECONDS * 1_000,
-    ),
-  };
+  return parseOptions('sqs()', SETTINGS, options, QueueConfigurationException);
 }

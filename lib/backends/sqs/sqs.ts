@@ -1,22 +1,22 @@
 import type { BackendFactory } from '../../contract/index.js';
-import { unknownOptionWarnings } from '../../internal/unknown-options.js';
-import { importSqs } from './import-sqs.js';
+import { unknownOptions } from '../../internal/options.js';
 import { SqsBackend } from './sqs.backend.js';
-import { SQS_KEYS, sqsSettings, type SqsOptions } from './sqs.options.js';
+import { SQS_OPTIONS, type SqsOptions, sqsSettings } from './sqs.options.js';
+import { importSqs } from './transport.js';
 
 /**
- * Jobs in standard queues of Amazon SQS, reached through `@aws-sdk/client-sqs`. The queues must be there: none is
- * created. SQS may deliver a job twice by itself, and counts each delivery as an attempt.
+ * Stores jobs in standard queues of Amazon SQS. It needs the `@aws-sdk/client-sqs` package, and you must create the queues
+ * yourself. SQS can deliver a job twice, and every delivery counts as an attempt.
  *
- * Throws `QueueConfigurationException` for an option that cannot be used; the factory rejects with
- * `QueueUnavailableException` when the SDK is not installed.
+ * Throws `QueueConfigurationException` for an invalid option. The returned factory rejects with
+ * `QueueUnavailableException` if the SDK is not installed.
  *
  * @publicApi
  */
 export function sqs(options: SqsOptions = {}): BackendFactory {
   const settings = sqsSettings(options);
   return async (context) => {
-    for (const warning of unknownOptionWarnings('sqs()', options, SQS_KEYS)) context.warn(warning);
+    for (const warning of unknownOptions('sqs()', SQS_OPTIONS, options)) context.warn(warning);
     await importSqs();
     return new SqsBackend(settings, (message) => context.warn(message));
   };

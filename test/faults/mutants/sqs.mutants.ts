@@ -13,8 +13,8 @@ export const sqsMutants: SourceMutants = {
     patches: [
       code(
         'receive',
-        '  const receipt = new SqsReceipt(queue, ReceiptHandle, askedAtMs, received);\n',
-        "  const receipt = new SqsReceipt(queue, ReceiptHandle, askedAtMs, received);\n  await lines.remove({ receipt, action: 'reserve()' });\n",
+        '  const receipt = new SqsReceipt(queue, ReceiptHandle, requestedAtMs, { body, attributes });\n',
+        "  const receipt = new SqsReceipt(queue, ReceiptHandle, requestedAtMs, { body, attributes });\n  await this.#batches.delete({ receipt, action: 'reserve()' });\n",
       ),
     ],
     caughtBy: caughtBy('leases: a reserved job is nobody else’s until its lease ends'),
@@ -22,7 +22,7 @@ export const sqsMutants: SourceMutants = {
   'sqs ignores that entries of a batch failed': {
     patches: [
       code(
-        'batch-requests',
+        'queues',
         'if (failed === undefined && Successful?.some(',
         'if (failed !== undefined || Successful?.some(',
       ),
@@ -34,30 +34,24 @@ export const sqsMutants: SourceMutants = {
   },
   'sqs takes a settlement without an answer for applied': {
     patches: [
-      code('settle-lines', ": { status: 'unknown', error, safeToRepeat };", ": { status: 'applied' };"),
+      code('settlement-batches', ": { status: 'unknown', error, safeToRepeat };", ": { status: 'applied' };"),
     ],
     caughtBy: caughtBy('silence: a release whose request is lost is unknown, and the job comes again'),
   },
   'sqs lets the SDK send a push again': {
-    patches: [code('sending-once', "throw new RequestFailed('sent', error);", 'throw error;')],
+    patches: [code('transport', "throw new RequestFailed('sent', error);", 'throw error;')],
     caughtBy: caughtBy('silence: a push whose answer is lost rejects, and never as if nothing had been sent'),
   },
   'sqs forgets the delay of a release': {
-    patches: [
-      code(
-        'settle-jobs',
-        'return lines.hide({ receipt, seconds: hidden.seconds, action: `${operation}()`, releases: true });',
-        'return lines.hide({ receipt, seconds: 0, action: `${operation}()` });',
-      ),
-    ],
+    patches: [code('settle', 'seconds: visibility.seconds, action, releases: true', 'seconds: 0, action')],
     caughtBy: caughtBy('delays: a released job waits for its delay'),
   },
   'sqs settles the neighbour of an entry in its batch': {
     patches: [
       code(
-        'settle-lines',
-        'ReceiptHandle: receipt.receiptHandle,\n    }));',
-        'ReceiptHandle: entries.at(place - 1)?.receipt.receiptHandle,\n    })).slice(0, 1);',
+        'settlement-batches',
+        "'DeleteMessageBatch', queue, handles)",
+        "'DeleteMessageBatch', queue, handles.slice(-1))",
       ),
     ],
     caughtBy: caughtBy('concurrency: acks at the same time are all applied'),

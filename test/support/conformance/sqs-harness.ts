@@ -1,6 +1,6 @@
 import { SendMessageCommand, SQSClient } from '@aws-sdk/client-sqs';
 import { number, text } from '../../../lib/backends/sqs/message.js';
-import { SQS_CAPABILITIES } from '../../../lib/backends/sqs/sqs.capabilities.js';
+import { SQS_CAPABILITIES } from '../../../lib/backends/sqs/sqs.backend.js';
 import type { QueueBackend } from '../../../lib/contract/index.js';
 import { sqs, type SqsOptions } from '../../../lib/sqs.js';
 import {

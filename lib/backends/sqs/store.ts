@@ -1,15 +1,10 @@
-import { InvalidQueueArgumentException, type NewJob, type StoreOutcome } from '../../contract/index.js';
 import { failedStore } from '../../contract/failed-outcomes.js';
+import { InvalidQueueArgumentException, type NewJob, type StoreOutcome } from '../../contract/index.js';
 import { Batchers, batchFiller, type BatchLimits } from '../../internal/batcher.js';
-import type { BatchResults } from './batch-requests.js';
-import { inParallel } from './in-parallel.js';
-import { messageOf, type OutgoingMessage } from './message.js';
+import { tooLarge } from './errors.js';
+import { BATCH_ENTRIES, messageOf, type OutgoingMessage } from './message.js';
+import type { BatchResults, SqsQueues } from './queues.js';
 import { EntryFailed, type RequestFailed } from './request-failed.js';
-import { sendBatch } from './send-batch.js';
-import { tooLarge } from './server-errors.js';
-import { isTooLarge } from './service-codes.js';
-import { BATCH_ENTRIES } from './service-limits.js';
-import type { SqsBackendParts } from './sqs-backend-parts.js';
 
 /** The most requests that one `pushMany()` has in flight. */
 const MAX_IN_FLIGHT = 8;
@@ -22,17 +17,17 @@ interface Push {
 }
 
 /** Sends jobs in batches, because SQS bills by the request. */
-export class Stores {
-  readonly #parts: SqsBackendParts;
+export class Sender {
+  readonly #queues: SqsQueues;
   readonly #limits: BatchLimits<Push>;
   /** Single pushes of one tick share requests. A push never waits for, or fails with, a request that it is not in. */
   readonly #singles: Batchers<Push, StoreOutcome>;
 
-  constructor(parts: SqsBackendParts) {
-    this.#parts = parts;
+  constructor(queues: SqsQueues) {
+    this.#queues = queues;
     this.#limits = {
       maxCount: BATCH_ENTRIES,
-      maxSize: parts.settings.maxMessageBytes,
+      maxSize: queues.settings.maxMessageBytes,
       sizeOf: ({ message }) => message.bytes,
     };
     this.#singles = new Batchers((queue) => ({
@@ -46,49 +41,51 @@ export class Stores {
 
   async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
     const pushes = jobs.map((job, index) => ({ queue: job.queue, message: messageOf(job), index }));
-    const error = this.#validate(pushes);
-    if (error !== null) return jobs.map(() => ({ status: 'refused', error }));
+    try {
+      this.#validate(pushes);
+    } catch (error) {
+      if (!(error instanceof InvalidQueueArgumentException)) throw error;
+      return jobs.map(() => ({ status: 'refused', error }));
+    }
     if (pushes.length > 1) return this.#sendMany(pushes);
     return Promise.all(pushes.map((push) => this.#singles.of(push.queue).add(push)));
   }
 
-  /** Finds a size or queue name that SQS would reject, so that no job of the call is sent. */
-  #validate(pushes: readonly Push[]): InvalidQueueArgumentException | null {
-    const { settings, urls } = this.#parts;
-    const oversized = pushes.find(({ message }) => message.bytes > settings.maxMessageBytes);
+  /** Throws for a size or queue name that SQS would reject, so that no job of the call is sent. */
+  #validate(pushes: readonly Push[]): void {
+    const { maxMessageBytes } = this.#queues.settings;
+    const oversized = pushes.find(({ message }) => message.bytes > maxMessageBytes);
     if (oversized !== undefined) {
       const action = pushes.length === 1 ? 'push()' : `pushMany()[${oversized.index}]`;
-      return new InvalidQueueArgumentException(
-        `${action}: a message must be at most ${settings.maxMessageBytes} bytes including its attributes, but got ` +
+      throw new InvalidQueueArgumentException(
+        `${action}: a message must be at most ${maxMessageBytes} bytes including its attributes, but got ` +
           `${oversized.message.bytes}. Nothing was sent. Store large arguments elsewhere and pass a reference.`,
       );
     }
-    try {
-      for (const { queue } of pushes) urls.nameOf(queue);
-      return null;
-    } catch (error) {
-      if (error instanceof InvalidQueueArgumentException) return error;
-      throw error;
-    }
+    for (const { queue } of pushes) this.#queues.nameOf(queue);
   }
 
   /** After a whole request has failed, no further one is sent. The remaining jobs are refused with the same error. */
   async #sendMany(pushes: readonly Push[]): Promise<readonly StoreOutcome[]> {
     const outcomes: StoreOutcome[] = [];
+    const unsent = this.#split(pushes).values();
     let error: Error | null = null;
-    await inParallel(this.#split(pushes), MAX_IN_FLIGHT, async ({ queue, batch }) => {
-      if (error !== null) {
-        for (const { index } of batch) outcomes[index] = { status: 'refused', error };
-        return;
+    const sendUntilDone = async (): Promise<void> => {
+      for (const { queue, batch } of unsent) {
+        if (error !== null) {
+          for (const { index } of batch) outcomes[index] = { status: 'refused', error };
+          continue;
+        }
+        const failures = await this.#send(queue, batch);
+        for (const [place, push] of batch.entries()) {
+          const failure = failures[place] ?? null;
+          outcomes[push.index] = this.#outcomeOf(push, failure);
+          if (failure === null || failure instanceof EntryFailed || failure.isTooLarge) continue;
+          error ??= this.#queues.translate(failure, 'push()', queue);
+        }
       }
-      const failures = await this.#send(queue, batch);
-      for (const [place, push] of batch.entries()) {
-        const failure = failures[place] ?? null;
-        outcomes[push.index] = this.#outcomeOf(push, failure);
-        if (failure === null || failure instanceof EntryFailed || isTooLarge(failure.answer)) continue;
-        error ??= this.#parts.urls.translate(failure, 'push()', queue);
-      }
-    });
+    };
+    await Promise.all(Array.from({ length: MAX_IN_FLIGHT }, sendUntilDone));
     return outcomes;
   }
 
@@ -110,13 +107,15 @@ export class Stores {
 
   #send(queue: string, batch: readonly Push[]): Promise<BatchResults> {
     const messages = batch.map(({ message }) => message);
-    return sendBatch(this.#parts, queue, messages, this.#parts.settings.retrySends);
+    return this.#queues.sendMessages(queue, messages, this.#queues.settings.retrySends);
   }
 
   #outcomeOf({ queue, message }: Push, failure: RequestFailed | null): StoreOutcome {
     if (failure === null) return { status: 'applied' };
-    const { urls } = this.#parts;
-    if (!isTooLarge(failure.answer)) return failedStore(urls.translate(failure, 'push()', queue));
-    return { status: 'refused', error: tooLarge(failure, 'push()', urls.nameOf(queue), message.bytes) };
+    if (!failure.isTooLarge) return failedStore(this.#queues.translate(failure, 'push()', queue));
+    return {
+      status: 'refused',
+      error: tooLarge(failure, 'push()', this.#queues.nameOf(queue), message.bytes),
+    };
   }
 }

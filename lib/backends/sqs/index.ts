@@ -1,2 +1,0 @@
-export { sqs } from './sqs.js';
-export type { SqsOptions } from './sqs.options.js';
