@@ -69,7 +69,7 @@ function hashOf({ sources }) {
   return hash.digest('hex');
 }
 
-async function build(names, { force }) {
+async function build(names, { force = false, log = console.log } = {}) {
   for (const name of new Set(['lib', ...names])) {
     const target = TARGETS[name];
     if (target === undefined) {
@@ -78,7 +78,7 @@ async function build(names, { force }) {
     const [stamp, hash] = [join(STAMPS, name), hashOf(target)];
     const isBuilt = existsSync(join(root, target.output)) && existsSync(stamp);
     if (isBuilt && readFileSync(stamp, 'utf8') === hash && !(force && names.includes(name))) continue;
-    console.log(`Building ${target.title} ...`);
+    log(`Building ${target.title} ...`);
     rmSync(stamp, { force: true });
     await target.build();
     mkdirSync(STAMPS, { recursive: true });
@@ -86,14 +86,33 @@ async function build(names, { force }) {
   }
 }
 
-/** Builds the library and the named targets, unless their sources are unchanged since the last build. */
-export function ensureBuilt(...names) {
-  return build(names, { force: false });
+/** Builds the library alone. It prints nothing to stdout, where `npm pack` prints the name of the tarball. */
+export function ensureLibrary() {
+  return build([], { log: console.error });
+}
+
+/**
+ * Downloads or compiles the binary of better-sqlite3. `allowScripts` in package.json stops npm from doing that, so that an
+ * install from a git URL does not wait for a driver that only the sample and the tests use.
+ */
+export async function ensureSqliteDriver() {
+  const cwd = join(root, 'node_modules/better-sqlite3');
+  if (!existsSync(cwd) || existsSync(join(cwd, 'build/Release/better_sqlite3.node'))) return;
+  console.log('Building better-sqlite3, which can take a few minutes ...');
+  // On Windows, npm is a batch file.
+  await mustRun('npm', ['run', 'install'], { cwd, shell: process.platform === 'win32' });
+}
+
+/** Builds the SQLite driver, the library and the named targets, unless they are up to date. */
+export async function ensureBuilt(...names) {
+  await ensureSqliteDriver();
+  await build(names);
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   const names = process.argv.slice(2);
   try {
+    await ensureSqliteDriver();
     await build(names.length > 0 ? names : ['lib', 'sample'], { force: true });
   } catch (error) {
     console.error(error.message);

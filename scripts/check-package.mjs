@@ -16,6 +16,8 @@ export function checkPackage() {
   return withTarball(checkAll);
 }
 
+export function checkGitInstall() {}
+
 /** Follows the getting started guide in projects made by `nest new`. */
 export function checkGettingStarted() {
   // Both run at once, since each mostly waits for the registry.

@@ -1,6 +1,6 @@
 /**
  * Counts a JSON report of vitest, whose exit code was `code`. A file that could not be loaded is a failure, and so is an
- * error outside of every test.
+ * error outside any test.
  */
 export function countResults(results, code) {
   const unloadable = results.testResults.filter(
@@ -11,7 +11,14 @@ export function countResults(results, code) {
   return { passed: results.numPassedTests, failed: code !== 0 && failed === 0 ? 1 : failed };
 }
 
-/** The line that a run ends with, and its exit code: 0 only when tests ran and none failed. */
+/** Adds up counts. Returns null for an empty list, which means that nothing ran. */
+export function sum(counts) {
+  if (counts.length === 0) return null;
+  const total = (key) => counts.reduce((subtotal, count) => subtotal + count[key], 0);
+  return { passed: total('passed'), failed: total('failed') };
+}
+
+/** Returns the last line of a run, and its exit code. The code is 0 only if tests ran and none failed. */
 export function lastLine({ passed, failed }) {
   return { line: `${passed} passed, ${failed} failed`, exitCode: failed > 0 || passed === 0 ? 1 : 0 };
 }

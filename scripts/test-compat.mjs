@@ -2,15 +2,16 @@
 //   --self-test [word]    breaks copies of the current package, and passes only if the checks notice each break.
 //                         A word selects the breaks that have it in their name.
 // Other arguments go to vitest: npm run test:compat -- -t redis
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { applyBreak, BREAKS } from '../test/compat/breaks.mjs';
 import { buildRelease, installApplication } from '../test/compat/install.mjs';
 import { ensureBuilt } from './build.mjs';
-import { countResults, report } from './count-results.mjs';
-import { binOf, root, runNode } from './run.mjs';
+import { report } from './count-results.mjs';
+import { root } from './run.mjs';
 import { requireBackends } from './test-backends.mjs';
+import { runVitest } from './vitest.mjs';
 
 const RELEASE = '8ba57be';
 const SERVERS = ['postgres', 'mariadb', 'redis', 'rabbitmq'];
@@ -23,15 +24,11 @@ async function runChecks(release, args, broken) {
     installApplication(join(folder, 'released'), release);
     const installed = installApplication(join(folder, 'current'), root);
     if (broken) applyBreak(installed, broken);
-    const results = join(folder, 'results.json');
-    const reporters = ['--reporter=verbose', '--reporter=json', `--outputFile.json=${results}`];
-    const { code } = await runNode([binOf('vitest'), 'run', '--root=test/compat', ...reporters, ...args], {
+    return await runVitest(['--root=test/compat', ...args], {
+      reporter: 'verbose',
       env: { ...process.env, KINETIS_COMPAT_RELEASE: release, KINETIS_COMPAT_RUN: folder },
       capture: broken !== undefined,
     });
-    if (!existsSync(results)) throw new Error('vitest wrote no results.');
-    const json = JSON.parse(readFileSync(results, 'utf8'));
-    return { ...countResults(json, code), tests: json.testResults.flatMap((file) => file.assertionResults) };
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }

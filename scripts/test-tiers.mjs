@@ -1,17 +1,19 @@
 // What each test tier runs. A step returns `{ passed, failed }`, or null when the filters leave it nothing to do.
 import { randomInt } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { ensureBuilt } from './build.mjs';
+import { checkClients } from './check-clients.mjs';
 import { checkDependencies } from './check-dependencies.mjs';
 import { checkNode24 } from './check-node24.mjs';
-import { checkGettingStarted, checkPackage } from './check-package.mjs';
-import { countResults } from './count-results.mjs';
-import { binOf, mustRun, root, run as runProgram, runNode, runNodeContained } from './run.mjs';
+import { checkGettingStarted, checkGitInstall, checkPackage } from './check-package.mjs';
+import { sum } from './count-results.mjs';
+import { mustRun, root, run as runProgram, runNodeContained } from './run.mjs';
 import { EMBEDDED, SERVERS, VARIANTS } from './test-backends.mjs';
 import { checkCompatibility } from './test-compat.mjs';
 import { runFaultMatrix } from './test-faults.mjs';
 import { runMutants } from './test-mutants.mjs';
+import { runVitest } from './vitest.mjs';
 
 const sourceOf = (file) => readFileSync(file, 'utf8');
 
@@ -41,29 +43,14 @@ function testFilesIn(folder) {
   });
 }
 
-async function vitest({ backends, vitestArguments }, { files, tags, builds, env = {}, launch = runNode }) {
+async function vitest({ backends, vitestArguments }, { files, tags, builds, env = {}, launch }) {
   await ensureBuilt(...builds);
   const excluded = testFilesIn(join(root, 'test')).filter((file) => !files(file));
-  const report = join(root, `build/test-results-${process.pid}.json`);
-  mkdirSync(dirname(report), { recursive: true });
-  const { code } = await launch(
-    [
-      binOf('vitest'),
-      'run',
-      `--tagsFilter=${tags}`,
-      '--passWithNoTests',
-      '--reporter=default',
-      '--reporter=json',
-      `--outputFile.json=${report}`,
-      ...excluded.map((file) => `--exclude=${relative(root, file)}`),
-      ...vitestArguments,
-    ],
-    { env: { ...process.env, ...env, KINETIS_TEST_BACKENDS: backends.join(',') } },
-  );
-  if (!existsSync(report)) return { passed: 0, failed: 1 };
-  const count = countResults(JSON.parse(sourceOf(report)), code);
-  rmSync(report);
-  return count;
+  const exclusions = excluded.map((file) => `--exclude=${relative(root, file)}`);
+  return runVitest([`--tagsFilter=${tags}`, '--passWithNoTests', ...exclusions, ...vitestArguments], {
+    env: { ...process.env, ...env, KINETIS_TEST_BACKENDS: backends.join(',') },
+    launch,
+  });
 }
 
 function serverTests(run, options = {}) {
@@ -100,7 +87,7 @@ const VERSIONS = {
 
 /** Repeats the servers tier on newer servers, which test/support/server-version.ts starts. */
 async function versionTests(run) {
-  let total = null;
+  const counts = [];
   for (const [spec, available] of Object.entries(VERSIONS)) {
     const backends = available.filter((name) => run.backends.includes(name));
     if (backends.length === 0) continue;
@@ -111,9 +98,9 @@ async function versionTests(run) {
     };
     const { passed, failed } = await serverTests({ ...run, backends }, options);
     console.log(`${spec} (${backends.join(', ')}): ${passed} passed, ${failed} failed`);
-    total = { passed: passed + (total?.passed ?? 0), failed: failed + (total?.failed ?? 0) };
+    counts.push({ passed, failed });
   }
-  return total;
+  return sum(counts);
 }
 
 /** With `--backend`, a file that does not depend on the backend counts as a test of `memory`. */
@@ -131,10 +118,10 @@ function randomSeedTests(run) {
   return vitest(run, { files, tags: '!release', builds: ['lib'], env: { KINETIS_TEST_SEED: seed } });
 }
 
-/** A step that is not vitest's. */
+/** A step that takes no vitest arguments. */
 const script = (step) => (run) => (run.vitestArguments.length > 0 ? null : step(run.backends));
 
-/** A step that is not vitest's, and that no backend matters to. */
+/** A step that takes no vitest arguments and no `--backend`. */
 const general = (step) => (run) => (run.isFiltered ? null : script(step)(run));
 
 export const TIERS = {
@@ -159,15 +146,17 @@ export const TIERS = {
   },
   release: {
     command: 'npm run test:release',
-    summary: 'slow tests, server variants and versions, random seeds, Node 24, mutants and the fault matrix',
+    summary: 'slow tests, other server and client versions, random seeds, Node 24, mutants and the fault matrix',
     backends: [...EMBEDDED, ...SERVERS, ...VARIANTS],
     steps: {
       tagged: taggedTests,
       variants: variantTests,
       versions: versionTests,
+      clients: script(checkClients),
       seeds: randomSeedTests,
       dependencies: general(() => checkDependencies()),
       'nest-new': general(checkGettingStarted),
+      'git-install': general(checkGitInstall),
       'compat-self-test': general(() => checkCompatibility(['--self-test'])),
       node24: script(checkNode24),
       mutants: script(runMutants),

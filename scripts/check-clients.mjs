@@ -1,0 +1,108 @@
+// The release tier's `clients` step: repeats tests on other versions of Nest and of the client libraries.
+import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { ensureBuilt } from './build.mjs';
+import { sum } from './count-results.mjs';
+import { mustRun, root } from './run.mjs';
+import { runVitest } from './vitest.mjs';
+
+const nest = (version) =>
+  ['common', 'core', 'platform-express', 'testing'].map((name) => `@nestjs/${name}@${version}`);
+const mikroOrm = (version) =>
+  ['core', 'knex', 'postgresql', 'mariadb', 'mysql', 'better-sqlite'].map(
+    (name) => `@mikro-orm/${name}@${version}`,
+  );
+
+const conformance = (backend) => `test/conformance/${backend}.test.ts`;
+const NEST_TESTS = ['module', 'jobs', 'listeners', 'health', 'testing', 'multi-tenant'].map(
+  (name) => `test/${name}/`,
+);
+const SQL = ['sqlite', 'postgres', 'mariadb', 'mysql'];
+
+/**
+ * The packages to install instead of this project's, and the backends to run conformance on. A set with `tests` runs
+ * those files instead. docs/backends.md lists the supported versions, and the `node24` step covers MikroORM 7.
+ */
+const SETS = {
+  'lowest-brokers': {
+    packages: ['ioredis@5.0.0', 'amqplib@0.10.0', '@aws-sdk/client-sqs@3.450.0'],
+    backends: ['redis', 'redis-cluster', 'rabbitmq', 'sqs'],
+  },
+  'newest-brokers': {
+    packages: ['ioredis@6', 'amqplib@2', '@aws-sdk/client-sqs@3'],
+    backends: ['redis', 'redis-cluster', 'rabbitmq', 'sqs'],
+  },
+  'previous-brokers': { packages: ['ioredis@5', 'amqplib@1'], backends: ['redis', 'rabbitmq'] },
+  'lowest-mikro-orm': { packages: mikroOrm('6.6.0'), backends: SQL },
+  'newest-mikro-orm': { packages: mikroOrm('6'), backends: SQL },
+  'nest-10': {
+    packages: [
+      ...nest('10'),
+      '@nestjs/config@3',
+      '@nestjs/terminus@10',
+      '@nestjs/event-emitter@2',
+      '@nestjs/schedule@4',
+    ],
+    backends: ['memory'],
+    tests: NEST_TESTS,
+  },
+  'nest-11': {
+    packages: [
+      ...nest('11'),
+      '@nestjs/config@4',
+      '@nestjs/terminus@11',
+      '@nestjs/event-emitter@3',
+      '@nestjs/schedule@6',
+    ],
+    backends: ['memory'],
+    tests: NEST_TESTS,
+  },
+};
+
+const COPIED = [
+  'lib',
+  'test',
+  'sample',
+  'scripts',
+  'migrations',
+  'dist',
+  'build/apps',
+  'package.json',
+  'vitest.config.ts',
+  'tsconfig.json',
+  'tsconfig.base.json',
+];
+
+/**
+ * Installs the packages under build/clients/, and copies the project below them. Node finds them there first, and finds
+ * every other package in this project's node_modules. Returns the folder of the copy.
+ */
+async function install(name, packages) {
+  const folder = join(root, 'build/clients', name);
+  rmSync(folder, { recursive: true, force: true });
+  mkdirSync(folder, { recursive: true });
+  writeFileSync(join(folder, 'package.json'), JSON.stringify({ allowScripts: { 'better-sqlite3': true } }));
+  await mustRun('npm', ['install', '--no-audit', '--legacy-peer-deps', ...packages], { cwd: folder });
+  console.log(await mustRun('npm', ['ls', '--depth=0', '--legacy-peer-deps'], { cwd: folder }));
+  const copy = join(folder, 'project');
+  const filter = (path) => !path.endsWith('node_modules');
+  for (const path of COPIED) cpSync(join(root, path), join(copy, path), { recursive: true, filter });
+  return copy;
+}
+
+/** Set KINETIS_TEST_CLIENTS to run only the sets whose name contains its value. Returns null if no set is left. */
+export async function checkClients(chosen) {
+  const counts = [];
+  for (const [name, { packages, tests, ...set }] of Object.entries(SETS)) {
+    const backends = set.backends.filter((backend) => chosen.includes(backend));
+    if (backends.length === 0 || !name.includes(process.env.KINETIS_TEST_CLIENTS ?? '')) continue;
+    await ensureBuilt('sample', 'fixtures');
+    const count = await runVitest(['--tagsFilter=!release', ...(tests ?? backends.map(conformance))], {
+      cwd: await install(name, packages),
+      env: { ...process.env, KINETIS_TEST_BACKENDS: backends.join(',') },
+    });
+    console.log(`${name}: ${count.passed} passed, ${count.failed} failed`);
+    counts.push(count);
+  }
+  return sum(counts);
+}
