@@ -25,7 +25,7 @@ const SQL = ['sqlite', 'postgres', 'mariadb', 'mysql'];
  */
 const SETS = {
   'lowest-brokers': {
-    packages: ['ioredis@5.0.0', 'amqplib@0.10.0', '@aws-sdk/client-sqs@3.450.0'],
+    packages: ['ioredis@5.2.5', 'amqplib@0.10.0', '@aws-sdk/client-sqs@3.450.0'],
     backends: ['redis', 'redis-cluster', 'rabbitmq', 'sqs'],
   },
   'newest-brokers': {
@@ -65,6 +65,7 @@ const COPIED = [
   'sample',
   'scripts',
   'migrations',
+  'docs',
   'dist',
   'build/apps',
   'package.json',
