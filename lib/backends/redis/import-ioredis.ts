@@ -8,7 +8,7 @@ export type IoRedis = Pick<
 
 const IOREDIS: Peer = {
   name: 'ioredis',
-  supported: '^5 || ^6',
+  supported: '^5.2.5 || ^6',
   neededBy: 'redis()',
   Exception: QueueUnavailableException,
 };
