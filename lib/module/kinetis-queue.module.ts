@@ -1,8 +1,10 @@
+import { randomUUID } from 'node:crypto';
 import { type DynamicModule, Module, type Provider } from '@nestjs/common';
 import * as v from 'valibot';
 import { type BackendFactory, QueueConfigurationException } from '../contract/index.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { parseOptions } from '../internal/options.js';
+import { installedVersion } from '../internal/peer.js';
 import { environmentFactories, environmentNames } from './environment-connections.js';
 import {
   CONNECTION_FACTORIES,
@@ -114,6 +116,8 @@ function register(
   // Nest reads these while it scans, when every file of the application has been loaded.
   const all = () => [...factories, ...providers, ...unknownConnectionProviders(connections)];
   return {
+    // Nest 10 merges modules whose options serialize alike, which would silently drop the connections of a second import.
+    ...(installedVersion('@nestjs/core')?.startsWith('10.') ? { id: randomUUID() } : {}),
     module: KinetisQueueModule,
     global: isGlobal,
     imports: [...imports, InAppWorkerModule],

@@ -14,6 +14,7 @@ import {
   SchemaOutdatedException,
 } from '../../lib/contract/index.js';
 import { KinetisQueueHealthModule, QueueHealthIndicator } from '../../lib/health.js';
+import { resultsOf } from './results-of.js';
 import { ConnectionDirectory, QueueConnection } from '../../lib/queue/index.js';
 
 const SECRET = 'hunter2';
@@ -41,7 +42,7 @@ beforeEach(async () => {
     imports: [TerminusModule.forRoot({ logger: false }), KinetisQueueHealthModule],
     providers: [{ provide: ConnectionDirectory, useValue: directory }],
   }).compile();
-  health = app.get(QueueHealthIndicator);
+  health = resultsOf(app.get(QueueHealthIndicator));
 });
 
 afterEach(async () => {
@@ -253,7 +254,7 @@ test.each([
 
 test('terminus answers 503 for a backlog and goes back to 200 without it', async () => {
   const checks = app.get(HealthCheckService);
-  const check = () => checks.check([() => health.backlogCheck('mail', { queue: 'mail', maxWaiting: 0 })]);
+  const check = () => checks.check([() => app.get(QueueHealthIndicator).backlogCheck('mail', { queue: 'mail', maxWaiting: 0 })]);
   expect((await check()).status).toBe('ok');
   await push(1);
   await expect(check()).rejects.toThrow(ServiceUnavailableException);

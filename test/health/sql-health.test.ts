@@ -3,6 +3,7 @@ import { Test } from '@nestjs/testing';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { KinetisQueueHealthModule, QueueHealthIndicator } from '../../lib/health.js';
+import { resultsOf } from './results-of.js';
 import { KinetisQueueModule } from '../../lib/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { temporaryFile } from '../support/sql-files.js';
@@ -21,7 +22,7 @@ async function healthOf(file: string): Promise<QueueHealthIndicator> {
   class OperationsModule {}
   const app = await Test.createTestingModule({ imports: [queues, OperationsModule] }).compile();
   onTestFinished(() => app.close());
-  return app.get(QueueHealthIndicator, { strict: false });
+  return resultsOf(app.get(QueueHealthIndicator, { strict: false }));
 }
 
 test('a migrated database is up', async () => {

@@ -3,6 +3,7 @@ import { Test } from '@nestjs/testing';
 import { Injectable } from '@nestjs/common';
 import { expect, it } from 'vitest';
 import { KinetisQueueHealthModule, QueueHealthIndicator } from '../../lib/health.js';
+import { resultsOf } from './results-of.js';
 import {
   type BackendFactory,
   Handle,
@@ -43,7 +44,7 @@ async function start(backend: BackendFactory, worker: object | undefined) {
   }).compile();
   app.useLogger(false);
   await app.init();
-  return { app, health: app.get(QueueHealthIndicator) };
+  return { app, health: resultsOf(app.get(QueueHealthIndicator)) };
 }
 
 it('a worker inside the application is up while it runs', async () => {

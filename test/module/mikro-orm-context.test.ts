@@ -243,7 +243,7 @@ it('leaves the global context forbidden outside a delivery, and tolerates provid
       throw new Error('There is no request.');
     },
   };
-  await readTwice(orm, touch, { providers: [{ provide: 'unreadable', useValue: unreadable }] });
+  await readTwice(orm, touch, { providers: [{ provide: 'unreadable', useFactory: () => unreadable }] });
   await expect(touch(orm.em)).rejects.toThrow(/global/);
 });
 

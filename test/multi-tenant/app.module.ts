@@ -30,6 +30,6 @@ export class AppModule implements NestModule {
   }
 
   configure(consumer: MiddlewareConsumer): void {
-    consumer.apply(RequestTenant).forRoutes('*path');
+    consumer.apply(RequestTenant).forRoutes(InvoicesController);
   }
 }

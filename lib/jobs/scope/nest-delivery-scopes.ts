@@ -84,6 +84,8 @@ export class NestDeliveryScopes implements DeliveryScopes {
       (wrapper) => isDurable(wrapper) && dependenciesOf(wrapper).some(({ token }) => token === REQUEST),
     );
     if (durables.length === 0) return;
+    // JobDelivery is a copy of REQUEST, so it must be created before REQUEST changes.
+    await this.#moduleRef.resolve(JobDelivery, id, { strict: false });
     this.#moduleRef.registerRequestByContextId(id.payload, id);
     try {
       for (const { host, token } of durables) {

@@ -15,7 +15,7 @@ import type { JobDefinition } from '../../jobs/index.js';
 import { isStatic, moduleRefOf } from '../../jobs/scope/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { getQueueToken } from '../../module/queue-token.js';
-import { WorkerRootModule } from '../../module/worker/shutdown-order.js';
+import { claimDistance, FARTHEST, WorkerRootModule } from '../../module/worker/shutdown-order.js';
 import { errorText, type Queue } from '../../queue/index.js';
 import {
   discoverQueuedListeners,
@@ -46,6 +46,8 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
   // The tokens are explicit, so that the class works without decorator metadata.
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef, @Inject(ModulesContainer) modules: ModulesContainer) {
     checkPeer(EVENT_EMITTER);
+    // Nest 10 does not initialize global modules first.
+    claimDistance(moduleRef, KinetisQueueListenersModule, FARTHEST);
     this.#moduleRef = moduleRef;
     this.#modules = modules;
   }
@@ -74,6 +76,11 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
    */
   async onModuleDestroy(): Promise<void> {
     while (this.#pushes.size > 0) await Promise.all(this.#pushes);
+  }
+
+  /** Nest 10 destroys this module first, so other modules may have emitted since. The connections close after this. */
+  beforeApplicationShutdown(): Promise<void> {
+    return this.onModuleDestroy();
   }
 
   /** `job` is null if the listener runs inline. */

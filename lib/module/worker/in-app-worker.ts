@@ -22,7 +22,7 @@ import type { InAppWorkerOptions } from '../queue-module-options.js';
 import { buildWorker, planWorker, type WorkerPlan } from './build-worker.js';
 import {
   BEFORE_ALL_OTHERS,
-  claimDistance,
+  claimDistance, FARTHEST,
   HookOrderProbeModule,
   WorkerRootModule,
 } from './shutdown-order.js';
@@ -95,12 +95,27 @@ export class InAppWorker implements OnApplicationBootstrap, OnModuleDestroy {
   }
 }
 
+/** Drains the in-app worker on Nest 10, which destroys the farthest module first. */
+@Module({})
+class InAppWorkerFarthestModule implements OnModuleDestroy {
+  readonly #moduleRef: ModuleRef;
+
+  constructor(@Inject(ModuleRef) moduleRef: ModuleRef) {
+    this.#moduleRef = moduleRef;
+    claimDistance(moduleRef, InAppWorkerFarthestModule, FARTHEST);
+  }
+
+  onModuleDestroy(): Promise<void> {
+    return this.#moduleRef.get(InAppWorker, { strict: false }).onModuleDestroy();
+  }
+}
+
 /**
  * Holds the in-app worker. Nest calls `onApplicationBootstrap` from the farthest module to the root, and `onModuleDestroy`
  * in reverse. This module claims to be closer than the root, so the worker starts when every provider is ready and drains
  * before any is destroyed.
  */
-@Module({ imports: [HookOrderProbeModule], providers: [InAppWorker] })
+@Module({ imports: [HookOrderProbeModule, InAppWorkerFarthestModule], providers: [InAppWorker] })
 export class InAppWorkerModule implements OnModuleInit {
   readonly #moduleRef: ModuleRef;
 

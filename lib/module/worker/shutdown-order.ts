@@ -12,6 +12,12 @@ import { unsupportedNest } from '../../jobs/scope/index.js';
 
 /** Closer than the root module, whose distance is 1. */
 export const BEFORE_ALL_OTHERS = -1;
+/**
+ * The distance of a global module since Nest 11. Every version initializes the farthest module first. Nest 11 and later
+ * shut down in the reverse order, but Nest 10 starts with the farthest module again. So whatever must happen first in a
+ * shutdown needs a hook at both ends.
+ */
+export const FARTHEST = Number.MAX_VALUE;
 
 const ORDER_HOOKS = 'stop its worker before the providers that jobs use';
 
@@ -51,7 +57,7 @@ export class WorkerDrain {
   #reportClosed: () => void = () => undefined;
   /** Resolves when every provider of the application was destroyed. */
   readonly closed = new Promise<void>((resolve) => (this.#reportClosed = resolve));
-  #isClosed = false;
+  #closedEnds = 0;
 
   /** True once the application has begun to close. */
   get begun(): boolean {
@@ -59,7 +65,7 @@ export class WorkerDrain {
   }
 
   get isClosed(): boolean {
-    return this.#isClosed;
+    return this.#closedEnds >= 2;
   }
 
   /** Sets the work that must end before any provider is destroyed. */
@@ -72,52 +78,51 @@ export class WorkerDrain {
     await this.#drain?.();
   }
 
-  markClosed(): void {
-    this.#isClosed = true;
-    this.#reportClosed();
+  /** The modules at both ends of the hook order call this from their last hook. */
+  markEndClosed(): void {
+    this.#closedEnds += 1;
+    if (this.isClosed) this.#reportClosed();
   }
 }
 
 /** What `runWorker` takes: a module class, or a dynamic module. */
 export type ApplicationModule = NonNullable<DynamicModule['imports']>[number];
 
-/** Global modules have the largest finite distance, so this module's shutdown hook runs last. */
-@Module({})
-export class WorkerLastModule implements OnApplicationShutdown {
+/** A module at one end of the hook order. The end that Nest reaches first drains the worker. */
+class EndModule implements OnModuleDestroy, OnApplicationShutdown {
   readonly #drain: WorkerDrain;
 
-  constructor(@Inject(ModuleRef) moduleRef: ModuleRef, @Inject(WorkerDrain) drain: WorkerDrain) {
+  constructor(drain: WorkerDrain) {
     this.#drain = drain;
-    claimDistance(moduleRef, WorkerLastModule, Infinity);
+  }
+
+  onModuleDestroy(): Promise<void> {
+    return this.#drain.run();
   }
 
   onApplicationShutdown(): void {
-    this.#drain.markClosed();
+    this.#drain.markEndClosed();
   }
 }
 
-/**
- * The root module of a worker process. It wraps the application's module, so it is destroyed first, and the worker has
- * drained before any provider of the application is destroyed.
- */
-@Module({})
-export class WorkerRootModule implements OnModuleDestroy {
-  readonly #drain: WorkerDrain;
+@Module({ providers: [WorkerDrain], exports: [WorkerDrain] })
+class WorkerFarthestModule extends EndModule {
+  constructor(@Inject(ModuleRef) moduleRef: ModuleRef, @Inject(WorkerDrain) drain: WorkerDrain) {
+    super(drain);
+    // Beyond the global modules.
+    claimDistance(moduleRef, WorkerFarthestModule, Infinity);
+  }
+}
 
+/** The root module of a worker process. It makes the worker drain before any provider of the application is destroyed. */
+@Module({})
+export class WorkerRootModule extends EndModule {
+  // oxlint-disable-next-line no-useless-constructor -- It declares the injection.
   constructor(@Inject(WorkerDrain) drain: WorkerDrain) {
-    this.#drain = drain;
+    super(drain);
   }
 
   static around(application: ApplicationModule): DynamicModule {
-    const last: DynamicModule = {
-      module: WorkerLastModule,
-      providers: [WorkerDrain],
-      exports: [WorkerDrain],
-    };
-    return { module: WorkerRootModule, imports: [application, last] };
-  }
-
-  async onModuleDestroy(): Promise<void> {
-    await this.#drain.run();
+    return { module: WorkerRootModule, imports: [application, WorkerFarthestModule] };
   }
 }
