@@ -1,89 +1,100 @@
-// Checks the packed package from the outside, and prints one line per check.
+// Checks the package from the outside, and prints one line per check.
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { ensureBuilt } from './build.mjs';
+import {
+  APPLICATIONS,
+  checkBareImport,
+  checkMissingDriver,
+  checkOldBullBoard,
+  install,
+  runApplication,
+} from './package/applications.mjs';
 import { checkDeclarations, checkStaticImports, checkSyntax } from './package/built-files.mjs';
-import { checkApplication, checkBareImport, checkCommand, checkJest, install } from './package/consumers.mjs';
 import { followPage } from './package/getting-started/check.mjs';
 import { checkFiles, pack } from './package/pack.mjs';
-import { binOf, mustRun } from './run.mjs';
+import { binOf, mustRun, root } from './run.mjs';
 
-const mustPass = (args) => mustRun(process.execPath, args);
-
-/** Checks the contents of the tarball, and runs it in small applications. Returns how many checks passed and failed. */
+/** Checks the contents of the tarball, and runs it in small applications. */
 export function checkPackage() {
-  return withTarball(checkAll);
+  return runChecks(async (check, folder) => {
+    const packed = await packBuilt(folder);
+    const lint = (bin, ...args) => mustRun(process.execPath, [bin, packed.tarball, ...args]);
+    await check('dist/lib has no import.meta and no top-level await', checkSyntax);
+    await check('the types of "." name no optional peer', checkDeclarations);
+    await check('optional peers are imported dynamically', checkStaticImports);
+    await check('the tarball has the expected files', () => checkFiles(packed));
+    await check('publint', () => lint(binOf('publint'), '--strict'));
+    // The package is ESM on purpose, because Node 20.19 and later can require() it.
+    await check('arethetypeswrong', () =>
+      lint(binOf('@arethetypeswrong/cli', 'attw'), '--ignore-rules', 'cjs-resolves-to-esm'),
+    );
+    await check('it loads with no optional peer, and names a missing driver', async () => {
+      const bare = await install('bare', packed.tarball, folder);
+      await checkBareImport(bare);
+      await checkMissingDriver(bare);
+    });
+    await checkApplications(check, packed.tarball, folder);
+    await check('an unsupported Bull Board is rejected on first use', () =>
+      checkOldBullBoard(join(folder, 'nest10-typeorm')),
+    );
+  });
 }
 
-export function checkGitInstall() {}
+/** Installs the last commit from a git URL. Uncommitted changes are not part of it. */
+export function checkGitInstall() {
+  return runChecks(async (check, folder) => {
+    const commit = (await mustRun('git', ['rev-parse', 'HEAD'])).trim();
+    await checkApplications(check, `git+${pathToFileURL(resolve(root))}#${commit}`, folder);
+  });
+}
 
 /** Follows the getting started guide in projects made by `nest new`. */
 export function checkGettingStarted() {
-  // Both run at once, since each mostly waits for the registry.
-  return withTarball((check, packed, folder) =>
-    Promise.all(
-      [12, 11].map((nest) =>
-        check(`the getting started guide works on Nest ${nest}`, () => followPage(nest, packed, folder)),
-      ),
-    ),
-  );
+  return runChecks(async (check, folder) => {
+    const packed = await packBuilt(folder);
+    const follow = (nest) =>
+      check(`the getting started guide works on Nest ${nest}`, () => followPage(nest, packed, folder));
+    // Both run at once, because each mostly waits for the registry.
+    await Promise.all([12, 11].map(follow));
+  });
 }
 
-async function withTarball(checks) {
+async function checkApplications(check, source, folder) {
+  for (const name of Object.keys(APPLICATIONS)) {
+    if (await check(`it installs in ${name}`, () => install(name, source, folder)))
+      await check(`${name} runs a job`, () => runApplication(name, join(folder, name)));
+  }
+}
+
+async function packBuilt(folder) {
   await ensureBuilt('lib');
+  return pack(folder);
+}
+
+/** Calls `checks` with a function that runs one check, and a temporary folder. Returns how many passed and failed. */
+async function runChecks(checks) {
   const count = { passed: 0, failed: 0 };
-  const check = async (what, body) => {
+  async function check(title, body) {
+    const start = performance.now();
     try {
       await body();
       count.passed += 1;
-      console.log(`ok      ${what}`);
+      console.log(`ok      ${title} (${Math.round((performance.now() - start) / 1_000)} s)`);
+      return true;
     } catch (error) {
       count.failed += 1;
-      console.log(`FAILED  ${what}: ${error.message}`);
+      console.log(`FAILED  ${title}: ${error.message}`);
+      return false;
     }
-  };
+  }
   const folder = await mkdtemp(join(tmpdir(), 'kinetis-package-'));
   try {
-    await checks(check, await pack(folder), folder);
+    await checks(check, folder);
   } finally {
     await rm(folder, { recursive: true, force: true });
   }
   return count;
-}
-
-async function checkAll(check, packed, folder) {
-  await check('dist/lib has no import.meta and no top-level await', checkSyntax);
-  await check('the types of "." name no optional peer', checkDeclarations);
-  await check('optional peers are imported dynamically', checkStaticImports);
-  await check('the tarball holds what it should and nothing else', () => checkFiles(packed));
-  await check('publint', () => mustPass([binOf('publint'), packed.tarball, '--strict']));
-  // The package is ESM on purpose: Node 20.19 and later can require() it. Everything else must be right, for
-  // moduleResolution node10 as well.
-  await check('arethetypeswrong', () =>
-    mustPass([
-      binOf('@arethetypeswrong/cli', 'attw'),
-      packed.tarball,
-      '--ignore-rules',
-      'cjs-resolves-to-esm',
-    ]),
-  );
-  const places = {};
-  for (const name of ['bare', 'cjs-nest11', 'esm-nest12']) {
-    await check(`the tarball installs in ${name}`, async () => {
-      places[name] = await install(name, packed, folder);
-    });
-  }
-  const installed = (name, body) => async () => {
-    if (places[name] === undefined) throw new Error('it was not installed');
-    await body(places[name]);
-  };
-  await check('"." loads with no optional peer present', installed('bare', checkBareImport));
-  await check('a CommonJS application on Nest 11 runs a job', installed('cjs-nest11', checkApplication));
-  await check('its Jest test passes with the one documented line', installed('cjs-nest11', checkJest));
-  await check('an ESM application on Nest 12 runs a job', installed('esm-nest12', checkApplication));
-  await check(
-    'the command is there, and names a package that is missing',
-    installed('esm-nest12', checkCommand),
-  );
 }

@@ -62,7 +62,8 @@ function serverTests(run, options = {}) {
 async function ormTests(run) {
   if (!run.backends.some((name) => ['postgres', 'mariadb'].includes(name))) return null;
   const cwd = join(root, 'test/orms');
-  if ((await runProgram('npm', ['ls'], { cwd, capture: true })).code !== 0) await mustRun('npm', ['ci'], { cwd });
+  if ((await runProgram('npm', ['ls'], { cwd, capture: true })).code !== 0)
+    await mustRun('npm', ['ci'], { cwd });
   // Generating a client needs no engine. Naming an existing file keeps Prisma from downloading one.
   const env = { ...process.env, CHECKPOINT_DISABLE: '1', PRISMA_SCHEMA_ENGINE_BINARY: process.execPath };
   for (const schema of readdirSync(join(cwd, 'prisma'))) {
@@ -146,7 +147,8 @@ export const TIERS = {
   },
   release: {
     command: 'npm run test:release',
-    summary: 'slow tests, other server and client versions, random seeds, Node 24, mutants and the fault matrix',
+    summary:
+      'slow tests, other server and client versions, random seeds, Node 24, mutants and the fault matrix',
     backends: [...EMBEDDED, ...SERVERS, ...VARIANTS],
     steps: {
       tagged: taggedTests,

@@ -254,7 +254,10 @@ test.each([
 
 test('terminus answers 503 for a backlog and goes back to 200 without it', async () => {
   const checks = app.get(HealthCheckService);
-  const check = () => checks.check([() => app.get(QueueHealthIndicator).backlogCheck('mail', { queue: 'mail', maxWaiting: 0 })]);
+  const check = () =>
+    checks.check([
+      () => app.get(QueueHealthIndicator).backlogCheck('mail', { queue: 'mail', maxWaiting: 0 }),
+    ]);
   expect((await check()).status).toBe('ok');
   await push(1);
   await expect(check()).rejects.toThrow(ServiceUnavailableException);

@@ -22,7 +22,8 @@ import type { InAppWorkerOptions } from '../queue-module-options.js';
 import { buildWorker, planWorker, type WorkerPlan } from './build-worker.js';
 import {
   BEFORE_ALL_OTHERS,
-  claimDistance, FARTHEST,
+  claimDistance,
+  FARTHEST,
   HookOrderProbeModule,
   WorkerRootModule,
 } from './shutdown-order.js';

@@ -5,11 +5,12 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { pack } from '../pack.mjs';
+import { withServers } from '../servers.mjs';
 import { readWalkthrough } from './read-page.mjs';
-import { openServers, serverNames } from './servers.mjs';
 import { Walk } from './walk.mjs';
 
-/** A stranger's first job takes fewer commands than this. */
+const SERVERS = ['redis', 'postgres'];
+/** A new user's first job must take fewer commands than this. */
 const TOO_MANY = 10;
 
 function nodeCondition() {
@@ -19,8 +20,8 @@ function nodeCondition() {
 
 /** Steps before, within and after the section that has steps for a server. It is followed once for each server. */
 function partsOf(steps) {
-  const forServer = steps.find(({ conditions }) => conditions.some((name) => serverNames.includes(name)));
-  if (forServer === undefined) throw new Error(`expected steps on ${serverNames.join(' or ')}`);
+  const forServer = steps.find(({ conditions }) => conditions.some((name) => SERVERS.includes(name)));
+  if (forServer === undefined) throw new Error(`expected steps on ${SERVERS.join(' or ')}`);
   const first = steps.findIndex(({ section }) => section === forServer.section);
   const last = steps.findLastIndex(({ section }) => section === forServer.section);
   return [steps.slice(0, first), steps.slice(first, last + 1), steps.slice(last + 1)];
@@ -38,13 +39,13 @@ async function followAll(walk, steps, nest) {
     );
   }
   await walk.follow(before.slice(firstStop), holding);
-  const servers = await openServers();
-  try {
-    for (const { name, env } of servers) await walk.follow(onServer, [...holding, name], env);
-  } finally {
-    await walk.end();
-    for (const server of servers) await server.close();
-  }
+  await withServers(SERVERS, async (servers) => {
+    try {
+      for (const { name, env } of servers) await walk.follow(onServer, [...holding, name], env);
+    } finally {
+      await walk.end();
+    }
+  });
   await walk.follow(after, holding);
 }
 
