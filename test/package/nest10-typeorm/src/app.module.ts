@@ -8,7 +8,7 @@ import { KinetisQueueHealthModule, QueueHealthIndicator } from '@kinetis/nestjs-
 import { rabbitmq } from '@kinetis/nestjs-queue/rabbitmq';
 import { redis } from '@kinetis/nestjs-queue/redis';
 import { sql } from '@kinetis/nestjs-queue/sql';
-import { Greet, Greeter } from './greet.job.js';
+import { Greet, Greeter } from '../../app/greet.job.js';
 
 const backend = process.argv[2];
 

@@ -2,7 +2,7 @@ import { type INestApplicationContext, Module } from '@nestjs/common';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import { KinetisQueueModule, provideJobs, Queue } from '@kinetis/nestjs-queue';
 import { sql } from '@kinetis/nestjs-queue/sql';
-import { Greet, Greeter } from './greet.job.js';
+import { Greet, Greeter } from '../../app/greet.job.js';
 
 const url = process.env.DB_URL ?? '';
 

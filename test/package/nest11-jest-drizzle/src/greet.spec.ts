@@ -1,7 +1,7 @@
 import 'reflect-metadata';
 import { Test } from '@nestjs/testing';
 import { AppModule } from './app.module.js';
-import { greetOnce } from './greet-once.js';
+import { greetOnce } from '../../app/greet-once.js';
 
 test('a pushed job runs in the application', async () => {
   const moduleRef = await Test.createTestingModule({ imports: [AppModule] }).compile();

@@ -3,7 +3,7 @@ import { Test } from '@nestjs/testing';
 import { Queue } from '@kinetis/nestjs-queue';
 import { drain, recordQueues, runJob } from '@kinetis/nestjs-queue/testing';
 import { AppModule } from './app.module.js';
-import { Greet, Greeter } from './greet.job.js';
+import { Greet, Greeter } from '../../app/greet.job.js';
 
 const at = new Date('2026-01-02T03:04:05.678Z');
 

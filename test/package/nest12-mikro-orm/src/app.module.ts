@@ -3,7 +3,7 @@ import { PostgreSqlDriver } from '@mikro-orm/postgresql';
 import { type INestApplicationContext, Module, type OnApplicationShutdown } from '@nestjs/common';
 import { KinetisQueueModule, provideJobs, Queue } from '@kinetis/nestjs-queue';
 import { sql } from '@kinetis/nestjs-queue/sql';
-import { Greet, Greeter } from './greet.job.js';
+import { Greet, Greeter } from '../../app/greet.job.js';
 
 const openOrm = () =>
   MikroORM.init({
