@@ -147,12 +147,12 @@ describe('the decoder', () => {
     expect(decode(new TextEncoder().encode(encodeBody(BODY))).kind).toBe('job');
   });
 
-  it('reads the steps of a chain that are still to come', () => {
+  it('reads the remaining steps of a chain', () => {
     const decoded = decode(withBody({ chain: [STEP] }));
     expect(decoded).toMatchObject({ kind: 'job', job: { body: { chain: [STEP] } } });
   });
 
-  it('takes fields that it does not know without complaint', () => {
+  it('accepts unknown fields', () => {
     expect(decode(withBody({ later: { added: true } })).kind).toBe('job');
   });
 
@@ -166,19 +166,19 @@ describe('the decoder', () => {
       expect(Object.keys(decoded.job.args)).toEqual(['__proto__', 'constructor', 'to']);
   });
 
-  it.each(MALFORMED_BODIES)('calls a body malformed: %s', (_title, body, place) => {
+  it.each(MALFORMED_BODIES)('rejects a malformed body: %s', (_title, body, place) => {
     expectMalformed(decode(body), place);
   });
 
-  it.each(MALFORMED_HEADERS)('calls a header malformed: %s', (_title, header, place) => {
+  it.each(MALFORMED_HEADERS)('rejects a malformed header: %s', (_title, header, place) => {
     expectMalformed(decode(encodeBody(BODY), header), place);
   });
 
-  it('does not call an envelope of a later version malformed, whatever else it holds', () => {
+  it('reports a higher envelope version as newer, whatever its body contains', () => {
     expect(decode('not even JSON', { ...HEADER, v: 3 })).toEqual({ kind: 'newer', version: 3 });
   });
 
-  it('calls its own failure a defect and leaves the item out of it', () => {
+  it('reports its own failure as an internal error, not as a malformed item', () => {
     const failing = new Proxy(
       {},
       {

@@ -5,7 +5,7 @@ import { JobDeclarationException } from '../../lib/contract/index.js';
 import { Job, jobDefinition, type JobClass, type JobOptions } from '../../lib/jobs/index.js';
 import { mentions } from '../support/mentions.js';
 
-/** What the classes below must come to under every compiler: property, `?` where it may be left out. */
+/** The expected properties of the classes below under every compiler. `?` marks an optional one. */
 const EXPECTED: { readonly [name: string]: readonly string[] } = {
   Plain: ['email', 'token', 'tries?'],
   Assigned: ['address', 'retries?'],
@@ -138,7 +138,7 @@ function argumentsOf(target: JobClass, options: JobOptions = {}): string[] {
   return jobDefinition(target).args.map((plan) => plan.property + (plan.optional ? '?' : ''));
 }
 
-/** What the classes come to: class by class, the names of their arguments. */
+/** The argument names of each class. */
 function read(compile: Compile): { readonly [name: string]: readonly string[] } {
   const classes = classesOf(compile);
   return Object.fromEntries(Object.entries(classes).map(([name, target]) => [name, argumentsOf(target)]));
@@ -151,7 +151,7 @@ describe('argument names come from the properties that the constructor assigns',
   }
 });
 
-/** Texts as other compilers and minifiers wrote them, kept by hand. `P` is the superclass. */
+/** Saved output of other compilers and minifiers. `P` is the superclass. */
 const KEPT: readonly (readonly [what: string, text: string, expected: readonly string[]])[] = [
   [
     'esbuild, minified',
@@ -243,7 +243,7 @@ function evaluate(text: string, around = ''): JobClass {
   ) as JobClass;
 }
 
-describe('argument names in text that no compiler at hand writes', () => {
+describe('argument names in the output of other compilers', () => {
   it.each(KEPT)('%s', (_what, text, expected) => {
     const target = text.includes('#s in x')
       ? (new Function(`let inner; class Outer { #s; static { inner = ${text} } } return inner`)() as JobClass)
@@ -252,7 +252,7 @@ describe('argument names in text that no compiler at hand writes', () => {
   });
 });
 
-const REFUSED: readonly (readonly [what: string, text: string, facts: readonly (string | number)[]])[] = [
+const REJECTED: readonly (readonly [what: string, text: string, facts: readonly (string | number)[]])[] = [
   ['a rest parameter', 'class Mail{constructor(a,...b){this.a=a;this.b=b}handle(){}}', [2, 'rest']],
   ['a destructured parameter', 'class Mail{constructor({a}){this.a=a}handle(){}}', [1, 'destructured']],
   ['a private field', 'class Mail{#a;constructor(a){this.#a=a}handle(){}}', ['#a']],
@@ -320,8 +320,8 @@ const REFUSED: readonly (readonly [what: string, text: string, facts: readonly (
   ],
 ];
 
-describe('a constructor that cannot be read back is refused at decoration', () => {
-  it.each(REFUSED)('%s', (_what, text, facts) => {
+describe('a constructor that cannot be read back is rejected at decoration', () => {
+  it.each(REJECTED)('%s', (_what, text, facts) => {
     const target = evaluate(text);
     const declare = (): unknown => argumentsOf(target);
     expect(declare).toThrow(JobDeclarationException);
@@ -339,7 +339,7 @@ describe('@Job({ args })', () => {
     expect(argumentsOf(opaque(), { args: ['a', 'b'] })).toEqual(['a', 'b?']);
   });
 
-  it('serves a class that is a function where it runs', () => {
+  it('works for a class that was compiled to a function', () => {
     const es5 = evaluate(
       '(()=>{function Mail(a){this.a=a}Mail.prototype.handle=function(){};return Mail})()',
     );
@@ -364,7 +364,7 @@ describe('@Job({ args })', () => {
     ['__proto__', ['__proto__', 'b'], ['__proto__']],
     ['an empty name', ['', 'b'], [0]],
     ['a typing error', ['a', 'bee'], ['bee']],
-  ])('refuses %s', (_what, args, facts) => {
+  ])('rejects %s', (_what, args, facts) => {
     const declare = (): unknown => argumentsOf(opaque(), { args });
     expect(declare).toThrow(JobDeclarationException);
     expect(declare).toThrow(mentions('Mail', 'args', ...facts));

@@ -226,7 +226,7 @@ describe('@Arg(SomeClass)', () => {
       entities: [new EntitySchema({ class: Customer, properties })],
     });
     onTestFinished(() => orm.close());
-    await orm.schema.create();
+    await orm.schema.createSchema();
     await orm.em.fork().insert(Customer, { id: 1, since: AT });
     const customer = await orm.em.fork().findOneOrFail(Customer, 1);
     expect(pushError(jobWith({}), customer)).toContain('@Arg(Customer) readonly value');

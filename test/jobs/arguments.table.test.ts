@@ -62,8 +62,8 @@ const parsed = (text: string): unknown => JSON.parse(text);
 
 type Make = new (value: never) => JobInstance;
 
-/** What must come back equal; the fourth is what is rebuilt where that is something else on purpose. */
-const TRAVELS: readonly (readonly [what: string, make: Make, value: unknown, back?: unknown])[] = [
+/** Values that survive a round trip. The fourth entry is the rebuilt value, if it is meant to differ. */
+const ROUND_TRIPS: readonly (readonly [what: string, make: Make, value: unknown, back?: unknown])[] = [
   ['null', Anything, null],
   ['true', Anything, true],
   ['false', Flag, false],
@@ -133,7 +133,7 @@ const TRAVELS: readonly (readonly [what: string, make: Make, value: unknown, bac
   ['null where there is a default', Defaulted, null],
 ];
 
-const REFUSED: readonly (readonly [
+const REJECTED: readonly (readonly [
   what: string,
   make: Make,
   value: unknown,
@@ -202,10 +202,10 @@ const REFUSED: readonly (readonly [
   ['no member of an enum', WithStatus, 'lost', ['enum']],
   ["a number enum's name", WithColor, 'Red', ['enum']],
   ['no member of an emitted enum', EmittedStatus, 'lost', ['enum']],
-  ['what a codec refuses', Broken, 'secret', ['codec', 'RangeError']],
+  ['what a codec rejects', Broken, 'secret', ['codec', 'RangeError']],
   ['what a codec makes no wire value of', Leaky, 1, ['codec']],
-  ['what a schema refuses', Tags, ['ab', 'c'], ['value[1]', 'schema']],
-  ['what a schema refuses twice', Tags, ['a', 'b'], ['value[0]', 'schema']],
+  ['what a schema rejects', Tags, ['ab', 'c'], ['value[1]', 'schema']],
+  ['what a schema rejects twice', Tags, ['a', 'b'], ['value[0]', 'schema']],
   ['an asynchronous schema', Async, 1, ['schema']],
   ['a schema that throws', Throwing, 1, ['schema', 'TypeError']],
   [
@@ -242,8 +242,8 @@ function expectSame(came: unknown, expected: unknown): void {
   if (!isDeepStrictEqual(came, expected)) expect(came).toBe(expected);
 }
 
-describe('arguments that travel', () => {
-  for (const [what, Make, value, ...back] of TRAVELS) {
+describe('serializable arguments', () => {
+  for (const [what, Make, value, ...back] of ROUND_TRIPS) {
     const expected = back.length > 0 ? back[0] : value;
 
     it(what, () => {
@@ -254,7 +254,7 @@ describe('arguments that travel', () => {
       expectSame(Reflect.get(rebuilt, 'value'), expected);
     });
 
-    it(`${what}, also without text in between`, () => {
+    it(`${what}, also without JSON in between`, () => {
       const job = new Make(value as never);
       const definition = jobDefinitionOf(job);
       const rebuilt: unknown = Reflect.get(rebuildJob(definition, encodeArguments(definition, job)), 'value');
@@ -264,8 +264,8 @@ describe('arguments that travel', () => {
   }
 });
 
-describe('arguments that are refused before anything is sent', () => {
-  it.each(REFUSED)('%s', (_what, Make: Make, value: unknown, facts) => {
+describe('arguments that are rejected before anything is sent', () => {
+  it.each(REJECTED)('%s', (_what, Make: Make, value: unknown, facts) => {
     const job = new Make(value as never);
     const encode = (): unknown => encodeArguments(jobDefinitionOf(job), job);
     expect(encode).toThrow(UnserializableJobException);
@@ -289,7 +289,7 @@ describe('arguments that are refused before anything is sent', () => {
 });
 
 describe('minus zero', () => {
-  it.each([[-0], [[-0]], [{ a: [1, { b: -0 }] }]])('leaves as zero, text or not: %j', (value) => {
+  it.each([[-0], [[-0]], [{ a: [1, { b: -0 }] }]])('is encoded as zero: %j', (value) => {
     const job = new Anything(value);
     const encoded = encodeArguments(jobDefinitionOf(job), job);
     expectSame(encoded, JSON.parse(JSON.stringify(encoded)));
@@ -297,7 +297,7 @@ describe('minus zero', () => {
 });
 
 describe('arguments and prototypes', () => {
-  it('reaches no prototype by __proto__ or constructor', () => {
+  it('changes no prototype through __proto__ or constructor', () => {
     const job = new Anything(
       parsed('{"__proto__":{"polluted":1},"constructor":{"prototype":{"polluted":1}}}'),
     );
@@ -318,7 +318,7 @@ describe('arguments and prototypes', () => {
     }
   });
 
-  it('carries an argument that is named like a property of every object', () => {
+  it('stores an argument that is named like a property of Object.prototype', () => {
     const target = new Function(
       'return class Odd { constructor(a) { this.constructor = a } handle() {} }',
     )() as never;

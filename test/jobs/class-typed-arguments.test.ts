@@ -47,7 +47,7 @@ const warningOf = (type: unknown) => jobDefinition(jobOf(type)).args[0]?.warning
 
 describe('an argument whose type is a class', () => {
   it.each([Mailer, NightMailer, Map, Set, Uint8Array, Promise, RegExp, URL, Symbol])(
-    'is refused at decoration where nothing that fits has a wire form: %o',
+    'is rejected at decoration if no value of that type is serializable: %o',
     (type) => {
       expect(() => jobOf(type)).toThrow(JobDeclarationException);
       expect(() => jobOf(type)).toThrow(mentions('SendLetter', 'value', type.name, '@Arg', 'handle()'));
@@ -55,7 +55,7 @@ describe('an argument whose type is a class', () => {
   );
 
   it.each([Address, HomeAddress, Tags])(
-    'carries a plain object of its shape, with a warning for the boot: %o',
+    'accepts a plain object of its shape, and warns at boot: %o',
     (type) => {
       expect(warningOf(type)).toMatch(mentions('SendLetter', 'value', type.name, '@Arg'));
       const SendLetter = jobOf(type);
@@ -64,7 +64,7 @@ describe('an argument whose type is a class', () => {
     },
   );
 
-  it('carries its instances with a codec, without a word', () => {
+  it('stores instances with a codec, and does not warn', () => {
     expect(jobDefinition(Price).args[0]?.warning).toBeNull();
     expect(encodeArguments(jobDefinition(Price), new Price(new Money(5n, 'EUR'))).args).toEqual({
       value: money.encode(new Money(5n, 'EUR')),
@@ -83,7 +83,7 @@ describe('an argument whose type is a class', () => {
     Function,
     undefined,
     { Open: 'open' },
-  ])('is not meant by %o', (type) => {
+  ])('causes no warning for %o', (type) => {
     expect(warningOf(type)).toBeNull();
   });
 });

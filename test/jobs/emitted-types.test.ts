@@ -118,7 +118,7 @@ const COMPILERS: readonly (readonly [name: string, compile: Compile])[] = [
 ];
 
 describe.each(COMPILERS)('types as %s emits them', (_name, compile) => {
-  it('carry every argument and null for each that allows it', () => {
+  it('round-trip every argument, and null', () => {
     const { Mixed } = evaluate(compile);
     expect(roundTrip(Mixed)).toEqual(new Mixed(...argumentsWith()));
     for (const name of ['text', 'maybeText', 'count', 'at', 'status', 'list', 'declared']) {
@@ -126,14 +126,14 @@ describe.each(COMPILERS)('types as %s emits them', (_name, compile) => {
     }
   });
 
-  it('refuse another primitive, and text for a Date', () => {
+  it('reject another primitive, and a string for a Date', () => {
     const { Mixed } = evaluate(compile);
     expect(() => roundTrip(Mixed, { text: 1 })).toThrow(mentions('text', 'number', 'string'));
     expect(() => roundTrip(Mixed, { count: '1' })).toThrow(mentions('count', 'string', 'number'));
     expect(() => roundTrip(Mixed, { at: 'now' })).toThrow(mentions('at', 'string', 'Date'));
   });
 
-  it('take anything where they say Object', () => {
+  it('accept any value for Object', () => {
     const { Mixed } = evaluate(compile);
     expect(Reflect.get(roundTrip(Mixed, { either: 'text' }), 'either')).toBe('text');
     expect(Reflect.get(roundTrip(Mixed, { list: { no: 'list' } }), 'list')).toEqual({ no: 'list' });
@@ -141,19 +141,19 @@ describe.each(COMPILERS)('types as %s emits them', (_name, compile) => {
 });
 
 describe('a Date | null', () => {
-  it('is refused with the hint where the emitted type says nothing of Date', () => {
+  it('is rejected with advice if the emitted type is Object', () => {
     const { Mixed } = evaluate(tsc(true));
     expect(() => roundTrip(Mixed, { maybeAt: new Date(0) })).toThrow(mentions('maybeAt', '@Arg(Date)'));
   });
 
-  it('travels where the compiler drops the null', () => {
+  it('is serializable if the compiler emits Date', () => {
     const { Mixed } = evaluate(tsc(false));
     expect(Reflect.get(roundTrip(Mixed, { maybeAt: new Date(3) }), 'maybeAt')).toEqual(new Date(3));
   });
 });
 
 describe('a toolchain that emits no types', () => {
-  it('checks nothing but what can travel, and @Arg() still holds', () => {
+  it('accepts any JSON value, and still applies @Arg()', () => {
     const { Mixed } = evaluate(withoutMetadata);
     const untyped = { at: null, big: null, bytes: null };
     expect(Reflect.get(roundTrip(Mixed, { ...untyped, text: 5 }), 'text')).toBe(5);

@@ -20,7 +20,7 @@ function registryOf(...targets: readonly JobClass[]): JobRegistry {
 }
 
 describe('JobRegistry', () => {
-  it('finds a class by its wire name and by every former one', () => {
+  it('finds a class by its name and by every alias', () => {
     const target = declare('SendMail', { name: 'mail.send', aliases: ['SendEmail', 'mail'] });
     const registry = registryOf(target);
     for (const name of ['mail.send', 'SendEmail', 'mail']) expect(registry.find(name)?.target).toBe(target);
@@ -40,13 +40,13 @@ describe('JobRegistry', () => {
     ['a name and an alias', {}, { name: 'Other', aliases: ['Report'] }, 'Report'],
     ['an alias and a name', { name: 'Other', aliases: ['Report'] }, {}, 'Report'],
     ['two aliases', { name: 'A-name', aliases: ['old'] }, { name: 'B-name', aliases: ['old'] }, 'old'],
-  ])('refuses two classes with %s, naming both', (_what, first, second, name) => {
+  ])('rejects two classes with %s, naming both', (_what, first, second, name) => {
     const add = (): unknown => registryOf(declare('Report', first), declare('Report', second));
     expect(add).toThrow(JobDeclarationException);
     expect(add).toThrow(mentions('Report', name));
   });
 
-  it('leaves nothing behind of a class that it refused', () => {
+  it('registers no name of a class that it rejected', () => {
     const registry = registryOf(declare('Report'));
     expect(() => registry.add(jobDefinition(declare('Other', { aliases: ['fresh', 'Report'] })))).toThrow(
       JobDeclarationException,
@@ -55,14 +55,14 @@ describe('JobRegistry', () => {
     expect(registry.definitions()).toHaveLength(1);
   });
 
-  it('refuses a name that a minifier made, unless it was given on purpose', () => {
+  it('rejects a name that a minifier made, unless it was given on purpose', () => {
     expect(() => registryOf(declare('t'))).toThrow(mentions('"t"', '@Job({ name'));
     expect(() => registryOf(declare('a1'))).toThrow(JobDeclarationException);
     expect(registryOf(declare('t', { name: 't' })).find('t')).not.toBeNull();
     expect(registryOf(declare('abc')).find('abc')).not.toBeNull();
   });
 
-  it('belongs to one application: another one knows nothing of it', () => {
+  it('is not shared between applications', () => {
     registryOf(declare('Report'));
     expect(new JobRegistry().find('Report')).toBeNull();
   });

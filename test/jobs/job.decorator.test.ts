@@ -70,7 +70,7 @@ describe('@Job()', () => {
     ]);
   });
 
-  it('carries the arguments of an instance to an equal one, and leaves out what is undefined', () => {
+  it('rebuilds an equal instance, and leaves out what is undefined', () => {
     const job = new SendWelcomeEmail('a@b.c', 'secret', new Date(5));
     expect(encodeArguments(jobDefinitionOf(job), job).args).toEqual({
       email: 'a@b.c',
@@ -81,7 +81,7 @@ describe('@Job()', () => {
     expect(roundTrip(job)).toEqual(job);
   });
 
-  it('serves a renamed class by its aliases', () => {
+  it('finds a renamed class by its aliases', () => {
     const registry = new JobRegistry();
     registry.add(jobDefinition(SendWelcomeEmail));
     const stored = encodeArguments(
@@ -115,7 +115,7 @@ describe('@Job()', () => {
       ['args that are no list', { args: 'a' }, ['args']],
       ['inject that is no list', { inject: {} }, ['inject']],
     ];
-  it.each(refused)('refuses %s', (_what, options, facts) => {
+  it.each(refused)('rejects %s', (_what, options, facts) => {
     class Mail {
       handle(): void {}
     }
@@ -135,7 +135,7 @@ describe('@Job()', () => {
     },
   );
 
-  it('refuses a class without handle(), without a name, or decorated twice', () => {
+  it('rejects a class without handle(), without a name, or decorated twice', () => {
     class Idle {}
     expect(() => Job()(Idle as never)).toThrow(mentions('Idle', 'handle()'));
     expect(() =>
@@ -179,7 +179,7 @@ describe('inheritance', () => {
 
   class Undecorated extends Direct {}
 
-  it('takes arguments, secrecy and codecs of the superclass, without and with a constructor', () => {
+  it('inherits arguments, @Sensitive() and codecs, without and with a constructor', () => {
     expect(planOf(Direct)).toEqual([
       ['tenant', false, false],
       ['token', true, false],
@@ -195,7 +195,7 @@ describe('inheritance', () => {
     for (const job of jobs) expect(roundTrip(job)).toEqual(job);
   });
 
-  it('makes no job of a subclass that is not decorated itself', () => {
+  it('does not treat an undecorated subclass as a job', () => {
     expect([isJobClass(Direct), isJobClass(Undecorated), isJobClass(Base), isJobClass(null)]).toEqual([
       true,
       false,
@@ -209,7 +209,7 @@ describe('inheritance', () => {
 });
 
 describe('jobDefinitionOf()', () => {
-  it('goes by the class, whatever the arguments are named', () => {
+  it('uses the class, whatever the arguments are named', () => {
     @Job()
     class Odd {
       constructor(override_: string) {
@@ -228,12 +228,12 @@ describe('jobDefinitionOf()', () => {
     ['an object without a prototype', Object.create(null)],
     ['null', null],
     ['text', 'SendMail'],
-  ])('refuses %s', (_what, value) => {
+  ])('rejects %s', (_what, value) => {
     expect(() => jobDefinitionOf(value)).toThrow(JobDeclarationException);
     expect(() => jobDefinitionOf(value)).toThrow(mentions('@Job()'));
   });
 
-  it('refuses a class in place of an instance, and an instance of a class without @Job()', () => {
+  it('rejects a class in place of an instance, and an instance of a class without @Job()', () => {
     expect(() => jobDefinitionOf(SendWelcomeEmail)).toThrow(JobDeclarationException);
     expect(() => jobDefinitionOf(new Map())).toThrow(mentions('Map', '@Job()'));
   });
@@ -269,7 +269,7 @@ describe('decorators in the wrong place', () => {
     ],
     ['@Arg() of a class', () => Arg(Map as never)(Mail, undefined, 0 as never), ['@Arg()', 'Map']],
     ['@Arg() of an empty object', () => Arg({} as never)(Mail, undefined, 0 as never), ['@Arg()', 'object']],
-  ])('%s is refused', (_what, decorate, facts) => {
+  ])('%s is rejected', (_what, decorate, facts) => {
     expect(decorate).toThrow(JobDeclarationException);
     expect(decorate).toThrow(mentions('Mail', ...facts));
   });
@@ -327,7 +327,7 @@ describe('uniqueKeyOf()', () => {
   }
   Job()(Keyed);
 
-  it('asks the job, and is null for a job that has none', () => {
+  it('calls the method of the job, and returns null for a job that has none', () => {
     expect(uniqueKeyOf(new Keyed('order-1'))).toBe('order-1');
     expect(uniqueKeyOf(new SendWelcomeEmail('a', 'b', new Date(0)))).toBeNull();
   });
@@ -338,14 +338,14 @@ describe('uniqueKeyOf()', () => {
     ['a number', 5],
     ['a long key', 'x'.repeat(256)],
     ['a promise', Promise.resolve('x')],
-  ])('refuses %s', (_what, key) => {
+  ])('rejects %s', (_what, key) => {
     expect(() => uniqueKeyOf(new Keyed(key))).toThrow(InvalidQueueArgumentException);
     expect(() => uniqueKeyOf(new Keyed(key))).toThrow(mentions('Keyed.uniqueKey()', 255));
   });
 });
 
 describe('an argument that cannot be read from the instance', () => {
-  it('is refused with the name of the property, also where its getter throws', () => {
+  it('is rejected with the name of the property, also where its getter throws', () => {
     class Lost {
       constructor(value: string) {
         Object.assign(this, { other: value });

@@ -70,7 +70,7 @@ const without = (name: string): { readonly [name: string]: WireValue } =>
   Object.fromEntries(Object.entries(GOOD).filter(([key]) => key !== name));
 const deep = (levels: number): WireValue => JSON.parse('['.repeat(levels) + ']'.repeat(levels));
 
-const REFUSED: readonly (readonly [what: string, args: object, reason: string, facts: readonly string[]])[] =
+const REJECTED: readonly (readonly [what: string, args: object, reason: string, facts: readonly string[]])[] =
   [
     ['a missing argument', without('email'), 'missing-argument', ['email']],
     ['no arguments', {}, 'missing-argument', ['email']],
@@ -102,9 +102,9 @@ const REFUSED: readonly (readonly [what: string, args: object, reason: string, f
     ['a 13th month', { ...GOOD, at: '2024-13-01T00:00:00.000000Z' }, 'argument-refused', ['at', 'Date']],
     ['no member of an enum', { ...GOOD, status: 'lost' }, 'argument-refused', ['status', 'enum']],
     ['an object for an enum', { ...GOOD, status: {} }, 'argument-refused', ['status', 'enum']],
-    ['what a codec refuses', { ...GOOD, even: 31337 }, 'argument-refused', ['even', 'codec', 'RangeError']],
+    ['what a codec rejects', { ...GOOD, even: 31337 }, 'argument-refused', ['even', 'codec', 'RangeError']],
     [
-      'what a schema refuses',
+      'what a schema rejects',
       { ...GOOD, shape: { tags: ['x', 31337] } },
       'argument-refused',
       ['shape.{0}[1]', 'schema'],
@@ -114,22 +114,22 @@ const REFUSED: readonly (readonly [what: string, args: object, reason: string, f
     ['a value nested without end', { ...GOOD, any: deep(100_000) }, 'argument-refused', ['any']],
     ['a sensitive argument of another type', { ...GOOD, token: 31337 }, 'argument-type', ['token']],
     [
-      'what the constructor refuses',
+      'what the constructor rejects',
       { ...GOOD, email: 'throw-away-secret' },
       'constructor-threw',
       ['TypeError'],
     ],
   ];
 
-describe('a stored job that does not fit the class of today', () => {
-  it.each(REFUSED)('is refused: %s', (_what, args, reason, facts) => {
+describe('a stored job that does not match the deployed class', () => {
+  it.each(REJECTED)('is rejected: %s', (_what, args, reason, facts) => {
     const error = thrownBy(() => rebuildJob(jobDefinition(Mail), { args } as never));
     expect(error).toBeInstanceOf(JobReconstructionException);
     expect(error).toMatchObject({ reason, message: expect.stringMatching(mentions('mail', ...facts)) });
     expect((error as Error).message).not.toMatch(/secret|31337/);
   });
 
-  it('shows no stored value, not in a cause either, but for what the constructor itself threw', () => {
+  it('shows no stored value, and has a cause only if the constructor threw', () => {
     const error = thrownBy(() => rebuildJob(jobDefinition(Mail), { args: { ...GOOD, even: 31337 } }));
     expect(inspect(error)).not.toContain('31337');
     const cause = thrownBy(() =>
@@ -139,7 +139,7 @@ describe('a stored job that does not fit the class of today', () => {
   });
 });
 
-describe('a stored job that fits', () => {
+describe('a stored job that matches', () => {
   it('is made by the constructor, with defaults for what is not stored', () => {
     const job = rebuildJob(jobDefinition(Mail), { args: GOOD }) as Mail;
     expect(job).toBeInstanceOf(Mail);
@@ -156,7 +156,7 @@ describe('a stored job that fits', () => {
     }
   });
 
-  it('gets null where only an emitted type says otherwise', () => {
+  it('accepts null for every emitted type', () => {
     const job = rebuildJob(jobDefinition(Mail), {
       args: {
         ...GOOD,

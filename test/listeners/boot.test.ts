@@ -100,7 +100,7 @@ describe('an application does not start', () => {
     ['with an unknown connection', [Elsewhere], ['Elsewhere.heard', 'default', 'legder']],
     ['with a parameter that gathers the rest', [Rest], ['Rest.heard', 'rest']],
     ['with a parameter that is a delivery', [Delivered], ['Delivered.heard', 2, 'JobDelivery']],
-    ['with a type that has no wire form', [Mapped], ['Mapped.heard', 'Map']],
+    ['with a type that is not serializable', [Mapped], ['Mapped.heard', 'Map']],
     ['with an event class whose arguments cannot be read', [Summed], ['Summed.heard', 'Unreadable']],
     ['with a type that is undefined', [Circular], ['Circular.heard', 'types', 'undefined']],
     ['with more types than parameters', [Overfull], ['Overfull.heard', 'types', 1]],
@@ -119,7 +119,7 @@ describe('an application does not start', () => {
   });
 });
 
-it('a short name of a method is fine, one of a class with an id, and an alias of a provider is no second listener', async () => {
+it('a short method name, a short class name with an id, and a provider alias are all accepted', async () => {
   @Injectable()
   class Ok {
     constructor(readonly journal: Journal) {}
@@ -166,7 +166,7 @@ it('without KinetisQueueListenersModule a warning names the listeners that nothi
   );
 });
 
-describe('@OnQueuedEvent refuses', () => {
+describe('@OnQueuedEvent rejects', () => {
   const listen = (event: unknown, options: object): void => {
     class Listener {
       heard(): void {}

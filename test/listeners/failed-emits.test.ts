@@ -32,7 +32,7 @@ async function open(
   return running;
 }
 
-/** Every push is answered like this. */
+/** A backend on which every push throws this error. */
 const broken = (error: Error): NonNullable<Under['connections']> => ({
   async default(context) {
     const backend = await memory()(context);
@@ -73,7 +73,7 @@ describe('a push that fails', () => {
     expect(journal.lines).toEqual(['here']);
   });
 
-  it('is logged where emit() has nobody to tell, and ends no process', async () => {
+  it('is logged after emit(), and does not end the process', async () => {
     const { emitter, log } = await open([Users], { connections: broken(new OutcomeUnknown('Lost.')) });
     expect(emitter.emit('user.registered', user())).toBe(true);
     const line = await waitFor('a line', () => log.lines.find((each) => each.startsWith('error: ')));
@@ -82,7 +82,7 @@ describe('a push that fails', () => {
     expect(unhandled).toEqual([]);
   });
 
-  it('ends no process either where the logger throws', async () => {
+  it('does not end the process when the logger throws', async () => {
     const { emitter, log } = await open([Users], { connections: broken(new OutcomeUnknown('Lost.')) });
     log.error = () => {
       throw new Error('no disk');
@@ -93,7 +93,7 @@ describe('a push that fails', () => {
   });
 });
 
-describe('a value without a wire form', () => {
+describe('a value that is not serializable', () => {
   @Injectable()
   class Plain {
     @OnQueuedEvent('any')
@@ -116,7 +116,7 @@ describe('a value without a wire form', () => {
       [new (class Admin extends UserRegistered {})(1, 'a', new Date())],
       ['payload', 'UserRegistered'],
     ],
-  ])('is refused: %s', async (_what, event, values, facts) => {
+  ])('is rejected: %s', async (_what, event, values, facts) => {
     const { emitter, queue } = await open([Users, Plain]);
     const emitting = emitter.emitAsync(event, ...values);
     await expect(emitting).rejects.toBeInstanceOf(UnserializableJobException);
@@ -124,14 +124,14 @@ describe('a value without a wire form', () => {
     expect(await queue.size()).toBe(0);
   });
 
-  it('is refused: an argument of an event class', async () => {
+  it('is rejected: an argument of an event class', async () => {
     const { emitter } = await open([Users]);
     const emitting = emitter.emitAsync('user.registered', new UserRegistered(1, 'a', new Date(Number.NaN)));
     await expect(emitting).rejects.toBeInstanceOf(UnserializableJobException);
     await expect(emitting).rejects.toThrow(mentions('Users.registered', 'UserRegistered', '"at"'));
   });
 
-  it('is refused: a sensitive argument, without its place', async () => {
+  it('is rejected: a sensitive argument, without its place', async () => {
     const { emitter } = await open([Users]);
     const token = { deep: [new Map()] } as unknown as string;
     const emitting = emitter.emitAsync(
@@ -143,7 +143,7 @@ describe('a value without a wire form', () => {
     await expect(emitting).rejects.not.toThrow(/deep|\[0\]/);
   });
 
-  it('is refused with what helps where the event class has no decorator, and so no types', async () => {
+  it('is rejected with advice if the event class has no decorator metadata', async () => {
     class Undecorated {
       constructor(readonly at: Date) {}
       text(): string {
@@ -161,7 +161,7 @@ describe('a value without a wire form', () => {
     );
   });
 
-  it('is told without its place by a listener that is sensitive', async () => {
+  it('is reported without its position for a sensitive listener', async () => {
     @Injectable()
     class Secret {
       @OnQueuedEvent('user.registered', { sensitive: true })

@@ -58,7 +58,7 @@ class PerEvent {
   }
 }
 
-it('inline: the listener runs inside emitAsync(), with the very object, beside queued ones', async () => {
+it('inline: the listener runs inside emitAsync(), with the original object, alongside queued listeners', async () => {
   running = await start([Inline], { wildcard: true, worker: false });
   const { emitter, journal, queue } = running;
   expect(await emitter.emitAsync('circle.closed', new Circle())).toEqual(['heard']);

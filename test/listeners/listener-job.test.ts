@@ -86,7 +86,7 @@ class Hidden {
 describe('an event class', () => {
   const until = new Date('2026-01-02T03:04:05.678Z');
 
-  it('travels by its arguments under the names of its properties', async () => {
+  it('is stored as its arguments, by property name', async () => {
     const job = jobOf(Invitations);
     const args = job.push(new Invited('a@b.c', until, 'me'));
     expect(args).toEqual({
@@ -110,13 +110,13 @@ describe('an event class', () => {
     ['an argument of former code', { email: 'a', until: null, age: 1 }, 'extra-argument'],
     ['text that is no time', { email: 'a', until: 'soon' }, 'argument-refused'],
     ['a list', [1], 'argument-type'],
-  ])('of today refuses %s', async (_what, payload, reason) => {
+  ])('rejects the stored %s', async (_what, payload, reason) => {
     const running = jobOf(Invitations).run({ event: 'it', payload: payload as never });
     await expect(running).rejects.toBeInstanceOf(JobReconstructionException);
     await expect(running).rejects.toMatchObject({ reason });
   });
 
-  it('of today takes what older code sent, where a new argument has a default', async () => {
+  it('accepts an older event if the new argument has a default', async () => {
     const job = jobOf(Invitations);
     const [event] = await job.run({ event: 'it', payload: { email: 'a', until: null } });
     expect(event).toEqual(new Invited('a', null));
@@ -129,15 +129,15 @@ describe('an event class', () => {
     });
   });
 
-  it('of a sensitive listener is refused without a word on its inside', async () => {
+  it('of a sensitive listener is rejected without details', async () => {
     const running = jobOf(Hidden).run({ event: 'it', payload: { m: 1 } });
     await expect(running).rejects.toBeInstanceOf(JobReconstructionException);
     await expect(running).rejects.not.toThrow(/"n"|"m"/);
   });
 });
 
-describe('an event class whose constructor takes nothing', () => {
-  it('travels by its own properties, but for those that are undefined', async () => {
+describe('an event class whose constructor has no parameters', () => {
+  it('is stored as its own properties, except undefined ones', async () => {
     const job = jobOf(Bags);
     const bag = Object.assign(new Bag(), { size: 3, more: [1] });
     const args = job.push(bag);
@@ -154,7 +154,7 @@ describe('an event class whose constructor takes nothing', () => {
     expect(Object.getOwnPropertyDescriptor(made, '__proto__')?.value).toEqual({ admin: true });
   });
 
-  it('refuses a property that has no wire form, and one that its instances do not take', async () => {
+  it('rejects a property that is not serializable, and one that its instances do not take', async () => {
     expect(() => jobOf(Bags).push(Object.assign(new Bag(), { at: new Date() }))).toThrow(
       UnserializableJobException,
     );

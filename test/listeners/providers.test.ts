@@ -23,7 +23,7 @@ class Plain {
   }
 }
 
-it('a provider that a factory gives is a listener as its class', async () => {
+it('a factory provider is a listener, named after its class', async () => {
   running = await start([
     { provide: 'made', inject: [Journal], useFactory: async (journal: Journal) => new Plain(journal) },
   ]);
@@ -32,7 +32,7 @@ it('a provider that a factory gives is a listener as its class', async () => {
   expect(running.journal.lines).toEqual(['Plain.heard 1']);
 });
 
-it('a method may listen to two events, each under an id of its own', async () => {
+it('a method may listen to two events, each with its own id', async () => {
   @Injectable()
   class Both {
     constructor(readonly journal: Journal) {}
@@ -65,7 +65,7 @@ class Greetings {
   }
 }
 
-it('an override listens in place of the method of its superclass, with the types of that', async () => {
+it('an override listens in place of the method of its superclass, and inherits its types', async () => {
   @Injectable()
   class Child extends Greetings {
     override heard(event: Greeting): void {
@@ -78,7 +78,7 @@ it('an override listens in place of the method of its superclass, with the types
   expect(running.journal.lines).toEqual(['child: hello Ada']);
 });
 
-it('an override that is marked anew listens as it says, and no longer as its superclass did', async () => {
+it('a decorated override replaces the listener of its superclass', async () => {
   @Injectable()
   class Child extends Greetings {
     @OnQueuedEvent('other', { queue: 'others' })

@@ -67,14 +67,14 @@ describe('an event', () => {
     expect(journal.lines).toEqual([]);
   });
 
-  it('comes to the worker as an instance of its class, made by its constructor', async () => {
+  it('reaches the worker as an instance of its class, created by its constructor', async () => {
     const { emitter, journal } = await open([Mails]);
     emitter.emit('user.registered', new UserRegistered(7, 'a@b.c', AT, Plan.Paid));
     await journal.has(1);
     expect(journal.lines).toEqual(['true: a@b.c (7, paid) at 2026-02-03T04:05:06.789Z']);
   });
 
-  it('of a class whose constructor takes nothing comes with its own properties', async () => {
+  it('whose constructor has no parameters keeps its own properties', async () => {
     const { emitter, journal } = await open([Mails]);
     const event = new OrderShipped().tag('fragile');
     event.order = 3;
@@ -123,7 +123,7 @@ describe('an event', () => {
     ]);
   });
 
-  it('is heard that another provider emits while the application starts', async () => {
+  it('that another provider emits during startup is received', async () => {
     @Injectable()
     class Early implements OnModuleInit {
       constructor(@Inject(EventEmitter2) readonly emitter: EventEmitter2) {}
@@ -186,7 +186,7 @@ describe('a request-scoped listener', () => {
     }
   }
 
-  it('is not made where the event is emitted, but once an attempt by the worker, and disposed', async () => {
+  it('is not created by the emitter, but by the worker for each attempt, and disposed', async () => {
     made = 0;
     const pushing = await open([PerDelivery], { worker: false });
     await pushing.emitter.emitAsync('try', 'it');
@@ -227,7 +227,7 @@ describe('a listener with a wildcard', () => {
     expect(journal.lines.toSorted()).toEqual(['late: order.paid.late 3', 'order.paid 1', 'order.shipped 2']);
   });
 
-  it('refuses a name with a symbol, which has no wire form', async () => {
+  it('rejects a name with a symbol, which is not serializable', async () => {
     const { emitter, queue } = await open([Wild], { wildcard: true, worker: false });
     await expect(emitter.emitAsync(['order', Symbol('paid')], 1)).rejects.toMatchObject({
       code: 'UNSERIALIZABLE_JOB',
@@ -264,8 +264,8 @@ describe('connections', () => {
   });
 });
 
-describe('what must not be shown', () => {
-  it('is redacted where arguments are told: a sensitive argument of the event, or every value', async () => {
+describe('sensitive values', () => {
+  it('are redacted in events: a sensitive argument of the event, or every value', async () => {
     @Injectable()
     class Failing {
       constructor(readonly journal: Journal) {}

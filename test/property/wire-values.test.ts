@@ -69,7 +69,7 @@ function throughText(value: unknown): unknown {
 }
 
 describe('arguments', () => {
-  it('come back equal whatever JSON can carry', () => {
+  it('round-trip any JSON value', () => {
     fc.assert(
       fc.property(wire, (value) => isDeepStrictEqual(throughText(value), value)),
       { numRuns: 2_000 },
@@ -86,7 +86,7 @@ describe('arguments', () => {
     );
   });
 
-  it('come back equal or are refused with one error only, whatever they are', () => {
+  it('either round-trip or are rejected with UnserializableJobException', () => {
     let refused = 0;
     fc.assert(
       fc.property(junk, (value) => {
@@ -117,7 +117,7 @@ describe('arguments', () => {
     );
   });
 
-  it('are rebuilt or refused with an error of the package, whatever is stored', () => {
+  it('are rebuilt or rejected with an error of the package, whatever is stored', () => {
     const stored = fc.oneof(
       fc.dictionary(key, wire),
       wire.map((value) => ({ value })),

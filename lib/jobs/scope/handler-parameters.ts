@@ -155,8 +155,24 @@ function missingTypes({ target }: JobDefinition, name: MethodName): string {
 }
 
 const BUILT_IN_TYPES: ReadonlySet<unknown> = new Set([
-  ...[String, Number, Boolean, Symbol, BigInt, Array, Date, Map, Set, WeakMap, WeakSet],
-  ...[Promise, RegExp, Error, ArrayBuffer, Uint8Array, Buffer, AbortSignal],
+  String,
+  Number,
+  Boolean,
+  Symbol,
+  BigInt,
+  Array,
+  Date,
+  Map,
+  Set,
+  WeakMap,
+  WeakSet,
+  Promise,
+  RegExp,
+  Error,
+  ArrayBuffer,
+  Uint8Array,
+  Buffer,
+  AbortSignal,
 ]);
 
 /** Says why an emitted type does not identify a provider. Returns null for a class of the application. */

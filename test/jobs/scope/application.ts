@@ -96,7 +96,7 @@ export class Application {
     return this.scopes.open(definition, aDelivery(job, metadata));
   }
 
-  /** A whole delivery: handled and disposed. Answers what `handle()` returned. */
+  /** A whole delivery: handled and disposed. Returns the result of `handle()`. */
   async deliver<T = unknown>(job: JobClass, metadata: Readonly<Record<string, string>> = {}): Promise<T> {
     const scope = this.open(job, metadata);
     try {

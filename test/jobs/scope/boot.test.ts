@@ -148,7 +148,7 @@ describe('listing', () => {
     expect(await one.deliver(MailJob)).toBe(mailer);
   });
 
-  it('a job that no module lists is refused at delivery, with what to do', async () => {
+  it('a job that no module lists is rejected at delivery, with what to do', async () => {
     const app = await start(aModule('FeatureModule', { providers: [Mailer] }));
     const refused = app.deliver(MailJob);
     await expect(refused).rejects.toBeInstanceOf(UnresolvableJobParameterException);
@@ -207,7 +207,7 @@ class OptionalMissingJob {
 }
 
 describe('parameters that name no provider', () => {
-  it('are all told in one error at boot: job, parameter, what came and what to do', async () => {
+  it('are all reported in one error at boot, with the job, the parameter and the fix', async () => {
     const module = aModule('FeatureModule', {
       providers: [
         Mailer,
@@ -234,7 +234,7 @@ describe('parameters that name no provider', () => {
     expect(message).not.toContain('_mailer');
   });
 
-  it('are no error where they are optional and nothing has that type', async () => {
+  it('are allowed if they are optional and nothing has that type', async () => {
     const app = await start(aModule('FeatureModule', { providers: jobs(OptionalMissingJob) }));
     expect(await app.deliver(OptionalMissingJob)).toBeUndefined();
   });
@@ -278,7 +278,7 @@ class Parcel {
   constructor(readonly weight: number) {}
 }
 
-it('an argument whose type is a class that travels only as a plain object is warned about at boot', async () => {
+it('an argument whose type is a class without methods causes a warning at boot', async () => {
   @Job()
   class SendParcel {
     constructor(readonly parcel: Parcel) {}

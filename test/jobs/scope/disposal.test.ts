@@ -138,14 +138,14 @@ async function startCleared(...imports: Parameters<typeof start>) {
 }
 
 describe('after a delivery', () => {
-  it('all that was made for it is disposed once, dependants first, and nothing else', async () => {
+  it('every instance created for it is disposed once, dependants first, and nothing else', async () => {
     const app = await startCleared(feature);
     await app.deliver(WorkingJob);
     expect(ledger.disposed).toEqual(['Service', 'Repository', 'Unit', 'Outer', 'Inner']);
     expect(ledger.made.toSorted()).toEqual(ledger.disposed.toSorted());
   });
 
-  it('a handler that threw leaves nothing undisposed, and its error stands', async () => {
+  it('a handler that threw leaves nothing undisposed, and its error is kept', async () => {
     const app = await startCleared(feature);
     const scope = app.open(FailingJob);
     await expect(scope.handle(new FailingJob())).rejects.toThrow('handler failed');
@@ -154,7 +154,7 @@ describe('after a delivery', () => {
     expect(ledger.disposed).toEqual(['Service', 'Repository', 'Unit', 'Outer', 'Inner']);
   });
 
-  it('what was made before, or beside, a constructor that threw is disposed, also if it came later', async () => {
+  it('instances created before or alongside a constructor that threw are disposed, even if they finish later', async () => {
     const app = await startCleared(feature);
     for (let delivery = 0; delivery < 2; delivery++) {
       ledger.clear();
@@ -192,7 +192,7 @@ describe('after a delivery', () => {
     expect(ledger.made.toSorted()).toEqual(['Inner', 'Outer', 'Unit']);
   });
 
-  it('durable instances that no strategy keeps are of this delivery and disposed with it', async () => {
+  it('durable instances without a strategy belong to the delivery and are disposed with it', async () => {
     const app = await startCleared(feature);
     ContextIdFactory.apply(noSubTrees);
     await app.deliver(TenantJob);
@@ -321,7 +321,7 @@ describe('a disposal that throws', () => {
     ],
   });
 
-  it('rejects with its error, alone', async () => {
+  it('rejects with that error', async () => {
     const app = await startCleared(failing);
     const scope = app.open(OneFailureJob);
     await expect(scope.handle(new OneFailureJob())).resolves.toBe('done');
@@ -329,7 +329,7 @@ describe('a disposal that throws', () => {
     await expect(scope.dispose()).resolves.toBeUndefined();
   });
 
-  it('keeps no other from being tried, and several make an AggregateError', async () => {
+  it('does not stop the others, and several errors become an AggregateError', async () => {
     const app = await startCleared(failing);
     const scope = app.open(TwoFailuresJob);
     await scope.handle(new TwoFailuresJob());

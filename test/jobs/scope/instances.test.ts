@@ -171,7 +171,7 @@ describe('what handle() gets', () => {
     expect(second.clock).toBe(first.clock);
   });
 
-  it('is one durable instance per tenant, told apart by the metadata', async () => {
+  it('is one durable instance per tenant, identified by the metadata', async () => {
     const app = await start(all);
     ContextIdFactory.apply(new TenantStrategy());
     const deliver = (tenant: string) =>

@@ -32,10 +32,10 @@ async function argumentsOf(inject: InjectionToken[], ...providers: Provider[]): 
   return (await start(stranger(), feature, stranger())).deliver<unknown[]>(Echo);
 }
 
-describe('the only parameter that is made for a delivery', () => {
+describe('the only request-scoped parameter', () => {
   cleanUpAfterEach();
 
-  it('is the one that its module sees, stands at its place, and is disposed', async () => {
+  it('comes from its own module, keeps its position, and is disposed', async () => {
     const args = await argumentsOf([Clock, UnitOfWork, JobDelivery], Clock, UnitOfWork);
     expect(args).toEqual([expect.any(Clock), { disposals: 1 }, expect.any(JobDelivery)]);
   });
@@ -49,12 +49,12 @@ describe('the only parameter that is made for a delivery', () => {
     expect(requests.map((request) => hostsByContext(request)?.has(context))).toEqual([false]);
   });
 
-  it('may be a factory that answers null', async () => {
+  it('may be a factory that returns null', async () => {
     const user = { provide: 'user', scope: Scope.REQUEST, useFactory: () => null };
     expect(await argumentsOf(['user'], user)).toEqual([null]);
   });
 
-  it('has the value of a promise beside it', async () => {
+  it('works alongside an async provider', async () => {
     const late = { provide: 'late', useValue: Promise.resolve(7) };
     expect(await argumentsOf(['late', UnitOfWork], late, UnitOfWork)).toEqual([7, { disposals: 1 }]);
   });

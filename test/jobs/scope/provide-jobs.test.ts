@@ -42,7 +42,7 @@ describe('provideJobs', () => {
     expect(await app.deliver(SendDigest)).toBe(got.mailer);
   });
 
-  it('refuses a class without @Job(), and one that a circular import left undefined', () => {
+  it('rejects a class without @Job(), and one that a circular import left undefined', () => {
     expect(() => provideJobs(Undecorated)).toThrow(JobDeclarationException);
     const missing: JobClass[] = [];
     missing.length = 1;

@@ -117,7 +117,7 @@ describe('a listener or middleware', () => {
     expect(ledger.disposed).toEqual([]);
   });
 
-  it('of a job whose class is unknown is resolved too, while its handle() is refused', async () => {
+  it('of a job whose class is unknown is resolved too, while its handle() is rejected', async () => {
     const app = await start(feature);
     const scope = app.scopes.open(null, aDelivery(StaticJob));
     expect(await scope.resolve(refOf(app, ScopedListener))).toBeInstanceOf(ScopedListener);
@@ -162,7 +162,7 @@ describe('a listener or middleware', () => {
     await scope.dispose();
   });
 
-  it('is refused once the scope is disposed', async () => {
+  it('is rejected once the scope is disposed', async () => {
     const app = await start(feature);
     const scope = app.open(StaticJob);
     await scope.dispose();

@@ -12,7 +12,7 @@ import {
 } from '../../../lib/index.js';
 import { Journal } from '../../module/support/jobs.js';
 
-/** Keeps every line, so that a test can say what was told. */
+/** Keeps every line, so that a test can check the log. */
 export class KeptLog implements LoggerService {
   readonly lines: string[] = [];
   log = (...words: unknown[]): void => this.#keep('log', words);
@@ -62,7 +62,7 @@ export async function start(
   return open(AppModule);
 }
 
-/** A started application of one's own. */
+/** Starts a custom application. */
 export async function open(module: new () => object): Promise<ApplicationUnderTest> {
   const log = new KeptLog();
   const app = await NestFactory.createApplicationContext(module, { logger: log, abortOnError: false });
