@@ -2,17 +2,17 @@
 import 'reflect-metadata';
 import { runCommand } from './run-command.js';
 
-const ended = new AbortController();
+const stop = new AbortController();
 
-/** The first signal lets a step come to its end; a second one does not wait for it. */
+/** The first signal lets the current batch finish. A second one exits at once. */
 function onSignal(): void {
-  if (ended.signal.aborted) process.exit(1);
-  ended.abort();
+  if (stop.signal.aborted) process.exit(1);
+  stop.abort();
 }
 process.on('SIGINT', onSignal);
 process.on('SIGTERM', onSignal);
 
-// Whoever read the answer has seen enough (`| head`).
+// The reader closed the pipe, as `| head` does.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   if (error.code === 'EPIPE') process.exit(0);
   throw error;
@@ -24,8 +24,8 @@ void runCommand({
   folder: process.cwd(),
   out: process.stdout,
   err: process.stderr,
-  stop: ended.signal,
+  stop: stop.signal,
 }).then((code) => {
-  // Not before all is written, and whatever a file of --config has left open.
+  // Exit once the output is flushed, even if the --config file left a timer or a socket open.
   process.stdout.write('', () => process.exit(code));
 });

@@ -1,38 +1,60 @@
-import type { Option } from '../module/configuration/option.js';
-import type { CommandRun } from './command-run.js';
-import type { CommandExitCode } from './exit-code-of.js';
+import {
+  QueueException,
+  QueueNotAdministrableException,
+  QueueNotClearableException,
+  QueueNotConsumableException,
+  ServerRefused,
+} from '../contract/index.js';
+import type { OptionTable, Settings } from '../module/configuration/option.js';
+import { exitCodeOf as workerExitCodeOf } from '../module/worker/run-worker.js';
+import type { Queue } from '../queue/index.js';
+import type { Terminal } from './terminal.js';
 
-type CommandOptions = Readonly<Record<string, Option<unknown>>>;
+/** 0 is success and 1 is a rejection. The others come from BSD's sysexits: usage, server unavailable and internal error. */
+export type ExitCode = 0 | 1 | 64 | 69 | 70;
 
-/** What was given of a table of options, checked; an option that was not given is absent. */
-export type Given<Options> = {
-  readonly [Key in keyof Options]?: Options[Key] extends Option<infer Value> ? Value : never;
-};
-
-/** One thing that the command line can be told to do. */
-export interface Command {
-  /** As it is written: "stats", "failed list". */
-  readonly name: string;
-  /** One line of the list of commands. */
-  readonly summary: string;
-  /** What else `--help` says, in lines. */
-  readonly remarks: readonly string[];
-  readonly options: CommandOptions;
-  run(given: Readonly<Record<string, unknown>>, run: CommandRun): Promise<CommandExitCode>;
+export interface CommandContext {
+  readonly terminal: Terminal;
+  readonly connections: {
+    /** Opens a connection without contacting its server. Defaults to `--connection`, then `QUEUE_CONNECTION_NAME`. */
+    open(name?: string, warn?: (message: string) => void): Promise<Queue>;
+    /** Names the file or the variables that the connections come from. */
+    origin(): string;
+  };
+  /** Aborts on SIGINT or SIGTERM. */
+  readonly stop: AbortSignal;
 }
 
-/** A command whose `run` knows the types of its own options. */
-export function command<const Options extends CommandOptions>(definition: {
+export interface Command<Options extends OptionTable = OptionTable> {
+  /** One or two words, such as "stats" or "failed list". */
   readonly name: string;
   readonly summary: string;
-  readonly remarks?: readonly string[];
+  /** More lines for `--help`. */
+  readonly details?: readonly string[];
   readonly options: Options;
-  run(given: Given<Options>, run: CommandRun): Promise<CommandExitCode>;
-}): Command {
-  return {
-    remarks: [],
-    ...definition,
-    // What was read by this table has its types.
-    run: (given, run) => definition.run(given as Given<Options>, run),
-  };
+  run(flags: Settings<Options>, context: CommandContext): Promise<ExitCode>;
+}
+
+/** Infers the types of a command's flags from its options. */
+export function command<Options extends OptionTable>(definition: Command<Options>): Command {
+  return definition as Command;
+}
+
+/** The command was rejected and changed nothing. */
+export class CommandRefusedException extends QueueException {
+  readonly code = 'QUEUE_COMMAND_REFUSED';
+}
+
+const REJECTIONS = [
+  CommandRefusedException,
+  QueueNotAdministrableException,
+  QueueNotClearableException,
+  QueueNotConsumableException,
+  ServerRefused,
+];
+
+export function exitCodeOf(error: unknown): ExitCode {
+  if (REJECTIONS.some((type) => error instanceof type)) return 1;
+  const code = workerExitCodeOf(error);
+  return code === 64 || code === 69 ? code : 70;
 }

@@ -1,73 +1,153 @@
-import { QueueException } from '../contract/index.js';
-import { flagTable, readFlags } from '../module/configuration/read-flags.js';
-import type { Environment } from '../module/configuration/variables.js';
+import { resolve } from 'node:path';
+import { QueueConfigurationException, QueueException } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
+import { didYouMean } from '../internal/near-miss.js';
+import { type EnvFile, readEnvFile } from '../module/configuration/env-file.js';
+import {
+  exitCodeHelp,
+  HELP_FLAG,
+  helpColumns,
+  helpRow,
+  readFlags,
+  usageError,
+} from '../module/configuration/flags.js';
+import { type Given, withDefaults } from '../module/configuration/option.js';
 import { errorText } from '../queue/index.js';
-import { CommandRun } from './command-run.js';
-import type { Command, Given } from './command.js';
-import { COMMANDS } from './commands.js';
-import { Connections } from './connect/connections.js';
-import { withEnvFile } from './connect/env-file.js';
-import { type CommandExitCode, exitCodeOf } from './exit-code-of.js';
-import { findCommand } from './find-command.js';
-import { helpOf, overview } from './help.js';
+import { type Command, type ExitCode, exitCodeOf } from './command.js';
+import { doctorCommand } from './commands/doctor.js';
+import { failedListCommand, failedShowCommand } from './commands/failed-inspect.js';
+import { failedFlushCommand, failedForgetCommand, failedRetryCommand } from './commands/failed-manage.js';
+import { migrateCommand } from './commands/migrate.js';
+import { moveCommand } from './commands/move.js';
+import { clearCommand, pauseCommand, resumeCommand } from './commands/queues.js';
+import { statsCommand } from './commands/stats.js';
+import { Connections } from './connections.js';
 import { COMMON_OPTIONS } from './options.js';
-import { type CommandStream, Terminal } from './output/terminal.js';
+import { type OutputStream, Terminal } from './terminal.js';
 
-/** The process that a command runs in, or what stands for it. */
-export interface CommandProcess {
-  /** The command line behind the program's name. */
+export const COMMANDS: readonly Command[] = [
+  statsCommand,
+  failedListCommand,
+  failedShowCommand,
+  failedRetryCommand,
+  failedForgetCommand,
+  failedFlushCommand,
+  pauseCommand,
+  resumeCommand,
+  clearCommand,
+  moveCommand,
+  migrateCommand,
+  doctorCommand,
+];
+
+/** The parts of a process that a command uses. */
+interface CommandProcess {
+  /** The arguments after the program's name. */
   readonly argv: readonly string[];
-  readonly env: Environment;
-  /** The working folder. */
+  /** `--env-file` adds to it, so that a `--config` file and the AWS SDK see the variables too. */
+  readonly env: Record<string, string | undefined>;
   readonly folder: string;
-  readonly out: CommandStream;
-  readonly err: CommandStream;
-  /** Aborts when the process is asked to end. */
+  readonly out: OutputStream;
+  readonly err: OutputStream;
   readonly stop: AbortSignal;
 }
 
-/** Runs one command line. Resolves with its exit code, and never rejects. */
-export async function runCommand(process: CommandProcess): Promise<CommandExitCode> {
-  const terminal = new Terminal(process.out, process.err);
+/** Runs one command line and returns its exit code. Never rejects. */
+export async function runCommand(process: CommandProcess): Promise<ExitCode> {
   try {
-    const found = findCommand(COMMANDS, process.argv);
-    if (found === null) return help(terminal, overview(COMMANDS));
-    const { command, flags } = found;
-    const { help: isAsked, given } = readFlags(flagTable({ ...command.options, ...COMMON_OPTIONS }), flags);
-    if (isAsked) return help(terminal, helpOf(command));
-    return await runWith(process, terminal, command, given);
+    return await run(process);
   } catch (error) {
-    terminal.note(textOf(error));
+    new Terminal(process.out, process.err).note(formatError(error));
     return exitCodeOf(error);
   }
 }
 
-function help(terminal: Terminal, text: string): 0 {
-  terminal.out.write(text);
-  return 0;
-}
-
-async function runWith(
-  { env, folder, stop }: CommandProcess,
-  terminal: Terminal,
-  command: Command,
-  given: Readonly<Record<string, unknown>>,
-): Promise<CommandExitCode> {
-  const { config, envFile, json = false } = given as Given<typeof COMMON_OPTIONS>;
-  const environment = withEnvFile(env, envFile, folder);
+async function run({ argv, env, folder, out, err, stop }: CommandProcess): Promise<ExitCode> {
+  if (['help', '--help', '-h'].includes(argv[0] ?? 'help')) {
+    out.write(overview());
+    return 0;
+  }
+  const command = findCommand(argv);
+  const options = { ...command.options, ...COMMON_OPTIONS };
+  const { help, given } = readFlags(options, argv.slice(command.name.split(' ').length));
+  if (help) {
+    out.write(commandHelp(command));
+    return 0;
+  }
+  const { config, envFile, json, connection }: Given<typeof COMMON_OPTIONS> & { connection?: string } = given;
+  const terminal = new Terminal(out, err, json);
   const warn = (message: string): void => terminal.note(`warning: ${message}`);
-  const connections = new Connections({ environment, config, folder, warn });
+  if (envFile !== undefined) {
+    const { variables, invalidLines } = loadEnvFile(envFile, folder);
+    for (const [name, value] of Object.entries(variables)) env[name] ??= value;
+    for (const line of invalidLines) warn(`Line ${line} of ${envFile} is ignored. Write it as NAME=value.`);
+  }
+  const connections = new Connections({ environment: env, config, connection, folder, warn });
   try {
-    return await command.run(given, new CommandRun(terminal, connections, environment, json, stop));
+    return await command.run(withDefaults(options, given), { terminal, connections, stop });
   } finally {
     await connections.close();
   }
 }
 
-/** What is refused says so in its message; what nobody thought of is shown with its stack. */
-function textOf(error: unknown): string {
+export function findCommand(argv: readonly string[]): Command {
+  const [first = '', second = ''] = argv;
+  const command = COMMANDS.find(({ name }) => name === first || name === `${first} ${second}`);
+  if (command !== undefined) return command;
+  const names = COMMANDS.map(({ name }) => name.split(' '));
+  const subcommands = names.flatMap(([group, word = '']) => (group === first ? word : []));
+  if (subcommands.length > 0) {
+    const got = second === '' || second.startsWith('-') ? 'nothing' : describe(second);
+    throw usageError(
+      `"${first}" must be followed by one of ${subcommands.join(', ')}, but got ${got}.${didYouMean(second, subcommands)}`,
+    );
+  }
+  const words = [...new Set(names.map(([word = '']) => word))];
+  const got = first.startsWith('-') ? `the flag ${first.split('=')[0]}` : describe(first);
+  throw usageError(
+    `The first argument must be a command (${words.join(', ')}), but got ${got}.${didYouMean(first, words)}`,
+  );
+}
+
+function loadEnvFile(file: string, folder: string): EnvFile {
+  try {
+    return readEnvFile(resolve(folder, file));
+  } catch (cause) {
+    const { code } = cause as NodeJS.ErrnoException;
+    throw new QueueConfigurationException(`--env-file=${file} could not be read (${code}). Check the path.`, {
+      cause,
+    });
+  }
+}
+
+/** An expected error is shown as its message, and any other error with its stack. */
+function formatError(error: unknown): string {
   if (!(error instanceof Error)) return errorText(error).message;
   if (!(error instanceof QueueException)) return error.stack ?? error.message;
-  const cause = error.cause instanceof QueueException ? `\n${error.cause.message}` : '';
-  return `${error.message}${cause}`;
+  return error.cause instanceof QueueException ? `${error.message}\n${error.cause.message}` : error.message;
+}
+
+const HELP_FOOTER = [
+  'Connections are read from environment variables (see docs/configuration.md) or from --config.',
+  exitCodeHelp('Success.', 'The command was rejected, did not finish, or found a problem.'),
+];
+
+function overview(): string {
+  return [
+    'Inspects and manages job queues without starting the application.',
+    '  npx kinetis-queue <command> [flags]',
+    helpColumns(COMMANDS.map(({ name, summary }) => [name, summary])),
+    'Run `npx kinetis-queue <command> --help` to see the flags of a command.',
+    ...HELP_FOOTER,
+  ].join('\n\n');
+}
+
+function commandHelp({ name, summary, details, options }: Command): string {
+  return [
+    summary,
+    `  npx kinetis-queue ${name} [flags]`,
+    helpColumns([...Object.values({ ...options, ...COMMON_OPTIONS }).map(helpRow), HELP_FLAG]),
+    ...(details === undefined ? [] : [details.join('\n')]),
+    ...HELP_FOOTER,
+  ].join('\n\n');
 }

@@ -1,15 +1,61 @@
-import { type BackendFactory, QueueException } from '../contract/index.js';
+import type { ModulesContainer } from '@nestjs/core';
 import { memory } from '../backends/memory/memory.js';
 import { sync } from '../backends/sync/sync.js';
+import { type BackendFactory, QueueConfigurationException, QueueException } from '../contract/index.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
-import type { EnvironmentConnection } from './configuration/connection-options.js';
-import { readConnection, readConnectionNames } from './configuration/environment.js';
-import type { Environment } from './configuration/variables.js';
+import { RABBITMQ_OPTIONS, SQS_LEASE, SQS_OPTIONS } from './configuration/broker-variables.js';
+import { CONNECTION_OPTIONS } from './configuration/connection-options.js';
+import { readDatabase, selectingVariables } from './configuration/database-variables.js';
+import { peekAtDotEnv } from './configuration/env-file.js';
+import {
+  findMisspelling,
+  inspectEnvironment,
+  knownVariables,
+  serverOptionsInUse,
+  VARIABLE_OPTIONS,
+} from './configuration/inspect-environment.js';
+import type { Option } from './configuration/option.js';
+import { readRedis } from './configuration/redis-variables.js';
+import {
+  type Environment,
+  isPlatformVariable,
+  rawText,
+  variableOf,
+  Variables,
+  variableWord,
+} from './configuration/variables.js';
 import type { ConnectionFactories } from './connections.js';
 
+/** The program that reads the environment: an application or the CLI. */
+export interface EnvironmentReader {
+  readonly isCli: boolean;
+  readonly hasMikroOrm: boolean;
+  /** The working directory, where an unread `.env` file may be. */
+  readonly folder: string;
+}
+
+type Warn = (message: string) => void;
+
+/** Describes an application. MikroORM is recognized by its provider tokens, because it may not be installed. */
+export function applicationReader(modules: ModulesContainer): EnvironmentReader {
+  const hasMikroOrm = [...modules.values()].some(({ providers }) =>
+    [...providers.keys()].some(isMikroOrmToken),
+  );
+  return { isCli: false, hasMikroOrm, folder: process.cwd() };
+}
+
+/** The token is the MikroORM class, whose name a bundler may change, or a string for a named context. */
+function isMikroOrmToken(token: unknown): boolean {
+  if (typeof token === 'string') return token.endsWith('_MikroORM');
+  return typeof token === 'function' && 'init' in token && 'getMetadata' in (token.prototype ?? {});
+}
+
+/** These words begin the variables of a backend or of the platform. */
+const RESERVED_WORDS = ['RABBITMQ', 'SQS', 'REDIS', 'SQL', 'PORT', 'SERVICE', 'DEFAULT'];
+
 /**
- * The names of the environment's connections. What is wrong with them is said at boot, by `environmentFactories`: an
- * import that throws is hard to catch.
+ * Returns the connection names without throwing, because an error during an import is hard to catch. Invalid names are
+ * reported at boot, by `environmentFactories()`.
  */
 export function environmentNames(environment: Environment): readonly string[] {
   try {
@@ -20,79 +66,176 @@ export function environmentNames(environment: Environment): readonly string[] {
   }
 }
 
-/** The backends that the environment describes. */
-export function environmentFactories(environment: Environment): ConnectionFactories {
-  const names = readConnectionNames(environment);
-  return Object.fromEntries(
-    names.map((name) => [name, driverOf(name, readConnection(environment, name))] as const),
-  );
+function readConnectionNames(environment: Environment): readonly string[] {
+  const variables = new Variables(environment);
+  const names = variables.read(CONNECTION_OPTIONS.connections) ?? [DEFAULT_CONNECTION];
+  const error = (problem: string): Error => variables.error(CONNECTION_OPTIONS.connections, problem);
+  if (!names.includes(DEFAULT_CONNECTION))
+    throw error(`must include "default", but lists only ${names.join(', ')}.`);
+  for (const name of names.filter((each) => each !== DEFAULT_CONNECTION)) {
+    const word = variableWord(name);
+    if (RESERVED_WORDS.includes(word) || hasClashingVariable(name)) {
+      throw error(
+        `lists "${name}", which is reserved: QUEUE_${word}_… already has a meaning. Choose another name.`,
+      );
+    }
+    const twin = names.find((other) => other !== name && variableWord(other) === word);
+    if (twin !== undefined) {
+      throw error(
+        `lists "${name}" and "${twin}", which would both read QUEUE_${word}_CONNECTION. Rename one of them.`,
+      );
+    }
+  }
+  return names;
 }
 
-function driverOf(connection: string, settings: EnvironmentConnection): BackendFactory {
-  const { driver, visibilityTimeoutSeconds } = settings;
-  switch (driver) {
+function hasClashingVariable(connection: string): boolean {
+  const taken = knownVariables([]);
+  return VARIABLE_OPTIONS.filter(({ variable }) => variable?.includes('<NAME>'))
+    .map((option) => variableOf(option, connection))
+    .some((variable) => taken.has(variable) || isPlatformVariable(variable, ''));
+}
+
+/** Returns a factory for each connection. A connection's variables are read and validated when its factory is called. */
+export function environmentFactories(
+  environment: Environment,
+  reader: EnvironmentReader,
+): ConnectionFactories {
+  const factoryOf =
+    (name: string): BackendFactory =>
+    async (context) => {
+      try {
+        const settings = readConnection(new Variables(environment, name), reader, (message) =>
+          context.warn(message),
+        );
+        return (await loadBackend(settings))(context);
+      } catch (error) {
+        const advice = error instanceof QueueConfigurationException ? dotEnvAdvice(environment, reader) : '';
+        throw advice === '' ? error : new QueueConfigurationException(`${(error as Error).message}${advice}`);
+      }
+    };
+  return Object.fromEntries(readConnectionNames(environment).map((name) => [name, factoryOf(name)]));
+}
+
+/** A server's backend is imported only when it is used, so that the module does not need its client library. */
+async function loadBackend({ backend, options }: ReturnType<typeof readConnection>): Promise<BackendFactory> {
+  switch (backend) {
     case 'sync':
       return sync();
     case 'memory':
-      return memory(visibilityTimeoutSeconds === undefined ? {} : { leaseSeconds: visibilityTimeoutSeconds });
+      return memory(options);
     case 'sql':
-      return sqlOf(connection, settings);
+      return (await import('../backends/sql/sql.js')).sql(options);
     case 'redis':
-      return redisOf(settings);
+      return (await import('../backends/redis/redis.js')).redis(options);
     case 'rabbitmq':
-      return rabbitmqOf(settings);
+      return (await import('../backends/rabbitmq/rabbitmq.js')).rabbitmq(options);
     case 'sqs':
-      return sqsOf(settings);
+      return (await import('../backends/sqs/sqs.js')).sqs(options);
   }
 }
 
-/** Loaded only where it is named, so that the module needs no database package. */
-function sqlOf(connection: string, settings: EnvironmentConnection): BackendFactory {
-  return async (context) => {
-    const { sql } = await import('../backends/sql/sql.js');
-    return sql({
-      ...sourceOf(connection, settings),
-      ...(settings.prefix === undefined ? {} : { tablePrefix: settings.prefix }),
-      ...(settings.visibilityTimeoutSeconds === undefined
-        ? {}
-        : { leaseSeconds: settings.visibilityTimeoutSeconds }),
-    })(context);
-  };
+/** Returns the backend of a connection and its options. */
+export function readConnection(variables: Variables, reader: EnvironmentReader, warn: Warn) {
+  const backend = variables.read(CONNECTION_OPTIONS.backend);
+  if (backend === undefined) throw missingBackend(variables, reader);
+  const leaseSeconds = readInherited(
+    variables,
+    backend === 'sqs' ? SQS_LEASE : CONNECTION_OPTIONS.leaseSeconds,
+  );
+  const prefix = readInherited(variables, CONNECTION_OPTIONS.prefix);
+  const lease = leaseSeconds === undefined ? {} : { leaseSeconds };
+  const queuePrefix = prefix === undefined ? {} : { queuePrefix: prefix };
+  if (backend !== 'sql') warnOfDefaultServer(variables, reader, warn);
+  switch (backend) {
+    case 'sync':
+    case 'memory':
+      return { backend, options: lease };
+    case 'sql': {
+      const database = readDatabase(variables, reader.hasMikroOrm, warn);
+      const hasDatabase = 'url' in database || 'connection' in database || reader.hasMikroOrm;
+      if (!hasDatabase) reportMissingDatabase(variables, reader, warn);
+      return {
+        backend,
+        options: { ...database, ...lease, ...(prefix !== undefined && { tablePrefix: prefix }) },
+      };
+    }
+    case 'redis':
+      return {
+        backend,
+        options: { ...readRedis(variables), ...lease, ...(prefix !== undefined && { prefix }) },
+      };
+    case 'rabbitmq':
+      // There is no lease, because a delivery lasts as long as its channel.
+      return {
+        backend,
+        options: { ...queuePrefix, ...variables.readAll(RABBITMQ_OPTIONS, RABBITMQ_OPTIONS.url) },
+      };
+    case 'sqs':
+      return {
+        backend,
+        options: { ...queuePrefix, ...variables.readAll(SQS_OPTIONS, SQS_OPTIONS.endpoint), ...lease },
+      };
+  }
 }
 
-/** Loaded only where it is named, so that the module needs no ioredis. */
-function redisOf({ redis: server, prefix, visibilityTimeoutSeconds }: EnvironmentConnection): BackendFactory {
-  return async (context) => {
-    const { redis } = await import('../backends/redis/redis.js');
-    return redis({
-      ...server,
-      ...(prefix === undefined ? {} : { prefix }),
-      ...(visibilityTimeoutSeconds === undefined ? {} : { leaseSeconds: visibilityTimeoutSeconds }),
-    })(context);
-  };
+/** Reads a variable that a named connection inherits from the default one, unless it has its own. */
+function readInherited<Value>(variables: Variables, option: Option<Value>): Value | undefined {
+  return variables.read(option) ?? new Variables(variables.environment).read(option);
 }
 
-/** Loaded only where it is named, so that the module needs no amqplib. A delivery is held by its channel, not by a lease. */
-function rabbitmqOf({ rabbitmq: broker }: EnvironmentConnection): BackendFactory {
-  return async (context) => {
-    const { rabbitmq } = await import('../backends/rabbitmq/rabbitmq.js');
-    return rabbitmq({ ...broker })(context);
-  };
+function missingBackend(variables: Variables, { isCli }: EnvironmentReader): Error {
+  const variable = variables.name(CONNECTION_OPTIONS.backend);
+  const misspelled = findMisspelling(variables, variable);
+  return new QueueConfigurationException(
+    `The connection "${variables.connection}" has no backend. Set ${variable} to sync, memory, sql, redis, rabbitmq or ` +
+      `sqs, or pass ${isCli ? '--config' : '"connections" to KinetisQueueModule.forRoot()'}.` +
+      (misspelled === undefined ? '' : ` ${misspelled} is set. Did you mean ${variable}?`),
+  );
 }
 
-/** Loaded only where it is named, so that the module needs no SDK. */
-function sqsOf({ sqs: queues, visibilityTimeoutSeconds }: EnvironmentConnection): BackendFactory {
-  return async (context) => {
-    const { sqs } = await import('../backends/sqs/sqs.js');
-    return sqs({
-      ...queues,
-      ...(visibilityTimeoutSeconds === undefined ? {} : { leaseSeconds: visibilityTimeoutSeconds }),
-    })(context);
-  };
+/** `sql()` fails on first use, so a warning is enough, unless an unread `.env` file shows the mistake. */
+function reportMissingDatabase(variables: Variables, reader: EnvironmentReader, warn: Warn): void {
+  const selecting = selectingVariables(variables);
+  const alternative = reader.isCli
+    ? "pass --config. The CLI cannot use the application's MikroORM"
+    : 'register MikroORM';
+  const message = `The connection "${variables.connection}" has no database. Set one of ${selecting.join(', ')}, or ${alternative}.`;
+  if (dotEnvAdvice(variables.environment, reader, selecting) !== '') {
+    throw new QueueConfigurationException(message);
+  }
+  warn(message);
 }
 
-/** The database that the environment describes, else the application's own MikroORM of that name. */
-function sourceOf(connection: string, { database }: EnvironmentConnection) {
-  const isNamed = database?.connection === undefined && connection !== DEFAULT_CONNECTION;
-  return { ...database, ...(isNamed ? { contextName: connection } : {}) };
+/** Without any server variable a backend uses its default server, which is a mistake if `.env` names another one. */
+function warnOfDefaultServer(variables: Variables, reader: EnvironmentReader, warn: Warn): void {
+  const options = serverOptionsInUse(variables, reader.hasMikroOrm);
+  if (options.length === 0 || options.some((option) => variables.has(option))) return;
+  const advice = dotEnvAdvice(
+    variables.environment,
+    reader,
+    options.map((option) => variables.name(option)),
+  );
+  if (advice !== '') warn(`The connection "${variables.connection}" uses the default server.${advice}`);
+}
+
+/**
+ * Returns sentences for the end of a message if a `.env` file has queue variables that nothing loaded, or else an empty
+ * string. `among` limits the variables that count.
+ */
+export function dotEnvAdvice(
+  environment: Environment,
+  { folder, isCli, hasMikroOrm }: EnvironmentReader,
+  among?: readonly string[],
+): string {
+  const loaded = { ...peekAtDotEnv(folder), ...environment };
+  const unread = inspectEnvironment(loaded, environmentNames(loaded), hasMikroOrm).used.filter(
+    (name) => rawText(environment, name) === undefined && (among?.includes(name) ?? true),
+  );
+  if (unread.length === 0) return '';
+  const fix = isCli
+    ? 'Add --env-file=.env to the command.'
+    : 'Start Node with --env-file=.env, or import ConfigModule.forRoot() before KinetisQueueModule.forRoot(). ' +
+      'Both need the file to be saved as UTF-8.';
+  return ` The .env file sets ${unread.join(', ')}, but it was not loaded. ${fix}`;
 }

@@ -1,11 +1,12 @@
 import { randomUUID } from 'node:crypto';
 import { type DynamicModule, Module, type Provider } from '@nestjs/common';
+import { ModulesContainer } from '@nestjs/core';
 import * as v from 'valibot';
 import { type BackendFactory, QueueConfigurationException } from '../contract/index.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { parseOptions } from '../internal/options.js';
 import { installedVersion } from '../internal/peer.js';
-import { environmentFactories, environmentNames } from './environment-connections.js';
+import { applicationReader, environmentFactories, environmentNames } from './environment-connections.js';
 import {
   CONNECTION_FACTORIES,
   CONNECTIONS_CLASS,
@@ -47,7 +48,12 @@ export class KinetisQueueModule {
     }
     // The names become providers, so they are read now. The other variables are read and validated at boot.
     const names = environmentNames(process.env);
-    const factories = { provide: CONNECTION_FACTORIES, useFactory: () => environmentFactories(process.env) };
+    const factories = {
+      provide: CONNECTION_FACTORIES,
+      inject: [ModulesContainer],
+      useFactory: (modules: ModulesContainer) =>
+        environmentFactories(process.env, applicationReader(modules)),
+    };
     return register(options, names, [factories], { fromEnvironment: true });
   }
 

@@ -26,6 +26,7 @@ import {
 import { InlineRunner, type JobEventListener } from '../worker/index.js';
 import { assertBackend, assertConnectionNames, assertFactories, quoted } from './connections.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
+import { applicationReader } from './environment-connections.js';
 import { discoverListeners, findMiddleware } from './discovery.js';
 import { type DeliveryContext, mikroOrmContext } from './mikro-orm-context.js';
 import { assertKnownConnections } from './queue-token.js';
@@ -180,7 +181,8 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
   /** Logs only the names of variables, because a value may be a secret. */
   #logEnvironment(): void {
     const { connections, fromEnvironment } = this.settings;
-    const { used, warnings, ignored } = inspectEnvironment(process.env, connections);
+    const { hasMikroOrm } = applicationReader(this.#modules);
+    const { used, warnings, ignored } = inspectEnvironment(process.env, connections, hasMikroOrm);
     if (fromEnvironment) this.#logger.log(`Read the connections from the environment: ${used.join(', ')}.`);
     for (const warning of warnings) this.#logger.warn(warning);
     if (ignored.length > 0)

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { COMMANDS } from '../../lib/cli/commands.js';
+import { COMMANDS } from '../../lib/cli/run-command.js';
 import { COMMON_OPTIONS } from '../../lib/cli/options.js';
 import type { Option } from '../../lib/module/configuration/option.js';
 import { freePorts } from '../support/private-redis.js';

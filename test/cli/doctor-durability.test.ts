@@ -5,7 +5,7 @@ import type { PrivateServer } from '../support/private-server.js';
 import { isTested } from '../support/servers.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import { mentions } from '../support/mentions.js';
-import { folderWith } from './support/config-file.js';
+import { folderWith, OVERRIDE } from './support/config-file.js';
 import { commandLine } from './support/command-line.js';
 import { findingsOf } from './support/findings.js';
 import { sqliteStore } from './support/sqlite-store.js';
@@ -111,7 +111,7 @@ test.each([
       export default { default: async (context) => {
         const backend = await (await sql())({ orm })(context);
         const close = async () => { await backend.close(); await orm.close(true); };
-        return Object.create(backend, { close: { value: close } });
+        return ${OVERRIDE}(backend, { close });
       } };`,
   });
   const { out } = await commandLine(['doctor', '--json', '--config=config.mjs'], { folder });

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { Finding } from '../../lib/contract/index.js';
 import { commandLine } from './support/command-line.js';
-import { folderWith, sqliteFactory } from './support/config-file.js';
+import { folderWith, sqliteFactory, OVERRIDE } from './support/config-file.js';
 import { sqliteStore } from './support/sqlite-store.js';
 
 /** Findings on a server of which `connect()` warns, and of which the backend's own look tells `told`. */
@@ -13,7 +13,7 @@ async function findingsWith(told: Partial<Finding>, warning: string): Promise<re
         default: async (context) => {
           const connect = async () => context.warn(${JSON.stringify(warning)});
           const diagnose = async () => [${JSON.stringify({ level: 'warning', mend: null, ...told })}];
-          return Object.create(await open(context), { connect: { value: connect }, diagnose: { value: diagnose } });
+          return ${OVERRIDE}(await open(context), { connect, diagnose });
         },
       };`,
   });

@@ -3,7 +3,7 @@ import type { QueueBackend } from '../../lib/contract/index.js';
 import { idOf, newJob } from '../support/new-job.js';
 import { isTested } from '../support/servers.js';
 import { openOrm } from '../support/sql-files.js';
-import { folderWith } from './support/config-file.js';
+import { folderWith, OVERRIDE } from './support/config-file.js';
 import { kinetisQueue } from './support/kinetis-queue.js';
 import { sqliteStore } from './support/sqlite-store.js';
 import { redisStore } from './support/stores.js';
@@ -30,7 +30,7 @@ function killsIn(step: number): string {
     if (calls === ${step}) process.kill(process.pid, 'SIGKILL');
     return backend.settle(settlements);
   };
-  return Object.create(backend, { settle: { value: settle } });`;
+  return ${OVERRIDE}(backend, { settle });`;
 }
 
 const move = ['move', '--from=default', '--to=target', '--json'];
@@ -109,7 +109,7 @@ test.runIf(isTested('redis'))(
   async () => {
     const target = `
       const capabilities = { ...backend.capabilities, browse: false };
-      return Object.create(backend, { capabilities: { value: capabilities } });`;
+      return ${OVERRIDE}(backend, { capabilities });`;
     const { sent, arrived } = await killedAndAgain({ jobs: 500, killedIn: 3, target });
     expect([...new Set(arrived)]).toEqual(sent);
     expect(arrived.length - sent.length).toBe(STEP);

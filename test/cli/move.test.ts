@@ -10,7 +10,7 @@ import {
 import { newJob } from '../support/new-job.js';
 import { mentions } from '../support/mentions.js';
 import { commandLine, jsonOf } from './support/command-line.js';
-import { folderWith, sqliteFactory } from './support/config-file.js';
+import { folderWith, sqliteFactory, OVERRIDE } from './support/config-file.js';
 import { sqliteStore, type Store } from './support/sqlite-store.js';
 import { type OpenStore, redisStore, STORES } from './support/stores.js';
 import { isTested } from '../support/servers.js';
@@ -261,7 +261,7 @@ test('jobs go back to the source at once where the destination does not take the
       const error = new ConnectionFailed('the destination is down');
       let calls = 0;
       const store = (jobs) => ++calls > 1 ? Promise.resolve(jobs.map(() => ({ status: 'refused', error }))) : backend.store(jobs);
-      return Object.create(backend, { store: { value: store } });`,
+      return ${OVERRIDE}(backend, { store });`,
   });
   const { code, out, err } = await commandLine([...MOVE, '--config=config.mjs'], { folder });
   expect({ code, out }).toEqual({ code: 69, out: expect.stringMatching(mentions('mail', 100)) });
@@ -278,7 +278,7 @@ test('one job that the destination refuses does not keep the others back', async
       const error = new Error('a body that is too large');
       const store = async (jobs) => jobs.some(({ body }) => body.includes('too large'))
         ? jobs.map(() => ({ status: 'refused', error })) : backend.store(jobs);
-      return Object.create(backend, { store: { value: store } });`,
+      return ${OVERRIDE}(backend, { store });`,
   });
   expect(await jsonOf([...MOVE, '--config=config.mjs'], { folder })).toMatchObject({
     code: 1,
@@ -298,7 +298,7 @@ test('a job that a worker of the source takes in the last moment is taken back',
         await backend.reserve([queue], 1);
         return backend.removeJob(queue, id);
       };
-      return Object.create(backend, { removeJob: { value: removeJob } });`,
+      return ${OVERRIDE}(backend, { removeJob });`,
   });
   expect(await jsonOf([...MOVE, '--config=config.mjs'], { folder })).toMatchObject({
     code: 0,

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { mentions } from '../support/mentions.js';
 import { commandLine } from './support/command-line.js';
-import { folderWith, sqliteFactory } from './support/config-file.js';
+import { folderWith, sqliteFactory, OVERRIDE } from './support/config-file.js';
 import { sqliteStore } from './support/sqlite-store.js';
 
 test('a backend of ones own can tell doctor of its server, and be migrated', async () => {
@@ -11,11 +11,11 @@ test('a backend of ones own can tell doctor of its server, and be migrated', asy
       const finding = { topic: 'disk', level: 'problem', message: 'it is full', mend: 'make room' };
       let version = 1;
       export default {
-        default: async (context) => Object.create(await open(context), {
-          driver: { value: 'own' },
-          diagnose: { value: async () => [finding] },
-          schemaState: { value: async () => ({ present: version, needed: 2, statements: ['alter it'] }) },
-          migrate: { value: async () => (version = 2) },
+        default: async (context) => ${OVERRIDE}(await open(context), {
+          driver: 'own',
+          diagnose: async () => [finding],
+          schemaState: async () => ({ present: version, needed: 2, statements: ['alter it'] }),
+          migrate: async () => (version = 2),
         }),
       };`,
   });
@@ -50,7 +50,7 @@ test('what a backend without diagnose() warns of at its start, doctor tells', as
         default: async (context) => {
           const backend = await open(context);
           const connect = async () => context.warn('the disk is nearly full');
-          return Object.create(backend, { connect: { value: connect }, diagnose: { value: undefined } });
+          return ${OVERRIDE}(backend, { connect, diagnose: undefined });
         },
       };`,
   });

@@ -1,7 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
-import { parseFlags } from '../../lib/module/configuration/flags.js';
+import { readFlags } from '../../lib/module/configuration/flags.js';
+import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
 import type { Queue } from '../../lib/queue/index.js';
 import { Work } from '../support/apps/work.job.js';
 import { waitFor } from '../support/eventually.js';
@@ -42,7 +43,7 @@ const worker = [node, script, '--queue=work', '--poll-timeout=1'];
 test('CMD is in exec form, with flags that a worker takes', () => {
   const command: unknown = JSON.parse(cmd);
   expect(command).toEqual(['node', 'dist/worker', '--health-port=8080']);
-  expect(parseFlags((command as string[]).slice(2)).given).toEqual({ healthPort: 8080 });
+  expect(readFlags(WORKER_OPTIONS, (command as string[]).slice(2)).given).toEqual({ healthPort: 8080 });
   expect(dockerfile).toContain('EXPOSE 3000 8080');
 });
 

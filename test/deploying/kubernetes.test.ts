@@ -1,8 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { beforeAll, describe, expect, test } from 'vitest';
-import { COMMANDS } from '../../lib/cli/commands.js';
-import { findCommand } from '../../lib/cli/find-command.js';
-import { parseFlags } from '../../lib/module/configuration/flags.js';
+import { findCommand } from '../../lib/cli/run-command.js';
+import { readFlags } from '../../lib/module/configuration/flags.js';
 import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
 import { at, parseYaml, type Yaml } from './parse-yaml.js';
 
@@ -27,18 +26,18 @@ const container = 'spec.template.spec.containers.0';
 describe('the manifest of the worker', () => {
   test('has flags that a worker takes', () => {
     expect(at(worker, `${container}.command`)).toEqual(['node', 'dist/worker']);
-    const { given } = parseFlags(at(worker, `${container}.args`) as readonly string[]);
+    const { given } = readFlags(WORKER_OPTIONS, at(worker, `${container}.args`) as readonly string[]);
     expect(given).toMatchObject({ queues: ['mail', 'default'], concurrency: 10, healthPort: 8080 });
   });
 
   test('gives a stop 10 s more than the shutdown timeout', () => {
-    const { given } = parseFlags(at(worker, `${container}.args`) as readonly string[]);
-    const timeout = given.shutdownTimeoutSeconds ?? WORKER_OPTIONS.shutdownTimeoutSeconds.fallback;
+    const { given } = readFlags(WORKER_OPTIONS, at(worker, `${container}.args`) as readonly string[]);
+    const timeout = given.shutdownTimeoutSeconds ?? WORKER_OPTIONS.shutdownTimeoutSeconds.default;
     expect(at(worker, 'spec.template.spec.terminationGracePeriodSeconds')).toBe(String(Number(timeout) + 10));
   });
 
   test('probes the paths of the health server on its port', () => {
-    const { given } = parseFlags(at(worker, `${container}.args`) as readonly string[]);
+    const { given } = readFlags(WORKER_OPTIONS, at(worker, `${container}.args`) as readonly string[]);
     const port = at(worker, `${container}.ports.0`);
     expect(port).toEqual({ name: 'health', containerPort: String(given.healthPort) });
     const probes = ['startupProbe', 'livenessProbe', 'readinessProbe'].map((probe) =>
@@ -56,7 +55,7 @@ test('the migration is a command of the package, started once', () => {
   const [file, name, ...flags] = at(migrate, `${container}.command`) as readonly string[];
   const { bin } = JSON.parse(readFileSync('package.json', 'utf8')) as { bin: Record<string, string> };
   expect(Object.keys(bin).map((each) => `node_modules/.bin/${each}`)).toContain(file);
-  expect(findCommand(COMMANDS, [name ?? '', ...flags])).toMatchObject({ command: { name: 'migrate' } });
+  expect(findCommand([name ?? '', ...flags])).toMatchObject({ name: 'migrate' });
   expect(at(migrate, 'spec.template.spec.restartPolicy')).toBe('Never');
 });
 

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { parseFlags } from '../../lib/module/configuration/flags.js';
+import { readFlags } from '../../lib/module/configuration/flags.js';
 import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
 import { temporaryFolder } from '../support/sqlite-queue.js';
 
@@ -14,13 +14,16 @@ const settings = new Map(
 test('the unit starts node itself, with flags that a worker takes', () => {
   const [node, script, ...flags] = (settings.get('ExecStart') ?? '').split(' ');
   expect([node, script]).toEqual(['/usr/bin/node', 'dist/worker']);
-  expect(parseFlags(flags).given).toMatchObject({ queues: ['mail', 'default'], concurrency: 10 });
+  expect(readFlags(WORKER_OPTIONS, flags).given).toMatchObject({
+    queues: ['mail', 'default'],
+    concurrency: 10,
+  });
 });
 
 test('the unit signals the worker alone, and gives it 10 s more than the shutdown timeout', () => {
   expect(settings.get('KillMode')).toBe('mixed');
   expect(settings.get('KillSignal')).toBe('SIGTERM');
-  const { fallback = NaN } = WORKER_OPTIONS.shutdownTimeoutSeconds;
+  const { default: fallback } = WORKER_OPTIONS.shutdownTimeoutSeconds;
   expect(settings.get('TimeoutStopSec')).toBe(String(fallback + 10));
 });
 

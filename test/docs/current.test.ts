@@ -3,14 +3,14 @@ import { readFileSync } from 'node:fs';
 import { extname, resolve } from 'node:path';
 import { format, resolveConfig } from 'prettier';
 import { expect, test } from 'vitest';
-import { optionsAsMarkdown } from '../../lib/module/configuration/markdown.js';
 import { capabilitiesTable, featuresTable } from './backend-tables.js';
+import { optionTables } from './option-tables.js';
 import { matches, pages, withoutCodeBlocks } from './pages.js';
 
 const GENERATORS: Readonly<Record<string, () => string>> = {
   'backend-capabilities': capabilitiesTable,
   'backend-features': featuresTable,
-  options: optionsAsMarkdown,
+  options: optionTables,
 };
 
 const SNIPPET = /^<!-- file: (\S+) -->\n(?:\n*(`{3,})(\w*)\n[^]*?^\2\n)?/gm;

@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest';
 import { BOARD_OPTIONS } from '../../lib/bull-board/bull-board-queues.js';
-import { COMMANDS } from '../../lib/cli/commands.js';
+import { COMMANDS } from '../../lib/cli/run-command.js';
 import { COMMON_OPTIONS } from '../../lib/cli/options.js';
 import * as events from '../../lib/events/index.js';
 import { QUEUED_EVENT_OPTIONS } from '../../lib/listeners/queued-event-options.js';
-import { CONNECTION_OPTIONS } from '../../lib/module/configuration/connection-options.js';
+import { VARIABLE_OPTIONS } from '../../lib/module/configuration/inspect-environment.js';
 import type { Option } from '../../lib/module/configuration/option.js';
-import { ALL_SERVER_OPTIONS } from '../../lib/module/configuration/server-options.js';
+import { variableOf } from '../../lib/module/configuration/variables.js';
 import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
 import { librarySources, matches, pages, withoutCodeBlocks } from './pages.js';
 
@@ -20,15 +20,14 @@ const inLibrary = (pattern: RegExp, within = 'lib/'): string[] =>
   sources.filter(({ path }) => path.startsWith(within)).flatMap(({ text }) => matches(text, pattern));
 
 const options: readonly Option<unknown>[] = [
-  ...Object.values(CONNECTION_OPTIONS),
-  ...ALL_SERVER_OPTIONS,
+  ...VARIABLE_OPTIONS,
   ...Object.values(WORKER_OPTIONS),
   ...Object.values(COMMON_OPTIONS),
   ...COMMANDS.flatMap((command) => Object.values<Option<unknown>>(command.options)),
 ];
 const errorCodes = inLibrary(/readonly code(?:: string)? = '([A-Z]+_[A-Z_]+)'/g);
-const variables = options.flatMap(({ variable }) => variable ?? []);
-const flags = options.flatMap(({ flag }) => (flag === null ? [] : `--${flag}`));
+const variables = VARIABLE_OPTIONS.map((option) => variableOf(option));
+const flags = options.flatMap(({ flag }) => (flag === undefined ? [] : `--${flag}`));
 const commands = COMMANDS.map(({ name }) => name);
 const logEvents = inLibrary(/'((?:job|worker)\.[a-z]+(?:-[a-z]+)*)'/g);
 const telemetryNames = inLibrary(/'((?:messaging|kinetis_queue|error)\.[\w.]+)'/g, 'lib/telemetry/');
@@ -80,8 +79,8 @@ describe('the library has', () => {
   const inProse = (pattern: RegExp) => (text: string) => matches(withoutCodeBlocks(text), pattern);
 
   test('every error code and environment variable that the docs mention', () => {
-    const ofConnection = options.flatMap(({ variableOfConnection: name }) =>
-      name === null ? [] : new RegExp(`^${name.replace('<NAME>', '\\w+')}$`),
+    const ofConnection = VARIABLE_OPTIONS.map(
+      ({ variable = '' }) => new RegExp(`^${variable.replace('<NAME>', '\\w+')}$`),
     );
     const find = (text: string) =>
       inProse(/(?:`|^#+ )([A-Z]+(?:_[A-Z]+)+)(?=[`=]|$)/gm)(text).filter(

@@ -5,7 +5,6 @@ import { Controller, Inject, Injectable, Module, Scope } from '@nestjs/common';
 import { ConfigModule } from '@nestjs/config';
 import { NestFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
-import * as v from 'valibot';
 import { describe, expect, test, vi } from 'vitest';
 import {
   Handle,
@@ -22,8 +21,6 @@ import {
   type QueueTelemetry,
   UnresolvableJobParameterException,
 } from '../../lib/index.js';
-import { checkOption } from '../../lib/module/configuration/check-option.js';
-import { option } from '../../lib/module/configuration/option.js';
 import { eventually } from '../support/eventually.js';
 import { Journal, Note } from './support/jobs.js';
 
@@ -194,16 +191,4 @@ test('captureMetadata and telemetry are asked at each push', async () => {
   expect(spans).toEqual(['push Note to default', 'job Note of acme']);
   expect(captureMetadata).toHaveBeenCalledTimes(1);
   await app.close();
-});
-
-test("a secret option's value is in no error", () => {
-  const secret = option({
-    secret: true,
-    summary: '',
-    expected: 'a URL',
-    schema: v.pipe(v.string(), v.url()),
-  });
-  const check = () => checkOption(secret, 'QUEUE_URL', 'hunter2');
-  expect(check).toThrow('QUEUE_URL');
-  expect(check).not.toThrow('hunter2');
 });

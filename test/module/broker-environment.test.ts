@@ -3,17 +3,17 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { QueueConfigurationException } from '../../lib/index.js';
 import { environmentFactories } from '../../lib/module/environment-connections.js';
-import { readConnection } from '../../lib/module/configuration/environment.js';
 import { testBackendContext } from '../../lib/testing.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
+import { APPLICATION, connectionOf } from './support/environment.js';
 import { mentions } from '../support/mentions.js';
 
 type Variables = Record<string, string>;
 
 describe('a broker that the environment describes', () => {
   const read = (variables: Variables, connection = 'default') =>
-    readConnection({ QUEUE_CONNECTION: 'rabbitmq', QUEUE_B_CONNECTION: 'rabbitmq', ...variables }, connection)
-      .rabbitmq;
+    connectionOf({ QUEUE_CONNECTION: 'rabbitmq', QUEUE_B_CONNECTION: 'rabbitmq', ...variables }, connection)
+      .options;
 
   test.each<[string, Variables, unknown]>([
     ['this machine, where nothing is said', { QUEUE_RABBITMQ_URL: '' }, {}],
@@ -54,7 +54,7 @@ describe('a broker that the environment describes', () => {
 
   test.each<[string, Variables, string[]]>([
     ['an address of something else', { QUEUE_RABBITMQ_URL: 'http://u:secret@h' }, []],
-    ['a password with a bare comma', { QUEUE_RABBITMQ_URL: 'amqp://u:sec,ret@h' }, []],
+    ['an unencoded password', { QUEUE_RABBITMQ_URL: 'amqp://u:secret/x@h' }, ['encodeURIComponent']],
     ['an address for a prefix', { QUEUE_RABBITMQ_QUEUE_PREFIX: 'amqp://u:secret@h' }, ['QUEUE_RABBITMQ_URL']],
     ['a prefix with a dot', { QUEUE_RABBITMQ_QUEUE_PREFIX: 'a.b' }, ['a.b']],
     ['another type', { QUEUE_RABBITMQ_QUEUE_TYPE: 'stream' }, ['classic', 'quorum', 'stream']],
@@ -63,13 +63,13 @@ describe('a broker that the environment describes', () => {
   ])('refuses %s, and shows no secret', (_, variables, facts) => {
     expect(() => read(variables)).toThrow(QueueConfigurationException);
     expect(() => read(variables)).toThrow(mentions(...Object.keys(variables), ...facts));
-    expect(() => read(variables)).not.toThrow(/secret|sec,ret/);
+    expect(() => read(variables)).not.toThrow('secret');
   });
 });
 
 describe('queues of SQS that the environment describes', () => {
   const read = (variables: Variables) =>
-    readConnection({ QUEUE_CONNECTION: 'sqs', ...variables }, 'default').sqs;
+    connectionOf({ QUEUE_CONNECTION: 'sqs', ...variables }, 'default').options;
 
   test.each<[string, Variables, unknown]>([
     ["the SDK's own, where nothing is said", {}, {}],
@@ -132,7 +132,10 @@ test.each([
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;
 
-  const factories = environmentFactories({ QUEUE_CONNECTION: driver, ...variablesOf(`127.0.0.1:${port}`) });
+  const factories = environmentFactories(
+    { QUEUE_CONNECTION: driver, ...variablesOf(`127.0.0.1:${port}`) },
+    APPLICATION,
+  );
   const backend = await factories['default']?.(testBackendContext());
   onTestFinished(() => backend?.close());
   expect(backend?.driver).toBe(driver);

@@ -2,12 +2,10 @@ import { Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { getQueueToken, KinetisQueueModule, Queue, QueueConfigurationException } from '../../lib/index.js';
-import {
-  readConnection,
-  readConnectionNames,
-  readWorkerEnvironment,
-} from '../../lib/module/configuration/environment.js';
+import { environmentNames } from '../../lib/module/environment-connections.js';
+import { readWorkerEnvironment } from '../../lib/module/configuration/worker-options.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
+import { connectionOf } from './support/environment.js';
 import { mentions } from '../support/mentions.js';
 
 afterEach(() => vi.unstubAllEnvs());
@@ -61,6 +59,7 @@ describe('connections from the environment', () => {
     ['a name twice', { QUEUE_CONNECTIONS: 'default,a,a' }, ['QUEUE_CONNECTIONS']],
     ['two names, one variable', { QUEUE_CONNECTIONS: 'default,a-b,a_b' }, ['a-b', 'a_b']],
     ['a reserved word', { QUEUE_CONNECTIONS: 'default,redis' }, ['redis', 'reserved']],
+    ['a clashing variable', { QUEUE_CONNECTIONS: 'default,sqs-queue' }, ['sqs-queue', 'reserved']],
     [
       'a bad lease',
       { QUEUE_CONNECTION: 'memory', QUEUE_VISIBILITY_TIMEOUT_SECONDS: '1m' },
@@ -70,6 +69,18 @@ describe('connections from the environment', () => {
     const booting = boot(variables as Record<string, string>);
     await expect(booting).rejects.toThrow(QueueConfigurationException);
     await expect(booting).rejects.toThrow(mentions(...facts));
+  });
+
+  test.each([
+    ['Redis', 'redis'],
+    ['valkey', 'redis'],
+    ['RabbitMQ', 'rabbitmq'],
+    ['amqp', 'rabbitmq'],
+    ['SQS', 'sqs'],
+    ['PostgreSQL', 'sql'],
+    ['database', 'sql'],
+  ])('QUEUE_CONNECTION=%s means %s', (spelling, backend) => {
+    expect(connectionOf({ QUEUE_CONNECTION: spelling }).backend).toBe(backend);
   });
 
   test('each connection reads its own variables, and shares lease and prefix', () => {
@@ -84,18 +95,19 @@ describe('connections from the environment', () => {
       DB_DATABASE: 'var/shop.sqlite',
       DB_LEDGER_DATABASE: 'var/ledger.sqlite',
     };
-    const noServer = { database: null, redis: null, rabbitmq: null, sqs: null };
-    expect(readConnectionNames(environment).map((name) => readConnection(environment, name))).toEqual([
-      { ...noServer, driver: 'memory', visibilityTimeoutSeconds: 30, prefix: 'shop_' },
+    expect(environmentNames(environment).map((name) => connectionOf(environment, name).options)).toEqual([
+      { leaseSeconds: 30 },
       {
-        ...noServer,
-        driver: 'sql',
-        visibilityTimeoutSeconds: 7.5,
-        prefix: 'shop_',
-        database: { connection: { driver: 'sqlite', file: 'var/ledger.sqlite' } },
+        leaseSeconds: 7.5,
+        tablePrefix: 'shop_',
+        connection: { driver: 'sqlite', file: 'var/ledger.sqlite' },
       },
-      { ...noServer, driver: 'sql', visibilityTimeoutSeconds: 30, prefix: 'shop_' },
+      { leaseSeconds: 30, tablePrefix: 'shop_', contextName: 'other' },
     ]);
+    expect(connectionOf({ ...environment, QUEUE_CONNECTION: 'redis' }).options).toEqual({
+      leaseSeconds: 30,
+      prefix: 'shop_',
+    });
   });
 });
 
@@ -150,11 +162,16 @@ describe('remarks on the environment', () => {
   test('variables in use are named, without values', () => {
     const found = remarks({
       QUEUE_CONNECTION: 'secret-1',
+      QUEUE_LEDGER_CONNECTION: 'sql',
       DB_LEDGER_DATABASE: 'secret-2',
       HOME: '/',
       QUEUE_PREFIX: '',
     });
-    expect(found).toEqual({ used: ['DB_LEDGER_DATABASE', 'QUEUE_CONNECTION'], warnings: [], ignored: [] });
+    expect(found).toEqual({
+      used: ['DB_LEDGER_DATABASE', 'QUEUE_CONNECTION', 'QUEUE_LEDGER_CONNECTION'],
+      warnings: [],
+      ignored: [],
+    });
   });
 
   test.each([

@@ -1,8 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { QueueConfigurationException } from '../../lib/index.js';
-import { parseFlags } from '../../lib/module/configuration/flags.js';
-import { workerHelp } from '../../lib/module/configuration/help.js';
-import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
+import { readFlags } from '../../lib/module/configuration/flags.js';
+import { WORKER_OPTIONS, workerHelp } from '../../lib/module/configuration/worker-options.js';
 import { mentions } from '../support/mentions.js';
 
 describe('flags', () => {
@@ -25,11 +24,11 @@ describe('flags', () => {
     [['--worker-name=web 1'], { name: 'web 1' }],
     [['--health-port=0'], { healthPort: 0 }],
   ])('%j', (argv, given) => {
-    expect(parseFlags(argv)).toEqual({ help: false, given });
+    expect(readFlags(WORKER_OPTIONS, argv)).toEqual({ help: false, given });
   });
 
   test.each([[['--help']], [['-h']], [['--once', '--help']]])('%j asks for help', (argv) => {
-    expect(parseFlags(argv).help).toBe(true);
+    expect(readFlags(WORKER_OPTIONS, argv).help).toBe(true);
   });
 
   test.each([
@@ -62,7 +61,7 @@ describe('flags', () => {
     [['--health-port=65536'], ['--health-port']],
     [['--worker-name=' + 'x'.repeat(101)], ['--worker-name', '101']],
   ])('%j is a usage error', (argv, facts) => {
-    const parse = () => parseFlags(argv);
+    const parse = () => readFlags(WORKER_OPTIONS, argv);
     expect(parse).toThrow(QueueConfigurationException);
     expect(parse).toThrow(mentions(...facts));
   });
@@ -70,8 +69,8 @@ describe('flags', () => {
   test('help names every flag and every variable', () => {
     const help = workerHelp();
     for (const { flag, variable } of Object.values(WORKER_OPTIONS)) {
-      if (flag !== null) expect(help).toContain(`--${flag}`);
-      if (variable !== null) expect(help).toContain(variable);
+      if (flag !== undefined) expect(help).toContain(`--${flag}`);
+      if (variable !== undefined) expect(help).toContain(variable);
     }
   });
 });

@@ -19,7 +19,8 @@ import {
   type Queue,
   QueueConfigurationException,
 } from '../../lib/index.js';
-import { readConnection } from '../../lib/module/configuration/environment.js';
+import { readRedis } from '../../lib/module/configuration/redis-variables.js';
+import { Variables } from '../../lib/module/configuration/variables.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
 import { PrivateRedis } from '../support/private-redis.js';
 import { keysOf, plainClient } from '../support/redis-servers.js';
@@ -48,8 +49,7 @@ function application() {
 }
 
 describe('a server that the environment describes', () => {
-  const read = (variables: Record<string, string>) =>
-    readConnection({ QUEUE_CONNECTION: 'redis', ...variables }, 'default').redis;
+  const read = (variables: Record<string, string>) => readRedis(new Variables(variables));
 
   test.each<[string, Record<string, string>, unknown]>([
     ['this machine, where nothing is said', { REDIS_URL: '' }, {}],
@@ -122,22 +122,10 @@ describe('a server that the environment describes', () => {
 
   test('the variables of a connection carry its name, in errors too; it takes none of another', () => {
     const environment = { QUEUE_BIG_LEDGER_CONNECTION: 'redis', REDIS_URL: 'redis://h', REDIS_PORT: 'any' };
-    expect(readConnection(environment, 'big-ledger').redis).toEqual({});
-    expect(() => readConnection({ ...environment, REDIS_BIG_LEDGER_PORT: 'any' }, 'big-ledger')).toThrow(
-      'REDIS_BIG_LEDGER_PORT',
-    );
-  });
-
-  test('lease and prefix are those of every driver', () => {
-    const environment = {
-      QUEUE_CONNECTION: 'redis',
-      QUEUE_PREFIX: 'shop',
-      QUEUE_VISIBILITY_TIMEOUT_SECONDS: '7',
-    };
-    expect(readConnection(environment, 'default')).toMatchObject({
-      prefix: 'shop',
-      visibilityTimeoutSeconds: 7,
-    });
+    expect(readRedis(new Variables(environment, 'big-ledger'))).toEqual({});
+    expect(() =>
+      readRedis(new Variables({ ...environment, REDIS_BIG_LEDGER_PORT: 'any' }, 'big-ledger')),
+    ).toThrow('REDIS_BIG_LEDGER_PORT');
   });
 });
 

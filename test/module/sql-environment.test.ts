@@ -2,16 +2,18 @@ import { access, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
+import { MikroORM as SqliteOrm } from '@mikro-orm/better-sqlite';
+import { MikroORM } from '@mikro-orm/core';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { KinetisQueueModule, provideJobs, Queue, QueueConfigurationException } from '../../lib/index.js';
-import { readConnection } from '../../lib/module/configuration/environment.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
-import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../lib/sql.js';
+import { migrateSqlQueue, type SqlOptions, type SqlServerConnectionOptions } from '../../lib/sql.js';
 import { openBackend } from '../support/sql-files.js';
 import { administer, newDatabase, type ServerDriver, testedDrivers } from '../support/sql-servers.js';
 import { Journal, Note } from './support/jobs.js';
+import { connectionOf } from './support/environment.js';
 import { start } from './support/run.js';
 import { mentions } from '../support/mentions.js';
 
@@ -80,7 +82,7 @@ test('boot says which variables it read, and shows no value of them', async () =
 
 describe('a database that the environment describes', () => {
   const read = (variables: Record<string, string>) =>
-    readConnection({ QUEUE_CONNECTION: 'sql', ...variables }, 'default').database;
+    connectionOf({ QUEUE_CONNECTION: 'sql', ...variables }).options;
 
   test.each<[string, Record<string, string>, unknown]>([
     [
@@ -106,7 +108,7 @@ describe('a database that the environment describes', () => {
     [
       "nothing: variables of the application's own",
       { DB_HOST: 'h', DB_USER: 'u', DB_PORT: 'any', DB_SCHEMA: '-' },
-      null,
+      {},
     ],
     [
       "switches for the application's MikroORM",
@@ -142,10 +144,10 @@ describe('a database that the environment describes', () => {
     [{ DB_DRIVER: 'postgresql', DB_URL: 'postgresql://user:pass-word@host' }, ['DB_DATABASE', 'DB_URL']],
     [{ DB_DRIVER: 'sqlite' }, ['DB_DATABASE']],
     [{ DB_DATABASE: 'shop', DB_HOST: 'db' }, ['DB_HOST', 'DB_DRIVER']],
-    [{ DB_URL: 'pass-word:user@host/shop' }, ['DB_URL', 'DB_DRIVER']],
+    [{ DB_URL: 'pass-word:user@host/shop' }, ['DB_URL', 'postgresql://']],
     [{ DB_DRIVER: 'sqlite', DB_DATABASE: 'f', DB_PASSWORD: 'pass-word' }, ['DB_PASSWORD', 'DB_DRIVER']],
     [{ DB_DRIVER: 'postgresql', DB_URL: 'mysql://user:pass-word@host/shop' }, ['DB_URL', 'DB_DRIVER']],
-    [{ DB_DRIVER: 'mysql', DB_URL: 'pass-word:x@host/shop' }, ['DB_URL', 'DB_DRIVER']],
+    [{ DB_DRIVER: 'mysql', DB_URL: 'pass-word:x@host/shop' }, ['DB_URL', 'mysql://']],
     [{ DB_DRIVER: 'mysql', DB_URL: 'pass-word' }, ['DB_URL']],
     [
       { DB_DRIVER: 'postgresql', DB_DATABASE: 'postgresql://user:pass-word@host/shop' },
@@ -168,9 +170,7 @@ describe('a database that the environment describes', () => {
       DB_LEDGER_URL: 'mysql://h/a',
       DB_DATABASE: 'shop.sqlite',
     };
-    expect(() => readConnection(environment, 'ledger')).toThrow(
-      mentions('DB_LEDGER_URL', 'DB_LEDGER_DRIVER'),
-    );
+    expect(() => connectionOf(environment, 'ledger')).toThrow(mentions('DB_LEDGER_URL', 'DB_LEDGER_DRIVER'));
   });
 
   test('variables of the application that the queue does not read are not named as used', () => {
@@ -182,6 +182,123 @@ describe('a database that the environment describes', () => {
       'DB_PASSWORD',
       'QUEUE_CONNECTION',
     ]);
+  });
+});
+
+describe('variables as people write them', () => {
+  const read = (variables: Record<string, string>, hasMikroOrm = false) =>
+    connectionOf({ QUEUE_CONNECTION: 'sql', ...variables }, 'default', { hasMikroOrm });
+  const DATABASE_URL = 'postgres://u:p@h/a';
+  const connection = { driver: 'postgresql', database: 'a' };
+
+  test.each<[Record<string, string>, unknown]>([
+    [{ DB_DRIVER: 'Postgres', DB_DATABASE: 'a' }, { connection }],
+    [{ QUEUE_CONNECTION: 'postgres', DB_DATABASE: 'a' }, { connection }],
+    [
+      { QUEUE_CONNECTION: 'MariaDB', DB_URL: 'mysql://h/a' },
+      { connection: { driver: 'mariadb', url: 'mysql://h/a' } },
+    ],
+    [{ DB_DRIVER: 'pg', DB_DATABASE: 'a', DB_USERNAME: 'n' }, { connection: { ...connection, user: 'n' } }],
+    [
+      { DB_DRIVER: 'pg', DB_DATABASE: 'a', DB_USERNAME: 'n', DB_USER: 'u' },
+      { connection: { ...connection, user: 'u' } },
+    ],
+    [{ DB_URL: DATABASE_URL, DB_USERNAME: 'n' }, { connection: { driver: 'postgresql', url: DATABASE_URL } }],
+    [
+      { DB_URL: 'postgres://h/a', PGUSER: 'u', DB_USERNAME: 'n' },
+      { connection: { driver: 'postgresql', url: 'postgres://h/a' } },
+    ],
+    [{ DB_DATABASE: 'f', DB_USERNAME: 'n', DATABASE_URL }, { connection: { driver: 'sqlite', file: 'f' } }],
+    [{ DB_URL: 'sqlite:f' }, { url: 'sqlite:f' }],
+    [
+      { DATABASE_URL, DB_USER: 'other', DB_PASSWORD: 'other', DB_PORT: 'any', DB_HOST: 'h' },
+      { url: DATABASE_URL },
+    ],
+    [
+      { DATABASE_URL, DB_SSL: 'true', DB_SCHEMA: 's' },
+      { url: DATABASE_URL, ssl: true, schema: 's' },
+    ],
+    [
+      { DATABASE_URL: `${DATABASE_URL}?sslmode=require`, DB_SSL: 'false' },
+      { url: `${DATABASE_URL}?sslmode=require` },
+    ],
+    [
+      { DATABASE_URL: 'mysql://h/a', DB_DRIVER: 'mariadb', DB_USERNAME: 'n', DB_PASSWORD: 'p&w' },
+      { url: 'mariadb://h/a?user=n&password=p%26w' },
+    ],
+  ])('%j', (variables, options) => {
+    expect(read(variables)).toEqual({ backend: 'sql', options, warnings: [] });
+  });
+
+  test.each<[Record<string, string>, string[]]>([
+    [{ DATABASE_URL: 'postgres://u:pass-word#1@h/a' }, ['DATABASE_URL', 'encodeURIComponent']],
+    [{ DB_URL: 'postgres://u:pass-word/1@h/a' }, ['DB_URL', 'encodeURIComponent']],
+    [{ DATABASE_URL: 'mongodb://u:pass-word@h/a' }, ['DATABASE_URL', 'postgresql://']],
+    [{ QUEUE_CONNECTION: 'mysql', DATABASE_URL }, ['QUEUE_CONNECTION', 'DATABASE_URL']],
+    [
+      { QUEUE_CONNECTION: 'postgres', DB_DRIVER: 'sqlite', DB_DATABASE: 'a' },
+      ['QUEUE_CONNECTION', 'DB_DRIVER'],
+    ],
+  ])('%j is rejected without showing the password', (variables, facts) => {
+    expect(() => read(variables)).toThrow(QueueConfigurationException);
+    expect(() => read(variables)).toThrow(mentions(...facts));
+    expect(() => read(variables)).not.toThrow('pass-word');
+  });
+
+  test('a DB_HOST that contradicts DATABASE_URL causes a warning', () => {
+    expect(read({ DATABASE_URL, DB_HOST: 'other' })).toMatchObject({
+      options: { url: DATABASE_URL },
+      warnings: [expect.stringMatching(mentions('DB_HOST', 'DATABASE_URL'))],
+    });
+  });
+
+  test('DATABASE_URL is not even validated if MikroORM is registered', () => {
+    expect(read({ DATABASE_URL: 'mongodb://h/a' }, true)).toEqual({
+      backend: 'sql',
+      options: {},
+      warnings: [],
+    });
+  });
+
+  test('a named connection never uses DATABASE_URL', () => {
+    const { options, warnings } = connectionOf({ QUEUE_B_CONNECTION: 'sql', DATABASE_URL }, 'b', {
+      hasMikroOrm: false,
+    });
+    expect(options).toEqual({ contextName: 'b' });
+    expect(warnings).toEqual([expect.stringMatching(mentions('DB_B_URL'))]);
+  });
+
+  test.each([
+    ['DATABASE_URL without MikroORM', false],
+    ['a registered MikroORM, and not DATABASE_URL', true],
+  ])('an application stores its jobs in %s', async (_, hasMikroOrm) => {
+    const ormFile = join(folder, 'orm.sqlite');
+    for (const each of [file, ormFile])
+      await migrateSqlQueue({ driver: 'sqlite', file: each }, { tablePrefix: 'shop_' });
+    vi.stubEnv('DB_DATABASE', undefined);
+    vi.stubEnv('DATABASE_URL', `sqlite:${file}`);
+    const useFactory = async () => {
+      const orm = await SqliteOrm.init({
+        dbName: ormFile,
+        entities: [],
+        discovery: { warnWhenNoEntities: false },
+      });
+      onTestFinished(() => orm.close());
+      return orm;
+    };
+    @Module({ imports: [application()], providers: hasMikroOrm ? [{ provide: MikroORM, useFactory }] : [] })
+    class RootModule {}
+    const app = await NestFactory.createApplicationContext(RootModule, {
+      logger: false,
+      abortOnError: false,
+    });
+    await app.get(Queue).push(new Note('stored'));
+    await app.close();
+    const backend = await openBackend({
+      url: `sqlite:${hasMikroOrm ? ormFile : file}`,
+      tablePrefix: 'shop_',
+    });
+    expect(await backend.count('default')).toMatchObject({ ready: 1 });
   });
 });
 
@@ -263,7 +380,7 @@ describe.each(testedDrivers())('$name at $server from the environment', (driver)
     };
     const others = { DB_USER: user, DB_PASSWORD: 'pass-word' };
     for (const [name, value] of Object.entries({ ...variables, ...others })) vi.stubEnv(name, value);
-    const { connection } = readConnection(process.env, 'default').database ?? {};
+    const { connection } = connectionOf({ ...process.env } as Record<string, string>).options as SqlOptions;
     const backend = await openBackend({ connection: connection as SqlServerConnectionOptions });
     const failure: unknown = await backend.connect().catch((error: unknown) => error);
     // The servers of the tests have no TLS, or a certificate of their own, as each client says in its words.

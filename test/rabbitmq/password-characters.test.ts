@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { RABBITMQ_OPTIONS } from '../../lib/module/configuration/rabbitmq-options.js';
-import { readOption } from '../../lib/module/configuration/check-option.js';
+import { RABBITMQ_OPTIONS } from '../../lib/module/configuration/broker-variables.js';
+import { readOption } from '../../lib/module/configuration/option.js';
 import { rabbitmq } from '../../lib/rabbitmq.js';
 
 const HINT = /percent-encod/i;

@@ -7,7 +7,8 @@ import { redis } from '../../lib/redis.js';
 import { sql, type SqlServerConnectionOptions } from '../../lib/sql.js';
 import { bareContext } from '../support/bare-context.js';
 import { waitFor } from '../support/eventually.js';
-import { readConnection } from '../../lib/module/configuration/environment.js';
+import { readRedis } from '../../lib/module/configuration/redis-variables.js';
+import { Variables } from '../../lib/module/configuration/variables.js';
 import { mentions } from '../support/mentions.js';
 import { Eavesdropper } from './support/eavesdropper.js';
 
@@ -98,7 +99,7 @@ const asked: readonly (readonly [how: string, factory: Factory])[] = [
         REDIS_PASSWORD: SECRET,
         REDIS_TLS: 'true',
       };
-      return redis({ ...readConnection(environment, 'default').redis, commandTimeoutMs });
+      return redis({ ...readRedis(new Variables(environment)), commandTimeoutMs });
     },
   ],
   [
@@ -216,9 +217,12 @@ describe('options that ask for TLS and would not get it are refused', () => {
     [
       'REDIS_TLS=false beside rediss://',
       () =>
-        readConnection(
-          { QUEUE_CONNECTION: 'redis', REDIS_URL: `rediss://:${SECRET}@h`, REDIS_TLS: 'false' },
-          'default',
+        readRedis(
+          new Variables({
+            QUEUE_CONNECTION: 'redis',
+            REDIS_URL: `rediss://:${SECRET}@h`,
+            REDIS_TLS: 'false',
+          }),
         ),
       mentions('REDIS_TLS'),
     ],

@@ -1,95 +1,117 @@
 import {
   canBrowse,
   ConnectionFailed,
+  decodeItem,
   type NewJob,
   type QueueBackend,
   QueueServerException,
+  type ReservedItem,
   ServerRefused,
+  type StoredJob,
   type StoreOutcome,
 } from '../../contract/index.js';
+import type { MoveTally, SkipReason } from './move-tally.js';
 
-/** Characters of bodies that one step stores at most, unless a single job brings more. */
-const LARGEST_STEP = 4 * 1_024 * 1_024;
+/** A killed move leaves at most this many jobs in both stores. */
+export const BATCH_SIZE = 100;
+/** The most characters of bodies that one request stores, unless a single job has more. */
+const MAX_REQUEST_LENGTH = 4 * 1_024 * 1_024;
 
-/** What became of one job at the destination. */
-export type Stored = 'stored' | 'there' | 'unique-key' | 'refused';
+export type StoreResult = 'stored' | 'already-there' | 'unique-key' | 'refused';
 
-/** The store that jobs are moved to. */
+/** The backend that jobs are moved to. */
 export class Destination {
-  constructor(
-    readonly backend: QueueBackend,
-    /** How many jobs are looked for at most: where an id is no index, each look reads a queue from its start. */
-    private looksLeft: number,
-  ) {}
+  readonly #backend: QueueBackend;
+  readonly #tally: MoveTally;
+  /** Lookups are limited, because without an index on the id each one scans the queue. */
+  #lookupsLeft = BATCH_SIZE;
 
-  /** Whether the job is there; false where the store cannot be looked into, or was looked into often enough. */
-  async has({ queue, id }: NewJob): Promise<boolean> {
-    if (!canBrowse(this.backend) || this.looksLeft <= 0) return false;
-    this.looksLeft -= 1;
-    return (await this.backend.findJob(queue, id)) !== null;
+  constructor(backend: QueueBackend, tally: MoveTally) {
+    this.#backend = backend;
+    this.#tally = tally;
   }
 
-  /** Takes a job back that was stored; false where it cannot be, for it may run by now. */
-  async takeBack({ queue, id }: NewJob): Promise<boolean> {
-    return canBrowse(this.backend) && this.backend.removeJob(queue, id);
+  /** Returns the job with the same id, header and body, as far as this backend supports them, or why it cannot be moved. */
+  convert({ queue, header, body }: ReservedItem | StoredJob, delaySeconds: number): NewJob | SkipReason {
+    const { unique, priorityLevels, maxPushDelaySeconds } = this.#backend.capabilities;
+    const decoded = decodeItem({ queue, header, body, receipt: null, leaseSeconds: null });
+    if (decoded.kind !== 'job') return decoded.kind === 'newer' ? 'newer' : 'undecodable';
+    if (delaySeconds > maxPushDelaySeconds) return 'delay';
+    return {
+      id: decoded.job.id,
+      queue,
+      header: {
+        ...decoded.job.header,
+        ...(!unique && { uniqueKey: null }),
+        ...(priorityLevels === 'none' && { priority: 0, rank: 0 }),
+      },
+      // A body that was decoded is valid UTF-8.
+      body: typeof body === 'string' ? body : new TextDecoder().decode(body),
+      delaySeconds,
+    };
   }
 
-  /**
-   * Stores the jobs of one step; an answer for each, in order. Throws what the server said where it refused, or gave no
-   * answer: then none of them may be settled at the source.
-   */
-  async store(jobs: readonly NewJob[]): Promise<readonly Stored[]> {
-    if (jobs.length === 0) return [];
-    const outcomes = await this.backend.store(jobs);
-    const trouble = outcomes.find((outcome) => 'error' in outcome && isServers(outcome));
-    if (trouble !== undefined && 'error' in trouble) throw trouble.error;
-    const wasRefused = outcomes.some(({ status }) => status === 'refused');
-    // All or none: one that it does not take keeps the others out.
-    if (wasRefused && jobs.length > 1) {
-      const stored: Stored[] = [];
-      for (const [index, job] of jobs.entries()) {
-        const outcome = outcomes[index];
-        stored.push(
-          ...(outcome?.status === 'refused' ? await this.store([job]) : [await this.#answer(job, outcome)]),
-        );
-      }
-      return stored;
+  /** Checks whether an interrupted move has already stored a job. Returns false if that cannot be checked. */
+  async has(job: NewJob): Promise<boolean> {
+    this.#lookupsLeft -= 1;
+    return this.#lookupsLeft >= 0 && this.#find(job);
+  }
+
+  /** Removes a stored job again. Returns false if that is not possible, for example because it is running. */
+  async remove({ queue, id }: Pick<NewJob, 'id' | 'queue'>): Promise<boolean> {
+    return canBrowse(this.#backend) && this.#backend.removeJob(queue, id);
+  }
+
+  /** Returns a result for each job. If it throws, none of the jobs may be removed from the source. */
+  async store(jobs: readonly NewJob[]): Promise<StoreResult[]> {
+    try {
+      return await this.#store(jobs);
+    } catch (error) {
+      const mayBeStored = !(error instanceof ConnectionFailed || error instanceof ServerRefused);
+      if (mayBeStored) this.#tally.mayRunTwice += jobs.length;
+      throw error;
     }
-    return Promise.all(jobs.map((job, index) => this.#answer(job, outcomes[index])));
   }
 
-  async #answer(job: NewJob, outcome: StoreOutcome | undefined): Promise<Stored> {
+  async #store(jobs: readonly NewJob[]): Promise<StoreResult[]> {
+    const outcomes = await this.#backend.store(jobs);
+    for (const outcome of outcomes) {
+      if (!('error' in outcome)) continue;
+      if (outcome.status === 'unknown' || outcome.error instanceof QueueServerException) throw outcome.error;
+    }
+    const results: StoreResult[] = [];
+    for (const [index, job] of jobs.entries()) {
+      const outcome = outcomes[index];
+      // A backend may reject a whole batch because of one job, so each rejected job is tried alone.
+      if (outcome?.status === 'refused' && jobs.length > 1) results.push(...(await this.#store([job])));
+      else results.push(await this.#resultOf(job, outcome));
+    }
+    return results;
+  }
+
+  async #resultOf(job: NewJob, outcome: StoreOutcome | undefined): Promise<StoreResult> {
     if (outcome?.status === 'applied') return 'stored';
     if (outcome?.status !== 'duplicate') return 'refused';
-    // A move that was ended may have stored the job itself, which then holds its own key.
-    const isThere = canBrowse(this.backend) && (await this.backend.findJob(job.queue, job.id)) !== null;
-    return isThere ? 'there' : 'unique-key';
+    // The unique key may be held by this very job, if an interrupted move stored it.
+    return (await this.#find(job)) ? 'already-there' : 'unique-key';
+  }
+
+  async #find({ queue, id }: NewJob): Promise<boolean> {
+    return canBrowse(this.#backend) && (await this.#backend.findJob(queue, id)) !== null;
   }
 }
 
-function isServers({ error, status }: Extract<StoreOutcome, { error: Error }>): boolean {
-  return status === 'unknown' || error instanceof QueueServerException;
-}
-
-/** Cuts a list so that no part brings more than one step stores. */
-export function stepsOf<Entry extends { readonly job: NewJob }>(
-  entries: readonly Entry[],
-): readonly (readonly Entry[])[] {
-  const steps: Entry[][] = [];
-  let room = 0;
-  for (const entry of entries) {
-    const { length } = entry.job.body;
-    if (steps.length === 0 || length > room) {
-      steps.push([]);
-      room = LARGEST_STEP;
+/** Splits jobs into groups that each fit into one request. */
+export function splitBySize(jobs: Iterable<NewJob>): NewJob[][] {
+  const groups: NewJob[][] = [];
+  let room = -1;
+  for (const job of jobs) {
+    if (job.body.length > room) {
+      groups.push([]);
+      room = MAX_REQUEST_LENGTH;
     }
-    steps.at(-1)?.push(entry);
-    room -= length;
+    groups.at(-1)?.push(job);
+    room -= job.body.length;
   }
-  return steps;
-}
-
-/** Whether a store that threw may have kept the jobs all the same. */
-export function mayBeStored(error: unknown): boolean {
-  return !(error instanceof ConnectionFailed || error instanceof ServerRefused);
+  return groups;
 }

@@ -1,71 +1,60 @@
-import { formatCount, jobs } from '../output/format.js';
-import type { StayReason } from './movable-job.js';
+import { formatCount, formatJobs } from '../terminal.js';
 
-/** What became of the jobs of one queue. */
-export class MoveTally {
-  moved = 0;
-  /** Those of `moved` that still wait for their time. */
-  delayed = 0;
-  /** Found at the destination, where a move that was ended had stored them: only settled at the source. */
-  alreadyThere = 0;
-  /** In both stores, as far as the move knows: one of them did not answer, or a worker took the job in between. */
-  mayRunTwice = 0;
-  readonly stayed = new Map<StayReason, number>();
-  /** Held by workers, or by a move that was ended, when this one was through. */
-  held = 0;
-  /** Ready or delayed when this one was through. */
-  left = 0;
-
-  constructor(readonly queue: string) {}
-
-  stay(reason: StayReason): void {
-    this.stayed.set(reason, (this.stayed.get(reason) ?? 0) + 1);
-  }
-
-  /** How many were looked at. */
-  get done(): number {
-    return this.moved + this.alreadyThere + this.stays;
-  }
-
-  get stays(): number {
-    return [...this.stayed.values()].reduce((sum, count) => sum + count, 0);
-  }
-
-  toJSON(): object {
-    const { queue, moved, delayed, alreadyThere, mayRunTwice, held, left } = this;
-    return {
-      queue,
-      moved,
-      delayed,
-      alreadyThere,
-      mayRunTwice,
-      stayed: Object.fromEntries(this.stayed),
-      held,
-      left,
-    };
-  }
-}
-
-const WHY: { readonly [Reason in StayReason]: string } = {
-  undecodable: 'undecodable',
-  newer: 'written by a newer version',
-  delay: 'delayed for longer than the destination keeps',
-  'unique-key': 'another job of the destination holds the unique key',
-  refused: 'refused by the destination, such as for the size',
+/** Why a job stays at the source. The keys appear in the JSON output. */
+const SKIP_REASONS = {
+  undecodable: 'that could not be decoded',
+  newer: 'written by a newer version of this package',
+  delay: 'with a longer delay than the destination supports',
+  'unique-key': 'whose unique key is in use at the destination',
+  refused: 'that the destination rejected, for example as too large',
 };
 
-/** A tally in words: a line, and one more for each thing to look at. */
-export function tallyLines(tally: MoveTally): readonly string[] {
-  const { queue, moved, delayed, alreadyThere, mayRunTwice, stayed, stays, held, left } = tally;
-  const came = left - stays;
-  return [
-    `"${queue}": moved ${jobs(moved)}${delayed === 0 ? '' : `, ${formatCount(delayed)} of them delayed`}`,
-    ...(alreadyThere === 0 ? [] : [`  moved before: ${jobs(alreadyThere)}`]),
-    ...(mayRunTwice === 0 ? [] : [`  may run twice: ${jobs(mayRunTwice)}, perhaps in both stores`]),
-    ...[...stayed].map(([reason, count]) => `  stayed: ${jobs(count)}, ${WHY[reason]}`),
-    ...(held === 0
-      ? []
-      : [`  held: ${jobs(held)}, by workers or by a move that was ended; move again when back`]),
-    ...(came <= 0 ? [] : [`  left: ${jobs(came)}, move again`]),
-  ];
+export type SkipReason = keyof typeof SKIP_REASONS;
+
+/** Counts what happened to the jobs of one queue. Its public fields are the JSON output. */
+export class MoveTally {
+  readonly queue: string;
+  moved = 0;
+  /** The moved jobs that are still delayed. */
+  delayed = 0;
+  /** Jobs that an interrupted move had already stored, and that only had to be removed from the source. */
+  alreadyThere = 0;
+  /** Jobs that may be in both stores, because a server did not respond or a worker fetched the job during the move. */
+  mayRunTwice = 0;
+  readonly stayed: Partial<Record<SkipReason, number>> = {};
+  /** Jobs that were reserved at the source when the move ended. */
+  held = 0;
+  /** Jobs that were ready or delayed at the source when the move ended. */
+  left = 0;
+
+  constructor(queue: string) {
+    this.queue = queue;
+  }
+
+  skip(reason: SkipReason): void {
+    this.stayed[reason] = (this.stayed[reason] ?? 0) + 1;
+  }
+
+  get skipped(): number {
+    return Object.values(this.stayed).reduce((sum, count) => sum + count, 0);
+  }
+
+  get processed(): number {
+    return this.moved + this.alreadyThere + this.skipped;
+  }
+
+  toString(): string {
+    const delayed = this.delayed === 0 ? '' : `, ${formatCount(this.delayed)} of them delayed`;
+    const lines = [`"${this.queue}": moved ${formatJobs(this.moved)}${delayed}`];
+    const add = (label: string, count: number, explanation: string): void => {
+      if (count > 0) lines.push(`  ${label}: ${formatJobs(count)} ${explanation}`);
+    };
+    add('already moved', this.alreadyThere, 'from an interrupted move');
+    add('may run twice', this.mayRunTwice, 'that may be in both stores');
+    for (const [reason, count] of Object.entries(this.stayed))
+      add('not moved', count, SKIP_REASONS[reason as SkipReason]);
+    add('reserved', this.held, 'held by a worker or an interrupted move. Run the command again later.');
+    add('left', this.left - this.skipped, 'at the source. Run the command again.');
+    return lines.join('\n');
+  }
 }

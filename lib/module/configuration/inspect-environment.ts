@@ -1,82 +1,107 @@
-import { CONNECTION_OPTIONS } from './connection-options.js';
-import { DATABASE_OPTIONS } from './database-options.js';
-import { describesDatabase } from './database.js';
 import { nearMiss } from '../../internal/near-miss.js';
+import { RABBITMQ_OPTIONS, SQS_OPTIONS } from './broker-variables.js';
+import { CONNECTION_OPTIONS } from './connection-options.js';
+import { SQL_OPTIONS, sqlOptionsInUse } from './database-variables.js';
 import type { Option } from './option.js';
-import { isPlatformVariable } from './platform-variables.js';
-import { rowsOf } from './server-options.js';
-import { type Environment, knownVariables, textOf, variableOf } from './variables.js';
+import { REDIS_OPTIONS } from './redis-variables.js';
+import {
+  type Environment,
+  intendedName,
+  isPlatformVariable,
+  textOf,
+  variableOf,
+  Variables,
+} from './variables.js';
+import { WORKER_OPTIONS } from './worker-options.js';
 
-/** What is worth saying about the variables of an environment: names only, never values. */
-export interface EnvironmentRemarks {
-  /** Variables that are set and have a meaning. */
+const SERVER_OPTIONS = {
+  sql: SQL_OPTIONS,
+  redis: REDIS_OPTIONS,
+  rabbitmq: RABBITMQ_OPTIONS,
+  sqs: SQS_OPTIONS,
+};
+
+const optionsOf = (...tables: object[]): Option[] => tables.flatMap((table) => Object.values(table));
+
+const GENERAL_OPTIONS = optionsOf(CONNECTION_OPTIONS, WORKER_OPTIONS);
+
+export const VARIABLE_OPTIONS = [...GENERAL_OPTIONS, ...optionsOf(...Object.values(SERVER_OPTIONS))].filter(
+  ({ variable }) => variable !== undefined,
+);
+
+/** Holds only the names of variables, because a value may be a secret. */
+export interface EnvironmentReport {
+  /** The variables that are set and read. */
   readonly used: readonly string[];
   readonly warnings: readonly string[];
-  /** Variables that look like ours and are the platform's. */
+  /** The variables that look like ours, but were set by the platform. */
   readonly ignored: readonly string[];
 }
 
 /**
- * Looks at every `QUEUE_*` variable, and at those that `connections` of the environment read. Unknown ones never stop a
- * boot: some platforms add their own.
+ * An unknown `QUEUE_` variable is never an error, because some platforms add their own. `DATABASE_URL` is listed as used
+ * only if the caller knows that no MikroORM is registered.
  */
 export function inspectEnvironment(
   environment: Environment,
   connections: readonly string[],
-): EnvironmentRemarks {
+  hasMikroOrm = true,
+): EnvironmentReport {
   const known = knownVariables(connections);
-  const unread = unreadVariables(environment, connections);
-  const used: string[] = [];
-  const warnings: string[] = [];
-  const ignored: string[] = [];
-  for (const [variable, value = ''] of Object.entries(environment).toSorted(([a], [b]) => (a < b ? -1 : 1))) {
-    if (!known.has(variable) && !variable.startsWith('QUEUE_')) continue;
-    if (isPlatformVariable(variable, value)) ignored.push(variable);
-    else if (!known.has(variable)) warnings.push(...remarkOn(variable, known));
-    else if (value.trim() !== '' && !unread.has(variable)) used.push(variable);
-  }
-  return { used, warnings, ignored };
+  const read = connections.flatMap((name) => {
+    const variables = new Variables(environment, name);
+    const options = [...GENERAL_OPTIONS, ...serverOptionsInUse(variables, hasMikroOrm)];
+    return options.filter((option) => variables.has(option)).map((option) => variables.name(option));
+  });
+  const candidates = Object.keys(environment)
+    .map(intendedName)
+    .filter((name) => known.has(name) || name.startsWith('QUEUE_'))
+    .sort();
+  const ignored = candidates.filter((name) => isPlatformVariable(name, environment[name] ?? ''));
+  const unknown = candidates.filter((name) => !known.has(name) && !ignored.includes(name));
+  return {
+    used: [...new Set(read)].sort(),
+    warnings: unknown.flatMap((name) => typoWarning(name, known) ?? []),
+    ignored,
+  };
 }
 
-/** Variables of servers that are the application's affair, for no connection of the environment reads them. */
-function unreadVariables(environment: Environment, connections: readonly string[]): Set<string> {
+/** Returns the options that describe the server of a connection's backend. */
+export function serverOptionsInUse(variables: Variables, hasMikroOrm: boolean): Option[] {
+  const { backend } = CONNECTION_OPTIONS;
+  const name = backend.parse(variables.text(backend) ?? '');
+  if (name === 'sql') return sqlOptionsInUse(variables, hasMikroOrm);
+  return name === 'redis' || name === 'rabbitmq' || name === 'sqs' ? optionsOf(SERVER_OPTIONS[name]) : [];
+}
+
+export function knownVariables(connections: readonly string[]): Set<string> {
   return new Set(
-    connections.flatMap((name) =>
-      unreadOptions(environment, name).flatMap((option) => variableOf(option, name) ?? []),
-    ),
+    VARIABLE_OPTIONS.flatMap((option) => [
+      variableOf(option),
+      ...connections.map((name) => variableOf(option, name)),
+    ]),
   );
 }
 
-function unreadOptions(environment: Environment, connection: string): readonly Option<unknown>[] {
-  const driver = textOf(environment, variableOf(CONNECTION_OPTIONS.driver, connection) ?? '');
-  const isDatabase = (driver === null || driver === 'sql') && describesDatabase(environment, connection);
-  return [
-    ...(isDatabase ? [] : Object.values(DATABASE_OPTIONS)),
-    ...(['redis', 'rabbitmq', 'sqs'] as const).filter((name) => name !== driver).flatMap(rowsOf),
-  ];
-}
-
-function remarkOn(variable: string, known: ReadonlySet<string>): string[] {
+function typoWarning(variable: string, known: ReadonlySet<string>): string | null {
   const meant = nearMiss(variable, known);
-  const [, word] = /^QUEUE_(\w+)_CONNECTION$/.exec(variable) ?? [];
-  // QUEUE_A_CONNECTION is two letters from QUEUE_CONNECTION, and still says what it means.
-  if (word !== undefined && (meant === null || meant === 'QUEUE_CONNECTION')) {
-    return [
-      `The environment holds ${variable}, but QUEUE_CONNECTIONS lists no connection whose variables begin with ` +
-        `QUEUE_${word}.`,
-    ];
+  // QUEUE_A_CONNECTION is only two characters away from QUEUE_CONNECTION, but it is not a typo.
+  if (/^QUEUE_\w+_CONNECTION$/.test(variable) && (meant === null || meant === 'QUEUE_CONNECTION')) {
+    return `${variable} is ignored, because QUEUE_CONNECTIONS does not list that connection. Add its name there.`;
   }
-  if (meant === null) return [];
-  return [`The environment holds ${variable}, which means nothing here: did you mean ${meant}?`];
+  return meant === null
+    ? null
+    : `The environment variable ${variable} is unknown and is ignored. Did you mean ${meant}?`;
 }
 
-/** A variable of the environment that was probably meant to be `variable` and means nothing as it is written. */
-export function misspeltVariable(
-  environment: Environment,
+/** Finds a variable that is set and is probably a misspelling of `variable`. */
+export function findMisspelling(
+  { environment, connection }: Variables,
   variable: string,
-  connections: readonly string[],
-): string | null {
-  const known = knownVariables(connections);
-  const names = Object.keys(environment).filter((name) => !known.has(name) && environment[name]?.trim());
-  return names.find((name) => nearMiss(name, known) === variable) ?? null;
+): string | undefined {
+  const known = knownVariables([connection]);
+  return Object.keys(environment).find(
+    (name) =>
+      !known.has(name) && textOf(environment, name) !== undefined && nearMiss(name, known) === variable,
+  );
 }

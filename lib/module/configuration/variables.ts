@@ -1,72 +1,85 @@
-import { DEFAULT_CONNECTION } from '../../queue/index.js';
 import { QueueConfigurationException } from '../../contract/index.js';
-import { CONNECTION_OPTIONS } from './connection-options.js';
-import { isPlatformVariable } from './platform-variables.js';
-import type { Option } from './option.js';
-import { ALL_SERVER_OPTIONS } from './server-options.js';
-import { WORKER_OPTIONS } from './worker-options.js';
+import { DEFAULT_CONNECTION } from '../../queue/index.js';
+import { type Given, type Option, type OptionTable, readOption } from './option.js';
 
-/** A process's environment, or what stands for it. */
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-const ALL: readonly Option<unknown>[] = [
-  ...Object.values(CONNECTION_OPTIONS),
-  ...ALL_SERVER_OPTIONS,
-  ...Object.values(WORKER_OPTIONS),
-];
-
-/** Words that begin variables of drivers or of the platform. */
-const RESERVED_WORDS = ['RABBITMQ', 'SQS', 'REDIS', 'SQL', 'PORT', 'SERVICE', 'DEFAULT'];
-
-/** The variables that exist whatever the connections are called. */
-export const GLOBAL_VARIABLES: readonly string[] = ALL.flatMap(({ variable }) => variable ?? []);
-
-/** The text of a variable; an empty one and one that the platform set count as absent. */
-export function textOf(environment: Environment, variable: string): string | null {
-  const text = environment[variable]?.trim();
-  if (text === undefined || text === '' || isPlatformVariable(variable, text)) return null;
-  return text;
+/**
+ * Kubernetes gives each pod variables for every service in its namespace. A service named "queue" adds `QUEUE_PORT`,
+ * `QUEUE_SERVICE_HOST` and `QUEUE_PORT_6379_TCP=tcp://…`, which are not configuration.
+ */
+export function isPlatformVariable(variable: string, value: string): boolean {
+  if (/^[a-z]+:\/\//.test(value) && /_PORT(_|$)/.test(variable)) return true;
+  return /^QUEUE_(SERVICE_(HOST|PORT)|PORT$|PORT_\d+_)/.test(variable);
 }
 
-/** What stands for a connection's name in variables: "big-ledger" is BIG_LEDGER. */
-export function wordOf(connection: string): string {
+/**
+ * Node 20's `--env-file` makes a preceding byte order mark, line of spaces or indented comment part of a variable's name.
+ * Returns the name as the user wrote it.
+ */
+export function intendedName(key: string): string {
+  const lastLine = key.slice(key.lastIndexOf('\n') + 1);
+  return lastLine.trim().replace(/^export\s+/, '');
+}
+
+/** Returns the value of a variable before any cleanup. */
+export function rawText(environment: Environment, variable: string): string | undefined {
+  const key = Object.keys(environment).find((each) => intendedName(each) === variable);
+  return environment[variable] ?? environment[key ?? variable];
+}
+
+/** Returns the value of a variable, or undefined if it is unset, empty or set by the platform. */
+export function textOf(environment: Environment, variable: string): string | undefined {
+  const text = rawText(environment, variable)?.trim() ?? '';
+  return text === '' || isPlatformVariable(variable, text) ? undefined : text;
+}
+
+/** Returns a connection's name as it appears in variables: "big-ledger" becomes BIG_LEDGER. */
+export function variableWord(connection: string): string {
   return connection.toUpperCase().replaceAll('-', '_');
 }
 
-/** The variable that holds an option of a connection. */
-export function variableOf(option: Option<unknown>, connection: string): string | null {
-  if (connection === DEFAULT_CONNECTION) return option.variable;
-  return option.variableOfConnection?.replace('<NAME>', wordOf(connection)) ?? null;
+export function variableOf({ variable = '' }: Option, connection = DEFAULT_CONNECTION): string {
+  return variable.replace('<NAME>_', connection === DEFAULT_CONNECTION ? '' : `${variableWord(connection)}_`);
 }
 
-/** Every variable that has a meaning for these connections. */
-export function knownVariables(connections: readonly string[]): Set<string> {
-  const own = connections.flatMap((name) => ALL.flatMap((option) => variableOf(option, name) ?? []));
-  return new Set([...GLOBAL_VARIABLES, ...own]);
-}
+/** Reads the variables of one connection. */
+export class Variables {
+  constructor(
+    readonly environment: Environment,
+    readonly connection = DEFAULT_CONNECTION,
+  ) {}
 
-/** Refuses names of connections whose variables would be one another's, or somebody else's. */
-export function assertDistinctVariables(connections: readonly string[]): void {
-  const words = new Map<string, string>();
-  for (const name of connections) {
-    if (name === DEFAULT_CONNECTION) continue;
-    const word = wordOf(name);
-    const other = words.get(word);
-    if (other !== undefined) {
-      throw new QueueConfigurationException(
-        `QUEUE_CONNECTIONS: expected names with variables of their own, but "${other}" and "${name}" both read ` +
-          `QUEUE_${word}_CONNECTION. Rename one of them.`,
-      );
+  name(option: Option): string {
+    return variableOf(option, this.connection);
+  }
+
+  text(option: Option): string | undefined {
+    return option.variable === undefined ? undefined : textOf(this.environment, this.name(option));
+  }
+
+  has(option: Option): boolean {
+    return this.text(option) !== undefined;
+  }
+
+  read<Value>(option: Option<Value>): Value | undefined {
+    const text = this.text(option);
+    return text === undefined ? undefined : readOption(option, this.name(option), text);
+  }
+
+  /** Reads every option that is set. With `url`, a URL in another variable is rejected and never sent to a server. */
+  readAll<Table extends OptionTable>(table: Table, url?: Option): Given<Table> {
+    const given: Record<string, unknown> = {};
+    for (const [key, option] of Object.entries(table)) {
+      if (url !== undefined && option.acceptsUrl !== true && this.text(option)?.includes('://')) {
+        throw this.error(option, `must not be a URL. Put the URL in ${this.name(url)}.`);
+      }
+      if (this.has(option)) given[key] = this.read(option);
     }
-    words.set(word, name);
-    const taken = ALL.flatMap((option) => variableOf(option, name) ?? []).find(
-      (variable) => GLOBAL_VARIABLES.includes(variable) || isPlatformVariable(variable, ''),
-    );
-    if (taken !== undefined || RESERVED_WORDS.includes(word)) {
-      throw new QueueConfigurationException(
-        `QUEUE_CONNECTIONS: "${name}" is a reserved word: QUEUE_${word}_… has a meaning of its own. ` +
-          'Choose another name for the connection.',
-      );
-    }
+    return given as Given<Table>;
+  }
+
+  error(option: Option, problem: string): QueueConfigurationException {
+    return new QueueConfigurationException(`${this.name(option)} ${problem}`);
   }
 }

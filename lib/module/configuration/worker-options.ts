@@ -1,201 +1,161 @@
 import * as v from 'valibot';
-import { NAME_PATTERN } from '../../contract/index.js';
+import { NAME, NAME_PATTERN } from '../../contract/index.js';
+import { integer, must, positive } from '../../internal/options.js';
 import { DEFAULT_CONNECTION } from '../../queue/index.js';
-import { type Option, option, parseBoolean, parseList, parseNumber } from './option.js';
+import { exitCodeHelp, HELP_FLAG, helpColumns, helpRow } from './flags.js';
+import {
+  COUNT,
+  type Given,
+  listOf,
+  matching,
+  numeric,
+  type Option,
+  type OptionTable,
+  SECONDS,
+  SWITCH,
+  TRUE_OR_FALSE,
+} from './option.js';
+import { type Environment, Variables } from './variables.js';
 
-const count = v.pipe(v.number(), v.safeInteger(), v.minValue(1));
-const positive = v.pipe(v.number(), v.finite(), v.gtValue(0));
-const name = v.pipe(v.string(), v.regex(NAME_PATTERN));
-const distinct = v.check((names: string[]) => new Set(names).size === names.length);
+const SECONDS_OR_ZERO = numeric(
+  must('0 or a positive number of seconds', v.pipe(v.number(), v.finite(), v.minValue(0))),
+  'seconds',
+);
 
-const NAME = '1 to 80 of the characters A-Z a-z 0-9 _ -';
-const COUNT = 'an integer of 1 or more';
-
-/** What a worker takes: by flag, by environment, and as `worker` of the module. The flag wins over the environment. */
+/** The options of a worker. A flag, or the module's `worker` option, overrides the variable. */
 export const WORKER_OPTIONS = {
-  queues: option({
+  queues: {
+    ...listOf(NAME_PATTERN, 'queue names of 1 to 80 letters, digits, "_" or "-"'),
     flag: 'queue',
     inModule: true,
     takes: 'names',
     summary: 'Comma-separated queues to process, highest priority first.',
-    expected: 'queue names, separated by commas, each once and each of ' + NAME,
-    otherwise: 'the queues of the registered jobs, which take turns',
-    parse: parseList,
-    schema: v.pipe(v.array(name), v.minLength(1), distinct),
-  }),
-  connection: option({
+    defaultText: 'the queues of the registered jobs, which take turns',
+  },
+  connection: {
+    schema: NAME,
     flag: 'connection',
-    inModule: true,
     variable: 'QUEUE_CONNECTION_NAME',
+    inModule: true,
     takes: 'name',
     summary: 'The connection to process jobs from.',
-    expected: NAME,
-    fallback: DEFAULT_CONNECTION,
-    schema: name,
-  }),
-  concurrency: option({
+    default: DEFAULT_CONNECTION,
+  },
+  concurrency: {
+    ...COUNT,
     flag: 'concurrency',
-    inModule: true,
     variable: 'QUEUE_CONCURRENCY',
-    takes: 'number',
+    inModule: true,
     summary: 'How many jobs run at the same time.',
-    expected: COUNT,
-    fallback: 1,
-    parse: parseNumber,
-    schema: count,
-  }),
-  maxAttempts: option({
+    default: 1,
+  },
+  maxAttempts: {
+    ...numeric(integer(0)),
     flag: 'max-attempts',
-    inModule: true,
     variable: 'QUEUE_MAX_ATTEMPTS',
-    takes: 'number',
-    summary: 'Max attempts for jobs that do not set their own. 0 and 1 both mean no retries.',
-    expected: 'an integer of 0 or more',
-    fallback: 0,
-    parse: parseNumber,
-    schema: v.pipe(v.number(), v.safeInteger(), v.minValue(0)),
-  }),
-  pollTimeoutSeconds: option({
-    flag: 'poll-timeout',
     inModule: true,
+    summary: 'Max attempts for jobs that do not set their own. 0 and 1 both mean no retries.',
+    default: 0,
+  },
+  pollTimeoutSeconds: {
+    ...SECONDS,
+    flag: 'poll-timeout',
     variable: 'QUEUE_POLL_TIMEOUT',
-    takes: 'seconds',
+    inModule: true,
     summary: 'How many seconds one poll waits for a job.',
-    expected: 'a number of seconds above 0',
-    fallback: 5,
-    parse: parseNumber,
-    schema: positive,
-  }),
-  shutdownTimeoutSeconds: option({
+    default: 5,
+  },
+  shutdownTimeoutSeconds: {
+    ...SECONDS_OR_ZERO,
     flag: 'shutdown-timeout',
     inModule: true,
-    takes: 'seconds',
     summary: 'How many seconds a shutdown waits for running jobs before it requeues them.',
-    expected: '0 or a number of seconds',
-    fallback: 25,
-    parse: parseNumber,
-    schema: v.pipe(v.number(), v.finite(), v.minValue(0)),
-  }),
-  maxConnectionFailures: option({
+    default: 25,
+  },
+  maxConnectionFailures: {
+    ...COUNT,
     flag: 'max-connection-failures',
     inModule: true,
-    takes: 'number',
     summary: 'Stop after this many consecutive connection failures.',
-    expected: COUNT,
-    fallback: Infinity,
-    parse: parseNumber,
-    schema: count,
-  }),
-  maxJobs: option({
-    flag: 'max-jobs',
-    takes: 'number',
-    summary: 'Stop after this many jobs.',
-    expected: COUNT,
-    fallback: Infinity,
-    parse: parseNumber,
-    schema: count,
-  }),
-  maxTimeSeconds: option({
+    default: Infinity,
+  },
+  maxJobs: { ...COUNT, flag: 'max-jobs', summary: 'Stop after this many jobs.', default: Infinity },
+  maxTimeSeconds: {
+    ...SECONDS,
     flag: 'max-time',
-    takes: 'seconds',
     summary: 'Stop after this many seconds.',
-    expected: 'a number of seconds above 0',
-    fallback: Infinity,
-    parse: parseNumber,
-    schema: positive,
-  }),
-  maxMemoryMb: option({
+    default: Infinity,
+  },
+  maxMemoryMb: {
+    ...numeric(positive('megabytes'), 'megabytes'),
     flag: 'max-memory',
-    takes: 'megabytes',
     summary: 'Stop when resident memory exceeds this many megabytes.',
-    expected: 'a number of megabytes above 0',
-    fallback: Infinity,
-    parse: parseNumber,
-    schema: positive,
-  }),
-  once: option({
-    flag: 'once',
-    summary: 'Process at most one job, then stop.',
-    expected: 'no value',
-    fallback: false,
-    otherwise: 'off',
-    schema: v.boolean(),
-  }),
-  renewLeases: option({
+    default: Infinity,
+  },
+  once: { ...SWITCH, flag: 'once', summary: 'Process at most one job, then stop.' },
+  renewLeases: {
+    ...TRUE_OR_FALSE,
     flag: 'no-renew',
-    inModule: true,
     variable: 'QUEUE_RENEW_LEASES',
-    switchesTo: false,
+    inModule: true,
     summary: 'The flag, or false, turns off lease renewal. A job that outlasts its lease can then run twice.',
-    expected: 'true or false',
-    fallback: true,
-    otherwise: 'leases are renewed',
-    parse: parseBoolean,
-    schema: v.boolean(),
-  }),
-  timeoutGraceSeconds: option({
-    inModule: true,
+    default: true,
+    defaultText: 'leases are renewed',
+  },
+  timeoutGraceSeconds: {
+    ...SECONDS_OR_ZERO,
     variable: 'QUEUE_TIMEOUT_GRACE',
-    takes: 'seconds',
+    inModule: true,
     summary: 'How many seconds a timed-out handler has to return before the worker abandons it.',
-    expected: '0 or a number of seconds',
-    fallback: 5,
-    parse: parseNumber,
-    schema: v.pipe(v.number(), v.finite(), v.minValue(0)),
-  }),
-  crashAllowance: option({
-    inModule: true,
-    variable: 'QUEUE_CRASH_ALLOWANCE',
-    takes: 'number',
-    summary: 'Extra attempts for a job whose worker crashes. Accepts Infinity.',
-    expected: 'an integer of 0 or more, or Infinity',
-    fallback: 3,
-    otherwise: '3',
-    parse: (text) => (text.trim() === 'Infinity' ? Infinity : parseNumber(text)),
-    schema: v.pipe(
-      v.number(),
-      v.check((value) => value === Infinity || (Number.isSafeInteger(value) && value >= 0)),
+    default: 5,
+  },
+  crashAllowance: {
+    ...numeric(
+      must(
+        'an integer of 0 or more, or Infinity',
+        v.custom<number>((value) => value === Infinity || v.is(integer(0), value)),
+      ),
     ),
-  }),
-  schemaGraceSeconds: option({
+    variable: 'QUEUE_CRASH_ALLOWANCE',
     inModule: true,
+    summary: 'Extra attempts for a job whose worker crashes. Accepts Infinity.',
+    default: 3,
+  },
+  schemaGraceSeconds: {
+    ...SECONDS_OR_ZERO,
     variable: 'QUEUE_SCHEMA_GRACE',
-    takes: 'seconds',
+    inModule: true,
     summary: 'How many seconds a job that the deployed version cannot rebuild waits for a deploy.',
-    expected: '0 or a number of seconds',
-    fallback: 600,
-    parse: parseNumber,
-    schema: v.pipe(v.number(), v.finite(), v.minValue(0)),
-  }),
-  name: option({
+    default: 600,
+  },
+  name: {
+    ...matching(/^[\x20-\x7e]{1,100}$/, '1 to 100 printable ASCII characters'),
     flag: 'worker-name',
     inModule: true,
     takes: 'name',
     summary: "The worker's name in logs and events.",
-    expected: '1 to 100 printable characters',
-    otherwise: 'the hostname and process id',
-    schema: v.pipe(v.string(), v.regex(/^[\x20-\x7e]{1,100}$/)),
-  }),
-  healthPort: option({
+    defaultText: 'the hostname and process id',
+  },
+  healthPort: {
+    ...numeric(integer(0, 65_535), 'port'),
     flag: 'health-port',
-    takes: 'port',
     summary: 'Serve /live and /ready on this port.',
-    expected: 'a port from 0 to 65535',
-    otherwise: 'none',
-    parse: parseNumber,
-    schema: v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(65_535)),
-  }),
-} as const;
+  },
+} satisfies OptionTable;
 
-export type WorkerOptionKey = keyof typeof WORKER_OPTIONS;
+export type GivenWorkerOptions = Given<typeof WORKER_OPTIONS>;
 
-/** The value of an option that was not given. */
-export function fallbackOf<Value>({ fallback, flag }: Option<Value>): Value {
-  if (fallback === undefined) throw new TypeError(`The option --${flag} has no value of its own.`);
-  return fallback;
+export function readWorkerEnvironment(environment: Environment): GivenWorkerOptions {
+  return new Variables(environment).readAll(WORKER_OPTIONS);
 }
 
-/** What was given, checked; an option that was not given is absent. */
-export type GivenWorkerOptions = {
-  readonly [K in WorkerOptionKey]?: v.InferOutput<(typeof WORKER_OPTIONS)[K]['schema']> | undefined;
-};
+export function workerHelp(): string {
+  const options = Object.values<Option>(WORKER_OPTIONS);
+  return [
+    'Starts a worker for one queue connection. Flags override environment variables.',
+    helpColumns([...options.filter(({ flag }) => flag !== undefined).map(helpRow), HELP_FLAG]),
+    'Environment variables that have no flag:',
+    helpColumns(options.filter(({ flag }) => flag === undefined).map(helpRow)),
+    exitCodeHelp('Graceful shutdown, or a limit was reached.', 'Forced shutdown, or the application failed.'),
+  ].join('\n\n');
+}

@@ -8,7 +8,8 @@ import {
   type WorkerLogger,
   type WorkerOptions,
 } from '../../worker/index.js';
-import { fallbackOf, type GivenWorkerOptions, WORKER_OPTIONS } from '../configuration/worker-options.js';
+import { withDefaults } from '../configuration/option.js';
+import { type GivenWorkerOptions, WORKER_OPTIONS } from '../configuration/worker-options.js';
 import { quoted } from '../connections.js';
 import type { QueueApplication } from '../queue-application.js';
 
@@ -50,22 +51,9 @@ export function planWorker(application: QueueApplication, given: GivenWorkerOpti
     connection,
     unwatched: listed.filter((queue) => !queues.includes(queue)),
     options: {
+      ...withDefaults(WORKER_OPTIONS, given),
       queues,
       queuesTakeTurns: given.queues === undefined,
-      concurrency: given.concurrency ?? fallbackOf(WORKER_OPTIONS.concurrency),
-      maxAttempts: given.maxAttempts ?? fallbackOf(WORKER_OPTIONS.maxAttempts),
-      pollTimeoutSeconds: given.pollTimeoutSeconds ?? fallbackOf(WORKER_OPTIONS.pollTimeoutSeconds),
-      shutdownTimeoutSeconds:
-        given.shutdownTimeoutSeconds ?? fallbackOf(WORKER_OPTIONS.shutdownTimeoutSeconds),
-      maxConnectionFailures: given.maxConnectionFailures ?? fallbackOf(WORKER_OPTIONS.maxConnectionFailures),
-      maxJobs: given.maxJobs ?? fallbackOf(WORKER_OPTIONS.maxJobs),
-      maxTimeSeconds: given.maxTimeSeconds ?? fallbackOf(WORKER_OPTIONS.maxTimeSeconds),
-      maxMemoryMb: given.maxMemoryMb ?? fallbackOf(WORKER_OPTIONS.maxMemoryMb),
-      renewLeases: given.renewLeases ?? fallbackOf(WORKER_OPTIONS.renewLeases),
-      timeoutGraceSeconds: given.timeoutGraceSeconds ?? fallbackOf(WORKER_OPTIONS.timeoutGraceSeconds),
-      crashAllowance: given.crashAllowance ?? fallbackOf(WORKER_OPTIONS.crashAllowance),
-      schemaGraceSeconds: given.schemaGraceSeconds ?? fallbackOf(WORKER_OPTIONS.schemaGraceSeconds),
-      once: given.once ?? fallbackOf(WORKER_OPTIONS.once),
       name: workerNameOf(given),
     },
   };

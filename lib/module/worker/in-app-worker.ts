@@ -12,11 +12,13 @@ import { QueueConfigurationException } from '../../contract/index.js';
 import { didYouMean } from '../../internal/near-miss.js';
 import { errorText } from '../../queue/index.js';
 import { type QueueWorker, WorkerLog, type WorkerResult } from '../../worker/index.js';
-import { checkOption } from '../configuration/check-option.js';
-import { readWorkerEnvironment } from '../configuration/environment.js';
-import type { Option } from '../configuration/option.js';
+import { checkOption, type Option } from '../configuration/option.js';
 import type { Environment } from '../configuration/variables.js';
-import { type GivenWorkerOptions, WORKER_OPTIONS } from '../configuration/worker-options.js';
+import {
+  type GivenWorkerOptions,
+  readWorkerEnvironment,
+  WORKER_OPTIONS,
+} from '../configuration/worker-options.js';
 import { QueueApplication } from '../queue-application.js';
 import type { InAppWorkerOptions } from '../queue-module-options.js';
 import { buildWorker, planWorker, type WorkerPlan } from './build-worker.js';
@@ -130,8 +132,8 @@ export class InAppWorkerModule implements OnModuleInit {
   }
 }
 
-const IN_APP_OPTIONS: ReadonlyMap<string, Option<unknown>> = new Map(
-  Object.entries(WORKER_OPTIONS).filter(([, option]: [string, Option<unknown>]) => option.inModule),
+const IN_APP_OPTIONS: ReadonlyMap<string, Option> = new Map(
+  Object.entries(WORKER_OPTIONS).filter(([, option]: [string, Option]) => option.inModule),
 );
 
 /** Validates the options, and merges them over those from the environment. */

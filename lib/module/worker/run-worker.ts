@@ -21,12 +21,15 @@ import {
   WorkerLog,
   type WorkerResult,
 } from '../../worker/index.js';
-import { readWorkerEnvironment } from '../configuration/environment.js';
-import { parseFlags } from '../configuration/flags.js';
-import { workerHelp } from '../configuration/help.js';
+import { readFlags } from '../configuration/flags.js';
 import { inspectEnvironment } from '../configuration/inspect-environment.js';
 import type { Environment } from '../configuration/variables.js';
-import type { GivenWorkerOptions } from '../configuration/worker-options.js';
+import {
+  type GivenWorkerOptions,
+  readWorkerEnvironment,
+  WORKER_OPTIONS,
+  workerHelp,
+} from '../configuration/worker-options.js';
 import { environmentNames } from '../environment-connections.js';
 import { QueueApplication } from '../queue-application.js';
 import { buildWorker, connectionOf, planWorker, workerNameOf } from './build-worker.js';
@@ -83,7 +86,7 @@ async function run(
 ): Promise<number> {
   let given: GivenWorkerOptions;
   try {
-    const flags = parseFlags(argv);
+    const flags = readFlags(WORKER_OPTIONS, argv);
     if (flags.help) {
       process.stdout.write(workerHelp());
       return 0;

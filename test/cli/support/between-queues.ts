@@ -1,5 +1,5 @@
 import { onTestFinished } from 'vitest';
-import { folderWith, sqliteFactory } from './config-file.js';
+import { folderWith, sqliteFactory, OVERRIDE } from './config-file.js';
 import type { Store } from './sqlite-store.js';
 
 type Operation = 'flushFailed' | 'retryAllFailed' | 'clear';
@@ -26,7 +26,7 @@ export async function interruptedFolder(
             await globalThis[${JSON.stringify(key)}](queue);
             return backend.${operation}(queue);
           };
-          return Object.create(backend, { ${operation}: { value } });
+          return ${OVERRIDE}(backend, { ${operation}: value });
         },
       };`,
   });

@@ -25,7 +25,6 @@ export async function commandLine(
   let err = '';
   const stream = (keep: (text: string) => void) => ({
     isTTY,
-    columns: 80,
     write(text: string) {
       keep(text);
       onWrite?.(text);
@@ -33,7 +32,7 @@ export async function commandLine(
   });
   const code = await runCommand({
     argv,
-    env,
+    env: { ...env },
     folder,
     out: stream((text) => (out += text)),
     err: stream((text) => (err += text)),

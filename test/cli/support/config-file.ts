@@ -6,12 +6,20 @@ import type { Capabilities } from '../../../lib/contract/index.js';
 import type { Store } from './sqlite-store.js';
 
 /** A folder of the test's own with these files, removed when the test ends. */
-export async function folderWith(files: Readonly<Record<string, string>>): Promise<string> {
+export async function folderWith(files: Readonly<Record<string, string | Buffer>>): Promise<string> {
   const folder = await mkdtemp(join(tmpdir(), 'kinetis-queue-test-'));
   onTestFinished(() => rm(folder, { recursive: true, force: true }));
   for (const [name, text] of Object.entries(files)) await writeFile(join(folder, name), text);
   return folder;
 }
+
+/** The code of a function that returns a backend with some members replaced. The other methods run on the original. */
+export const OVERRIDE = `((backend, members) => new Proxy(backend, {
+  get(_, key) {
+    if (Object.hasOwn(members, key)) return members[key];
+    return typeof backend[key] === 'function' ? backend[key].bind(backend) : backend[key];
+  },
+}))`;
 
 /** The code of a backend function on a SQLite store. */
 export function sqliteFactory({ env }: Store, name = 'DB_DATABASE'): string {
@@ -29,7 +37,7 @@ export async function crippledFolder(store: Store, capabilities: Partial<Capabil
         default: async (context) => {
           const backend = await open(context);
           const capabilities = { ...backend.capabilities, ...${JSON.stringify(capabilities)} };
-          return Object.create(backend, { driver: { value: 'crippled' }, capabilities: { value: capabilities } });
+          return ${OVERRIDE}(backend, { driver: 'crippled', capabilities });
         },
       };`,
   });

@@ -1,0 +1,164 @@
+import {
+  canDiagnose,
+  canListQueues,
+  type Finding,
+  type FindingLevel,
+  type QueueBackend,
+  type QueueCounts,
+  QueueException,
+  SchemaOutdatedException,
+} from '../../contract/index.js';
+import { sleep } from '../../internal/time.js';
+import { SECONDS } from '../../module/configuration/option.js';
+import type { Queue } from '../../queue/index.js';
+import { command, type ExitCode, exitCodeOf } from '../command.js';
+import { CONNECTION, queuesOption } from '../options.js';
+import { countQueues, type NamedCounts, waitingJobs } from '../queue-counts.js';
+import { formatAge, formatJobs, formatTable } from '../terminal.js';
+
+export const doctorCommand = command({
+  name: 'doctor',
+  summary: 'Finds problems that can block or lose jobs, and suggests fixes.',
+  details: [
+    'It changes nothing. It exits with code 1 if it finds a problem, 69 if the server is unreachable, and 0',
+    'if there are only warnings.',
+  ],
+  options: {
+    connection: CONNECTION,
+    queues: queuesOption('all queues that have jobs'),
+    waitedSeconds: {
+      ...SECONDS,
+      flag: 'waited',
+      summary: 'Check queues whose oldest ready job has waited at least this many seconds.',
+      default: 60,
+    },
+    observeSeconds: {
+      ...SECONDS,
+      flag: 'observe',
+      summary: 'How many seconds to wait for a worker to fetch a job.',
+      default: 2,
+    },
+  },
+  async run({ queues, waitedSeconds, observeSeconds }, { terminal, connections }) {
+    const warnings: string[] = [];
+    const queue = await connections.open(undefined, (message) => warnings.push(message));
+    const { backend, name } = queue.connection;
+    const server = await checkServer(backend, queues ?? []);
+    // The diagnosis may repeat a warning, and then it also has a fix.
+    const isNew = (warning: string): boolean =>
+      !server.findings.some(({ message }) => warning.includes(message));
+    const findings = [
+      finding('connection', 'ok', `"${name}" uses ${backend.driver}, configured by ${connections.origin()}`),
+      ...server.findings,
+      ...warnings.filter(isNew).map((warning) => finding('server', 'warning', warning)),
+    ];
+    if (server.exitCode === 0) {
+      const checking = checkQueues(queue, queues, waitedSeconds, observeSeconds);
+      findings.push(...(await checking.catch((error: unknown) => [errorFinding('queues', error)])));
+    }
+    terminal.printJson({ connection: name, findings });
+    terminal.print(formatTable(findings.flatMap(rowsOf)));
+    if (server.exitCode !== 0) return server.exitCode;
+    return findings.some(({ level }) => level === 'problem') ? 1 : 0;
+  },
+});
+
+function finding(topic: string, level: FindingLevel, message: string, fix: string | null = null): Finding {
+  return { topic, level, message, mend: fix };
+}
+
+function rowsOf({ level, topic, message, mend }: Finding): string[][] {
+  return [[level, topic, message], ...(mend === null ? [] : [['', '', `fix: ${mend}`]])];
+}
+
+/** Turns an expected error, such as a missing permission, into a finding. Any other error is thrown. */
+function errorFinding(topic: string, error: unknown): Finding {
+  if (!(error instanceof QueueException)) throw error;
+  if (error instanceof SchemaOutdatedException) {
+    return finding(
+      'schema',
+      'problem',
+      error.message.replace(/ Run `?npx [^]*/, ''),
+      'npx kinetis-queue migrate',
+    );
+  }
+  return finding(topic, 'problem', error.message, `see ${error.code} in docs/errors.md`);
+}
+
+async function checkServer(
+  backend: QueueBackend,
+  queues: readonly string[],
+): Promise<{ findings: readonly Finding[]; exitCode: ExitCode }> {
+  try {
+    const start = performance.now();
+    await backend.connect();
+    const responded = finding('server', 'ok', `responded in ${Math.round(performance.now() - start)} ms`);
+    const diagnosis = canDiagnose(backend) ? await backend.diagnose(queues) : [];
+    const coversServer = diagnosis.some(({ topic }) => topic === 'server');
+    return { findings: coversServer ? diagnosis : [responded, ...diagnosis], exitCode: 0 };
+  } catch (error) {
+    // For this command, an outdated schema is a finding and not a usage error.
+    const exitCode = error instanceof SchemaOutdatedException ? 1 : exitCodeOf(error);
+    return { findings: [errorFinding('server', error)], exitCode };
+  }
+}
+
+/** Finds queues that are paused, or whose jobs no worker fetches. */
+async function checkQueues(
+  queue: Queue,
+  names: readonly string[] | undefined,
+  waitedSeconds: number,
+  observeSeconds: number,
+): Promise<Finding[]> {
+  const { backend } = queue.connection;
+  if (names === undefined && !canListQueues(backend)) {
+    const message = `no queue was checked, because the ${backend.driver} backend cannot list its queues`;
+    return [finding('queues', 'warning', message, 'name them, as in --queue=mail,default')];
+  }
+  const rows = await countQueues(queue, names);
+  const findings = rows.filter(({ paused }) => paused).map(pausedFinding);
+  const late = rows.filter(
+    (row) => row.ready > 0 && !row.paused && (row.oldestReadySeconds ?? Infinity) >= waitedSeconds,
+  );
+  if (late.length > 0) await sleep(observeSeconds * 1_000);
+  for (const before of late) findings.push(...backlogFindings(before, await queue.counts(before.queue)));
+  if (findings.length > 0) return findings;
+  return [
+    finding(
+      'queues',
+      'ok',
+      rows.length === 0 ? 'no queue has jobs' : `no queue is stuck (${rows.length} checked)`,
+    ),
+  ];
+}
+
+function pausedFinding(row: NamedCounts): Finding {
+  const waiting = waitingJobs(row);
+  return finding(
+    `queue ${row.queue}`,
+    waiting === 0 ? 'ok' : 'warning',
+    `is paused, with ${formatJobs(waiting)} waiting`,
+    `to resume it, run npx kinetis-queue resume --queue=${row.queue}`,
+  );
+}
+
+/** Workers do not register anywhere, so the only sign of one is that jobs are being fetched. */
+function backlogFindings(before: NamedCounts, after: QueueCounts): Finding[] {
+  const { queue, ready, oldestReadySeconds } = before;
+  const topic = `queue ${queue}`;
+  const age = oldestReadySeconds === null ? '' : `, the oldest for ${formatAge(oldestReadySeconds)}`;
+  const backlog = `has ${formatJobs(ready)} waiting${age}`;
+  const isMoving =
+    (before.reserved ?? 0) > 0 ||
+    (after.reserved ?? 0) > 0 ||
+    after.ready < ready ||
+    (after.oldestReadySeconds ?? 0) < (oldestReadySeconds ?? 0);
+  if (!isMoving) {
+    const fix = `start a worker for it: node dist/worker --queue=${queue}`;
+    return [finding(topic, 'problem', `${backlog}, and no worker is fetching them`, fix)];
+  }
+  // If the backend cannot report ages, a queue that moves counts as healthy.
+  if (oldestReadySeconds === null) return [];
+  const fix = `add workers for --queue=${queue}, or raise their --concurrency`;
+  return [finding(topic, 'warning', `${backlog}, and its workers are behind`, fix)];
+}

@@ -1,0 +1,62 @@
+import { canMigrate } from '../../contract/index.js';
+import { usageError } from '../../module/configuration/flags.js';
+import { SWITCH } from '../../module/configuration/option.js';
+import { command, CommandRefusedException } from '../command.js';
+import { CONNECTION } from '../options.js';
+
+export const migrateCommand = command({
+  name: 'migrate',
+  summary: "Creates or upgrades the queue's SQL tables.",
+  details: [
+    'It is safe to run on every deploy, even from several processes at once. Older code works with newer',
+    'tables, so migrate before you start the new workers. Run the output of --sql in one transaction.',
+  ],
+  options: {
+    connection: CONNECTION,
+    check: {
+      ...SWITCH,
+      flag: 'check',
+      summary: 'Change nothing, and exit with code 1 if the tables are missing or outdated.',
+    },
+    sql: { ...SWITCH, flag: 'sql', summary: 'Change nothing, and print the pending SQL statements.' },
+  },
+  async run({ check, sql }, { terminal, connections }) {
+    if (check && sql) throw usageError('--check and --sql cannot be used together.');
+    const { name: connection, backend } = (await connections.open()).connection;
+    if (!canMigrate(backend)) {
+      throw new CommandRefusedException(
+        `There is nothing to migrate, because the ${backend.driver} backend of the connection "${connection}" has no tables.`,
+      );
+    }
+    const { present, needed, statements } = await backend.schemaState();
+    if (sql) {
+      terminal.printJson({ statements });
+      for (const statement of statements) terminal.print(`${statement};\n`);
+      if (statements.length === 0) terminal.note('The tables are up to date, so there is nothing to run.');
+      return 0;
+    }
+    if (check) {
+      const isCurrent = present >= needed;
+      terminal.printJson({ connection, present, needed, isCurrent });
+      terminal.print(`"${connection}": ${describeState(present, needed)}`);
+      return isCurrent ? 0 : 1;
+    }
+    const version = await backend.migrate();
+    terminal.printJson({ connection, before: present, version });
+    terminal.print(`"${connection}": ${describeChange(present, version)}`);
+    return 0;
+  },
+});
+
+function describeState(present: number, needed: number): string {
+  if (present >= needed) return `the tables are up to date (version ${present})`;
+  const state = present === 0 ? 'the tables are missing' : `the tables are at version ${present}`;
+  return `${state}, but version ${needed} is required. Run npx kinetis-queue migrate.`;
+}
+
+function describeChange(before: number, after: number): string {
+  if (before === 0) return `created the tables (version ${after})`;
+  return before < after
+    ? `upgraded the tables from version ${before} to ${after}`
+    : describeState(after, after);
+}

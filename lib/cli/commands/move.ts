@@ -1,0 +1,119 @@
+import { randomBytes } from 'node:crypto';
+import { canBrowse, canPause, NAME, type QueueBackend, type QueueCounts } from '../../contract/index.js';
+import { usageError } from '../../module/configuration/flags.js';
+import type { Queue } from '../../queue/index.js';
+import { command, type CommandContext, CommandRefusedException } from '../command.js';
+import { Destination } from '../move/destination.js';
+import { moveDelayed, moveReady } from '../move/move-jobs.js';
+import { MoveTally } from '../move/move-tally.js';
+import { queuesOption, REQUIRED, required } from '../options.js';
+import { Progress } from '../progress.js';
+import { countQueues, waitingJobs } from '../queue-counts.js';
+import { quoted } from '../terminal.js';
+
+const CONNECTION_NAME = { schema: NAME, takes: 'name', defaultText: REQUIRED };
+
+export const moveCommand = command({
+  name: 'move',
+  summary: 'Moves jobs from one connection to another.',
+  details: [
+    'Moves ready jobs, and delayed jobs if the source can list them. Jobs keep their id, attempts, push time,',
+    'metadata and arguments if the destination supports them. Each job is stored at the destination before',
+    'it is removed from the source, so an interrupted move loses no jobs. Run it again to continue.',
+  ],
+  options: {
+    from: { ...CONNECTION_NAME, flag: 'from', summary: 'The source connection.' },
+    to: { ...CONNECTION_NAME, flag: 'to', summary: 'The destination connection.' },
+    queues: queuesOption('all queues of the source'),
+  },
+  async run({ from, to, queues }, context) {
+    const { terminal, connections, stop } = context;
+    if (required('from', from) === required('to', to)) {
+      throw usageError(`--from and --to must be different connections, but both are "${to}".`);
+    }
+    const source = await connections.open(from);
+    const destination = (await connections.open(to)).connection.backend;
+    if (await isSameStore(source.connection.backend, destination)) {
+      throw new CommandRefusedException(
+        `The connections "${from}" and "${to}" store their jobs in the same place. Nothing was changed.`,
+      );
+    }
+    const rows = await countQueues(source, queues);
+    const paused = rows.filter((row) => row.paused).map((row) => row.queue);
+    if (paused.length > 0) {
+      throw new CommandRefusedException(
+        `These queues are paused and cannot be moved: ${quoted(paused)}. Nothing was changed. Resume them, or select the others with --queue.`,
+      );
+    }
+    for (const warning of limitations(source.connection.backend, destination)) terminal.note(warning);
+    const tallies: MoveTally[] = [];
+    try {
+      for (const row of rows) {
+        if (stop.aborted) break;
+        const tally = new MoveTally(row.queue);
+        tallies.push(tally);
+        await moveQueue(source, destination, { tally, before: row }, context);
+      }
+    } finally {
+      terminal.printJson({ from, to, queues: tallies });
+      for (const tally of tallies) terminal.print(tally.toString());
+    }
+    if (stop.aborted) terminal.note('Interrupted by a signal. Run the command again to continue.');
+    return stop.aborted || tallies.some((tally) => tally.skipped > 0) ? 1 : 0;
+  },
+});
+
+/**
+ * Connects both backends and checks whether they share a store, where removing a job from the source would lose it. It
+ * pauses a made-up queue through one backend and reads its state through the other.
+ */
+async function isSameStore(source: QueueBackend, destination: QueueBackend): Promise<boolean> {
+  await source.connect();
+  await destination.connect();
+  if (source.driver !== destination.driver || !canPause(source)) return false;
+  const probe = `kinetis-move-probe-${randomBytes(8).toString('hex')}`;
+  await source.pauseQueue(probe);
+  try {
+    return (await destination.count(probe)).paused;
+  } finally {
+    await source.resumeQueue(probe);
+  }
+}
+
+function* limitations(source: QueueBackend, { driver, capabilities: to }: QueueBackend): Generator<string> {
+  const from = source.capabilities;
+  if (from.unique && !to.unique) yield `The ${driver} backend has no unique keys, so moved jobs lose theirs.`;
+  if (from.priorityLevels !== 'none' && to.priorityLevels === 'none') {
+    yield `The ${driver} backend has no priorities, so moved jobs lose theirs.`;
+  }
+  if (from.freeDeferral && !to.freeDeferral) {
+    yield `The ${driver} backend counts attempts itself, so the attempts of moved jobs are reset.`;
+  }
+  if (!canBrowse(source)) {
+    yield `The ${source.driver} backend cannot list delayed jobs, so they stay at the source. Move them when they are due.`;
+  }
+}
+
+async function moveQueue(
+  source: Queue,
+  destination: QueueBackend,
+  { tally, before }: { tally: MoveTally; before: QueueCounts },
+  { terminal, stop }: CommandContext,
+): Promise<void> {
+  const { backend } = source.connection;
+  const movable = (counts: QueueCounts): number => (canBrowse(backend) ? waitingJobs(counts) : counts.ready);
+  const progress = new Progress(terminal, tally.queue, movable(before));
+  const move = { tally, stop, onBatch: () => progress.update(tally.processed) };
+  try {
+    // Delayed jobs go first, so that a job that becomes due in the meantime is moved with the ready ones.
+    if (canBrowse(backend)) await moveDelayed(backend, new Destination(destination, tally), move);
+    // The limit ends the move even if producers push as fast as jobs are moved.
+    const limit = backend.capabilities.exactCounts ? (await source.counts(tally.queue)).ready : Infinity;
+    await moveReady(backend, new Destination(destination, tally), move, limit);
+  } finally {
+    progress.end();
+  }
+  const after = await source.counts(tally.queue);
+  tally.held = after.reserved ?? 0;
+  tally.left = movable(after);
+}

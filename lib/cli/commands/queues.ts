@@ -1,0 +1,71 @@
+import { ClearableQueue, QueueAdmin } from '../../queue/index.js';
+import { command, type CommandContext, CommandRefusedException } from '../command.js';
+import { CONNECTION, FORCE, queuesOption, REQUIRED, required } from '../options.js';
+import { Progress } from '../progress.js';
+import { countQueues, waitingJobs } from '../queue-counts.js';
+import { formatJobs } from '../terminal.js';
+
+const options = { connection: CONNECTION, queues: queuesOption(REQUIRED) };
+
+export const pauseCommand = command({
+  name: 'pause',
+  summary: 'Pauses queues for all workers.',
+  details: ['Running jobs finish, and producers can still push. A queue stays paused across restarts.'],
+  options,
+  run: ({ queues }, context) => pauseOrResume('pause', required('queue', queues), context),
+});
+
+export const resumeCommand = command({
+  name: 'resume',
+  summary: 'Resumes paused queues.',
+  options,
+  run: ({ queues }, context) => pauseOrResume('resume', required('queue', queues), context),
+});
+
+async function pauseOrResume(
+  action: 'pause' | 'resume',
+  names: readonly string[],
+  { terminal, connections }: CommandContext,
+): Promise<0> {
+  const state = action === 'pause' ? 'paused' : 'resumed';
+  const queue = await connections.open();
+  const admin = new QueueAdmin(queue);
+  for (const name of names) {
+    await admin[action](name);
+    terminal.print(`"${name}": ${state}`);
+  }
+  terminal.printJson({ connection: queue.name, [state]: names });
+  return 0;
+}
+
+export const clearCommand = command({
+  name: 'clear',
+  summary: 'Deletes the ready and delayed jobs of queues.',
+  details: ['Running jobs and failed jobs are kept. To delete failed jobs, use `failed flush`.'],
+  options: { ...options, force: FORCE },
+  async run({ queues, force }, { terminal, connections, stop }) {
+    const names = required('queue', queues);
+    const queue = await connections.open();
+    const clearable = new ClearableQueue(queue);
+    const rows = await countQueues(queue, names);
+    if (!force) {
+      const jobs = rows.map((row) => `${formatJobs(waitingJobs(row))} from "${row.queue}"`);
+      throw new CommandRefusedException(
+        `This would permanently delete ${jobs.join(', ')}. Nothing was changed. Add --force to confirm.`,
+      );
+    }
+    const cleared: { queue: string; removed: number }[] = [];
+    for (const row of rows) {
+      if (stop.aborted) break;
+      const progress = new Progress(terminal, row.queue, waitingJobs(row));
+      const removed = await progress.track(clearable.clear(row.queue), () => queue.size(row.queue));
+      cleared.push({ queue: row.queue, removed });
+      const kept = row.reserved ? `, and kept ${formatJobs(row.reserved)} that workers have reserved` : '';
+      terminal.print(`"${row.queue}": deleted ${formatJobs(removed)}${kept}`);
+    }
+    terminal.printJson({ connection: queue.name, cleared });
+    if (cleared.length === rows.length) return 0;
+    terminal.noteInterrupted(names.slice(0, cleared.length));
+    return 1;
+  },
+});

@@ -1,0 +1,136 @@
+import type { QueueCounts } from '../../contract/index.js';
+import { sleep } from '../../internal/time.js';
+import { usageError } from '../../module/configuration/flags.js';
+import { COUNT, SECONDS, SWITCH } from '../../module/configuration/option.js';
+import { command } from '../command.js';
+import { CONNECTION, queuesOption } from '../options.js';
+import { countQueues, type NamedCounts, waitingJobs } from '../queue-counts.js';
+import { formatAge, formatCount, formatTable, type Terminal, UNKNOWN } from '../terminal.js';
+
+const DEFAULT_INTERVAL_SECONDS = 2;
+const CLEAR_SCREEN = '\x1b[H\x1b[2J';
+
+type Counts = Omit<QueueCounts, 'paused'>;
+
+/** The change per second since the previous sample, or null if it is unknown. */
+interface Rates {
+  readonly waitingPerSecond: number | null;
+  readonly failedPerSecond: number | null;
+}
+
+interface Sample {
+  readonly atMs: number;
+  readonly queues: readonly NamedCounts[];
+  readonly total: Counts;
+}
+
+export const statsCommand = command({
+  name: 'stats',
+  summary: 'Shows job counts per queue.',
+  details: [
+    'Delayed jobs that are due and jobs with an expired lease count as ready. A dash means that the backend',
+    'cannot report the value. With --watch, waiting/s is the change per second in ready and delayed jobs,',
+    'and failed/s is the change per second in failed jobs.',
+  ],
+  options: {
+    connection: CONNECTION,
+    queues: queuesOption('all queues that have jobs or recent failures'),
+    watch: { ...SWITCH, flag: 'watch', summary: 'Keep refreshing the counts, and show rates.' },
+    interval: {
+      ...SECONDS,
+      flag: 'interval',
+      summary: 'Seconds between refreshes with --watch.',
+      defaultText: String(DEFAULT_INTERVAL_SECONDS),
+    },
+    rounds: {
+      ...COUNT,
+      flag: 'rounds',
+      summary: 'Stop --watch after this many refreshes.',
+      defaultText: 'no limit',
+    },
+  },
+  async run({ queues, watch, interval, rounds }, { terminal, connections, stop }) {
+    if (!watch && (interval ?? rounds) !== undefined) {
+      throw usageError(`--${interval === undefined ? 'rounds' : 'interval'} works only with --watch.`);
+    }
+    const queue = await connections.open();
+    if (!watch) {
+      const { queues: rows, total } = sampleOf(await countQueues(queue, queues));
+      terminal.printJson({ connection: queue.name, queues: rows, total });
+      terminal.print(statsTable(rows, total));
+      return 0;
+    }
+    let previous: Sample | null = null;
+    for (let round = 1; ; round += 1) {
+      const sample = sampleOf(await countQueues(queue, queues));
+      printWithRates(terminal, queue.name, sample, previous);
+      previous = sample;
+      if (round === rounds || !(await sleep((interval ?? DEFAULT_INTERVAL_SECONDS) * 1_000, stop))) return 0;
+    }
+  },
+});
+
+function sampleOf(queues: readonly NamedCounts[]): Sample {
+  const known = (key: keyof Counts): number[] => queues.flatMap((row) => row[key] ?? []);
+  const sum = (key: keyof Counts): number | null =>
+    queues.length > 0 && known(key).length === 0
+      ? null
+      : known(key).reduce((total, count) => total + count, 0);
+  const ages = known('oldestReadySeconds');
+  const total = {
+    ready: sum('ready') ?? 0,
+    delayed: sum('delayed'),
+    reserved: sum('reserved'),
+    failed: sum('failed'),
+    oldestReadySeconds: ages.length === 0 ? null : Math.max(0, ...ages),
+  };
+  return { atMs: performance.now(), queues, total };
+}
+
+/** The counts of a queue that the previous sample did not list. */
+const EMPTY: Counts = { ready: 0, delayed: 0, reserved: 0, failed: 0, oldestReadySeconds: null };
+
+function printWithRates(
+  terminal: Terminal,
+  connection: string,
+  sample: Sample,
+  previous: Sample | null,
+): void {
+  const rates = (now: Counts, before = EMPTY): Rates => {
+    if (previous === null) return { waitingPerSecond: null, failedPerSecond: null };
+    const seconds = (sample.atMs - previous.atMs) / 1_000;
+    return {
+      waitingPerSecond: (waitingJobs(now) - waitingJobs(before)) / seconds,
+      failedPerSecond:
+        now.failed === null || before.failed === null ? null : (now.failed - before.failed) / seconds,
+    };
+  };
+  const earlier = new Map(previous?.queues.map((row) => [row.queue, row]));
+  const queues = sample.queues.map((row) => ({ ...row, ...rates(row, earlier.get(row.queue)) }));
+  const total = { ...sample.total, ...rates(sample.total, previous?.total) };
+  const time = new Date().toISOString();
+  terminal.printJson({ time, connection, queues, total });
+  if (terminal.out.isTTY === true && !terminal.isJson) terminal.out.write(CLEAR_SCREEN);
+  terminal.print(`${connection}, ${time}\n\n${statsTable(queues, total)}\n`);
+}
+
+function statsTable(queues: readonly NamedCounts[], total: Counts): string {
+  const titles = ['ready', 'delayed', 'reserved', 'failed', 'oldest ready'];
+  if (hasRates(total)) titles.push('waiting/s', 'failed/s');
+  const rows = queues.map((row) => [row.queue, ...cellsOf(row), row.paused ? 'paused' : '']);
+  return formatTable([['queue', ...titles, ''], ...rows, ['total', ...cellsOf(total)]], titles);
+}
+
+function cellsOf(row: Counts): string[] {
+  const counts = [row.ready, row.delayed, row.reserved, row.failed].map(formatCount);
+  const rates = hasRates(row) ? [row.waitingPerSecond, row.failedPerSecond].map(formatRate) : [];
+  return [...counts, formatAge(row.oldestReadySeconds), ...rates];
+}
+
+function hasRates(row: Counts): row is Counts & Rates {
+  return 'waitingPerSecond' in row;
+}
+
+function formatRate(perSecond: number | null): string {
+  return perSecond === null ? UNKNOWN : `${perSecond > 0 ? '+' : ''}${perSecond.toFixed(1)}`;
+}

@@ -1,0 +1,153 @@
+import { existsSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { type BackendContext, QueueConfigurationException } from '../contract/index.js';
+import { describe } from '../internal/describe.js';
+import { inspectEnvironment } from '../module/configuration/inspect-environment.js';
+import { type Environment, Variables } from '../module/configuration/variables.js';
+import { assertBackend, type ConnectionFactories } from '../module/connections.js';
+import { dotEnvAdvice, environmentFactories, environmentNames } from '../module/environment-connections.js';
+import { ConnectionDirectory, DEFAULT_CONNECTION, Queue, QueueConnection } from '../queue/index.js';
+import { CommandRefusedException } from './command.js';
+import { CONNECTION } from './options.js';
+import { quoted } from './terminal.js';
+
+interface ConnectionsOptions {
+  readonly environment: Environment;
+  /** The values of `--config` and `--connection`. */
+  readonly config: string | undefined;
+  readonly connection: string | undefined;
+  readonly folder: string;
+  readonly warn: (message: string) => void;
+}
+
+/** Opens the connections that a command asks for, and closes them when it ends. */
+export class Connections {
+  readonly #options: ConnectionsOptions;
+  readonly #directory = new ConnectionDirectory();
+  #factories: ConnectionFactories | undefined;
+
+  constructor(options: ConnectionsOptions) {
+    this.#options = options;
+  }
+
+  async open(name = this.#selected(), warn = this.#options.warn): Promise<Queue> {
+    const { config, environment, folder } = this.#options;
+    this.#factories ??= config === undefined ? this.#fromEnvironment() : await readConfigFile(config, folder);
+    const factory = this.#factories[name];
+    if (factory === undefined) {
+      const advice =
+        config === undefined ? `QUEUE_CONNECTIONS.${dotEnvAdvice(environment, this.#reader)}` : `${config}.`;
+      throw new QueueConfigurationException(
+        `There is no connection "${name}". Use one of ${quoted(Object.keys(this.#factories))}, or add it to ${advice}`,
+      );
+    }
+    const backend: unknown = await factory(backendContext(name, warn));
+    assertBackend(name, backend);
+    const connection = new QueueConnection({ name, backend, reporter: { warn, error: warn } });
+    this.#directory.add(connection);
+    assertShared(connection);
+    if (name === DEFAULT_CONNECTION && config === undefined) this.#warnOfMikroOrm(warn);
+    return new Queue(connection, this.#directory);
+  }
+
+  origin(): string {
+    const { config } = this.#options;
+    return config === undefined ? `the variables ${this.#inspect().used.join(', ')}` : `the file ${config}`;
+  }
+
+  async close(): Promise<void> {
+    await Promise.allSettled(this.#directory.all().map(({ backend }) => backend.close()));
+  }
+
+  get #reader() {
+    return { isCli: true, hasMikroOrm: false, folder: this.#options.folder };
+  }
+
+  #selected(): string {
+    const { connection, environment } = this.#options;
+    return connection ?? new Variables(environment).read(CONNECTION) ?? DEFAULT_CONNECTION;
+  }
+
+  #inspect() {
+    const { environment } = this.#options;
+    return inspectEnvironment(environment, environmentNames(environment), false);
+  }
+
+  #fromEnvironment(): ConnectionFactories {
+    for (const warning of this.#inspect().warnings) this.#options.warn(warning);
+    return environmentFactories(this.#options.environment, this.#reader);
+  }
+
+  /** The CLI cannot see whether the application registers MikroORM, in which case it ignores `DATABASE_URL`. */
+  #warnOfMikroOrm(warn: (message: string) => void): void {
+    if (
+      !this.#inspect().used.includes('DATABASE_URL') ||
+      !isInstalled('@mikro-orm/core', this.#options.folder)
+    )
+      return;
+    warn(
+      "This command uses DATABASE_URL, but an application that registers MikroORM keeps its jobs in MikroORM's " +
+        'database. Set DB_URL for this command to confirm the database.',
+    );
+  }
+}
+
+function isInstalled(name: string, folder: string): boolean {
+  const folders = createRequire(resolve(folder, 'package.json')).resolve.paths(name) ?? [];
+  return folders.some((each) => existsSync(resolve(each, name)));
+}
+
+function backendContext(connection: string, warn: (message: string) => void): BackendContext {
+  return {
+    connection,
+    resolve() {
+      throw new QueueConfigurationException(
+        "The CLI does not start the application, so it cannot use the application's providers. Give the backend its " +
+          'own URL or connection settings.',
+      );
+    },
+    runInline: () =>
+      Promise.reject(
+        new QueueConfigurationException('The CLI cannot run jobs. Use a backend that stores them.'),
+      ),
+    warn,
+  };
+}
+
+/** With a backend that lives in one process, a command would see only its own empty store. */
+function assertShared({ name, backend }: QueueConnection): void {
+  const { durable, delivers } = backend.capabilities;
+  if (durable && delivers) return;
+  throw new CommandRefusedException(
+    `The CLI cannot use the connection "${name}", because the ${backend.driver} backend ` +
+      `${delivers ? "keeps its jobs inside the application's process" : 'does not store jobs'}. ` +
+      'Select another connection with --connection.',
+  );
+}
+
+/** Loads an ES or CommonJS module. Its default export is an object of backends, or a function that returns one. */
+async function readConfigFile(file: string, folder: string): Promise<ConnectionFactories> {
+  let connections: unknown;
+  try {
+    const { default: exported } = await import(pathToFileURL(resolve(folder, file)).href);
+    connections = typeof exported === 'function' ? await exported() : exported;
+  } catch (cause) {
+    const reason = cause instanceof Error ? cause.message : describe(cause);
+    throw new QueueConfigurationException(`--config=${file} could not be loaded: ${reason}`, { cause });
+  }
+  if (typeof connections !== 'object' || connections === null || Object.keys(connections).length === 0) {
+    throw new QueueConfigurationException(
+      `--config=${file} exports no connections. Its default export must be an object such as ` +
+        '{ default: redis({ url }) }, or a function that returns one.',
+    );
+  }
+  for (const [name, factory] of Object.entries(connections)) {
+    if (typeof factory === 'function') continue;
+    throw new QueueConfigurationException(
+      `--config=${file}: the connection "${name}" must be a backend such as redis() or sql(), but got ${describe(factory)}.`,
+    );
+  }
+  return connections as ConnectionFactories;
+}

@@ -1,0 +1,162 @@
+import type {
+  BrowsingBackend,
+  NewJob,
+  QueueBackend,
+  Receipt,
+  ReservedItem,
+  Settlement,
+} from '../../contract/index.js';
+import { sleep } from '../../internal/time.js';
+import { BATCH_SIZE, type Destination, splitBySize, type StoreResult } from './destination.js';
+import type { MoveTally, SkipReason } from './move-tally.js';
+
+/** A move stops when it holds this many jobs that cannot be moved. */
+const MAX_HELD = 1_000;
+/** On a backend whose fetch can miss jobs, a queue counts as empty after this many empty fetches in a row. */
+const EMPTY_FETCHES = 3;
+const SETTLE_ATTEMPTS = 4;
+const SETTLE_RETRY_MS = 250;
+
+interface Move {
+  readonly tally: MoveTally;
+  readonly stop: AbortSignal;
+  readonly onBatch: () => void;
+}
+
+/**
+ * Moves the delayed jobs of a queue with their remaining delays. A job is stored first and then removed from the source.
+ * A delayed job cannot be reserved, so a worker may fetch it in between. Its copy is then removed again.
+ */
+export async function moveDelayed(
+  from: BrowsingBackend,
+  to: Destination,
+  { tally, stop, onBatch }: Move,
+): Promise<void> {
+  const skipped = new Set<string>();
+  const finish = async (
+    job: Pick<NewJob, 'id' | 'queue'>,
+    result: StoreResult | SkipReason,
+  ): Promise<void> => {
+    if (result !== 'stored' && result !== 'already-there') {
+      skipped.add(job.id);
+      tally.skip(result);
+    } else if (await from.removeJob(job.queue, job.id)) {
+      tally[result === 'stored' ? 'moved' : 'alreadyThere'] += 1;
+      if (result === 'stored') tally.delayed += 1;
+    } else if (!(await to.remove(job))) {
+      tally.moved += 1;
+      tally.mayRunTwice += 1;
+    }
+  };
+  while (!stop.aborted) {
+    // Always read the first page, because moved jobs are gone from it. Only the skipped ones remain.
+    const { jobs } = await from.listJobs({
+      queue: tally.queue,
+      state: 'delayed',
+      limit: BATCH_SIZE + skipped.size,
+    });
+    const page = jobs.filter(({ id }) => !skipped.has(id));
+    if (page.length === 0) return;
+    const toStore: NewJob[] = [];
+    for (const stored of page) {
+      const job = to.convert(stored, Math.max(0, ((stored.dueAt?.getTime() ?? 0) - Date.now()) / 1_000));
+      if (typeof job === 'string') await finish(stored, job);
+      else if (await to.has(job)) await finish(job, 'already-there');
+      else toStore.push(job);
+    }
+    for (const group of splitBySize(toStore)) {
+      const results = await to.store(group);
+      for (const [index, job] of group.entries()) await finish(job, results[index] ?? 'refused');
+    }
+    onBatch();
+  }
+}
+
+/**
+ * Moves up to `limit` ready jobs of a queue. Each batch is reserved, stored at the destination and then acked. If the move
+ * is killed in between, the batch returns to the source when its leases expire.
+ */
+export async function moveReady(
+  from: QueueBackend,
+  to: Destination,
+  { tally, stop, onBatch }: Move,
+  limit: number,
+): Promise<void> {
+  // Jobs that cannot be moved stay reserved until the end, so that they are not fetched again.
+  const held = new Set<Receipt>();
+  const target = tally.processed + limit;
+  const maxEmptyFetches = from.capabilities.keepsOrder ? 1 : EMPTY_FETCHES;
+  let emptyFetches = 0;
+  try {
+    while (
+      !stop.aborted &&
+      tally.processed < target &&
+      held.size < MAX_HELD &&
+      emptyFetches < maxEmptyFetches
+    ) {
+      const items = await from.reserve([tally.queue], Math.min(BATCH_SIZE, target - tally.processed));
+      emptyFetches = items.length === 0 ? emptyFetches + 1 : 0;
+      for (const { receipt } of items) held.add(receipt);
+      await moveBatch(from, to, { items, held, tally });
+      onBatch();
+    }
+  } finally {
+    const releases = [...held].map((receipt): Settlement => ({
+      operation: 'release',
+      receipt,
+      changes: {},
+      delaySeconds: 0,
+    }));
+    // If the release fails, the jobs return when their leases expire.
+    await settle(from, releases).catch(() => undefined);
+  }
+}
+
+/** Removes the receipts of the moved jobs from `held`. */
+async function moveBatch(
+  from: QueueBackend,
+  to: Destination,
+  { items, held, tally }: { items: readonly ReservedItem[]; held: Set<Receipt>; tally: MoveTally },
+): Promise<void> {
+  const receipts = new Map<NewJob, Receipt>();
+  const finish = async (jobs: readonly NewJob[], results: readonly StoreResult[]): Promise<void> => {
+    const acks: Settlement[] = [];
+    for (const [index, job] of jobs.entries()) {
+      const result = results[index] ?? 'refused';
+      if (result === 'stored' || result === 'already-there') {
+        tally[result === 'stored' ? 'moved' : 'alreadyThere'] += 1;
+        acks.push({ operation: 'ack', receipt: receipts.get(job) as Receipt, followUps: [] });
+      } else tally.skip(result);
+    }
+    for (const { receipt } of acks) held.delete(receipt);
+    tally.mayRunTwice += await settle(from, acks);
+  };
+  const alreadyThere: NewJob[] = [];
+  const toStore: NewJob[] = [];
+  for (const item of items) {
+    const job = to.convert(item, 0);
+    if (typeof job === 'string') {
+      tally.skip(job);
+      continue;
+    }
+    receipts.set(job, item.receipt);
+    // An earlier move cannot have stored a job that is now delivered for the first time.
+    (job.header.serial > 1 && (await to.has(job)) ? alreadyThere : toStore).push(job);
+  }
+  await finish(
+    alreadyThere,
+    alreadyThere.map(() => 'already-there'),
+  );
+  for (const group of splitBySize(toStore)) await finish(group, await to.store(group));
+}
+
+/** Retries the settlements that the server rejected. Returns how many are not known to be applied. */
+async function settle(from: QueueBackend, settlements: readonly Settlement[], attempt = 1): Promise<number> {
+  if (settlements.length === 0) return 0;
+  const outcomes = await from.settle(settlements);
+  const notApplied = outcomes.filter(({ status }) => status !== 'applied').length;
+  const rejected = settlements.filter((_, index) => outcomes[index]?.status === 'refused');
+  if (rejected.length === 0 || attempt === SETTLE_ATTEMPTS) return notApplied;
+  await sleep(SETTLE_RETRY_MS);
+  return notApplied - rejected.length + (await settle(from, rejected, attempt + 1));
+}

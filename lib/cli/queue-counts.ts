@@ -1,0 +1,42 @@
+import {
+  canListQueues,
+  keepsFailedJobs,
+  type QueueCounts,
+  QueueConfigurationException,
+} from '../contract/index.js';
+import type { Queue } from '../queue/index.js';
+
+/** The queues of this many of the newest failed jobs are listed too. */
+const RECENT_FAILURES = 100;
+
+export interface NamedCounts extends QueueCounts {
+  readonly queue: string;
+}
+
+/** Counts the jobs of the named queues. Without names, it counts all queues that have jobs or recent failures. */
+export async function countQueues(
+  queue: Queue,
+  names: readonly string[] | undefined,
+): Promise<NamedCounts[]> {
+  const rows: NamedCounts[] = [];
+  // One at a time, to add little load to a busy server.
+  for (const name of names ?? (await listQueues(queue)))
+    rows.push({ queue: name, ...(await queue.counts(name)) });
+  return rows;
+}
+
+async function listQueues({ connection: { backend, name } }: Queue): Promise<readonly string[]> {
+  if (!canListQueues(backend)) {
+    throw new QueueConfigurationException(
+      `The ${backend.driver} backend of the connection "${name}" cannot list its queues. Name them, as in --queue=mail,default.`,
+    );
+  }
+  const withJobs = await backend.queues();
+  if (!keepsFailedJobs(backend) || backend.capabilities.failedJobs === 'scan') return withJobs;
+  const { jobs } = await backend.listFailed({ limit: RECENT_FAILURES });
+  return [...new Set([...withJobs, ...jobs.map((job) => job.queue)])].sort();
+}
+
+export function waitingJobs({ ready, delayed }: Pick<QueueCounts, 'ready' | 'delayed'>): number {
+  return ready + (delayed ?? 0);
+}

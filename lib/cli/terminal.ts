@@ -1,0 +1,80 @@
+export interface OutputStream {
+  write(text: string): unknown;
+  readonly isTTY?: boolean | undefined;
+}
+
+/** Control characters could move the cursor or change the title, and a stored error message may contain them. */
+const CONTROL_CHARACTERS = /[^\P{Cc}\n\t]/gu;
+
+function escapeControls(text: string): string {
+  return text.replace(
+    CONTROL_CHARACTERS,
+    (character) => `\\x${character.charCodeAt(0).toString(16).padStart(2, '0')}`,
+  );
+}
+
+/** Writes a command's result to stdout, as text or as JSON, and everything else to stderr. */
+export class Terminal {
+  constructor(
+    readonly out: OutputStream,
+    readonly err: OutputStream,
+    readonly isJson = false,
+  ) {}
+
+  /** Prints a line of the result, except with `--json`. */
+  print(text: string): void {
+    if (!this.isJson) this.out.write(`${escapeControls(text)}\n`);
+  }
+
+  /** Prints the result, but only with `--json`. */
+  printJson(value: unknown): void {
+    if (this.isJson) this.out.write(`${JSON.stringify(value)}\n`);
+  }
+
+  /** Prints progress, a warning or an error. */
+  note(text: string): void {
+    this.err.write(`${escapeControls(text)}\n`);
+  }
+
+  /** Reports that a signal stopped a command between two queues. */
+  noteInterrupted(finished: readonly string[]): void {
+    this.note(
+      `Interrupted by a signal. Finished queues: ${quoted(finished)}. Run the command again to continue.`,
+    );
+  }
+}
+
+/** Stands for a value that the backend cannot report. */
+export const UNKNOWN = '–';
+
+export function formatCount(count: number | null): string {
+  return count === null ? UNKNOWN : count.toLocaleString('en-US');
+}
+
+export function formatJobs(count: number): string {
+  return `${formatCount(count)} job${count === 1 ? '' : 's'}`;
+}
+
+/** Uses the largest unit that gives a number of at least 2. */
+export function formatAge(seconds: number | null): string {
+  if (seconds === null) return UNKNOWN;
+  if (seconds < 120) return `${Math.floor(seconds)} s`;
+  if (seconds < 120 * 60) return `${Math.floor(seconds / 60)} min`;
+  if (seconds < 48 * 3_600) return `${Math.floor(seconds / 3_600)} h`;
+  return `${formatCount(Math.floor(seconds / 86_400))} d`;
+}
+
+export function quoted(names: readonly string[]): string {
+  return names.length === 0 ? 'none' : names.map((name) => `"${name}"`).join(', ');
+}
+
+/** Aligns rows in columns. The columns whose titles are in `numeric` are aligned to the right. */
+export function formatTable(rows: readonly (readonly string[])[], numeric: readonly string[] = []): string {
+  const [titles = []] = rows;
+  const widths = titles.map((_, column) => Math.max(...rows.map((cells) => cells[column]?.length ?? 0)));
+  const pad = (cell: string, column: number): string => {
+    const width = widths[column] ?? 0;
+    return numeric.includes(titles[column] ?? '') ? cell.padStart(width) : cell.padEnd(width);
+  };
+  return rows.map((cells) => cells.map(pad).join('  ').trimEnd()).join('\n');
+}

@@ -1,0 +1,114 @@
+import * as v from 'valibot';
+import { brokerAddresses } from '../../backends/rabbitmq/address.js';
+import { RABBITMQ_OPTIONS as RABBITMQ } from '../../backends/rabbitmq/rabbitmq.options.js';
+import { integer, must } from '../../internal/options.js';
+import { CONNECTION_OPTIONS } from './connection-options.js';
+import { matching, numeric, type OptionTable, TEXT, TRUE_OR_FALSE } from './option.js';
+
+/** The keys are options of `rabbitmq()`. All processes that share a queue must declare it with the same options. */
+export const RABBITMQ_OPTIONS = {
+  url: {
+    schema: must(
+      'a URL such as amqp://user:password@host-a,host-b:5672/vhost, or several URLs separated by commas',
+      v.pipe(
+        v.string(),
+        v.check((url) => brokerAddresses(url) !== null),
+      ),
+      {
+        secret: true,
+        advice: 'Percent-encode special characters in the password with encodeURIComponent().',
+      },
+    ),
+    acceptsUrl: true,
+    variable: 'QUEUE_RABBITMQ_<NAME>_URL',
+    summary: 'The broker URL. Separate cluster nodes with commas, and percent-encode the credentials.',
+    defaultText: 'amqp://127.0.0.1:5672',
+  },
+  queuePrefix: {
+    schema: v.unwrap(RABBITMQ.entries.queuePrefix),
+    variable: 'QUEUE_RABBITMQ_<NAME>_QUEUE_PREFIX',
+    summary: 'Prefix for queue names.',
+    defaultText: '`QUEUE_PREFIX`',
+  },
+  queueType: {
+    schema: v.unwrap(RABBITMQ.entries.queueType),
+    variable: 'QUEUE_RABBITMQ_<NAME>_QUEUE_TYPE',
+    summary: '`classic` or `quorum`. Quorum queues are replicated and count crashes, but have no priorities.',
+    defaultText: 'classic',
+  },
+  delays: {
+    schema: v.unwrap(RABBITMQ.entries.delays),
+    variable: 'QUEUE_RABBITMQ_<NAME>_DELAYS',
+    summary: 'The delay strategy: `ladder` or `hold`.',
+    defaultText: 'ladder',
+  },
+  maxPriority: {
+    ...numeric(v.unwrap(RABBITMQ.entries.maxPriority)),
+    variable: 'QUEUE_RABBITMQ_<NAME>_MAX_PRIORITY',
+    summary: 'The number of priority levels of a classic queue: 0, or 3 to 255.',
+    defaultText: '10',
+  },
+  messageTtl: {
+    ...numeric(v.unwrap(RABBITMQ.entries.messageTtl)),
+    variable: 'QUEUE_RABBITMQ_<NAME>_MESSAGE_TTL',
+    summary: 'How many milliseconds a job can wait before the broker dead-letters it.',
+    defaultText: 'no limit',
+  },
+} satisfies OptionTable;
+
+/** The keys are options of `sqs()`. The AWS SDK finds the credentials itself. */
+export const SQS_OPTIONS = {
+  endpoint: {
+    schema: must(
+      'a URL that starts with http:// or https://',
+      v.pipe(v.string(), v.regex(/^https?:\/\//), v.url()),
+      {
+        secret: true,
+      },
+    ),
+    acceptsUrl: true,
+    variable: 'QUEUE_SQS_<NAME>_ENDPOINT',
+    summary: 'A custom endpoint, such as an emulator or a VPC endpoint.',
+    defaultText: 'the regional endpoint',
+  },
+  region: {
+    ...matching(/^[a-z0-9-]+$/, 'a region such as eu-central-1'),
+    variable: 'QUEUE_SQS_<NAME>_REGION',
+    summary: 'The AWS region.',
+    defaultText: '`AWS_REGION` or the profile',
+  },
+  accountId: {
+    ...matching(/^\d{12}$/, 'an account id of 12 digits'),
+    variable: 'QUEUE_SQS_<NAME>_ACCOUNT_ID',
+    summary: 'The account that owns the queues.',
+    defaultText: "the caller's account",
+  },
+  queuePrefix: {
+    ...matching(/^[\w-]{1,79}$/, 'up to 79 letters, digits, "_" or "-"'),
+    variable: 'QUEUE_SQS_<NAME>_QUEUE_PREFIX',
+    summary: 'Prefix for queue names.',
+    defaultText: '`QUEUE_PREFIX`',
+  },
+  deadLetterQueue: {
+    ...TEXT,
+    variable: 'QUEUE_SQS_<NAME>_DEAD_LETTER_QUEUE',
+    summary: 'The queue for failed jobs, without the prefix. If it is unset, failed jobs are deleted.',
+  },
+  maxMessageBytes: {
+    ...numeric(integer(1_024)),
+    variable: 'QUEUE_SQS_<NAME>_MAX_MESSAGE_BYTES',
+    summary: 'The maximum message size, at least 1024.',
+    defaultText: '1048576',
+  },
+  retrySends: {
+    ...TRUE_OR_FALSE,
+    variable: 'QUEUE_SQS_<NAME>_RETRY_SENDS',
+    summary: 'Retry a push that may have been stored. This can create a duplicate.',
+    defaultText: 'false',
+  },
+} satisfies OptionTable;
+
+export const SQS_LEASE = {
+  ...CONNECTION_OPTIONS.leaseSeconds,
+  schema: must('a whole number of seconds above 0 on sqs', v.pipe(v.number(), v.integer(), v.minValue(1))),
+};
