@@ -131,7 +131,8 @@ async function openSocket(
     signal: socket.signal,
     clientProperties: { connection_name: connectionName },
   };
-  const opening = amqplib.connect({ ...address, heartbeat }, socketOptions);
+  // The default frame size of amqplib before 0.10.6 is too small for the headers of a failed job, and for RabbitMQ 4.1.
+  const opening = amqplib.connect({ ...address, heartbeat, frameMax: 131_072 }, socketOptions);
   cancelled.addEventListener('abort', destroy);
   try {
     const client = await within(connectTimeoutMs, opening, (late) => late.on('error', () => undefined));

@@ -23,32 +23,25 @@ const CAUSES: Readonly<Record<FailureCause, true>> = {
 };
 
 /** Why RabbitMQ itself dead-letters a job, by the reason in its `x-death` header. */
-const BROKER_FAILURES = new Map<unknown, Omit<Failure, 'stack'>>([
-  [
-    'expired',
-    {
+const BROKER_FAILURES = new Map<unknown, Omit<Failure, 'stack'>>(
+  Object.entries({
+    expired: {
       cause: 'fatal',
       error: 'MessageExpired',
       message: 'No worker fetched the job within messageTtl, so RabbitMQ moved it to the dead-letter queue.',
     },
-  ],
-  [
-    'delivery_limit',
-    {
+    delivery_limit: {
       cause: 'crash-limit',
       error: 'DeliveryLimitExceeded',
       message: 'RabbitMQ delivered the job more often than the delivery-limit policy of its queue allows.',
     },
-  ],
-  [
-    'maxlen',
-    {
+    maxlen: {
       cause: 'fatal',
       error: 'QueueOverflow',
       message: 'RabbitMQ removed the job because its queue reached the limit of a max-length policy.',
     },
-  ],
-]);
+  } as const),
+);
 
 const UNKNOWN_FAILURE = {
   cause: 'fatal',

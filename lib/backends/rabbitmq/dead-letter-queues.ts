@@ -6,7 +6,6 @@ import { failedJobIn } from './dead-letter-message.js';
 import { briefTimeoutMs, UNAVAILABLE } from './declarations.js';
 import type { DeliveryChannel } from './delivery-channel.js';
 import { ACCESS_REFUSED, isMissing, replyCodeOf } from './errors.js';
-import type { RabbitMqSettings } from './rabbitmq.options.js';
 import type { Session } from './session.js';
 import { deadQueue, deadQueueName, quorumDeadQueueName, workQueueName } from './topology.js';
 
@@ -30,11 +29,8 @@ interface FoundQueues {
   readonly isComplete: boolean;
 }
 
-export async function findDeadQueues(
-  session: Session,
-  { queuePrefix, queueType }: RabbitMqSettings,
-  queue: string,
-): Promise<FoundQueues> {
+export async function findDeadQueues(session: Session, queue: string): Promise<FoundQueues> {
+  const { queuePrefix, queueType } = session.settings;
   const workQueue = workQueueName(queuePrefix, queue);
   const classic = deadQueueName(workQueue);
   const check = (name: string) => session.withPassiveChannel((channel) => channel.checkQueue(name));
@@ -79,7 +75,7 @@ export class DeadLetterQueues {
   /** `use` returns whether it found anything. It is called again if a quorum queue was still starting. */
   scan(queue: string, use: (next: NextLetter) => Promise<boolean>): Promise<void> {
     return this.#withLock(queue, async (session, names) => {
-      const workQueue = workQueueName(this.#connection.settings.queuePrefix, queue);
+      const workQueue = workQueueName(session.settings.queuePrefix, queue);
       const readers: Reader[] = [];
       try {
         for (const name of names)
@@ -108,7 +104,7 @@ export class DeadLetterQueues {
     work: (session: Session, names: readonly string[]) => Promise<boolean>,
   ): Promise<void> {
     const run = async (session: Session): Promise<void> => {
-      const { names, isComplete } = await findDeadQueues(session, this.#connection.settings, queue);
+      const { names, isComplete } = await findDeadQueues(session, queue);
       const isFound = await work(session, names);
       if (!isComplete) this.#reportIncomplete(queue, isFound);
     };
@@ -136,12 +132,8 @@ export class DeadLetterQueues {
    */
   async #waitForRequeue(session: Session, queue: string, expected: number): Promise<void> {
     if (expected === 0) return;
-    const { settings } = this.#connection;
-    const giveUpAt = performance.now() + briefTimeoutMs(settings);
-    while (
-      (await findDeadQueues(session, settings, queue)).messages < expected &&
-      performance.now() < giveUpAt
-    ) {
+    const giveUpAt = performance.now() + briefTimeoutMs(session.settings);
+    while ((await findDeadQueues(session, queue)).messages < expected && performance.now() < giveUpAt) {
       await sleep(REQUEUE_POLL_MS);
     }
   }

@@ -20,18 +20,19 @@ export async function diagnoseRabbitMq(
   }
   const session = await connection.session();
   const findings: Finding[] = [];
-  for (const queue of queues) findings.push(await checkQueue(session, connection.settings, queue));
+  for (const queue of queues) findings.push(await checkQueue(session, queue));
   return findings;
 }
 
-async function checkQueue(session: Session, settings: RabbitMqSettings, queue: string): Promise<Finding> {
+async function checkQueue(session: Session, queue: string): Promise<Finding> {
+  const { settings } = session;
   const finding = (level: FindingLevel, message: string, mend: string | null): Finding => {
     return { topic: `queue ${queue}`, level, message, mend };
   };
   // Not every RabbitMQ version says which permission is missing.
   let action = 'declare the queue, which needs the configure permission';
   try {
-    if (!(await findDeadQueues(session, settings, queue)).isComplete) {
+    if (!(await findDeadQueues(session, queue)).isComplete) {
       const { name } = deadQueue(settings, queue);
       return finding(
         'warning',

@@ -14,7 +14,7 @@ export async function countQueue(connection: Connection, queue: string): Promise
       ready: (await channel.checkQueue(name))?.messageCount ?? 0,
       tiers: settings.delays === 'ladder' ? await existingTiers(channel, name) : null,
     }));
-    const dead = settings.failedJobs ? await findDeadQueues(session, settings, queue) : null;
+    const dead = settings.failedJobs ? await findDeadQueues(session, queue) : null;
     return {
       ready,
       delayed: tiers?.reduce((sum, tier) => sum + tier.messageCount, 0) ?? null,

@@ -31,7 +31,7 @@ import { RabbitMqFailedJobs } from './failed-jobs.js';
 import { messageOf, sendMessage } from './publish.js';
 import { clearQueue, countQueue } from './queue-counts.js';
 import type { RabbitMqSettings } from './rabbitmq.options.js';
-import { consumeQueue, reserveJobs } from './receive.js';
+import { openConsumer, reserveJobs, withWorkQueue } from './receive.js';
 import { asRabbitMqReceipt, Settler } from './settle.js';
 
 /** A polling worker finds a job from another process within this time. */
@@ -108,7 +108,8 @@ export class RabbitMqBackend
   }
 
   consume(queue: string, options: ConsumeOptions): Promise<Consumption> {
-    return translateErrors('consume()', consumeQueue(this.#receiving, queue, options));
+    const opening = withWorkQueue(this.#receiving, queue, (session) => openConsumer(session, queue, options));
+    return translateErrors('consume()', opening);
   }
 
   count(queue: string): Promise<QueueCounts> {

@@ -10,7 +10,6 @@ import type { Connection } from './connection.js';
 import type { DeliveryChannel } from './delivery-channel.js';
 import { isMissing } from './errors.js';
 import { bodyOf, readHeader } from './message.js';
-import type { RabbitMqSettings } from './rabbitmq.options.js';
 import type { Session } from './session.js';
 import { RabbitMqReceipt } from './settle.js';
 import { workQueueName } from './topology.js';
@@ -31,9 +30,7 @@ export async function reserveJobs(
   for (const queue of queues) {
     if (items.length >= limit) break;
     try {
-      await withWorkQueue(connection, queue, (session) =>
-        poll(connection.settings, session, queue, limit, dropLost()),
-      );
+      await withWorkQueue(connection, queue, (session) => poll(session, queue, limit, dropLost()));
     } catch (error) {
       // Jobs that were delivered must reach the caller. The next poll meets the error again.
       if (dropLost().length === 0) throw error;
@@ -44,16 +41,10 @@ export async function reserveJobs(
 }
 
 /** Adds deliveries to `items`, so that the caller has them even if a later request fails. */
-async function poll(
-  settings: RabbitMqSettings,
-  session: Session,
-  queue: string,
-  limit: number,
-  items: ReservedItem[],
-): Promise<void> {
+async function poll(session: Session, queue: string, limit: number, items: ReservedItem[]): Promise<void> {
   const channel = await session.pollChannel(queue);
-  const name = workQueueName(settings.queuePrefix, queue);
-  const take = (message: Message): void => void items.push(reservedItem(settings, queue, channel, message));
+  const name = workQueueName(session.settings.queuePrefix, queue);
+  const take = (message: Message): void => void items.push(reservedItem(session, queue, channel, message));
   while (items.length < limit) {
     const first = await channel.get(name);
     if (first === null) return;
@@ -68,23 +59,12 @@ async function poll(
 }
 
 /** Starts a consumer on its own channel. */
-export function consumeQueue(
-  connection: Connection,
-  queue: string,
-  options: ConsumeOptions,
-): Promise<Consumption> {
-  return withWorkQueue(connection, queue, (session) =>
-    openConsumer(connection.settings, session, queue, options),
-  );
-}
-
-async function openConsumer(
-  settings: RabbitMqSettings,
+export async function openConsumer(
   session: Session,
   queue: string,
   { prefetch, onItem, onLost }: ConsumeOptions,
 ): Promise<Consumption> {
-  const { queuePrefix, confirmTimeoutMs } = settings;
+  const { queuePrefix, confirmTimeoutMs } = session.settings;
   const deliveries = await session.openDeliveryChannel();
   const { channel } = deliveries;
   let reportsLoss = true;
@@ -103,7 +83,7 @@ async function openConsumer(
     }
     deliveries.delivered(message);
     if (isStopped) deliveries.requeue(message);
-    else onItem(reservedItem(settings, queue, deliveries, message));
+    else onItem(reservedItem(session, queue, deliveries, message));
   };
   const name = workQueueName(queuePrefix, queue);
   let consumerTag: string;
@@ -140,7 +120,7 @@ function consumerCancelled(queue: string): Error {
 }
 
 /** Declares the queue and calls `use`. If the queue was deleted meanwhile, both steps are repeated once. */
-function withWorkQueue<T>(
+export function withWorkQueue<T>(
   connection: Connection,
   queue: string,
   use: (session: Session) => Promise<T>,
@@ -163,7 +143,7 @@ function withWorkQueue<T>(
 }
 
 function reservedItem(
-  { queueType }: RabbitMqSettings,
+  session: Session,
   queue: string,
   channel: DeliveryChannel,
   message: Message,
@@ -171,7 +151,7 @@ function reservedItem(
   return {
     queue,
     receipt: new RabbitMqReceipt(queue, channel, message),
-    header: readHeader(message.properties.headers, queueType),
+    header: readHeader(message.properties.headers, session.settings.queueType),
     body: bodyOf(message),
     leaseSeconds: null,
     lost: channel.lost,

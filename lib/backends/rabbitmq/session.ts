@@ -29,7 +29,7 @@ export class Session {
 
   constructor(
     socket: OpenSocket,
-    settings: RabbitMqSettings,
+    readonly settings: RabbitMqSettings,
     onClose: () => void,
     warn: (message: string) => void,
   ) {
