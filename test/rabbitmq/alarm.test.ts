@@ -14,7 +14,7 @@ import { isTested } from '../support/servers.js';
 const CONFIRM_TIMEOUT_MS = 2_000;
 
 describe.runIf(isTested('rabbitmq'))('while the memory alarm of the broker is on', () => {
-  it('pushes end in time and say so once, jobs go on being taken and acknowledged', async () => {
+  it('pushes time out with one warning, and jobs are still fetched and acked', async () => {
     const server = await newPrivateRabbitmq();
     onTestFinished(() => server.remove());
     await server.start();
@@ -34,7 +34,7 @@ describe.runIf(isTested('rabbitmq'))('while the memory alarm of the broker is on
       expect(outcome).toHaveProperty('error', expect.any(PublishNotConfirmedException));
     }
     await waitFor('the warning', () => warnings.length > 0);
-    // The replacement cannot be published, so the original comes again.
+    // The copy cannot be published, so the original is redelivered.
     const released = await settleOne(backend, {
       operation: 'release',
       receipt: item?.receipt,

@@ -6,7 +6,7 @@ import { deferred, waitFor } from '../support/eventually.js';
 import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
 
-describe.runIf(isTested('rabbitmq'))('the wire of the tests', () => {
+describe.runIf(isTested('rabbitmq'))('the AMQP proxy of the tests', () => {
   let vhost: TestVhost;
   let proxy: AmqpProxy;
   beforeAll(async () => {
@@ -43,7 +43,7 @@ describe.runIf(isTested('rabbitmq'))('the wire of the tests', () => {
     expect((await direct.checkQueue(queue)).messageCount).toBe(stored);
   });
 
-  it('ends connections so that what was unacknowledged is back when both ends have noticed', async () => {
+  it('cuts connections, and unacked messages are requeued once both ends have noticed', async () => {
     const { connection, lost } = await open(proxy.through(vhost.url));
     const channel = await connection.createConfirmChannel();
     await channel.assertQueue('held');
@@ -59,7 +59,7 @@ describe.runIf(isTested('rabbitmq'))('the wire of the tests', () => {
     expect(await direct.get('held')).toMatchObject({ fields: { redelivered: true } });
   });
 
-  it('holds what follows on a frame, either way, until it is released', async () => {
+  it('holds the traffic after a frame, in either direction, until it is released', async () => {
     const { connection } = await open(proxy.through(vhost.url));
     const channel = await connection.createConfirmChannel();
     await channel.assertQueue('first');

@@ -1,21 +1,16 @@
 import type { INestApplicationContext } from '@nestjs/common';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { type InAppWorkerOptions, KinetisQueueModule, provideJobs, Queue } from '../../lib/index.js';
 import { rabbitmq } from '../../lib/rabbitmq.js';
 import { Gate, Journal, Note, Slow } from '../module/support/jobs.js';
 import { eventually, waitFor } from '../support/eventually.js';
-import { consumersOf, LONG_TIMEOUTS, plainConnection } from '../support/rabbitmq-queue.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import { consumersOf, LONG_TIMEOUTS, plainConnection, useVhost } from '../support/rabbitmq-queue.js';
 import { isTested } from '../support/servers.js';
 
 describe.runIf(isTested('rabbitmq'))('an application on RabbitMQ', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+  const vhost = useVhost();
 
   async function open(queuePrefix: string, worker: InAppWorkerOptions): Promise<INestApplicationContext> {
     const connections = { default: rabbitmq({ url: vhost.url.href, queuePrefix, ...LONG_TIMEOUTS }) };
@@ -29,7 +24,7 @@ describe.runIf(isTested('rabbitmq'))('an application on RabbitMQ', () => {
     return app;
   }
 
-  it('that is closed during a backlog of 100 acknowledges the job that runs, and leaves 99', async () => {
+  it('acks the running job and leaves 99 when it closes during a backlog of 100', async () => {
     const plain = await plainConnection(vhost.url);
     const app = await open('test-backlog-', { queues: ['slow'] });
     const [journal, queue] = [app.get(Journal), app.get(Queue)];
@@ -47,7 +42,7 @@ describe.runIf(isTested('rabbitmq'))('an application on RabbitMQ', () => {
     });
   });
 
-  it('has what was pushed to it, with another in the same process', async () => {
+  it('gets only its own jobs when another application runs in the same process', async () => {
     const apps = await Promise.all(
       ['one', 'two'].map((name) => open(`test-${name}-`, { queues: ['default'] })),
     );
@@ -64,7 +59,7 @@ describe.runIf(isTested('rabbitmq'))('an application on RabbitMQ', () => {
     expect(lines.map((of) => of.toSorted())).toEqual(['one', 'two'].map((name) => pushed(name).toSorted()));
   });
 
-  it('shares the jobs of one queue with another in the same process, each job in one of them', async () => {
+  it('shares a queue with another application in the same process, and each job runs once', async () => {
     const apps = await Promise.all([1, 2].map(() => open('test-shared-', { queues: ['default'] })));
     const plain = await plainConnection(vhost.url);
     await waitFor('both to consume', async () => (await consumersOf(plain, 'test-shared-default')) === 2);

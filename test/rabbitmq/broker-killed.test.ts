@@ -13,7 +13,7 @@ const KILLS = LONG ? 10 : 2;
 const BETWEEN_KILLS = 100;
 const options = { queuePrefix: 'test-' };
 
-describe.runIf(isTested('rabbitmq'))('a broker', () => {
+describe.runIf(isTested('rabbitmq'))('a real broker', () => {
   let server: PrivateRabbitmq;
   beforeAll(async () => {
     server = await newPrivateRabbitmq();
@@ -22,7 +22,7 @@ describe.runIf(isTested('rabbitmq'))('a broker', () => {
   afterAll(() => server.remove());
 
   it(
-    `killed ${KILLS} times under load: the worker goes on by itself, and no accepted job is lost`,
+    `is killed ${KILLS} times under load: the worker recovers and no accepted job is lost`,
     { timeout: (KILLS * 30 + 60) * 1_000 },
     async () => {
       const load = new RabbitMqLoad(
@@ -48,10 +48,10 @@ describe.runIf(isTested('rabbitmq'))('a broker', () => {
   );
 
   it(
-    'that takes back what is held too long: the delivery is told, and the job runs again',
+    'takes back a job that is held too long: its signal aborts and it runs again',
     { timeout: 180_000 },
     async () => {
-      // The broker looks for such deliveries once in a minute otherwise.
+      // By default, the broker checks for such deliveries only once a minute.
       for (const [name, ms] of Object.entries({ consumer_timeout: 1_000, channel_tick_interval: 500 }))
         await server.control('eval', `application:set_env(rabbit, ${name}, ${ms}).`);
       const bench = new WorkerBench(await openRabbitMq(server.url, options));
@@ -77,26 +77,22 @@ describe.runIf(isTested('rabbitmq'))('a broker', () => {
     },
   );
 
-  it(
-    'that is away when its worker is told to stop: the stop is the end of it',
-    { timeout: 180_000 },
-    async () => {
-      const bench = new WorkerBench(await openRabbitMq(server.url, options));
-      await bench.push('before');
-      const worker = bench.worker();
-      const run = worker.run();
-      await eventually('the job', () => bench.begun.length === 1);
-      await server.kill();
-      await eventually('the outage', () => bench.logged('worker.connection-lost').length === 1);
-      worker.stop();
-      expect(await run).toMatchObject({ exitCode: 0 });
-      await server.start();
-      const channel = await plainChannel(server.url);
-      await waitFor('the queue', async () => (await channel.checkQueue('test-default')).consumerCount === 0);
-      channel.sendToQueue('test-default', Buffer.from('{}'));
-      // Two where the broker died before it had the acknowledgement on disk.
-      await waitFor('it to stay', async () => (await channel.checkQueue('test-default')).messageCount >= 1);
-      expect(bench.begun).toEqual(['before']);
-    },
-  );
+  it('is down during shutdown: the worker still stops', { timeout: 180_000 }, async () => {
+    const bench = new WorkerBench(await openRabbitMq(server.url, options));
+    await bench.push('before');
+    const worker = bench.worker();
+    const run = worker.run();
+    await eventually('the job', () => bench.begun.length === 1);
+    await server.kill();
+    await eventually('the outage', () => bench.logged('worker.connection-lost').length === 1);
+    worker.stop();
+    expect(await run).toMatchObject({ exitCode: 0 });
+    await server.start();
+    const channel = await plainChannel(server.url);
+    await waitFor('the queue', async () => (await channel.checkQueue('test-default')).consumerCount === 0);
+    channel.sendToQueue('test-default', Buffer.from('{}'));
+    // It runs twice if the broker died before the ack was on disk.
+    await waitFor('it to stay', async () => (await channel.checkQueue('test-default')).messageCount >= 1);
+    expect(bench.begun).toEqual(['before']);
+  });
 });

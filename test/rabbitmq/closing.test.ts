@@ -1,20 +1,15 @@
-import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { deferred, waitFor } from '../support/eventually.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
 import { newJob } from '../support/new-job.js';
-import { drain, openRabbitMq, openWire, settleOne } from '../support/rabbitmq-queue.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import { drain, openRabbitMq, openWire, settleOne, useVhost } from '../support/rabbitmq-queue.js';
 import { isTested } from '../support/servers.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 
 describe.runIf(isTested('rabbitmq'))('close()', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+  const vhost = useVhost();
 
-  it('comes behind every acknowledgement, and gives back what was not settled', async () => {
+  it('sends every ack first, and requeues unsettled jobs', async () => {
     const another = await openRabbitMq(vhost.url, { queuePrefix: 'test-acks-' });
     const jobs = Array.from({ length: 301 }, () => newJob({ queue: 'q' }));
     await another.store(jobs);
@@ -29,7 +24,7 @@ describe.runIf(isTested('rabbitmq'))('close()', () => {
     expect([...(await drain(another, 'q')).keys()]).toEqual([jobs[0]?.id]);
   });
 
-  it('comes behind the last acknowledgement of a consumer that was stopped', async () => {
+  it('sends the last ack of a stopped consumer first', async () => {
     const another = await openRabbitMq(vhost.url, { queuePrefix: 'test-stopped-' });
     await another.store([newJob({ queue: 'q' })]);
     const backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-stopped-' });
@@ -47,7 +42,7 @@ describe.runIf(isTested('rabbitmq'))('close()', () => {
     expect(await drain(another, 'q')).toEqual(new Map());
   });
 
-  it('waits for what is under way, which ends as it would have', async () => {
+  it('lets operations in flight finish', async () => {
     const backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-way-' });
     const held = newJob({ queue: 'q' });
     await backend.store([held]);
@@ -69,7 +64,7 @@ describe.runIf(isTested('rabbitmq'))('close()', () => {
     expect([...(await drain(another, 'q')).keys()]).toEqual([held.id]);
   });
 
-  it('refuses what comes behind it, until connect() is called again', async () => {
+  it('rejects later calls until connect() is called again', async () => {
     const backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-behind-' });
     await backend.close();
     await backend.close();

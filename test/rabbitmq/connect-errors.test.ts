@@ -1,21 +1,16 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { ConnectionFailed } from '../../lib/contract/index.js';
 import { newJob } from '../support/new-job.js';
 import { freePort } from '../support/server-child.js';
-import { openRabbitMq } from '../support/rabbitmq-queue.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import { openRabbitMq, useVhost } from '../support/rabbitmq-queue.js';
 import { isTested } from '../support/servers.js';
 
 const SECRETS = /\bada\b|hunter2/;
 
-describe.runIf(isTested('rabbitmq'))('a broker that cannot be worked with', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+describe.runIf(isTested('rabbitmq'))('a connection error', () => {
+  const vhost = useVhost();
 
-  /** What `connect()` and a push say; both are `ConnectionFailed`. */
+  /** Returns the error message of `connect()`. It and a push must both fail with `ConnectionFailed`. */
   async function saidOf(url: string | readonly string[]): Promise<string> {
     const backend = await openRabbitMq(url);
     const error: unknown = await backend.connect().catch((reason: unknown) => reason);
@@ -28,26 +23,26 @@ describe.runIf(isTested('rabbitmq'))('a broker that cannot be worked with', () =
     return message;
   }
 
-  it('answered where the password is wrong', async () => {
+  it('says that the password is wrong', async () => {
     const url = Object.assign(new URL(vhost.url), { username: 'ada', password: 'hunter2' });
     const said = await saidOf(url.href);
     expect(said).toContain('ACCESS_REFUSED');
     expect(said).toContain('password');
   });
 
-  it('answered where the virtual host is not there', async () => {
+  it('says that the virtual host is missing', async () => {
     const url = Object.assign(new URL(vhost.url), { pathname: '/kinetis_test_missing' });
     expect(await saidOf(url.href)).toMatch(/virtual host|vhost/);
   });
 
-  it('is named with host and port, each that was tried', async () => {
+  it('names each host and port that was tried', async () => {
     const [first, second] = [await freePort(), await freePort()];
     const said = await saidOf([first, second].map((port) => `amqp://ada:hunter2@127.0.0.1:${port}`));
     for (const fact of [`127.0.0.1:${first}`, `127.0.0.1:${second}`, 'ECONNREFUSED'])
       expect(said).toContain(fact);
   });
 
-  it('is a refusal where one of several hosts answered and the others did not', async () => {
+  it('points to the credentials if one host rejects them and the others are down', async () => {
     const wrong = Object.assign(new URL(vhost.url), { username: 'ada', password: 'hunter2' });
     const nobody = Object.assign(new URL(wrong), { port: String(await freePort()) });
     const said = await saidOf([wrong.href, nobody.href]);

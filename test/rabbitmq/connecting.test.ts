@@ -1,19 +1,15 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { waitFor } from '../support/eventually.js';
 import { newJob } from '../support/new-job.js';
 import { freePort } from '../support/server-child.js';
-import { openRabbitMq, openWire } from '../support/rabbitmq-queue.js';
-import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
+import { openRabbitMq, openWire, useVhost } from '../support/rabbitmq-queue.js';
+import { rabbitmqctl } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
 
-describe.runIf(isTested('rabbitmq'))('the way to a broker', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+describe.runIf(isTested('rabbitmq'))('a connection to RabbitMQ', () => {
+  const vhost = useVhost();
 
-  it('leads to the next host where one does not answer, and back when that is gone', async () => {
+  it('fails over to the next host, and back when that host goes down', async () => {
     const [first, second] = [await openWire(vhost.url), await openWire(vhost.url)];
     first.down();
     const nobody = Object.assign(new URL(vhost.url), { port: String(await freePort()) });
@@ -24,12 +20,12 @@ describe.runIf(isTested('rabbitmq'))('the way to a broker', () => {
     expect([first.connections, second.connections]).toEqual([0, 1]);
     first.up();
     second.down();
-    // What is sent before the loss is noticed is of unknown outcome.
+    // A push that is sent before the loss is noticed has an unknown outcome.
     await waitFor('a push over the first host', isPushed);
     expect([first.connections, second.connections]).toEqual([1, 0]);
   });
 
-  it('is named, and watched by a heartbeat, where the broker lists its connections', async () => {
+  it('has a name and a heartbeat in the connection list of the broker', async () => {
     const named = await openRabbitMq(vhost.url, { connectionName: 'orders of a test', heartbeatSeconds: 17 });
     const plain = await openRabbitMq(vhost.url);
     await Promise.all([named.connect(), plain.connect()]);

@@ -1,8 +1,7 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { RabbitMqLoad } from '../support/rabbitmq-load.js';
-import { openRabbitMq, openWire, plainChannel } from '../support/rabbitmq-queue.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import { openRabbitMq, openWire, plainChannel, useVhost } from '../support/rabbitmq-queue.js';
 import { isTested } from '../support/servers.js';
 import { WorkerBench } from '../support/worker-bench.js';
 
@@ -10,17 +9,13 @@ const CUTS = 20;
 const BETWEEN_CUTS = 20;
 
 describe.runIf(isTested('rabbitmq'))('a worker', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+  const vhost = useVhost();
 
   it.each([
     ['consumes one queue', ['work']],
     ['sweeps two queues', ['first', 'second']],
   ])(
-    `that %s goes on by itself when its connection is cut, ${CUTS} times under load`,
+    `that %s recovers when its connection is cut ${CUTS} times under load`,
     // A load test with repeated cuts.
     { tags: ['release'], timeout: 180_000 },
     async (_what, queues) => {
@@ -72,7 +67,7 @@ describe.runIf(isTested('rabbitmq'))('a worker', () => {
     );
   });
 
-  it('that was stopped consumes nothing any more, whatever becomes of its queue and its connection', async () => {
+  it('that was stopped does not consume again after its queue or connection is restored', async () => {
     const wire = await openWire(vhost.url);
     const options = { queuePrefix: 'test-stopped-' };
     const bench = new WorkerBench(await openRabbitMq(wire.through(vhost.url), options));
@@ -89,7 +84,7 @@ describe.runIf(isTested('rabbitmq'))('a worker', () => {
     expect(await consumers()).toBe(0);
     wire.cut();
     await channel.deleteQueue(`${options.queuePrefix}default`);
-    // Over the connection that the worker had: it is opened, and the queue declared, again.
+    // This reopens the worker's connection and declares the queue again.
     await waitFor('a push', () => bench.push('after').then(Boolean, () => false));
     const { messageCount, consumerCount } = await channel.checkQueue(`${options.queuePrefix}default`);
     expect({ messageCount, consumerCount, begun: bench.begun }).toEqual({

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { DeliveryChannel } from '../../lib/backends/rabbitmq/delivery-channel.js';
 import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import type { RabbitMqOptions } from '../../lib/rabbitmq.js';
@@ -13,19 +13,15 @@ import {
   plainChannel,
   plainConnection,
   settleOne,
+  useVhost,
 } from '../support/rabbitmq-queue.js';
-import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
 
 const FAILURE = { cause: 'exhausted', error: 'Error', message: 'no', stack: null } as const;
 const all = { queue: 'q', limit: 100 };
 
 describe.runIf(isTested('rabbitmq'))('dead letters', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+  const vhost = useVhost();
 
   const open = (options: RabbitMqOptions): Promise<RabbitMqBackend> => openRabbitMq(vhost.url, options);
 
@@ -59,7 +55,7 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
     },
   );
 
-  it('a retry of all ends although what is retried fails at once again', async () => {
+  it('stop being retried by retryAll() even if each job fails again at once', async () => {
     const backend = await open({ queuePrefix: 'test-again-' });
     const worker = await open({ queuePrefix: 'test-again-' });
     await failedJobs(backend, 20);
@@ -73,7 +69,7 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
     await consumption.stop();
   });
 
-  it('tell of a job that nobody took in time, which can be retried', async () => {
+  it('include an expired job, which can be retried', async () => {
     const backend = await open({ queuePrefix: 'test-ttl-', messageTtl: 50 });
     const job = newJob({ queue: 'q' });
     await backend.store([job]);
@@ -85,7 +81,7 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
     await waitFor('its second death', async () => (await backend.findFailed(job.id, 'q')) !== null);
   });
 
-  it('have the id of their push, which needs no header, after a wait and a release too', async () => {
+  it('keep the id of their push through a delay and a release', async () => {
     const backend = await open({ queuePrefix: 'test-id-' });
     const job = newJob({ queue: 'q', delaySeconds: 1 });
     await backend.store([job]);
@@ -96,7 +92,7 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
     expect((await backend.listFailed(all)).jobs).toMatchObject([{ id: job.id }]);
   });
 
-  it('that strangers put there have an id to forget them by', async () => {
+  it('from other programs get an id, and can be forgotten by it', async () => {
     const backend = await open({ queuePrefix: 'test-stranger-' });
     await failedJobs(backend, 1);
     const channel = await plainChannel(vhost.url);
@@ -112,7 +108,7 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
     expect((await backend.listFailed(all)).jobs.map(({ id }) => id)).toEqual([jobs[0]?.id]);
   });
 
-  it('are not kept where the option says so', async () => {
+  it('are not kept with failedJobs: false', async () => {
     const backend = await open({ queuePrefix: 'test-none-', failedJobs: false });
     expect(backend.capabilities.failedJobs).toBe('no');
     await failedJobs(backend, 1);
@@ -121,7 +117,7 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
     expect((await keeping.listFailed(all)).jobs).toEqual([]);
   });
 
-  it('a retry that cannot be published leaves the job where it is', async () => {
+  it('stay in place if their retry cannot be published', async () => {
     const backend = await open({ queuePrefix: 'test-refused-' });
     const [id] = await failedJobs(backend, 1);
     const channel = await plainChannel(vhost.url);
@@ -135,7 +131,7 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
     expect(await channel.checkQueue('test-refused-q')).toMatchObject({ messageCount: 0 });
   });
 
-  it('come back as jobs that were never delivered', async () => {
+  it('are retried with their counters reset', async () => {
     const backend = await open({ queuePrefix: 'test-fresh-' });
     const ids = await failedJobs(backend, 3);
     expect(await backend.retryFailed(ids[1] as string, 'q')).toBe('retried');
@@ -227,18 +223,8 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
   it('include what the documented policy dead-letters, and survive being read under its delivery limit', async () => {
     const [, documented = ''] =
       /set_policy .* '(\{[^']+)'/.exec(readFileSync('docs/rabbitmq.md', 'utf8')) ?? [];
-    const policy = JSON.stringify({ ...JSON.parse(documented), 'delivery-limit': 1 });
     // The pattern also matches the dead-letter queues, as a careless one would.
-    await rabbitmqctl(
-      'set_policy',
-      '-p',
-      vhost.name,
-      '--apply-to',
-      'queues',
-      'limit',
-      '^shop-mail(.quorum.dead)?$',
-      policy,
-    );
+    await vhost.setPolicy('^shop-mail(.quorum.dead)?$', { ...JSON.parse(documented), 'delivery-limit': 1 });
     const options = { queuePrefix: 'shop-', queueType: 'quorum' } as const;
     const backend = await open(options);
     await backend.reserve(['mail'], 1);
@@ -274,14 +260,7 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
       'dead-letter-exchange': '',
       'dead-letter-routing-key': 'test-overflow-q.dead',
     };
-    await rabbitmqctl(
-      'set_policy',
-      '-p',
-      vhost.name,
-      'overflow',
-      '^test-overflow-q$',
-      JSON.stringify(policy),
-    );
+    await vhost.setPolicy('^test-overflow-q$', policy);
     const dropped = newJob({ queue: 'q' });
     await backend.store([dropped, newJob({ queue: 'q' })]);
     const listed = await waitFor('the failed job', async () => (await backend.listFailed(all)).jobs[0]);

@@ -2,20 +2,19 @@
 // It measures how late real delays of up to 20 seconds end.
 import assert from 'node:assert/strict';
 import { setTimeout as pause } from 'node:timers/promises';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import type { NewJob } from '../../lib/contract/index.js';
 import type { RabbitMqOptions } from '../../lib/rabbitmq.js';
 import { idOf, newJob } from '../support/new-job.js';
-import { openRabbitMq, settleOne, type WhenFinished } from '../support/rabbitmq-queue.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import { openRabbitMq, settleOne, type WhenFinished, useVhost } from '../support/rabbitmq-queue.js';
 import { isTested } from '../support/servers.js';
 
 const JOBS = 1_000;
 const LONGEST_SECONDS = 20;
-/** How late a job may come, as it is promised. */
+/** How late a job is allowed to arrive. */
 const LATE_SECONDS = 2;
-/** When a job that has not come counts as lost. */
+/** When a missing job counts as lost. */
 const PATIENCE_MS = 5_000;
 
 const kinds: readonly RabbitMqOptions[] = [
@@ -26,11 +25,7 @@ const kinds: readonly RabbitMqOptions[] = [
 ];
 
 describe.runIf(isTested('rabbitmq'))('delays', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+  const vhost = useVhost();
 
   async function open(kind: RabbitMqOptions, whenFinished: WhenFinished): Promise<RabbitMqBackend> {
     return openRabbitMq(
@@ -44,7 +39,7 @@ describe.runIf(isTested('rabbitmq'))('delays', () => {
   }
 
   it.concurrent.for(kinds)(
-    '%j: the second of 10 s and 1 s comes first, in time',
+    '%j: a 1 s delay overtakes a 10 s delay and ends on time',
     async (kind, { onTestFinished }) => {
       const backend = await open(kind, onTestFinished);
       const arrivals = new Arrivals(backend, 'order');
@@ -79,12 +74,12 @@ describe.runIf(isTested('rabbitmq'))('delays', () => {
   );
 
   it.concurrent.for(kinds)(
-    '%j: what is in steady use for a while keeps all of its jobs',
+    '%j: a delay queue in steady use loses no job',
     async (kind, { onTestFinished }) => {
       const backend = await open(kind, onTestFinished);
       const arrivals = new Arrivals(backend, 'steady');
       let pushed = 0;
-      // Past the expiry of a queue that only the first push would have kept, and past the broker's look for such queues.
+      // Long enough for the broker to remove a queue whose expiry only the first push had restarted.
       for (const end = performance.now() + 8_000; performance.now() < end; pushed += 1) {
         await arrivals.push([newJob({ queue: 'steady', delaySeconds: 1 })]);
         await pause(200);
@@ -94,7 +89,7 @@ describe.runIf(isTested('rabbitmq'))('delays', () => {
   );
 });
 
-/** What comes of one queue, and how many seconds after it was due at the earliest, by when its push began. */
+/** Records the jobs of a queue, and how long after their due time they arrive, counted from the start of the push. */
 class Arrivals {
   readonly lateness = new Map<string, number>();
   readonly #dueAt = new Map<string, number>();
@@ -116,12 +111,12 @@ class Arrivals {
     );
   }
 
-  /** Seconds after a job was due by when its push had resolved: what the declarations before it took is no lateness. */
+  /** Seconds late, counted from the end of the push, so that declarations do not count. */
   lateSeconds(id: string): number {
     return (this.lateness.get(id) ?? Infinity) - (this.#pushSeconds.get(id) ?? 0);
   }
 
-  /** Takes what comes until so many jobs have come; a second time is a failure. */
+  /** Reserves until this many jobs have arrived. A duplicate fails the test. */
   async all(count: number): Promise<void> {
     const end = Math.max(...this.#dueAt.values()) + PATIENCE_MS;
     while (this.lateness.size < count && performance.now() < end) {

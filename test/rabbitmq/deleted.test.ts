@@ -1,15 +1,14 @@
 import type { Channel } from 'amqplib';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { deadQueueName } from '../../lib/backends/rabbitmq/topology.js';
 import { waitFor } from '../support/eventually.js';
 import { idOf, newJob } from '../support/new-job.js';
-import { openRabbitMq, plainChannel, settleOne } from '../support/rabbitmq-queue.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import { openRabbitMq, plainChannel, settleOne, useVhost } from '../support/rabbitmq-queue.js';
 import { isTested } from '../support/servers.js';
 
 const FAILURE = { cause: 'fatal', error: 'Error', message: '', stack: null } as const;
 
-/** What somebody deletes, with a job that needs it afterwards. */
+/** What is deleted, and the delay of a job that needs it afterwards. */
 const deletions: readonly [what: string, delaySeconds: number, parts: string[]][] = [
   ['the queue of an undelayed job', 0, ['q']],
   ['the queue behind the ladder', 1, ['q']],
@@ -17,7 +16,7 @@ const deletions: readonly [what: string, delaySeconds: number, parts: string[]][
   ['queue and tier', 3, ['q', 'q.delay.1s', 'q.delay.2s']],
 ];
 
-/** What is on the broker's queue, and goes back to it. */
+/** Returns the ids of the jobs in a queue, and requeues them. */
 async function arrivedOn(channel: Channel, queue: string): Promise<Set<string>> {
   const ids = new Set<string>();
   for (;;) {
@@ -29,12 +28,8 @@ async function arrivedOn(channel: Channel, queue: string): Promise<Set<string>> 
   return ids;
 }
 
-describe.runIf(isTested('rabbitmq'))('what was deleted under a process', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+describe.runIf(isTested('rabbitmq'))('a topology that is deleted while in use', () => {
+  const vhost = useVhost();
 
   it.each(deletions)('%s is declared again, and the job arrives', async (what, delaySeconds, parts) => {
     const queuePrefix = `test-${what.replaceAll(' ', '-')}-`;
@@ -46,7 +41,7 @@ describe.runIf(isTested('rabbitmq'))('what was deleted under a process', () => {
 
     const job = newJob({ queue: 'q', delaySeconds });
     expect(await pusher.store([job])).toEqual([{ status: 'applied' }]);
-    // Nobody else is there to declare the queue: a worker that comes early would hide that it was missing.
+    // No worker runs yet, because it would declare the queue and hide that it was missing.
     await waitFor('the job', async () => (await arrivedOn(channel, `${queuePrefix}q`)).has(job.id));
   });
 
@@ -68,7 +63,7 @@ describe.runIf(isTested('rabbitmq'))('what was deleted under a process', () => {
     });
   });
 
-  it('an exchange of the ladder costs the push that met it, whose outcome is unknown, and no other', async () => {
+  it('a deleted ladder exchange fails only the push that used it, with an unknown outcome', async () => {
     const pusher = await openRabbitMq(vhost.url, { queuePrefix: 'test-exchange-' });
     const channel = await plainChannel(vhost.url);
     await pusher.store([newJob({ queue: 'q', delaySeconds: 2 })]);
@@ -83,7 +78,7 @@ describe.runIf(isTested('rabbitmq'))('what was deleted under a process', () => {
     expect(await pusher.store([newJob({ queue: 'q', delaySeconds: 2 })])).toEqual([{ status: 'applied' }]);
   });
 
-  it('the dead letters are declared again for the next that fails', async () => {
+  it('the dead-letter queue is declared again for the next failure', async () => {
     const queuePrefix = 'test-dead-';
     const backend = await openRabbitMq(vhost.url, { queuePrefix });
     const channel = await plainChannel(vhost.url);

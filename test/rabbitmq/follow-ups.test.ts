@@ -1,17 +1,19 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { idOf, newJob } from '../support/new-job.js';
-import { drainAll, nextItem, openRabbitMq, openWire, settleOne } from '../support/rabbitmq-queue.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import {
+  drainAll,
+  nextItem,
+  openRabbitMq,
+  openWire,
+  settleOne,
+  useVhost,
+} from '../support/rabbitmq-queue.js';
 import { isTested } from '../support/servers.js';
 
-describe.runIf(isTested('rabbitmq'))('an ack with follow-ups, given to the backend itself', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+describe.runIf(isTested('rabbitmq'))('an ack with follow-ups', () => {
+  const vhost = useVhost();
 
-  it('stores each of them in its queue, and takes the job that it ends', async () => {
+  it('stores each follow-up in its queue, and removes the acked job', async () => {
     const backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-stored-' });
     const job = newJob();
     const followUps = [newJob(), newJob({ queue: 'later' })];
@@ -22,7 +24,7 @@ describe.runIf(isTested('rabbitmq'))('an ack with follow-ups, given to the backe
     expect(await drainAll(backend, 'later', 1)).toEqual(new Map([[followUps[1]?.id, 1]]));
   });
 
-  it('gives the job back where a follow-up is not confirmed', async () => {
+  it('requeues the job if a follow-up is not confirmed', async () => {
     const wire = await openWire(vhost.url);
     const options = { queuePrefix: 'test-lost-' };
     const backend = await openRabbitMq(wire.through(vhost.url), options);

@@ -1,17 +1,12 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { newJob } from '../support/new-job.js';
-import { nextItem, openRabbitMq, plainChannel, settleOne } from '../support/rabbitmq-queue.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import { nextItem, openRabbitMq, plainChannel, settleOne, useVhost } from '../support/rabbitmq-queue.js';
 import { isTested } from '../support/servers.js';
 
 const FAILURE = { cause: 'exhausted', error: 'Error', message: 'no', stack: null } as const;
 
-describe.runIf(isTested('rabbitmq'))('a job with large headers of a stranger', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+describe.runIf(isTested('rabbitmq'))('a job with large headers from another program', () => {
+  const vhost = useVhost();
 
   it('fails under its own id after a release', async () => {
     const backend = await openRabbitMq(vhost.url);

@@ -1,20 +1,15 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { idOf, newJob } from '../support/new-job.js';
-import { openRabbitMq } from '../support/rabbitmq-queue.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import { openRabbitMq, useVhost } from '../support/rabbitmq-queue.js';
 import { isTested } from '../support/servers.js';
 
-/** More than a channel takes before it has to wait for its socket. */
+/** More than a channel buffers before it waits for its socket. */
 const MANY = 3_000;
 
 describe.runIf(isTested('rabbitmq'))('many jobs at once', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+  const vhost = useVhost();
 
-  it('are stored in their order, and taken in it, each once, never more than the limit', async () => {
+  it('are stored and reserved in order, each once and within the limit', async () => {
     const backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-' });
     const jobs = Array.from({ length: MANY }, () => newJob({ queue: 'q', args: { text: 'x'.repeat(500) } }));
     const outcomes = await backend.store(jobs);
@@ -29,7 +24,7 @@ describe.runIf(isTested('rabbitmq'))('many jobs at once', () => {
     expect(await backend.reserve(['q'], 10)).toEqual([]);
   });
 
-  it('that two take from at the same time are nobody’s twice', async () => {
+  it('are each reserved by only one of two concurrent backends', async () => {
     const backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-two-' });
     const another = await openRabbitMq(vhost.url, { queuePrefix: 'test-two-' });
     const jobs = Array.from({ length: 200 }, () => newJob({ queue: 'q' }));
@@ -39,7 +34,7 @@ describe.runIf(isTested('rabbitmq'))('many jobs at once', () => {
     expect(taken.sort()).toEqual(jobs.map(({ id }) => id).sort());
   });
 
-  it('under way over one channel do not wait for one whose queue is declared', async () => {
+  it('are not held up by a publish whose queue is being declared', async () => {
     const backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-mixed-' });
     const jobs = Array.from({ length: 400 }, (_, index) =>
       newJob({ queue: `q${index % 20}`, delaySeconds: index % 4 === 0 ? 60 : 0 }),

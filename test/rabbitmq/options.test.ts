@@ -1,27 +1,26 @@
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { brokerAddresses, hostAndPort } from '../../lib/backends/rabbitmq/address.js';
 import { rabbitMqSettings } from '../../lib/backends/rabbitmq/rabbitmq.options.js';
-import { QueueConfigurationException, QueueUnavailableException } from '../../lib/contract/index.js';
+import { QueueConfigurationException } from '../../lib/contract/index.js';
 import { rabbitmq, type RabbitMqOptions } from '../../lib/rabbitmq.js';
+import { expectLazyConnection, expectNeedsPackage } from '../support/backend-factory.js';
 import { bareContext } from '../support/bare-context.js';
-import { connectionCounter } from '../support/connection-counter.js';
-import { newJob } from '../support/new-job.js';
 
 const refused: readonly [why: string, options: { readonly [option: string]: unknown }, names: RegExp][] = [
-  ['an address of another protocol', { url: 'http://user:hunter2@host' }, /\burl\b/],
-  ['an address without a host', { url: 'amqp://user:hunter2@' }, /\burl\b/],
-  ['a list with one bad address', { url: ['amqp://a', 'user:hunter2@b'] }, /\burl\b/],
-  ['hosts of which one is missing', { url: 'amqp://user:hunter2@a,,b' }, /\burl\b/],
+  ['a URL with another scheme', { url: 'http://user:hunter2@host' }, /\burl\b/],
+  ['a URL without a host', { url: 'amqp://user:hunter2@' }, /\burl\b/],
+  ['an array with one invalid URL', { url: ['amqp://a', 'user:hunter2@b'] }, /\burl\b/],
+  ['a host list with an empty entry', { url: 'amqp://user:hunter2@a,,b' }, /\burl\b/],
   ['a password with a stray percent sign', { url: 'amqp://user:hunter2%@a' }, /\burl\b/],
-  ['no address at all', { url: [] }, /\burl\b/],
-  ['an address that is none', { url: 7 }, /\burl\b/],
-  ['TLS options that are none', { tls: 'yes' }, /\btls\b/],
+  ['an empty array of URLs', { url: [] }, /\burl\b/],
+  ['a URL that is not a string', { url: 7 }, /\burl\b/],
+  ['TLS options that are not an object', { tls: 'yes' }, /\btls\b/],
   ['TLS options with an unencrypted URL', { url: 'amqp://a', tls: { key: 'hunter2' } }, /tls.*amqps/],
-  ['no time to connect', { connectTimeoutMs: 0 }, /\bconnectTimeoutMs\b/],
-  ['a timeout that no timer can hold', { confirmTimeoutMs: 3e9 }, /\bconfirmTimeoutMs\b/],
-  ['no heartbeat', { heartbeatSeconds: 0 }, /heartbeatSeconds.*65,?535/],
+  ['a connect timeout of 0', { connectTimeoutMs: 0 }, /\bconnectTimeoutMs\b/],
+  ['a timeout that is too long for a timer', { confirmTimeoutMs: 3e9 }, /\bconfirmTimeoutMs\b/],
+  ['a heartbeat of 0', { heartbeatSeconds: 0 }, /heartbeatSeconds.*65,?535/],
   ['an empty connection name', { connectionName: '' }, /\bconnectionName\b/],
-  ['a retention of failed jobs', { failedJobs: { maxCount: 1 } }, /\bfailedJobs\b/],
+  ['retention limits for failed jobs', { failedJobs: { maxCount: 1 } }, /\bfailedJobs\b/],
   ['a prefix with a dot', { queuePrefix: 'shop.' }, /queuePrefix/],
 ];
 
@@ -37,14 +36,14 @@ const addresses: readonly [text: string, hosts: readonly string[] | null][] = [
 ];
 
 describe('rabbitmq()', () => {
-  it.each(refused)('refuses %s', (_why, options, names) => {
+  it.each(refused)('rejects %s', (_why, options, names) => {
     const call = (): unknown => rabbitmq(options as RabbitMqOptions);
     expect(call).toThrow(QueueConfigurationException);
     expect(call).toThrow(names);
     expect(call).not.toThrow(/hunter2/);
   });
 
-  it.each(addresses)('reads the address %j', (text, hosts) => {
+  it.each(addresses)('parses the URL %j', (text, hosts) => {
     const read = brokerAddresses(text)?.map(({ protocol, hostname, port, username, password, vhost }) => {
       const user = username === undefined ? 'guest' : `${username}:${password}`;
       return `${user}@${hostname}:${port ?? (protocol === 'amqps' ? 5671 : 5672)}/${vhost}`;
@@ -60,36 +59,12 @@ describe('rabbitmq()', () => {
     expect(brokerAddresses(url)?.map(hostAndPort)).toEqual([shown]);
   });
 
-  it('names what to install where amqplib is missing', async () => {
-    vi.doMock('amqplib', () => {
-      throw new Error('Cannot find package');
-    });
-    try {
-      const opening = Promise.resolve(rabbitmq()(bareContext()));
-      await expect(opening).rejects.toBeInstanceOf(QueueUnavailableException);
-      await expect(opening).rejects.toThrow(/npm install amqplib@2/);
-    } finally {
-      vi.doUnmock('amqplib');
-    }
-  });
+  it('names amqplib if it cannot be loaded', () => expectNeedsPackage('amqplib', rabbitmq()));
 
-  it('makes no connection before the first use', async () => {
-    const [unused, used] = [await connectionCounter(), await connectionCounter()];
-    const open = async (host: string) => {
-      const backend = await rabbitmq({ url: `amqp://user:hunter2@${host}`, connectTimeoutMs: 40_000 })(
-        bareContext(),
-      );
-      onTestFinished(() => backend.close());
-      return backend;
-    };
-    await open(unused.host);
-    // This one is opened later and used, so the first has had the time to connect.
-    const [outcome] = await (await open(used.host)).store([newJob()]);
-    expect(outcome).toMatchObject({ status: 'refused', error: { code: 'QUEUE_CONNECTION_FAILED' } });
-    expect(outcome).toHaveProperty('error.message', expect.not.stringContaining('hunter2'));
-    expect(used.connections).toBeGreaterThan(0);
-    expect(unused.connections).toBe(0);
-  });
+  it('makes no connection before the first use', () =>
+    expectLazyConnection((host) =>
+      rabbitmq({ url: `amqp://user:hunter2@${host}`, connectTimeoutMs: 40_000 }),
+    ));
 
   it.each<[RabbitMqOptions, names: string[]]>([
     [{ url: 'amqp://ada:pw@a,b/shop?frameMax=4096&password=hunter2&heartbeat=5' }, ['frameMax', 'password']],

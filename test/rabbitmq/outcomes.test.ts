@@ -3,11 +3,11 @@ import { PublishNotConfirmedException, type StoreOutcome } from '../../lib/contr
 import { namesIn } from '../support/amqp-frames.js';
 import { newJob } from '../support/new-job.js';
 import { drain, openRabbitMq, openWire } from '../support/rabbitmq-queue.js';
-import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
+import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
 
 const PUBLISHES = 2_000;
-/** Jobs that the queue called `test-full` takes; the broker refuses every other. */
+/** The capacity of the queue `test-full`. The broker rejects further jobs. */
 const ROOM = 10;
 const queues = ['there', 'astray', 'there', 'full'] as const;
 
@@ -15,14 +15,13 @@ describe.runIf(isTested('rabbitmq'))(`${PUBLISHES} publishes in flight`, () => {
   let vhost: TestVhost;
   beforeAll(async () => {
     vhost = await newVhost();
-    const policy = JSON.stringify({ 'max-length': ROOM, overflow: 'reject-publish' });
-    await rabbitmqctl('set_policy', '-p', vhost.name, '--apply-to', 'queues', 'full', '^test-full$', policy);
+    await vhost.setPolicy('^test-full$', { 'max-length': ROOM, overflow: 'reject-publish' });
   });
   afterAll(() => vhost.remove());
 
-  it('are answered each by itself: stored, unroutable, or refused by the broker', async () => {
+  it('each get their own outcome: stored, unroutable or rejected', async () => {
     const wire = await openWire(vhost.url);
-    // No queue has the name that these arrive with, so that the broker returns them.
+    // The proxy routes these to a missing queue, so the broker returns them.
     wire.rewrite((frame) => {
       if (frame.method !== 'basic.publish' || namesIn(frame)[1] !== 'test-astray') return undefined;
       return Buffer.from(frame.bytes.toString('latin1').replace('test-astray', 'test-nobody'), 'latin1');

@@ -36,7 +36,7 @@ describe.runIf(isTested('rabbitmq'))('a user with the permissions that docs/rabb
     { messageTtl: 600_000 },
     { delays: 'hold' },
     { queueType: 'quorum', messageTtl: 600_000 },
-  ])('can do everything that the queue does, with %j', async (options) => {
+  ])('can use every feature with %j', async (options) => {
     const kind = Object.values(options).join('-');
     const backend = await openRabbitMq(url, { ...options, queuePrefix: `shop-${kind}-` });
     await backend.connect();
@@ -73,7 +73,7 @@ describe.runIf(isTested('rabbitmq'))('a user with the permissions that docs/rabb
     if (backend.capabilities.clear) expect(await backend.clear('q')).toBe(0);
   });
 
-  it('is told what it may not do, without its password', async () => {
+  it('gets an error without its password when a permission is missing', async () => {
     const elsewhere = await openRabbitMq(url, { queuePrefix: 'elsewhere-' });
     const refused = elsewhere.reserve(['q'], 1);
     await expect(refused).rejects.toBeInstanceOf(ServerRefused);

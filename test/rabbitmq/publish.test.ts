@@ -30,7 +30,7 @@ test('the copy of a delivery that is lost while a quorum queue starts is not pub
   expect(publish).toHaveBeenCalledTimes(1);
 });
 
-test('what a hold queue refuses may be stored: it is classic beside quorum queues too', async () => {
+test('a message that a hold queue rejects may be stored, because that queue is always classic', async () => {
   const publish = vi.fn(async () => NACK);
   const sent = await sendMessage(
     quorumConnection(publish),

@@ -1,18 +1,13 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { QueueConfigurationException } from '../../lib/contract/index.js';
 import { newJob } from '../support/new-job.js';
-import { drain, openRabbitMq, plainChannel } from '../support/rabbitmq-queue.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import { drain, openRabbitMq, plainChannel, useVhost } from '../support/rabbitmq-queue.js';
 import { isTested } from '../support/servers.js';
 
-describe.runIf(isTested('rabbitmq'))('a declaration that the broker refuses', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+describe.runIf(isTested('rabbitmq'))('a declaration that the broker rejects', () => {
+  const vhost = useVhost();
 
-  it('names what was asked for and what is there, and hurts no publish beside it', async () => {
+  it('names the wanted and the existing arguments, and does not affect other publishes', async () => {
     const backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-' });
     const channel = await plainChannel(vhost.url);
     await channel.assertQueue('test-other', {
@@ -39,7 +34,7 @@ describe.runIf(isTested('rabbitmq'))('a declaration that the broker refuses', ()
     expect((await channel.checkQueue('test-other')).messageCount).toBe(0);
   });
 
-  it('is met by a sweep too, and the other queues of a worker are not lost with it', async () => {
+  it('also fails a poll, without losing the jobs of other queues', async () => {
     const backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-sweep-' });
     const channel = await plainChannel(vhost.url);
     await channel.assertQueue('test-sweep-other', { durable: false });

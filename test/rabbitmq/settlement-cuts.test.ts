@@ -1,12 +1,11 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import type { ReservedItem, Settlement } from '../../lib/contract/index.js';
 import type { AmqpProxy } from '../support/amqp-proxy.js';
 import { waitFor } from '../support/eventually.js';
 import { LONG } from '../support/long.js';
 import { newJob } from '../support/new-job.js';
-import { drain, nextItem, openRabbitMq, openWire, settleOne } from '../support/rabbitmq-queue.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import { drain, nextItem, openRabbitMq, openWire, settleOne, useVhost } from '../support/rabbitmq-queue.js';
 import { isTested } from '../support/servers.js';
 
 const ROUNDS = LONG ? 50 : 3;
@@ -21,11 +20,11 @@ const operations: { readonly [operation: string]: (item: ReservedItem) => Settle
 interface Cut {
   readonly when: string;
   readonly arm: (wire: AmqpProxy) => Promise<void>;
-  /** What the worker is told. After the confirmation it cannot know that the ack was lost. */
+  /** The outcome that the worker gets. After the confirmation, it cannot know that the ack was lost. */
   readonly told: readonly string[];
-  /** Whether the delivery's own connection is cut; publishes have another, and then it goes back over the one that lives. */
+  /** Whether the receiving connection is cut. If only the publishing one is, the job is requeued. */
   readonly takesDelivery: boolean;
-  /** How often each job is there afterwards. */
+  /** How many copies of each job exist afterwards. */
   readonly copies: number;
 }
 
@@ -59,16 +58,12 @@ const cuts: readonly Cut[] = [
 ];
 
 describe.runIf(isTested('rabbitmq'))('a settlement in two steps', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+  const vhost = useVhost();
 
   const cases = Object.keys(operations).flatMap((operation) => cuts.map((cut) => ({ operation, ...cut })));
 
   it.concurrent.for(cases)(
-    `$operation, ${ROUNDS} times cut $when: nothing is lost, nothing stays held`,
+    `$operation, cut ${ROUNDS} times $when: no job is lost or stays held`,
     { timeout: 90_000 },
     async ({ operation, arm, told, takesDelivery, copies, when }, { onTestFinished }) => {
       const queue = `${operation}-${when.replaceAll(' ', '-')}`;

@@ -1,20 +1,15 @@
-import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { PublishNotConfirmedException, QueueServerException } from '../../lib/contract/index.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
 import { idOf, newJob } from '../support/new-job.js';
-import { nextItem, openRabbitMq, openWire as openAmqpWire } from '../support/rabbitmq-queue.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import { nextItem, openRabbitMq, openWire as openAmqpWire, useVhost } from '../support/rabbitmq-queue.js';
 import { isTested } from '../support/servers.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 
 const confirmTimeoutMs = MANUAL_TIMEOUT_MS;
 
-describe.runIf(isTested('rabbitmq'))('a broker that has fallen silent', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+describe.runIf(isTested('rabbitmq'))('a broker that stops responding', () => {
+  const vhost = useVhost();
 
   async function openWire(): Promise<{ readonly wire: TcpProxy; readonly url: string }> {
     const { hostname: host, port } = vhost.url;
@@ -23,7 +18,7 @@ describe.runIf(isTested('rabbitmq'))('a broker that has fallen silent', () => {
     return { wire, url: Object.assign(new URL(vhost.url), { host: `127.0.0.1:${wire.port}` }).href };
   }
 
-  it('holds up no push, no sweep, no stop of a consumer and no close', async () => {
+  it('does not block a push, a poll, a consumer stop or close()', async () => {
     const { expireDuring } = manualTimeouts();
     const { wire, url } = await openWire();
     const backend = await openRabbitMq(url, { queuePrefix: 'test-silent-', confirmTimeoutMs });
@@ -47,7 +42,7 @@ describe.runIf(isTested('rabbitmq'))('a broker that has fallen silent', () => {
     expect(lost).toEqual([]);
   });
 
-  it('may answer a sweep when nobody waits for it any more: the job goes back', async () => {
+  it('responds to a poll after its timeout, and the job is requeued', async () => {
     const timeouts = manualTimeouts();
     const wire = await openAmqpWire(vhost.url);
     const queuePrefix = 'test-late-';

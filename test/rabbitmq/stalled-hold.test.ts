@@ -1,12 +1,12 @@
 // @module-tag release
 // It has to act between the time to live and the expiry of a queue, which the broker counts in real seconds.
 import { setTimeout as pause } from 'node:timers/promises';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { namesIn } from '../support/amqp-frames.js';
 import { waitFor } from '../support/eventually.js';
 import { idOf, newJob } from '../support/new-job.js';
-import { openRabbitMq, openWire, settleOne, type WhenFinished } from '../support/rabbitmq-queue.js';
-import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
+import { openRabbitMq, openWire, settleOne, type WhenFinished, useVhost } from '../support/rabbitmq-queue.js';
+import { rabbitmqctl } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
 
 /** The time to live of the hold queue; it expires after twice that. */
@@ -16,17 +16,13 @@ const STALL_MS = 2_800;
 const OPTIONS = { queuePrefix: 'test-', delays: 'hold' } as const;
 
 describe.runIf(isTested('rabbitmq'))('a hold queue whose publish is stalled after its declaration', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+  const vhost = useVhost();
 
   async function setUp(queue: string, whenFinished: WhenFinished) {
     const wire = await openWire(vhost.url, whenFinished);
     const backend = await openRabbitMq(wire.through(vhost.url), OPTIONS, whenFinished);
     const direct = await openRabbitMq(vhost.url, OPTIONS, whenFinished);
-    // What is declared on the way, so that the stall meets the hold queue alone.
+    // Declare everything else first, so that the stall affects only the hold queue.
     await backend.store([newJob({ queue })]);
     const held = wire.script({
       from: 'client',
@@ -37,20 +33,17 @@ describe.runIf(isTested('rabbitmq'))('a hold queue whose publish is stalled afte
     return { wire, backend, direct, held };
   }
 
-  it.concurrent(
-    'past its time to live: the push rejects as unknown, whatever became of it',
-    async ({ onTestFinished }) => {
-      const { wire, backend, held } = await setUp('ttl', onTestFinished);
-      const pushing = backend.store([newJob({ queue: 'ttl', delaySeconds: DELAY_SECONDS })]);
-      await held;
-      await pause(STALL_MS);
-      wire.release();
-      expect(await pushing).toMatchObject([{ status: 'unknown', error: { code: 'PUBLISH_NOT_CONFIRMED' } }]);
-    },
-  );
+  it.concurrent('past its TTL: the push has an unknown outcome', async ({ onTestFinished }) => {
+    const { wire, backend, held } = await setUp('ttl', onTestFinished);
+    const pushing = backend.store([newJob({ queue: 'ttl', delaySeconds: DELAY_SECONDS })]);
+    await held;
+    await pause(STALL_MS);
+    wire.release();
+    expect(await pushing).toMatchObject([{ status: 'unknown', error: { code: 'PUBLISH_NOT_CONFIRMED' } }]);
+  });
 
   it.concurrent(
-    'past its expiry: the push rejects, and nothing that was accepted is lost',
+    'past its expiry: the push is rejected, and no accepted job is lost',
     async ({ onTestFinished }) => {
       const queue = 'expired';
       const { wire, backend, direct, held } = await setUp(queue, onTestFinished);
@@ -59,7 +52,7 @@ describe.runIf(isTested('rabbitmq'))('a hold queue whose publish is stalled afte
       await held;
       const accepted = newJob({ queue, delaySeconds: 1 });
       expect(await direct.store([accepted])).toMatchObject([{ status: 'applied' }]);
-      // To ask the broker over AMQP would be a use of the queue, which begins its expiry anew.
+      // A request over AMQP would count as a use of the queue and restart its expiry.
       await waitFor('the hold queue to be gone', async () => {
         const names = await rabbitmqctl('list_queues', '-p', vhost.name, 'name');
         return !names.includes(`test-${queue}.deferred.${DELAY_SECONDS * 1_000}`);
@@ -81,7 +74,7 @@ describe.runIf(isTested('rabbitmq'))('a hold queue whose publish is stalled afte
   );
 
   it.concurrent(
-    'the confirmation alone: the push rejects as unknown, and the job comes',
+    'only in its confirmation: the push has an unknown outcome, and the job arrives',
     async ({ onTestFinished }) => {
       const queue = 'confirmation';
       const wire = await openWire(vhost.url, onTestFinished);

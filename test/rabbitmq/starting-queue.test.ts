@@ -1,11 +1,11 @@
-import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { tierQueueName } from '../../lib/backends/rabbitmq/topology.js';
 import type { ReservedItem } from '../../lib/contract/index.js';
 import type { AmqpMethod } from '../support/amqp-frames.js';
 import { deferred } from '../support/eventually.js';
 import { idOf, newJob } from '../support/new-job.js';
-import { openRabbitMq, openWire } from '../support/rabbitmq-queue.js';
-import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
+import { openRabbitMq, openWire, useVhost } from '../support/rabbitmq-queue.js';
+import { rabbitmqctl } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
 
 type Backend = Awaited<ReturnType<typeof openRabbitMq>>;
@@ -34,11 +34,7 @@ async function consumeOne(backend: Backend, queue: string): Promise<ReservedItem
 
 // Each test covers several operations at once, because every rabbitmqctl call starts an Erlang VM.
 describe.runIf(isTested('rabbitmq'))('a quorum queue whose process does not run yet', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+  const vhost = useVhost();
 
   /** Leaves the queues known to the broker, but without a running process. Returns a function that starts them. */
   async function stopProcessesOf(...queues: readonly string[]): Promise<() => Promise<void>> {

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import type { ReservedItem, Settlement } from '../../lib/contract/index.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
@@ -11,8 +11,8 @@ import {
   openWire,
   plainChannel,
   settleOne,
+  useVhost,
 } from '../support/rabbitmq-queue.js';
-import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
 import { isTested } from '../support/servers.js';
 
 const failure = { cause: 'fatal', error: 'Error', message: 'no', stack: null } as const;
@@ -26,12 +26,8 @@ const operations: readonly [operation: string, make: (item: ReservedItem) => Set
 ];
 const UNKNOWN = { status: 'unknown', error: { code: 'PUBLISH_NOT_CONFIRMED' } };
 
-describe.runIf(isTested('rabbitmq'))('a publish that is not confirmed, on a connection that lives', () => {
-  let vhost: TestVhost;
-  beforeAll(async () => {
-    vhost = await newVhost();
-  });
-  afterAll(() => vhost.remove());
+describe.runIf(isTested('rabbitmq'))('an unconfirmed publish on a live connection', () => {
+  const vhost = useVhost();
 
   /** What a backend still holds returns to its queue when the backend is closed. */
   async function heldBy(backend: RabbitMqBackend, queuePrefix: string): Promise<string[]> {
@@ -40,23 +36,13 @@ describe.runIf(isTested('rabbitmq'))('a publish that is not confirmed, on a conn
   }
 
   describe.each(operations)('of a %s', (operation, make) => {
-    it('because the broker refuses it: the job comes again, once, and nothing stays held', async () => {
+    it('that is rejected redelivers the job once, and nothing stays held', async () => {
       const queuePrefix = `test-full-${operation}-`;
       const backend = await openRabbitMq(vhost.url, { queuePrefix });
       const job = newJob();
       await backend.store([job]);
       const item = await nextItem(backend, 'mail');
-      const policy = JSON.stringify({ 'max-length': 0, overflow: 'reject-publish' });
-      await rabbitmqctl(
-        'set_policy',
-        '-p',
-        vhost.name,
-        '--apply-to',
-        'queues',
-        operation,
-        `^${queuePrefix}`,
-        policy,
-      );
+      await vhost.setPolicy(`^${queuePrefix}`, { 'max-length': 0, overflow: 'reject-publish' });
       expect(await settleOne(backend, make(item))).toMatchObject(UNKNOWN);
       expect(item.lost?.aborted).toBe(false);
       expect(await drainAll(backend, 'mail', 1)).toEqual(new Map([[job.id, 1]]));
@@ -64,7 +50,7 @@ describe.runIf(isTested('rabbitmq'))('a publish that is not confirmed, on a conn
       expect(await heldBy(backend, queuePrefix)).toEqual([]);
     });
 
-    it('in time: the job comes again, and the late confirmation is nobody else’s', async () => {
+    it('that times out redelivers the job, and the late confirmation affects no other publish', async () => {
       const timeouts = manualTimeouts();
       const queuePrefix = `test-late-${operation}-`;
       const wire = await openWire(vhost.url);

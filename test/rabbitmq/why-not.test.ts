@@ -6,7 +6,7 @@ import { rabbitmq, type RabbitMqOptions } from '../../lib/rabbitmq.js';
 import { connectionCounter } from '../support/connection-counter.js';
 import { LabelledJob } from '../support/worker-bench.js';
 
-/** A queue over a broker that nothing here reaches: it is refused before. */
+/** Returns a queue whose broker is never contacted, because each call is rejected first. */
 async function queueOf(options: RabbitMqOptions): Promise<Queue> {
   const url = `amqp://${(await connectionCounter()).host}`;
   @Module({
@@ -22,19 +22,19 @@ function naming(code: string, option: string): object {
   return { code, message: expect.stringContaining(option) };
 }
 
-it('a priority on quorum queues is refused with the type that has priorities', async () => {
+it('a priority on a quorum queue is rejected, and the error names queueType', async () => {
   const queue = await queueOf({ queueType: 'quorum' });
   const push = queue.push(new LabelledJob('a'), { priority: 5 });
   await expect(push).rejects.toMatchObject(naming('INVALID_QUEUE_ARGUMENT', 'queueType'));
 });
 
-it('a priority on classic queues without levels is refused with the option that makes them', async () => {
+it('a priority on a queue without levels is rejected, and the error names maxPriority', async () => {
   const queue = await queueOf({ maxPriority: 0 });
   const push = queue.push(new LabelledJob('a'), { priority: 5 });
   await expect(push).rejects.toMatchObject(naming('INVALID_QUEUE_ARGUMENT', 'maxPriority'));
 });
 
-it('a clear of queues with hold is refused with the delays that can be cleared', async () => {
+it('clearing a queue with hold delays is rejected, and the error names the ladder', async () => {
   const queue = await queueOf({ delays: 'hold' });
   expect(() => new ClearableQueue(queue)).toThrow(
     expect.objectContaining(naming('QUEUE_NOT_CLEARABLE', 'ladder')),
@@ -43,7 +43,7 @@ it('a clear of queues with hold is refused with the delays that can be cleared',
   expect(() => new ClearableQueue(ladder)).not.toThrow();
 });
 
-it('failed jobs that are not kept are refused with the option that keeps them', async () => {
+it('QueueAdmin is rejected when failed jobs are not kept, and the error names failedJobs', async () => {
   const queue = await queueOf({ failedJobs: false });
   expect(() => new QueueAdmin(queue)).toThrow(
     expect.objectContaining(naming('QUEUE_NOT_ADMINISTRABLE', 'failedJobs')),

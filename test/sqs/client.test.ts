@@ -17,7 +17,7 @@ import { newJob, newQueueName, openSqs } from '../support/sqs-queue.js';
 
 const SECRET = 'hunter2hunter2';
 
-describe.runIf(isTested('sqs'))('the way to SQS', () => {
+describe.runIf(isTested('sqs'))('the SQS client', () => {
   let emulator: SqsEmulator;
   beforeAll(async () => {
     emulator = await SqsEmulator.start();
@@ -29,7 +29,7 @@ describe.runIf(isTested('sqs'))('the way to SQS', () => {
     return () => vi.unstubAllEnvs();
   });
 
-  it('is the environment’s where nothing is said', async () => {
+  it('uses the environment if no options are given', async () => {
     const gateway = await SqsGateway.open(emulator);
     const queue = newQueueName();
     await emulator.createQueue(queue);
@@ -64,7 +64,7 @@ describe.runIf(isTested('sqs'))('the way to SQS', () => {
     }
   });
 
-  it('without credentials is no connection, and nothing was sent', async () => {
+  it('reports missing credentials as a failed connection, and sends nothing', async () => {
     const credentials = (): Promise<never> => Promise.reject(new Error(`no role for ${SECRET}`));
     const { backend, queue, gateway } = await openSqs(emulator, { credentials });
     await expect(backend.connect()).rejects.toThrow(ConnectionFailed);
@@ -73,14 +73,14 @@ describe.runIf(isTested('sqs'))('the way to SQS', () => {
     expect(gateway.calls).toEqual([]);
   });
 
-  it('with a credential provider that throws a TypeError, as fetch() does, is no connection either', async () => {
+  it('reports a TypeError of a credential provider, as from fetch(), as a failed connection', async () => {
     const credentials = (): Promise<never> => Promise.reject(new TypeError('fetch failed'));
     const { backend, queue } = await openSqs(emulator, { credentials });
     await expect(backend.connect()).rejects.toThrow(ConnectionFailed);
     await expect(backend.reserve([queue], 1)).rejects.toThrow(ConnectionFailed);
   });
 
-  it('ends with close(), after which nothing is sent', async () => {
+  it('sends nothing after close()', async () => {
     const { backend, queue, gateway } = await openSqs(emulator);
     await backend.store([newJob({ queue })]);
     await backend.close();
@@ -90,7 +90,7 @@ describe.runIf(isTested('sqs'))('the way to SQS', () => {
     expect(gateway.calls.length).toBe(calls);
   });
 
-  it('close() lets what is under way finish', async () => {
+  it('close() lets requests in flight finish', async () => {
     const { backend, queue, gateway } = await openSqs(emulator);
     await backend.count(queue);
     let closing: Promise<void> | undefined;
@@ -158,7 +158,7 @@ describe.runIf(isTested('sqs'))('the way to SQS', () => {
     expect(outcomes.filter(({ status }) => status !== 'applied')).toEqual([]);
   });
 
-  it('a client of the application is used as it is, and not closed', async () => {
+  it('a client of the application is neither changed nor closed', async () => {
     const gateway = await SqsGateway.open(emulator);
     const client = new SQSClient({ ...optionsOf(gateway), maxAttempts: 5 });
     const seen: unknown[] = [];
@@ -178,7 +178,7 @@ describe.runIf(isTested('sqs'))('the way to SQS', () => {
     await gateway.close();
   });
 
-  it('a client of the application sends nothing twice, however often it tries for others', async () => {
+  it('a client of the application sends nothing twice, whatever its retry settings are', async () => {
     const gateway = await SqsGateway.open(emulator);
     const client = new SQSClient({ ...optionsOf(gateway), maxAttempts: 5 });
     const { backend, queue } = await openSqs(emulator, { client });
@@ -191,7 +191,7 @@ describe.runIf(isTested('sqs'))('the way to SQS', () => {
     await gateway.close();
   });
 
-  it('survives a clock that goes wrong: SQS is asked once more with its own time', async () => {
+  it('retries with the time of SQS after a clock skew error', async () => {
     const { backend, queue, gateway } = await openSqs(emulator);
     gateway.next(['SendMessageBatch'], refuses(400, 'InvalidSignatureException', 'Signature expired'));
     expect((await backend.store([newJob({ queue })]))[0]?.status).toBe('applied');

@@ -8,7 +8,7 @@ import { newJob, newQueueName, openSqs, type OpenSqsOptions, type SqsBench } fro
 
 const FAILURE: Failure = { cause: 'exhausted', error: 'Error', message: 'no \uFFFE', stack: 'at x' };
 
-describe.runIf(isTested('sqs'))('a job on SQS that is given up on', () => {
+describe.runIf(isTested('sqs'))('a job on SQS that fails permanently', () => {
   let emulator: SqsEmulator;
   beforeAll(async () => {
     emulator = await SqsEmulator.start();
@@ -34,14 +34,14 @@ describe.runIf(isTested('sqs'))('a job on SQS that is given up on', () => {
     return { item: item as ReservedItem, fail: { operation: 'fail', receipt: item?.receipt, failure } };
   }
 
-  it('is deleted where there is no dead-letter queue', async () => {
+  it('is deleted if there is no dead-letter queue', async () => {
     const bench = await openSqs(emulator);
     const { fail } = await failing(bench);
     expect((await bench.backend.settle([fail]))[0]?.status).toBe('applied');
     expect(await emulator.inspect(bench.queue)).toEqual({ ready: [], delayed: [], inflight: [] });
   });
 
-  it('goes to the dead-letter queue first, with what became of it, and can be sent back as it is', async () => {
+  it('is first copied to the dead-letter queue with its failure, and can be sent back unchanged', async () => {
     const bench = await openWithDeadLetters({ queuePrefix: 'app-' });
     const { item, fail } = await failing(bench);
     expect((await bench.backend.settle([fail]))[0]?.status).toBe('applied');
@@ -59,7 +59,7 @@ describe.runIf(isTested('sqs'))('a job on SQS that is given up on', () => {
     expect(dead?.header).toEqual({ ...item.header, attempts: 0, serial: 1 });
   });
 
-  it('keeps in its copy what others have written beside it', async () => {
+  it('keeps the attributes of other programs in its copy', async () => {
     const bench = await openWithDeadLetters();
     const foreign = { DataType: 'String', StringValue: 'abc' };
     bench.gateway.next(['SendMessageBatch'], ({ input }, pass) =>
@@ -74,14 +74,17 @@ describe.runIf(isTested('sqs'))('a job on SQS that is given up on', () => {
     expect(copy?.messageAttributes['foreign']).toEqual(foreign);
   });
 
-  it.each([true, false])('says where its bytes are when they are no job: dead letters %s', async (kept) => {
-    const bench = kept ? await openWithDeadLetters() : await openSqs(emulator);
-    await bench.backend.store([{ ...newJob({ queue: bench.queue }), body: '{}' }]);
-    const [answer] = await bench.connection.reserve([bench.queue], 1);
-    expect(answer).toMatchObject({ disposition: kept ? 'dead-letter' : 'removed' });
-  });
+  it.each([true, false])(
+    'reports where a malformed message went, with dead-letter queue: %s',
+    async (kept) => {
+      const bench = kept ? await openWithDeadLetters() : await openSqs(emulator);
+      await bench.backend.store([{ ...newJob({ queue: bench.queue }), body: '{}' }]);
+      const [answer] = await bench.connection.reserve([bench.queue], 1);
+      expect(answer).toMatchObject({ disposition: kept ? 'dead-letter' : 'removed' });
+    },
+  );
 
-  it('stays where it is when the copy is refused', async () => {
+  it('stays in its queue if the copy is rejected', async () => {
     const bench = await openWithDeadLetters();
     const { fail } = await failing(bench);
     await emulator.deleteQueue(bench.dead);
@@ -93,7 +96,7 @@ describe.runIf(isTested('sqs'))('a job on SQS that is given up on', () => {
     expect((await emulator.inspect(bench.queue))?.inflight.length).toBe(1);
   });
 
-  it('stays where it is while the copy is not confirmed, and the fail can be repeated', async () => {
+  it('stays in its queue while the copy is not confirmed, and the fail can be repeated', async () => {
     const bench = await openWithDeadLetters();
     const { fail } = await failing(bench);
     const end = bench.gateway.every(['SendMessageBatch'], lost('request'));
@@ -141,7 +144,7 @@ describe.runIf(isTested('sqs'))('a job on SQS that is given up on', () => {
   });
 });
 
-describe('the copy of a job that is given up on', () => {
+describe('the dead-letter copy of a job', () => {
   const attributes = { v: number(1), leaseSeconds: number(30) };
   const receipt = { queue: 'mail', message: { body: '{}', attributes } };
   const long = { ...FAILURE, message: 'm'.repeat(2_000), stack: 's'.repeat(5_000) };
@@ -155,18 +158,18 @@ describe('the copy of a job that is given up on', () => {
     ['a short message', 1_000, { ...long, stack: null, message: 'm'.repeat(200) }],
     ['nothing of the failure', 150, null],
     ['nothing at all', 60, null],
-  ])('tells as much as there is room for: %s', (_what, maxBytes, failure) => {
+  ])('keeps as many details as fit: %s', (_what, maxBytes, failure) => {
     expect(failureIn(maxBytes)).toEqual(failure);
     expect(copyOf(maxBytes).bytes).toBeLessThanOrEqual(maxBytes);
     expect(copyOf(maxBytes).attributes).toMatchObject(attributes);
     expect('failedQueue' in copyOf(maxBytes).attributes).toBe(maxBytes >= 150);
   });
 
-  it('has its body in any case', () => {
+  it('always has the body', () => {
     expect(copyOf(2)).toMatchObject({ body: '{}', attributes: {}, bytes: 2 });
   });
 
-  it('has ten attributes at most, its own among them', () => {
+  it('has at most ten attributes, including the details of the failure', () => {
     const many = Object.fromEntries(Array.from({ length: 10 }, (_, index) => [`a${index}`, text('x')]));
     const copy = deadLetterCopy(
       { queue: 'mail', message: { body: '{}', attributes: many } },

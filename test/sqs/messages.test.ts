@@ -14,7 +14,7 @@ function job(body: string) {
   return { id: '0'.repeat(32), queue: 'mail', header, body, delaySeconds: 0 };
 }
 
-/** Characters as SQS takes them, by code point. */
+/** Whether SQS accepts a code point. */
 function isTaken(codePoint: number): boolean {
   return (
     [0x9, 0xa, 0xd].includes(codePoint) ||
@@ -25,7 +25,7 @@ function isTaken(codePoint: number): boolean {
 }
 
 describe('a message', () => {
-  it('has none of the characters that SQS refuses, and is the same JSON value', () => {
+  it('escapes the characters that SQS rejects, without changing the JSON value', () => {
     for (let first = 0; first < 0x11000; first += 0x100) {
       const points = Array.from({ length: 0x100 }, (_, index) => first + index);
       const value = String.fromCodePoint(...points.filter((point) => point < 0xd800 || point > 0xdfff));
@@ -35,16 +35,16 @@ describe('a message', () => {
     }
   });
 
-  it('leaves alone what SQS takes, such as an emoji', () => {
+  it('keeps the characters that SQS accepts, such as an emoji', () => {
     const json = JSON.stringify('tab \t newline \n βÅ® 😀 \u{10FFFF}');
     expect(escapeForbidden(json)).toBe(json);
   });
 
-  it('escapes halves of characters too', () => {
+  it('escapes lone surrogates too', () => {
     expect(escapeForbidden('"\uD83D"')).toBe('"\\ud83d"');
   });
 
-  it('is counted as SQS does: UTF-8 of the body, and of names, types and values of its attributes', () => {
+  it('is sized as SQS does it: the body and each attribute name, type and value in UTF-8', () => {
     expect(bytesOf('βÅ®', {})).toBe(6);
     expect(bytesOf('😀', {})).toBe(4);
     expect(bytesOf('', { é: text('ß') })).toBe(2 + 'String'.length + 2);
@@ -52,7 +52,7 @@ describe('a message', () => {
     expect(bytesOf('', { b: { DataType: 'Binary', BinaryValue: new Uint8Array(3) } })).toBe(1 + 6 + 3);
   });
 
-  it('shows attempts and metadata to other readers in two attributes, however much there is', () => {
+  it('copies maxAttempts and metadata of any size into two attributes', () => {
     const metadata = Object.fromEntries(
       Array.from({ length: 50 }, (_, index) => [`key ${index}`, `\uFFFE ${index}`]),
     );
@@ -64,17 +64,17 @@ describe('a message', () => {
     expect(bytes).toBe(bytesOf(body, attributes));
   });
 
-  it('has no attribute for what is not there', () => {
+  it('has no attributes for default values', () => {
     expect(Object.keys(messageOf(job(bodyOf({}))).attributes)).toEqual([]);
   });
 
-  it('names every version of the envelope but the first', () => {
+  it('has a version attribute for every version but the first', () => {
     const first = job(bodyOf({}));
     const { attributes } = messageOf({ ...first, header: { ...first.header, v: 2 } });
     expect(attributes).toEqual({ v: { DataType: 'Number', StringValue: '2' } });
   });
 
-  it('carries a body that it cannot read', () => {
+  it('keeps a body that is not valid JSON', () => {
     expect(messageOf(job('[7')).body).toBe('[7');
   });
 });

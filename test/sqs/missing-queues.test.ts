@@ -9,14 +9,14 @@ import { WorkerBench } from '../support/worker-bench.js';
 
 const wait = { timeoutMs: 1_000, limit: 1, signal: new AbortController().signal };
 
-describe.runIf(isTested('sqs'))('a queue that is missing beside others on SQS', () => {
+describe.runIf(isTested('sqs'))('one missing queue among several on SQS', () => {
   let emulator: SqsEmulator;
   beforeAll(async () => {
     emulator = await SqsEmulator.start();
   });
   afterAll(() => emulator.stop());
 
-  it('is told once, with what to do, and again when it was back and went away', async () => {
+  it('is reported once, and again if it was created and deleted', async () => {
     const { backend, queue, warnings, advance } = await openSqs(emulator);
     const late = newQueueName();
     const sweep = async (): Promise<void> => {
@@ -34,7 +34,7 @@ describe.runIf(isTested('sqs'))('a queue that is missing beside others on SQS', 
     expect(warnings.length).toBe(2);
   });
 
-  it('is asked for now and then only, so that the others are swept at full speed', async () => {
+  it('is polled only occasionally, so that the other queues run at full speed', async () => {
     const { backend, queue, gateway, advance } = await openSqs(emulator);
     const missing = newQueueName();
     for (let times = 0; times < 5; times += 1) await backend.reserve([missing, queue], 1);
@@ -45,7 +45,7 @@ describe.runIf(isTested('sqs'))('a queue that is missing beside others on SQS', 
     expect(gateway.callsOf('GetQueueUrl').length).toBe(3);
   });
 
-  it('does not keep a job of the others waiting: the first that is there is polled', async () => {
+  it('is skipped by the long poll', async () => {
     const { backend, queue, gateway } = await openSqs(emulator);
     const missing = newQueueName();
     const job = newJob({ queue });
@@ -57,7 +57,7 @@ describe.runIf(isTested('sqs'))('a queue that is missing beside others on SQS', 
     expect(gateway.callsOf('GetQueueUrl').length).toBe(asked);
   });
 
-  it('is no other than one that refuses for another reason', async () => {
+  it('is treated like a queue that rejects requests for another reason', async () => {
     const { backend, queue, gateway, warnings } = await openSqs(emulator);
     const forbidden = newQueueName();
     await emulator.createQueue(forbidden);
@@ -67,7 +67,7 @@ describe.runIf(isTested('sqs'))('a queue that is missing beside others on SQS', 
     expect(warnings[0]).toContain('AccessDenied');
   });
 
-  it('is an error when none of the others can be asked either', async () => {
+  it('is an error if every other queue is unavailable too', async () => {
     const { backend, warnings } = await openSqs(emulator);
     const [a, b] = [newQueueName(), newQueueName()];
     for (let times = 0; times < 2; times += 1) {
@@ -78,7 +78,7 @@ describe.runIf(isTested('sqs'))('a queue that is missing beside others on SQS', 
     expect(warnings).toEqual([]);
   });
 
-  it('is no outage to a worker', async () => {
+  it('is not an outage for a worker', async () => {
     const { backend, queue, warnings } = await openSqs(emulator, { waitTimeSeconds: 1 });
     const missing = newQueueName();
     const bench = new WorkerBench(backend);

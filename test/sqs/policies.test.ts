@@ -47,7 +47,7 @@ describe.runIf(isTested('sqs'))('the policies of the documentation', () => {
     return bench;
   }
 
-  it('let a pusher do what it does, and no more', async () => {
+  it('allow exactly what a producer needs', async () => {
     const { backend, gateway } = await openShop(pusher);
     await backend.connect();
     const outcomes = await backend.store([newJob({ queue: 'mail' }), newJob({ queue: 'imports' })]);
@@ -64,7 +64,7 @@ describe.runIf(isTested('sqs'))('the policies of the documentation', () => {
     expect((await backend.store([newJob({ queue: 'dead' })]))[0]).toMatchObject({ status: 'refused' });
   });
 
-  it('let a worker do what it does, and no more', async () => {
+  it('allow exactly what a worker needs', async () => {
     const shop = await openShop(worker, { deadLetterQueue: 'dead', waitTimeSeconds: 1 });
     const bench = new WorkerBench<SqsBackend>(shop.backend);
     bench.handler = async (delivery, { label }) => {

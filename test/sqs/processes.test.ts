@@ -52,7 +52,7 @@ describe.runIf(isTested('sqs'))('worker processes on SQS', () => {
     expect(await left()).toBe(0);
   });
 
-  it('give a job of a killed one to another, as its second attempt', async () => {
+  it('run the job of a killed worker again, as its second attempt', async () => {
     const folder = temporaryFolder();
     onTestFinished(() => folder.remove());
     const holdFile = join(folder.path, 'hold');

@@ -16,13 +16,9 @@ import { isTested } from '../support/servers.js';
 import { SqsEmulator } from '../support/sqs-emulator.js';
 import { entriesFail, lost, refuses } from '../support/sqs-faults.js';
 import type { SqsGateway } from '../support/sqs-gateway.js';
-import { newJob, openSqs } from '../support/sqs-queue.js';
+import { newJob, openSqs, statuses } from '../support/sqs-queue.js';
 
 const SEND = ['SendMessageBatch'];
-
-function statuses(outcomes: readonly StoreOutcome[]): readonly string[] {
-  return outcomes.map(({ status }) => status);
-}
 
 function errorOf(outcome: StoreOutcome | undefined): Error | undefined {
   return outcome !== undefined && 'error' in outcome ? outcome.error : undefined;
@@ -34,7 +30,7 @@ function sizesOf(gateway: SqsGateway): readonly number[] {
   return sizes.sort((one, other) => other - one);
 }
 
-/** A job whose body has so many bytes. */
+/** Returns a job whose body has this many bytes. */
 function jobOf(bytes: number, queue: string, leaseSeconds: number | null = null): NewJob {
   const job = newJob({ queue, leaseSeconds });
   return { ...job, body: job.body.padEnd(bytes) };
@@ -47,7 +43,7 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
   });
   afterAll(() => emulator.stop());
 
-  it('of 901 seconds is refused before anything is sent, one of 900 is not', async () => {
+  it('accepts a delay of 900 seconds, and rejects 901 before sending', async () => {
     const { api, queue, gateway } = await openSqs(emulator);
     await expect(api.push(new Note('a'), { queue, delaySeconds: 901 })).rejects.toThrow(
       InvalidQueueArgumentException,
@@ -58,13 +54,13 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     expect(gateway.callsOf('SendMessageBatch')[0]?.input.Entries?.[0]?.['DelaySeconds']).toBe(900);
   });
 
-  it('without a delay does not take the one of the queue', async () => {
+  it('does not inherit the default delay of the queue', async () => {
     const { api, queue } = await openSqs(emulator, { attributes: { DelaySeconds: '300' } });
     await api.push(new Note('a'), { queue });
     expect((await emulator.inspect(queue))?.ready.length).toBe(1);
   });
 
-  it('of one byte over the limit is refused before anything is sent, one at the limit is stored', async () => {
+  it('stores a job at the size limit, and rejects one more byte before sending', async () => {
     const { backend, queue, gateway } = await openSqs(emulator, { maxMessageBytes: 2_000 });
     const attributes = 'leaseSecondsNumber9'.length;
     const over = await backend.store([jobOf(2_001 - attributes, queue, 9)]);
@@ -74,7 +70,7 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     expect(statuses(await backend.store([jobOf(2_000 - attributes, queue, 9)]))).toEqual(['applied']);
   });
 
-  it('shares a request with nine others of the same turn', async () => {
+  it('shares a request with nine other pushes of the same tick', async () => {
     const { api, queue, gateway } = await openSqs(emulator);
     await Promise.all(Array.from({ length: 25 }, () => api.push(new Note('a'), { queue })));
     expect(sizesOf(gateway)).toEqual([10, 10, 5]);
@@ -88,7 +84,7 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     expect(statuses(outcomes.flat())).toEqual(['applied', 'unknown', 'applied']);
   });
 
-  it('does not fail with another of the same turn that is too large, or has no queue', async () => {
+  it('is not affected by another push of the same tick that is too large or has no queue', async () => {
     const { backend, queue } = await openSqs(emulator, { maxMessageBytes: 2_000 });
     const jobs = [
       newJob({ queue: 'missing' }),
@@ -100,7 +96,7 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     expect(statuses(outcomes.flat())).toEqual(['refused', 'applied', 'refused', 'applied']);
   });
 
-  it('of several, one of them too large, sends none of them', async () => {
+  it('sends no job if one of several is too large', async () => {
     const { backend, queue, gateway } = await openSqs(emulator, { maxMessageBytes: 2_000 });
     const outcomes = await backend.store([newJob({ queue }), jobOf(3_000, queue)]);
     expect(statuses(outcomes)).toEqual(['refused', 'refused']);
@@ -145,7 +141,7 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     expect((await emulator.inspect(queue))?.ready.length).toBe(99);
   });
 
-  it('of a name that is too long with its prefix is refused before anything is sent', async () => {
+  it('rejects a queue name that is too long with its prefix before sending', async () => {
     const { backend, connection, gateway } = await openSqs(emulator, { queuePrefix: 'p'.repeat(30) });
     const queue = 'q'.repeat(51);
     expect(errorOf((await backend.store([newJob({ queue })]))[0])?.message).toMatch(/\b80\b/);
@@ -153,7 +149,7 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     expect(gateway.calls).toEqual([]);
   });
 
-  it('of 25 jobs of 200 KB goes in batches that SQS takes', async () => {
+  it('splits 25 jobs of 200 KB into batches that SQS accepts', async () => {
     const { api, queue, gateway, connection } = await openSqs(emulator);
     const text = 'x'.repeat(200 * 1_024);
     const entries = Array.from({ length: 25 }, (_, index) => ({ job: new Note(index + text), queue }));
@@ -162,7 +158,7 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     expect((await connection.counts(queue)).ready).toBe(25);
   });
 
-  it('of 25 small jobs goes in three batches', async () => {
+  it('sends 25 small jobs in three batches', async () => {
     const { backend, queue, gateway } = await openSqs(emulator);
     const outcomes = await backend.store(Array.from({ length: 25 }, () => newJob({ queue })));
     expect(outcomes.every(({ status }) => status === 'applied')).toBe(true);
@@ -183,7 +179,7 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     expect((await server.inspect(queue))?.ready.length).toBe(6);
   });
 
-  it('says of an entry with an internal error that its outcome is unknown, of a throttled one that it is refused', async () => {
+  it('reports an entry with an internal error as unknown, and a throttled one as refused', async () => {
     const { backend, queue, gateway } = await openSqs(emulator);
     gateway.next(SEND, entriesFail([0], { Code: 'InternalError', SenderFault: false }));
     expect(statuses(await backend.store([newJob({ queue }), newJob({ queue })]))).toEqual([
@@ -197,7 +193,7 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     ]);
   });
 
-  it('that the service has no time for is sent again', async () => {
+  it('is retried after throttling', async () => {
     const { backend, queue, gateway } = await openSqs(emulator);
     gateway.next(SEND, refuses(400, 'RequestThrottled'));
     gateway.next(SEND, refuses(503, 'ServiceUnavailable'));
@@ -218,14 +214,14 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     },
   );
 
-  it('that meets an internal error of the service is unknown, and is not sent again', async () => {
+  it('is unknown after an internal error of SQS, and is not sent again', async () => {
     const { backend, queue, gateway } = await openSqs(emulator);
     gateway.next(SEND, refuses(500, 'InternalFailure'));
     expect(statuses(await backend.store([newJob({ queue })]))).toEqual(['unknown']);
     expect(sizesOf(gateway)).toEqual([1]);
   });
 
-  it('that may not be made is refused, with the error code of SQS', async () => {
+  it('is refused with the error code of SQS if it is not permitted', async () => {
     const { backend, queue, gateway } = await openSqs(emulator);
     gateway.next(SEND, refuses(403, 'AccessDenied', 'User: arn:aws:iam::000000000000:user/hunter2'));
     const [outcome] = await backend.store([newJob({ queue })]);
@@ -234,14 +230,14 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     expect(errorOf(outcome)?.message).not.toContain('hunter2');
   });
 
-  it('to nobody was never sent', async () => {
+  it('is reported as not sent if nothing listens', async () => {
     const { backend, queue } = await openSqs(emulator, { endpoint: `http://127.0.0.1:${await freePort()}` });
     const [outcome] = await backend.store([newJob({ queue })]);
     expect(outcome?.status).toBe('refused');
     expect(errorOf(outcome)).toBeInstanceOf(ConnectionFailed);
   });
 
-  it('that no answer comes to in its time is unknown', async () => {
+  it('is unknown after a timeout', async () => {
     const timeouts = manualTimeouts();
     const { backend, queue, gateway } = await openSqs(emulator, { requestTimeoutMs: MANUAL_TIMEOUT_MS });
     await backend.store([newJob({ queue })]);
@@ -251,7 +247,7 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     expect(errorOf(outcome)).toBeInstanceOf(OutcomeUnknown);
   });
 
-  it('of many jobs is given up on with the first batch that fails as a whole', async () => {
+  it('sends no further batches after a whole batch has failed', async () => {
     const { backend, queue, gateway } = await openSqs(emulator);
     for (let batch = 0; batch < 8; batch += 1) gateway.next(SEND, lost('request'));
     const outcomes = await backend.store(Array.from({ length: 200 }, () => newJob({ queue })));
@@ -260,7 +256,7 @@ describe.runIf(isTested('sqs'))('a push to SQS', () => {
     expect(statuses(outcomes).filter((status) => status === 'refused').length).toBe(120);
   });
 
-  it('of jobs on two queues keeps them apart', async () => {
+  it('sends the jobs of two queues in separate batches', async () => {
     const { backend, queue, gateway } = await openSqs(emulator);
     const other = `${queue}-other`;
     await emulator.createQueue(other);

@@ -12,7 +12,7 @@ describe.runIf(isTested('sqs'))('queues on SQS', () => {
   });
   afterAll(() => emulator.stop());
 
-  it('are looked up once each, however many ask at once', async () => {
+  it('are looked up once, even by concurrent calls', async () => {
     const { backend, gateway, queue } = await openSqs(emulator);
     await Promise.all(Array.from({ length: 5 }, () => backend.store([newJob({ queue })])));
     await backend.settle(
@@ -33,13 +33,13 @@ describe.runIf(isTested('sqs'))('queues on SQS', () => {
     expect((await backend.reserve([queue], 1))[0]?.queue).toBe(queue);
   });
 
-  it('of another account are asked for in it', async () => {
+  it('are looked up in the account of accountId', async () => {
     const { backend, gateway, queue } = await openSqs(emulator, { accountId: '123456789012' });
     await backend.count(queue);
     expect(gateway.callsOf('GetQueueUrl')[0]?.input['QueueOwnerAWSAccountId']).toBe('123456789012');
   });
 
-  it('that are not there are named in the error of whoever asks, and none is created', async () => {
+  it('that are missing are named in the error, and are not created', async () => {
     const { backend, connection, gateway } = await openSqs(emulator, { queuePrefix: 'p-' });
     const missing = newQueueName();
     const message = `p-${missing}`;
@@ -54,7 +54,7 @@ describe.runIf(isTested('sqs'))('queues on SQS', () => {
     expect(gateway.namesSince().every((name) => name === 'GetQueueUrl')).toBe(true);
   });
 
-  it('that are not there are looked up again the next time', async () => {
+  it('that are missing are looked up again the next time', async () => {
     const { backend } = await openSqs(emulator);
     const late = newQueueName();
     expect((await backend.store([newJob({ queue: late })]))[0]?.status).toBe('refused');
@@ -76,7 +76,7 @@ describe.runIf(isTested('sqs'))('queues on SQS', () => {
   });
 
   it.each(['QueueDoesNotExist', 'AWS.SimpleQueueService.NonExistentQueue'])(
-    'that went away are looked up again: %s',
+    'that were deleted are looked up again: %s',
     async (code) => {
       const { backend, gateway, queue } = await openSqs(emulator);
       await backend.store([newJob({ queue })]);
@@ -87,7 +87,7 @@ describe.runIf(isTested('sqs'))('queues on SQS', () => {
     },
   );
 
-  it('that are there are worked on beside one that is not', async () => {
+  it('keep working while another is missing', async () => {
     const { backend, queue } = await openSqs(emulator);
     const job = newJob({ queue });
     await backend.store([job]);
@@ -104,7 +104,7 @@ describe.runIf(isTested('sqs'))('queues on SQS', () => {
     await backend.connect();
   });
 
-  it('say what they hold by estimates of SQS', async () => {
+  it('are counted with the estimates of SQS', async () => {
     const { backend, connection, queue } = await openSqs(emulator);
     const jobs = [0, 0, 0, 60].map((delaySeconds) => newJob({ queue, delaySeconds }));
     await backend.store(jobs);

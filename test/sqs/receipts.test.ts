@@ -8,7 +8,7 @@ function receipt(): SqsReceipt {
   return new SqsReceipt('mail', 'handle', 1_000, { body: '', attributes: {} });
 }
 
-it('a delivery is told when its time is over', () => {
+it('the signal of a delivery aborts when its time is over', () => {
   const held = receipt();
   held.endsIn(5_000);
   vi.advanceTimersByTime(4_999);
@@ -17,7 +17,7 @@ it('a delivery is told when its time is over', () => {
   expect(held.lost.aborted).toBe(true);
 });
 
-it('a delivery that was settled is told nothing', () => {
+it('the signal of a settled delivery does not abort', () => {
   const settled = receipt();
   settled.endsIn(5_000);
   settled.settled();
@@ -26,7 +26,7 @@ it('a delivery that was settled is told nothing', () => {
   expect(vi.getTimerCount()).toBe(0);
 });
 
-it('a receipt of another backend is a mistake', () => {
+it('a receipt of another backend is rejected', () => {
   expect(() => asSqsReceipt({ receiptHandle: 'handle' })).toThrow(TypeError);
 });
 
@@ -35,7 +35,7 @@ it.each([
   ['at once', 0, 0, { seconds: 0, isCapped: false }],
   ['12 hours from the receive at most', 43_200, 0, { seconds: 43_195, isCapped: true }],
   ['12 hours from the receive, not from now', 3_600, 43_000, { seconds: 195, isCapped: true }],
-  ['not for less than nothing', 60, 43_199, { seconds: 0, isCapped: true }],
+  ['for no less than 0 seconds', 60, 43_199, { seconds: 0, isCapped: true }],
 ])('a message is hidden %s', (_what, wanted, sinceSeconds, expected) => {
   expect(receipt().visibility(wanted, 1_000 + sinceSeconds * 1_000)).toMatchObject(expected);
 });

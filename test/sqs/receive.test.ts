@@ -27,7 +27,7 @@ function received(gateway: SqsGateway): readonly (readonly [unknown, unknown])[]
   return receives({ callsOf: (name) => gateway.callsOf(name) });
 }
 
-/** The messages of the next answer are what `change` makes of them. */
+/** Applies `change` to the messages of the next response. */
 function changed(change: (message: Record<string, unknown>) => Record<string, unknown>): SqsRule {
   return async (_call, pass) => {
     const { status, body } = await pass();
@@ -43,7 +43,7 @@ describe.runIf(isTested('sqs'))('receiving from SQS', () => {
   });
   afterAll(() => emulator.stop());
 
-  it('asks for as many as there are free slots, in several receives where one does not do', async () => {
+  it('requests one job per free slot, in several receives if needed', async () => {
     const { backend, gateway, queue } = await openSqs(emulator);
     await backend.store(Array.from({ length: 40 }, () => newJob({ queue })));
     expect((await backend.reserve([queue], 3)).length).toBe(3);
@@ -59,7 +59,7 @@ describe.runIf(isTested('sqs'))('receiving from SQS', () => {
     expect(new Set(items.map(idOf)).size).toBe(25);
   });
 
-  it('asks an empty queue once, and a busy one by several receives at the same time', async () => {
+  it('sends one receive to an empty queue, and several at once to a busy one', async () => {
     const { backend, gateway, queue } = await openSqs(emulator);
     expect(await backend.reserve([queue], 50)).toEqual([]);
     expect(received(gateway).length).toBe(1);
@@ -77,7 +77,7 @@ describe.runIf(isTested('sqs'))('receiving from SQS', () => {
     expect(gateway.callsOf('ReceiveMessage').length - before).toBe(3);
   });
 
-  it('keeps what some receives brought when another fails', async () => {
+  it('keeps the jobs of the other receives when one fails', async () => {
     const { backend, gateway, queue } = await openSqs(emulator);
     await backend.store(Array.from({ length: 40 }, () => newJob({ queue })));
     await backend.reserve([queue], 20);
@@ -85,7 +85,7 @@ describe.runIf(isTested('sqs'))('receiving from SQS', () => {
     expect((await backend.reserve([queue], 20)).length).toBe(10);
   });
 
-  it('never takes an error for an empty queue', async () => {
+  it('never mistakes an error for an empty queue', async () => {
     const { backend, gateway, queue } = await openSqs(emulator);
     const end = gateway.every(RECEIVE, lost('answer'));
     await expect(backend.reserve([queue], 1)).rejects.toThrow(OutcomeUnknown);
@@ -121,7 +121,7 @@ describe.runIf(isTested('sqs'))('receiving from SQS', () => {
   });
 
   it.each([0, 3_600])(
-    'pop(%i) asks each queue, waits on the first, and then finds a job that came to the second',
+    'pop(%i) polls each queue, waits on the first, and then finds a job in the second',
     async (deadline) => {
       const { connection, backend, gateway, queue } = await openSqs(emulator, { waitTimeSeconds: 1 });
       const second = newQueueName();
@@ -151,7 +151,7 @@ describe.runIf(isTested('sqs'))('receiving from SQS', () => {
     expect(received(gateway)).toEqual([[2, 1]]);
   });
 
-  it('takes a message without its count of receives for malformed, and takes it out', async () => {
+  it('treats a message without a receive count as malformed, and removes it', async () => {
     for (const Attributes of [
       undefined,
       {},
@@ -170,7 +170,7 @@ describe.runIf(isTested('sqs'))('receiving from SQS', () => {
     }
   });
 
-  it('does not take a message that was changed on its way', async () => {
+  it('rejects a message that was changed in transit', async () => {
     const { backend, gateway, queue } = await openSqs(emulator);
     await backend.store([newJob({ queue })]);
     gateway.next(
@@ -180,7 +180,7 @@ describe.runIf(isTested('sqs'))('receiving from SQS', () => {
     await expect(backend.reserve([queue], 1)).rejects.toThrow(OutcomeUnknown);
   });
 
-  it('hides what it takes for the lease, whatever the queue says', async () => {
+  it('hides a message for the lease, whatever the setting of the queue is', async () => {
     const attributes = { VisibilityTimeout: '5' };
     const { backend, queue, advance } = await openSqs(emulator, { leaseSeconds: 600, attributes });
     await backend.store([newJob({ queue })]);
@@ -191,7 +191,7 @@ describe.runIf(isTested('sqs'))('receiving from SQS', () => {
     expect((await backend.reserve([queue], 1)).length).toBe(1);
   });
 
-  it('gives a job the lease that it asks for, and says what it really got', async () => {
+  it('sets the lease of a job, and reports the lease that it really got', async () => {
     const bench = await openSqs(emulator, { leaseSeconds: 60 });
     const { backend, gateway, queue } = bench;
     const leaseOf = async (): Promise<ReservedItem['leaseSeconds'] | undefined> =>

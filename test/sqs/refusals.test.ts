@@ -16,13 +16,13 @@ describe.runIf(isTested('sqs'))('what SQS cannot do', () => {
   });
   afterAll(() => emulator.stop());
 
-  it('clearing is refused, and the error says why', async () => {
+  it('clearing is rejected, and the error says why', async () => {
     const { api, gateway } = await openSqs(emulator);
     expect(() => new ClearableQueue(api)).toThrow(naming('QUEUE_NOT_CLEARABLE', 'PurgeQueue'));
     expect(gateway.calls).toEqual([]);
   });
 
-  it('looking after failed jobs is refused, and the error says where they are', async () => {
+  it('managing failed jobs is rejected, and the error says where they are', async () => {
     const { api } = await openSqs(emulator, { deadLetterQueue: 'dead' });
     expect(() => new QueueAdmin(api)).toThrow(naming('QUEUE_NOT_ADMINISTRABLE', 'deadLetterQueue'));
   });
@@ -31,7 +31,7 @@ describe.runIf(isTested('sqs'))('what SQS cannot do', () => {
     ['a priority', { priority: 1 }, /priority/],
     ['a unique key', { uniqueKey: 'k' }, /uniqueKey/],
     ['a transaction', { transaction: {} }, /transaction/],
-  ])('%s is refused before anything is sent', async (_what, options, message) => {
+  ])('%s is rejected before anything is sent', async (_what, options, message) => {
     const { api, queue, gateway } = await openSqs(emulator);
     await expect(api.push(new Note('a'), { queue, ...options })).rejects.toThrow(message);
     expect(gateway.calls).toEqual([]);

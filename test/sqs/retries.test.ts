@@ -85,7 +85,7 @@ describe.runIf(isTested('sqs'))('retries of requests to SQS', () => {
   it.each([
     [0, 'applied'],
     [91, 'unknown'],
-  ])('take an invalid receipt %i seconds after a lost delete for %s', async (seconds, status) => {
+  ])('report an invalid receipt %i seconds after a lost delete as %s', async (seconds, status) => {
     const { gateway, ack, advance } = await holding();
     gateway.next(DELETE, (call, pass) => advance(seconds).then(() => lost('answer')(call, pass)));
     gateway.next(DELETE, entriesFail([0], { Code: 'ReceiptHandleIsInvalid', SenderFault: true }));

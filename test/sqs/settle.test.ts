@@ -1,18 +1,18 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { ReservedItem, SettleOutcome, Settlement } from '../../lib/contract/index.js';
+import type { ReservedItem, Settlement } from '../../lib/contract/index.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { manualTimeouts } from '../support/manual-timeouts.js';
 import { isTested } from '../support/servers.js';
 import { SqsEmulator } from '../support/sqs-emulator.js';
 import { entriesFail, lost, refuses } from '../support/sqs-faults.js';
 import type { SqsGateway } from '../support/sqs-gateway.js';
-import { idOf, newJob, openSqs, type SqsBench } from '../support/sqs-queue.js';
+import { idOf, newJob, openSqs, type SqsBench, statuses } from '../support/sqs-queue.js';
 
 const DELETE = ['DeleteMessageBatch'];
 const HIDE = ['ChangeMessageVisibilityBatch'];
 const TWELVE_HOURS = 43_200;
 
-/** So many deliveries, in the order in which they came. */
+/** Returns this many deliveries, in the order in which they arrived. */
 async function deliveries({ backend, queue }: SqsBench, count: number): Promise<readonly ReservedItem[]> {
   await backend.store(Array.from({ length: count }, () => newJob({ queue })));
   const items: ReservedItem[] = [];
@@ -39,10 +39,6 @@ function extend({ receipt }: ReservedItem, seconds: number): Settlement {
   return { operation: 'extend', receipt, seconds };
 }
 
-function statuses(outcomes: readonly SettleOutcome[]): readonly string[] {
-  return outcomes.map(({ status }) => status);
-}
-
 async function statusOf({ backend }: SqsBench, settlement: Settlement): Promise<string | undefined> {
   return (await backend.settle([settlement]))[0]?.status;
 }
@@ -51,7 +47,7 @@ function sizesOf(gateway: SqsGateway, name: string): readonly number[] {
   return gateway.callsOf(name).map(({ input }) => input.Entries?.length ?? 0);
 }
 
-/** For how long messages were hidden last, in seconds. */
+/** Returns the latest visibility timeouts, in seconds. */
 function hiddenFor({ gateway }: SqsBench): readonly unknown[] {
   const entries = gateway.callsOf('ChangeMessageVisibilityBatch').at(-1)?.input.Entries ?? [];
   return entries.map(({ VisibilityTimeout }) => VisibilityTimeout);
@@ -75,14 +71,14 @@ describe.runIf(isTested('sqs'))('settlements on SQS', () => {
     expect(new Set(left)).toEqual(new Set([items[2], items[5]].map((item) => idOf(item as ReservedItem))));
   });
 
-  it('that come together go in batches of ten', async () => {
+  it('of one tick are sent in batches of ten', async () => {
     const bench = await openSqs(emulator);
     const items = await deliveries(bench, 25);
     await bench.backend.settle(acks(items));
     expect(sizesOf(bench.gateway, 'DeleteMessageBatch').toSorted((a, b) => b - a)).toEqual([10, 10, 5]);
   });
 
-  it('that come while another is in flight become one batch; one that comes alone goes at once', async () => {
+  it('are sent at once when idle, and combined while a request is in flight', async () => {
     const bench = await openSqs(emulator);
     const [first, ...others] = await deliveries(bench, 4);
     let go = (): void => undefined;
@@ -105,7 +101,7 @@ describe.runIf(isTested('sqs'))('settlements on SQS', () => {
     expect(sizesOf(bench.gateway, 'DeleteMessageBatch')).toEqual([1, 3]);
   });
 
-  it('hold no receive back where they renew a lease', async () => {
+  it('do not delay a receive when they renew a lease', async () => {
     const bench = await openSqs(emulator);
     const item = await delivery(bench);
     const answer = deferred();
@@ -116,7 +112,7 @@ describe.runIf(isTested('sqs'))('settlements on SQS', () => {
     expect(await renewing).toBe('applied');
   });
 
-  it('end before a receive where they give a job back at once', async () => {
+  it('finish before a receive when they requeue a job at once', async () => {
     const bench = await openSqs(emulator);
     const item = await delivery(bench);
     bench.gateway.next(HIDE, (_call, pass) => bench.backend.count(bench.queue).then(() => pass()));
@@ -125,7 +121,7 @@ describe.runIf(isTested('sqs'))('settlements on SQS', () => {
     await releasing;
   });
 
-  it('are answered each for itself when the request fails as a whole', async () => {
+  it('each get an outcome when the whole request fails', async () => {
     const bench = await openSqs(emulator);
     const items = await deliveries(bench, 2);
     bench.gateway.next(DELETE, refuses(403, 'AccessDenied'));
@@ -134,7 +130,7 @@ describe.runIf(isTested('sqs'))('settlements on SQS', () => {
     expect(statuses(await bench.backend.settle(acks(items)))).toEqual(['unknown', 'unknown']);
   });
 
-  it('of an entry that the answer does not name are unknown', async () => {
+  it('are unknown if the response omits their entry', async () => {
     const bench = await openSqs(emulator);
     const items = await deliveries(bench, 2);
     bench.gateway.every(DELETE, async () => ({
@@ -157,7 +153,7 @@ describe.runIf(isTested('sqs'))('settlements on SQS', () => {
       SenderFault: true,
       Message: 'Reason: Message does not exist or is not available for visibility timeout change.',
     },
-  ])('pass on as stale what SQS says of an expired receipt: $Code $Message', async (failure) => {
+  ])('are stale if SQS reports an expired receipt: $Code $Message', async (failure) => {
     const bench = await openSqs(emulator);
     const item = await delivery(bench);
     bench.gateway.next(DELETE, entriesFail([0], failure));
@@ -166,7 +162,7 @@ describe.runIf(isTested('sqs'))('settlements on SQS', () => {
     expect(await statusOf(bench, extend(item, 60))).toBe('stale');
   });
 
-  it('of a delivery whose lease ended say what SQS answers', async () => {
+  it('report the response of SQS after the lease has ended', async () => {
     const bench = await openSqs(emulator, { leaseSeconds: 60 });
     const item = await delivery(bench);
     await bench.advance(61);
@@ -189,7 +185,7 @@ describe.runIf(isTested('sqs'))('settlements on SQS', () => {
     expect(again?.header).toEqual({ ...item.header, serial: 2, attempts: 1 });
   });
 
-  it('a delay ends with the 12 hours from the receive', async () => {
+  it('cap a delay at 12 hours from the receive', async () => {
     const bench = await openSqs(emulator);
     const item = await delivery(bench);
     await bench.backend.settle([extend(item, 3_600)]);
@@ -200,7 +196,7 @@ describe.runIf(isTested('sqs'))('settlements on SQS', () => {
     expect(seconds).toBeGreaterThan(TWELVE_HOURS - 3_000 - 15);
   });
 
-  it('a renewal ends with the 12 hours, and the delivery is told', async () => {
+  it('cap a renewal at 12 hours, and then abort the signal', async () => {
     const bench = await openSqs(emulator, { leaseSeconds: 90 });
     const item = await delivery(bench);
     await bench.backend.settle([extend(item, 43_000)]);

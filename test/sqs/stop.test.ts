@@ -30,7 +30,7 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
   });
   afterAll(() => emulator.stop());
 
-  /** A worker of the bench's queue, that is not stopped yet. */
+  /** Returns a running worker for the queue of the bench. */
   async function openWorker(
     options: OpenSqsOptions = {},
     workerOptions: Partial<WorkerOptions> = {},
@@ -44,7 +44,7 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
 
   const receives = (gateway: SqsGateway): number => gateway.callsOf('ReceiveMessage').length;
 
-  it('that stops lets its receive finish, and sends no other', async () => {
+  it('finishes its receive at shutdown, and starts no other', async () => {
     const { gateway, queue, worker } = await openWorker();
     const poll = holdLongPoll(gateway);
     const run = worker.run();
@@ -57,7 +57,7 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
     expect(await emulator.inspect(queue)).toEqual({ ready: [], delayed: [], inflight: [] });
   });
 
-  it('that stops runs what its receive still brings', async () => {
+  it('runs the jobs of its last receive at shutdown', async () => {
     const { gateway, queue, worker, bench } = await openWorker();
     const poll = holdLongPoll(gateway);
     const run = worker.run();
@@ -72,7 +72,7 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
     expect(await emulator.inspect(queue)).toEqual({ ready: [], delayed: [], inflight: [] });
   });
 
-  it('that is forced to stop gives back what its receive still brings', async () => {
+  it('requeues the jobs of its last receive at a forced shutdown', async () => {
     const { gateway, queue, worker, bench } = await openWorker();
     const poll = holdLongPoll(gateway);
     const run = worker.run();
@@ -81,7 +81,7 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
     expect((await run).exitCode).toBe(1);
     await bench.push('late', { queue });
     poll.release();
-    await waitFor('the job to be given back', async () => {
+    await waitFor('the job to be requeued', async () => {
       const held = await emulator.inspect(queue);
       return held?.ready.find(({ approximateReceiveCount }) => approximateReceiveCount === 1);
     });
@@ -91,7 +91,7 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
     ]);
   });
 
-  it('that is forced to stop gives back what it runs', async () => {
+  it('requeues its running jobs at a forced shutdown', async () => {
     const { queue, worker, bench } = await openWorker();
     const begun = deferred();
     bench.handler = () => {
@@ -175,7 +175,7 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
   });
 
   // The renewals must beat a lease of four real seconds.
-  it('tells its job when the 12 hours end', { tags: ['release'] }, async () => {
+  it('aborts its job when the 12 hours end', { tags: ['release'] }, async () => {
     const { queue, worker, bench, advance, gateway } = await openWorker({ leaseSeconds: 4 });
     const aborted = deferred<unknown>();
     const begun = deferred();

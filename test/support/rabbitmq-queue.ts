@@ -1,5 +1,5 @@
 import { type Channel, type ChannelModel, connect } from 'amqplib';
-import { onTestFinished } from 'vitest';
+import { afterAll, beforeAll, onTestFinished } from 'vitest';
 import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import type { ReservedItem, SettleOutcome, Settlement } from '../../lib/contract/index.js';
 import { rabbitmq, type RabbitMqOptions } from '../../lib/rabbitmq.js';
@@ -7,12 +7,21 @@ import { AmqpProxy } from './amqp-proxy.js';
 import { bareContext } from './bare-context.js';
 import { waitFor } from './eventually.js';
 import { idOf } from './new-job.js';
+import { newVhost, type TestVhost } from './rabbitmq-servers.js';
 
 /** Calls back when a test has ended. Tests that run at the same time each give their own. */
 export type WhenFinished = (close: () => Promise<void>) => void;
 
 /** Only a hang takes this long. The defaults of five seconds can pass on a busy machine. */
 export const LONG_TIMEOUTS = { connectTimeoutMs: 40_000, confirmTimeoutMs: 40_000 } as const;
+
+/** Returns a virtual host that exists while the tests of the enclosing `describe` run. */
+export function useVhost(): TestVhost {
+  const vhost: Partial<TestVhost> = {};
+  beforeAll(async () => void Object.assign(vhost, await newVhost()));
+  afterAll(() => vhost.remove?.());
+  return vhost as TestVhost;
+}
 
 /** A backend of its own, as another process would have it; closed when the test ends. */
 export async function openRabbitMq(

@@ -24,6 +24,8 @@ export const rabbitmqctl: Control = async (...args) => {
 export interface TestVhost {
   readonly name: string;
   readonly url: URL;
+  /** Applies a policy to the queues whose names match the pattern. The pattern is also the name of the policy. */
+  setPolicy(pattern: string, definition: object): Promise<void>;
   /** Removes it with all that is in it. */
   remove(): Promise<void>;
 }
@@ -41,6 +43,10 @@ export async function newVhost(): Promise<TestVhost> {
   return {
     name,
     url,
+    async setPolicy(pattern, definition) {
+      const policy = JSON.stringify(definition);
+      await rabbitmqctl('set_policy', '-p', name, '--apply-to', 'queues', pattern, pattern, policy);
+    },
     async remove() {
       await rabbitmqctl('delete_vhost', name);
     },

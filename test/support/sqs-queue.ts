@@ -29,6 +29,10 @@ export interface OpenSqsOptions extends SqsOptions {
   readonly attributes?: Readonly<Record<string, string>>;
 }
 
+export function statuses(outcomes: readonly { readonly status: string }[]): readonly string[] {
+  return outcomes.map(({ status }) => status);
+}
+
 export function newQueueName(): string {
   return `test-${randomBytes(6).toString('hex')}`;
 }

@@ -174,8 +174,8 @@ export const rabbitMqMutants: SourceMutants = {
       file: 'test/rabbitmq/follow-ups.test.ts',
       backend: 'rabbitmq',
       tests: [
-        'stores each of them in its queue, and takes the job that it ends',
-        'gives the job back where a follow-up is not confirmed',
+        'stores each follow-up in its queue, and removes the acked job',
+        'requeues the job if a follow-up is not confirmed',
       ],
     },
   },

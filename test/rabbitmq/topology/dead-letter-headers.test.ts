@@ -15,7 +15,7 @@ const failure: Failure = { cause: 'exhausted', error: 'TypeError', message: 'no'
 const causes: readonly FailureCause[] = ['exhausted', 'fatal', 'unknown-class', 'crash-limit', 'undecodable'];
 const text = fc.string({ unit: 'grapheme', maxLength: 200 });
 
-it('a failure is read as it was written, over the wire', () => {
+it('a failure survives encoding and decoding', () => {
   fc.assert(
     fc.property(
       fc.record({
@@ -34,7 +34,7 @@ it('a failure is read as it was written, over the wire', () => {
   );
 });
 
-it('a dead letter says why, from which queue and after how many attempts', () => {
+it('a dead letter records its cause, queue and attempts', () => {
   const received = { attempts: 2, 'x-delivery-count': 1, serial: 9, tenant: 'a' };
   expect(deadHeaders(received, 'quorum', { queue: 'mail', id, failure, failedAt })).toEqual({
     id,
@@ -54,7 +54,7 @@ it('a dead letter says why, from which queue and after how many attempts', () =>
   });
 });
 
-it('texts and headers of any size fit into what the client library can send', () => {
+it('strings and headers of any size are cut to fit one frame', () => {
   const long = '\u{1F4E8}é'.repeat(50_000);
   const received = { attempts: long, other: long };
   const death = {
@@ -69,7 +69,7 @@ it('texts and headers of any size fit into what the client library can send', ()
   expect(long.startsWith(read.failure.stack ?? '-')).toBe(true);
 });
 
-it('a retried job starts to count anew, its serial goes on, and no word of the failure stays', () => {
+it('a retried job has reset counters, the next serial and no failure headers', () => {
   const dead = deadHeaders(
     { attempts: 5, deferrals: 2, graceRounds: 3, serial: 7, priority: -4 },
     'classic',
@@ -84,13 +84,13 @@ it('a retried job starts to count anew, its serial goes on, and no word of the f
   expect(retried).toEqual({ id, v: 1, serial: 8, attempts: 0, deferrals: 0, graceRounds: 0, priority: -4 });
 });
 
-it('a second death leaves nothing of the first', () => {
+it('a second failure replaces every detail of the first', () => {
   const first = deadHeaders({}, 'classic', { queue: 'q', id, failure, failedAt });
   const second = { queue: 'q', id, failedAt, failure: { ...failure, stack: null } };
   expect(readDeath(overTheWire(deadHeaders(first, 'classic', second)), 'q').failure.stack).toBe(null);
 });
 
-it('a job that the broker moved because its time to live was over says so', () => {
+it('an expired job is reported as MessageExpired', () => {
   const tiers = { queue: 'shop-q.delay.1s', reason: 'expired', time: { '!': 'timestamp', value: 1 } };
   const own = { queue: 'shop-q', reason: 'expired', time: { '!': 'timestamp', value: 1_796_031_506 } };
   const read = readDeath({ id, 'x-death': [null, tiers, own] }, 'shop-q');
@@ -99,7 +99,7 @@ it('a job that the broker moved because its time to live was over says so', () =
   expect(readDeath({ 'x-death': [tiers] }, 'shop-q').failure.error).toBe('Unknown');
 });
 
-it('what a stranger put among the dead letters is read too, whatever it is', () => {
+it('any message that another program dead-lettered can be read', () => {
   fc.assert(
     fc.property(fc.anything(), (headers) => {
       expect(causes).toContain(readDeath(headers, 'q').failure.cause);
@@ -115,7 +115,7 @@ it('what a stranger put among the dead letters is read too, whatever it is', () 
   expect(readDeath(odd, 'q')).toMatchObject({ failedAt: null, failure: { error: 'MessageExpired' } });
 });
 
-it('a publish is persistent, mandatory and known by an id; it has a priority only where there are levels', () => {
+it('a publish is persistent, mandatory and has an id, and has a priority only with levels', () => {
   const message = { messageId: 'publish-1', headers: { attempts: 0 } };
   expect(publishProperties('publish-1', { ...message, contentType: 'application/json' })).toEqual({
     ...message,

@@ -24,7 +24,7 @@ import { isTested } from '../../support/servers.js';
 
 const id = '0123456789abcdef0123456789abcdef';
 
-/** One queue of the broker, declared as settings say. */
+/** One queue on the broker, declared with the given options. */
 class Bench {
   readonly settings: RabbitMqSettings;
   readonly name: string;
@@ -86,7 +86,7 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
     { queueType: 'quorum', delays: 'hold' },
   ];
 
-  it.each(kinds)('everything of %j is accepted, and accepted again', async (options) => {
+  it.each(kinds)('the topology of %j can be declared twice', async (options) => {
     const bench = await Bench.open(connection, options);
     const { settings, queue } = bench;
     const longest = settings.delays === 'ladder' ? 7 : 2_147_483;
@@ -160,7 +160,7 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
 
   // The queue must be back before the real delays end.
   it(
-    'a queue that was deleted and declared again gets what was on its way',
+    'a queue that was deleted and declared again still gets its delayed jobs',
     { tags: ['release'] },
     async () => {
       const bench = await Bench.open(connection, {});
@@ -185,7 +185,7 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
   });
 
   it.each(['classic', 'quorum'] as const)(
-    'a job that waits on a %s queue for longer than messageTtl is among the dead letters',
+    'a job on a %s queue is dead-lettered after messageTtl',
     async (queueType) => {
       const bench = await Bench.open(connection, { queueType, messageTtl: 50 });
       await bench.push('late');
@@ -195,7 +195,7 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
     },
   );
 
-  it('the largest headers of a dead letter are taken', async () => {
+  it('the largest headers of a dead letter are accepted', async () => {
     const bench = await Bench.open(connection, {});
     const dead = deadQueue(bench.settings, bench.queue);
     await declare(bench.channel, [dead]);

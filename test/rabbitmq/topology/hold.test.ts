@@ -10,7 +10,7 @@ import {
 
 const granularity = fc.integer({ min: 100, max: MAX_HOLD_MS });
 
-it('a hold queue expires after twice its time to live, for every one up to the cap', () => {
+it('a hold queue expires after twice its TTL, up to the longest TTL', () => {
   const holds = (ttlMs: number): boolean => {
     const { name, arguments: args } = holdQueue('q', ttlMs);
     const doubled = args['x-expires'] === 2 * ttlMs && 2 * ttlMs <= MAX_TTL_MS;
@@ -25,7 +25,7 @@ it('a hold queue expires after twice its time to live, for every one up to the c
   fc.assert(fc.property(fc.integer({ min: 1, max: MAX_HOLD_MS }), holds), { numRuns: 2_000 });
 });
 
-it('what a hold queue is declared with follows from its name, not from the granularity that led to it', () => {
+it('the arguments of a hold queue depend only on its name', () => {
   const byTenths = rabbitMqSettings({ delays: 'hold', holdGranularityMs: 100, messageTtl: 5_000 });
   const bySeconds = rabbitMqSettings({ delays: 'hold', queueType: 'quorum' });
   expect(routeOf(byTenths, 'q', 29.95).topology).toEqual(routeOf(bySeconds, 'q', 29.2).topology);
@@ -38,7 +38,7 @@ it('a delay is rounded up to the next step, never down, and never by a whole ste
       const ttlMs = holdTtlMs(delay, step);
       expect(ttlMs % step).toBe(0);
       expect(ttlMs).toBeGreaterThanOrEqual(step);
-      // A nanosecond is the error of the product, not a delay cut short.
+      // Allows a nanosecond of floating-point error.
       expect(ttlMs).toBeGreaterThanOrEqual(delay * 1_000 - 1e-6);
       expect(ttlMs - delay * 1_000).toBeLessThan(step);
     }),
@@ -65,7 +65,7 @@ it.each([
   else expect(holdTtlMs(delay, step)).toBe(ttlMs);
 });
 
-it('the longest hold is taken, one step more is refused with what is possible', () => {
+it('the longest delay is accepted, and the error for a longer one names the limit', () => {
   fc.assert(
     fc.property(granularity, (step) => {
       const longest = longestHoldMs(step);
@@ -75,7 +75,7 @@ it('the longest hold is taken, one step more is refused with what is possible', 
   );
 });
 
-it('a held job goes straight to its hold queue and counts only when confirmed in time', () => {
+it('a delayed job goes straight to its hold queue and must be confirmed in time', () => {
   const route = routeOf(rabbitMqSettings({ delays: 'hold', queuePrefix: 'shop-' }), 'mail', 29.2);
   expect(route).toEqual({
     exchange: '',

@@ -13,7 +13,7 @@ import {
 } from '../../../lib/backends/rabbitmq/delays.js';
 import { rabbitMqSettings } from '../../../lib/backends/rabbitmq/rabbitmq.options.js';
 
-/** What the broker does with a pattern of a topic binding, spelled out once for all words. */
+/** Matches a routing key against a topic pattern, as the broker does. */
 function matches(pattern: string, key: string): boolean {
   const source = pattern
     .split('.')
@@ -23,7 +23,7 @@ function matches(pattern: string, key: string): boolean {
   return new RegExp(`^${source}$`).test(key);
 }
 
-/** Follows a message through what was declared and answers where it ends and how long it waited in which queues. */
+/** Routes a message through a topology, and returns its final queue and the time spent in each tier. */
 function follow(
   topology: Topology,
   entry: { readonly exchange: string; readonly routingKey: string },
@@ -106,7 +106,7 @@ it('an hour enters at tier 2048 s and declares twelve tiers', () => {
   expect(topology.filter(({ kind }) => kind === 'queue')).toHaveLength(12);
 });
 
-it('every step names only what was declared before it, but for the queue of jobs', () => {
+it('each declaration refers only to earlier ones or to the work queue', () => {
   for (const queueType of ['classic', 'quorum'] as const) {
     const known = new Set(['queue q', 'exchange ']);
     for (const step of ladderTopology('q', queueType)) {
@@ -123,11 +123,11 @@ it('every step names only what was declared before it, but for the queue of jobs
   }
 });
 
-it('a part of the ladder is the beginning of the whole', () => {
+it('a partial ladder is a prefix of the whole ladder', () => {
   expect(whole.slice(0, ladderTopology('q', 'classic', 4).length)).toEqual(ladderTopology('q', 'classic', 4));
 });
 
-it('no tier ever goes away by itself', () => {
+it('no tier expires', () => {
   expect(JSON.stringify(whole)).not.toContain('x-expires');
 });
 
@@ -143,14 +143,14 @@ it.each([
 });
 
 it.each([4_194_303.1, 4_194_304, Number.POSITIVE_INFINITY, Number.NaN, 0, -1])(
-  'a delay of %d s is refused with what is possible',
+  'a delay of %d s is rejected, and the error names the limit',
   (delay) => {
     expect(() => ladderSeconds(delay)).toThrow(InvalidQueueArgumentException);
     expect(() => ladderSeconds(delay)).toThrow(/4,?194,?303/);
   },
 );
 
-it('a waiting job is met from the top down', () => {
+it('the queues of the ladder are listed from the top down', () => {
   const queues = ladderQueues('q');
   expect(queues).toHaveLength(22);
   expect(queues[0]).toBe('q.delay.2097152s');

@@ -26,7 +26,7 @@ const header: fc.Arbitrary<JobHeader> = fc
   .map((fields) => ({ ...fields, rank: fields.priority, uniqueKey: null }));
 const queueType = fc.constantFrom('classic' as const, 'quorum' as const);
 
-it('a header that was published is read as it was, over the wire', () => {
+it('a header survives encoding and decoding', () => {
   fc.assert(
     fc.property(header, queueType, (sent, type) => {
       expect(readHeader(overTheWire(newHeaders(sent)), type)).toEqual(sent);
@@ -34,14 +34,14 @@ it('a header that was published is read as it was, over the wire', () => {
   );
 });
 
-it('a job has no header for what is as it is taken where it is missing', () => {
+it('default values are not written as headers', () => {
   const sent = newHeader({ leaseSeconds: null, priority: 7, uniqueKey: null });
   expect(newHeaders(sent)).toEqual({ priority: 7 });
   expect(newHeaders({ ...sent, v: 2 })).toEqual({ v: 2, priority: 7 });
   expect(newHeaders({ ...sent, priority: 0 })).toBeUndefined();
 });
 
-it('the id of a job is read from the message-id of its push, and from no other', () => {
+it('the job id is read only from the message-id of a push', () => {
   expect(headersWithId(undefined, messageIdOf('token', id))).toEqual({ id });
   expect(headersWithId({ id: 'own', a: 1 }, messageIdOf('token', id))).toEqual({ id: 'own', a: 1 });
   for (const other of [messageIdOf('token', undefined), id, `x${id}.token`, 7, undefined]) {
@@ -50,21 +50,21 @@ it('the id of a job is read from the message-id of its push, and from no other',
 });
 
 it.each([[undefined], [{}], [{ attempts: undefined }]])(
-  'what is missing is that of a job never delivered: %j',
+  'missing headers get the values of a new job: %j',
   (headers) => {
     const expected = newHeader({ leaseSeconds: null, priority: 0, uniqueKey: null });
     expect(readHeader(headers, 'classic')).toEqual(expected);
   },
 );
 
-it('what is malformed is passed on as it is', () => {
+it('malformed values are passed on unchanged', () => {
   const odd = { attempts: '3', v: null, serial: -1, priority: { '!': 'timestamp', value: 1 } };
   expect(readHeader(odd, 'quorum')).toMatchObject({ ...odd, rank: odd.priority, deferrals: 0 });
   expect(readHeader('text', 'classic')).toBe(null);
   expect(readHeader(null, 'classic')).toBe(null);
 });
 
-it('reading takes anything, and inherits nothing', () => {
+it('reading accepts any value and ignores inherited properties', () => {
   fc.assert(
     fc.property(fc.anything(), queueType, (headers, type) => {
       readHeader(headers, type);
@@ -81,7 +81,7 @@ it('counts the consumer timeouts of RabbitMQ 4.3 as attempts, and a crash only o
   });
 });
 
-it('a quorum queue counts deliveries; the count that is left on a classic one is not', () => {
+it('the delivery count adds to attempts only on a quorum queue', () => {
   const headers = { attempts: 2, 'x-delivery-count': 3 };
   expect(readHeader(headers, 'quorum')).toMatchObject({ attempts: 5 });
   expect(readHeader(headers, 'classic')).toMatchObject({ attempts: 2 });
@@ -94,7 +94,7 @@ const changes: fc.Arbitrary<Omit<HeaderChanges, 'rank'>> = fc.record(
   { requiredKeys: [] },
 );
 
-it('a return raises the serial and makes the changes, nothing else', () => {
+it('a requeued copy has the next serial and the changes, and nothing else differs', () => {
   fc.assert(
     fc.property(header, changes, queueType, (sent, wanted, type) => {
       const received = headersWithId(overTheWire(newHeaders(sent)), messageIdOf('token', id));
@@ -105,18 +105,18 @@ it('a return raises the serial and makes the changes, nothing else', () => {
   );
 });
 
-it('deliveries that the broker counted stay counted when the job goes back without a change', () => {
+it('deliveries that the broker counted are kept when a job is requeued unchanged', () => {
   const returned = returnedHeaders({ attempts: 1, 'x-delivery-count': 2 }, 'quorum', {});
   expect(returned).toMatchObject({ attempts: 3 });
   expect(returned).not.toHaveProperty('x-delivery-count');
 });
 
-it('fields that newer code wrote survive a return', () => {
+it('headers that newer code wrote survive a requeue', () => {
   const newer = { v: 2, shard: 'eu', nested: { a: [1] }, attempts: 1 };
   expect(returnedHeaders(newer, 'classic', {})).toMatchObject({ ...newer, serial: 1 });
 });
 
-it('what is an order to the broker or its own record is not published again', () => {
+it('the headers of the broker are not copied', () => {
   const received = {
     CC: ['other'],
     BCC: ['hidden'],
@@ -131,13 +131,13 @@ it('what is an order to the broker or its own record is not published again', ()
   expect(carriedHeaders(received)).toEqual({ ccy: 'EUR', tenant: 'a' });
 });
 
-it("headers that would not fit beside others are left behind, the library's own are not", () => {
+it('foreign headers that do not fit are dropped, and ours are kept', () => {
   const own = { id, ...newHeaders(newHeader({ leaseSeconds: 5, priority: 7, uniqueKey: null })) };
   const carried = carriedHeaders({ huge: 'x'.repeat(60_000), tenant: 'a', ...own });
   expect(carried).toEqual({ ...own, tenant: 'a' });
 });
 
-it('many headers are cut to what fits, the own ones come first', () => {
+it('a long list of headers is cut to fit, with ours first', () => {
   const many = Object.fromEntries(Array.from({ length: 5_000 }, (_, n) => [`n${n}`, n]));
   const carried = carriedHeaders({ ...many, id, attempts: 3 });
   expect(carried).toMatchObject({ id, attempts: 3, n0: 0 });

@@ -18,7 +18,7 @@ const prefix = fc.oneof(
   fc.string({ unit: fc.constantFrom(...characters), minLength: 1, maxLength: 80 }),
 );
 
-/** All names that the queue can ever bring into being, each once, as "kind name". */
+/** Returns every name that the queue can declare, as "kind name". */
 function madeBy(settings: RabbitMqSettings, queue: string, delays: readonly number[]): Set<string> {
   const declared = [
     ...workTopology(settings, queue),
@@ -34,7 +34,7 @@ function both(queuePrefix: string): readonly RabbitMqSettings[] {
 
 const delays = fc.array(fc.integer({ min: 1, max: 2_147_483 }), { maxLength: 5 });
 
-it('no name that is made is the name of a queue that the grammar allows', () => {
+it('no derived name is a valid queue name', () => {
   fc.assert(
     fc.property(prefix, name, delays, (queuePrefix, queue, seconds) => {
       fc.pre(`${queuePrefix}${queue}` !== 'amq');
@@ -45,14 +45,16 @@ it('no name that is made is the name of a queue that the grammar allows', () => 
           .map((entry) => entry.slice(entry.indexOf(' ') + 1))
           .filter((other) => other !== `${queuePrefix}${queue}`);
         expect(others.filter((other) => NAME_PATTERN.test(other) || other.startsWith('amq.'))).toEqual([]);
-        expect(Math.max(...others.map((other) => Buffer.byteLength(other)))).toBeLessThanOrEqual();
+        expect(Math.max(...others.map((other) => Buffer.byteLength(other)))).toBeLessThanOrEqual(
+          MAX_NAME_BYTES,
+        );
       }
     }),
     { numRuns: 300 },
   );
 });
 
-it('two queues never bring one name into being', () => {
+it('two queues never share a derived name', () => {
   fc.assert(
     fc.property(prefix, name, name, delays, (queuePrefix, one, other, seconds) => {
       fc.pre(one !== other && ![one, other].some((queue) => `${queuePrefix}${queue}` === 'amq'));
@@ -73,11 +75,11 @@ it('the names of one queue differ from each other', () => {
     ...routeOf(settings, 'q', 4_194_303).topology,
   ];
   const names = declared.flatMap((step) => (step.kind === 'binding' ? [] : [step.name]));
-  // The foot of the ladder comes with the queue and with the ladder.
+  // The lowest exchange is declared with both the queue and the ladder.
   expect(names.length - new Set(names).size).toBe(1);
 });
 
-it('a queue whose dead letters RabbitMQ would refuse to keep is refused, unless a prefix goes before it', () => {
+it('the queue name "amq" is rejected unless it has a prefix', () => {
   expect(() => workQueueName('', 'amq')).toThrow(InvalidQueueArgumentException);
   expect(() => workQueueName('a', 'mq')).toThrow('queuePrefix');
   expect(workQueueName('shop-', 'amq')).toBe('shop-amq');

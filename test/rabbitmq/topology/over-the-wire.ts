@@ -8,10 +8,10 @@ interface Codec {
 }
 
 const require = createRequire(import.meta.url);
-// No subpath leads to the codec, and no other code is what headers really go through.
+// amqplib does not export its codec, but the test needs the real one.
 const codec = require(join(dirname(require.resolve('amqplib')), 'lib/codec.js')) as Codec;
 
-/** The headers as a consumer gets them: encoded and decoded by the client library, in the space that it has for them. */
+/** Encodes and decodes headers as amqplib does, within its size limit. */
 export function overTheWire(headers: MessageHeaders = {}): MessageHeaders {
   const bytes = Buffer.alloc(65_536);
   const length = codec.encodeTable(bytes, headers, 0);

@@ -5,7 +5,7 @@ import { levelOf } from '../../../lib/backends/rabbitmq/message.js';
 
 const everyMax = Array.from({ length: 253 }, (_, index) => index + 3);
 
-it('every priority has a level below that of deferrals, a higher one never a lower level', () => {
+it('levels rise with the priority and stay below the level of deferred jobs', () => {
   for (const max of everyMax) {
     let last = 0;
     let wrong = 0;
@@ -43,7 +43,7 @@ it('without levels a message has no priority', () => {
   expect(levelOf({ rank: DEFERRED_RANK, priority: 0 }, null)).toBe(undefined);
 });
 
-it('a priority that cannot be used still has a level', () => {
+it('an invalid priority still gets a level', () => {
   fc.assert(
     fc.property(fc.anything(), (priority) => {
       const level = levelOf({ priority }, 10)!;

@@ -5,7 +5,7 @@ import { deadQueue, workTopology } from '../../../lib/backends/rabbitmq/topology
 import { rabbitMqCapabilities } from '../../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import { type TopologyOptions, rabbitMqSettings } from '../../../lib/backends/rabbitmq/rabbitmq.options.js';
 
-it('without options: classic queues with ten levels for priorities, the ladder, no bound in time', () => {
+it('the defaults are classic queues, ten priority levels, the ladder and no TTL', () => {
   expect(rabbitMqSettings({})).toMatchObject({
     queuePrefix: '',
     queueType: 'classic',
@@ -36,13 +36,13 @@ it.each<[option: string, value: unknown, others?: TopologyOptions]>([
   ['messageTtl', '60000'],
   ['holdGranularityMs', 99],
   ['holdGranularityMs', 2_147_483_648],
-])('%s: %j is refused by name', (option, value, others = {}) => {
+])('%s: %j is rejected, and the error names the option', (option, value, others = {}) => {
   const call = (): unknown => rabbitMqSettings({ ...others, [option]: value });
   expect(call).toThrow(QueueConfigurationException);
   expect(call).toThrow(option);
 });
 
-it('a time to live is within what the broker takes, and sends to the dead letters, which are there first', () => {
+it('messageTtl stays within the limit of RabbitMQ, and the dead-letter queue is declared first', () => {
   fc.assert(
     fc.property(fc.oneof(fc.integer(), fc.integer({ min: -2, max: 2 ** 33 })), (messageTtl) => {
       if (messageTtl < 1 || messageTtl > 4_294_967_295) {
@@ -63,13 +63,13 @@ it('a time to live is within what the broker takes, and sends to the dead letter
   );
 });
 
-describe('the queue of jobs', () => {
+describe('the work queue', () => {
   it.each<[string, TopologyOptions, object]>([
     ['classic', {}, { 'x-queue-type': 'classic', 'x-max-priority': 10 }],
-    ['classic without levels', { maxPriority: 0 }, { 'x-queue-type': 'classic' }],
+    ['classic without priorities', { maxPriority: 0 }, { 'x-queue-type': 'classic' }],
     ['quorum', { queueType: 'quorum' }, { 'x-queue-type': 'quorum', 'x-delivery-limit': 2_147_483_647 }],
     [
-      'quorum with a time to live keeps a job until the dead letters have it',
+      'quorum with a TTL keeps a job until the dead-letter queue has it',
       { queueType: 'quorum', messageTtl: 60_000 },
       {
         'x-queue-type': 'quorum',
@@ -88,7 +88,7 @@ describe('the queue of jobs', () => {
     expect(work).toEqual({ kind: 'queue', name: 'q', durable: true, arguments: args });
   });
 
-  it('comes with the end of the ladder, whose binding a deleted queue takes along', () => {
+  it('is declared with the binding from the ladder, which is deleted with the queue', () => {
     expect(workTopology(rabbitMqSettings({}), 'q').slice(1)).toEqual([
       { kind: 'exchange', name: 'q.delay.1s.in', type: 'topic', durable: true },
       { kind: 'binding', exchange: 'q.delay.1s.in', pattern: '0.#', to: { kind: 'queue', name: 'q' } },
@@ -96,7 +96,7 @@ describe('the queue of jobs', () => {
     expect(workTopology(rabbitMqSettings({ delays: 'hold' }), 'q')).toHaveLength(1);
   });
 
-  it('has classic dead letters, whatever it is itself', () => {
+  it('has a classic dead-letter queue, whatever its own type is', () => {
     const settings = rabbitMqSettings({ queueType: 'quorum', queuePrefix: 'p_' });
     expect(deadQueue(settings, 'q')).toEqual({
       kind: 'queue',
@@ -124,6 +124,6 @@ it.each<[TopologyOptions, object]>([
     { delays: 'hold', holdGranularityMs: 60_000 },
     { maxPushDelaySeconds: 2_147_460, delayGranularitySeconds: 60 },
   ],
-])('%j can do %j', (options, capabilities) => {
+])('%j has the capabilities %j', (options, capabilities) => {
   expect(rabbitMqCapabilities(rabbitMqSettings(options))).toMatchObject(capabilities);
 });
