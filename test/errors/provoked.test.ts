@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { Module, type ModuleMetadata } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { afterEach, expect, test, vi } from 'vitest';
-import { sqliteDialect } from '../../lib/backends/sql/dialects/sqlite.dialect.js';
+import { SqliteDialect } from '../../lib/backends/sql/dialects/sqlite.dialect.js';
 import { StatementFailed, translateError } from '../../lib/backends/sql/server-errors.js';
 import { encodeBody, type QueuedJob, type SettleOutcome } from '../../lib/contract/index.js';
 import * as exceptions from '../../lib/contract/exceptions.js';
@@ -231,7 +231,7 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
     // A healthy disk does not answer so: the error of one that does is translated.
     by: async () => {
       const failed = Object.assign(new Error('disk I/O error'), { code: 'SQLITE_IOERR_WRITE' });
-      const { classify } = sqliteDialect({ prefix: '', schema: null }, null);
+      const { classify } = new SqliteDialect({ prefix: '', schema: null }, null);
       return translateError(new StatementFailed(classify(failed), failed), 'push()');
     },
     code: 'QUEUE_OUTCOME_UNKNOWN',

@@ -232,7 +232,12 @@ function plain(name: string, kinds: Kind[], wrap: (connection: never) => unknown
   };
 }
 
-function manual(tx: unknown, pools: unknown[], execute: (sql: string) => unknown, close: () => unknown): Client {
+function manual(
+  tx: unknown,
+  pools: unknown[],
+  execute: (sql: string) => unknown,
+  close: () => unknown,
+): Client {
   return {
     transaction: (work) => between(execute, () => work(tx)),
     execute: async (_, statement) => execute(statement),

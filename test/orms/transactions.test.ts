@@ -184,14 +184,18 @@ function sharedCases(): void {
     });
     await expect(failed).rejects.toBe(DECLINED);
     for (const transaction of ended) {
-      await expect(queue.push(new BookOrder(), { transaction })).rejects.toThrow(InvalidQueueArgumentException);
+      await expect(queue.push(new BookOrder(), { transaction })).rejects.toThrow(
+        InvalidQueueArgumentException,
+      );
     }
     expect(await storedIds()).toEqual([]);
   });
 
   it('rejects a client with no transaction', async () => {
     for (const transaction of client.outside) {
-      await expect(queue.push(new BookOrder(), { transaction })).rejects.toThrow(InvalidQueueArgumentException);
+      await expect(queue.push(new BookOrder(), { transaction })).rejects.toThrow(
+        InvalidQueueArgumentException,
+      );
     }
     expect(await storedIds()).toEqual([]);
   });
@@ -200,7 +204,9 @@ function sharedCases(): void {
 function safetyCases(library: Library, kind: Kind): void {
   it('stores pushes that run concurrently', async () => {
     const ids = await client.transaction((transaction) =>
-      Promise.all(['a', 'b', 'c'].map((uniqueKey) => queue.push(new BookOrder(), { transaction, uniqueKey }))),
+      Promise.all(
+        ['a', 'b', 'c'].map((uniqueKey) => queue.push(new BookOrder(), { transaction, uniqueKey })),
+      ),
     );
     expect(await storedIds()).toEqual(ids);
   });
@@ -234,18 +240,23 @@ function safetyCases(library: Library, kind: Kind): void {
     expect(await orders()).toEqual(library.failsTransaction && otherKind !== kind ? [] : [1]);
   });
 
-  it.runIf(kind === 'postgresql')("finds the queue's tables whatever the transaction's search_path is", async () => {
-    const id = await client.transaction(async (transaction) => {
-      await client.execute(transaction, 'set local search_path = tenant');
-      return queue.push(new BookOrder(), { transaction });
-    });
-    expect(await storedIds()).toEqual([id]);
-  });
+  it.runIf(kind === 'postgresql')(
+    "finds the queue's tables whatever the transaction's search_path is",
+    async () => {
+      const id = await client.transaction(async (transaction) => {
+        await client.execute(transaction, 'set local search_path = tenant');
+        return queue.push(new BookOrder(), { transaction });
+      });
+      expect(await storedIds()).toEqual([id]);
+    },
+  );
 
   it.runIf(kind === 'mysql')('rejects a session with NO_BACKSLASH_ESCAPES', async () => {
     await client.transaction(async (transaction) => {
       await client.execute(transaction, "set session sql_mode = 'NO_BACKSLASH_ESCAPES'");
-      await expect(queue.push(new BookOrder(), { transaction })).rejects.toThrow(InvalidQueueArgumentException);
+      await expect(queue.push(new BookOrder(), { transaction })).rejects.toThrow(
+        InvalidQueueArgumentException,
+      );
       await client.execute(transaction, 'set session sql_mode = default');
     });
     expect(await storedIds()).toEqual([]);

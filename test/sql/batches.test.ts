@@ -5,7 +5,7 @@ import { Blocked, StatementFailed } from '../../lib/backends/sql/server-errors.j
 import { SqlBatcher } from '../../lib/backends/sql/sql-batcher.js';
 import { migrated, newJob } from '../support/sql-files.js';
 
-const INVALID = new StatementFailed('defect', new RangeError('invalid'));
+const INVALID = new StatementFailed('invalid', new RangeError('invalid'));
 
 /** Records each batch of requests such as "ack 1", where the number is the key. `errorOf` makes a batch fail. */
 function recording(errorOf: (requests: string[]) => Error | undefined = () => undefined) {

@@ -31,8 +31,8 @@ describe('the class of an error', () => {
     ['72000', 'ERROR', 'refused'],
     ['ZZ999', 'ERROR', 'refused'],
     ['53100', 'FEHLER', 'refused'],
-    ['22001', 'ERROR', 'defect'],
-    ['42601', 'FEHLER', 'defect'],
+    ['22001', 'ERROR', 'invalid'],
+    ['42601', 'FEHLER', 'invalid'],
   ])('%s with severity %s is %s on PostgreSQL', (code, severity, failure) => {
     expect(classifyPostgresql(errorWith({ code, severity }))).toBe(failure);
   });
@@ -45,8 +45,8 @@ describe('the class of an error', () => {
     [3101, '40000', 'locked'],
     [1180, 'HY000', 'unknown'],
     [1047, '08S01', 'unknown'],
-    [1064, '42000', 'defect'],
-    [1366, 'HY000', 'defect'],
+    [1064, '42000', 'invalid'],
+    [1366, 'HY000', 'invalid'],
   ])('%i with SQLSTATE %s is %s on MySQL', (errno, sqlState, failure) => {
     expect(classifyMysql(errorWith({ errno, sqlState }))).toBe(failure);
   });
@@ -66,7 +66,7 @@ describe('the class of an error', () => {
     ['SQLITE_PERM', 3, 'forbidden'],
     ['SQLITE_BUSY_SNAPSHOT', 517, 'locked'],
     ['SQLITE_IOERR_FSYNC', 1034, 'unknown'],
-    ['SQLITE_CONSTRAINT_CHECK', 275, 'defect'],
+    ['SQLITE_CONSTRAINT_CHECK', 275, 'invalid'],
   ])('%s (%i) is %s with both SQLite drivers', (code, errcode, failure) => {
     expect(classifySqlite(errorWith({ code }))).toBe(failure);
     expect(classifySqlite(errorWith({ code: 'ERR_SQLITE_ERROR', errcode }))).toBe(failure);

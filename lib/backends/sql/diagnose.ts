@@ -1,97 +1,88 @@
-import { clockFinding, type Finding, SchemaOutdatedException } from '../../contract/index.js';
-import { StatementFailed, translateError } from './server-errors.js';
+import { clockFinding, type Finding } from '../../contract/index.js';
+import { DURABILITY, ok } from './dialects/findings.js';
+import { all, first, run } from './dialects/statement.js';
 import { schemaState } from './migrate.js';
-import type { SqlClient, Work } from './sql-client.js';
+import { StatementFailed, translateError } from './server-errors.js';
+import type { SqlClient } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
-import type { GrantProbe, GrantRole } from './dialects/findings.js';
 
-const ROLES: readonly GrantRole[] = ['push', 'work', 'operate'];
+/** The permissions of each role in docs/sql.md. Each statement touches no row, but fails without the permission. */
+const PERMISSIONS = [
+  { role: 'push', action: 'insert', table: 'jobs', statement: 'mayInsertJob' },
+  { role: 'work', action: 'select', table: 'jobs', statement: 'mayReadJob' },
+  { role: 'work', action: 'update', table: 'jobs', statement: 'mayUpdateJob' },
+  { role: 'work', action: 'delete', table: 'jobs', statement: 'mayDeleteJob' },
+  { role: 'work', action: 'insert', table: 'failed_jobs', statement: 'mayInsertFailed' },
+  { role: 'work', action: 'delete', table: 'failed_jobs', statement: 'mayDeleteFailed' },
+  { role: 'work', action: 'select', table: 'paused_queues', statement: 'mayReadPaused' },
+  { role: 'operate', action: 'insert', table: 'paused_queues', statement: 'mayInsertPaused' },
+  { role: 'operate', action: 'delete', table: 'paused_queues', statement: 'mayDeletePaused' },
+] as const;
 
-/** Looks at the tables, at what the user may do, at settings and clocks. */
-export async function diagnoseSql(client: SqlClient, options: SqlSettings): Promise<readonly Finding[]> {
+/** Checks the tables, the user's permissions, the server's settings and its clock. */
+export async function diagnoseSql(client: SqlClient, settings: SqlSettings): Promise<readonly Finding[]> {
   try {
-    const schema = await schemaFinding(client, options);
-    if (schema.level === 'problem') return [schema];
+    const { present, needed } = await schemaState(client, settings);
+    const found = present === 0 ? 'the tables do not exist' : `the tables have version ${present}`;
+    const message = `${found}; this package needs version ${needed}`;
+    if (present < needed)
+      return [{ topic: 'schema', level: 'problem', message, mend: 'npx kinetis-queue migrate' }];
     return [
-      schema,
-      await grantsFinding(client, options),
-      ...(await settings(client)),
-      ...(await hazards(client)),
-      await clock(client),
+      ok('schema', message),
+      await checkGrants(client, settings.tables.prefix),
+      ...(await checkServer(client)),
     ];
   } catch (error) {
     throw translateError(error, 'diagnose()');
   }
 }
 
-async function schemaFinding(client: SqlClient, options: SqlSettings): Promise<Finding> {
-  const { present, needed } = await schemaState(client, options);
-  const what = present === 0 ? 'there are no tables' : `the tables are of version ${present}`;
-  return present < needed
-    ? {
-        topic: 'schema',
-        level: 'problem',
-        message: `${what}; this code needs version ${needed}`,
-        mend: 'npx kinetis-queue migrate',
-      }
-    : { topic: 'schema', level: 'ok', message: `${what}; this code needs ${needed}`, mend: null };
-}
-
-async function grantsFinding(client: SqlClient, { tables }: SqlSettings): Promise<Finding> {
-  const refused: GrantProbe[] = [];
-  const { dialect } = await client.database();
-  for (const grant of dialect.grants) {
-    if (!(await mayDo(client.session((session) => grant.probe(session))))) refused.push(grant);
+async function checkGrants(client: SqlClient, prefix: string): Promise<Finding> {
+  const roles = new Set(PERMISSIONS.map(({ role }) => role));
+  const missing = new Map<string, string[]>();
+  for (const { role, action, table, statement } of PERMISSIONS) {
+    const probe = client.session<unknown>((session, { sql }) =>
+      (action === 'select' ? all : run)(session, sql[statement]),
+    );
+    if (await isAllowed(probe)) continue;
+    roles.delete(role);
+    missing.set(table, [...(missing.get(table) ?? []), action]);
   }
-  const may = ROLES.filter((role) => !refused.some((probe) => probe.role === role));
-  const what = `the user may ${may.length === 0 ? 'do nothing of what a queue needs' : may.join(', ')}`;
-  if (refused.length === 0) return { topic: 'grants', level: 'ok', message: what, mend: null };
+  const allowed =
+    roles.size === 0 ? 'the user cannot use the queue' : `the user may ${[...roles].join(', ')}`;
+  if (missing.size === 0) return ok('grants', allowed);
+  const list = [...missing]
+    .map(([table, actions]) => `${actions.join(', ')} on ${prefix}${table}`)
+    .join('; ');
   return {
     topic: 'grants',
-    level: may.length === 0 ? 'problem' : 'warning',
-    message: `${what}; it lacks ${lackOf(refused, tables.prefix)}`,
-    mend: 'grant what docs/sql.md lists for its role; if it is meant to do no more, this is as it should be',
+    level: roles.size === 0 ? 'problem' : 'warning',
+    message: `${allowed}; missing permissions: ${list}`,
+    mend: "grant the permissions that docs/sql.md lists for the user's role, unless the user is meant to be limited",
   };
 }
 
-/** "insert, delete on kinetis_queue_jobs; …". */
-function lackOf(refused: readonly GrantProbe[], prefix: string): string {
-  const rights = new Map<string, string[]>();
-  for (const { right, table } of refused) rights.set(table, [...(rights.get(table) ?? []), right]);
-  return [...rights].map(([table, of]) => `${of.join(', ')} on ${prefix}${table}`).join('; ');
-}
-
-/** Whether the database lets the user do it; a file that may only be read refuses in its own way. */
-async function mayDo(probe: Promise<unknown>): Promise<boolean> {
+/** A read-only SQLite file fails as `refused`. For a user who may not see the tables, they do not exist. */
+async function isAllowed(probe: Promise<unknown>): Promise<boolean> {
   try {
     await probe;
     return true;
   } catch (error) {
-    if (error instanceof StatementFailed && ['forbidden', 'refused'].includes(error.kind)) return false;
-    // A user that may not even see the tables is told that they are not there.
-    if (error instanceof StatementFailed && error.kind === 'schema') return false;
-    throw error instanceof SchemaOutdatedException ? error : translateError(error, 'diagnose()');
+    if (error instanceof StatementFailed && ['forbidden', 'refused', 'schema'].includes(error.kind))
+      return false;
+    throw error;
   }
 }
 
-async function settings(client: SqlClient): Promise<readonly Finding[]> {
-  const advice: Work<string | null> = (session, dialect) => dialect.advice(session);
-  const durability: Work<readonly Finding[]> = (session, dialect) => dialect.durability(session);
-  const message = await client.session(advice);
-  const durable = await client.session(durability);
-  if (message === null) return durable;
-  const [what = message, mend = null] = message.split(/\. (?=Run )/);
-  return [{ topic: 'settings', level: 'warning', message: what, mend }, ...durable];
-}
-
-/** A user who may not read the server's catalogs gets the other findings. */
-async function hazards(client: SqlClient): Promise<readonly Finding[]> {
-  const found = client.session((session, dialect) => dialect.hazards(session));
-  return (await mayDo(found)) ? found : [];
-}
-
-async function clock(client: SqlClient): Promise<Finding> {
+async function checkServer(client: SqlClient): Promise<readonly Finding[]> {
+  const settings = await client.session(async (session, dialect) => [
+    (await dialect.checkSettings?.(session)) ?? [],
+    DURABILITY[dialect.name]((await first(session, dialect.sql.durability)) ?? {}),
+  ]);
+  // A user who may not read the server's catalogs still gets the other findings.
+  const checked = client.session(async (session, dialect) => (await dialect.hazards?.(session)) ?? []);
+  const hazards = (await isAllowed(checked)) ? await checked : [];
   const before = Date.now();
-  const serverMs = await client.session((session, dialect) => dialect.now(session));
-  return clockFinding(serverMs, before, Date.now());
+  const clock = await client.session((session, { sql }) => first(session, sql.now));
+  return [...settings.flat(), ...hazards, clockFinding(Number(clock?.['now']), before, Date.now())];
 }

@@ -62,15 +62,15 @@ export class FailedJobsPruner {
     const queues = [...this.#due];
     this.#due.clear();
     const maxAgeMs = Math.ceil(maxAgeSeconds * 1_000);
-    const hasMoreOld = await this.#delete((session, { prune }) =>
-      prune.olderThan(session, maxAgeMs, FAILED_BATCH_SIZE),
+    const hasMoreOld = await this.#delete((session, dialect) =>
+      dialect.pruneOlder(session, maxAgeMs, FAILED_BATCH_SIZE),
     );
     for (const queue of queues) {
       // Without a limit, the statement would count all of the queue's failed jobs for nothing.
       const hasMore =
         maxCount < Number.MAX_SAFE_INTEGER &&
-        (await this.#delete((session, { prune }) =>
-          prune.beyond(session, queue, maxCount, FAILED_BATCH_SIZE),
+        (await this.#delete((session, dialect) =>
+          dialect.pruneExcess(session, queue, maxCount, FAILED_BATCH_SIZE),
         ));
       if (hasMore || hasMoreOld) this.#due.add(queue);
     }

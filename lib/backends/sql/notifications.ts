@@ -60,9 +60,9 @@ export class Notifications {
   }
 
   async #send(queue: string): Promise<void> {
-    const { hint } = (await this.#client.database()).dialect;
-    if (hint === null) this.#isEnabled = false;
-    else await this.#client.session((session) => hint.send(session, queue));
+    const { dialect } = await this.#client.database();
+    if (dialect.notify === undefined) this.#isEnabled = false;
+    else await this.#client.session(async (session) => dialect.notify?.(session, queue));
   }
 
   async #startListening(): Promise<Listener> {

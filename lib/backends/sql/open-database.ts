@@ -1,9 +1,9 @@
 import { type BackendContext, QueueConfigurationException, QueueException } from '../../contract/index.js';
 import type { Server } from './database-url.js';
-import { mysqlDialect } from './dialects/mysql.dialect.js';
-import { postgresqlDialect } from './dialects/postgresql.dialect.js';
+import { MysqlDialect } from './dialects/mysql.dialect.js';
+import { PostgresqlDialect } from './dialects/postgresql.dialect.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
-import { sqliteDialect } from './dialects/sqlite.dialect.js';
+import { SqliteDialect } from './dialects/sqlite.dialect.js';
 import { isPgPool, type LoadedLibrary, poolConnector, serverConnector } from './executor/connectors.js';
 import { loadServerDriver, loadSqliteDriver } from './executor/load-driver.js';
 import { mikroOrmSqliteExecutor } from './executor/mikro-orm-sqlite.js';
@@ -107,18 +107,18 @@ function openSqlite({ tables, failedJobs }: SqlSettings, open: () => SqlExecutor
   }
   const executor = open();
   const listen = (onWork: OnWork) => watchSqlite(executor, () => onWork(null));
-  return { executor, dialect: sqliteDialect(tables, failedJobs), tables, listen };
+  return { executor, dialect: new SqliteDialect(tables, failedJobs), tables, listen };
 }
 
 function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Connect): SqlDatabase {
   const { tables, failedJobs, prepareStatements, commandTimeoutMs } = settings;
-  const dialect = (isPostgresql ? postgresqlDialect : mysqlDialect)(tables, failedJobs);
+  const dialect = new (isPostgresql ? PostgresqlDialect : MysqlDialect)(tables, failedJobs);
   const protocol = isPostgresql
     ? pgProtocol(prepareStatements, commandTimeoutMs)
     : mysqlProtocol(commandTimeoutMs);
   const executor = serverExecutor(connect, protocol, settings);
-  const channel = dialect.hint?.channel;
-  if (channel === undefined) return { executor, dialect, tables, listen: null };
+  const channel = dialect.notificationChannel;
+  if (channel === null) return { executor, dialect, tables, listen: null };
   const listen: SqlDatabase['listen'] = (onWork, onUndeliverable) =>
     new PgListener({ connect, executor, commandTimeoutMs, channel, onWork, onUndeliverable });
   return { executor, dialect, tables, listen };

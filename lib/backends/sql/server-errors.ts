@@ -5,7 +5,7 @@ import {
   ServerRefused,
   UnserializableJobException,
 } from '../../contract/index.js';
-import type { SqlFailure } from './dialects/sql-dialect.js';
+import type { SqlFailure } from './dialects/driver-errors.js';
 import { AcquireFailed } from './executor/sql-executor.js';
 
 /** A statement was sent and failed. The cause is the driver's error. */
@@ -30,7 +30,7 @@ export class Blocked extends StatementFailed {
 /** Whether a batch was not applied, and a single request in it may be the reason. */
 export function mayBeCausedByOneRequest(error: unknown): boolean {
   if (error instanceof UnserializableJobException) return true;
-  return error instanceof StatementFailed && error.kind === 'defect';
+  return error instanceof StatementFailed && error.kind === 'invalid';
 }
 
 /** The end of every message about missing or outdated tables. */
@@ -86,7 +86,7 @@ export function translateError(error: unknown, action: string): unknown {
           'docs/sql.md lists.',
         { cause },
       );
-    case 'defect':
+    case 'invalid':
       return cause;
   }
 }

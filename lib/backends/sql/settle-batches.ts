@@ -6,7 +6,7 @@ import {
 } from '../../contract/index.js';
 import { failedSettlement } from '../../contract/failed-outcomes.js';
 import { type Batch, requestsOf, resolveAll } from '../../internal/batcher.js';
-import type { FencedSettlement, NextStep, ReserveRequest, SqlDialect } from './dialects/sql-dialect.js';
+import type { FencedSettlement, AckAndReserve, ReserveRequest, SqlDialect } from './dialects/sql-dialect.js';
 import { type SqlRow, type SqlSession, waitedInVain } from './executor/sql-executor.js';
 import { asSqlReceipt } from './job-row.js';
 import { Blocked, noFreeConnection, translateError } from './server-errors.js';
@@ -51,7 +51,7 @@ export class SettleBatches {
    * arrive meanwhile are held, because the worker is about to reserve again.
    */
   async reserve(
-    next: NextStep,
+    next: AckAndReserve,
     request: ReserveRequest,
     reserveAlone: () => Promise<readonly SqlRow[]>,
   ): Promise<readonly SqlRow[]> {
@@ -85,7 +85,7 @@ export class SettleBatches {
 
   /** The acks get an outcome even if the reserve fails. */
   async #reserveWith(
-    next: NextStep,
+    next: AckAndReserve,
     request: ReserveRequest,
     acks: Batch<FencedSettlement, boolean>,
   ): Promise<readonly SqlRow[]> {

@@ -108,7 +108,7 @@ export class SqlClient {
       if (error instanceof QueueException || error instanceof AcquireFailed) throw error;
       throw new AcquireFailed('lost', 'The database cannot be opened.', { cause: error });
     }
-    const prepare = database.dialect.preparation(this.#source.owned);
+    const prepare = database.dialect.preparation?.(this.#source.owned) ?? null;
     try {
       if (prepare !== null) await this.#runOn(database, prepare, this.#acquireTimeoutMs);
       return database;

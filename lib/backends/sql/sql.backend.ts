@@ -32,7 +32,7 @@ import {
 import { deleteInBatches } from '../../internal/batcher.js';
 import { randomText } from '../../internal/random.js';
 import { diagnoseSql } from './diagnose.js';
-import type { NextStep } from './dialects/sql-dialect.js';
+import type { AckAndReserve } from './dialects/sql-dialect.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FAILED_BATCH_SIZE, FailedJobsPruner } from './failed-jobs-pruner.js';
 import {
@@ -139,10 +139,10 @@ export class SqlBackend
   async connect(): Promise<void> {
     const found = await this.#run('connect()', async (session, dialect) => ({
       version: await dialect.schemaVersion(session),
-      advice: await dialect.advice(session),
+      advice: await dialect.checkSettings?.(session),
     }));
     assertSchema(found.version);
-    if (found.advice !== null) this.#context.warn(`sql(): ${found.advice}`);
+    if (found.advice) this.#context.warn(`sql(): ${found.advice.message}. To fix it, ${found.advice.mend}.`);
   }
 
   async store(jobs: readonly NewJob[], options: StoreOptions = {}): Promise<readonly StoreOutcome[]> {
@@ -325,8 +325,8 @@ export class SqlBackend
     await this.#client.close();
   }
 
-  get #ackAndReserve(): NextStep | null {
-    return this.#client.opened?.dialect.next ?? null;
+  get #ackAndReserve(): AckAndReserve | null {
+    return this.#client.opened?.dialect.ackAndReserve ?? null;
   }
 
   /** Wakes the workers of this process. The transaction that stored the jobs has notified the others. */

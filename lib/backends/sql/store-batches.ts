@@ -32,7 +32,7 @@ export class StoreBatches {
         const queues = readyQueuesOf(jobs);
         const claimed = notifications.claim(queues);
         // Many pushes may be blocked, and each wait would delay the search for those that are not.
-        const options = wasBlocked ? { tell: claimed, lockWaitMs: 1 } : { tell: claimed };
+        const options = wasBlocked ? { notify: claimed, lockWaitMs: 1 } : { notify: claimed };
         const stored = await client.sessionUnlessBlocked(
           (session, dialect) => dialect.insert(session, jobs, options),
           timeoutMs,

@@ -5,7 +5,7 @@ function statement(name: string, find: string, replace: string): SourcePatch {
 }
 
 function code(name: string, find: string, replace: string): SourcePatch {
-  return { file: `lib/backends/sql/dialects/mysql-${name}.ts`, find, replace };
+  return { file: `lib/backends/sql/dialects/${name}.ts`, find, replace };
 }
 
 function caughtBy(title: string): SourceMutants[string]['caughtBy'] {
@@ -25,12 +25,12 @@ export const mysqlMutants: SourceMutants = {
   'mariadb settles what a batch names, whoever holds it': {
     patches: [
       code(
-        'settle',
+        'mysql-settle',
         'const current = entries.filter(({ receipt }) => held.has(receipt.key));',
         'const current = entries;',
       ),
       code(
-        'settle',
+        'mysql-settle',
         'return entries.map(({ receipt }) => held.has(receipt.key));',
         'return entries.map(() => true);',
       ),
@@ -40,19 +40,19 @@ export const mysqlMutants: SourceMutants = {
   'mariadb writes what is stale, and says so': {
     patches: [
       code(
-        'settle',
+        'mysql-settle',
         'const current = entries.filter(({ receipt }) => held.has(receipt.key));',
         'const current = entries;',
       ),
     ],
     caughtBy: caughtBy('settlement: stale entries of every kind in one batch change nothing'),
   },
-  'mariadb keeps the row of a job that it gives up on': {
-    patches: [code('settle', '[...removals, ...failures]', 'removals')],
+  'mariadb keeps the row of a job that has failed': {
+    patches: [code('mysql-settle', '[...removals, ...failures]', 'removals')],
     caughtBy: caughtBy('stale: ack after a fail is stale and changes nothing'),
   },
   'mariadb forgets delayed jobs when it promotes': {
-    patches: [code('reserve', 'for (const state of [1, 2])', 'for (const state of [2])')],
+    patches: [code('mysql.dialect', 'for (const state of [1, 2])', 'for (const state of [2])')],
     caughtBy: caughtBy('delays: a delayed job comes when its delay is over, and not before'),
   },
   'mariadb reclaims without counting the attempt': {

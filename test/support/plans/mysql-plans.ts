@@ -40,7 +40,6 @@ export const MYSQL_PLANS: { readonly [Name in StatementName]?: PlanValues } = {
   oldestFailedOfQueue: RANGE,
   lockFailed: { given: JSON.stringify(HELD) },
   lockKeys: { given: JSON.stringify(HELD.map((seq) => ['q3', `key${seq + 3}`])) },
-  heldKeys: { given: JSON.stringify(HELD.map((seq) => ['q3', `key${seq + 3}`])) },
   retryFailed: { given: JSON.stringify(HELD) },
   forgetFailed: { id: 'failed7777' },
   flushFailed: { limit: 500 },

@@ -1,4 +1,4 @@
-import { postgresqlDialect } from '../../../lib/backends/sql/dialects/postgresql.dialect.js';
+import { PostgresqlDialect } from '../../../lib/backends/sql/dialects/postgresql.dialect.js';
 import type { SqlValue } from '../../../lib/backends/sql/executor/sql-executor.js';
 import { POSTGRESQL_STATEMENTS } from '../../../lib/backends/sql/postgresql-statements.generated.js';
 import { newJob } from '../sql-files.js';
@@ -15,7 +15,7 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   promote: { limit: 500 },
   reserve: {},
   insert: {},
-  insertAlike: {},
+  insertUniform: {},
   remove: held,
   next: { seq: HELD, tokens: held.token },
   return: {
@@ -67,7 +67,7 @@ interface PlanNode {
   readonly Plans?: readonly PlanNode[];
 }
 
-const INSERTS: readonly StatementName[] = ['insert', 'insertAlike'];
+const INSERTS: readonly StatementName[] = ['insert', 'insertUniform'];
 
 /** Runs a prepared statement, undone, and says what of its plan grows with the backlog. `mode`: a plan_cache_mode. */
 export async function growsOnPostgresql(
@@ -105,13 +105,13 @@ async function insertValues(name: StatementName): Promise<readonly PlanValue[]> 
     },
     atomically: <T>(work: () => Promise<T>) => work(),
   };
-  const dialect = postgresqlDialect({ prefix: 'kinetis_queue_', schema: null }, null);
+  const dialect = new PostgresqlDialect({ prefix: 'kinetis_queue_', schema: null }, null);
   await dialect.insert(
     session,
     forEach(null).map((_, index) =>
       newJob({ uniqueKey: name === 'insert' ? String(index).padStart(64, '0') : null }),
     ),
-    { tell: ['mail'] },
+    { notify: ['mail'] },
   );
   return (given[0] ?? []) as readonly PlanValue[];
 }

@@ -34,7 +34,7 @@ export async function open({ url }, { narrow = false, limit }) {
   return {
     pushMany(payloads) {
       const body = payloads.map((payload) => `\x1e${JSON.stringify(narrow ? 0 : payload)}`).join('');
-      return run('insertAlike', { ...COLUMNS, id: payloads.map(newId), body, tell: [], channel: '' });
+      return run('insertUniform', { ...COLUMNS, id: payloads.map(newId), body, notify: [], channel: '' });
     },
     async work(concurrency, onJob) {
       const request = { queue: 'default', limit: limit ?? concurrency / 2, leaseSeconds: 90 };

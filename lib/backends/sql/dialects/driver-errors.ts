@@ -1,7 +1,23 @@
 import { QueueConfigurationException } from '../../../contract/index.js';
-import type { SqlFailure } from './sql-dialect.js';
 
-/** By SQLSTATE (appendix A of PostgreSQL's manual), the first that fits. */
+/** What the error of a statement means. */
+export type SqlFailure =
+  /** Not applied, because another connection holds a lock. It is worth retrying for a while. */
+  | 'locked'
+  /** Not applied, because of a transient error. */
+  | 'refused'
+  /** Not applied, because the database cannot be reached. */
+  | 'unreachable'
+  /** It may or may not have been applied. */
+  | 'unknown'
+  /** A table or column is missing. */
+  | 'schema'
+  /** Not applied, because the user lacks a permission. */
+  | 'forbidden'
+  /** The statement or its data is invalid. */
+  | 'invalid';
+
+/** By SQLSTATE (appendix A of PostgreSQL's manual). The first match wins. */
 const BY_STATE: readonly (readonly [state: RegExp, failure: SqlFailure])[] = [
   // serialization_failure, deadlock_detected, lock_not_available
   [/^(40001|40P01|55P03)$/, 'locked'],
@@ -14,7 +30,7 @@ const BY_STATE: readonly (readonly [state: RegExp, failure: SqlFailure])[] = [
   // Resources, cancellation, read-only servers, system and internal errors, and outdated prepared statements
   [/^(53|57|25006$|58|XX|0A000$|26000$|42P05$)/, 'refused'],
   // The statement or its data is wrong, a trigger rejects it, or the caller's transaction has failed or ended
-  [/^(21|22|23|25P0[12]$|27|3B|42|44|54|P0)/, 'defect'],
+  [/^(21|22|23|25P0[12]$|27|3B|42|44|54|P0)/, 'invalid'],
 ];
 
 /** Returns the SQLSTATE of an error that the server sent, or null for any other error. */
@@ -34,15 +50,15 @@ function classifyState(state: string, severity: unknown): SqlFailure {
   return listed ?? (severity === 'ERROR' ? 'refused' : 'unknown');
 }
 
-/** What an error of pg says of the statement that met it. */
+/** Returns what an error of pg means for its statement. */
 export function classifyPostgresql(error: unknown): SqlFailure {
-  if (!(error instanceof Error)) return 'defect';
+  if (!(error instanceof Error)) return 'invalid';
   const state = stateOf(error);
   if (state !== null) return classifyState(state, Reflect.get(error, 'severity'));
-  // pg's own errors have no code: a client that broke before it sent anything, and one that broke after.
-  if (/was closed and is not queryable|not queryable/i.test(error.message)) return 'unreachable';
+  // pg's own errors have no code. The message shows whether the client broke before or after it sent the statement.
+  if (/not queryable/i.test(error.message)) return 'unreachable';
   if ('code' in error && typeof error.code === 'string') return 'unknown';
-  return /connection|terminated|timeout/i.test(error.message) ? 'unknown' : 'defect';
+  return /connection|terminated|timeout/i.test(error.message) ? 'unknown' : 'invalid';
 }
 
 /**
@@ -75,7 +91,7 @@ const BY_NUMBER: ReadonlyMap<number, SqlFailure> = new Map<number, SqlFailure>([
   ...[1040, 1203, 1226, 1317, 1461, 1969, 3024].map((number) => [number, 'refused'] as const),
   // Values that do not fit their column, collations that do not match, a violated check
   ...[1265, 1267, 1270, 1271, 1300, 1364, 1366, 1869, 3819, 3854, 3988].map(
-    (number) => [number, 'defect'] as const,
+    (number) => [number, 'invalid'] as const,
   ),
   // No such table, column, database or index
   ...[1049, 1054, 1146, 1176].map((number) => [number, 'schema'] as const),
@@ -89,7 +105,7 @@ const BY_CLASS: readonly (readonly [state: RegExp, failure: SqlFailure])[] = [
   [/^08/, 'unknown'],
   [/^40/, 'locked'],
   // The statement or its data is wrong, or a trigger rejects it
-  [/^(21|22|23|42|44|45)/, 'defect'],
+  [/^(21|22|23|42|44|45)/, 'invalid'],
 ];
 
 interface ServerError {
@@ -98,7 +114,7 @@ interface ServerError {
   readonly fatal?: unknown;
 }
 
-/** Errors of the network have lower numbers than those of the server, and mariadb's own have higher ones. */
+/** Network errors have lower numbers than server errors, and the mariadb driver's own errors have higher ones. */
 function isServerError(error: unknown): error is ServerError {
   if (!(error instanceof Error)) return false;
   const { errno, sqlState } = error as { errno?: unknown; sqlState?: unknown };
@@ -110,17 +126,17 @@ function classifyServerError({ errno, sqlState, fatal }: ServerError): SqlFailur
   return listed ?? (fatal === true ? 'unknown' : 'refused');
 }
 
-/** mysql2 and mariadb say so of a connection that broke before anything was sent. */
+/** How mysql2 and mariadb report a connection that broke before anything was sent. */
 const NEVER_SENT = /closed state|connection (is |has been )?closed|new commands/i;
 
-/** What an error of mysql2 or mariadb says of the statement that met it. */
+/** Returns what an error of mysql2 or mariadb means for its statement. */
 export function classifyMysql(error: unknown): SqlFailure {
   if (isServerError(error)) return classifyServerError(error);
-  if (!(error instanceof Error)) return 'defect';
+  if (!(error instanceof Error)) return 'invalid';
   if (NEVER_SENT.test(error.message)) return 'unreachable';
   if ('fatal' in error && error.fatal === true) return 'unknown';
   if ('code' in error && typeof error.code === 'string') return 'unknown';
-  return 'defect';
+  return 'invalid';
 }
 
 /** Whether a connection must be replaced after this error. A new one may reach the new primary instead of a read-only server. */
@@ -144,35 +160,35 @@ export function isDuplicateKey(error: unknown): boolean {
 
 /** SQLite's primary result codes. better-sqlite3 gives the name, and node:sqlite the number. Any other code is `refused`. */
 const RESULT_CODES: readonly (readonly [number: number, name: string, failure: SqlFailure])[] = [
-  [1, 'ERROR', 'defect'],
+  [1, 'ERROR', 'invalid'],
   [3, 'PERM', 'forbidden'],
   [5, 'BUSY', 'locked'],
   [6, 'LOCKED', 'locked'],
   [10, 'IOERR', 'unknown'],
   [14, 'CANTOPEN', 'unreachable'],
   [15, 'PROTOCOL', 'unknown'],
-  [18, 'TOOBIG', 'defect'],
-  [19, 'CONSTRAINT', 'defect'],
-  [20, 'MISMATCH', 'defect'],
-  [21, 'MISUSE', 'defect'],
+  [18, 'TOOBIG', 'invalid'],
+  [19, 'CONSTRAINT', 'invalid'],
+  [20, 'MISMATCH', 'invalid'],
+  [21, 'MISUSE', 'invalid'],
   [23, 'AUTH', 'forbidden'],
-  [25, 'RANGE', 'defect'],
-  [26, 'NOTADB', 'defect'],
+  [25, 'RANGE', 'invalid'],
+  [26, 'NOTADB', 'invalid'],
 ];
 
-/** An extended result code counts as its primary one. An error without a result code is a defect. */
+/** An extended result code counts as its primary one. An error without a result code is not from the database. */
 function classifyResultCode(error: Error): SqlFailure {
   const { errcode, code } = error as { errcode?: unknown; code?: unknown };
   const primaryNumber = typeof errcode === 'number' ? errcode & 0xff : undefined;
   const primaryName = /^SQLITE_([A-Z]+)/.exec(String(code))?.[1];
-  if (primaryNumber === undefined && primaryName === undefined) return 'defect';
+  if (primaryNumber === undefined && primaryName === undefined) return 'invalid';
   const found = RESULT_CODES.find(([number, name]) => number === primaryNumber || name === primaryName);
   return found?.[2] ?? 'refused';
 }
 
 /** Returns what an error of better-sqlite3 or node:sqlite means for its statement. */
 export function classifySqlite(error: unknown): SqlFailure {
-  if (!(error instanceof Error)) return 'defect';
+  if (!(error instanceof Error)) return 'invalid';
   if (/no such (table|column)|has no column/.test(error.message)) return 'schema';
   // Both drivers report this without a result code.
   if (/database (connection )?is not open/.test(error.message)) return 'unreachable';

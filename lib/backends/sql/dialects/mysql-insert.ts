@@ -1,19 +1,18 @@
 import { type NewJob, UnserializableJobException } from '../../../contract/index.js';
 import type { SqlSession } from '../executor/sql-executor.js';
 import { columnsOf, type NewJobColumns } from '../job-row.js';
-import { uniqueKeyOf } from './common-dialect.js';
 import { classifyMysql } from './driver-errors.js';
 import { escapedBytesOf, type MysqlServer, type Packing } from './mysql-server.js';
-import type { MysqlStatements } from './mysql.dialect.js';
-import { all, type CallersTransaction, type SqlDialect } from './sql-dialect.js';
+import { type CallersTransaction, uniqueKeyOf } from './sql-dialect.js';
+import { all } from './statement.js';
 
-type Rows = readonly NewJobColumns[];
-
-/** Leaves a row alone whose unique key is there already. Not `seq`: MySQL refuses that for a row of the same statement (1869). */
-const UNLESS_TAKEN = '\non duplicate key update id = id';
+/** Skips a row whose unique key is held. It cannot assign `seq`: MySQL rejects that for a row of the same statement (1869). */
+const UNLESS_HELD = '\non duplicate key update id = id';
 
 /** Makes MariaDB fail at once instead of waiting for a lock. MySQL has no such clause, and skips the comment. */
 const WITHOUT_WAITING = '/*M! set statement innodb_lock_wait_timeout = 0 for */ ';
+
+const TEXTS: Packing<string> = { textOf: (text) => text, fixedBytes: 4 };
 
 const ROWS: Packing<NewJobColumns> = {
   textOf: ({ body }) => body,
@@ -27,135 +26,125 @@ const ROWS: Packing<NewJobColumns> = {
   },
 };
 
-/** Stores jobs by statements of many rows. */
-export function insertOnMysql(sql: MysqlStatements, server: MysqlServer): SqlDialect['insert'] {
-  const { sql: text, names } = sql.insert;
-  const start = text.indexOf('(', text.indexOf('\nvalues'));
-  const [head, row] = [text.slice(0, start), text.slice(start)];
-  const failIfKeyIsLocked = keyProbe(sql, server);
-  const withoutDuplicates = duplicateFilter(sql, server);
-
-  async function insert(
-    session: SqlSession,
-    jobs: readonly NewJob[],
-    inCallersTransaction: boolean,
-  ): Promise<readonly boolean[]> {
-    if (jobs.length === 0) return [];
-    const chunks = await server.split(
-      session,
-      jobs.map((job) => columnsOf(job)),
-      ROWS,
-    );
-    const isPlain = jobs.every(({ header }) => header.uniqueKey === null);
-    const insertAll = (rows: Rows): Promise<number> =>
-      session.run(
-        `${inCallersTransaction ? '' : WITHOUT_WAITING}${head}${rows.map(() => row).join(', ')}${isPlain ? '' : UNLESS_TAKEN}`,
-        rows.flatMap((columns) => names.map((name) => columns[name] ?? null)),
-      );
-    if (chunks.length === 1 && isPlain) {
-      await insertAll(chunks.flat());
-      return jobs.map(() => true);
-    }
-    return session.atomically(async () => {
-      const found = new Set<unknown>();
-      for (const chunk of chunks) {
-        const keyed = chunk.filter(({ uniqueKey }) => uniqueKey !== null);
-        if (keyed.length > 0 && !inCallersTransaction) await failIfKeyIsLocked(session, keyed);
-        await insertAll(chunk);
-        if (keyed.length === 0) continue;
-        // Nobody else sees these rows before the commit, so what is there now is what was stored.
-        const ids = keyed.map(({ id }) => id ?? null);
-        for (const stored of await all(session, sql.stored, { ids })) found.add(stored['id']);
-      }
-      return jobs.map(({ id, header }) => header.uniqueKey === null || found.has(id));
-    });
-  }
-
-  return async (session, jobs, { caller } = {}) => {
-    if (caller === undefined) return server.writing(insert(session, jobs, false));
-    const candidates = await withoutDuplicates(session, jobs, caller);
-    const applied = await server.writing(insert(session, candidates, true));
-    const stored = new Set(candidates.filter((_, index) => applied[index]));
-    return jobs.map((job) => stored.has(job));
-  };
-}
-
-/** An insert on MySQL waits at least a second for a locked key, but a locking read can fail at once. */
-function keyProbe(
-  sql: MysqlStatements,
-  server: MysqlServer,
-): (session: SqlSession, rows: Rows) => Promise<void> {
-  let isAllowed = true;
-  return async (session, rows) => {
-    if (!isAllowed || (await server.isMariadb(session))) return;
-    try {
-      await all(session, sql.lockKeys, {
-        given: JSON.stringify(rows.map(({ queue, uniqueKey }) => [queue, uniqueKey])),
-      });
-    } catch (error) {
-      if (classifyMysql(error) !== 'forbidden') throw error;
-      // A producer that may not read the keys can still push. Its insert does the waiting.
-      isAllowed = false;
-    }
-  };
-}
-
-const TEXTS: Packing<string> = { textOf: (text) => text, fixedBytes: 4, oversized: (text) => text };
-
 function keyOf({ queue, header }: NewJob): string | null {
   return uniqueKeyOf({ queue, unique_key: header.uniqueKey });
 }
 
-/**
- * Returns a function that leaves out the jobs that are certainly duplicates. When InnoDB rejects a duplicate, it locks the
- * existing job and the gaps next to it, which would block unrelated pushes until the caller's transaction ends.
- */
-export function duplicateFilter(
-  sql: MysqlStatements,
-  server: MysqlServer,
-): (session: SqlSession, jobs: readonly NewJob[], caller: CallersTransaction) => Promise<readonly NewJob[]> {
-  /** For each transaction, the id of the job that it last pushed with each key. */
-  const pushedBy = new WeakMap<object, Map<string, string>>();
+/** Stores jobs on MySQL and MariaDB, with many rows in each statement. */
+export class MysqlInserter {
+  readonly #server: MysqlServer;
+  /** For each transaction of the application, the id of the job that it last pushed with each key. */
+  readonly #pushedBy = new WeakMap<object, Map<string, string>>();
+  #mayReadKeys = true;
 
-  /** The caller's snapshot may still show a job that has finished, so this reads on a connection of the queue. */
-  function committedKeys(caller: CallersTransaction, keys: readonly string[]): Promise<(string | null)[]> {
-    return caller.outside(async (session) => {
-      const lists = await server.split(session, keys, TEXTS);
-      // A proxy that splits reads from writes sends a transaction to the primary.
-      return session.atomically(async () => {
-        const held: (string | null)[] = [];
-        for (const list of lists) {
-          for (const row of await all(session, sql.heldKeys, { given: `[${list.join(',')}]` })) {
-            held.push(uniqueKeyOf(row));
-          }
-        }
-        return held;
-      });
-    });
+  constructor(server: MysqlServer) {
+    this.#server = server;
   }
 
-  return async (session, jobs, caller) => {
+  async insert(
+    session: SqlSession,
+    jobs: readonly NewJob[],
+    caller?: CallersTransaction,
+  ): Promise<boolean[]> {
+    const candidates = caller === undefined ? jobs : await this.#withoutDuplicates(session, jobs, caller);
+    const keyedIds = await this.#server.writing(this.#store(session, candidates, caller !== undefined));
+    return jobs.map(({ id, header }) => header.uniqueKey === null || keyedIds.has(id));
+  }
+
+  /** Returns the ids of the stored jobs that have a unique key. */
+  async #store(
+    session: SqlSession,
+    jobs: readonly NewJob[],
+    mayWait: boolean,
+  ): Promise<ReadonlySet<unknown>> {
+    const keyedIds = new Set<unknown>();
+    if (jobs.length === 0) return keyedIds;
+    const { sql, names } = this.#server.sql.insert;
+    const start = sql.indexOf('(', sql.indexOf('\nvalues'));
+    const [head, row] = [(mayWait ? '' : WITHOUT_WAITING) + sql.slice(0, start), sql.slice(start)];
+    const rows = jobs.map((job) => columnsOf(job));
+    const chunks = await this.#server.split(session, rows, ROWS);
+    const hasKeys = jobs.some(({ header }) => header.uniqueKey !== null);
+    const storeChunks = async (): Promise<ReadonlySet<unknown>> => {
+      for (const chunk of chunks) {
+        const keyed = chunk.filter(({ uniqueKey }) => uniqueKey !== null);
+        if (keyed.length > 0 && !mayWait) await this.#failIfKeyIsLocked(session, keyed);
+        await session.run(
+          head + chunk.map(() => row).join(', ') + (hasKeys ? UNLESS_HELD : ''),
+          chunk.flatMap((columns) => names.map((name) => columns[name] ?? null)),
+        );
+        // No other connection sees these rows before the commit, so the rows that exist now are those that were stored.
+        const ids = keyed.map(({ id }) => String(id));
+        for (const id of await this.#existing(session, ids)) keyedIds.add(id);
+      }
+      return keyedIds;
+    };
+    return chunks.length === 1 && !hasKeys ? storeChunks() : session.atomically(storeChunks);
+  }
+
+  async #existing(session: SqlSession, ids: readonly string[]): Promise<unknown[]> {
+    if (ids.length === 0) return [];
+    return (await all(session, this.#server.sql.stored, { ids })).map((row) => row['id']);
+  }
+
+  /** An insert on MySQL waits at least a second for a locked key, but a locking read can fail at once. */
+  async #failIfKeyIsLocked(session: SqlSession, rows: readonly NewJobColumns[]): Promise<void> {
+    if (!this.#mayReadKeys || (await this.#server.isMariadb(session))) return;
+    try {
+      const given = JSON.stringify(rows.map(({ queue, uniqueKey }) => [queue, uniqueKey]));
+      await all(session, this.#server.sql.lockKeys, { given });
+    } catch (error) {
+      if (classifyMysql(error) !== 'forbidden') throw error;
+      // A producer that may not read the keys can still push. Its insert does the waiting.
+      this.#mayReadKeys = false;
+    }
+  }
+
+  /**
+   * Leaves out the jobs that are certainly duplicates. When InnoDB rejects a duplicate, it locks the existing job and the
+   * gaps next to it, which would block unrelated pushes until the caller's transaction ends.
+   */
+  async #withoutDuplicates(
+    session: SqlSession,
+    jobs: readonly NewJob[],
+    caller: CallersTransaction,
+  ): Promise<readonly NewJob[]> {
     const keys = [...new Set(jobs.map(keyOf))].filter((key) => key !== null);
     if (keys.length === 0) return jobs;
-    // Without a connection or the right to read the keys, the insert finds the duplicates.
-    const taken = new Set(await committedKeys(caller, keys).catch(() => []));
+    // The caller's snapshot may still show a job that has finished, so the keys are read on a connection of the queue.
+    // Without a connection or the permission to read them, the insert finds the duplicates.
+    const held = new Set(await caller.outside((own) => this.#committedKeys(own, keys)).catch(() => []));
 
-    const pushed = pushedBy.get(caller.id) ?? new Map<string, string>();
-    pushedBy.set(caller.id, pushed);
+    const pushed = this.#pushedBy.get(caller.id) ?? new Map<string, string>();
+    this.#pushedBy.set(caller.id, pushed);
     const earlier = keys.flatMap((key) => pushed.get(key) ?? []);
     // A rollback to a savepoint may have removed a job that this transaction pushed.
     const present = new Set<unknown>();
-    for (const ids of earlier.length === 0 ? [] : await server.split(session, earlier, TEXTS)) {
-      for (const row of await all(session, sql.stored, { ids })) present.add(row['id']);
+    for (const ids of await this.#server.split(session, earlier, TEXTS)) {
+      for (const id of await this.#existing(session, ids)) present.add(id);
     }
 
     return jobs.filter((job) => {
       const key = keyOf(job);
       if (key === null) return true;
-      if (taken.has(key) || present.has(pushed.get(key))) return false;
-      taken.add(key);
+      if (held.has(key) || present.has(pushed.get(key))) return false;
+      held.add(key);
       pushed.set(key, job.id);
       return true;
     });
-  };
+  }
+
+  async #committedKeys(session: SqlSession, keys: readonly string[]): Promise<(string | null)[]> {
+    const { lockKeys } = this.#server.sql;
+    const withoutLocking = { ...lockKeys, sql: lockKeys.sql.replace(/\nfor update .*$/, '') };
+    const lists = await this.#server.split(session, keys, TEXTS);
+    // A proxy that splits reads from writes sends a transaction to the primary.
+    return session.atomically(async () => {
+      const held: (string | null)[] = [];
+      for (const list of lists) {
+        held.push(...(await all(session, withoutLocking, { given: `[${list.join(',')}]` })).map(uniqueKeyOf));
+      }
+      return held;
+    });
+  }
 }

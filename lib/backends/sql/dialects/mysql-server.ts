@@ -1,6 +1,7 @@
 import type { SqlSession } from '../executor/sql-executor.js';
+import type { MYSQL_STATEMENTS } from '../mysql-statements.generated.js';
 import { classifyMysql } from './driver-errors.js';
-import { first, type Statement } from './sql-dialect.js';
+import { first, type NamedStatements } from './statement.js';
 
 /** Every server accepts this much: it applies the larger of max_allowed_packet and net_buffer_length, which is 16 KB. */
 const ALWAYS_FITS_BYTES = 16_384;
@@ -25,10 +26,15 @@ export interface Packing<Entry> {
   /** The most bytes that the rest of an entry takes. */
   readonly fixedBytes: number;
   /** Returns a replacement that has at most `roomBytes` of text, or throws. */
-  readonly oversized: (entry: Entry, limitBytes: number, roomBytes: number) => Entry;
+  readonly oversized?: ((entry: Entry, limitBytes: number, roomBytes: number) => Entry) | undefined;
 }
 
-/** The bytes that a string takes in a statement. */
+interface ServerFacts {
+  readonly packetBytes: number;
+  readonly isMariadb: boolean;
+}
+
+/** Returns the bytes that a string takes in a statement. */
 export function escapedBytesOf(text: string): number {
   return Buffer.byteLength(text) + text.length - text.replace(ESCAPED, '').length;
 }
@@ -38,26 +44,26 @@ export function escapedBytesOf(text: string): number {
  * statement above max_allowed_packet, and with it the caller's transaction, so such a statement must never be sent.
  */
 export class MysqlServer {
-  private known: { readonly packetBytes: number; readonly isMariadb: boolean } | undefined;
+  #known: ServerFacts | undefined;
 
-  constructor(private readonly statement: Statement) {}
+  constructor(readonly sql: NamedStatements<keyof typeof MYSQL_STATEMENTS>) {}
 
   async isMariadb(session: SqlSession): Promise<boolean> {
-    return (this.known ?? (await this.read(session))).isMariadb;
+    return (this.#known ?? (await this.#read(session))).isMariadb;
   }
 
   /** Splits entries, in order, into lists that each fit into one statement. */
   async split<Entry>(
     session: SqlSession,
     entries: readonly Entry[],
-    { textOf, fixedBytes, oversized }: Packing<Entry>,
+    { textOf, fixedBytes, oversized = (entry) => entry }: Packing<Entry>,
   ): Promise<readonly (readonly Entry[])[]> {
     // A character takes at most three bytes, escaped or not. Exact sizes are only computed near the limit.
     const mostOf = (entry: Entry): number => fixedBytes + 3 * textOf(entry).length;
     const most = entries.reduce((sum, entry) => sum + mostOf(entry), STATEMENT_TEXT_BYTES);
-    if (most <= ALWAYS_FITS_BYTES || most <= Math.min(RECHECK_BYTES, this.known?.packetBytes ?? 0))
+    if (most <= ALWAYS_FITS_BYTES || most <= Math.min(RECHECK_BYTES, this.#known?.packetBytes ?? 0))
       return [entries];
-    const { packetBytes } = await this.read(session);
+    const { packetBytes } = await this.#read(session);
     const room = packetBytes - STATEMENT_TEXT_BYTES;
     const lists: Entry[][] = [];
     let left = 0;
@@ -80,14 +86,14 @@ export class MysqlServer {
     try {
       return await write;
     } catch (error) {
-      if (classifyMysql(error) !== 'locked') this.known = undefined;
+      if (classifyMysql(error) !== 'locked') this.#known = undefined;
       throw error;
     }
   }
 
-  private async read(session: SqlSession): Promise<NonNullable<MysqlServer['known']>> {
-    const row = await first(session, this.statement);
+  async #read(session: SqlSession): Promise<ServerFacts> {
+    const row = await first(session, this.sql.server);
     const isMariadb = /mariadb/i.test(String(row?.['version']));
-    return (this.known = { packetBytes: Number(row?.['packet_bytes']), isMariadb });
+    return (this.#known = { packetBytes: Number(row?.['packet_bytes']), isMariadb });
   }
 }

@@ -1,94 +1,76 @@
 import { randomBytes } from 'node:crypto';
-import type { FailedJobsRetention, Failure } from '../../../contract/index.js';
+import type { FailSettlement } from '../../../contract/index.js';
 import type { SqlSession } from '../executor/sql-executor.js';
 import { delayMsOf, printable, returnOf } from '../job-row.js';
 import type { MysqlServer, Packing } from './mysql-server.js';
-import type { MysqlStatements } from './mysql.dialect.js';
-import { groupsOf, type SettlementGroups } from './common-dialect.js';
-import { all, type FencedSettlement, run, type Statement } from './sql-dialect.js';
+import { type FencedSettlement, groupsOf } from './sql-dialect.js';
+import { all, run, type Statement } from './statement.js';
 
-type Group = readonly Pick<FencedSettlement, 'receipt'>[];
-
-/** Settles in one transaction: what is still held is read under a lock, and one statement a kind does the rest. */
+/** Settles in one transaction. It locks the rows whose leases still hold, and then runs one statement for each group. */
 export async function settleOnMysql(
   session: SqlSession,
-  sql: MysqlStatements,
   server: MysqlServer,
   entries: readonly FencedSettlement[],
-  retention: FailedJobsRetention | null,
+  keepsFailed: boolean,
 ): Promise<readonly boolean[]> {
-  const [only] = entries;
-  if (entries.length === 1 && only !== undefined && isRemoval(only, retention)) {
-    const { seq, token } = only.receipt;
-    return [(await run(session, sql.remove, { seq, token })) === 1];
+  const { sql } = server;
+
+  /** Runs a statement that takes its rows from a JSON list, in as many parts as the server's packet limit requires. */
+  async function runWithList<Row>(
+    statement: Statement,
+    rows: readonly Row[],
+    oversized?: Packing<Row>['oversized'],
+  ): Promise<void> {
+    if (rows.length === 0) return;
+    for (const list of await server.split(session, rows, {
+      textOf: JSON.stringify,
+      fixedBytes: 1,
+      oversized,
+    })) {
+      await server.writing(run(session, statement, { given: JSON.stringify(list) }));
+    }
+  }
+
+  // A single removal needs no transaction.
+  const [only] = entries.length === 1 ? groupsOf(entries, keepsFailed).removals : [];
+  if (only !== undefined) {
+    return [(await run(session, sql.remove, { seq: only.receipt.seq, token: only.receipt.token })) === 1];
   }
   return session.atomically(async () => {
-    const held = await heldOf(session, sql, entries);
+    const rows = await all(session, sql.pickHeld, { given: JSON.stringify(sortedSeqs(entries)) });
+    const held = new Set(rows.map((row) => `${String(row['seq'])}:${String(row['token'])}`));
     const current = entries.filter(({ receipt }) => held.has(receipt.key));
-    const { removals, failures, returns, extensions } = groupsOf(current, retention !== null);
-    await withList(session, server, sql.fail, failureRowsOf(failures), shortened);
-    await withList(session, server, sql.removeAll, seqsOf([...removals, ...failures]));
-    await withList(
-      session,
-      server,
-      sql.return,
-      returns.map(({ settlement, receipt }) => ({ seq: receipt.seq, ...returnOf(settlement) })),
-    );
-    await withList(
-      session,
-      server,
-      sql.extend,
-      extensions.map(({ settlement, receipt }) => ({ seq: receipt.seq, ms: delayMsOf(settlement.seconds) })),
-    );
+    const { removals, failures, returns, extensions } = groupsOf(current, keepsFailed);
+    const failed = failures.map(failureRowOf).sort((one, other) => one.seq - other.seq);
+    const returned = returns.map(({ settlement, receipt: { seq } }) => ({ seq, ...returnOf(settlement) }));
+    const extended = extensions.map(({ settlement, receipt: { seq } }) => ({
+      seq,
+      ms: delayMsOf(settlement.seconds),
+    }));
+    await runWithList(sql.fail, failed, shortened);
+    await runWithList(sql.removeAll, sortedSeqs([...removals, ...failures]));
+    await runWithList(sql.return, returned);
+    await runWithList(sql.extend, extended);
     return entries.map(({ receipt }) => held.has(receipt.key));
   });
 }
 
-function isRemoval({ settlement }: FencedSettlement, retention: FailedJobsRetention | null): boolean {
-  return settlement.operation === 'ack' || (settlement.operation === 'fail' && retention === null);
+/** Ascending, so that all workers take locks in the same order. */
+function sortedSeqs(entries: readonly FencedSettlement[]): number[] {
+  return entries.map(({ receipt }) => receipt.seq).sort((one, other) => one - other);
 }
 
-async function heldOf(session: SqlSession, sql: MysqlStatements, entries: Group): Promise<Set<string>> {
-  const rows = await all(session, sql.pickHeld, { given: JSON.stringify(seqsOf(entries)) });
-  return new Set(rows.map((row) => `${String(row['seq'])}:${String(row['token'])}`));
-}
+type FailureRow = ReturnType<typeof failureRowOf>;
 
-/** Rising, so that all workers take locks in one order. */
-function seqsOf(group: Group): number[] {
-  return group.map(({ receipt }) => receipt.seq).sort((one, other) => one - other);
-}
-
-/** Runs a statement that takes its rows from a JSON list, in as many parts as the server's packet limit requires. */
-async function withList<Entry>(
-  session: SqlSession,
-  server: MysqlServer,
-  statement: Statement,
-  given: readonly Entry[],
-  oversized: Packing<Entry>['oversized'] = (entry) => entry,
-): Promise<void> {
-  if (given.length === 0) return;
-  const packing = { textOf: (entry: Entry) => JSON.stringify(entry), fixedBytes: 1, oversized };
-  for (const list of await server.split(session, given, packing)) {
-    await server.writing(run(session, statement, { given: JSON.stringify(list) }));
-  }
-}
-
-interface FailureRow extends Failure {
-  readonly seq: number;
-  readonly freshId: string;
-}
-
-function failureRowsOf(group: SettlementGroups['failures']): readonly FailureRow[] {
-  return group
-    .map(({ settlement: { failure }, receipt }) => ({
-      seq: receipt.seq,
-      freshId: randomBytes(16).toString('hex'),
-      cause: failure.cause,
-      error: printable(failure.error),
-      message: printable(failure.message),
-      stack: failure.stack === null ? null : printable(failure.stack),
-    }))
-    .sort((one, other) => one.seq - other.seq);
+function failureRowOf({ settlement: { failure }, receipt }: FencedSettlement<FailSettlement>) {
+  return {
+    seq: receipt.seq,
+    freshId: randomBytes(16).toString('hex'),
+    cause: failure.cause,
+    error: printable(failure.error),
+    message: printable(failure.message),
+    stack: failure.stack === null ? null : printable(failure.stack),
+  };
 }
 
 /** A job must be able to fail whatever its error says, so the text is cut until it fits. */
@@ -96,10 +78,5 @@ function shortened(row: FailureRow, _limitBytes: number, roomBytes: number): Fai
   // Three strings share the room, and a character takes at most seven bytes as escaped JSON.
   const length = Math.floor((roomBytes - 256) / 21);
   const cut = (text: string): string => text.slice(0, length).toWellFormed();
-  return {
-    ...row,
-    error: cut(row.error),
-    message: cut(row.message),
-    stack: row.stack === null ? null : cut(row.stack),
-  };
+  return { ...row, error: cut(row.error), message: cut(row.message), stack: row.stack && cut(row.stack) };
 }

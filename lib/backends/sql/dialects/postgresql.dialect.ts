@@ -1,7 +1,6 @@
+import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import { areUniform } from '../../../contract/store.js';
-import type { FailedJobsRetention, NewJob } from '../../../contract/index.js';
-import { oldSnapshotFindings, postgresqlDurability, publicGrantFindings } from './findings.js';
-import type { SqlRow, SqlSession, SqlValue } from '../executor/sql-executor.js';
+import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import {
   columnsOf,
   delayMsOf,
@@ -12,245 +11,186 @@ import {
   returnOf,
 } from '../job-row.js';
 import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
-import { type TableNames, quotedSchema } from '../tables.js';
+import { quotedSchema, type TableNames } from '../tables.js';
+import { classifyPostgresql } from './driver-errors.js';
+import { oldSnapshotFindings, publicGrantFindings } from './findings.js';
 import {
-  commonDialect,
+  type AckAndReserve,
+  type FencedSettlement,
   FullQueues,
   groupsOf,
   inOrder,
-  isTrue,
-  pruneWithReturning,
-  type SettlementGroups,
-} from './common-dialect.js';
-import { classifyPostgresql } from './driver-errors.js';
-import {
-  all,
-  type FencedSettlement,
-  first,
-  type HintDialect,
-  type NextStep,
+  type InsertOptions,
   type ReserveRequest,
-  run,
-  type SqlDialect,
-  type Statement,
-  statementsOn,
+  SqlDialect,
 } from './sql-dialect.js';
+import { all, first, isTrue, run, statementsOn, type Values } from './statement.js';
 
-/** How many due rows of a queue one reserve brings back at most; the rest stays due for the next. */
+/** The most due jobs of a queue that one reserve makes ready. */
 const PROMOTION_BATCH_SIZE = 500;
 
 /** Long enough for another push of the same key to commit. The settlement statements wait as long for a row. */
 const LOCK_WAIT_MS = 25;
 
-/** Stands before each body of an insert; JSON has no such character, and a body that has one stands as base64. */
+/** Precedes each body of an insert. JSON never contains it, and any other body that does is stored as base64. */
 const SEPARATOR = '\x1e';
 
-type Statements = { readonly [Name in keyof typeof POSTGRESQL_STATEMENTS]: Statement };
+/** PostgreSQL 13 or later. A batch is sent as one array per column, which a single statement unnests. */
+export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEMENTS> {
+  readonly name = 'postgresql';
+  readonly classify = classifyPostgresql;
+  override readonly notificationChannel: string;
+  readonly #qualifiedPrefix: string;
+  readonly #keepsFailed: boolean;
+  readonly #full = new FullQueues();
+  /** Set if the database's encoding lacks most characters. Bodies that are not ASCII are then stored as base64. */
+  #asciiOnly = false;
 
-/**
- * PostgreSQL from 13. Batches are lists that one statement takes apart. Without a retention a job that is given up on is
- * removed.
- */
-export function postgresqlDialect(names: TableNames, retention: FailedJobsRetention | null): SqlDialect {
-  const tables = quotedSchema(names, '"');
-  const sql = statementsOn(POSTGRESQL_STATEMENTS, tables);
-  const common = commonDialect(sql);
-  const channel = `${tables.prefix}work`;
-  const full = new FullQueues();
-  /** The database keeps text in an encoding that lacks most characters: what is not ASCII stands as base64. */
-  let asciiOnly = false;
-  return {
-    name: 'postgresql',
-    ...common,
-    hint: hints(sql, channel),
-    prune: pruneWithReturning(sql),
-    insert: (session, jobs, { tell = [], lockWaitMs = LOCK_WAIT_MS } = {}) =>
-      insert(session, sql, jobs, { asciiOnly, tell: [...tell], channel, lockWaitMs }),
-    reserve: (session, request) => reserve(session, sql, full, request),
-    next: (...step) => next(sql, full, ...step),
-    settle: (session, entries) => settle(session, sql, entries, { retention, asciiOnly }),
-    async presentVersion(session) {
-      const table = `${tables.schema === null ? '' : `${tables.schema}.`}${tables.prefix}schema`;
-      const found = await first(session, sql.findSchema, { table });
-      return isTrue(found?.['present']) ? common.schemaVersion(session) : 0;
-    },
-    async schemaOfTables(session) {
-      const table = `${tables.schema === null ? '' : `${tables.schema}.`}${tables.prefix}jobs`;
-      const found = await first(session, sql.schemaOfTables, { table });
-      return found === null ? null : String(found['name']);
-    },
-    exclusively: (session, work) =>
-      session.atomically(async () => {
-        await all(session, sql.lockMigration);
-        return work();
-      }),
-    preparation: () => async (session) => {
-      const found = await first(session, sql.serverEncoding);
-      asciiOnly = !['UTF8', 'SQL_ASCII'].includes(String(found?.['encoding']));
-    },
-    advice: () => Promise.resolve(null),
-    durability: async (session) => postgresqlDurability(await first(session, sql.durability)),
-    hazards: async (session) => [
-      ...oldSnapshotFindings(await all(session, sql.oldSnapshots)),
-      ...publicGrantFindings(await all(session, sql.publicGrants)),
-    ],
-    classify: classifyPostgresql,
-  };
-}
-
-function hints(sql: Statements, channel: string): HintDialect {
-  return {
-    channel,
-    async send(session, queue) {
-      await all(session, sql.notify, { channel, queue });
-    },
-  };
-}
-
-interface InsertValues {
-  readonly asciiOnly: boolean;
-  readonly tell: readonly string[];
-  readonly channel: string;
-  readonly lockWaitMs: number;
-}
-
-async function insert(
-  session: SqlSession,
-  sql: Statements,
-  jobs: readonly NewJob[],
-  { asciiOnly, tell, channel, lockWaitMs }: InsertValues,
-): Promise<readonly boolean[]> {
-  const bodyOptions = { asciiOnly, without: SEPARATOR };
-  const bodies = jobs.map((job) => encodeStoredBody(job.body, bodyOptions));
-  const body = ['', ...bodies].join(SEPARATOR);
-  if (areUniform(jobs)) {
-    const id = jobs.map((job) => job.id);
-    await all(session, sql.insertAlike, { ...columnsOf(jobs[0], body), id, tell, channel });
-    return jobs.map(() => true);
+  constructor(tables: TableNames, retention: FailedJobsRetention | null) {
+    super(statementsOn(POSTGRESQL_STATEMENTS, quotedSchema(tables, '"')));
+    this.notificationChannel = `${tables.prefix}work`;
+    this.#qualifiedPrefix = tables.schema === null ? tables.prefix : `"${tables.schema}".${tables.prefix}`;
+    this.#keepsFailed = retention !== null;
   }
-  const lists = listsOf(jobs.map((job, index) => columnsOf(job, bodies[index])));
-  const rows = await all(session, sql.insert, { ...lists, body, tell, channel, lockWaitMs });
-  const stored = new Set(rows.map((row) => row['id']));
-  return jobs.map(({ id }) => stored.has(id));
+
+  async insert(
+    session: SqlSession,
+    jobs: readonly NewJob[],
+    options: InsertOptions = {},
+  ): Promise<boolean[]> {
+    const { notify = [], lockWaitMs = LOCK_WAIT_MS } = options;
+    const encoding = { asciiOnly: this.#asciiOnly, without: SEPARATOR };
+    const body = ['', ...jobs.map((job) => encodeStoredBody(job.body, encoding))].join(SEPARATOR);
+    const shared = { body, notify: [...notify], channel: this.notificationChannel, lockWaitMs };
+    if (areUniform(jobs)) {
+      const id = jobs.map((job) => job.id);
+      await all(session, this.sql.insertUniform, { ...columnsOf(jobs[0], body), ...shared, id });
+      return jobs.map(() => true);
+    }
+    const lists = listsOf(jobs.map((job) => columnsOf(job, '')));
+    const rows = await all(session, this.sql.insert, { ...lists, ...shared });
+    const stored = new Set(rows.map((row) => row['id']));
+    return jobs.map(({ id }) => stored.has(id));
+  }
+
+  async reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
+    const queues = await this.#promoteAndProbe(session, request.queues);
+    if (queues.length === 0) return [];
+    let rows = await all(session, this.sql.reserve, { ...request, queues });
+    // Locked rows are skipped, and other workers may have locked all of the first jobs.
+    if (rows.length === 0) rows = await all(session, this.sql.reserve, { ...request, queues });
+    this.#full.reserved(request, rows);
+    return inOrder(rows, request.queues);
+  }
+
+  override readonly ackAndReserve: AckAndReserve = async (session, request, acks, committing) => {
+    const { queues } = request;
+    const [queue] = this.#full.has(queues) ? queues : await this.#promoteAndProbe(session, queues);
+    committing();
+    if (queue === undefined) return { rows: [], removed: await this.settle(session, acks) };
+    const { seq, token: tokens } = receiptsOf(acks);
+    const found = await all(session, this.sql.next, { ...request, queue, seq, tokens });
+    const rows = found.filter((row) => row['removed'] === null);
+    this.#full.reserved(request, rows);
+    const keys = new Set(String(found.find((row) => row['removed'] !== null)?.['removed'] ?? '').split(','));
+    return { rows: inOrder(rows, queues), removed: acks.map(({ receipt }) => keys.has(receipt.key)) };
+  };
+
+  /** Makes due jobs ready, and returns the queues that have jobs to reserve. */
+  async #promoteAndProbe(session: SqlSession, queues: readonly string[]): Promise<readonly string[]> {
+    const found = await all(session, this.sql.probe, { queues });
+    const due = queuesOf(found.filter((row) => isTrue(row['due'])));
+    if (due.length > 0) await run(session, this.sql.promote, { queues: due, limit: PROMOTION_BATCH_SIZE });
+    const open = new Set(
+      queuesOf(found.filter((row) => !isTrue(row['paused']) && (isTrue(row['ready']) || isTrue(row['due'])))),
+    );
+    if (open.size > 0) this.#full.probed(queues);
+    return queues.filter((queue) => open.has(queue));
+  }
+
+  async settle(session: SqlSession, entries: readonly FencedSettlement[]): Promise<readonly boolean[]> {
+    const { removals, failures, returns, extensions } = groupsOf(entries, this.#keepsFailed);
+    const text = (value: string | null): string | null =>
+      value === null ? null : printable(value, this.#asciiOnly);
+    const failureRows = failures.map(({ settlement: { failure } }) => ({
+      cause: failure.cause,
+      error: text(failure.error),
+      message: text(failure.message),
+      stack: text(failure.stack),
+    }));
+    const steps = (
+      [
+        [this.sql.remove, removals, {}],
+        [this.sql.fail, failures, listsOf(failureRows)],
+        [this.sql.return, returns, listsOf(returns.map(({ settlement }) => returnOf(settlement)))],
+        [
+          this.sql.extend,
+          extensions,
+          { ms: extensions.map(({ settlement }) => delayMsOf(settlement.seconds)) },
+        ],
+      ] as const
+    ).filter(([, group]) => group.length > 0);
+    const applied = new Set<string>();
+    const runSteps = async (): Promise<void> => {
+      for (const [statement, group, values] of steps) {
+        const rows = await all(session, statement, { ...receiptsOf(group), ...values });
+        for (const row of rows) applied.add(`${String(row['seq'])}:${String(row['token'])}`);
+      }
+    };
+    // A single statement needs no transaction.
+    await (steps.length <= 1 ? runSteps() : session.atomically(runSteps));
+    return entries.map(({ receipt }) => applied.has(receipt.key));
+  }
+
+  async pruneOlder(session: SqlSession, maxAgeMs: number, limit: number): Promise<string[]> {
+    return queuesOf(await all(session, this.sql.pruneOldFailed, { maxAgeMs, limit }));
+  }
+
+  async pruneExcess(session: SqlSession, queue: string, maxCount: number, limit: number): Promise<string[]> {
+    return queuesOf(await all(session, this.sql.pruneManyFailed, { queue, maxCount, limit }));
+  }
+
+  exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T> {
+    return session.atomically(async () => {
+      await all(session, this.sql.lockMigration);
+      return work();
+    });
+  }
+
+  async presentVersion(session: SqlSession): Promise<number> {
+    return (await this.schemaOfTables(session)) === null ? 0 : this.schemaVersion(session);
+  }
+
+  override async schemaOfTables(session: SqlSession): Promise<string | null> {
+    const found = await first(session, this.sql.findSchema, { table: `${this.#qualifiedPrefix}schema` });
+    return found === null ? null : String(found['name']);
+  }
+
+  override preparation(): (session: SqlSession) => Promise<void> {
+    return async (session) => {
+      const found = await first(session, this.sql.serverEncoding);
+      this.#asciiOnly = !['UTF8', 'SQL_ASCII'].includes(String(found?.['encoding']));
+    };
+  }
+
+  override notify(session: SqlSession, queue: string): Promise<unknown> {
+    return all(session, this.sql.notify, { channel: this.notificationChannel, queue });
+  }
+
+  override async hazards(session: SqlSession): Promise<readonly Finding[]> {
+    return [
+      ...oldSnapshotFindings(await all(session, this.sql.oldSnapshots)),
+      ...publicGrantFindings(await all(session, this.sql.publicGrants)),
+    ];
+  }
 }
 
-/** One list for each column, as `unnest()` takes them. */
-function listsOf(rows: readonly JobColumns[]): Lists {
+/** Returns one array for each column, as `unnest()` takes them. */
+function listsOf(rows: readonly JobColumns[]): Values {
   const names = Object.keys(rows[0] ?? {});
   return Object.fromEntries(names.map((name) => [name, rows.map((row) => row[name] ?? null)]));
 }
 
-async function reserve(
-  session: SqlSession,
-  sql: Statements,
-  full: FullQueues,
-  { queues, limit, token, leaseSeconds }: ReserveRequest,
-): Promise<readonly SqlRow[]> {
-  const open = await openOf(session, sql, full, queues);
-  if (open.length === 0) return [];
-  const request = { queues: open, limit, token, leaseSeconds };
-  let rows = await all(session, sql.reserve, request);
-  // What others had in hand is passed over, and they may have taken all that was first in line.
-  if (rows.length === 0) rows = await all(session, sql.reserve, request);
-  full.reserved(queues, rows.length === limit);
-  return inOrder(rows, queues);
-}
-
-/** The queues that have something to take, after what is due was brought back. */
-async function openOf(
-  session: SqlSession,
-  sql: Statements,
-  full: FullQueues,
-  queues: readonly string[],
-): Promise<readonly string[]> {
-  const found = await all(session, sql.probe, { queues });
-  const due = queuesOf(found.filter((row) => isTrue(row['due'])));
-  if (due.length > 0) await run(session, sql.promote, { queues: due, limit: PROMOTION_BATCH_SIZE });
-  const open = new Set(
-    queuesOf(found.filter((row) => !isTrue(row['paused']) && (isTrue(row['ready']) || isTrue(row['due'])))),
-  );
-  if (open.size > 0) full.looked(queues);
-  return queues.filter((queue) => open.has(queue));
-}
-
-async function next(
-  sql: Statements,
-  full: FullQueues,
-  ...[session, { queues, limit, token, leaseSeconds }, removals, committing]: Parameters<NextStep>
-): ReturnType<NextStep> {
-  const open = full.has(queues) ? queues : await openOf(session, sql, full, queues);
-  committing();
-  const receipts = pairsOf(removals);
-  const [queue] = open;
-  if (queue === undefined) {
-    const keys = keysOf(await all(session, sql.remove, receipts));
-    return { rows: [], removed: removals.map(({ receipt }) => keys.has(receipt.key)) };
-  }
-  const { seq, token: tokens } = receipts;
-  const found = await all(session, sql.next, { queue, limit, token, leaseSeconds, seq, tokens });
-  const rows = found.filter((row) => row['removed'] === null);
-  const [gone] = found.filter((row) => row['removed'] !== null);
-  full.reserved(queues, rows.length === limit);
-  const keys = new Set(String(gone?.['removed'] ?? '').split(','));
-  return { rows: inOrder(rows, queues), removed: removals.map(({ receipt }) => keys.has(receipt.key)) };
-}
-
-interface SettleOptions {
-  readonly retention: FailedJobsRetention | null;
-  readonly asciiOnly: boolean;
-}
-
-async function settle(
-  session: SqlSession,
-  sql: Statements,
-  entries: readonly FencedSettlement[],
-  { retention, asciiOnly }: SettleOptions,
-): Promise<readonly boolean[]> {
-  const {
-    removals,
-    failures,
-    returns,
-    extensions,
-    areUniform: isOneKind,
-  } = groupsOf(entries, retention !== null);
-  const statements = async (): Promise<readonly SqlRow[]> => [
-    ...(removals.length === 0 ? [] : await all(session, sql.remove, pairsOf(removals))),
-    ...(failures.length === 0 ? [] : await all(session, sql.fail, failedOf(failures, asciiOnly))),
-    ...(returns.length === 0 ? [] : await all(session, sql.return, returnedOf(returns))),
-    ...(extensions.length === 0 ? [] : await all(session, sql.extend, extendedOf(extensions))),
-  ];
-  const applied = isOneKind ? await statements() : await session.atomically(statements);
-  const keys = keysOf(applied);
-  return entries.map(({ receipt }) => keys.has(receipt.key));
-}
-
-function keysOf(rows: readonly SqlRow[]): ReadonlySet<string> {
-  return new Set(rows.map((row) => `${String(row['seq'])}:${String(row['token'])}`));
-}
-
-type Lists = { readonly [name: string]: SqlValue };
-
-function pairsOf(group: readonly Pick<FencedSettlement, 'receipt'>[]): {
-  readonly seq: number[];
-  readonly token: string[];
-} {
+function receiptsOf(group: readonly FencedSettlement[]): { seq: number[]; token: string[] } {
   return { seq: group.map(({ receipt }) => receipt.seq), token: group.map(({ receipt }) => receipt.token) };
-}
-
-function returnedOf(group: SettlementGroups['returns']): Lists {
-  return { ...pairsOf(group), ...listsOf(group.map(({ settlement }) => returnOf(settlement))) };
-}
-
-function extendedOf(group: SettlementGroups['extensions']): Lists {
-  return { ...pairsOf(group), ms: group.map(({ settlement }) => delayMsOf(settlement.seconds)) };
-}
-
-function failedOf(group: SettlementGroups['failures'], asciiOnly: boolean): Lists {
-  const failures = group.map(({ settlement: { failure } }) => ({
-    cause: failure.cause,
-    error: printable(failure.error, asciiOnly),
-    message: printable(failure.message, asciiOnly),
-    stack: failure.stack === null ? null : printable(failure.stack, asciiOnly),
-  }));
-  return { ...pairsOf(group), ...listsOf(failures) };
 }

@@ -1,254 +1,285 @@
-import type { Finding, JobState, NewJob, Settlement } from '../../../contract/index.js';
-import type { SqlRow, SqlSession, SqlValue } from '../executor/sql-executor.js';
-import type { SqlReceipt } from '../job-row.js';
+import type {
+  ExtendSettlement,
+  FailSettlement,
+  Finding,
+  JobState,
+  NewJob,
+  ReturnSettlement,
+  Settlement,
+} from '../../../contract/index.js';
+import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import { queuesOf, seqsOf, type SqlReceipt } from '../job-row.js';
 import type { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
-import { type TableNames, withTableNames } from '../tables.js';
-import type { GrantProbe } from './findings.js';
+import type { SqlFailure } from './driver-errors.js';
+import { all, first, isTrue, type NamedStatements, run, seqList } from './statement.js';
 
-/** What an error of a statement means. */
-export type SqlFailure =
-  /** Not applied: another connection was in the way. Worth trying again for a while. */
-  | 'locked'
-  /** Not applied, for a reason that passes. */
-  | 'refused'
-  /** Not applied: the database cannot be reached. */
-  | 'unreachable'
-  /** Applied or not, nobody knows. */
-  | 'unknown'
-  /** A table or column is missing. */
-  | 'schema'
-  /** Not applied: the database does not let this user do it. */
-  | 'forbidden'
-  /** A mistake of this code or of the stored data. */
-  | 'defect';
+/** The statements that every dialect has. */
+type CommonName = Exclude<keyof typeof SQLITE_STATEMENTS, `prune${string}`>;
 
 export interface ReserveRequest {
-  /** Looked at in this order. */
+  /** Polled in this order. */
   readonly queues: readonly string[];
   readonly limit: number;
   readonly token: string;
-  /** Lease of a job that names none. */
+  /** The lease of a job that has none of its own. */
   readonly leaseSeconds: number;
 }
 
-/** A settlement whose receipt is known to be one of this backend. */
-export interface FencedSettlement {
-  readonly settlement: Settlement;
+/** A settlement whose receipt is known to come from this backend. */
+export interface FencedSettlement<Kind extends Settlement = Settlement> {
+  readonly settlement: Kind;
   readonly receipt: SqlReceipt;
 }
 
 /**
- * Ends deliveries for good and reserves in one step; `removed` answers each in order, as `settle()` does. It calls `committing`
- * before it sends what makes them final: until then a failure has ended none.
+ * Acks deliveries and reserves jobs of one queue in one transaction. `removed` has an entry for each ack, like `settle()`.
+ * It calls `committing` before it sends the commit. A failure before that call has acked nothing.
  */
-export type NextStep = (
+export type AckAndReserve = (
   session: SqlSession,
   request: ReserveRequest,
-  removals: readonly FencedSettlement[],
+  acks: readonly FencedSettlement[],
   committing: () => void,
 ) => Promise<{ readonly rows: readonly SqlRow[]; readonly removed: readonly boolean[] }>;
 
-export interface CountRow {
-  readonly ready: number;
-  readonly delayed: number;
-  readonly reserved: number;
-  readonly failed: number;
-  readonly oldestMs: number | null;
-  readonly paused: boolean;
-}
-
-export interface FailedRange {
-  /** null for all queues. */
-  readonly queue: string | null;
-  readonly after: number;
-  readonly last: number;
-  readonly limit: number;
-}
-
-export interface RetriedBatch {
-  /** The queue of each job that was retried. */
-  readonly queues: readonly string[];
-  readonly duplicates: number;
-}
-
-/** Deletes up to `limit` failed jobs that retention no longer covers, and returns the queue of each. */
-export interface PruneDialect {
-  olderThan(session: SqlSession, maxAgeMs: number, limit: number): Promise<readonly string[]>;
-  beyond(session: SqlSession, queue: string, maxCount: number, limit: number): Promise<readonly string[]>;
-}
-
 /** The application's transaction that a push runs in. */
 export interface CallersTransaction {
-  /** The same object for each push in this transaction. */
+  /** Never shared with another transaction. If the library allows, it is the same for each push in this one. */
   readonly id: object;
   /** Runs work on one of the queue's own connections. */
   readonly outside: <T>(work: (session: SqlSession) => Promise<T>) => Promise<T>;
 }
 
 export interface InsertOptions {
-  /** The queues whose workers are notified in the same step, where the database has notifications. */
-  readonly tell?: Iterable<string>;
+  /** The queues whose workers are notified at the commit, if the database has notifications. */
+  readonly notify?: Iterable<string>;
   /** Set in the caller's transaction. MySQL and MariaDB then wait for a lock as long as the caller's session does. */
   readonly caller?: CallersTransaction;
   /** PostgreSQL's longest wait for a unique key that an open transaction holds. Defaults to 25 ms. */
   readonly lockWaitMs?: number;
 }
 
-/** Statements on the failed store. `seq` rises with each failed job. */
-export interface FailedJobsDialect {
-  /** Rows before `seq`, newest first, of one queue or of all. */
-  list(session: SqlSession, queue: string | null, seq: number, limit: number): Promise<readonly SqlRow[]>;
-  find(session: SqlSession, id: string): Promise<SqlRow | null>;
-  /** The `seq` of the newest failed job, or 0. */
-  last(session: SqlSession): Promise<number>;
-  /** The `seq` of the oldest failed jobs in a range. */
-  oldest(session: SqlSession, range: FailedRange): Promise<readonly number[]>;
-  /** Moves jobs back to their queues in one transaction, oldest first. A job whose unique key is held stays failed. */
-  retry(session: SqlSession, seqs: readonly number[]): Promise<RetriedBatch>;
-  forget(session: SqlSession, id: string): Promise<boolean>;
-  /** Deletes up to `limit`, of one queue or of all, and says how many. */
-  flush(session: SqlSession, queue: string | null, limit: number): Promise<number>;
-}
+/**
+ * Everything that differs between databases. The methods implemented here differ only in their statements. Each method
+ * runs on one connection, and its writes are atomic. `seq` is a row's position, and rises with each new row.
+ */
+export abstract class SqlDialect<Name extends string = never> {
+  abstract readonly name: 'sqlite' | 'postgresql' | 'mysql';
+  abstract readonly classify: (error: unknown) => SqlFailure;
+  /** Null if the database has no notifications. */
+  readonly notificationChannel: string | null = null;
+  /** Null if acks and reserves stay separate (ADR 0026). */
+  readonly ackAndReserve: AckAndReserve | null = null;
 
-export interface BrowsePosition {
-  readonly queue: string;
-  readonly state: JobState;
-  /** Rows after this one. */
-  readonly seq: number;
-  readonly limit: number;
-}
+  constructor(readonly sql: NamedStatements<CommonName | Name>) {}
 
-/** Statements that look at single jobs. A row's `state` is the one by time. */
-export interface BrowseDialect {
-  list(session: SqlSession, position: BrowsePosition): Promise<readonly SqlRow[]>;
-  find(session: SqlSession, queue: string, id: string): Promise<SqlRow | null>;
-  remove(session: SqlSession, queue: string, id: string): Promise<boolean>;
-  promote(session: SqlSession, queue: string, id: string): Promise<boolean>;
-}
-
-/** How workers are told of work where the database passes that on. */
-export interface HintDialect {
-  readonly channel: string;
-  /** Within a transaction it is passed on at the commit. */
-  send(session: SqlSession, queue: string): Promise<void>;
-}
-
-/** All that differs by SQL flavour. Each method runs on one connection, and is one step where it writes. */
-export interface SqlDialect {
-  readonly name: 'sqlite' | 'postgresql' | 'mysql';
-  readonly failed: FailedJobsDialect;
-  readonly prune: PruneDialect;
-  readonly browse: BrowseDialect;
-  /** null where the database passes on nothing. */
-  readonly hint: HintDialect | null;
   /**
-   * Stores jobs in order; false for one whose unique key is taken. Fails as `locked` instead of waiting long for a key.
-   * Throws `UnserializableJobException`, and stores nothing, if a job is too large for the server.
+   * Stores jobs in order, and returns false for each whose unique key is held. Fails as `locked` instead of waiting long
+   * for a key. Throws `UnserializableJobException`, and stores nothing, if a job is too large for the server.
    */
-  insert(session: SqlSession, jobs: readonly NewJob[], options?: InsertOptions): Promise<readonly boolean[]>;
+  abstract insert(
+    session: SqlSession,
+    jobs: readonly NewJob[],
+    options?: InsertOptions,
+  ): Promise<readonly boolean[]>;
+
   /**
-   * Brings a bounded number of due rows back and leases up to `limit` ready ones: queues in the order in which they are
-   * named, each in its own order. An error after something was leased ends the step with what is leased by then.
+   * Makes a bounded number of due jobs ready, and leases up to `limit` ready jobs, queue by queue. If an error occurs
+   * after some jobs were leased, it returns those jobs.
    */
-  reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]>;
-  /** Of one queue; null where the two stay apart (ADR 0026). */
-  readonly next: NextStep | null;
+  abstract reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]>;
+
   /**
-   * Settles in order; false for one whose reservation no longer holds its row. No receipt comes twice. Fails as `locked`
+   * Applies settlements, and returns false for each whose lease was lost. No receipt may appear twice. Fails as `locked`
    * instead of waiting long for a row.
    */
-  settle(session: SqlSession, settlements: readonly FencedSettlement[]): Promise<readonly boolean[]>;
-  count(session: SqlSession, queue: string): Promise<CountRow>;
-  queues(session: SqlSession): Promise<readonly string[]>;
-  /** Discards up to `limit` ready or delayed jobs and says how many. */
-  clear(session: SqlSession, queue: string, limit: number): Promise<number>;
-  pause(session: SqlSession, queue: string): Promise<void>;
-  resume(session: SqlSession, queue: string): Promise<void>;
+  abstract settle(session: SqlSession, entries: readonly FencedSettlement[]): Promise<readonly boolean[]>;
+
+  /** Both delete up to `limit` failed jobs that the retention no longer covers, and return the queue of each. */
+  abstract pruneOlder(session: SqlSession, maxAgeMs: number, limit: number): Promise<readonly string[]>;
+  abstract pruneExcess(
+    session: SqlSession,
+    queue: string,
+    maxCount: number,
+    limit: number,
+  ): Promise<readonly string[]>;
+
+  /** Runs a migration while no other process runs one. It is atomic if the database supports that. */
+  abstract exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T>;
+
+  /** Returns the version of the tables, or 0 if there are none. */
+  abstract presentVersion(session: SqlSession): Promise<number>;
+
+  /** Returns what must run once before any other statement. `owned` is false for the application's connection. */
+  preparation?(owned: boolean): ((session: SqlSession) => Promise<void>) | null;
+
+  /** Returns a warning about a setting that the application should change. */
+  checkSettings?(session: SqlSession): Promise<Finding | null>;
+
+  /** Returns warnings about the server's state, such as old snapshots and public grants. */
+  hazards?(session: SqlSession): Promise<readonly Finding[]>;
+
+  /** Notifies listening workers. Inside a transaction, they are notified at the commit. */
+  notify?(session: SqlSession, queue: string): Promise<unknown>;
+
   /** Returns the quoted schema of the tables, or null if they do not exist. Only PostgreSQL has a search path. */
   schemaOfTables?(session: SqlSession): Promise<string | null>;
-  /** What shows whether the user may do what a role needs. */
-  readonly grants: readonly GrantProbe[];
-  /** The database's clock, in milliseconds since 1970. */
-  now(session: SqlSession): Promise<number>;
-  /** Version of the tables. Fails where there are none. */
-  schemaVersion(session: SqlSession): Promise<number>;
-  /** Version of the tables, 0 where there are none. */
-  presentVersion(session: SqlSession): Promise<number>;
-  /** Runs a migration while no other process runs one, all or none where the database can. */
-  exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T>;
-  /**
-   * What is to run once before anything else, on a database that is the queue's alone (`owned`) or the application's;
-   * null for nothing.
-   */
-  preparation(owned: boolean): ((session: SqlSession) => Promise<void>) | null;
-  /** What a connection of the application should be set to and is not, or null. */
-  advice(session: SqlSession): Promise<string | null>;
-  /** Whether what was committed outlives a crash, by the settings of the server. For whoever looks after it. */
-  durability(session: SqlSession): Promise<readonly Finding[]>;
-  /** Warnings about the rest of the server's state, such as old snapshots and public grants. */
-  hazards(session: SqlSession): Promise<readonly Finding[]>;
-  classify(error: unknown): SqlFailure;
+
+  /** Returns the version of the tables. Fails if there are none. */
+  async schemaVersion(session: SqlSession): Promise<number> {
+    return Number((await first(session, this.sql.schemaVersion))?.['version'] ?? 0);
+  }
+
+  async count(session: SqlSession, queue: string) {
+    const row = (await first(session, this.sql.count, { queue })) ?? {};
+    return {
+      ready: Number(row['ready_jobs']),
+      delayed: Number(row['delayed_jobs']),
+      reserved: Number(row['reserved_jobs']),
+      failed: Number(row['failed_jobs']),
+      oldestMs: (row['oldest_ms'] ?? null) === null ? null : Number(row['oldest_ms']),
+      paused: isTrue(row['paused']),
+    };
+  }
+
+  async queues(session: SqlSession): Promise<readonly string[]> {
+    return queuesOf(await all(session, this.sql.queues));
+  }
+
+  /** Deletes up to `limit` ready or delayed jobs, and returns their number. */
+  async clear(session: SqlSession, queue: string, limit: number): Promise<number> {
+    const ready = await run(session, this.sql.clearReady, { queue, limit });
+    if (ready >= limit) return ready;
+    return ready + (await run(session, this.sql.clearDelayed, { queue, limit: limit - ready }));
+  }
+
+  async pause(session: SqlSession, queue: string): Promise<void> {
+    await run(session, this.sql.pause, { queue });
+  }
+
+  async resume(session: SqlSession, queue: string): Promise<void> {
+    await run(session, this.sql.resume, { queue });
+  }
+
+  /** Operations on single jobs. A job that is due counts as ready, whatever its stored state. */
+  readonly browse = {
+    /** Returns the jobs after `seq`. */
+    list: (session: SqlSession, page: { queue: string; state: JobState; seq: number; limit: number }) =>
+      page.state === 'ready'
+        ? all(session, this.sql.browseReady, page)
+        : all(session, this.sql.browseWaiting, { ...page, state: page.state === 'delayed' ? 1 : 2 }),
+    find: (session: SqlSession, queue: string, id: string) => first(session, this.sql.findJob, { id, queue }),
+    remove: async (session: SqlSession, queue: string, id: string) =>
+      (await run(session, this.sql.removeJob, { id, queue })) > 0,
+    promote: async (session: SqlSession, queue: string, id: string) =>
+      (await run(session, this.sql.promoteJob, { id, queue })) > 0,
+  };
+
+  /** Operations on failed jobs. A `queue` of null means all queues. */
+  readonly failed = {
+    /** Returns the failed jobs before `seq`, newest first. */
+    list: (session: SqlSession, queue: string | null, seq: number, limit: number) =>
+      all(session, queue === null ? this.sql.listFailed : this.sql.listFailedOfQueue, { queue, seq, limit }),
+    find: (session: SqlSession, id: string) => first(session, this.sql.findFailed, { id }),
+    /** Returns the `seq` of the newest failed job, or 0. */
+    last: async (session: SqlSession) => Number((await first(session, this.sql.lastFailed))?.['seq'] ?? 0),
+    /** Returns the `seq` of the oldest failed jobs in a range. */
+    oldest: async (
+      session: SqlSession,
+      range: { queue: string | null; after: number; last: number; limit: number },
+    ) =>
+      seqsOf(
+        await all(
+          session,
+          range.queue === null ? this.sql.oldestFailed : this.sql.oldestFailedOfQueue,
+          range,
+        ),
+      ),
+    /** Moves jobs back to their queues, and returns the queue of each. A job whose unique key is held stays failed. */
+    retry: (session: SqlSession, seqs: readonly number[]) =>
+      session.atomically(async () => {
+        const failed = await all(session, this.sql.lockFailed, seqList(seqs));
+        const retried = await this.requeue(session, oldestOfEachKey(failed));
+        await run(session, this.sql.removeFailed, seqList(seqsOf(retried)));
+        return { queues: queuesOf(retried), duplicates: failed.length - retried.length };
+      }),
+    forget: async (session: SqlSession, id: string) =>
+      (await run(session, this.sql.forgetFailed, { id })) > 0,
+    /** Deletes up to `limit` failed jobs, and returns their number. */
+    flush: (session: SqlSession, queue: string | null, limit: number) =>
+      run(session, queue === null ? this.sql.flushFailed : this.sql.flushFailedOfQueue, { queue, limit }),
+  };
+
+  /** Copies failed jobs to their queues unless their unique key is held, and returns those that it copied. */
+  protected async requeue(session: SqlSession, failed: readonly SqlRow[]): Promise<readonly SqlRow[]> {
+    const stored = await all(session, this.sql.retryFailed, seqList(seqsOf(failed)));
+    const keys = new Set(stored.map(uniqueKeyOf));
+    return failed.filter((row) => keys.has(uniqueKeyOf(row)));
+  }
 }
 
-/** A statement as a dialect's drivers take it, and the name of the value that stands at each place. */
-export interface Statement {
-  readonly sql: string;
-  readonly names: readonly string[];
+/** Identifies a row's unique key across queues, as JSON. Returns null if the row has none. */
+export function uniqueKeyOf(row: SqlRow): string | null {
+  return row['unique_key'] === null ? null : JSON.stringify([row['queue'], row['unique_key']]);
 }
 
-/** What every dialect can say, in its own words. */
-export type StatementName = Exclude<keyof typeof SQLITE_STATEMENTS, `prune${string}`>;
-
-export type StatementValues = { readonly [name: string]: SqlValue };
-
-/** The statements of a dialect on an application's tables. */
-export function statementsOn<Name extends string>(
-  sources: { readonly [N in Name]: Statement },
-  tables: TableNames,
-): { readonly [N in Name]: Statement } {
-  const entries = Object.entries<Statement>(sources).map(([name, { sql, names }]) => [
-    name,
-    { sql: withTableNames(sql, tables), names },
-  ]);
-  return Object.fromEntries(entries) as { readonly [N in Name]: Statement };
+function oldestOfEachKey(failed: readonly SqlRow[]): readonly SqlRow[] {
+  const seen = new Set<string | null>();
+  return failed
+    .toSorted((one, other) => Number(one['seq']) - Number(other['seq']))
+    .filter((row) => {
+      const key = uniqueKeyOf(row);
+      const isFirst = key === null || !seen.has(key);
+      seen.add(key);
+      return isFirst;
+    });
 }
 
-/** Runs a statement and says how many rows it changed. */
-export function run(
-  session: SqlSession,
-  statement: Statement,
-  values: StatementValues = {},
-): Promise<number> {
-  return session.run(statement.sql, placed(statement, values));
+/** Sorts reserved rows into the order of delivery. */
+export function inOrder(rows: readonly SqlRow[], queues: readonly string[]): readonly SqlRow[] {
+  const place = new Map(queues.map((queue, index) => [queue, index]));
+  const placeOf = (row: SqlRow): number => place.get(String(row['queue'])) ?? 0;
+  return rows.toSorted(
+    (a, b) =>
+      placeOf(a) - placeOf(b) || Number(b['rank']) - Number(a['rank']) || Number(a['seq']) - Number(b['seq']),
+  );
 }
 
-export function all(
-  session: SqlSession,
-  statement: Statement,
-  values: StatementValues = {},
-): Promise<readonly SqlRow[]> {
-  return session.all(statement.sql, placed(statement, values));
+/** Groups settlements by what happens to their rows. No receipt appears twice, so the groups can run in any order. */
+export function groupsOf(entries: readonly FencedSettlement[], keepsFailed: boolean) {
+  const removals: FencedSettlement[] = [];
+  const failures: FencedSettlement<FailSettlement>[] = [];
+  const returns: FencedSettlement<ReturnSettlement>[] = [];
+  const extensions: FencedSettlement<ExtendSettlement>[] = [];
+  for (const entry of entries) {
+    const { settlement, receipt } = entry;
+    if (settlement.operation === 'ack') removals.push(entry);
+    else if (settlement.operation === 'extend') extensions.push({ settlement, receipt });
+    else if (settlement.operation !== 'fail') returns.push({ settlement, receipt });
+    else if (keepsFailed) failures.push({ settlement, receipt });
+    else removals.push(entry);
+  }
+  return { removals, failures, returns, extensions };
 }
 
-export async function first(
-  session: SqlSession,
-  statement: Statement,
-  values: StatementValues = {},
-): Promise<SqlRow | null> {
-  const [row] = await all(session, statement, values);
-  return row ?? null;
-}
+/** How long a probe stays valid. A job that becomes due meanwhile is made ready up to that much later. */
+const PROBE_VALID_MS = 50;
 
-/** A list of rows in both forms that statements take: an array for PostgreSQL, and JSON for the others. */
-export function seqList(seqs: readonly number[]): StatementValues {
-  return { seqs, given: JSON.stringify(seqs) };
-}
+/** Remembers the queues whose last reserve got a full batch, so that the next reserve can skip the probe. */
+export class FullQueues {
+  readonly #probedAt = new Map<string, number>();
 
-function placed({ names }: Statement, values: StatementValues): SqlValue[] {
-  return names.map((name) => {
-    const value = values[name];
-    if (value === undefined)
-      throw new TypeError(`A statement of the queue expected a value for :${name}, came none.`);
-    return value;
-  });
+  /** Always false for several queues, because their order depends on what is due. */
+  has([queue, ...others]: readonly string[]): boolean {
+    if (queue === undefined || others.length > 0) return false;
+    return performance.now() - (this.#probedAt.get(queue) ?? -Infinity) < PROBE_VALID_MS;
+  }
+
+  probed([queue, ...others]: readonly string[]): void {
+    if (queue !== undefined && others.length === 0) this.#probedAt.set(queue, performance.now());
+  }
+
+  reserved({ queues, limit }: ReserveRequest, rows: readonly SqlRow[]): void {
+    if (rows.length < limit) for (const queue of queues) this.#probedAt.delete(queue);
+  }
 }

@@ -1,146 +1,148 @@
-import type { FailedJobsRetention } from '../../../contract/index.js';
+import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { columnsOf, delayMsOf, returnOf } from '../job-row.js';
+import { columnsOf, delayMsOf, queuesOf, returnOf } from '../job-row.js';
 import { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import type { TableNames } from '../tables.js';
-import { commonDialect, inOrder, pruneWithReturning } from './common-dialect.js';
-import { sqliteDurability } from './findings.js';
 import { classifySqlite } from './driver-errors.js';
+import { warning } from './findings.js';
 import {
-  all,
   type FencedSettlement,
-  first,
+  inOrder,
+  type InsertOptions,
   type ReserveRequest,
-  run,
-  type SqlDialect,
-  type Statement,
-  statementsOn,
+  SqlDialect,
 } from './sql-dialect.js';
+import { all, first, run, statementsOn } from './statement.js';
 
-/** How many due rows one reserve brings back at most: SQLite has one writer, and the rest stays due for the next. */
-export const PROMOTION_BATCH_SIZE = 100;
+/** The most due jobs that one reserve makes ready. It is small because SQLite has a single writer. */
+const PROMOTION_BATCH_SIZE = 100;
 
-type Statements = { readonly [Name in keyof typeof SQLITE_STATEMENTS]: Statement };
+/** SQLite 3.42 or later. It uses the machine's clock, which all processes on one file share. */
+export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
+  readonly name = 'sqlite';
+  readonly classify = classifySqlite;
+  readonly #prefix: string;
+  readonly #keepsFailed: boolean;
 
-/**
- * SQLite from 3.42. Its clock is the machine's, which all processes on one file share. Without a retention a job that is
- * given up on is removed.
- */
-export function sqliteDialect(tables: TableNames, retention: FailedJobsRetention | null): SqlDialect {
-  const sql = statementsOn(SQLITE_STATEMENTS, tables);
-  const common = commonDialect(sql);
-  // RETURNING is slower, but not every client of an application reports how many rows changed.
-  const insertReturning = { ...sql.insert, sql: `${sql.insert.sql} returning id` };
-  return {
-    name: 'sqlite',
-    ...common,
-    prune: pruneWithReturning(sql),
-    hint: null,
-    next: null,
-    insert: (session, jobs, { caller } = {}) =>
-      inOneStep(session, jobs, async (job) =>
-        caller === undefined
-          ? (await run(session, sql.insert, columnsOf(job))) === 1
-          : (await first(session, insertReturning, columnsOf(job))) !== null,
-      ),
-    reserve: (session, request) => reserve(session, sql, request),
-    settle: (session, settlements) =>
-      inOneStep(session, settlements, (entry) => settle(session, sql, entry, retention)),
-    async presentVersion(session) {
-      const found = await all(session, sql.findSchema, { table: `${tables.prefix}schema` });
-      return found.length === 0 ? 0 : common.schemaVersion(session);
-    },
-    exclusively: (session, work) => session.atomically(work),
-    preparation: (owned) => (owned ? prepareOwn : null),
-    advice,
-    durability: async (session) => sqliteDurability(await first(session, sql.durability)),
-    hazards: () => Promise.resolve([]),
-    classify: classifySqlite,
-  };
+  constructor(tables: TableNames, retention: FailedJobsRetention | null) {
+    super(statementsOn(SQLITE_STATEMENTS, tables));
+    this.#prefix = tables.prefix;
+    this.#keepsFailed = retention !== null;
+  }
+
+  insert(session: SqlSession, jobs: readonly NewJob[], { caller }: InsertOptions = {}): Promise<boolean[]> {
+    const { insert } = this.sql;
+    return eachAtomically(session, jobs, async (job) => {
+      if (caller === undefined) return (await run(session, insert, columnsOf(job))) === 1;
+      // RETURNING is slower, but not every client of an application reports how many rows changed.
+      return (
+        (await first(session, { ...insert, sql: `${insert.sql} returning id` }, columnsOf(job))) !== null
+      );
+    });
+  }
+
+  async reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
+    const rows: SqlRow[] = [];
+    for (const queue of request.queues) {
+      try {
+        rows.push(
+          ...(await this.#reserveFrom(session, queue, { ...request, limit: request.limit - rows.length })),
+        );
+      } catch (error) {
+        // The jobs of earlier queues are already leased and must be returned. The next poll gets the error again.
+        if (rows.length === 0) throw error;
+        break;
+      }
+      if (rows.length >= request.limit) break;
+    }
+    return rows;
+  }
+
+  async #reserveFrom(
+    session: SqlSession,
+    queue: string,
+    request: ReserveRequest,
+  ): Promise<readonly SqlRow[]> {
+    const { sql } = this;
+    const probe = await first(session, sql.probe, { queue });
+    if (probe?.['due'] === 1) await run(session, sql.promote, { queue, limit: PROMOTION_BATCH_SIZE });
+    else if (probe?.['ready'] !== 1) return [];
+    if (probe['paused'] === 1) return [];
+    return inOrder(await all(session, sql.reserve, { ...request, queue }), [queue]);
+  }
+
+  settle(session: SqlSession, entries: readonly FencedSettlement[]): Promise<boolean[]> {
+    return eachAtomically(session, entries, async (entry) => (await this.#settleOne(session, entry)) === 1);
+  }
+
+  #settleOne(
+    session: SqlSession,
+    { settlement, receipt: { seq, token } }: FencedSettlement,
+  ): Promise<number> {
+    const { sql } = this;
+    switch (settlement.operation) {
+      case 'fail':
+        if (!this.#keepsFailed) return run(session, sql.remove, { seq, token });
+        return session.atomically(async () => {
+          await run(session, sql.fail, { ...settlement.failure, seq, token });
+          return run(session, sql.remove, { seq, token });
+        });
+      case 'ack':
+        return run(session, sql.remove, { seq, token });
+      case 'release':
+      case 'defer':
+        return run(session, sql.return, { ...returnOf(settlement), seq, token });
+      case 'extend':
+        return run(session, sql.extend, { ms: delayMsOf(settlement.seconds), seq, token });
+    }
+  }
+
+  async pruneOlder(session: SqlSession, maxAgeMs: number, limit: number): Promise<string[]> {
+    return queuesOf(await all(session, this.sql.pruneOldFailed, { maxAgeMs, limit }));
+  }
+
+  async pruneExcess(session: SqlSession, queue: string, maxCount: number, limit: number): Promise<string[]> {
+    return queuesOf(await all(session, this.sql.pruneManyFailed, { queue, maxCount, limit }));
+  }
+
+  exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T> {
+    return session.atomically(work);
+  }
+
+  async presentVersion(session: SqlSession): Promise<number> {
+    const found = await first(session, this.sql.findSchema, { table: `${this.#prefix}schema` });
+    return found === null ? 0 : this.schemaVersion(session);
+  }
+
+  override preparation(owned: boolean): ((session: SqlSession) => Promise<void>) | null {
+    if (!owned) return null;
+    return async (session) => {
+      await session.all('pragma journal_mode = wal');
+      await session.run('pragma synchronous = normal');
+    };
+  }
+
+  override async checkSettings(session: SqlSession): Promise<Finding | null> {
+    const mode = String((await session.all('pragma journal_mode'))[0]?.['journal_mode']);
+    if (mode === 'wal' || mode === 'memory') return null;
+    return warning(
+      'settings',
+      `the SQLite file uses journal mode "${mode}", in which readers and writers block each other`,
+      'run `pragma journal_mode = wal` on the file once',
+    );
+  }
 }
 
-/** SQLite answers within the process, so a loop of small statements costs no more than one large one. */
-async function inOneStep<Entry, Result>(
+/** SQLite runs in this process, so a loop of small statements costs no more than one large statement. */
+function eachAtomically<Entry>(
   session: SqlSession,
   entries: readonly Entry[],
-  step: (entry: Entry) => Promise<Result>,
-): Promise<Result[]> {
-  const results: Result[] = [];
-  const inTurn = async (): Promise<Result[]> => {
-    for (const entry of entries) results.push(await step(entry));
+  apply: (entry: Entry) => Promise<boolean>,
+): Promise<boolean[]> {
+  const applyAll = async (): Promise<boolean[]> => {
+    const results: boolean[] = [];
+    for (const entry of entries) results.push(await apply(entry));
     return results;
   };
-  return entries.length === 1 ? inTurn() : session.atomically(inTurn);
-}
-
-async function reserve(
-  session: SqlSession,
-  sql: Statements,
-  { queues, limit, token, leaseSeconds }: ReserveRequest,
-): Promise<readonly SqlRow[]> {
-  const found: SqlRow[] = [];
-  for (const queue of queues) {
-    try {
-      const left = limit - found.length;
-      found.push(...(await reserveFrom(session, sql, { queue, limit: left, token, leaseSeconds })));
-    } catch (error) {
-      // What earlier queues gave is leased by now and must not be lost; the next sweep meets the error again.
-      if (found.length === 0) throw error;
-      break;
-    }
-    if (found.length >= limit) break;
-  }
-  return found;
-}
-
-async function reserveFrom(
-  session: SqlSession,
-  sql: Statements,
-  request: Omit<ReserveRequest, 'queues'> & { readonly queue: string },
-): Promise<readonly SqlRow[]> {
-  const { queue } = request;
-  const probe = await first(session, sql.probe, { queue });
-  if (probe?.['due'] === 1) await run(session, sql.promote, { queue, limit: PROMOTION_BATCH_SIZE });
-  else if (probe?.['ready'] !== 1) return [];
-  if (probe['paused'] === 1) return [];
-  return inOrder(await all(session, sql.reserve, { ...request }), [queue]);
-}
-
-async function prepareOwn(session: SqlSession): Promise<void> {
-  await session.all('pragma journal_mode = wal');
-  await session.run('pragma synchronous = normal');
-}
-
-async function advice(session: SqlSession): Promise<string | null> {
-  const [row] = await session.all('pragma journal_mode');
-  const mode = String(row?.['journal_mode']);
-  if (mode === 'wal' || mode === 'memory') return null;
-  return (
-    `the SQLite file is in journal mode "${mode}", in which readers and writers of several processes stop each ` +
-    'other. Run `pragma journal_mode = wal` on it once.'
-  );
-}
-
-async function settle(
-  session: SqlSession,
-  sql: Statements,
-  { settlement, receipt }: FencedSettlement,
-  retention: FailedJobsRetention | null,
-): Promise<boolean> {
-  const { seq, token } = receipt;
-  switch (settlement.operation) {
-    case 'fail':
-      if (retention === null) return (await run(session, sql.remove, { seq, token })) === 1;
-      return session.atomically(async () => {
-        await run(session, sql.fail, { ...settlement.failure, seq, token });
-        return (await run(session, sql.remove, { seq, token })) === 1;
-      });
-    case 'ack':
-      return (await run(session, sql.remove, { seq, token })) === 1;
-    case 'release':
-    case 'defer':
-      return (await run(session, sql.return, { ...returnOf(settlement), seq, token })) === 1;
-    case 'extend':
-      return (await run(session, sql.extend, { ms: delayMsOf(settlement.seconds), seq, token })) === 1;
-  }
+  return entries.length === 1 ? applyAll() : session.atomically(applyAll);
 }

@@ -1,53 +1,39 @@
 import type { SqlSession } from './sql-executor.js';
 
-/** Statements on one connection, without a way to bind them together. */
+/** Statements on one connection, without transactions. */
 export type Statements = Pick<SqlSession, 'run' | 'all'>;
 
-interface Bracket {
-  readonly begin: string;
-  readonly commit: string;
-  readonly undo: readonly string[];
-  /** False when the database has ended the transaction by itself. */
-  readonly isOpen?: () => boolean;
+/** Returns a session whose `atomically()` opens a transaction. No one else may use the connection meanwhile. */
+export function withTransactions(statements: Statements, { begin }: { readonly begin: string }): SqlSession {
+  return sessionOf(statements, begin, 'commit', ['rollback']);
 }
 
-/** A session on a connection that nobody else uses: what belongs together runs in a transaction. */
-export function withTransactions(
-  statements: Statements,
-  options: Pick<Bracket, 'begin' | 'isOpen'>,
-): SqlSession {
-  return bracketed(statements, { commit: 'commit', undo: ['rollback'], ...options });
-}
-
-/** A session within the caller's transaction, who may go on after an error: what came before it is taken back. */
+/** Returns a session inside the application's transaction. Its `atomically()` undoes only its own work after an error. */
 export function withSavepoints(statements: Statements): SqlSession {
-  const release = 'release savepoint kinetis_queue';
-  return bracketed(statements, {
-    begin: 'savepoint kinetis_queue',
-    commit: release,
-    undo: ['rollback to savepoint kinetis_queue', release],
-  });
+  const savepoint = 'savepoint kinetis_queue';
+  const release = `release ${savepoint}`;
+  return sessionOf(statements, savepoint, release, [`rollback to ${savepoint}`, release]);
 }
 
-function bracketed({ run, all }: Statements, { begin, commit, undo, isOpen }: Bracket): SqlSession {
-  let isJoined = false;
+function sessionOf({ run, all }: Statements, begin: string, commit: string, undo: string[]): SqlSession {
+  let isOpen = false;
   return {
     run,
     all,
     async atomically(work) {
-      if (isJoined) return work();
+      if (isOpen) return work();
       await run(begin);
-      isJoined = true;
+      isOpen = true;
       try {
         const result = await work();
         await run(commit);
         return result;
       } catch (error) {
-        // SQLite rolls back by itself after some errors, and then has nothing left to roll back.
-        if (isOpen?.() !== false) for (const statement of undo) await run(statement).catch(() => undefined);
+        // The database may have rolled back already, and the first error is the one that matters.
+        for (const statement of undo) await run(statement).catch(() => undefined);
         throw error;
       } finally {
-        isJoined = false;
+        isOpen = false;
       }
     },
   };

@@ -176,15 +176,14 @@ function adaptKysely(trx: Kysely): AdaptedTransaction {
 interface Prisma {
   /** Only the client outside a transaction has it. */
   readonly $connect?: unknown;
-  /** A function that Prisma creates for each transaction. */
-  readonly _createPrismaPromise?: object;
   $queryRawUnsafe(sql: string, ...values: unknown[]): Promise<SqlRow[]>;
   $executeRawUnsafe(sql: string, ...values: unknown[]): Promise<number>;
 }
 
 function adaptPrisma(tx: Prisma): AdaptedTransaction {
   if (tx.$connect !== undefined) throw notInTransaction();
-  const id = tx['_createPrismaPromise'];
+  // `tx` itself may be a proxy that stands for every transaction, as with @InjectTransaction().
+  const id: object | undefined = Reflect.get(tx, Symbol.for('prisma.client.transaction.scope_context'));
   return {
     statements: {
       run: (sql, values = []) => tx.$executeRawUnsafe(sql, ...values).catch(throwDriverError),

@@ -29,7 +29,7 @@ export async function storeInTransaction(
 ): Promise<readonly StoreOutcome[]> {
   const transaction = await adaptTransaction(given);
   const options: InsertOptions = {
-    tell: settings.notify ? readyQueuesOf(jobs) : [],
+    notify: settings.notify ? readyQueuesOf(jobs) : [],
     lockWaitMs: Math.ceil(settings.commandTimeoutMs),
     caller: {
       id: transaction.id ?? {},

@@ -1,4 +1,4 @@
--- One failed job.
+-- Returns one failed job.
 select
   seq, id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body, cause, error,
   message, stack, failed_at

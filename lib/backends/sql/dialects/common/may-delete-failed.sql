@@ -1,2 +1,2 @@
--- Deletes nothing: fails where the user may not retry or forget failed jobs.
+-- It does not affect any row, but fails without the permission to retry or delete failed jobs.
 delete from kinetis_queue_failed_jobs where 1 = 0;

@@ -1,4 +1,4 @@
--- Stores nothing: fails where the user may not push.
+-- It does not affect any row, but fails without the permission to push.
 insert into kinetis_queue_jobs (
   id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, priority, stored_at, body
 )

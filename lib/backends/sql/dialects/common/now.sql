@@ -1,2 +1,2 @@
--- The database's clock, in milliseconds since 1970.
+-- Returns the database's clock, in milliseconds since 1970.
 select kinetis_now() as now;

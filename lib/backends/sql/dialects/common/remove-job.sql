@@ -1,2 +1,2 @@
--- Discards a job that no worker holds.
+-- Deletes a job that no worker has reserved.
 delete from kinetis_queue_jobs where id = :id and queue = :queue and state <> 2;

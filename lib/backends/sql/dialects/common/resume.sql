@@ -1,2 +1,2 @@
--- Lets a paused queue go on.
+-- Resumes a paused queue.
 delete from kinetis_queue_paused_queues where queue = :queue;

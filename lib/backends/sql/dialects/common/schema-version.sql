@@ -1,2 +1,2 @@
--- Version of the tables. Fails where there are none.
+-- Returns the version of the tables. Fails if there are none.
 select max(version) as version from kinetis_queue_schema;

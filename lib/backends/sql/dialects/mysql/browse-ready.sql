@@ -1,4 +1,4 @@
--- A page of a queue's jobs that are ready by time, in order of arrival.
+-- Returns a page of a queue's ready jobs, oldest first. A job that is due counts as ready.
 select
   id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, `rank`, unique_key, body,
   seq, due_at, 0 as state

@@ -1,5 +1,5 @@
--- A page of a queue's jobs that are delayed or reserved by time, in order of arrival.
--- state: 1 or 2.
+-- Returns a page of a queue's delayed or reserved jobs that are not due yet, oldest first.
+-- state: 1 (delayed) or 2 (reserved).
 select
   id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, `rank`, unique_key, body,
   seq, due_at, state

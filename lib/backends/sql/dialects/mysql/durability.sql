@@ -1,4 +1,4 @@
--- What decides whether a commit that was answered outlives a crash of the server.
+-- Returns the settings that decide whether a commit survives a crash.
 select
   @@innodb_flush_log_at_trx_commit as flush_log,
   @@sync_binlog as sync_binlog,

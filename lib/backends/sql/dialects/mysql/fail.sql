@@ -1,6 +1,6 @@
--- Copies jobs that are given up on, and are known to be held, to the failed store. An id that is there already gets a
--- new one: only what a foreign writer left can share its id with another.
--- given: a JSON list of { seq, freshId, cause, error, message, stack }; texts would take the character set of the database.
+-- Copies jobs whose leases are known to hold to the failed jobs. A job whose id is already there gets a
+-- new id. Only rows that another program wrote can share an id.
+-- given: a JSON list of { seq, freshId, cause, error, message, stack }. Plain strings would get the database's character set.
 insert into kinetis_queue_failed_jobs (
   id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body, cause, error,
   message, stack, failed_at

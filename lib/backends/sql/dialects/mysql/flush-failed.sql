@@ -1,2 +1,2 @@
--- Deletes failed jobs, in a bounded step.
+-- Deletes a batch of failed jobs.
 delete from kinetis_queue_failed_jobs order by seq limit :limit;

@@ -1,4 +1,4 @@
--- Stores jobs; the list of values is repeated for each. state: 0 or 1.
+-- Stores jobs. The list of values is repeated for each job. state: 0 (ready) or 1 (delayed).
 insert into kinetis_queue_jobs (
   id, queue, state, due_at, `rank`, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key,
   stored_at, body

@@ -1,4 +1,5 @@
 -- Returns the unique keys that jobs hold, and fails at once if an open transaction has locked one of them.
+-- mysql-insert.ts also runs it without the last line, to read the keys without a lock.
 -- given: a JSON list of [queue, unique key].
 select queue, unique_key
 from json_table(

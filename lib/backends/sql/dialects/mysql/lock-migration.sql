@@ -1,2 +1,2 @@
--- Waits for other processes that migrate.
+-- Waits until no other process is migrating.
 select get_lock(:name, :seconds) as held;

@@ -1,4 +1,4 @@
--- The first ready jobs of a queue that is not paused; what another reserve has in hand is passed over.
+-- Locks and returns the first ready jobs of a queue that is not paused. Rows that another worker has locked are skipped.
 select
   seq, queue, id, `rank`, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body
 from kinetis_queue_jobs force index (kinetis_queue_jobs_ready)

@@ -1,4 +1,4 @@
--- Makes a delayed job ready now. The order of the assignments matters: each sees those before it.
+-- Makes a delayed job ready now. The order of the assignments matters, because each sees those before it.
 update kinetis_queue_jobs
 set
   state = 0,

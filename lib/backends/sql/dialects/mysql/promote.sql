@@ -1,6 +1,6 @@
--- Brings rows back: a delay that ended, or a lease that nobody settled, which is a spent attempt. The order of the
--- assignments matters: each sees those before it.
--- What stands in a counter but is no count is left for the decoder to refuse.
+-- Makes rows ready whose delay or lease has expired. An expired lease counts as an attempt.
+-- The order of the assignments matters, because each sees those before it.
+-- An invalid counter is left as it is, so that the decoder rejects it.
 update kinetis_queue_jobs force index (primary)
 set
   attempts = case when state = 2 and attempts between 0 and 9007199254740990 then attempts + 1 else attempts end,

@@ -1,4 +1,4 @@
--- The queue's tables that MariaDB's PUBLIC role can use, as far as this user may see the grants of others.
+-- Returns the queue's tables that MariaDB's PUBLIC role can use, as far as this user may see the grants of others.
 -- Result: grantee, table_name.
 select distinct 'PUBLIC' as grantee, ours.table_name as table_name
 from information_schema.tables as ours

@@ -1,3 +1,3 @@
--- Names of queues that hold jobs. The server skips from name to name in an index; with a condition on the name before, as
--- a recursion would have it, it would read all that follow each.
+-- Returns the names of the queues that have jobs. The server skips from name to name in an index. A recursive query would
+-- read all rows after each name.
 select distinct queue from kinetis_queue_jobs order by queue;

@@ -1,4 +1,4 @@
--- Takes out failed jobs that were picked. given: a JSON list of their seq.
+-- Deletes failed jobs by primary key. given: a JSON list of seq.
 delete kinetis_queue_failed_jobs
 from json_table(:given, '$[*]' columns (wanted bigint path '$')) as given
 straight_join kinetis_queue_failed_jobs force index (primary) on seq = given.wanted;

@@ -1,4 +1,4 @@
--- Ends a delivery for good, if its reservation still holds the row.
+-- Deletes a job, if its lease still holds.
 -- It fails at once on a locked row: MariaDB by the setting, and MySQL by the subquery. Each skips the other's comments.
 /*M! set statement innodb_lock_wait_timeout = 0 for */
 delete from kinetis_queue_jobs

@@ -1,5 +1,5 @@
--- Leases rows that were picked. `rank` is kept until the job returns; from now on it has no effect.
--- leaseSeconds: of a job that names none.
+-- Leases the rows that pick-ready.sql has locked. `rank` is kept until the job is requeued, but has no further effect.
+-- leaseSeconds: the lease of a job that has none of its own.
 update kinetis_queue_jobs force index (primary)
 set
   state = 2,

@@ -1,6 +1,6 @@
--- Gives deliveries back that are known to be held, at their old places in the order.
--- Without a new rank a job falls back to its priority: a rank counts for one round.
--- given: a JSON list of { seq, state (0 or 1), delayMs, attempts, deferrals, graceRounds, rank }, null for no change.
+-- Requeues jobs whose leases are known to hold. They keep their places in the order.
+-- Without a new rank, a job falls back to its priority, because a rank applies to one delivery only.
+-- given: a JSON list of { seq, state (0 or 1), delayMs, attempts, deferrals, graceRounds, rank }. Null means no change.
 update json_table(
   :given, '$[*]' columns (
     seq bigint path '$.seq',

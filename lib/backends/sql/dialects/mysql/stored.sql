@@ -1,2 +1,2 @@
--- Which of these jobs are there.
+-- Returns those of the ids that exist.
 select id from kinetis_queue_jobs where id in (:ids);

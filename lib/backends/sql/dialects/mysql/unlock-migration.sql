@@ -1,2 +1,2 @@
--- Lets other processes migrate.
+-- Releases the migration lock.
 select release_lock(:name) as released;

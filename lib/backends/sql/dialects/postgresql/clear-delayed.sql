@@ -1,6 +1,6 @@
--- Discards delayed jobs, due or not, in a bounded step; reservations stay, expired ones too. In order, so that it walks
--- their index and not the table; `state = 1` would be taken to be rare where there are no statistics.
--- The ranges that exclude nothing are explained in reserve.sql.
+-- Deletes a batch of delayed jobs, whether they are due or not. Reserved jobs stay, even if their lease has expired.
+-- The order makes the planner use the index. Without statistics, it would assume that `state = 1` is rare.
+-- The redundant ranges are explained in reserve.sql.
 delete from kinetis_queue_jobs
 where seq = any (array(
   select seq from kinetis_queue_jobs

@@ -1,5 +1,5 @@
--- Discards ready jobs, in a bounded step; in order, so that it walks their index and not the table.
--- The ranges that exclude nothing are explained in reserve.sql.
+-- Deletes a batch of ready jobs. The order makes the planner use the index.
+-- The redundant ranges are explained in reserve.sql.
 delete from kinetis_queue_jobs
 where seq = any (array(
   select seq from kinetis_queue_jobs

@@ -1,5 +1,5 @@
--- Counts of a queue by time, at one instant: what is due counts as ready, whatever its stored state.
--- Result: one row; oldest_ms is the age of the job that has been ready longest, or null.
+-- Counts the jobs of a queue at one instant. A job that is due counts as ready, whatever its stored state.
+-- Result: one row. oldest_ms is the age of the job that has been ready longest, or null.
 with
   clock as (select kinetis_now() as now),
   ready as (

@@ -1,4 +1,4 @@
--- What decides whether a commit that was answered outlives a crash of the server.
+-- Returns the settings that decide whether a commit survives a crash.
 select
   current_setting('fsync') as fsync,
   current_setting('synchronous_commit') as synchronous_commit,

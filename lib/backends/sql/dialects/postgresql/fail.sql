@@ -1,7 +1,7 @@
--- Moves jobs that are given up on to the failed store, where their reservations still hold their rows. An id that is
--- there already gets a new one: only what a foreign writer left can share its id with another.
--- `offset 0` keeps the planner from hashing all failed jobs when it believes that there are none.
--- Result: seq and token of those that were moved.
+-- Moves jobs to the failed jobs, if their leases still hold. A job whose id is already there gets a
+-- new id. Only rows that another program wrote can share an id.
+-- `offset 0` keeps the planner from hashing all failed jobs when it estimates that there are none.
+-- Result: seq and token of the jobs that were moved.
 with
   given as (
     select * from unnest(

@@ -1,2 +1,2 @@
--- Whether there is a table of that name, with its schema where it is in one that the connection does not look in.
-select to_regclass(:table) is not null as present;
+-- Returns the quoted name of the schema in which this connection finds the table, or no row.
+select relnamespace::regnamespace::text as name from pg_class where oid = to_regclass(:table);

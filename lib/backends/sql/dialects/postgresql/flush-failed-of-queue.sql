@@ -1,4 +1,4 @@
--- Deletes a queue's failed jobs, in a bounded step.
+-- Deletes a batch of a queue's failed jobs.
 delete from kinetis_queue_failed_jobs
 where seq = any (array(
   select seq from kinetis_queue_failed_jobs

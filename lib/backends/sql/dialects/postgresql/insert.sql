@@ -1,6 +1,6 @@
--- Stores jobs in the order of the lists; a job whose unique key is held by another of its queue is left out. Workers
--- that listen are told of the queues in `tell` at the commit, where anything was stored.
--- state: 0 or 1. body: the bodies, a record separator (U+001E) before each: an array literal would escape every quote.
+-- Stores jobs in the order of the lists, and skips a job whose unique key is held in its queue. The workers of the queues in
+-- `notify` are notified at the commit, if any job was stored. state: 0 (ready) or 1 (delayed).
+-- body: the bodies, with a record separator (U+001E) before each. An array literal would have to escape every quote.
 -- No notification is sent while the server's notification queue is nearly full, because it would fail the commit.
 -- lockWaitMs: the longest wait for a key that an open transaction holds, unless the session has a shorter lock_timeout.
 -- The setting is restored afterwards, because the statement may run in the caller's transaction.
@@ -37,13 +37,13 @@ with
     on conflict (queue, unique_key) where unique_key is not null do nothing
     returning id
   ),
-  told as materialized (
+  notified as materialized (
     select case when pg_notification_queue_usage() < 0.9 then pg_notify(:channel, queue) end
-    from unnest(:tell::text[]) as tell (queue)
+    from unnest(:notify::text[]) as given (queue)
   ),
   restored as materialized (
     select set_config('lock_timeout', previous, true) from limited, (select count(*) from stored) as finished
   )
-select id, (select count(*) from told) as told from stored
+select id, (select count(*) from notified) as notified from stored
 union all
 select null, null from restored;

@@ -1,10 +1,9 @@
--- Ends deliveries for good, where their reservations still hold their rows, and leases the first ready jobs of a queue
--- that is not paused, as the statements for either do. The two meet no common row.
--- A value that is a query is one that the planner cannot weigh: it would sort all ready rows where it takes them to be few,
--- and plan anew each time where a single delivery ends.
+-- Does the work of remove.sql and of reserve.sql for one queue in a single statement. The two never touch the same row.
+-- Some values are subqueries, which hide them from the planner. Otherwise it would sort all ready rows when it estimates that
+-- they are few, and would plan again for each single ack.
 -- The conditions that look redundant are explained in remove.sql and reserve.sql.
--- leaseSeconds: of a job that names none. Result: the rows, in no order, and one whose `removed` lists `seq:token` of
--- the deliveries that ended.
+-- leaseSeconds: the lease of a job that has none of its own.
+-- Result: the leased rows in any order, and one row whose `removed` lists `seq:token` of the deleted jobs.
 with
   gone as (
     delete from kinetis_queue_jobs

@@ -1,2 +1,2 @@
--- Tells listening workers of a queue; within a transaction they hear of it at the commit.
+-- Notifies listening workers that a queue has work. Inside a transaction, they are notified at the commit.
 select pg_notify(:channel, :queue);

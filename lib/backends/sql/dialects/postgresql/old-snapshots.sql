@@ -1,4 +1,4 @@
--- What keeps vacuum from removing the dead rows of this database, oldest first. `transactions` counts those that began
+-- Returns what keeps vacuum from removing the dead rows of this database, oldest first. `transactions` counts those begun
 -- since. `seconds` is null for a slot, and for another user's session unless this user has pg_read_all_stats.
 select * from (
   select

@@ -1,6 +1,6 @@
--- What there is to do in each of the queues, read without a lock. Result: queue, ready, due, paused.
--- The orders make it read the indexes: for `exists` alone the planner hopes to meet a row early in the whole table.
--- The ranges that exclude nothing are explained in reserve.sql.
+-- Checks, without a lock, whether each queue has work. Result: queue, ready, due, paused.
+-- The orders make the planner use the indexes. With `exists` alone, it would expect an early match in a table scan.
+-- The redundant ranges are explained in reserve.sql.
 select
   wanted.queue,
   (

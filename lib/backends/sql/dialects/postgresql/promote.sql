@@ -1,9 +1,9 @@
--- Brings back what is due in the queues, oldest first, up to a number in each: a delay that ended, or a lease that nobody
--- settled, which is a spent attempt. What another promoter has in hand is left to it.
--- A limit that is a query is one that the planner cannot weigh: where it takes due rows to be few it would read and sort
--- them all.
--- What stands in a counter but is no count is left for the decoder to refuse.
--- The ranges that exclude nothing are explained in reserve.sql.
+-- Makes a batch of each queue's jobs ready whose delay or lease has expired, oldest first. An expired lease counts as an
+-- attempt. Rows that another worker has locked are skipped.
+-- The limit is a subquery, which hides it from the planner. Otherwise it would read and sort all due rows when it estimates
+-- that they are few.
+-- An invalid counter is left as it is, so that the decoder rejects it.
+-- The redundant ranges are explained in reserve.sql.
 with due as materialized (
   select jobs.seq
   from unnest(:queues::text[]) as wanted (queue)

@@ -1,5 +1,5 @@
--- Lets go of a queue's oldest failed jobs above a number, in a bounded step. The queue stands as a range and in the order,
--- and the limits as queries, so that the planner walks the index of the queue and not, newest first, all failed jobs.
+-- Deletes a batch of a queue's oldest failed jobs above the maximum count. The queue is a range and part of the order, and the
+-- limits are subqueries, so that the planner uses the queue's index instead of scanning all failed jobs.
 delete from kinetis_queue_failed_jobs
 where seq = any (array(
   select seq from kinetis_queue_failed_jobs

@@ -1,4 +1,4 @@
--- Lets go of failed jobs that are older than the retention, in a bounded step.
+-- Deletes a batch of failed jobs that are older than the retention.
 delete from kinetis_queue_failed_jobs
 where seq = any (array(
   select seq from kinetis_queue_failed_jobs

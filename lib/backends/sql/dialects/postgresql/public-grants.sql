@@ -1,4 +1,4 @@
--- The queue's tables that everyone can use, or the roles that Supabase and PostgREST give to web clients. A table with
+-- Returns the queue's tables that everyone can use, or the roles that Supabase and PostgREST give to web clients. A table with
 -- row-level security and no policy is closed to them. Result: grantee, table_name.
 select case when grantee = 'public' then 'PUBLIC' else grantee end as grantee, relname::text as table_name
 from

@@ -1,4 +1,4 @@
--- Names of queues that hold jobs, by one index probe a name.
+-- Returns the names of the queues that have jobs, with one index lookup for each name.
 with recursive
   ready (queue) as (
     (select min(queue) from kinetis_queue_jobs where state = 0)

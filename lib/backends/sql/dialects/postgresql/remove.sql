@@ -1,4 +1,4 @@
--- Ends deliveries for good, where their reservations still hold their rows. Result: seq and token of those that ended.
+-- Deletes jobs, if their leases still hold. Result: seq and token of the jobs that were deleted.
 -- Every settlement names its rows with `seq = any`. A vacuum under an old snapshot records the table as empty, and a join
 -- alone would then read the whole primary key. `is true` makes the list a hash lookup instead of a join.
 -- Every settlement also gives up quickly on a locked row, so that the rest of its batch can be sent again without that row.

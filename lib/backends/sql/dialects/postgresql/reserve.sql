@@ -1,9 +1,9 @@
--- Leases the first ready jobs of the queues that are not paused: queues in the order of the list, each in its own order.
--- What another reserve has in hand is passed over.
--- `rank` is kept until the job returns, so that the batch can be put in order; from now on it has no other effect.
+-- Leases the first ready jobs of the queues that are not paused, queue by queue in the order of the list.
+-- Rows that another worker has locked are skipped.
+-- `rank` is kept until the job is requeued, so that the batch can be sorted. It has no further effect.
 -- The two ranges exclude nothing. After a vacuum under an old snapshot has recorded the table as empty but large, they
 -- keep the ordered index scan cheaper for the planner than reading and sorting the whole queue.
--- leaseSeconds: of a job that names none. Result: the rows, in no order.
+-- leaseSeconds: the lease of a job that has none of its own. Result: the leased rows, in any order.
 with picked as materialized (
   select jobs.seq
   from unnest(:queues::text[]) as wanted (queue)

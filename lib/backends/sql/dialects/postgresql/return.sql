@@ -1,6 +1,7 @@
--- Gives deliveries back, at their old places in the order, where their reservations still hold their rows.
--- Without a new rank a job falls back to its priority: a rank counts for one round.
--- state: 0 or 1; attempts, deferrals, graceRounds, rank: null for no change. Result: seq and token of those that went back.
+-- Requeues jobs, if their leases still hold. They keep their places in the order.
+-- Without a new rank, a job falls back to its priority, because a rank applies to one delivery only.
+-- state: 0 (ready) or 1 (delayed). attempts, deferrals, graceRounds, rank: null means no change.
+-- Result: seq and token of the jobs that were requeued.
 update kinetis_queue_jobs as jobs
 set
   state = given.state,

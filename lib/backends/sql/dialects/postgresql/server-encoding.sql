@@ -1,2 +1,2 @@
--- The encoding in which the database keeps text.
+-- Returns the database's text encoding.
 select current_setting('server_encoding') as encoding;

@@ -1,2 +1,2 @@
--- How far this connection waits for the disk.
+-- Returns how long this connection waits for the disk at a commit.
 pragma synchronous;

@@ -1,5 +1,5 @@
--- Copies a job that is given up on to the failed store, if its reservation still holds the row. An id that is there
--- already gets a new one: only what a foreign writer left can share its id with another.
+-- Copies a job to the failed jobs, if its lease still holds. A job whose id is already there gets a
+-- new id. Only rows that another program wrote can share an id.
 insert into kinetis_queue_failed_jobs (
   id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body, cause, error,
   message, stack, failed_at

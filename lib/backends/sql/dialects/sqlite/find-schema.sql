@@ -1,2 +1,2 @@
--- A row where there is a table of that name.
+-- Returns a row if the table exists.
 select 1 from sqlite_schema where type = 'table' and name = :table;

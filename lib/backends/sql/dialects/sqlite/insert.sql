@@ -1,5 +1,5 @@
--- Stores one job; changes no row when its unique key is held by another job of the queue.
--- state: 0 or 1.
+-- Stores one job. It changes no row if the job's unique key is held in its queue.
+-- state: 0 (ready) or 1 (delayed).
 insert into kinetis_queue_jobs (
   id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key,
   stored_at, body

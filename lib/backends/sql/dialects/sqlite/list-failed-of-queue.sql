@@ -1,4 +1,4 @@
--- A page of a queue's failed jobs, newest first.
+-- Returns a page of a queue's failed jobs, newest first.
 select
   seq, id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body, cause, error,
   message, stack, failed_at

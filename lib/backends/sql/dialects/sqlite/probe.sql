@@ -1,5 +1,4 @@
--- Whether a queue has something to reserve or to bring back, without taking the write lock.
--- Result: ready, due, paused (0 or 1).
+-- Checks, without the write lock, whether a queue has work. Result: ready, due, paused (0 or 1).
 select
   exists (select 1 from kinetis_queue_jobs where queue = :queue and state = 0) as ready,
   exists (

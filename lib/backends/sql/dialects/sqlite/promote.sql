@@ -1,5 +1,5 @@
--- Brings back what is due, oldest first: a delay that ended, or a lease that nobody settled, which is a spent attempt.
--- What stands in a counter but is no count is left for the decoder to refuse.
+-- Makes jobs ready whose delay or lease has expired, oldest first. An expired lease counts as an attempt.
+-- An invalid counter is left as it is, so that the decoder rejects it.
 update kinetis_queue_jobs
 set
   attempts = iif(state = 2 and typeof(attempts) = 'integer' and attempts >= 0, attempts + 1, attempts),

@@ -1,2 +1,2 @@
--- Ends a delivery for good, if its reservation still holds the row.
+-- Deletes a job, if its lease still holds.
 delete from kinetis_queue_jobs where seq = :seq and token = :token;

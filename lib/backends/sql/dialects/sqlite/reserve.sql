@@ -1,7 +1,7 @@
--- Leases the first ready jobs of a queue that is not paused, in one atomic step.
--- `rank` is kept until the job returns, so that the batch can be put in order; from now on it has no other effect.
--- The plus of the limit, here and elsewhere: SQLite compiles a statement anew whenever a bare value is bound to its limit.
--- leaseSeconds: of a job that names none. Result: the rows, in no order.
+-- Leases the first ready jobs of a queue that is not paused.
+-- `rank` is kept until the job is requeued, so that the batch can be sorted. It has no further effect.
+-- The limit has a plus, here and elsewhere, because SQLite recompiles a statement whenever a bare limit is bound.
+-- leaseSeconds: the lease of a job that has none of its own. Result: the leased rows, in any order.
 update kinetis_queue_jobs
 set
   state = 2,

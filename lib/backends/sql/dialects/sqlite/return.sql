@@ -1,6 +1,6 @@
--- Gives a delivery back, at its old place in the order, if its reservation still holds the row.
--- Without a new rank the job falls back to its priority: a rank counts for one round.
--- state: 0 or 1; attempts, deferrals, graceRounds, rank: null for no change.
+-- Requeues a job, if its lease still holds. It keeps its place in the order.
+-- Without a new rank, a job falls back to its priority, because a rank applies to one delivery only.
+-- state: 0 (ready) or 1 (delayed). attempts, deferrals, graceRounds, rank: null means no change.
 update kinetis_queue_jobs
 set
   state = :state,

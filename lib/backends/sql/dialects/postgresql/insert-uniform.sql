@@ -1,6 +1,6 @@
--- Stores jobs that differ in nothing but id and body, in the order of the lists. None has a unique key, so that none can be
--- left out: nothing need be looked up before, nor told behind.
--- state: 0 or 1. body: the bodies, a record separator (U+001E) before each.
+-- Stores jobs that differ only in id and body, in the order of the lists. None has a unique key, so all are stored and no
+-- ids are returned. The workers of the queues in `notify` are notified at the commit.
+-- state: 0 (ready) or 1 (delayed). body: the bodies, with a record separator (U+001E) before each.
 -- No notification is sent while the server's notification queue is nearly full, because it would fail the commit.
 with
   stored as (
@@ -13,8 +13,8 @@ with
       :priority::integer, clock.now, unnest((string_to_array(:body, e'\x1e'))[2:])
     from (select kinetis_now() as now offset 0) as clock
   ),
-  told as materialized (
+  notified as materialized (
     select case when pg_notification_queue_usage() < 0.9 then pg_notify(:channel, queue) end
-    from unnest(:tell::text[]) as tell (queue)
+    from unnest(:notify::text[]) as given (queue)
   )
-select count(*) as told from told;
+select count(*) as notified from notified;

@@ -1,0 +1,63 @@
+import type { SqlRow, SqlSession, SqlValue } from '../executor/sql-executor.js';
+import { type TableNames, withTableNames } from '../tables.js';
+
+/** A compiled .sql file: the text for the driver, and the name of the value at each placeholder. */
+export interface Statement {
+  readonly sql: string;
+  readonly names: readonly string[];
+}
+
+export type NamedStatements<Name extends string> = { readonly [N in Name]: Statement };
+
+export type Values = { readonly [name: string]: SqlValue };
+
+/** Returns a dialect's statements with the application's table prefix and schema. */
+export function statementsOn<Name extends string>(
+  sources: NamedStatements<Name>,
+  tables: TableNames,
+): NamedStatements<Name> {
+  const entries = Object.entries<Statement>(sources).map(([name, { sql, names }]) => [
+    name,
+    { sql: withTableNames(sql, tables), names },
+  ]);
+  return Object.fromEntries(entries) as NamedStatements<Name>;
+}
+
+/** Runs a statement and returns the number of rows that it changed. */
+export function run(session: SqlSession, statement: Statement, values: Values = {}): Promise<number> {
+  return session.run(statement.sql, positional(statement, values));
+}
+
+export function all(
+  session: SqlSession,
+  statement: Statement,
+  values: Values = {},
+): Promise<readonly SqlRow[]> {
+  return session.all(statement.sql, positional(statement, values));
+}
+
+export async function first(
+  session: SqlSession,
+  statement: Statement,
+  values?: Values,
+): Promise<SqlRow | null> {
+  return (await all(session, statement, values))[0] ?? null;
+}
+
+/** Returns a list of rows in both forms that statements take: an array for PostgreSQL, and JSON for the others. */
+export function seqList(seqs: readonly number[]): Values {
+  return { seqs, given: JSON.stringify(seqs) };
+}
+
+/** A database without booleans returns 1, and some drivers return large integers as strings. */
+export function isTrue(value: unknown): boolean {
+  return Number(value) === 1;
+}
+
+function positional({ names }: Statement, values: Values): SqlValue[] {
+  return names.map((name) => {
+    const value = values[name];
+    if (value === undefined) throw new TypeError(`Internal error: a statement got no value for :${name}.`);
+    return value;
+  });
+}
