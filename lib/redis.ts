@@ -1,2 +1,2 @@
-export { redis } from './backends/redis/redis.js';
+export { redis } from './backends/redis/redis.backend.js';
 export type { RedisClusterOptions, RedisOptions } from './backends/redis/redis.options.js';

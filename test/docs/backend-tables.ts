@@ -1,7 +1,7 @@
 import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/memory-backend.js';
 import { rabbitMqCapabilities } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import { rabbitMqSettings } from '../../lib/backends/rabbitmq/rabbitmq.options.js';
-import { REDIS_CAPABILITIES } from '../../lib/backends/redis/redis.capabilities.js';
+import { REDIS_CAPABILITIES } from '../../lib/backends/redis/redis.backend.js';
 import { SQL_CAPABILITIES } from '../../lib/backends/sql/sql.backend.js';
 import { SQS_CAPABILITIES } from '../../lib/backends/sqs/sqs.backend.js';
 import type { Capabilities } from '../../lib/contract/index.js';

@@ -8,7 +8,7 @@ import {
   readHeader,
   returnedHeaders,
 } from '../../lib/backends/rabbitmq/message.js';
-import { bodyOf, headOf, readMember } from '../../lib/backends/redis/member.js';
+import { headOf, readMember } from '../../lib/backends/redis/member.js';
 import { decodeStoredBody, encodeStoredBody } from '../../lib/backends/sql/job-row.js';
 import { headerOf, messageOf } from '../../lib/backends/sqs/message.js';
 import {
@@ -92,7 +92,7 @@ describe('a member of Redis', () => {
         const expected = { header, id: body.id };
         const waiting = readMember(memberOf(header, body.id, text));
         expect(waiting).toMatchObject(expected);
-        expect(bodyOf(waiting, null)).toBe(text);
+        expect(waiting.body).toBe(text);
       }),
       MANY,
     );
@@ -103,7 +103,7 @@ describe('a member of Redis', () => {
     fc.assert(
       fc.property(bytes, (foreign) => {
         const { header, body } = readMember(foreign);
-        if (header === null) expect(body).toEqual(foreign);
+        if (header === null) expect(Buffer.from(body)).toEqual(foreign);
         else expect(foreign.toString('latin1')).toMatch(/^q1\|/);
       }),
       MANY,

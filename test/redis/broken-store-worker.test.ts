@@ -1,6 +1,6 @@
 import type { ChainableCommander, Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { queueKey } from '../../lib/backends/redis/queue-keys.js';
+import { queueKey } from '../../lib/backends/redis/keyspace.js';
 import { Work } from '../support/apps/work.job.js';
 import { waitFor } from '../support/eventually.js';
 import { clientOf, LONG_TIMEOUT, openRedis, privateRedis } from '../support/redis-queue.js';

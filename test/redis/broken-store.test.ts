@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { queueKey, type QueueKey } from '../../lib/backends/redis/queue-keys.js';
+import { queueKey, type QueueKey } from '../../lib/backends/redis/keyspace.js';
 import {
   type NewJob,
   OutcomeUnknown,

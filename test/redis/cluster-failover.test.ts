@@ -1,6 +1,6 @@
 import type { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { queueKey } from '../../lib/backends/redis/queue-keys.js';
+import { queueKey } from '../../lib/backends/redis/keyspace.js';
 import { waitFor } from '../support/eventually.js';
 import { type PrivateRedisCluster, startRedisCluster } from '../support/private-redis-cluster.js';
 import { freePorts, PrivateRedis } from '../support/private-redis.js';

@@ -1,7 +1,7 @@
 import type { Redis } from 'ioredis';
 import { describe, expect, it } from 'vitest';
 import type { RedisBackend } from '../../lib/backends/redis/redis.backend.js';
-import { queueKey } from '../../lib/backends/redis/queue-keys.js';
+import { queueKey } from '../../lib/backends/redis/keyspace.js';
 import type { ReservedItem, Settlement } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
 import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../support/redis-queue.js';

@@ -1,6 +1,6 @@
 import type { Cluster, Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { queueKey } from '../../lib/backends/redis/queue-keys.js';
+import { queueKey } from '../../lib/backends/redis/keyspace.js';
 import type { NewJob } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
 import { startRedisCluster } from '../support/private-redis-cluster.js';

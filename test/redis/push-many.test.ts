@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { queueKey } from '../../lib/backends/redis/queue-keys.js';
+import { queueKey } from '../../lib/backends/redis/keyspace.js';
 import { newJob, newPrefix, openRedis } from '../support/redis-queue.js';
 import { isTested } from '../support/servers.js';
 

@@ -2,7 +2,7 @@ import type { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { waitFor } from '../support/eventually.js';
 import type { RedisBackend } from '../../lib/backends/redis/redis.backend.js';
-import { hintsChannel } from '../../lib/backends/redis/queue-keys.js';
+import { notificationChannel } from '../../lib/backends/redis/keyspace.js';
 import type { ReservedItem } from '../../lib/contract/index.js';
 import type { RedisOptions } from '../../lib/redis.js';
 import { startRedisCluster } from '../support/private-redis-cluster.js';
@@ -42,7 +42,7 @@ async function expectWoken(worker: RedisBackend, options: RedisOptions): Promise
 
 /** How many listen for hints. */
 async function listenersOn(client: Redis): Promise<number> {
-  const channel = hintsChannel('kinetis_queue');
+  const channel = notificationChannel('kinetis_queue');
   return Number(((await client.pubsub('NUMSUB', channel)) as unknown[])[1]);
 }
 
@@ -127,7 +127,7 @@ describe.runIf(isTested('redis'))('an idle worker', () => {
     const heard: string[] = [];
     const listener = client.duplicate();
     listener.on('message', (_channel, queue: string) => heard.push(queue));
-    await listener.subscribe(hintsChannel('kinetis_queue'));
+    await listener.subscribe(notificationChannel('kinetis_queue'));
     await pusher.store([newJob({ queue: 'later', delaySeconds: 60 })]);
     await whileTimersStand(async () => {
       for (let count = 0; count < 200; count += 1) await pusher.store([newJob()]);

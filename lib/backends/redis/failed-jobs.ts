@@ -7,41 +7,37 @@ import {
   type RetryOutcome,
   type StoredFailedJob,
 } from '../../contract/index.js';
-import { bodyOf, readMember } from './member.js';
-import type { RedisBackendParts } from './redis-backend-parts.js';
-import type { ScriptName } from './scripts.js';
-import { translateError } from './server-errors.js';
-import type { WireArgument } from './wire.js';
+import { deleteInBatches } from '../../internal/batcher.js';
+import type { Keyspace } from './keyspace.js';
+import { readMember } from './member.js';
 
-/** Jobs that one step moves or removes at most. */
-const STEP_SIZE = 100;
+/** The most failed jobs that one script moves or deletes. */
+const BATCH_SIZE = 100;
 
+/** Indexed by the reply of scripts/retry-failed.lua. */
 const OUTCOMES: readonly RetryOutcome[] = ['missing', 'retried', 'duplicate'];
 
-/** A failed job, and where it stands among all: by time, then by queue. */
+/** A failed job and the time of its failure in microseconds. */
 interface Listed {
   readonly time: number;
   readonly job: StoredFailedJob;
 }
 
-/** The end of a page: `<µs>` of its last job and that job's queue. */
-interface Cursor {
-  readonly time: number;
-  readonly queue: string;
-}
+/** Each queue keeps its failed jobs in a hash and an index. A call without a queue merges all of them. */
+export class FailedJobs {
+  readonly #keyspace: Keyspace;
+  readonly #onRetried: (queue: string) => void;
 
-/** The failed store: a hash and an index for each queue, merged where all queues are asked for. */
-export class RedisFailedJobs {
-  constructor(
-    private readonly parts: RedisBackendParts,
-    private readonly retried: (queue: string) => void,
-  ) {}
+  constructor(keyspace: Keyspace, onRetried: (queue: string) => void) {
+    this.#keyspace = keyspace;
+    this.#onRetried = onRetried;
+  }
 
+  /** Newest first, then by queue. The cursor is the time and the queue of a page's last job. */
   async list({ queue, limit, cursor }: FailedJobsQuery): Promise<FailedJobsPage> {
-    const before = cursorOf(cursor);
-    const pages = await Promise.all(
-      (await this.queuesOf(queue)).map((name) => this.page(name, boundOf(before, name), limit + 1)),
-    );
+    const boundOf = boundsAfter(cursor);
+    const queues = await this.#queuesOf(queue);
+    const pages = await Promise.all(queues.map((name) => this.#page(name, boundOf(name), limit + 1)));
     const found = pages.flat().sort((a, b) => b.time - a.time || (a.job.queue < b.job.queue ? -1 : 1));
     const page = found.slice(0, limit);
     const last = page.at(-1);
@@ -52,16 +48,16 @@ export class RedisFailedJobs {
   }
 
   async find(id: string, queue?: string): Promise<StoredFailedJob | null> {
-    for (const name of await this.queuesFrom(queue)) {
-      const [record, large] = (await this.run('findFailed', name, [id])) as (Buffer | undefined)[];
-      if (record !== undefined) return failedJobOf(name, id, record, large).job;
+    for (const name of await this.#queuesStartingWith(queue)) {
+      const [record, largeBody] = await this.#keyspace.run<Buffer[]>('findFailed', name, [id]);
+      if (record !== undefined) return readRecord(name, id, record, largeBody).job;
     }
     return null;
   }
 
   async retry(id: string, queue?: string): Promise<RetryOutcome> {
-    for (const name of await this.queuesFrom(queue)) {
-      const [outcome = 'missing'] = await this.retryOf(name, [id]);
+    for (const name of await this.#queuesStartingWith(queue)) {
+      const [outcome = 'missing'] = await this.#retryIn(name, [id]);
       if (outcome !== 'missing') return outcome;
     }
     return 'missing';
@@ -70,13 +66,12 @@ export class RedisFailedJobs {
   /** Oldest first, up to the newest failure at the start, so that a job that fails again is not retried twice. */
   async retryAll(queue: string | undefined): Promise<RetryAllResult> {
     const counts = { retried: 0, duplicates: 0 };
-    for (const name of await this.queuesOf(queue)) {
-      let range = ['-inf', ''];
-      for (;;) {
-        const page = (await this.run('oldestFailed', name, [...range, STEP_SIZE])) as Buffer[];
+    for (const name of await this.#queuesOf(queue)) {
+      for (let range = ['-inf', '']; ;) {
+        const page = await this.#keyspace.run<Buffer[]>('oldestFailed', name, [...range, BATCH_SIZE]);
         const [latest, last, ...ids] = page.map(String);
         if (latest === undefined) break;
-        const outcomes = await this.retryOf(name, ids);
+        const outcomes = await this.#retryIn(name, ids);
         counts.retried += outcomes.filter((outcome) => outcome === 'retried').length;
         counts.duplicates += outcomes.filter((outcome) => outcome === 'duplicate').length;
         range = [`(${last}`, latest];
@@ -86,99 +81,65 @@ export class RedisFailedJobs {
   }
 
   async forget(id: string, queue?: string): Promise<boolean> {
-    for (const name of await this.queuesFrom(queue)) {
-      if ((await this.run('forgetFailed', name, [id])) === 1) return true;
+    for (const name of await this.#queuesStartingWith(queue)) {
+      if ((await this.#keyspace.run('forgetFailed', name, [id])) === 1) return true;
     }
     return false;
   }
 
   async flush(queue: string | undefined): Promise<number> {
     let deleted = 0;
-    for (const name of await this.queuesOf(queue)) {
-      for (;;) {
-        const step = Number(await this.run('flushFailed', name, [STEP_SIZE]));
-        deleted += step;
-        if (step < STEP_SIZE) break;
-      }
+    for (const name of await this.#queuesOf(queue)) {
+      deleted += await deleteInBatches(BATCH_SIZE, (limit) =>
+        this.#keyspace.run('flushFailed', name, [limit]),
+      );
     }
     return deleted;
   }
 
-  private async page(queue: string, bound: string, limit: number): Promise<Listed[]> {
-    const answer = (await this.run('listFailed', queue, [bound, limit])) as Buffer[];
-    const listed: Listed[] = [];
-    for (let index = 0; index < answer.length; index += 4) {
-      const [id, , record, large] = answer.slice(index, index + 4);
-      if (id !== undefined && record !== undefined)
-        listed.push(failedJobOf(queue, String(id), record, large));
-    }
-    return listed;
+  async #page(queue: string, bound: string, limit: number): Promise<Listed[]> {
+    const reply = await this.#keyspace.run<Buffer[]>('listFailed', queue, [bound, limit]);
+    return Array.from({ length: reply.length / 4 }, (_, index) => {
+      const [id, , record, largeBody] = reply.slice(4 * index, 4 * index + 4);
+      return readRecord(queue, String(id), record as Buffer, largeBody);
+    });
   }
 
-  private async retryOf(queue: string, ids: readonly string[]): Promise<readonly RetryOutcome[]> {
-    const answers = (await this.run('retryFailed', queue, ids)) as number[];
-    const outcomes = answers.map((answer) => OUTCOMES[answer] ?? 'missing');
-    if (outcomes.includes('retried')) this.retried(queue);
+  async #retryIn(queue: string, ids: readonly string[]): Promise<readonly RetryOutcome[]> {
+    const replies = await this.#keyspace.run<number[]>('retryFailed', queue, ids);
+    const outcomes = replies.map((reply) => OUTCOMES[reply] ?? 'missing');
+    if (outcomes.includes('retried')) this.#onRetried(queue);
     return outcomes;
   }
 
-  private async queuesOf(queue: string | undefined): Promise<readonly string[]> {
-    if (queue !== undefined) return [queue];
-    try {
-      return await this.parts.registry.names();
-    } catch (error) {
-      throw translateError(error, 'failed jobs');
-    }
+  async #queuesOf(queue: string | undefined): Promise<readonly string[]> {
+    return queue === undefined ? this.#keyspace.queues() : [queue];
   }
 
-  /** Every queue, for an id alone says all; the one where it is said to be first. */
-  private async queuesFrom(first: string | undefined): Promise<readonly string[]> {
-    const names = await this.queuesOf(undefined);
+  /** An id is enough to find a job, so the caller's queue only says where to look first. */
+  async #queuesStartingWith(first: string | undefined): Promise<readonly string[]> {
+    const names = await this.#keyspace.queues();
     return first === undefined ? names : [first, ...names.filter((name) => name !== first)];
   }
-
-  private async run(name: ScriptName, queue: string, args: readonly WireArgument[]): Promise<unknown> {
-    try {
-      return await this.parts.scripts.run(name, queue, args);
-    } catch (error) {
-      throw translateError(error, 'failed jobs');
-    }
-  }
 }
 
-function cursorOf(cursor: string | undefined): Cursor | null {
-  if (cursor === undefined) return null;
-  const [, time, queue = ''] = /^(\d{1,16}):([\w-]+)$/.exec(cursor) ?? [];
-  if (time === undefined) {
-    throw new InvalidQueueArgumentException(
-      'cursor: expected the cursor of an earlier page, came another text.',
-    );
-  }
-  return { time: Number(time), queue };
+/** Returns a function that gives each queue's upper bound of ZREVRANGEBYSCORE for the page after the cursor. */
+function boundsAfter(cursor: string | undefined): (queue: string) => string {
+  if (cursor === undefined) return () => '+inf';
+  const [, time, lastQueue = ''] = /^(\d{1,16}):([\w-]+)$/.exec(cursor) ?? [];
+  if (time !== undefined) return (queue) => (queue > lastQueue ? time : `(${time}`);
+  throw new InvalidQueueArgumentException(
+    'cursor is not valid. Pass the cursor of the previous page unchanged, or leave it out for the first page.',
+  );
 }
 
-/** The latest time of a queue that comes behind a cursor, as a bound of ZREVRANGEBYSCORE. */
-function boundOf(before: Cursor | null, queue: string): string {
-  if (before === null) return '+inf';
-  return queue > before.queue ? String(before.time) : `(${before.time}`;
-}
-
-/** A record as scripts/parts/failed.lua writes it. */
-function failedJobOf(queue: string, id: string, record: Buffer, large: Buffer | undefined): Listed {
+/** Reads a record that scripts/parts/failed.lua wrote. */
+function readRecord(queue: string, id: string, record: Buffer, largeBody: Buffer | undefined): Listed {
   const afterTime = record.indexOf('|');
   const afterLength = record.indexOf('|', afterTime + 1);
   const time = Number(record.toString('latin1', 0, afterTime));
   const end = afterLength + 1 + Number(record.toString('latin1', afterTime + 1, afterLength));
-  const member = readMember(record.subarray(end));
-  return {
-    time,
-    job: {
-      id,
-      queue,
-      header: member.header,
-      body: bodyOf(member, large),
-      failure: JSON.parse(record.toString('utf8', afterLength + 1, end)) as Failure,
-      failedAt: new Date(time / 1_000),
-    },
-  };
+  const failure = JSON.parse(record.toString('utf8', afterLength + 1, end)) as Failure;
+  const { header, body } = readMember(record.subarray(end), largeBody);
+  return { time, job: { id, queue, header, body, failure, failedAt: new Date(time / 1_000) } };
 }

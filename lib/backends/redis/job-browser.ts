@@ -7,89 +7,69 @@ import {
   placeOfCursor,
   type StoredJob,
 } from '../../contract/index.js';
-import { bodyOf, readMember } from './member.js';
-import type { Scripts } from './scripts.js';
+import type { Keyspace } from './keyspace.js';
+import { readMember } from './member.js';
 
-/** Members that one step looks at: an id is no index, so that finding one reads a queue from its start. */
-const FIND_STEP = 1_000;
+/** The most members that one script searches. Ids are not indexed, so finding a job scans its queue. */
+const SCAN_SIZE = 1_000;
 
-const PLACES = ['delayed', 'prioritized', 'pending', 'leased'] as const;
-type Place = (typeof PLACES)[number];
+/** The keys to search, each with the state of a job in it whose score is in the future. */
+const STATES = { delayed: 'delayed', prioritized: 'ready', pending: 'ready', leased: 'reserved' } as const;
 
-/** Where a job stands. */
-export interface FoundJob {
-  readonly place: Place;
+interface FoundJob {
+  readonly key: string;
   readonly member: Buffer;
   readonly job: StoredJob;
 }
 
-/** Looks at the jobs of a queue. What moves meanwhile may be seen twice, or missed. */
-export class JobBrowser {
-  constructor(private readonly scripts: Scripts) {}
+/** The cursor is an offset, so a job that moves between two pages may be listed twice or missed. */
+export async function listJobs(keyspace: Keyspace, query: BrowseQuery): Promise<BrowsePage> {
+  const { queue, state, limit } = query;
+  const skip = placeOfCursor(query.cursor, 0);
+  const reply = await keyspace.run<(Buffer | null)[]>('browse', queue, [state, skip, limit + 1]);
+  const indexes = Array.from({ length: reply.length / 3 }, (_, index) => index);
+  const jobsAt = (index: number): StoredJob[] => {
+    const [member, dueAt, largeBody] = reply.slice(3 * index, 3 * index + 3);
+    // A script that stopped between two writes can leave a token without a job.
+    return member ? [storedJobOf(queue, state, member, dueAt, largeBody)] : [];
+  };
+  const { jobs, cursor } = pageOf(indexes, limit, jobsAt, (index) => skip + index + 1);
+  return { jobs: jobs.flat(), cursor };
+}
 
-  /** The cursor is how many were passed over. */
-  async list({ queue, state, limit, cursor }: BrowseQuery): Promise<BrowsePage> {
-    const skip = placeOfCursor(cursor, 0);
-    const answer = (await this.scripts.run('browse', queue, [state, skip, limit + 1])) as (Buffer | null)[];
-    const entries = [];
-    for (let index = 0; index < answer.length; index += 3) {
-      const [bytes = null, due, large] = answer.slice(index, index + 3);
-      const seen = { bytes, state, due: String(due), large: large ?? undefined };
-      entries.push({ seen, place: skip + index / 3 + 1 });
+export async function findJob(keyspace: Keyspace, queue: string, id: string): Promise<FoundJob | null> {
+  type Reply = [found?: number, member?: Buffer, score?: Buffer, isDue?: number, largeBody?: Buffer];
+  for (const [key, state] of Object.entries(STATES)) {
+    for (let from = 0; ; from += SCAN_SIZE) {
+      const reply = await keyspace.run<Reply>('findJob', queue, [key, id, from, SCAN_SIZE]);
+      const [found, member, score, isDue, largeBody] = reply;
+      if (found === undefined) break;
+      if (member === undefined) continue;
+      return {
+        key,
+        member,
+        job: storedJobOf(queue, isDue === 1 ? 'ready' : state, member, score, largeBody),
+      };
     }
-    const page = pageOf(
-      entries,
-      limit,
-      ({ seen }) => seen,
-      ({ place }) => place,
-    );
-    const jobs = page.jobs.flatMap(({ bytes, ...seen }) =>
-      // A delivery that ended between two writes of a script is there without a job.
-      bytes === null ? [] : [storedJobOf(queue, { ...seen, bytes })],
-    );
-    return { jobs, cursor: page.cursor };
   }
-
-  async find(queue: string, id: string): Promise<FoundJob | null> {
-    for (const place of PLACES) {
-      for (let from = 0; ; from += FIND_STEP) {
-        const answer = await this.scripts.run('findJob', queue, [place, id, from, FIND_STEP]);
-        const [found, bytes, score, come, large] = answer as [number?, Buffer?, Buffer?, number?, Buffer?];
-        if (found === undefined) break;
-        if (found !== 1 || bytes === undefined) continue;
-        const state = stateOf(place, come === 1);
-        const job = storedJobOf(queue, { bytes, state, due: String(score), large });
-        return { place, member: bytes, job };
-      }
-    }
-    return null;
-  }
+  return null;
 }
 
-/** By time: what is due or expired is ready. */
-function stateOf(place: Place, hasCome: boolean): JobState {
-  if (place === 'delayed') return hasCome ? 'ready' : 'delayed';
-  if (place === 'leased') return hasCome ? 'ready' : 'reserved';
-  return 'ready';
-}
-
-interface Seen {
-  readonly bytes: Buffer;
-  readonly state: JobState;
-  /** Milliseconds, as text. */
-  readonly due: string;
-  readonly large: Buffer | undefined;
-}
-
-function storedJobOf(queue: string, { bytes, state, due, large }: Seen): StoredJob {
-  const member = readMember(bytes);
+function storedJobOf(
+  queue: string,
+  state: JobState,
+  member: Buffer,
+  dueAt: unknown,
+  largeBody: unknown,
+): StoredJob {
+  const { id, header, body } = readMember(member, largeBody);
   return {
-    // What has no id is called by what it is.
-    id: member.id === '' ? createHash('sha256').update(bytes).digest('hex').slice(0, 32) : member.id,
+    // A malformed member has no id, so its hash is used.
+    id: id === '' ? createHash('sha256').update(member).digest('hex').slice(0, 32) : id,
     queue,
     state,
-    header: member.header,
-    body: bodyOf(member, large),
-    dueAt: state === 'ready' ? null : new Date(Number(due)),
+    header,
+    body,
+    dueAt: state === 'ready' ? null : new Date(Number(String(dueAt))),
   };
 }

@@ -1,38 +1,34 @@
+import { randomBytes } from 'node:crypto';
 import type { JobHeader, NewJob, RawHeader } from '../../contract/index.js';
+import { areUniform } from '../../contract/store.js';
+import type { Argument } from './connection.js';
 
-/**
- * How a job stands in a list or sorted set: `q1`, 13 fields, each behind a `|`, then `|` and the body. The scripts read
- * the same; see scripts/parts/member.lua.
- */
-export interface Member {
+/** A job as a member of a list or sorted set. scripts/parts/member.lua describes the format. */
+interface Member {
   readonly header: RawHeader;
-  /** Empty where it cannot be read. */
+  /** Empty if the member is malformed. */
   readonly id: string;
-  /** The field of `bodies` that holds the body, or empty when it follows here. */
-  readonly ref: string;
-  readonly body: Buffer;
+  /** Bytes if it is not valid UTF-8. */
+  readonly body: string | Uint8Array;
 }
 
-const FIELDS = 13;
 const MAGIC = 'q1|';
-/** Bytes, with a unique key and a ref. */
-const LONGEST_HEAD = 256;
+const FIELDS = 13;
 const NUMBER = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
+const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** The fields of a member that stand in front of the id. */
-export function headOf(header: JobHeader): string {
-  const { v, serial, attempts, deferrals, graceRounds, leaseSeconds, priority, rank, uniqueKey } = header;
-  return (
-    `${v}|${serial}|${attempts}|${deferrals}|${graceRounds}|${leaseSeconds ?? ''}|` +
-    `${priority}|${rank}|${uniqueKey ?? ''}`
-  );
-}
+/** A larger body is stored in the hash `bodies`, because the member is copied at every change of state. */
+const LARGEST_INLINE_BYTES = 2_048;
 
-/** Reads a member, wherever it stands. What does not look like one is all body. */
-export function readMember(bytes: Buffer): Member {
-  const fields = fieldsOf(bytes);
-  if (fields === null) return { header: null, id: '', ref: '', body: bytes };
+/** Plain jobs per argument. Their bodies are small, so it stays below the lowest size limit that a server can have. */
+const JOBS_PER_ARGUMENT = 250;
+
+/** `largeBody` is the member's entry in `bodies`, if it has one. A malformed member is returned whole as the body. */
+export function readMember(bytes: Buffer, largeBody?: unknown): Member {
+  const fields = fieldsOf(bytes.toString('latin1'));
+  if (fields === null) return { header: null, id: '', body: textOrBytes(bytes) };
   const [v, serial, attempts, deferrals, graceRounds, leaseSeconds, priority, rank, uniqueKey] = fields;
+  const bodyAt = fields.reduce((length, field) => length + field.length + 1, MAGIC.length);
   return {
     header: {
       v: numberOr(undefined, v),
@@ -46,21 +42,11 @@ export function readMember(bytes: Buffer): Member {
       uniqueKey: uniqueKey === '' ? null : uniqueKey,
     } satisfies { readonly [field in keyof JobHeader]: unknown },
     id: fields[9] ?? '',
-    ref: fields[12] ?? '',
-    // A bar stands in front of each field, and of the body.
-    body: bytes.subarray(fields.reduce((length, field) => length + field.length + 1, MAGIC.length)),
+    body: textOrBytes(fields[12] !== '' && Buffer.isBuffer(largeBody) ? largeBody : bytes.subarray(bodyAt)),
   };
 }
 
-/** The 13 fields; null when it is no member. */
-function fieldsOf(bytes: Buffer): string[] | null {
-  // One text for all of them costs less than one for each; a head is seldom longer than this.
-  return bytes.length > LONGEST_HEAD
-    ? (fieldsOfText(bytes.toString('latin1', 0, LONGEST_HEAD)) ?? fieldsOfText(bytes.toString('latin1')))
-    : fieldsOfText(bytes.toString('latin1'));
-}
-
-function fieldsOfText(text: string): string[] | null {
+function fieldsOf(text: string): string[] | null {
   if (!text.startsWith(MAGIC)) return null;
   const fields: string[] = [];
   let start = MAGIC.length;
@@ -73,19 +59,15 @@ function fieldsOfText(text: string): string[] | null {
   return fields;
 }
 
-/** A field as a number; the first value where it is empty, the text itself where it is no number. */
+/** Returns `empty` for an empty field, and the text itself if it is not a number. */
 function numberOr(empty: null | undefined, text = ''): unknown {
   if (text === '') return empty;
-  // Most are a single digit.
-  const digit = text.length === 1 ? text.charCodeAt(0) - 0x30 : -1;
-  if (digit >= 0 && digit <= 9) return digit;
+  // Most fields are 0, and this runs eight times for each job.
+  if (text === '0') return 0;
   return NUMBER.test(text) ? Number(text) : text;
 }
 
-const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
-
-/** The body's text, or its bytes where they are no text. */
-export function textOrBytes(bytes: Buffer): string | Uint8Array {
+function textOrBytes(bytes: Buffer): string | Uint8Array {
   try {
     return UTF8.decode(bytes);
   } catch {
@@ -93,17 +75,54 @@ export function textOrBytes(bytes: Buffer): string | Uint8Array {
   }
 }
 
-/** The body of a member, wherever it stands. */
-export function bodyOf(member: Member, large: unknown): string | Uint8Array {
-  return textOrBytes(member.ref !== '' && Buffer.isBuffer(large) ? large : member.body);
+/** Returns the fields that precede the id. */
+export function headOf(header: JobHeader): string {
+  const { v, serial, attempts, deferrals, graceRounds, leaseSeconds, priority, rank, uniqueKey } = header;
+  return (
+    `${v}|${serial}|${attempts}|${deferrals}|${graceRounds}|${leaseSeconds ?? ''}|` +
+    `${priority}|${rank}|${uniqueKey ?? ''}`
+  );
 }
 
-/** A delay in whole milliseconds, rounded up: a delay is a floor. */
+/** Rounds up, because a job must never run early. */
 export function delayMsOf(delaySeconds: number): number {
   return Math.ceil(delaySeconds * 1_000);
 }
 
-/** A rank that a sorted set can order by; any other counts as 0. */
+/** A rank that a sorted set cannot order by counts as 0. */
 export function rankOf({ header }: Pick<NewJob, 'header'>): number {
   return Number.isInteger(header.rank) && Math.abs(header.rank) <= 1_000 ? header.rank : 0;
+}
+
+/** Counts the bytes only if it must. A character is at most three bytes. */
+export function isLargerThan(bytes: number, text: string): boolean {
+  return text.length * 3 > bytes && Buffer.byteLength(text) > bytes;
+}
+
+/** Returns the 7 arguments that scripts/parts/store-job.lua reads for a new job. */
+export function argumentsOf(job: NewJob): Argument[] {
+  const { id, header, body, delaySeconds } = job;
+  // The id would not do: a chain's job that was stored twice has it twice, and the first to end would delete the body.
+  const ref = isLargerThan(LARGEST_INLINE_BYTES, body) ? randomBytes(12).toString('hex') : '';
+  const head = `${headOf(header)}|${id}`;
+  return [delayMsOf(delaySeconds), rankOf(job), header.uniqueKey ?? '', id, head, ref, body];
+}
+
+/**
+ * Returns the arguments of scripts/store-plain.lua, or null if it cannot store one of the jobs. Many jobs share one
+ * argument, because an argument costs the client and the server more than its bytes do.
+ */
+export function plainArgumentsOf(jobs: readonly NewJob[]): Argument[] | null {
+  if (!areUniform(jobs) || jobs[0].delaySeconds !== 0 || rankOf(jobs[0]) !== 0) return null;
+  const lines: string[] = [];
+  for (const { id, body } of jobs) {
+    // A push writes no line breaks, but a job that is moved from another backend may contain them.
+    if (isLargerThan(LARGEST_INLINE_BYTES, body) || body.includes('\n') || id.includes('\n')) return null;
+    lines.push(id, body);
+  }
+  const args = [`${MAGIC}${headOf(jobs[0].header)}|`];
+  for (let from = 0; from < lines.length; from += 2 * JOBS_PER_ARGUMENT) {
+    args.push(lines.slice(from, from + 2 * JOBS_PER_ARGUMENT).join('\n'));
+  }
+  return args;
 }

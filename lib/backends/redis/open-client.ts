@@ -1,101 +1,121 @@
 import type { Cluster, ClusterOptions, Redis, RedisOptions as ClientOptions } from 'ioredis';
-import type { IoRedis } from './import-ioredis.js';
+import { QueueUnavailableException } from '../../contract/index.js';
+import { importPeer, type Peer } from '../../internal/peer.js';
+import { backoffMs } from '../../internal/time.js';
 import type { RedisSource } from './redis.options.js';
-import { isFromReplica } from './reply-errors.js';
-import type { Sockets } from './sockets.js';
+import { isFromReplica } from './server-errors.js';
+import type { IoRedis, Sockets } from './sockets.js';
 
-/** What the wire needs of a client, whether it speaks to one node or to a cluster. */
 export type RedisClient = Redis | Cluster;
 
-const LONGEST_PAUSE_MS = 1_000;
+const IOREDIS: Peer = {
+  name: 'ioredis',
+  supported: '^5.2.5 || ^6',
+  neededBy: 'redis()',
+  Exception: QueueUnavailableException,
+};
 
-function retryDelayMs(attempt: number): number {
-  return Math.min(LONGEST_PAUSE_MS, 25 * 2 ** Math.min(attempt, 10));
+/** Loads ioredis. Throws `QueueUnavailableException` if it is missing, unsupported, or lacks something that we rely on. */
+export async function importIoRedis(): Promise<IoRedis> {
+  const ioredis = await importPeer(IOREDIS, () => import('ioredis'));
+  // ioredis exports these, but does not document them. It has no public way to tell whether a command was written.
+  const { Command, AbstractConnector, SentinelConnector } = ioredis;
+  const needed: Record<string, unknown> = {
+    AbstractConnector,
+    'Command.toWritable()': Reflect.get(Command?.prototype ?? {}, 'toWritable'),
+    'Command.reject()': Command && new Command('ping').reject,
+    'SentinelConnector.connectToSentinel()': Reflect.get(
+      SentinelConnector?.prototype ?? {},
+      'connectToSentinel',
+    ),
+  };
+  const missing = Object.keys(needed).find((name) => typeof needed[name] !== 'function');
+  if (missing !== undefined) throw unsupportedIoRedis(missing);
+  return ioredis;
 }
 
-/** A command that was sent and not answered fails at once: sent again it could be applied twice. */
-const SENDING_ONCE = {
+export function unsupportedIoRedis(part: string): QueueUnavailableException {
+  return new QueueUnavailableException(
+    `redis(): the installed version of ioredis is not supported, because its ${part} is missing or has changed. ` +
+      'Update @kinetis/nestjs-queue, or install a tested version: npm install ioredis@6.0.0',
+  );
+}
+
+const RECONNECT = { firstMs: 50, longestMs: 1_000 };
+const retryStrategy = (attempt: number): number => backoffMs(attempt, RECONNECT);
+
+/** A command that was sent and got no response fails at once, because a resend could apply it twice (ADR 0019). */
+const OVERRIDES = {
+  lazyConnect: true,
   maxRetriesPerRequest: 0,
   autoResendUnfulfilledCommands: false,
-  // A master that became a replica keeps its connections, and would refuse every write for ever.
+  // A master that became a replica keeps its connections, and would reject every write forever.
   reconnectOnError: isFromReplica,
-  // Hints subscribes anew by itself: ioredis leaves its failure to nobody.
+  // `Notifications` subscribes again itself, because ioredis leaves a failure to do so unhandled.
   autoResubscribe: false,
-  maxLoadingRetryTime: LONGEST_PAUSE_MS,
+  maxLoadingRetryTime: RECONNECT.longestMs,
   enableOfflineQueue: true,
   enableAutoPipelining: false,
   readOnly: false,
   keyPrefix: '',
-  // Its name and version are no business of a server that a user with few rights speaks to.
+  // CLIENT SETINFO would need another permission.
   disableClientInfo: true,
   replyMapping: 'legacy',
   stringNumbers: false,
 } as const satisfies ClientOptions;
 
-/**
- * Through Sentinel ioredis passes over `tls` unless one more option is given, and would speak to the master in the clear. The
- * sentinels themselves have `sentinelTLS`.
- */
-function encryptedBehindSentinel({ sentinels, tls }: ClientOptions, url = '') {
-  const asked = sentinels !== undefined && (tls !== undefined || url.startsWith('rediss:'));
-  return asked ? { enableTLSForSentinelMode: true } : {};
+/** Returns a client that connects on first use. */
+export function openClient(ioredis: IoRedis, source: RedisSource, sockets: Sockets): RedisClient {
+  const overrides = (given?: ClientOptions) => ({ ...OVERRIDES, ...sockets.optionsFor(ioredis, given) });
+  if (source.kind === 'cluster') {
+    const options = clusterOptions(source.options, overrides(source.options.redisOptions));
+    return watchNodes(new ioredis.Cluster([...source.nodes], options), sockets);
+  }
+  if (source.kind === 'client' && source.client.isCluster) {
+    const cluster = source.client as Cluster;
+    const options = clusterOptions(cluster.options, overrides(cluster.options.redisOptions));
+    return watchNodes(cluster.duplicate([], options), sockets);
+  }
+  if (source.kind === 'client') {
+    const client = source.client as Redis;
+    return sockets.watchLogin(client.duplicate({ ...overrides(client.options), retryStrategy }));
+  }
+  const { url, options: given } = source;
+  // Behind Sentinel, ioredis ignores `tls` unless this option is set too, and would talk to the master unencrypted.
+  const needsTls = given.sentinels !== undefined && (given.tls !== undefined || url?.startsWith('rediss:'));
+  const options = {
+    retryStrategy,
+    ...(needsTls && { enableTLSForSentinelMode: true }),
+    ...given,
+    ...overrides(given),
+  };
+  return sockets.watchLogin(url === undefined ? new ioredis.Redis(options) : new ioredis.Redis(url, options));
 }
 
-function clusterOptions(options: ClusterOptions, own: typeof SENDING_ONCE) {
+function clusterOptions(options: ClusterOptions, overrides: typeof OVERRIDES) {
   return {
-    clusterRetryStrategy: retryDelayMs,
+    clusterRetryStrategy: retryStrategy,
     ...options,
     lazyConnect: true,
     scaleReads: 'master',
     shardedSubscribers: false,
     enableOfflineQueue: true,
     enableAutoPipelining: false,
-    // A redirection says that nothing was applied; a lost connection does not.
+    // A redirection proves that nothing was applied. A lost connection does not.
     retryDelayOnFailover: 0,
     keyPrefix: '',
-    redisOptions: { ...options.redisOptions, ...own },
+    redisOptions: { ...options.redisOptions, ...overrides },
   } as const satisfies ClusterOptions;
 }
 
 /**
- * ioredis sends ASKING before a command to a slot that moves, and leaves its failure to nobody: a right that is missing, or
- * a lost connection, would end the process. The command's own answer says as much.
+ * ioredis sends ASKING before a command to a migrating slot, and leaves its failure unhandled. A missing permission or a
+ * lost connection would end the process. The command itself reports the same error.
  */
-function withoutLooseEnds(cluster: Cluster, sockets: Sockets): Cluster {
-  cluster.on('+node', (node: Redis) => {
+function watchNodes(cluster: Cluster, sockets: Sockets): Cluster {
+  return cluster.on('+node', (node: Redis) => {
     const asking = node.asking.bind(node);
     node.asking = () => asking().catch(() => 'OK');
     sockets.watchLogin(node);
   });
-  return cluster;
-}
-
-/** A client that connects at first use. */
-export function openClient(ioredis: IoRedis, source: RedisSource, sockets: Sockets): RedisClient {
-  const own = (given?: ClientOptions) => ({
-    lazyConnect: true,
-    ...SENDING_ONCE,
-    ...sockets.optionsFor(ioredis, given),
-  });
-  if (source.kind === 'cluster') {
-    const options = clusterOptions(source.options, own(source.options.redisOptions));
-    return withoutLooseEnds(new ioredis.Cluster([...source.nodes], options), sockets);
-  }
-  if (source.kind === 'client' && source.client.isCluster) {
-    const cluster = source.client as Cluster;
-    const options = clusterOptions(cluster.options, own(cluster.options.redisOptions));
-    return withoutLooseEnds(cluster.duplicate([], options), sockets);
-  }
-  if (source.kind === 'client') {
-    const client = source.client as Redis;
-    return sockets.watchLogin(client.duplicate({ ...own(client.options), retryStrategy: retryDelayMs }));
-  }
-  const url = source.kind === 'url' ? source.url : undefined;
-  const options = {
-    retryStrategy: retryDelayMs,
-    ...encryptedBehindSentinel(source.options, url),
-    ...source.options,
-    ...own(source.options),
-  };
-  return sockets.watchLogin(url === undefined ? new ioredis.Redis(options) : new ioredis.Redis(url, options));
 }

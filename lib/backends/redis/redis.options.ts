@@ -1,31 +1,31 @@
 import type { ConnectionOptions } from 'node:tls';
 import type { Cluster, ClusterNode, ClusterOptions, Redis, RedisOptions as ClientOptions } from 'ioredis';
-import { describe } from '../../internal/describe.js';
-import {
-  type FailedJobsOption,
-  failedJobsRetention,
-  type FailedJobsRetention,
-  QueueConfigurationException,
-} from '../../contract/index.js';
-import { FAILED_JOBS_KEYS } from '../../contract/failed-jobs-retention.js';
+import * as v from 'valibot';
+import { FAILED_JOBS } from '../../contract/failed-jobs-retention.js';
+import { type FailedJobsOption, QueueConfigurationException } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
-import { type OptionKeys, unknownOptionWarnings } from '../../internal/unknown-options.js';
-import { serverOptions } from './server-options.js';
+import {
+  type EntriesOf,
+  integer,
+  must,
+  parseOptions,
+  positive,
+  unknownOptions,
+} from '../../internal/options.js';
 
-/** A Redis Cluster: some of its nodes, and options of ioredis. */
+/** The nodes and the client options of a Redis Cluster. */
 export interface RedisClusterOptions {
   /**
-   * Addresses (`redis://host:port`, `rediss://` for TLS to all nodes) or `{ host, port }` of nodes; the others are found
-   * through them.
+   * Some of the nodes, as `redis://host:port` or `{ host, port }`. The others are discovered through them. For TLS, use
+   * `rediss://` for all of them.
    */
   readonly nodes: readonly ClusterNode[];
-  /** Options of ioredis' `Cluster`; `redisOptions` holds the password, the user and TLS. */
+  /** Options for the `Cluster` of ioredis. The username, the password and TLS go in `redisOptions`. */
   readonly options?: ClusterOptions;
 }
 
 /**
- * Where the jobs are kept, and for how long a worker may hold one. At most one of `url`, `cluster` and `client`; with
- * none of them, and no address in `options`, the server at `host` and `port`.
+ * The options of `redis()`. Set at most one of `url`, `cluster` and `client`.
  *
  * @publicApi
  */
@@ -45,146 +45,217 @@ export interface RedisOptions {
   readonly db?: number | string | undefined;
   /** `true` or options such as `{ ca }` turn on TLS. */
   readonly tls?: boolean | ConnectionOptions | undefined;
-  /** Options of ioredis, beside or instead of `url`: `tls`, `username`, `sentinels` and `name`. */
+  /** Options for ioredis, such as `tls`, or `sentinels` and `name`. They can be combined with `url`. */
   readonly options?: ClientOptions;
   readonly cluster?: RedisClusterOptions;
-  /**
-   * An ioredis client of the application. The queue connects as that one does, over connections of its own which send
-   * nothing twice; the client itself is left alone and not closed.
-   */
+  /** An existing ioredis client. The queue copies its settings and opens separate connections. It never closes this one. */
   readonly client?: Redis | Cluster;
-  /** What every key begins with. One for each application and environment. Default `kinetis_queue`. */
+  /** The start of every key. Use a different one for each application and environment. Defaults to `kinetis_queue`. */
   readonly prefix?: string;
-  /** Visibility timeout in seconds: how long a delivery is a worker's alone. A job may name its own. Default 90. */
+  /** How long a job stays reserved for a worker, in seconds. A job can override it. Defaults to 90. */
   readonly leaseSeconds?: number;
-  /** How long failed jobs are kept; `false` keeps none. Default: 30 days and 10,000 of a queue. */
+  /** How long failed jobs are kept, or `false` to keep none. Defaults to 30 days and 10,000 jobs per queue. */
   readonly failedJobs?: FailedJobsOption;
-  /** Longest wait for an answer, the wait for a connection counted, in milliseconds. Default 5,000. */
+  /** The longest wait for a connection and a response together, in milliseconds. Defaults to 5,000. */
   readonly commandTimeoutMs?: number;
 }
 
-/** Where a client comes from. */
 export type RedisSource =
-  | { readonly kind: 'url'; readonly url: string; readonly options: ClientOptions }
-  | { readonly kind: 'options'; readonly options: ClientOptions }
+  | { readonly kind: 'server'; readonly url: string | undefined; readonly options: ClientOptions }
   | { readonly kind: 'cluster'; readonly nodes: readonly ClusterNode[]; readonly options: ClusterOptions }
   | { readonly kind: 'client'; readonly client: Redis | Cluster };
 
-/** `RedisOptions`, checked and complete. */
-export interface RedisSettings {
-  readonly source: RedisSource;
-  readonly prefix: string;
-  readonly leaseSeconds: number;
-  /** null where none are kept. */
-  readonly failedJobs: FailedJobsRetention | null;
-  readonly commandTimeoutMs: number;
-  /** One for each option that has no effect. */
-  readonly warnings: readonly string[];
-}
+export type RedisSettings = ReturnType<typeof redisSettings>;
 
-const DEFAULT_PREFIX = 'kinetis_queue';
-const DEFAULT_LEASE_SECONDS = 90;
-const DEFAULT_COMMAND_TIMEOUT_MS = 5_000;
+export const REDIS_URL = must(
+  'a URL such as redis://user:password@host:6379/0, or rediss:// for TLS',
+  v.custom<string>((url) => typeof url === 'string' && /^rediss?:\/\//.test(url) && URL.canParse(url)),
+  { secret: true, advice: 'Percent-encode the password with encodeURIComponent().' },
+);
 
-const KEYS: OptionKeys<RedisOptions> = {
-  url: true,
-  host: true,
-  port: true,
-  username: true,
-  password: true,
-  db: true,
-  tls: true,
-  options: true,
-  cluster: { nodes: true, options: true },
-  client: true,
-  prefix: true,
-  leaseSeconds: true,
-  failedJobs: FAILED_JOBS_KEYS,
-  commandTimeoutMs: true,
+const HOST = must(
+  'a hostname or an IP address without a port',
+  v.pipe(
+    v.string(),
+    v.check((host) => !/[\s/@]|^[^:]*:\d+$/.test(host)),
+    v.transform((host) => host.replace(/^\[(.*)]$/, '$1')),
+  ),
+  { secret: true, advice: 'Pass a URL as `url`.' },
+);
+
+const TEXT = must('a string', v.pipe(v.union([v.string(), v.number()]), v.transform(String)), {
+  secret: true,
+});
+
+/** Accepts the digits of an environment variable. */
+const DIGITS = v.pipe(
+  v.unknown(),
+  v.transform((value) => (typeof value === 'string' && /^\s*\d+\s*$/.test(value) ? Number(value) : value)),
+);
+
+/** The object is passed on unchanged. */
+const clientOptions = <Options>() =>
+  must('an object of ioredis options', v.custom<Options>(isObject), { secret: true });
+
+const TLS = must(
+  'true, false or an object of TLS options',
+  v.union([
+    v.custom<ConnectionOptions>(isObject),
+    v.pipe(
+      v.union([v.boolean(), v.picklist(['true', 'false'])]),
+      v.transform((on) => (String(on) === 'true' ? {} : undefined)),
+    ),
+  ]),
+);
+
+const NODE = v.lazy((node) => (typeof node === 'string' ? REDIS_URL : v.custom<ClusterNode>(() => true)));
+
+const CLUSTER = v.object({
+  nodes: v.optional(must('an array of one or more nodes', v.pipe(v.array(NODE), v.nonEmpty())), []),
+  options: v.optional(clientOptions<ClusterOptions>(), () => ({})),
+} satisfies EntriesOf<RedisClusterOptions>);
+
+const SERVER = {
+  host: v.optional(HOST),
+  port: v.optional(v.pipe(DIGITS, integer(1, 65_535))),
+  username: v.optional(TEXT),
+  password: v.optional(TEXT),
+  db: v.optional(v.pipe(DIGITS, integer(0))),
+  tls: v.optional(TLS),
 };
 
-/** Braces would move the queue's own hash tag, and with it the keys of one queue onto several nodes. */
-const PREFIX = /^[\w:.-]{1,100}$/;
-const ADDRESS = /^rediss?:\/\//;
+const OPTIONS = v.object({
+  url: v.optional(REDIS_URL),
+  ...SERVER,
+  options: v.optional(clientOptions<ClientOptions>()),
+  cluster: v.optional(must('an object with `nodes`', CLUSTER)),
+  client: v.optional(
+    must(
+      'an ioredis client',
+      v.custom<Redis | Cluster>((client) => typeof Object(client).duplicate === 'function'),
+    ),
+  ),
+  // Braces would replace the hash tag that keeps the keys of a queue on one node.
+  prefix: v.nullish(
+    must('1 to 100 letters, digits, "_", ":", "." or "-"', v.pipe(v.string(), v.regex(/^[\w:.-]{1,100}$/))),
+    'kinetis_queue',
+  ),
+  leaseSeconds: v.nullish(positive('seconds'), 90),
+  failedJobs: FAILED_JOBS,
+  commandTimeoutMs: v.nullish(positive('milliseconds', LONGEST_TIMER_MS), 5_000),
+} satisfies EntriesOf<RedisOptions>);
 
-function refuse(option: string, expected: string, came: string): never {
-  throw new QueueConfigurationException(`redis(): ${option}: expected ${expected}, came ${came}.`);
+type ServerKey = keyof typeof SERVER;
+const SERVER_KEYS = Object.keys(SERVER) as ServerKey[];
+const SOURCES = ['url', 'cluster', 'client'] as const;
+
+/** Throws `QueueConfigurationException` for an invalid option. `warnings` name the settings that have no effect. */
+export function redisSettings(given: RedisOptions) {
+  const warnings = unknownOptions('redis()', OPTIONS, given);
+  // Each key is read from the object itself, which may be a configuration class with getters.
+  const input = Object.fromEntries(Object.keys(OPTIONS.entries).map((key) => [key, Reflect.get(given, key)]));
+  for (const key of SERVER_KEYS) if (!isUsed(given, key, warnings)) input[key] = undefined;
+  const parsed = parseOptions('redis()', OPTIONS, input, QueueConfigurationException);
+  const { prefix, leaseSeconds, failedJobs, commandTimeoutMs } = parsed;
+  return { source: sourceOf(parsed, warnings), prefix, leaseSeconds, failedJobs, commandTimeoutMs, warnings };
 }
 
-function positive(option: string, value: unknown): number {
-  if (typeof value !== 'number' || !Number.isFinite(value) || value <= 0) {
-    refuse(option, 'a positive finite number', describe(value));
-  }
-  return value;
+/** Every other way to name a server takes precedence, so that a program which uses both keeps its jobs. */
+function isUsed(given: RedisOptions, key: ServerKey, warnings: string[]): boolean {
+  // An environment variable that is not set becomes one of these.
+  if ((given[key] ?? '') === '') return false;
+  const rivals = ([key, 'host', 'path', 'sentinels', 'Connector'] as const)
+    .filter((name) => (given.options?.[name] ?? null) !== null)
+    .map((name) => `options.${name}`);
+  const rival = SOURCES.find((name) => given[name] !== undefined) ?? rivals[0];
+  if (rival === undefined && !Number.isNaN(given[key])) return true;
+  const reason = rival === undefined ? 'it is NaN' : `"${rival}" is set. Set it there or remove it`;
+  warnings.push(`redis(): the option "${key}" is ignored, because ${reason}.`);
+  return false;
 }
 
-function timeout(option: string, value: unknown): number {
-  const timeoutMs = positive(option, value);
-  if (timeoutMs > LONGEST_TIMER_MS) refuse(option, `at most ${LONGEST_TIMER_MS}`, String(timeoutMs));
-  return timeoutMs;
+function sourceOf(parsed: v.InferOutput<typeof OPTIONS>, warnings: string[]): RedisSource {
+  const { url, options, cluster, client } = parsed;
+  if (SOURCES.filter((name) => parsed[name] !== undefined).length > 1) {
+    throw new QueueConfigurationException('redis(): set only one of url, cluster and client.');
+  }
+  if (options !== undefined && (cluster ?? client) !== undefined) {
+    throw new QueueConfigurationException(
+      'redis(): options cannot be combined with cluster or client. Set them in cluster.options or on the client.',
+    );
+  }
+  if (client !== undefined) return { kind: 'client', client };
+  if (cluster !== undefined) return clusterSource(cluster, warnings);
+  const server = SERVER_KEYS.flatMap((key) => (parsed[key] === undefined ? [] : [[key, parsed[key]]]));
+  return {
+    kind: 'server',
+    url: url && withAppliedParameters(url, options?.sentinels ? SENTINEL_PARAMETERS : ['db'], warnings),
+    options: { ...options, ...Object.fromEntries(server) },
+  };
 }
 
-function assertObject(option: string, value: unknown): void {
-  if (typeof value !== 'object' || value === null) refuse(option, 'options of ioredis', describe(value));
-}
-
-function sourceOf({ url, options, cluster, client }: RedisOptions, server: ClientOptions): RedisSource {
-  const given = [url, cluster, client].filter((option) => option !== undefined).length;
-  if (given > 1) refuse('url, cluster, client', 'at most one of them', String(given));
-  if (options !== undefined) {
-    assertObject('options', options);
-    if (cluster !== undefined || client !== undefined) {
-      refuse('options', 'none beside `cluster` or `client`, which have their own', 'some');
-    }
-  }
-  if (client !== undefined) {
-    if (typeof client?.duplicate !== 'function') refuse('client', 'a client of ioredis', describe(client));
-    return { kind: 'client', client };
-  }
-  if (cluster !== undefined) {
-    const nodes: unknown = cluster?.nodes;
-    if (!Array.isArray(nodes) || nodes.length === 0) {
-      refuse('cluster.nodes', 'a list of one node or more', describe(nodes));
-    }
-    if (cluster.options !== undefined) assertObject('cluster.options', cluster.options);
-    return clusterSource(cluster.nodes, cluster.options ?? {});
-  }
-  if (url === undefined) return { kind: 'options', options: { ...options, ...server } };
-  // Not shown: an address holds a password as often as not.
-  if (typeof url !== 'string' || !ADDRESS.test(url) || !URL.canParse(url)) {
-    refuse('url', 'an address such as redis://host:6379', 'something else');
-  }
-  return { kind: 'url', url, options: options ?? {} };
-}
-
-/** ioredis passes over the scheme of a node's address, and would send the password to rediss:// in the clear. */
-function clusterSource(nodes: readonly ClusterNode[], options: ClusterOptions): RedisSource {
-  const addresses = nodes.filter((node) => typeof node === 'string');
-  if (!addresses.every((address) => ADDRESS.test(address) && URL.canParse(address))) {
-    refuse('cluster.nodes', 'addresses such as redis://host:6379, or { host, port }', 'something else');
-  }
-  const encrypted = addresses.filter((address) => address.startsWith('rediss:')).length;
+function clusterSource(
+  { nodes: given, options }: v.InferOutput<typeof CLUSTER>,
+  warnings: string[],
+): RedisSource {
+  const nodes = given.map((node) =>
+    typeof node === 'string' ? withAppliedParameters(node, [], warnings) : node,
+  );
+  const encrypted = nodes.filter((node) => typeof node === 'string' && node.startsWith('rediss:')).length;
   if (encrypted === 0) return { kind: 'cluster', nodes, options };
   if (encrypted < nodes.length) {
-    refuse('cluster.nodes', 'rediss:// at all nodes or at none', `${encrypted} of ${nodes.length}`);
+    throw new QueueConfigurationException(
+      `redis(): cluster.nodes must use rediss:// for all nodes or for none, but got ${encrypted} of ${nodes.length}.`,
+    );
   }
+  // ioredis ignores the scheme of a node's URL, and would send the password unencrypted.
   const redisOptions = { ...options.redisOptions, tls: options.redisOptions?.tls ?? {} };
   return { kind: 'cluster', nodes, options: { ...options, redisOptions } };
 }
 
-/** Throws `QueueConfigurationException` for an option that cannot be used. */
-export function redisSettings(options: RedisOptions): RedisSettings {
-  const prefix = options.prefix ?? DEFAULT_PREFIX;
-  if (typeof prefix !== 'string' || !PREFIX.test(prefix)) {
-    refuse('prefix', '1 to 100 letters, digits and _ : . -', describe(prefix));
-  }
-  const server = serverOptions(options);
-  return {
-    source: sourceOf(options, server.options),
-    prefix,
-    leaseSeconds: positive('leaseSeconds', options.leaseSeconds ?? DEFAULT_LEASE_SECONDS),
-    failedJobs: failedJobsRetention(options.failedJobs, 'redis()'),
-    commandTimeoutMs: timeout('commandTimeoutMs', options.commandTimeoutMs ?? DEFAULT_COMMAND_TIMEOUT_MS),
-    warnings: [...unknownOptionWarnings('redis()', options, KEYS), ...server.warnings],
+/** The options of ioredis that work as strings, and that the queue does not override. */
+const URL_PARAMETERS =
+  'host port path username password family tls connectionName protocol disconnectTimeout'.split(' ');
+const SENTINEL_PARAMETERS =
+  'db name role sentinelUsername sentinelPassword sentinelTLS enableTLSForSentinelMode failoverDetector'.split(
+    ' ',
+  );
+
+/**
+ * Removes the parameters that are not applied, and warns about each. ioredis would copy them over the queue's options,
+ * including those that keep a command from being sent twice.
+ */
+function withAppliedParameters(text: string, alsoApplied: readonly string[], warnings: string[]): string {
+  const url = new URL(text);
+  const login = url.username + url.password;
+  // A parameter does not override the main part of the URL.
+  const main: Record<string, string> = {
+    host: url.host,
+    port: url.port,
+    db: url.pathname.slice(1),
+    username: login,
+    password: login,
   };
+  const isApplied = (name: string): boolean =>
+    [...URL_PARAMETERS, ...alsoApplied].includes(name) && !main[name];
+  if (/^(false|0)$/i.test(url.searchParams.get('tls') ?? '')) {
+    warnings.push(
+      'redis(): the URL parameter "tls" turns TLS on, whatever its value. Remove it to turn TLS off.',
+    );
+  }
+  const ignored = [...url.searchParams].filter(([name]) => !isApplied(name));
+  // With an unencoded "?" in the password, the rest of the password looks like parameters.
+  const mayBePassword = login === '' && ignored.flat().some((part) => part.includes('@'));
+  for (const [name] of ignored) {
+    url.searchParams.delete(name);
+    const warning = mayBePassword
+      ? 'redis(): the URL has an "@" after a "?". Percent-encode the password with encodeURIComponent().'
+      : `redis(): the URL parameter "${name}" is ignored. Remove it. Use rediss:// for TLS, and \`options\` for other settings.`;
+    if (!warnings.includes(warning)) warnings.push(warning);
+  }
+  return ignored.length === 0 ? text : url.href;
+}
+
+function isObject(value: unknown): boolean {
+  return typeof value === 'object' && value !== null;
 }

@@ -1,56 +1,108 @@
-import { ConnectionFailed, OutcomeUnknown, QueueException, ServerRefused } from '../../contract/index.js';
+import { ConnectionFailed, OutcomeUnknown, ServerRefused } from '../../contract/index.js';
 import { DeadlineExceeded } from '../../internal/deadline.js';
-import { isReply, replyCodeOf } from './reply-errors.js';
-import { WireFailed } from './wire-failed.js';
+
+/** A command got no response. If `sent` is true, it was written to a socket and may have been applied. */
+export class NoResponse extends Error {
+  constructor(
+    readonly sent: boolean,
+    cause: unknown,
+  ) {
+    super(sent ? 'A command was sent and got no response.' : 'A command was not sent.', { cause });
+  }
+}
+
+/** Whether the error is a timeout of ours or of the network, or that of ioredis for a cluster's slot table. */
+export function isTimeout(error: unknown): boolean {
+  return (
+    error instanceof Error && (Reflect.get(error, 'code') === 'ETIMEDOUT' || error.message === 'timeout')
+  );
+}
+
+/** Redis 6 puts this in front of an error that a command raised inside a script. */
+const SCRIPT_PREFIX = /^ERR Error running script .*?@user_script: ?\d+: -?(?=[A-Z]{3,} )/;
+
+/** Whether the error is a reply of the server. */
+export function isReply(error: unknown): error is Error {
+  return error instanceof Error && error.name === 'ReplyError';
+}
+
+/** The code that begins an error reply, such as OOM. It is undefined for any other error. */
+export function replyCodeOf(error: unknown): string | undefined {
+  return isReply(error) ? /^[A-Z]+/.exec(error.message.replace(SCRIPT_PREFIX, ''))?.[0] : undefined;
+}
+
+/** Whether the server is a replica, which it may have become in a failover. */
+export function isFromReplica(error: unknown): boolean {
+  const code = replyCodeOf(error);
+  return code === 'READONLY' || code === 'MASTERDOWN';
+}
+
+/** Servers and proxies repeat the arguments of a command that they do not know. */
+const ECHO = /,? with args beginning with:[^\n]*/g;
+
+/** Removes the arguments of the command from an error. They are payloads or a password, and the error may be logged. */
+export function withoutArguments(error: unknown): unknown {
+  for (let inner = error; inner instanceof Error; inner = Reflect.get(inner, 'lastNodeError')) {
+    Reflect.deleteProperty(inner, 'command');
+    if (inner.message.search(ECHO) === -1) continue;
+    Object.defineProperties(inner, {
+      message: { value: inner.message.replaceAll(ECHO, ''), writable: true, configurable: true },
+      stack: { value: inner.stack?.replaceAll(ECHO, ''), writable: true, configurable: true },
+    });
+  }
+  return error;
+}
+
+const ADVICE: Record<string, string> = {
+  NOPERM: 'Grant the commands and keys that docs/redis.md lists.',
+  WRONGTYPE: 'A key of the queue holds other data. Find what writes to it, or give the queue its own prefix.',
+  OOM: 'The server has reached its memory limit. Free some memory or raise maxmemory, then try again.',
+};
 
 /**
- * What an error of the server is to the layers above: trouble with it, or, unchanged, a defect. `action` begins the
- * message, such as "reserve()".
+ * Turns an error of Redis into the exception that callers expect. An internal error is returned unchanged. `action` begins
+ * the message, such as "reserve()".
  */
 export function translateError(error: unknown, action: string): unknown {
-  if (error instanceof QueueException) return error;
-  if (error instanceof WireFailed) return unanswered(error, action);
+  if (error instanceof NoResponse) return noResponse(error, action);
   if (!isReply(error)) return error;
+  const code = codeOf(error);
   // Lua has no rollback. Errors with a code of their own, such as OOM or WRONGTYPE, are raised before the first write.
-  if (replyCodeOf(error) === 'ERR' && error.message.includes('user_script')) {
+  if (code === 'ERR' && error.message.includes('user_script')) {
     return new OutcomeUnknown(
       `${action}: a script stopped with an error on the Redis server and may have been applied in part. See the cause, ` +
         'and run `npx kinetis-queue doctor` to check the permissions.',
       { cause: error },
     );
   }
+  const advice = ADVICE[code] ?? 'You can try again. A worker retries automatically.';
   return new ServerRefused(
-    `${action}: expected Redis to apply it, came a refusal (${codeOf(error)}). Nothing was changed: ${adviceFor(error)}.`,
+    `${action}: Redis rejected the command (${code}). Nothing was changed. ${advice}`,
     { cause: error },
   );
 }
 
-function unanswered({ sent, cause }: WireFailed, action: string): Error {
+/** Settles as `work` does, with its error translated. */
+export function translated<T>(action: string, work: Promise<T>): Promise<T> {
+  return work.catch((error: unknown) => Promise.reject(translateError(error, action)));
+}
+
+function noResponse({ sent, cause }: NoResponse, action: string): Error {
   if (sent) {
     return new OutcomeUnknown(
-      `${action}: expected an answer of Redis, came none (${codeOf(cause)}): it may have applied it or not. Look before ` +
-        'you repeat a push: a second copy may be stored.',
+      `${action}: Redis did not respond (${codeOf(cause)}). The change may have been applied, so repeating a push can ` +
+        'create a duplicate.',
       { cause },
     );
   }
   return new ConnectionFailed(
-    `${action}: expected a connection to Redis, came none (${codeOf(cause)}). Nothing was sent: try again; if it stays, ` +
-      'check that the server runs and that its address and password are right.',
+    `${action}: could not connect to Redis (${codeOf(cause)}). Nothing was sent. If this continues, check that the server ` +
+      'is running and that the URL, the password and the TLS settings are correct.',
     { cause },
   );
 }
 
-function adviceFor(error: Error): string {
-  const code = replyCodeOf(error);
-  if (code === 'NOPERM') return 'docs/redis.md lists the commands and keys that the user needs';
-  if (code === 'WRONGTYPE') {
-    return 'a key of the queue holds something else; find what writes to it, or give the queue a prefix of its own';
-  }
-  if (code === 'OOM') return "the server's memory limit is reached; make room, then try again";
-  return 'try again after a pause, as a worker does by itself';
-}
-
-/** A code, never the message: that may quote arguments. */
+/** Never returns the message of a reply, which may quote arguments. */
 function codeOf(error: unknown): string {
   if (isReply(error)) return replyCodeOf(error) ?? 'an error';
   if (!(error instanceof Error)) return 'connection closed';

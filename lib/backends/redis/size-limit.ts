@@ -1,9 +1,9 @@
 import { type NewJob, UnserializableJobException } from '../../contract/index.js';
-import { queueKey } from './queue-keys.js';
+import { RedisConnection } from './connection.js';
+import { queueKey } from './keyspace.js';
+import { isLargerThan } from './member.js';
 import type { RedisSettings } from './redis.options.js';
-import { isReply } from './reply-errors.js';
-import { Wire } from './wire.js';
-import { WireFailed } from './wire-failed.js';
+import { isReply, isTimeout, NoResponse } from './server-errors.js';
 
 /** The query buffer holds some bytes of the protocol in addition to an argument. */
 const MARGIN_BYTES = 1_024;
@@ -17,23 +17,24 @@ const ALWAYS_ACCEPTED_BYTES = 1_024 * 1_024 - MARGIN_BYTES;
  * which would leave the outcome of every other command on it unknown.
  */
 export class SizeLimit {
-  private acceptedBytes = ALWAYS_ACCEPTED_BYTES;
+  readonly #connection: RedisConnection;
+  readonly #settings: RedisSettings;
+  #acceptedBytes = ALWAYS_ACCEPTED_BYTES;
 
-  constructor(
-    private readonly wire: Wire,
-    private readonly settings: RedisSettings,
-  ) {}
+  constructor(connection: RedisConnection, settings: RedisSettings) {
+    this.#connection = connection;
+    this.#settings = settings;
+  }
 
   /** Whether the job is larger than the server is known to accept. */
-  readonly needsCheck = ({ body }: NewJob): boolean =>
-    body.length * 3 > this.acceptedBytes && Buffer.byteLength(body) > this.acceptedBytes;
+  readonly needsCheck = ({ body }: NewJob): boolean => isLargerThan(this.#acceptedBytes, body);
 
-  /** Returns the error for the first job that is too large, or null. Rejects as `Wire.send()` does. */
+  /** Returns the error for the first job that is too large, or null. Rejects as `RedisConnection.send()` does. */
   async check(jobs: readonly NewJob[], action: string): Promise<UnserializableJobException | null> {
     for (const job of jobs) {
       if (!this.needsCheck(job)) continue;
       const bytes = Buffer.byteLength(job.body);
-      const limit = await this.exceededLimit(job.queue, bytes);
+      const limit = await this.#exceededLimit(job.queue, bytes);
       if (limit === null) continue;
       const others =
         jobs.length > 1 ? ` The other jobs of this call for the queue were not stored either.` : '';
@@ -47,28 +48,28 @@ export class SizeLimit {
 
   /** A connection that the server closed may mean that a limit was lowered. */
   forgetAfter(error: unknown): void {
-    if (closedByServer(error)) this.acceptedBytes = ALWAYS_ACCEPTED_BYTES;
+    if (closedByServer(error)) this.#acceptedBytes = ALWAYS_ACCEPTED_BYTES;
   }
 
-  private async exceededLimit(queue: string, bytes: number): Promise<string | null> {
-    const [lowest] = await this.configuredLimits();
+  async #exceededLimit(queue: string, bytes: number): Promise<string | null> {
+    const [lowest] = await this.#configuredLimits();
     if (lowest !== undefined) {
-      this.acceptedBytes = lowest.bytes;
+      this.#acceptedBytes = lowest.bytes;
       return bytes > lowest.bytes ? `${lowest.name} of ${lowest.value} bytes` : null;
     }
-    // The second try tells a limit from a connection that was lost by chance.
-    if (!(await this.accepts(queue, bytes)) && !(await this.accepts(queue, bytes))) {
+    // The second try distinguishes a limit from a connection that was lost by chance.
+    if (!(await this.#accepts(queue, bytes)) && !(await this.#accepts(queue, bytes))) {
       return Object.keys(SETTINGS).join(' or ');
     }
-    this.acceptedBytes = Math.max(this.acceptedBytes, bytes);
+    this.#acceptedBytes = Math.max(this.#acceptedBytes, bytes);
     return null;
   }
 
   /** Lowest first. Empty if the server does not show them, as many hosted ones do not. */
-  private async configuredLimits(): Promise<{ name: string; value: number; bytes: number }[]> {
+  async #configuredLimits(): Promise<{ name: string; value: number; bytes: number }[]> {
     const limits = await Promise.all(
       Object.entries(SETTINGS).map(async ([name, overhead]) => {
-        const reply = await this.wire.send('config', ['GET', name]).catch((error: unknown) => {
+        const reply = await this.#connection.send('config', ['GET', name]).catch((error: unknown) => {
           if (!isReply(error)) throw error;
         });
         const value = Number(Array.isArray(reply) ? reply[1] : undefined);
@@ -79,9 +80,9 @@ export class SizeLimit {
   }
 
   /** Sends an argument of this size in a command that changes nothing, over a separate connection. */
-  private async accepts(queue: string, bytes: number): Promise<boolean> {
-    const key = queueKey(this.settings.prefix, queue, 'bodies');
-    const probe = new Wire(this.settings);
+  async #accepts(queue: string, bytes: number): Promise<boolean> {
+    const key = queueKey(this.#settings.prefix, queue, 'bodies');
+    const probe = new RedisConnection(this.#settings);
     try {
       await probe.send('hexists', [key, '']);
       return await probe.send('hexists', [key, Buffer.alloc(bytes + MARGIN_BYTES)]).then(
@@ -99,5 +100,5 @@ export class SizeLimit {
 
 function closedByServer(error: unknown): boolean {
   if (isReply(error)) return error.message.includes('Protocol error');
-  return error instanceof WireFailed && error.sent && !error.timedOut;
+  return error instanceof NoResponse && error.sent && !isTimeout(error.cause);
 }

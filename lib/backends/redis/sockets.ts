@@ -2,7 +2,11 @@ import { connect, type NetConnectOpts, type Socket } from 'node:net';
 import { connect as connectTls, TLSSocket } from 'node:tls';
 import type { AbstractConnector, Redis, RedisOptions as ClientOptions } from 'ioredis';
 import { DeadlineExceeded, setDeadline } from '../../internal/deadline.js';
-import type { IoRedis } from './import-ioredis.js';
+
+export type IoRedis = Pick<
+  typeof import('ioredis'),
+  'Redis' | 'Cluster' | 'Command' | 'AbstractConnector' | 'SentinelConnector'
+>;
 
 /** The value of ioredis' option `Connector`, which opens the sockets of a client. */
 type ConnectorClass = new (options: unknown) => Connector;
@@ -20,17 +24,20 @@ declare class SentinelConnector extends Connector {
  * timeouts of ioredis, which count a blocked event loop against the server, and can close the sockets in any state.
  */
 export class Sockets {
-  private readonly open = new Set<Socket>();
-  private closed = false;
+  readonly #open = new Set<Socket>();
+  readonly #timeoutMs: number;
+  #closed = false;
 
-  constructor(private readonly timeoutMs: number) {}
+  constructor(timeoutMs: number) {
+    this.#timeoutMs = timeoutMs;
+  }
 
-  /** The options that hand the sockets of a client with these options to this object. */
+  /** Returns the options that put a client's sockets under this object's control. */
   optionsFor(ioredis: IoRedis, given: ClientOptions = {}) {
     const Base =
-      given.Connector ?? (given.sentinels ? this.sentinelConnector(ioredis) : directConnector(ioredis));
+      given.Connector ?? (given.sentinels ? this.#sentinelConnector(ioredis) : directConnector(ioredis));
     return {
-      Connector: this.watching(Base),
+      Connector: this.#watching(Base),
       connectTimeout: 0,
       socketTimeout: undefined,
       commandTimeout: undefined,
@@ -42,7 +49,7 @@ export class Sockets {
     let cancel: (() => void) | undefined;
     client.on('connect', () => {
       const { stream } = client;
-      cancel = setDeadline(this.timeoutMs, () => stream.destroy(new DeadlineExceeded(this.timeoutMs)));
+      cancel = setDeadline(this.#timeoutMs, () => stream.destroy(new DeadlineExceeded(this.#timeoutMs)));
     });
     for (const event of ['ready', 'close']) client.on(event, () => cancel?.());
     return client;
@@ -50,14 +57,14 @@ export class Sockets {
 
   /** Destroys all sockets, and any that ioredis opens later. */
   async close(): Promise<void> {
-    this.closed = true;
+    this.#closed = true;
     await Promise.all(
-      [...this.open].map((socket) => new Promise((end) => socket.once('close', end).destroy())),
+      [...this.#open].map((socket) => new Promise((end) => socket.once('close', end).destroy())),
     );
   }
 
-  private watching(Base: ConnectorClass): ConnectorClass {
-    const watch = (socket: Socket): void => this.watch(socket);
+  #watching(Base: ConnectorClass): ConnectorClass {
+    const watch = (socket: Socket): void => this.#watch(socket);
     return class extends Base {
       override async connect(emit: (type: string, error: Error) => void): Promise<Socket> {
         const socket = await super.connect(emit);
@@ -70,12 +77,12 @@ export class Sockets {
   }
 
   /** Destroys the socket if it does not connect in time, or if it receives nothing after a write. */
-  private watch(socket: Socket): void {
-    if (this.closed) socket.destroy();
+  #watch(socket: Socket): void {
+    if (this.#closed) socket.destroy();
     if (socket.destroyed) return;
     let cancel: (() => void) | undefined;
     const expectData = (): void => {
-      cancel ??= setDeadline(this.timeoutMs, () => socket.destroy(new DeadlineExceeded(this.timeoutMs)));
+      cancel ??= setDeadline(this.#timeoutMs, () => socket.destroy(new DeadlineExceeded(this.#timeoutMs)));
     };
     const stopWaiting = (): void => {
       cancel?.();
@@ -89,14 +96,14 @@ export class Sockets {
     if (socket.connecting) expectData();
     const connected = socket instanceof TLSSocket ? 'secureConnect' : 'connect';
     for (const event of [connected, 'data', 'close']) socket.on(event, stopWaiting);
-    this.open.add(socket);
-    socket.once('close', () => this.open.delete(socket));
+    this.#open.add(socket);
+    socket.once('close', () => this.#open.delete(socket));
   }
 
   /** ioredis has no option for the connections to the sentinels themselves. */
-  private sentinelConnector(ioredis: IoRedis): ConnectorClass {
+  #sentinelConnector(ioredis: IoRedis): ConnectorClass {
     const Base = ioredis.SentinelConnector as unknown as new (options: unknown) => SentinelConnector;
-    const own = { Connector: this.watching(directConnector(ioredis)) };
+    const own = { Connector: this.#watching(directConnector(ioredis)) };
     const watchLogin = (client: Redis): Redis => this.watchLogin(client);
     return class extends Base {
       override connectToSentinel(endpoint: unknown, options?: ClientOptions): Redis {
@@ -109,15 +116,15 @@ export class Sockets {
 /** Connects to one server. ioredis does not export its own class for this. */
 function directConnector({ AbstractConnector: Base }: IoRedis): ConnectorClass {
   return class extends Base {
-    private readonly options: ClientOptions;
+    readonly #options: ClientOptions;
 
     constructor(options: unknown) {
       super((options as ClientOptions).disconnectTimeout ?? 0);
-      this.options = options as ClientOptions;
+      this.#options = options as ClientOptions;
     }
 
     async connect(): Promise<Socket> {
-      const { path, host, port, family, tls } = this.options;
+      const { path, host, port, family, tls } = this.#options;
       const address = (path ? { path } : { host, port, family }) as NetConnectOpts;
       this.stream = tls ? connectTls({ ...address, ...tls }) : connect(address);
       this.stream.once('error', (error) => (this.firstError = error));

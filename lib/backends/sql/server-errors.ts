@@ -39,8 +39,6 @@ export const MIGRATE_HINT =
   '@kinetis/nestjs-queue/sql, add kinetisQueueMigrations() to the migrationsList of MikroORM, or apply the files in ' +
   'node_modules/@kinetis/nestjs-queue/migrations.';
 
-const CHECK_SERVER =
-  'If this continues, check that the database is running and that its settings are correct.';
 const TRY_AGAIN = 'Nothing was changed, so you can try again. A worker retries automatically.';
 
 /**
@@ -52,7 +50,7 @@ export function translateError(error: unknown, action: string): unknown {
     return new ConnectionFailed(noConnection(error, action), { cause: error });
   if (!(error instanceof StatementFailed)) return error;
   const { kind, cause } = error;
-  const code = codeOf(cause) ?? 'connection closed';
+  const code = cause instanceof Error && 'code' in cause ? String(cause.code) : 'connection closed';
   switch (kind) {
     case 'locked':
       return new ServerRefused(
@@ -66,7 +64,7 @@ export function translateError(error: unknown, action: string): unknown {
       });
     case 'unreachable':
       return new ConnectionFailed(
-        `${action}: the database is unreachable (${code}). Nothing was changed. ${CHECK_SERVER}`,
+        `${action}: the database is unreachable (${code}). Nothing was changed. Check that it is running.`,
         { cause },
       );
     case 'unknown':
@@ -109,19 +107,8 @@ function noConnection(error: AcquireFailed, action: string): string {
         'one. Nothing was sent. If this continues, raise `poolSize` or `acquireTimeoutMs`.'
       );
     case 'lost':
-      return `${action}: could not connect to the database, so nothing was sent. ${error.message}${reasonOf(error.cause)} ${CHECK_SERVER}`;
+      return `${action}: ${error.message} Nothing was sent.`;
   }
-}
-
-/** An error from connecting contains no payload, so its message is shown. A URL in it may contain a password. */
-function reasonOf(cause: unknown): string {
-  if (!(cause instanceof Error)) return '';
-  const reason = [codeOf(cause), cause.message.replaceAll(/:\/\/\S*@/g, '://')].filter(Boolean).join(': ');
-  return ` The cause was "${reason}".`;
-}
-
-function codeOf(error: unknown): string | undefined {
-  return error instanceof Error && 'code' in error ? String(error.code) : undefined;
 }
 
 /** The properties in which drivers record the statement with its values, or the rejected row. */

@@ -58,7 +58,7 @@ export class SqlBatcher<Request, Result> extends Batcher<Request, Result> {
   readonly #options: SqlBatcherOptions<Request, Result>;
   /** How long each request has waited for connections that never came. */
   readonly #waitedMs = new WeakMap<Pending<Request, Result>, number>();
-  /** Ordered by `dueAt`, which is 0 for halves that have not been tried. */
+  /** Ordered by `dueAt`, which puts the halves that have not been tried first. */
   #blocked: BlockedGroup<Request, Result>[] = [];
   /** For the key of each blocked request, the later requests with that key. They must not overtake it. */
   readonly #parked = new Map<string, Pending<Request, Result>[]>();
@@ -141,7 +141,8 @@ export class SqlBatcher<Request, Result> extends Batcher<Request, Result> {
       if (key !== undefined && !this.#parked.has(key)) this.#parked.set(key, []);
       onBlocked?.(request);
     }
-    this.#retryLater({ batch, error, deadline: performance.now() + longestLockWaitMs(), polls: 0, dueAt: 0 });
+    const deadline = performance.now() + longestLockWaitMs();
+    this.#retryLater({ batch, error, deadline, polls: 0, dueAt: -Infinity });
     void this.#poll();
   }
 

@@ -1,6 +1,6 @@
 import { QueueException } from '../../contract/index.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
-import { AcquireFailed, type SqlSession } from './executor/sql-executor.js';
+import { AcquireFailed, cannotConnect, type SqlSession } from './executor/sql-executor.js';
 import type { DatabaseSource, SqlDatabase } from './open-database.js';
 import { Blocked, StatementFailed, withoutValues } from './server-errors.js';
 import { longestWaitMs } from './sql.options.js';
@@ -106,7 +106,7 @@ export class SqlClient {
       database = await (this.#toClose = this.#source.open());
     } catch (error) {
       if (error instanceof QueueException || error instanceof AcquireFailed) throw error;
-      throw new AcquireFailed('lost', 'The database cannot be opened.', { cause: error });
+      throw cannotConnect(error);
     }
     const prepare = database.dialect.preparation?.(this.#source.owned) ?? null;
     try {

@@ -19,7 +19,7 @@ export const clockMutants: SourceMutants = {
           "local limit = tonumber(ARGV[1])\nlocal token, clock_here = string.match(ARGV[3], '(.*)@(.*)')\nnow = tonumber(clock_here)",
       },
       {
-        file: 'lib/backends/redis/reserve-jobs.ts',
+        file: 'lib/backends/redis/deliveries.ts',
         find: "const token = randomText(12, 'base64url');",
         replace: "const token = `${randomText(12, 'base64url')}@${Date.now()}`;",
       },

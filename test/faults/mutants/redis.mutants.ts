@@ -158,9 +158,9 @@ export const redisMutants: SourceMutants = {
   'redis takes the acks of a reserve that was refused for applied': {
     patches: [
       {
-        file: 'lib/backends/redis/reserve-jobs.ts',
-        find: 'else acks.runAlone();',
-        replace: "else acks.answer(acks.entries.map(() => ({ status: 'applied' })));",
+        file: 'lib/backends/redis/deliveries.ts',
+        find: 'this.#batchers.of(queue).putBack(acks);',
+        replace: "for (const { resolve } of acks) resolve({ status: 'applied' });",
       },
     ],
     caughtBy: ackedWithReserve('acknowledge although the reserve is refused'),
@@ -233,9 +233,9 @@ export const redisMutants: SourceMutants = {
   'redis repeats a push whose answer was lost': {
     patches: [
       {
-        file: 'lib/backends/redis/store-jobs.ts',
-        find: "    const translated = translateError(error, 'push()');\n    return jobs.map(() => failedStore(translated));",
-        replace: '    return storeOnQueue({ scripts, hints } as RedisBackendParts, queue, jobs, whenFull);',
+        file: 'lib/backends/redis/store-batches.ts',
+        find: "const outcome = failedStore(translateError(error, 'push()'));",
+        replace: 'return this.#send(queue, jobs, whenFull);',
       },
     ],
     caughtBy: {

@@ -1,4 +1,4 @@
-import { queueKey } from '../../../lib/backends/redis/queue-keys.js';
+import { queueKey } from '../../../lib/backends/redis/keyspace.js';
 import { redis, type RedisOptions } from '../../../lib/redis.js';
 import { waitFor } from '../../support/eventually.js';
 import { type PrivateRedisCluster, startRedisCluster } from '../../support/private-redis-cluster.js';

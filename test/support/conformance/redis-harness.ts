@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import type { Cluster, Redis } from 'ioredis';
-import { queueKey } from '../../../lib/backends/redis/queue-keys.js';
-import { REDIS_CAPABILITIES } from '../../../lib/backends/redis/redis.capabilities.js';
+import { queueKey } from '../../../lib/backends/redis/keyspace.js';
+import { REDIS_CAPABILITIES } from '../../../lib/backends/redis/redis.backend.js';
 import type { JobHeader, QueueBackend } from '../../../lib/contract/index.js';
 import { redis, type RedisOptions } from '../../../lib/redis.js';
 import { type ConformanceHarness, type RawItem, testBackendContext } from '../../../lib/testing.js';

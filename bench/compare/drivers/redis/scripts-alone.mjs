@@ -1,5 +1,5 @@
 import { Redis } from 'ioredis';
-import { queueKey } from '../../../../dist/lib/backends/redis/queue-keys.js';
+import { queueKey } from '../../../../dist/lib/backends/redis/keyspace.js';
 import { SCRIPTS } from '../../../../dist/lib/backends/redis/scripts.generated.js';
 
 export const how = 'our scripts through ioredis, and nothing else of the package';

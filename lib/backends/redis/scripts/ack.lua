@@ -1,7 +1,7 @@
--- Acknowledges deliveries of one queue whose jobs hold nothing beside their members, and that nothing follows.
+-- Acknowledges deliveries of one queue whose jobs have no unique key, large body or follow-ups.
 -- KEYS: leased, running
 -- ARGV: their tokens.
--- Result: for each 1, or 0 when it is stale.
+-- Result: 1 for each, or 0 if it is stale.
 -- @types-first
 -- @include acknowledge
 return acknowledge(1, {})

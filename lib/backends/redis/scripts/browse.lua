@@ -1,9 +1,9 @@
--- One page of a queue's jobs in one state, by time: of ready ones in the order in which they come, those that are due or
--- expired but not brought back yet last.
+-- Lists one page of a queue's jobs in one state. Ready jobs are in delivery order, followed by the due jobs and expired
+-- leases that no reserve has moved yet.
 -- KEYS: pending, delayed, leased, running, prioritized, bodies
--- ARGV: state (ready, delayed, reserved), how many to pass over, how many at most.
--- Result: three for each: member, when it is due in ms (empty for a ready job), and the body where that is not in it. A
--- token without a member has nil for it: it takes its place in the page, and is no job.
+-- ARGV: state (ready, delayed, reserved), offset, limit.
+-- Result: three values for each job: member, due time in ms (empty for a ready job), large body (or empty). The member
+-- is nil for a token without a job, which still counts towards the page.
 -- @include now, member
 local skip, limit = tonumber(ARGV[2]), tonumber(ARGV[3])
 local page = {}
@@ -16,7 +16,7 @@ local function add(member, due)
   limit = limit - 1
 end
 
--- Whether a section of this size has anything of the page; if not it is passed over.
+-- Whether the page includes a part of a section of this size. If not, the section is skipped.
 local function begins_in(size)
   if skip >= size then
     skip = skip - size

@@ -1,7 +1,7 @@
--- Removes ready and delayed jobs with their bodies and frees their unique keys, in one bounded step.
+-- Removes one batch of ready and delayed jobs with their large bodies, and frees their unique keys.
 -- KEYS: pending, delayed, prioritized, unique, bodies
--- ARGV: how many at most.
--- Result: how many were removed; fewer than asked for when none are left.
+-- ARGV: limit.
+-- Result: the number removed. It is below the limit when none are left.
 -- @types-first
 -- @include member
 local left = tonumber(ARGV[1])

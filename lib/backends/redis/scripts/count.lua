@@ -1,8 +1,8 @@
--- Counts a queue by time and not by place: what is due or expired is ready.
+-- Counts the jobs of a queue. A job that is due, or whose lease has expired, counts as ready.
 -- KEYS: pending, delayed, leased, prioritized, failed-index, paused
 -- ARGV: none.
--- Result: ready, delayed, reserved, failed, ms since the oldest ready job became ready (-1: none is), paused (1 or 0).
--- The oldest is looked for among the first and last 100 of each place.
+-- Result: ready, delayed, reserved, failed, ms since the oldest ready job became ready (or -1), paused (1 or 0).
+-- The search for the oldest job reads at most 100 jobs at each end of a key.
 -- @include now, member
 local function split(key)
   local due = redis.call('ZCOUNT', key, '-inf', ms(now))

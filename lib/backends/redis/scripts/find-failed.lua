@@ -1,7 +1,7 @@
--- One failed job of a queue.
+-- Finds one failed job of a queue.
 -- KEYS: failed, bodies
 -- ARGV: id.
--- Result: the record, and the body where that is not in the record; empty when there is none.
+-- Result: the record and the large body (or empty). Empty if the job is not found.
 -- @include member, failed
 local record = redis.call('HGET', FAILED, ARGV[1])
 if not record then return {} end

@@ -1,8 +1,8 @@
--- Looks for a job by its id in a part of one place.
+-- Searches a range of one key for a job id.
 -- KEYS: pending, delayed, leased, running, prioritized, bodies
--- ARGV: place (pending, delayed, leased, prioritized), id, how many members to pass over, how many to look at.
--- Result: empty when the place is at its end; else 0, or 1, the member, its score (empty in pending), whether that has come
--- (1 or 0), and the body where that is not in the member.
+-- ARGV: key (pending, delayed, leased, prioritized), id, offset, number of members to search.
+-- Result: empty past the end of the key, or 0 if the job is not in the range. Otherwise 1, the member, its score (empty
+-- in pending), whether that time has passed (1 or 0), and the large body (or empty).
 -- @include now, member
 local places = { pending = PENDING, delayed = DELAYED, leased = LEASED, prioritized = PRIORITIZED }
 local name, id, from, count = ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4])

@@ -1,7 +1,7 @@
--- Deletes failed jobs, the oldest first, in one bounded step.
+-- Deletes one batch of failed jobs, oldest first.
 -- KEYS: failed, failed-index, bodies
--- ARGV: how many at most.
--- Result: how many ids were let go; fewer than asked for when none are left.
+-- ARGV: limit.
+-- Result: the number of ids removed. It is below the limit when none are left.
 -- @types-first
 -- @include member, failed
 local ids = redis.call('ZRANGE', FAILED_INDEX, 0, ARGV[1] - 1)

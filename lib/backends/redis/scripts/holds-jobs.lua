@@ -1,4 +1,4 @@
--- Tells whether a queue holds ready, delayed or reserved jobs.
+-- Checks whether a queue has ready, delayed or reserved jobs.
 -- KEYS: pending, delayed, leased, running, prioritized
 -- ARGV: none.
 -- Result: 1 or 0.

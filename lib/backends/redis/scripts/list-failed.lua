@@ -1,7 +1,7 @@
--- Failed jobs of a queue, newest first.
+-- Lists the failed jobs of a queue, newest first.
 -- KEYS: failed, failed-index, bodies
--- ARGV: the latest time as a bound of ZREVRANGEBYSCORE, how many at most.
--- Result: four for each: id, time in µs, record, and the body where that is not in the record.
+-- ARGV: the latest time as a bound of ZREVRANGEBYSCORE, limit.
+-- Result: four values for each job: id, time in µs, record, large body (or empty).
 -- @include member, failed
 local page = {}
 for _, id in ipairs(redis.call('ZREVRANGEBYSCORE', FAILED_INDEX, ARGV[1], '-inf', 'LIMIT', 0, ARGV[2])) do

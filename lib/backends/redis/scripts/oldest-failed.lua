@@ -1,6 +1,6 @@
--- Ids of the failed jobs of a queue between two times, oldest first.
+-- Lists the ids of a queue's failed jobs between two times, oldest first.
 -- KEYS: failed-index
--- ARGV: the earliest time as a bound of ZRANGEBYSCORE, the latest time (empty: that of the newest job), how many at most.
+-- ARGV: the earliest time as a bound of ZRANGEBYSCORE, the latest time (empty for the newest job's), limit.
 -- Result: the latest time, the time of the last id, and the ids; empty when there are none.
 local latest = ARGV[2] ~= '' and ARGV[2] or redis.call('ZREVRANGE', FAILED_INDEX, 0, 0, 'WITHSCORES')[2]
 if not latest then return {} end

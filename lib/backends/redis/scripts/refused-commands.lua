@@ -1,6 +1,6 @@
--- Which commands of the queue the server refuses to its user. Runs none of them.
+-- Finds the queue's commands that the user may not run. It runs none of them.
 -- KEYS: pending
--- ARGV: key of the registry, channel of the hints.
+-- ARGV: key of the registry, notification channel.
 -- Result: their names.
 local REGISTRY, HINTS = ARGV[1], ARGV[2]
 local commands = {

@@ -1,4 +1,4 @@
--- Removes one ready or delayed job, if it still stands where it was found.
+-- Removes one ready or delayed job, unless it has changed since it was found.
 -- KEYS: pending, delayed, prioritized, unique, bodies
 -- ARGV: member.
 -- Result: 1, or 0 when it is gone.

@@ -1,11 +1,11 @@
--- One sweep of a queue: brings due jobs and expired leases back (at most 100 each), then leases up to a limit. A member
--- is written to its new place before it leaves the old one.
+-- Makes due jobs and expired leases ready (at most 100 of each), leases jobs up to a limit, and acknowledges earlier
+-- deliveries. A member is written to its new key before it is removed from the old one.
 -- KEYS: pending, delayed, leased, running, prioritized, bodies, place, paused
--- ARGV: limit (at most 1000: a command of Lua takes no more arguments than 8000), lease in ms of a job that names none, token of this reserve, then tokens of deliveries that end: they are
--- acknowledged last, so that an error says that none is.
--- Result: ms until the next job falls due (-1: none, or not looked for), then three for each job: the token of its
--- delivery, with an 'h' at its end when the job holds a unique key or a body, its member, and that body; then for each
--- acknowledgement 1, or 0 when it is stale.
+-- ARGV: limit (at most 1000, because a command in Lua takes at most 8000 arguments), default lease in ms, token of this
+-- reserve, then the tokens to acknowledge. Those come last in the script, so an error means that none was acknowledged.
+-- Result: ms until the next delay or lease ends (-1 if there is none, or jobs were found). Then three values for each
+-- job: its token, which ends in 'h' if the job has a unique key or a large body, its member, and the large body (or
+-- empty). Then 1 for each acknowledgement, or 0 if it is stale.
 -- @types-first
 -- @include now, member, ready, delivery, acknowledge, when-full
 run_when_full()
@@ -14,7 +14,7 @@ local limit, token = tonumber(ARGV[1]), ARGV[3]
 local answer = { '-1' }
 if PAUSED_SIZE > 0 then return acknowledge(4, answer) end
 
--- A member whose token is gone, as when somebody deleted `leased`, would never come back: its lease begins anew.
+-- A job whose token is gone, as after `leased` was deleted, would never be redelivered. It gets a new lease.
 if RUNNING_SIZE > LEASED_SIZE then
   local lease_end = ms(now + tonumber(ARGV[2]))
   for _, stray in ipairs(redis.call('HKEYS', RUNNING)) do redis.call('ZADD', LEASED, 'NX', lease_end, stray) end
@@ -51,7 +51,7 @@ for i = 1, #lost, 2 do
   end_delivery(lost[i])
 end
 
--- In whole ms, which a small sorted set compares many times faster, and never sooner than the lease ends.
+-- Rounded up to whole ms, which a small sorted set compares many times faster.
 local ends = {}
 local function end_of(own)
   if not ends[own] then
@@ -62,12 +62,12 @@ local function end_of(own)
   return ends[own]
 end
 
--- The fields of parts/member.lua, of which a lease raises the serial and makes the priority the rank.
+-- The fields of parts/member.lua. Leasing a job increments its serial and resets its rank to its priority.
 local HEAD = '^(q1|[^|]*|)([^|]*)(|[^|]*|[^|]*|[^|]*|([^|]*)|([^|]*)|)[^|]*()|([^|]*)|[^|]*|[^|]*|[^|]*|([^|]*)|'
--- Most jobs were never leased and hold nothing: these need no look at each field.
+-- Most jobs are new and have default options. A comparison of the prefix is enough for them.
 local NEW, LEASED_ONCE, REST = 'q1|1|0|0|0|0||0|0||', 'q1|1|1|0|0|0||0|0||', '^[^|]*|[^|]*|||'
 
--- The member as its delivery holds it, the lease that it names, what its token ends in, and the body that is not in it.
+-- Returns the member to store in `running`, the job's own lease, the suffix of its token, and its large body.
 local function lead_out(member)
   if string.sub(member, 1, #NEW) == NEW and string.find(member, REST, #NEW + 1) then
     return LEASED_ONCE .. string.sub(member, #NEW + 1), '', '', ''
@@ -82,7 +82,7 @@ end
 -- The time of a delivery in microseconds. Leasing a job takes longer than that, so the next reserve has later times.
 local delivered = math.floor(now * 1000)
 
--- False when a token is taken: a delivery never takes the place of another. Those without a member are no deliveries.
+-- Returns false if a token is in use, so that a delivery never replaces another. Leftover tokens have no member.
 local function lease(members)
   local leases, deliveries, n = {}, {}, #answer
   for i, member in ipairs(members) do

@@ -1,7 +1,7 @@
--- Puts failed jobs back on their queue, as if they had just been pushed; their serials go on.
+-- Puts failed jobs back on their queue as if they had just been pushed. Their serials keep counting.
 -- KEYS: pending, prioritized, unique, failed, failed-index, place
 -- ARGV: ids.
--- Result: for each 1, 0 when it is not there, 2 when another job holds its unique key.
+-- Result: 1 for each, 0 if it is not found, or 2 if another job holds its unique key.
 -- @types-first
 -- @include now, member, ready, failed, when-full
 run_when_full()

@@ -1,12 +1,12 @@
--- Settles or extends deliveries of one queue. A settlement by a delivery that is not current writes nothing.
+-- Settles or extends deliveries of one queue. A stale settlement writes nothing.
 -- KEYS: pending, delayed, leased, running, prioritized, unique, failed, failed-index, bodies, place
 -- ARGV: how long failed jobs are kept in ms (empty: none are kept), how many are kept, then for each settlement its
 -- operation and token, and
 --   ack:    number of follow-ups, 7 for each (see parts/store-job.lua)
---   return: delay in ms, then attempts, deferrals, graceRounds and rank, empty for what stays
---   fail:   the failure as text, the id to keep it by if the job's own is of no use
+--   return: delay in ms, then attempts, deferrals, graceRounds and rank, each empty if it is unchanged
+--   fail:   the failure as JSON, and a spare id in case the job's id is missing or in use
 --   extend: ms from now
--- Result: for each settlement 1, or 0 when it is stale; then the number of failed jobs that retention deleted.
+-- Result: 1 for each settlement, or 0 if it is stale. Then the number of failed jobs that retention deleted.
 -- @types-first
 -- @include now, member, ready, store-job, failed, delivery, when-full
 run_when_full()

@@ -1,11 +1,11 @@
--- Stores new jobs that are ready at once, of priority 0, and hold nothing beside their members, all in one step.
+-- Stores new jobs that have no delay, priority, unique key or large body.
 -- KEYS: pending
--- ARGV: channel of the hint (empty: none), queue, what each member has in front of its id, and then texts with two lines for
--- each job: its id and its body.
--- Result: how many were stored, which is all.
+-- ARGV: notification channel (empty for none), queue, the part of each member before its id, then strings with two
+-- lines for each job: its id and its body.
+-- Result: the number of jobs. All are stored.
 -- @types-first
 -- @include now
--- A command of Lua takes no more than 8000 arguments.
+-- A command in Lua takes at most 8000 arguments.
 local MOST = 4000
 local head, since = ARGV[3], '|' .. ms(now) .. '|||'
 local find, sub = string.find, string.sub
@@ -22,6 +22,6 @@ end
 for first = 1, #members, MOST do
   redis.call('LPUSH', PENDING, unpack(members, first, math.min(first + MOST - 1, #members)))
 end
--- A hint may be lost, so one that is forbidden is no error.
+-- Notifications are optional, so a forbidden PUBLISH is not an error.
 if ARGV[1] ~= '' then redis.pcall('PUBLISH', ARGV[1], ARGV[2]) end
 return #members

@@ -1,8 +1,8 @@
--- Stores jobs of one queue, all in one step.
+-- Stores jobs of one queue.
 -- KEYS: pending, delayed, prioritized, unique, bodies, place
--- ARGV: channel of the hint (empty: none), queue, 1 to store them on a full server too (or else 0), then 7 for each job
--- (see parts/store-job.lua).
--- Result: for each job 1, or 0 when its unique key is held.
+-- ARGV: notification channel (empty for none), queue, 1 to store them even on a full server (or 0), then 7 values for
+-- each job (see parts/store-job.lua).
+-- Result: 1 for each job, or 0 if another job holds its unique key.
 -- @types-first
 -- @include now, ready, store-job, member, when-full
 if ARGV[3] == '1' then run_when_full() end
@@ -10,6 +10,6 @@ local stored = {}
 for i = 4, #ARGV, 7 do
   stored[#stored + 1] = store_job(i) and 1 or 0
 end
--- A hint may be lost, so one that is forbidden is no error.
+-- Notifications are optional, so a forbidden PUBLISH is not an error.
 if ARGV[1] ~= '' then redis.pcall('PUBLISH', ARGV[1], ARGV[2]) end
 return stored

@@ -1,5 +1,5 @@
--- A failed job is a record, '<failed at, µs>|<bytes of the failure>|<failure><member>', in the hash failed under its id,
--- and its id in failed-index by that time. Its body stays in bodies.
+-- The hash `failed` maps a job's id to the record '<failed at, µs>|<bytes of the failure>|<failure><member>', and
+-- `failed-index` scores the id by that time. A large body stays in `bodies`.
 local function read_failed(record)
   local length, start = string.match(record, '^%d+|(%d+)|()')
   return string.sub(record, start + length)
@@ -8,7 +8,7 @@ end
 local function keep_failed(job, member, failure, spare_id)
   local id = job and job[10] or ''
   if id == '' or redis.call('HEXISTS', FAILED, id) == 1 then id = spare_id end
-  -- No two of a queue fail at one time, so that a time names a page's end.
+  -- Times are unique within a queue, so that a time can be the cursor of a page.
   local at = math.floor(now * 1000)
   local last = redis.call('ZREVRANGE', FAILED_INDEX, 0, 0, 'WITHSCORES')[2]
   if last and tonumber(last) >= at then at = tonumber(last) + 1 end

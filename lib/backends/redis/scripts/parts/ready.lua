@@ -1,4 +1,4 @@
--- Higher ranks first, then the order of places: 2^42 places a rank.
+-- Jobs are ordered by rank, highest first, and then by place. Each rank has 2^42 places.
 local PLACES = 4398046511104
 
 local function rank_of(text)
@@ -16,12 +16,12 @@ local function keep_place(job, token)
   job[12] = 'd' .. (string.match(token, '%.(%d+)h?$') or '0')
 end
 
--- Between -2^40 and 0, which is behind rank 1 and in front of `pending`. Powers of two keep every microsecond apart.
+-- Between -2^40 and 0, which is after rank 1 and before `pending`. Powers of two keep every microsecond distinct.
 local function returned_score(delivered)
   return string.format('%.17g', (tonumber(delivered) - 2 ^ 53) / 2 ^ 13)
 end
 
--- Puts a job among the ready ones: at its place if it has one, and otherwise behind the others of its rank.
+-- Makes a job ready: at its place if it has one, and otherwise after the other jobs of its rank.
 local function make_ready(job, since)
   job[11] = ms(since)
   local rank = rank_of(job[8])

@@ -1,5 +1,5 @@
--- Stores the new job whose 7 arguments begin at ARGV[i]: delay in ms, rank, unique key (or empty), id, fields 1 to 10 as
--- they stand in a member, ref (or empty), body. False when its unique key is held.
+-- Stores the new job whose 7 arguments begin at ARGV[i]: delay in ms, rank, unique key (or empty), id, fields 1 to 10
+-- of the member, ref (or empty), body. Returns false if another job holds its unique key.
 local function store_job(i)
   local delay, rank, unique, id = tonumber(ARGV[i]), tonumber(ARGV[i + 1]), ARGV[i + 2], ARGV[i + 3]
   local head, ref, body = ARGV[i + 4], ARGV[i + 5], ARGV[i + 6]

@@ -9,7 +9,7 @@ import {
   type StoreOutcome,
 } from '../../lib/contract/index.js';
 import { redisSettings } from '../../lib/backends/redis/redis.options.js';
-import { Wire } from '../../lib/backends/redis/wire.js';
+import { RedisConnection } from '../../lib/backends/redis/connection.js';
 import { redis } from '../../lib/redis.js';
 import { bareContext } from '../support/bare-context.js';
 import { waitFor } from '../support/eventually.js';
@@ -128,7 +128,7 @@ describe.runIf(isTested('redis'))('a command that was given up on', () => {
     const { wire: between, url } = await wireToServer();
     between.stall();
     const timeouts = manualTimeouts();
-    const wire = new Wire(redisSettings({ url, prefix, commandTimeoutMs: MANUAL_TIMEOUT_MS }));
+    const wire = new RedisConnection(redisSettings({ url, prefix, commandTimeoutMs: MANUAL_TIMEOUT_MS }));
     onTestFinished(() => wire.close());
     await expect(timeouts.expireDuring(wire.send('set', [`${prefix}:late`, 1]))).rejects.toMatchObject({
       sent: false,
@@ -187,7 +187,7 @@ describe('a client that behaves unlike the tested ioredis', () => {
 
 /** A wire whose client only keeps what it is told to send. */
 function standIn(status: string): {
-  readonly wire: Wire;
+  readonly wire: RedisConnection;
   readonly client: EventEmitter;
   readonly kept: Command[];
   readonly given: Redis;
@@ -199,6 +199,6 @@ function standIn(status: string): {
     disconnect: () => undefined,
   });
   const given = { duplicate: () => client } as unknown as Redis;
-  const wire = new Wire(redisSettings({ client: given, commandTimeoutMs: MANUAL_TIMEOUT_MS }));
+  const wire = new RedisConnection(redisSettings({ client: given, commandTimeoutMs: MANUAL_TIMEOUT_MS }));
   return { wire, client, kept, given };
 }

@@ -1,0 +1,196 @@
+import type { Cluster, Command, Redis } from 'ioredis';
+import { DeadlineExceeded, setDeadline } from '../../internal/deadline.js';
+import { InFlight } from '../../internal/in-flight.js';
+import { importIoRedis, openClient, type RedisClient, unsupportedIoRedis } from './open-client.js';
+import type { RedisSettings } from './redis.options.js';
+import { isReply, isTimeout, NoResponse, withoutArguments } from './server-errors.js';
+import { type IoRedis, Sockets } from './sockets.js';
+
+export type Argument = string | Buffer | number;
+
+/** Replaces an abandoned command, so that the replies still match their commands. */
+const PING = '*1\r\n$4\r\nPING\r\n';
+
+interface Opened {
+  readonly ioredis: IoRedis;
+  readonly client: RedisClient;
+  /**
+   * The commands that wait until the client is ready. The offline queue of ioredis would also keep abandoned commands, for
+   * as long as a cluster or all sentinels are down.
+   */
+  readonly waiting: Set<{ send(): void; fail(): void }>;
+}
+
+interface CommandState {
+  /** Its bytes were written to a socket, and no reply says that they had no effect. */
+  isSent: boolean;
+  isAbandoned: boolean;
+  /** The last error reply, if the command was not written again since. */
+  errorReply?: Error | undefined;
+}
+
+/**
+ * Connects on first use and sends each command at most once. A command that timed out before it was written is never sent.
+ * Rejects with `NoResponse`, or with the `ReplyError` of ioredis if the server returned an error.
+ */
+export class RedisConnection {
+  readonly #settings: RedisSettings;
+  readonly #onFailure: ((error: unknown) => void) | undefined;
+  readonly #sockets: Sockets;
+  readonly #inFlight = new InFlight();
+  #opening: Promise<Opened> | undefined;
+  #client: RedisClient | undefined;
+  #lastError: unknown;
+  #isClosed = false;
+
+  /** `onFailure` is called with the error of each command that fails. */
+  constructor(settings: RedisSettings, onFailure?: (error: unknown) => void) {
+    this.#settings = settings;
+    this.#onFailure = onFailure;
+    this.#sockets = new Sockets(settings.commandTimeoutMs);
+  }
+
+  /** Strings in the reply are buffers. */
+  async send(name: string, args: readonly Argument[]): Promise<unknown> {
+    return this.#inFlight.track(this.#dispatch(await this.#open(), name, args));
+  }
+
+  /** Returns a separate client, which the caller disconnects. On a cluster it goes to a random node. */
+  async newSubscriber(): Promise<Redis> {
+    const { client, ioredis } = await this.#open();
+    if (!client.isCluster) return openClient(ioredis, this.#settings.source, this.#sockets) as Redis;
+    // The subscriber that a cluster client has built in ignores our options, so nothing would watch its socket.
+    if (client.status === 'wait') client.connect().catch(() => undefined);
+    const nodes = client.status === 'ready' ? (client as Cluster).nodes('master') : [];
+    const node = nodes[Math.floor(Math.random() * nodes.length)];
+    if (node === undefined) throw new NoResponse(false, this.#lastError);
+    return this.#sockets.watchLogin(node.duplicate({ retryStrategy: null }));
+  }
+
+  /** Waits for the commands in flight, which takes `commandTimeoutMs` at most, and then destroys every socket. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#opening?.catch(() => undefined);
+    await this.#inFlight.ended();
+    this.#client?.disconnect();
+    await this.#sockets.close();
+  }
+
+  #open(): Promise<Opened> {
+    if (this.#isClosed)
+      return Promise.reject(new NoResponse(false, new Error('This queue connection was closed.')));
+    this.#opening ??= this.#createClient().catch((error: unknown) => {
+      this.#opening = undefined;
+      throw error;
+    });
+    return this.#opening;
+  }
+
+  async #createClient(): Promise<Opened> {
+    const ioredis = await importIoRedis();
+    const client = (this.#client = openClient(ioredis, this.#settings.source, this.#sockets));
+    const waiting: Opened['waiting'] = new Set();
+    const release = (action: 'send' | 'fail'): void => {
+      const commands = [...waiting];
+      waiting.clear();
+      for (const command of commands) command[action]();
+    };
+    let timedOut = false;
+    // ioredis prints an error that has no listener. It becomes the cause of the next command that fails.
+    for (const event of ['error', 'node error']) {
+      client.on(event, (error: unknown) => {
+        this.#lastError = withoutArguments(error);
+        timedOut ||= isTimeout(error);
+      });
+    }
+    client.on('connecting', () => (timedOut = false));
+    client.on('ready', () => {
+      this.#lastError = undefined;
+      timedOut = false;
+      release('send');
+    });
+    // Some timers of ioredis and Node also fire after a blocked event loop. Commands then wait for the next attempt.
+    client.on('close', () => timedOut || release('fail'));
+    // The client has stopped reconnecting, so the next command gets a new one.
+    client.on('end', () => {
+      if (this.#client === client) this.#opening = undefined;
+      release('fail');
+    });
+    return { ioredis, client, waiting };
+  }
+
+  #dispatch({ ioredis, client, waiting }: Opened, name: string, args: readonly Argument[]): Promise<unknown> {
+    const { commandTimeoutMs } = this.#settings;
+    return new Promise((resolve, reject) => {
+      const state: CommandState = { isSent: false, isAbandoned: false };
+      const command = new ioredis.Command(name, args as Argument[], { replyEncoding: null });
+      const end = (): void => {
+        state.isAbandoned = true;
+        cancelDeadline();
+      };
+      const fail = (cause: unknown): void => {
+        end();
+        const error = state.errorReply ?? new NoResponse(state.isSent, cause);
+        reject(error);
+        this.#onFailure?.(error);
+      };
+      const cancelDeadline = setDeadline(commandTimeoutMs, () => {
+        waiting.delete(entry);
+        fail(Object.assign(new DeadlineExceeded(commandTimeoutMs), { cause: this.#lastError }));
+      });
+      command.promise.then(
+        (reply: unknown) => {
+          end();
+          // Otherwise ioredis writes commands without toWritable(), and a sent push would be reported as not sent. No push
+          // gets that far, because the command that registers its queue fails here first.
+          if (state.isSent) resolve(reply);
+          else reject(unsupportedIoRedis('Command.toWritable()'));
+        },
+        (error: unknown) => fail(this.#causeOf(withoutArguments(error))),
+      );
+      const entry = {
+        send(): void {
+          try {
+            sendTracked(client, command, state);
+          } catch (error) {
+            end();
+            reject(error);
+          }
+        },
+        fail: () => fail(this.#lastError ?? new Error('The connection was closed.')),
+      };
+      // The "ready" event comes a tick after the status, and the waiting commands must go first.
+      if (client.status === 'ready' && waiting.size === 0) return entry.send();
+      waiting.add(entry);
+      if (client.status === 'wait') client.connect().catch(() => undefined);
+    });
+  }
+
+  /** ioredis says only that it flushed its queue. The error of the connection says why. */
+  #causeOf(error: unknown): unknown {
+    const isSpecific = error instanceof Error && (isReply(error) || 'code' in error);
+    return isSpecific ? error : (this.#lastError ?? error);
+  }
+}
+
+/** Sends a command and keeps its `state` up to date. */
+function sendTracked(client: RedisClient, command: Command, state: CommandState): void {
+  const { toWritable } = command;
+  command.toWritable = (socket) => {
+    if (state.isAbandoned) return PING;
+    state.isSent = true;
+    state.errorReply = undefined;
+    return toWritable.call(command, socket);
+  };
+  client.sendCommand(command);
+  // A cluster client has replaced `reject` by now, to follow redirections. A redirected command was not applied, so its
+  // outcome is known even if the next node is never reached.
+  const { reject } = command;
+  command.reject = (error) => {
+    if (state.isSent && isReply(error)) {
+      state.isSent = false;
+      state.errorReply = error;
+    }
+    reject.call(command, error);
+  };
+}

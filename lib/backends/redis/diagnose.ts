@@ -1,0 +1,63 @@
+import { clockFinding, type Finding } from '../../contract/index.js';
+import type { RedisConnection } from './connection.js';
+import { type Keyspace, notificationChannel, registryKey } from './keyspace.js';
+import { isReply, replyCodeOf } from './server-errors.js';
+
+/** This queue need not exist. Its name only gives the check a key under the prefix. */
+const ANY_QUEUE = 'kinetis-doctor';
+
+/** Checks the user's permissions, the server's settings and its clock. */
+export async function diagnoseRedis(
+  connection: RedisConnection,
+  keyspace: Keyspace,
+  prefix: string,
+): Promise<Finding[]> {
+  const findings = [await checkGrants(keyspace, prefix), ...(await durabilityWarnings(connection))];
+  if (findings.length === 1) {
+    const message = 'The server reports no setting that would evict jobs or keep them off the disk.';
+    findings.push({ topic: 'settings', level: 'ok', message, mend: null });
+  }
+  const before = Date.now();
+  const [seconds = 0, microseconds = 0] = ((await connection.send('time', [])) as Buffer[]).map(Number);
+  return [...findings, clockFinding(seconds * 1_000 + microseconds / 1_000, before, Date.now())];
+}
+
+async function checkGrants(keyspace: Keyspace, prefix: string): Promise<Finding> {
+  const topic = 'grants';
+  let missing: string[];
+  try {
+    const args = [registryKey(prefix), notificationChannel(prefix)];
+    missing = (await keyspace.run<Buffer[]>('refusedCommands', ANY_QUEUE, args)).map(String);
+  } catch (error) {
+    if (!isReply(error)) throw error;
+    if (replyCodeOf(error) !== 'NOPERM') {
+      const message = "The user's permissions could not be checked, which needs Redis 7 or later.";
+      return { topic, level: 'warning', message, mend: 'Upgrade Redis, or compare them with docs/redis.md.' };
+    }
+    missing = ['eval', 'evalsha'];
+  }
+  if (missing.length === 0)
+    return { topic, level: 'ok', message: 'The user has all permissions.', mend: null };
+  const message = `The user lacks ${missing.map((name) => `+${name.toLowerCase()}`).join(' ')}.`;
+  return { topic, level: 'problem', message, mend: 'Grant the permissions that docs/redis.md lists.' };
+}
+
+/** Finds the settings that can lose jobs. A server that does not show its settings gets no warning. */
+export async function durabilityWarnings(connection: RedisConnection): Promise<Finding[]> {
+  const ask = (name: string, ...args: string[]): Promise<unknown> =>
+    connection.send(name, args).catch((error: unknown) => (isReply(error) ? '' : Promise.reject(error)));
+  const info = (await Promise.all([ask('info', 'memory'), ask('info', 'persistence')])).join('\n');
+  const field = (name: string): string => new RegExp(`^${name}:(.*)$`, 'm').exec(info)?.[1] ?? '';
+  const warnings: Finding[] = [];
+  const policy = field('maxmemory_policy');
+  if (policy.startsWith('allkeys') && field('maxmemory') !== '0') {
+    const message = `maxmemory-policy is ${policy}, so Redis deletes whole queues when its memory is full.`;
+    warnings.push({ topic: 'settings', level: 'warning', message, mend: 'Set it to noeviction.' });
+  }
+  const save = field('aof_enabled') === '0' ? await ask('config', 'GET', 'save') : null;
+  if (Array.isArray(save) && save.length === 2 && String(save[1]) === '') {
+    const message = 'Neither appendonly nor save is set, so all jobs are lost when Redis stops.';
+    warnings.push({ topic: 'settings', level: 'warning', message, mend: 'Set `appendonly yes`.' });
+  }
+  return warnings;
+}

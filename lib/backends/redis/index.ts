@@ -1,2 +1,0 @@
-export { redis } from './redis.js';
-export type { RedisClusterOptions, RedisOptions } from './redis.options.js';

@@ -1,0 +1,77 @@
+import type { Argument, RedisConnection } from './connection.js';
+import { SCRIPTS } from './scripts.generated.js';
+import { replyCodeOf } from './server-errors.js';
+
+type ScriptName = keyof typeof SCRIPTS;
+
+/** The keys of one queue. docs/redis.md describes them. */
+export type QueueKey = (typeof SCRIPTS)[ScriptName]['keys'][number];
+
+/** The hash tag keeps the keys of a queue on one cluster node. */
+export function queueKey(prefix: string, queue: string, key: QueueKey): string {
+  return `${prefix}:{${queue}}:${key}`;
+}
+
+/** The set of all queues that were ever pushed to. */
+export function registryKey(prefix: string): string {
+  return `${prefix}:queues`;
+}
+
+export function notificationChannel(prefix: string): string {
+  return `${prefix}:hints`;
+}
+
+/** A queue is registered again after this long, in case the server was emptied. */
+const REGISTER_EVERY_MS = 60_000;
+
+/** SADD for a full server. It first removes a key that never exists; see scripts/parts/when-full.lua. */
+const ADD_WHEN_FULL = "redis.call('DEL', KEYS[2]) return redis.call('SADD', KEYS[1], unpack(ARGV))";
+
+/** The queues under one prefix. */
+export class Keyspace {
+  readonly #connection: RedisConnection;
+  readonly #prefix: string;
+  readonly #registeredAt = new Map<string, number>();
+
+  constructor(connection: RedisConnection, prefix: string) {
+    this.#connection = connection;
+    this.#prefix = prefix;
+  }
+
+  /** Runs a script of `scripts/` on the keys of one queue. A server that does not know the digest has run nothing. */
+  async run<Reply>(name: ScriptName, queue: string, args: readonly Argument[] = []): Promise<Reply> {
+    const { sha, source, keys } = SCRIPTS[name];
+    const rest = [keys.length, ...keys.map((key) => queueKey(this.#prefix, queue, key)), ...args];
+    try {
+      return (await this.#connection.send('evalsha', [sha, ...rest])) as Reply;
+    } catch (error) {
+      if (replyCodeOf(error) !== 'NOSCRIPT') throw error;
+      return (await this.#connection.send('eval', [source, ...rest])) as Reply;
+    }
+  }
+
+  /** Adds queues to the registry. Call it before anything is written to them. */
+  async register(queues: readonly string[]): Promise<void> {
+    const now = performance.now();
+    const due = queues.filter(
+      (queue) => (this.#registeredAt.get(queue) ?? -Infinity) < now - REGISTER_EVERY_MS,
+    );
+    if (due.length === 0) return;
+    const key = registryKey(this.#prefix);
+    try {
+      await this.#connection.send('sadd', [key, ...due]);
+    } catch (error) {
+      if (replyCodeOf(error) !== 'OOM') throw error;
+      // Its hash tag is the registry's name, which puts both keys in one cluster slot.
+      const absent = queueKey(this.#prefix, key, 'paused');
+      await this.#connection.send('eval', [ADD_WHEN_FULL, 2, key, absent, ...due]);
+    }
+    for (const queue of due) this.#registeredAt.set(queue, now);
+  }
+
+  /** Returns every queue that was ever registered, sorted. */
+  async queues(): Promise<readonly string[]> {
+    const names = (await this.#connection.send('smembers', [registryKey(this.#prefix)])) as Buffer[];
+    return names.map(String).sort();
+  }
+}

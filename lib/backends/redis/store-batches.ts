@@ -1,0 +1,110 @@
+import { failedStore } from '../../contract/failed-outcomes.js';
+import { ConnectionFailed, type NewJob, OutcomeUnknown, type StoreOutcome } from '../../contract/index.js';
+import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/store.js';
+import { Batchers } from '../../internal/batcher.js';
+import type { Keyspace } from './keyspace.js';
+import { argumentsOf, plainArgumentsOf } from './member.js';
+import { isDueSoon, type Notifications } from './notifications.js';
+import { replyCodeOf, translateError } from './server-errors.js';
+import type { SizeLimit } from './size-limit.js';
+
+type Jobs = readonly NewJob[];
+type Outcomes = readonly StoreOutcome[];
+
+const APPLIED: StoreOutcome = { status: 'applied' };
+const DUPLICATE: StoreOutcome = { status: 'duplicate' };
+
+/** Batches pushes into one script for each queue. The jobs of one push for one queue are stored together or not at all. */
+export class StoreBatches {
+  readonly #keyspace: Keyspace;
+  readonly #notifications: Notifications;
+  readonly #sizeLimit: SizeLimit;
+  readonly #batchers = new Batchers<Jobs, Outcomes>((queue) => ({
+    maxSize: MAX_STORE_WEIGHT,
+    sizeOf: (jobs) => jobs.reduce((weight, job) => weight + storeWeightOf(job), 0),
+    send: async (pushes) => {
+      // `flat()` takes several times as long.
+      const outcomes = await this.#send(queue, ([] as Jobs).concat(...pushes), false);
+      let next = 0;
+      return pushes.map((push) => outcomes.slice(next, (next += push.length)));
+    },
+  }));
+
+  constructor(keyspace: Keyspace, notifications: Notifications, sizeLimit: SizeLimit) {
+    this.#keyspace = keyspace;
+    this.#notifications = notifications;
+    this.#sizeLimit = sizeLimit;
+  }
+
+  async store(jobs: Jobs, areFollowUps: boolean): Promise<Outcomes> {
+    const byQueue = new Map<string, NewJob[]>();
+    for (const job of jobs) {
+      if (!byQueue.has(job.queue)) byQueue.set(job.queue, []);
+      byQueue.get(job.queue)?.push(job);
+    }
+    try {
+      await this.#keyspace.register([...byQueue.keys()]);
+    } catch (error) {
+      return jobs.map(() => notSent(error));
+    }
+    if (byQueue.size === 1) return this.#storeIn((jobs[0] as NewJob).queue, jobs, areFollowUps);
+    const outcomes = new Map<string, Iterator<StoreOutcome>>();
+    await Promise.all(
+      [...byQueue].map(async ([queue, group]) => {
+        outcomes.set(queue, (await this.#storeIn(queue, group, areFollowUps)).values());
+      }),
+    );
+    return jobs.map(({ queue }) => outcomes.get(queue)?.next().value);
+  }
+
+  async #storeIn(queue: string, jobs: Jobs, areFollowUps: boolean): Promise<Outcomes> {
+    if (jobs.some(this.#sizeLimit.needsCheck)) {
+      try {
+        const error = await this.#sizeLimit.check(jobs, 'push()');
+        if (error !== null) return jobs.map(() => ({ status: 'refused', error }));
+      } catch (error) {
+        return jobs.map(() => notSent(error));
+      }
+    }
+    const outcomes = await this.#batchers.of(queue).add(jobs);
+    // A full server rejects new work, but a chain that has begun must be able to end.
+    return areFollowUps && outcomes.some(isOutOfMemory) ? this.#send(queue, jobs, true) : outcomes;
+  }
+
+  async #send(queue: string, jobs: Jobs, whenFull: boolean): Promise<Outcomes> {
+    const { local, remote, channel } = this.#notifications;
+    const isSoon = jobs.some(isDueSoon);
+    const scriptNotifies = isSoon && remote.claim([queue]).has(queue);
+    const notification = [scriptNotifies ? channel : '', queue];
+    try {
+      const plain = whenFull ? null : plainArgumentsOf(jobs);
+      const stored = await (plain === null
+        ? this.#keyspace.run<number[]>('store', queue, [
+            ...notification,
+            Number(whenFull),
+            ...jobs.flatMap(argumentsOf),
+          ])
+        : this.#keyspace.run<number>('storePlain', queue, [...notification, ...plain]));
+      if (isSoon && !scriptNotifies) remote.notify(queue);
+      return jobs.map((_, index) => (Array.isArray(stored) && stored[index] !== 1 ? DUPLICATE : APPLIED));
+    } catch (error) {
+      const outcome = failedStore(translateError(error, 'push()'));
+      return jobs.map(() => outcome);
+    } finally {
+      if (isSoon) local.notify(queue);
+    }
+  }
+}
+
+function isOutOfMemory(outcome: StoreOutcome): boolean {
+  return outcome.status === 'refused' && replyCodeOf(outcome.error.cause) === 'OOM';
+}
+
+/** A command that must precede the jobs failed, so no job was sent. */
+function notSent(cause: unknown): StoreOutcome {
+  const { error } = failedStore(translateError(cause, 'push()'));
+  if (!(error instanceof OutcomeUnknown)) return { status: 'refused', error };
+  const message =
+    'push(): Redis did not respond to a command that precedes the job. The job was not sent, so try again.';
+  return { status: 'refused', error: new ConnectionFailed(message, { cause: error }) };
+}
