@@ -17,8 +17,9 @@ import {
   type FailedJob,
   type Queue,
   QueueAdmin,
+  type SafeError,
+  safeError,
 } from '../queue/index.js';
-import { type SafeError, safeError } from '../queue/safe-error.js';
 
 /** The dashboard polls every few seconds, so a repeated error is logged at most this often. */
 const LOG_INTERVAL_MS = 60_000;

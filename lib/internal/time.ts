@@ -1,8 +1,21 @@
 import timers from 'node:timers/promises';
+import { LONGEST_TIMER_MS } from './deadline.js';
 
 /** Waits for `ms`. Returns false as soon as the signal aborts, and never rejects. */
 export function sleep(ms: number, signal?: AbortSignal): Promise<boolean> {
   return timers.setTimeout(ms, true, signal === undefined ? {} : { signal }).catch(() => false);
+}
+
+/** Settles as `work` does, or returns null as soon as the signal aborts. The work is not cancelled. */
+export async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | null> {
+  const done = new AbortController();
+  try {
+    // The timer keeps the process alive, which the work may not do.
+    const aborted = sleep(LONGEST_TIMER_MS, AbortSignal.any([signal, done.signal]));
+    return await Promise.race([work, aborted.then(() => null)]);
+  } finally {
+    done.abort();
+  }
 }
 
 export interface BackoffOptions {

@@ -87,7 +87,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
 
   /** Runs after every `onModuleDestroy`, which may still push, and before the application's databases close. */
   async beforeApplicationShutdown(): Promise<void> {
-    for (const stop of this.#stopObserving) this.#observe(stop);
+    for (const stop of this.#stopObserving) stop();
     for (const { name, backend } of this.connections.all()) {
       try {
         await backend.close();
@@ -113,17 +113,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
 
   addConnection(connection: QueueConnection): void {
     this.connections.add(connection);
-    const stop = this.#observe(() => this.settings.telemetry?.openConnection?.(connection));
-    if (typeof stop === 'function') this.#stopObserving.push(stop);
-  }
-
-  #observe<T>(call: () => T): T | undefined {
-    try {
-      return call();
-    } catch (error) {
-      this.reporter.warn('Telemetry failed to observe a connection; everything else goes on.', error);
-      return undefined;
-    }
+    this.#stopObserving.push(connection.telemetry.openConnection(connection));
   }
 
   backendContext(connection: string): BackendContext {

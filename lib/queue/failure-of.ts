@@ -1,14 +1,15 @@
+import { types } from 'node:util';
 import type { Failure, FailureCause } from '../contract/index.js';
+import { DeadlineExceeded } from '../internal/deadline.js';
 import { REDACTED } from '../jobs/index.js';
-import { messageOfThrown, nameOfThrown, textAt } from './thrown-value.js';
 
-/** Longest text of an error that is kept, in characters. */
+/** The limits of a stored error, in characters. */
 const MAX_NAME_LENGTH = 256;
 const MAX_MESSAGE_LENGTH = 8_192;
 const MAX_STACK_LENGTH = 32_768;
 
 /**
- * What the failed store keeps of an error: text that any database accepts, cut to a bounded length, with `[redacted]` in
+ * Returns the stored form of an error: text that any database accepts, cut to a bounded length, with `[redacted]` in
  * place of each secret. Never throws.
  */
 export function failureOf(error: unknown, cause: FailureCause, secrets: readonly string[] = []): Failure {
@@ -44,7 +45,7 @@ export function errorText(error: unknown): { readonly message: string; readonly 
   return { message: message || name, stack: stack ?? undefined };
 }
 
-/** As they are, and as JSON and URLs write them; the longest first, since one may be a part of another. */
+/** Returns the secrets in plain, JSON and URL form. The longest comes first, because one may contain another. */
 function spellingsOf(secrets: readonly string[]): readonly string[] {
   if (secrets.length === 0) return secrets;
   const spellings = new Set<string>();
@@ -66,4 +67,158 @@ function shorten(text: string, maxLength: number): string {
   if (text.length <= maxLength) return text;
   const tail = maxLength / 4;
   return `${text.slice(0, maxLength - tail - 3)}...${text.slice(-tail)}`;
+}
+
+/** How many nested values one message covers, and how many of them may come from one list. */
+const MOST_VALUES = 20;
+const MOST_OF_LIST = 5;
+const MOST_KEYS = 10;
+
+/** Only these fields of a thrown object are shown, because any other may hold payload values. */
+const DETAILS = ['code', 'errorCode', 'errno', 'status', 'statusCode', 'statusText', 'type', 'title'];
+const NESTED = ['cause', 'error', 'err', 'errors', 'reason'];
+
+const FIELD_NAME = /^[A-Za-z_]{1,32}$/;
+
+/** Redacts and shortens one piece of text. */
+type Clean = (text: string) => string;
+
+/** Reads a property of any value. A getter or a proxy that throws counts as a missing property. */
+function read(value: unknown, key: string): unknown {
+  return attempt(() => (value as Record<string, unknown> | null | undefined)?.[key]);
+}
+
+function attempt<T>(work: () => T): T | undefined {
+  try {
+    return work();
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns a property that is a non-empty string. */
+export function textAt(value: unknown, key: string): string | undefined {
+  const text = read(value, key);
+  return typeof text === 'string' && text !== '' ? text : undefined;
+}
+
+/** Also recognizes errors from another realm, such as a `vm` context or Jest's sandbox. */
+function isError(value: unknown): boolean {
+  return types.isNativeError(value) || attempt(() => value instanceof Error) === true;
+}
+
+function isObject(value: unknown): value is object {
+  return typeof value === 'object' && value !== null;
+}
+
+/** The name of a thrown value, or else its class, or else its type. */
+export function nameOfThrown(value: unknown): string {
+  if (!isObject(value)) return typeof value;
+  // The `name` of an object that does not look like an error may be a person's.
+  const isErrorLike = isError(value) || textAt(value, 'message') !== undefined;
+  const name =
+    (isErrorLike ? textAt(value, 'name') : undefined) ?? textAt(read(value, 'constructor'), 'name');
+  return name === undefined || name === 'Object' ? 'object' : name;
+}
+
+/** The message of any thrown value, followed by those of its causes and of the errors that it bundles. Never throws. */
+export function messageOfThrown(thrown: unknown, clean: Clean): string {
+  const parts: string[] = [];
+  const seen = new Set<unknown>();
+  const visit = (value: unknown): void => {
+    if (seen.has(value) || seen.size === MOST_VALUES) return;
+    const isCause = seen.size > 0;
+    seen.add(value);
+    const nested = attempt(() => nestedIn(value).filter((each) => each !== undefined && each !== null)) ?? [];
+    let text = attempt(() => ownText(value, nested.length > 0, isCause, clean)) ?? '(unreadable)';
+    if (isCause && isError(value)) text = `${clean(nameOfThrown(value))}: ${text}`;
+    if (text !== '') parts.push(parts.length === 0 ? text : `cause: ${text}`);
+    for (const each of nested) visit(each);
+  };
+  visit(thrown);
+  return parts.length === 0 && isObject(thrown) && !isError(thrown)
+    ? clean(nameOfThrown(thrown))
+    : parts.join('; ');
+}
+
+/** An ordinary error explains itself, so its other fields are not searched. */
+function isOrdinaryError(value: object): boolean {
+  const message = textAt(value, 'message');
+  return isError(value) && message !== undefined && message !== '[object Object]';
+}
+
+function nestedIn(value: unknown): readonly unknown[] {
+  if (!isObject(value)) return [];
+  if (Array.isArray(value)) return value.slice(0, MOST_OF_LIST);
+  if (!isOrdinaryError(value)) {
+    const message = read(value, 'message');
+    const response = read(value, 'response');
+    return [
+      typeof message === 'string' ? undefined : message,
+      ...NESTED.map((key) => read(value, key)),
+      // A response that is a string is a body, which may hold payload values.
+      isObject(response) ? response : undefined,
+    ];
+  }
+  const isBundle = value instanceof AggregateError || textAt(value, 'name') === 'AggregateError';
+  return [read(value, 'cause'), isBundle ? read(value, 'errors') : undefined];
+}
+
+function ownText(value: unknown, hasNested: boolean, isCause: boolean, clean: Clean): string {
+  if (typeof value === 'function') return clean(`the function ${value.name}`);
+  if (!isObject(value)) return clean(String(value));
+  const message = clean(textAt(value, 'message') ?? '');
+  if (isOrdinaryError(value)) return message;
+  const details = DETAILS.flatMap((key) => {
+    const detail = read(value, key);
+    const isShown = typeof detail === 'number' || (typeof detail === 'string' && detail !== '');
+    return isShown ? [`${key}: ${clean(String(detail))}`] : [];
+  }).join(', ');
+  if (message !== '' && details !== '') return `${message} (${details})`;
+  return message || details || (hasNested || isError(value) ? '' : clean(describeObject(value, isCause)));
+}
+
+/** For an object without any known field: the result of its own `toString()`, or else the names of its fields. */
+function describeObject(value: object, isCause: boolean): string {
+  if (Array.isArray(value) || ArrayBuffer.isView(value)) return '';
+  // A cause may be plain data, such as a URL with a password.
+  const text = isCause ? undefined : attempt(() => String(value));
+  if (text !== undefined && !text.startsWith('[object ')) return text;
+  const keys = Object.keys(value).filter((key) => FIELD_NAME.test(key));
+  const fields = keys.length === 0 ? '' : ` (fields: ${keys.slice(0, MOST_KEYS).join(', ')})`;
+  return `an object without a message${fields}`;
+}
+
+/** A description of an error that a health check or the dashboard may show. */
+export interface SafeError {
+  /** An error code or a class name. */
+  readonly error: string;
+  readonly message: string;
+}
+
+const MESSAGES: Readonly<Record<string, string>> = {
+  QUEUE_CONNECTION_FAILED: 'The backend could not be reached.',
+  QUEUE_OUTCOME_UNKNOWN: 'The connection to the backend was lost before it responded.',
+  QUEUE_SERVER_REFUSED: 'The backend is temporarily rejecting requests.',
+  SCHEMA_OUTDATED: 'The queue tables are missing or out of date. Run the migrations.',
+};
+
+/** Never uses the error's own message, because a driver's message can contain hosts, user names and passwords. */
+export function safeError(error: unknown): SafeError {
+  if (error instanceof DeadlineExceeded)
+    return { error: 'TIMEOUT', message: `The backend did not respond within ${error.timeoutMs} ms.` };
+  const name = nameOf(error);
+  return { error: name, message: MESSAGES[name] ?? 'The request to the backend failed. Check the logs.' };
+}
+
+/** A driver can put any text in `code` and `name`, so they are used only if they look like a code or a class name. */
+function nameOf(error: unknown): string {
+  try {
+    if (!(error instanceof Error)) return 'Error';
+    const code: unknown = 'code' in error ? error.code : undefined;
+    if (typeof code === 'string' && /^[A-Z][A-Z0-9_]{1,63}$/.test(code)) return code;
+    return /^[A-Z][A-Za-z]{1,63}$/.test(error.name) ? error.name : 'Error';
+  } catch {
+    return 'Error';
+  }
 }

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import {
   type ChainStep,
   encodeEnvelope,
@@ -11,88 +12,102 @@ import {
   type QueueBackend,
   UnserializableJobException,
 } from '../contract/index.js';
-import { encodeArguments, jobDefinitionOf, uniqueKeyOf } from '../jobs/index.js';
-import type { JobDefinition, JobInstance } from '../jobs/index.js';
-import { carrierOf } from './carrier.js';
-import { checkBackendCan, checkPushOptions } from './check-push-options.js';
-import { newId } from './new-id.js';
+import { randomText } from '../internal/random.js';
+import {
+  encodeArguments,
+  type JobDefinition,
+  jobDefinitionOf,
+  type JobInstance,
+  uniqueKeyOf,
+} from '../jobs/index.js';
 import type { PushOptions } from './push-options.js';
-import { isoNow } from './push-time.js';
-import { hashUniqueKey } from './unique-key.js';
+import { carrierOf } from './telemetry.js';
 
-/** A push after every check: nothing is serialized yet. */
-export interface CheckedPush {
+type Metadata = Readonly<Record<string, string>>;
+
+/** Called on each push. It returns metadata to store with the job, such as a tenant or a correlation id. */
+export type CaptureMetadata = () => Metadata | undefined;
+
+/** A job to push, with its validated options. */
+export interface PushRequest {
   readonly job: JobInstance;
   readonly definition: JobDefinition;
+  readonly options: PushOptions;
+  /** Begins an error message, such as "pushMany()[3]". */
+  readonly call: string;
+}
+
+/** A push that has its defaults and that the backend supports. */
+export interface CheckedPush extends PushRequest {
   readonly id: string;
   readonly queue: string;
   readonly delaySeconds: number;
   readonly maxAttempts: number | null;
   readonly priority: number;
+  /** The hash of the key. */
   readonly uniqueKey: string | null;
-  readonly metadata: Readonly<Record<string, string>>;
+  readonly metadata: Metadata;
 }
 
-/** What a push without metadata has: nothing to copy or to check. */
-export const NO_METADATA: Readonly<Record<string, string>> = Object.freeze({});
-
-/** The definition of what was handed to a push, or a refusal of what is no job. */
-export function definitionOfPushed(job: unknown, what: string): JobDefinition {
+/** Throws `InvalidQueueArgumentException` if the value is not a job. */
+export function definitionOfPushed(job: unknown, call: string): JobDefinition {
   try {
     return jobDefinitionOf(job);
   } catch (error) {
     if (!(error instanceof JobDeclarationException)) throw error;
-    throw new InvalidQueueArgumentException(`${what}: ${error.message}`, { cause: error });
+    throw new InvalidQueueArgumentException(`${call}: ${error.message}`, { cause: error });
   }
 }
 
-/** Every check of a push, before telemetry, serialization and I/O. */
+/** Applies the defaults and makes the remaining checks, before any telemetry, serialization or I/O. */
 export function checkPush(
-  job: JobInstance,
-  definition: JobDefinition,
-  options: PushOptions,
-  captured: Readonly<Record<string, string>>,
+  { job, definition, options, call }: PushRequest,
+  captured: Metadata | undefined,
   backend: QueueBackend,
-  what: string,
 ): CheckedPush {
-  checkPushOptions(options, what);
   const key = options.uniqueKey ?? uniqueKeyOf(job);
-  const checked: CheckedPush = {
+  const metadata = { ...captured, ...options.metadata };
+  // The `metadata` option has been validated, but not together with the captured keys.
+  if (captured !== undefined) parseArgument(`${call}: metadata`, METADATA, metadata);
+  const push: CheckedPush = {
     job,
     definition,
+    options,
+    call,
     id: newId(),
     queue: options.queue ?? definition.queue,
     delaySeconds: options.delaySeconds ?? 0,
     maxAttempts: options.maxAttempts === undefined ? definition.maxAttempts : options.maxAttempts,
     priority: options.priority ?? definition.priority,
     uniqueKey: key === null ? null : hashUniqueKey(key),
-    metadata: metadataOf(captured, options.metadata, what),
+    metadata,
   };
-  const demands = {
-    delaySeconds: checked.delaySeconds,
-    priority: checked.priority,
-    unique: key !== null,
-    transactional: options.transaction !== undefined,
-  };
-  checkBackendCan(demands, backend, what);
-  return checked;
+  assertSupported(push, backend);
+  return push;
 }
 
-function metadataOf(
-  captured: Readonly<Record<string, string>>,
-  own: PushOptions['metadata'],
-  what: string,
-): Readonly<Record<string, string>> {
-  if (own === undefined && captured === NO_METADATA) return NO_METADATA;
-  const metadata = { ...captured, ...own };
-  parseArgument(`${what}: metadata`, METADATA, metadata);
-  return metadata;
+function assertSupported(push: CheckedPush, { driver, capabilities, whyNot }: QueueBackend): void {
+  const unsupported = (option: string, reason?: string): Error =>
+    new InvalidQueueArgumentException(
+      `${push.call}: the backend "${driver}" does not support the ${option} option. ` +
+        `${reason === undefined ? '' : `${reason} `}Remove the option, or use a connection that supports it.`,
+    );
+  if (push.options.transaction !== undefined && !capabilities.transactionalPush)
+    throw unsupported('transaction');
+  // A backend that runs the job inside the push has nothing to delay, to order or to deduplicate.
+  if (!capabilities.delivers) return;
+  if (push.delaySeconds > capabilities.maxPushDelaySeconds) {
+    throw new InvalidQueueArgumentException(
+      `${push.call}: delaySeconds must be at most ${capabilities.maxPushDelaySeconds} on the backend "${driver}", ` +
+        `but got ${push.delaySeconds}.`,
+    );
+  }
+  if (push.priority !== 0 && capabilities.priorityLevels === 'none')
+    throw unsupported('priority', whyNot?.priority);
+  if (push.uniqueKey !== null && !capabilities.unique) throw unsupported('uniqueKey');
 }
 
-/**
- * Serializes a checked push, with the steps of a chain that come after it. Throws `UnserializableJobException`; nothing
- * was sent by then.
- */
+/** Serializes a push, with the later steps of its chain. Throws `UnserializableJobException`. */
 export function encodePush(
   push: CheckedPush,
   span: PushSpan | null,
@@ -103,7 +118,7 @@ export function encodePush(
   const { header, body } = encodeEnvelope(
     {
       id: push.id,
-      pushedAt: isoNow(),
+      pushedAt: now().iso,
       class: definition.name,
       args,
       undefinedArgs,
@@ -113,18 +128,35 @@ export function encodePush(
     },
     { leaseSeconds: definition.leaseSeconds, priority: push.priority, uniqueKey: push.uniqueKey },
   );
-  assertBodyFits(body, definition.name);
+  // A worker would treat a larger body as malformed. A character has at most three bytes.
+  if (body.length * 3 > MAX_BODY_BYTES && Buffer.byteLength(body) > MAX_BODY_BYTES) {
+    throw new UnserializableJobException(
+      `Job ${definition.name} has ${Buffer.byteLength(body)} bytes of arguments, metadata and chained jobs, but the ` +
+        `limit is ${MAX_BODY_BYTES}. Store large data elsewhere and pass a reference.`,
+    );
+  }
   return { id: push.id, queue: push.queue, delaySeconds: push.delaySeconds, header, body };
 }
 
-/** What the decoder would take for malformed is not stored in the first place. */
-function assertBodyFits(body: string, name: string): void {
-  // A character is at most three bytes.
-  if (body.length * 3 <= MAX_BODY_BYTES) return;
-  const bytes = Buffer.byteLength(body);
-  if (bytes <= MAX_BODY_BYTES) return;
-  throw new UnserializableJobException(
-    `Job ${name}: expected at most ${MAX_BODY_BYTES} bytes of arguments, metadata and the rest of the chain, came ` +
-      `${bytes}. Store large data elsewhere and pass a reference.`,
-  );
+/** Only the hash of a unique key is stored, because it has a fixed length and reveals no application data. */
+export function hashUniqueKey(key: string): string {
+  return createHash('sha256').update(key).digest('hex');
+}
+
+/**
+ * Returns 32 hexadecimal digits: 12 for the milliseconds since 1970, then 80 random bits. Jobs that are pushed together
+ * are neighbours in a database index, so inserts touch few pages however many jobs are waiting.
+ */
+export function newId(): string {
+  return now().hex + randomText(10, 'hex');
+}
+
+let latest = { ms: NaN, iso: '', hex: '' };
+
+/** Formatting the time is a large part of a push, so pushes in the same millisecond share the result. */
+function now(): typeof latest {
+  const ms = Date.now();
+  if (ms !== latest.ms)
+    latest = { ms, iso: new Date(ms).toISOString(), hex: ms.toString(16).padStart(12, '0') };
+  return latest;
 }

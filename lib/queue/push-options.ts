@@ -1,23 +1,38 @@
+import * as v from 'valibot';
+import {
+  DELAY_SECONDS,
+  InvalidQueueArgumentException,
+  MAX_ATTEMPTS,
+  METADATA,
+  NAME,
+  parseArgument,
+  PRIORITY,
+  UNIQUE_KEY,
+} from '../contract/index.js';
+import { describe } from '../internal/describe.js';
+import { didYouMean } from '../internal/near-miss.js';
+import type { EntriesOf } from '../internal/options.js';
 import type { JobInstance } from '../jobs/index.js';
 
 /**
- * How one job is pushed. An option left out takes the job's own, then the default.
+ * The options of one push. They take precedence over the options of `@Job()`.
  *
  * @publicApi
  */
 export interface PushOptions {
+  /** Defaults to the job's queue. */
   readonly queue?: string;
-  /** 0 (the default) or a positive finite number; a fraction is rounded up to what the backend keeps. */
+  /** How many seconds to wait before the job may run. It is rounded up to the backend's precision. Defaults to 0. */
   readonly delaySeconds?: number;
-  /** null: the worker's default, even where the job names its own; 0 and 1: a single attempt. */
+  /** 0 and 1 both mean no retries. Null selects the worker's default, even if the job sets its own. */
   readonly maxAttempts?: number | null;
-  /** An integer from −100 to 100, higher first. */
+  /** An integer from −100 to 100. Higher priorities run first. Defaults to the job's priority. */
   readonly priority?: number;
-  /** 1 to 255 characters. While a job of the queue holds the key, a second push with it is refused with null. */
+  /** 1 to 255 characters. While a job in the queue has this key, another push with it stores nothing and returns null. */
   readonly uniqueKey?: string;
-  /** Own string keys and values, 4 KB in all. */
+  /** String keys and values that are stored with the job, up to 4 KB in total. */
   readonly metadata?: Readonly<Record<string, string>>;
-  /** An open transaction of the application, where the backend can join one. */
+  /** An open database transaction. The job is stored only if it commits. The backend must support transactions. */
   readonly transaction?: unknown;
 }
 
@@ -29,17 +44,95 @@ export interface PushOptions {
  */
 export type PushManyOptions = Omit<PushOptions, 'uniqueKey'>;
 
-/** A job of a bulk push with options of its own. */
+/** A job with its own options, for `pushMany` or `chain`. */
 export interface JobEntry<J extends JobInstance = JobInstance> extends PushOptions {
   readonly job: J;
 }
 
-/** One entry of `pushMany` or of a chain. */
+/** One entry of `pushMany` or `chain`. */
 export type PushEntry = JobInstance | JobEntry;
 
-/** `string | null` where a push can be refused as a duplicate, else `string`. */
+/** The job's id. It can be null only if the push has a unique key, and so can be a duplicate. */
 export type PushResult<J, O> = J extends { uniqueKey(): string }
   ? string | null
   : 'uniqueKey' extends keyof O
     ? string | null
     : string;
+
+const PUSH_OPTIONS = v.object({
+  queue: v.optional(NAME),
+  delaySeconds: v.optional(DELAY_SECONDS),
+  maxAttempts: v.optional(MAX_ATTEMPTS),
+  priority: v.optional(PRIORITY),
+  uniqueKey: v.optional(UNIQUE_KEY),
+  metadata: v.optional(
+    v.pipe(
+      METADATA,
+      // The entries of a `Map` or of `Headers` are not properties, so they would be lost.
+      v.check(
+        (metadata) => !(Symbol.iterator in metadata),
+        ({ input }) =>
+          `must be a plain object, but got ${describe(input)}. Convert it with Object.fromEntries().`,
+      ),
+    ),
+  ),
+  transaction: v.optional(v.unknown()),
+} satisfies EntriesOf<PushOptions>);
+
+const OPTION_NAMES = Object.keys(PUSH_OPTIONS.entries);
+
+/** Stands for omitted options, which need no validation. */
+export const NO_OPTIONS: PushOptions = Object.freeze({});
+
+/** Validates what does not depend on the backend. `call` begins the error message, such as "pushMany()[3]". */
+export function parsePushOptions(call: string, options: PushOptions, otherKey?: string): PushOptions {
+  if (options === NO_OPTIONS) return options;
+  if (typeof options !== 'object' || options === null) {
+    throw new InvalidQueueArgumentException(
+      `${call}: options must be an object, but got ${describe(options)}.`,
+    );
+  }
+  // `v.strictObject()` would also reject inherited keys.
+  const unknown = Object.keys(options).find((key) => key !== otherKey && !OPTION_NAMES.includes(key));
+  if (unknown !== undefined) {
+    throw new InvalidQueueArgumentException(
+      `${call}: the option "${unknown}" is unknown.${didYouMean(unknown, OPTION_NAMES)} ` +
+        `The options are ${OPTION_NAMES.join(', ')}.`,
+    );
+  }
+  return parseArgument(call, PUSH_OPTIONS, options) as PushOptions;
+}
+
+/** Validates the second argument of `pushMany` or `chain`. */
+export function parseDefaults(call: string, options: PushManyOptions): PushOptions {
+  const defaults = parsePushOptions(call, options);
+  if (defaults.uniqueKey === undefined) return defaults;
+  throw new InvalidQueueArgumentException(
+    `${call}: uniqueKey cannot be a default, because every entry after the first would be a duplicate. ` +
+      'Give each entry of pushMany() its own key, as in { job, uniqueKey }.',
+  );
+}
+
+/** Validates the options of an entry, and takes the omitted ones from the validated `defaults`. */
+export function parseEntryOptions(call: string, entry: JobEntry, defaults: PushOptions): PushOptions {
+  const own = parsePushOptions(call, entry, 'job');
+  const options: Record<string, unknown> = { ...defaults };
+  for (const [key, value] of Object.entries(own)) if (value !== undefined) options[key] = value;
+  if (own.metadata !== undefined && defaults.metadata !== undefined) {
+    options['metadata'] = parseArgument(`${call}: metadata`, METADATA, {
+      ...defaults.metadata,
+      ...own.metadata,
+    });
+  }
+  if (defaults.transaction !== undefined) assertSameTransaction(call, options, defaults.transaction);
+  return options;
+}
+
+/** One call is one write to the backend, so it cannot be inside a transaction for only some of its jobs. */
+export function assertSameTransaction(call: string, options: PushOptions, transaction: unknown): void {
+  if (options.transaction === transaction) return;
+  throw new InvalidQueueArgumentException(
+    `${call}: all jobs of one call must use the same transaction, or none. Nothing was stored. ` +
+      'Pass the transaction only in the second argument, or make separate calls.',
+  );
+}

@@ -1,21 +1,22 @@
 import {
   canBrowse,
   canPause,
+  type ClearingBackend,
+  isClearing,
   keepsFailedJobs,
   NAME,
   parseArgument,
   type PausingBackend,
   QueueNotAdministrableException,
+  QueueNotClearableException,
 } from '../contract/index.js';
-import { FailedJobs } from './failed-jobs.js';
-import { JobBrowser } from './job-browser.js';
 import type { QueueConnection } from './queue-connection.js';
 import type { Queue } from './queue.js';
-import { sentence } from './sentence.js';
+import { FailedJobs, JobBrowser } from './stored-jobs.js';
 
 /**
- * Looks after failed jobs, looks at stored ones, pauses and resumes queues, as far as the backend can. Resolving it for
- * a backend that can do none of that is `QueueNotAdministrableException`.
+ * Manages failed jobs, browses stored jobs, and pauses and resumes queues. An operation that the backend does not support
+ * throws `QueueNotAdministrableException`. So does injecting this class, if the backend supports none of them.
  *
  * @publicApi
  */
@@ -24,52 +25,78 @@ export class QueueAdmin {
 
   constructor(queue: Queue) {
     this.#connection = queue.connection;
-    const { backend, name } = this.#connection;
+    const { backend } = this.#connection;
     if (!keepsFailedJobs(backend) && !canBrowse(backend) && !canPause(backend)) {
-      throw new QueueNotAdministrableException(
-        `Expected the connection "${name}" to keep failed jobs, to show its jobs or to pause; its backend ` +
-          `"${backend.driver}" can do none of these. ${sentence(backend.whyNot?.failedJobs)}` +
-          'Use a connection whose backend can (docs/backends.md).',
-      );
+      const operations = 'keep failed jobs, browse jobs or pause queues';
+      throw this.#unsupported('QueueAdmin', operations, backend.whyNot?.failedJobs);
     }
   }
 
-  /** Failed jobs. Throws `QueueNotAdministrableException` where the backend keeps none. */
+  /** The jobs that failed permanently. */
   get failed(): FailedJobs {
     const { backend } = this.#connection;
     if (keepsFailedJobs(backend)) return new FailedJobs(backend);
-    throw this.#cannot('failed', 'keeps no failed jobs', backend.whyNot?.failedJobs);
+    throw this.#unsupported('failed', 'keep failed jobs', backend.whyNot?.failedJobs);
   }
 
-  /** Waiting and reserved jobs. Throws `QueueNotAdministrableException` where the backend cannot show them. */
+  /** The jobs that are ready, delayed or reserved. */
   get browse(): JobBrowser {
     const { backend } = this.#connection;
     if (canBrowse(backend)) return new JobBrowser(backend);
-    throw this.#cannot('browse', 'cannot show its jobs one by one');
+    throw this.#unsupported('browse', 'browse jobs');
   }
 
-  /** Nothing is reserved from the queue by any worker until it is resumed; pushes and settlements go on. */
+  /** Stops all workers from fetching jobs of the queue. Pushes still work, and running jobs finish. */
   async pause(queue: string): Promise<void> {
     parseArgument('pause(): queue', NAME, queue);
     await this.#pausing('pause()').pauseQueue(queue);
   }
 
+  /** Lets workers fetch jobs of a paused queue again. */
   async resume(queue: string): Promise<void> {
     parseArgument('resume(): queue', NAME, queue);
     await this.#pausing('resume()').resumeQueue(queue);
   }
 
-  #pausing(what: string): PausingBackend {
+  #pausing(call: string): PausingBackend {
     const { backend } = this.#connection;
     if (canPause(backend)) return backend;
-    throw this.#cannot(what, 'cannot pause a queue for all workers');
+    throw this.#unsupported(call, 'pause queues');
   }
 
-  #cannot(what: string, why: string, because?: string): QueueNotAdministrableException {
-    const { backend, name } = this.#connection;
-    return new QueueNotAdministrableException(
-      `${what}: expected a backend that can do it; "${backend.driver}" of connection "${name}" ${why}. ` +
-        `${sentence(because)}Use a connection whose backend can (docs/backends.md).`,
-    );
+  #unsupported(call: string, operation: string, reason?: string): Error {
+    return new QueueNotAdministrableException(cannot(call, this.#connection, operation, reason));
   }
+}
+
+/**
+ * Clears queues. Injecting it throws `QueueNotClearableException` if the backend cannot. It is separate from `Queue`, so
+ * that only code that clears gets this error.
+ *
+ * @publicApi
+ */
+export class ClearableQueue {
+  readonly #backend: ClearingBackend;
+
+  constructor({ connection }: Queue) {
+    const { backend } = connection;
+    if (!isClearing(backend)) {
+      throw new QueueNotClearableException(
+        cannot('ClearableQueue', connection, 'clear queues', backend.whyNot?.clear),
+      );
+    }
+    this.#backend = backend;
+  }
+
+  /** Deletes the ready and delayed jobs, but no reserved job. Returns how many it deleted. */
+  async clear(queue: string): Promise<number> {
+    return this.#backend.clear(parseArgument('clear(): queue', NAME, queue));
+  }
+}
+
+function cannot(call: string, connection: QueueConnection, operation: string, reason?: string): string {
+  return (
+    `${call}: ${connection.description} cannot ${operation}. ${reason === undefined ? '' : `${reason} `}` +
+    "Use a backend that can (see docs/backends.md), or the server's own tools."
+  );
 }

@@ -2,6 +2,7 @@ import {
   canConsume,
   canListQueues,
   type Consumption,
+  InvalidQueueArgumentException,
   LIMIT,
   MalformedJobSettledException,
   NAME,
@@ -16,14 +17,28 @@ import {
   type QueueTelemetry,
   TIMEOUT_SECONDS,
 } from '../contract/index.js';
-import { consumeDeliveries, type ConsumeDeliveriesOptions } from './consume.js';
-import { FollowUpPushes } from './follow-ups.js';
-import { type Deliveries, type NextOptions, nextDeliveries } from './pop-loop.js';
-import { type CaptureMetadata, Pusher } from './pusher.js';
-import { PushTelemetry } from './push-telemetry.js';
-import { Receiver, type ReserveAnswer } from './receiver.js';
-import type { QueueReporter } from './reporter.js';
+import { Chains } from './chains.js';
+import type { Feature } from './feature.js';
+import type { CaptureMetadata } from './prepare-push.js';
+import { Pusher } from './pusher.js';
+import {
+  type ConsumerOptions,
+  type PollOptions,
+  type PollResult,
+  Receiver,
+  type ReserveAnswer,
+} from './receiver.js';
 import { Settler } from './settler.js';
+import { TelemetryGuard } from './telemetry.js';
+
+/** The name of the connection that `Queue` injects by class. */
+export const DEFAULT_CONNECTION = 'default';
+
+/** Logs the problems that a connection must not throw. */
+export interface QueueReporter {
+  warn(message: string, error?: unknown): void;
+  error(message: string, error?: unknown): void;
+}
 
 export interface QueueConnectionOptions {
   readonly name: string;
@@ -31,111 +46,141 @@ export interface QueueConnectionOptions {
   readonly reporter: QueueReporter;
   readonly captureMetadata?: CaptureMetadata | undefined;
   readonly telemetry?: QueueTelemetry | undefined;
+  /** Optional features. Their hooks run before those of the built-in features. */
+  readonly features?: readonly Feature[];
 }
 
-/**
- * One connection of an application: the contract's parts above one backend. Everything that an application or a worker
- * asks of a backend goes through it, so checks, serialization, decoding and telemetry are the same for all of them.
- */
+/** One backend, with the validation, serialization, decoding and telemetry that are the same for all backends. */
 export class QueueConnection implements ObservedConnection {
   readonly name: string;
   readonly backend: QueueBackend;
+  readonly telemetry: TelemetryGuard;
+  readonly features: readonly Feature[];
   readonly pusher: Pusher;
-  readonly receiver: Receiver;
   readonly settler: Settler;
-  readonly followUps: FollowUpPushes;
+  readonly #receiver: Receiver;
 
-  constructor(options: QueueConnectionOptions) {
-    const { name, backend, reporter } = options;
+  constructor({
+    name,
+    backend,
+    reporter,
+    captureMetadata,
+    telemetry,
+    features = [],
+  }: QueueConnectionOptions) {
     this.name = name;
     this.backend = backend;
-    const telemetry = new PushTelemetry(options.telemetry ?? null, reporter);
-    this.pusher = new Pusher(backend, name, options.captureMetadata ?? null, telemetry);
-    this.receiver = new Receiver(backend, reporter);
-    this.settler = new Settler(backend);
-    this.followUps = new FollowUpPushes(telemetry, name);
+    this.telemetry = new TelemetryGuard(telemetry, name, (hook, error) =>
+      reporter.warn(`The hook ${hook} threw. Jobs are not affected.`, error),
+    );
+    const chains = new Chains(this.telemetry);
+    this.features = [...features, chains];
+    this.pusher = new Pusher(backend, this.telemetry, this.features, captureMetadata);
+    this.settler = new Settler(backend, chains);
+    this.#receiver = new Receiver(backend, (message) => reporter.warn(message));
   }
 
   get driver(): string {
     return this.backend.driver;
   }
 
-  /** The next deliveries; see `nextDeliveries`. For a list of queues and a connection that have been checked. */
-  next(queues: readonly string[], options: NextOptions): Promise<Deliveries> {
-    return nextDeliveries(this.backend, this.receiver, queues, options);
+  /** Polls for the next deliveries. The caller has validated the arguments. */
+  next(queues: readonly string[], options: PollOptions): Promise<PollResult> {
+    return this.#receiver.poll(queues, options);
   }
 
-  /**
-   * Deliveries of one queue as its server sends them; see `consumeDeliveries`. Only where the backend has
-   * `pushDelivery`.
-   */
-  async consume(queue: string, options: ConsumeDeliveriesOptions): Promise<Consumption> {
+  /** Subscribes to one queue of a backend that has `pushDelivery`. */
+  async consume(queue: string, options: ConsumerOptions): Promise<Consumption> {
     if (!canConsume(this.backend)) {
       throw new QueueNotConsumableException(
-        `consume(): expected a backend that sends deliveries; "${this.backend.driver}" of connection "${this.name}" sends ` +
-          'nothing by itself. Use reserve() or pop().',
+        `consume(): ${this.description} does not push deliveries to consumers. Use reserve() or pop().`,
       );
     }
-    return consumeDeliveries(this.backend, this.receiver, queue, options);
+    parseArgument('consume(): queue', NAME, queue);
+    parseArgument('consume(): prefetch', LIMIT, options.prefetch);
+    return this.#receiver.consume(this.backend, queue, options);
   }
 
-  /** One immediate sweep. */
+  /** See `QueueConsumer.reserve()`. */
   async reserve(queues: readonly string[], limit: number): Promise<ReserveAnswer[]> {
     this.assertDelivers();
     parseArgument('reserve(): queues', QUEUE_NAMES, queues);
     parseArgument('reserve(): limit', LIMIT, limit);
     if (queues.length === 0) return [];
-    return this.receiver.accept(await this.backend.reserve(queues, limit));
+    return this.#receiver.accept(await this.backend.reserve(queues, limit));
   }
 
-  /** One job, or null: at the deadline, for an empty list, or when the signal aborts before one was reserved. */
+  /** See `QueueConsumer.pop()`. */
   async pop(
     timeoutSeconds: number,
     queues: readonly string[],
     signal: AbortSignal,
   ): Promise<QueuedJob | null> {
-    this.assertDelivers();
-    parseArgument('pop(): timeoutSeconds', TIMEOUT_SECONDS, timeoutSeconds);
-    parseArgument('pop(): queues', QUEUE_NAMES, queues);
-    const timeoutMs = timeoutSeconds === 0 ? Infinity : timeoutSeconds * 1_000;
+    const timeoutMs = this.checkPoll('pop()', timeoutSeconds, queues);
     const { answers } = await this.next(queues, { limit: 1, timeoutMs, signal });
-    const [answer] = answers;
-    if (answer === undefined) return null;
-    if (answer instanceof QueuedJob) return answer;
-    // A removal that failed with its transport is that failure, not malformed data.
-    if (answer instanceof MalformedJobSettledException && answer.settlementError !== null) {
-      throw answer.settlementError;
-    }
-    throw answer;
+    const [answer = null] = answers;
+    if (answer === null || answer instanceof QueuedJob) return answer;
+    // If a malformed item could not be removed, the server's error is the more urgent one.
+    throw answer instanceof MalformedJobSettledException ? (answer.settlementError ?? answer) : answer;
   }
 
   async counts(queue: string): Promise<QueueCounts> {
-    parseArgument('counts(): queue', NAME, queue);
-    return this.backend.count(queue);
+    return this.backend.count(parseArgument('counts(): queue', NAME, queue));
   }
 
   async size(queue: string): Promise<number> {
-    parseArgument('size(): queue', NAME, queue);
-    const counts = await this.backend.count(queue);
-    return counts.ready + (counts.delayed ?? 0);
+    const { ready, delayed } = await this.backend.count(parseArgument('size(): queue', NAME, queue));
+    return ready + (delayed ?? 0);
   }
 
   async queues(): Promise<readonly string[]> {
-    if (!canListQueues(this.backend)) {
-      throw new QueueNotAdministrableException(
-        `queues(): expected a backend that can list its queues; "${this.backend.driver}" of connection "${this.name}" ` +
-          'cannot. Ask counts() of the queues that you know.',
-      );
-    }
-    return this.backend.queues();
+    if (canListQueues(this.backend)) return this.backend.queues();
+    throw new QueueNotAdministrableException(
+      `queues(): ${this.description} cannot list its queues. Call counts() with the name of each queue.`,
+    );
   }
 
-  /** Throws `QueueNotConsumableException` where a push runs the job itself. */
+  /** Names the connection in an error message. */
+  get description(): string {
+    return `the connection "${this.name}" (backend "${this.driver}")`;
+  }
+
+  /** Validates the arguments of a public method that polls, and returns its timeout in milliseconds. */
+  checkPoll(call: string, timeoutSeconds: number, queues: readonly string[]): number {
+    this.assertDelivers();
+    parseArgument(`${call}: timeoutSeconds`, TIMEOUT_SECONDS, timeoutSeconds);
+    parseArgument(`${call}: queues`, QUEUE_NAMES, queues);
+    return timeoutSeconds === 0 ? Infinity : timeoutSeconds * 1_000;
+  }
+
   assertDelivers(): void {
     if (this.backend.capabilities.delivers) return;
     throw new QueueNotConsumableException(
-      `Expected the connection "${this.name}" to hand out deliveries; its backend "${this.backend.driver}" runs a job ` +
-        'inside its push, which leaves nothing to reserve and nothing for a worker to do. Use another backend where jobs are to run in a worker.',
+      `Jobs cannot be fetched from ${this.description}, because it runs each job inside its push. ` +
+        'To use a worker or QueueConsumer, choose a backend that stores jobs.',
     );
+  }
+}
+
+/** The connections of one application, by name. */
+export class ConnectionDirectory {
+  readonly #connections = new Map<string, QueueConnection>();
+
+  add(connection: QueueConnection): void {
+    this.#connections.set(connection.name, connection);
+  }
+
+  get(name: string): QueueConnection {
+    const connection = this.#connections.get(name);
+    if (connection !== undefined) return connection;
+    const known = [...this.#connections.keys()].map((key) => `"${key}"`).join(', ');
+    throw new InvalidQueueArgumentException(
+      `There is no connection named "${name}". Configured connections: ${known || 'none'}. ` +
+        'Correct the name, or add it to `connections` of KinetisQueueModule.',
+    );
+  }
+
+  all(): readonly QueueConnection[] {
+    return [...this.#connections.values()];
   }
 }

@@ -1,14 +1,14 @@
-import { type QueuedJob, QueueNotConsumableException, StaleJobHandleException } from '../contract/index.js';
-import type { Queue } from './queue.js';
+import type { QueuedJob } from '../contract/index.js';
 import type { QueueConnection } from './queue-connection.js';
+import type { Queue } from './queue.js';
 import type { ReserveAnswer } from './receiver.js';
 import type { DelayOption } from './settler.js';
 
 const NEVER = new AbortController().signal;
 
 /**
- * Takes deliveries by hand, without a worker: for tests, migrations and tools. Whoever reserves must settle; a delivery
- * left alone comes back when its lease ends.
+ * Fetches and settles jobs without a worker, for tests, migrations and tools. Settle every job that you fetch. An
+ * unsettled job is redelivered when its lease expires, and settling it after that throws `StaleJobHandleException`.
  *
  * @publicApi
  */
@@ -16,19 +16,13 @@ export class QueueConsumer {
   readonly #connection: QueueConnection;
 
   constructor(queue: Queue) {
-    const { connection } = queue;
-    if (!connection.backend.capabilities.delivers) {
-      throw new QueueNotConsumableException(
-        `Expected the connection "${connection.name}" to hand out deliveries; its backend ` +
-          `"${connection.backend.driver}" runs a job inside its push. Use a connection whose backend stores jobs.`,
-      );
-    }
-    this.#connection = connection;
+    this.#connection = queue.connection;
+    this.#connection.assertDelivers();
   }
 
   /**
-   * The next job of `queues`, in list order. `timeoutSeconds` 0 waits without a deadline, a positive number looks that
-   * long; null when none came or `signal` aborted. Throws `MalformedJobSettledException` for an item that is no job.
+   * Returns the next job from the first of `queues` that has one. Waits up to `timeoutSeconds`, or forever if it is 0.
+   * Returns null on timeout or when the signal aborts. Throws `MalformedJobSettledException` if an item is not a job.
    */
   pop(
     timeoutSeconds: number,
@@ -38,35 +32,32 @@ export class QueueConsumer {
     return this.#connection.pop(timeoutSeconds, queues, options.signal ?? NEVER);
   }
 
-  /** One immediate sweep for up to `limit` items. Never throws for one item: each has its answer, in order. */
+  /** Reserves up to `limit` items without waiting. An item that is not a job appears in the result as an exception. */
   reserve(queues: readonly string[], limit: number): Promise<ReserveAnswer[]> {
     return this.#connection.reserve(queues, limit);
   }
 
-  async ack(job: QueuedJob): Promise<void> {
-    const followUps = this.#connection.followUps.of(job);
-    try {
-      await this.#connection.settler.ack(job, followUps.jobs, followUps.end);
-      followUps.end();
-    } catch (error) {
-      followUps.end(error, error instanceof StaleJobHandleException ? 'refused' : 'unknown');
-      throw error;
-    }
+  /** Removes a job that succeeded, and stores the next job of its chain. */
+  ack(job: QueuedJob): Promise<void> {
+    return this.#connection.settler.ack(job);
   }
 
+  /** Returns the job to its queue, and spends an attempt. */
   release(job: QueuedJob, options: DelayOption = {}): Promise<void> {
     return this.#connection.settler.release(job, options);
   }
 
+  /** Returns the job to its queue, ahead of the others. It spends no attempt if the backend supports that. */
   defer(job: QueuedJob, options: DelayOption = {}): Promise<void> {
     return this.#connection.settler.defer(job, options);
   }
 
+  /** Fails the job permanently. */
   fail(job: QueuedJob, error: unknown): Promise<void> {
     return this.#connection.settler.fail(job, error);
   }
 
-  /** The lease ends `seconds` from now, also when that is sooner. */
+  /** Makes the lease end `seconds` from now, even if that shortens it. */
   extend(job: QueuedJob, options: { readonly seconds: number }): Promise<void> {
     return this.#connection.settler.extend(job, options);
   }

@@ -1,18 +1,26 @@
-import { describe } from '../internal/describe.js';
 import { InvalidQueueArgumentException, type QueueCounts } from '../contract/index.js';
-import type { JobDefinition, JobInstance } from '../jobs/index.js';
-import { checkDefaults, NO_OPTIONS, optionsOfEntry } from './check-push-options.js';
-import { type ConnectionDirectory, DEFAULT_CONNECTION } from './connection-directory.js';
-import { definitionOfPushed } from './prepare-push.js';
-import type { DefinedPush } from './pusher.js';
-import type { JobEntry, PushEntry, PushManyOptions, PushOptions, PushResult } from './push-options.js';
-import type { QueueConnection } from './queue-connection.js';
+import { describeType } from '../internal/describe.js';
+import type { JobInstance } from '../jobs/index.js';
+import { pushChain } from './chains.js';
+import { definitionOfPushed, type PushRequest } from './prepare-push.js';
+import {
+  type JobEntry,
+  NO_OPTIONS,
+  parseDefaults,
+  parseEntryOptions,
+  parsePushOptions,
+  type PushEntry,
+  type PushManyOptions,
+  type PushOptions,
+  type PushResult,
+} from './push-options.js';
+import { type ConnectionDirectory, DEFAULT_CONNECTION, type QueueConnection } from './queue-connection.js';
 
 /**
- * What an application injects to push jobs. By class it is the connection `default`; `@InjectQueue(name)` gives another.
+ * Pushes jobs. Inject the class for the connection `default`, or use `@InjectQueue(name)` for another connection.
  *
- * Errors of a push: `InvalidQueueArgumentException` and `UnserializableJobException` mean that nothing was sent; after
- * any other error it is unknown whether the job was stored, unless the error says that it was not.
+ * If a push throws `InvalidQueueArgumentException` or `UnserializableJobException`, nothing was sent. After any other
+ * error the job may have been stored, unless the message says that it was not.
  *
  * @publicApi
  */
@@ -26,106 +34,103 @@ export class Queue {
     this.#directory = directory;
   }
 
-  /** The connection's name. */
+  /** The name of the connection. */
   get name(): string {
     return this.connection.name;
   }
 
-  /**
-   * Stores a job; resolves with its id once the backend holds it, or with null when its unique key is held by another
-   * job of the queue.
-   */
+  /** Stores a job and returns its id. Returns null if another job in the queue has the same unique key. */
   async push<J extends JobInstance, const O extends PushOptions = Record<never, never>>(
     job: J,
     options?: O,
   ): Promise<PushResult<J, O>>;
   async push(job: JobInstance, options: PushOptions = NO_OPTIONS): Promise<string | null> {
-    const definition = definitionOfPushed(job, 'push()');
-    return this.#route(definition, 'push()').pusher.push(job, definition, options);
+    const call = 'push()';
+    const definition = definitionOfPushed(job, call);
+    const request = { job, definition, options: parsePushOptions(call, options), call };
+    return this.#route(request).pusher.push(request);
   }
 
   /**
-   * Stores many jobs; resolves with their ids in order, null for a duplicate. One step where the backend has
-   * `atomicPushMany` (a step for each queue where that is `same-queue`), up to 10,000 entries and 8 MiB. What was not
-   * stored is a `PushManyException`, which answers for each entry. `options` are defaults for the entries.
+   * Stores many jobs and returns their ids in order, with null for each duplicate. `options` are defaults for the entries.
+   *
+   * On a backend with `atomicPushMany`, all jobs are stored or none (for each queue, if it is `same-queue`), and a call
+   * is limited to 10,000 entries and 8 MiB. If any job is not stored, `PushManyException` has the outcome of each entry.
    */
   async pushMany(
     entries: readonly PushEntry[],
     options: PushManyOptions = NO_OPTIONS,
   ): Promise<(string | null)[]> {
-    const { pushes, target } = this.#routeAll(entries, options, 'pushMany()');
-    return target.pusher.pushMany(pushes);
+    const requests = requestsOf('pushMany()', entries, options);
+    return this.#routeAll('pushMany()', requests).pusher.pushMany(requests);
   }
 
   /**
-   * Stores jobs that run one after the other: each is stored when the one before it has succeeded, and a final failure
-   * ends the chain, until that job is retried. Resolves with the ids of all. A step's `delaySeconds` counts from the
-   * success before it; a unique key is refused. `options` are defaults for every step.
+   * Stores jobs that run one after another, and returns all their ids. `options` are defaults for every step.
+   *
+   * Each job is stored when the previous one has succeeded, and its `delaySeconds` counts from then. A permanent failure
+   * stops the chain until that job is retried. Steps cannot have a unique key.
    */
   async chain(entries: readonly PushEntry[], options: PushManyOptions = NO_OPTIONS): Promise<string[]> {
-    const { pushes, target } = this.#routeAll(entries, options, 'chain()');
-    return target.pusher.chain(pushes);
+    const requests = requestsOf('chain()', entries, options);
+    return pushChain(this.#routeAll('chain()', requests).pusher, requests);
   }
 
-  /** Ready and delayed jobs. */
+  /** Returns the number of ready and delayed jobs. */
   size(queue = 'default'): Promise<number> {
     return this.connection.size(queue);
   }
 
+  /** Returns the number of jobs in each state. */
   counts(queue = 'default'): Promise<QueueCounts> {
     return this.connection.counts(queue);
   }
 
-  /** Names of queues that hold jobs, where the backend can list them. */
+  /** Returns the names of the queues that have jobs. Throws `QueueNotAdministrableException` if the backend cannot. */
   queues(): Promise<readonly string[]> {
     return this.connection.queues();
   }
 
-  /** Finds the one connection that all entries belong to. */
-  #routeAll(
-    entries: readonly PushEntry[],
-    defaults: PushManyOptions,
-    what: string,
-  ): { readonly pushes: readonly DefinedPush[]; readonly target: QueueConnection } {
-    if (!Array.isArray(entries)) {
-      throw new InvalidQueueArgumentException(
-        `${what}: expected an array of jobs, came ${describe(entries)}.`,
-      );
-    }
-    checkDefaults(defaults, what);
-    const pushes = entries.map((entry: PushEntry, index) => defined(entry, defaults, `${what}[${index}]`));
-    const targets = new Set(pushes.map((push) => this.#route(push.definition, push.what)));
+  #routeAll(call: string, requests: readonly PushRequest[]): QueueConnection {
+    const targets = new Set(requests.map((request) => this.#route(request)));
     const [target = this.connection] = targets;
-    if (targets.size <= 1) return { pushes, target };
+    if (targets.size <= 1) return target;
     const names = [...targets].map(({ name }) => `"${name}"`).join(' and ');
     throw new InvalidQueueArgumentException(
-      `${what}: expected jobs of one connection, came jobs of ${names}. Push them in a call each.`,
+      `${call}: all jobs must belong to one connection, but got jobs of ${names}. Make one call for each connection.`,
     );
   }
 
-  /** Where a job goes: `default` routes a job to the connection that it names, every other queue refuses it. */
-  #route(definition: JobDefinition, what: string): QueueConnection {
-    const wanted = definition.connection;
-    if (wanted === null || wanted === this.name) return this.connection;
-    if (this.name === DEFAULT_CONNECTION) return this.#directory.get(wanted);
+  /** Only the default `Queue` forwards a job to the connection that the job declares. */
+  #route({ definition, call }: PushRequest): QueueConnection {
+    const declared = definition.connection;
+    if (declared === null || declared === this.name) return this.connection;
+    if (this.name === DEFAULT_CONNECTION) return this.#directory.get(declared);
     throw new InvalidQueueArgumentException(
-      `${what}: the job ${definition.name} is declared for the connection "${wanted}", came to "${this.name}". ` +
-        `Push it with @InjectQueue('${wanted}'), or with Queue, which routes it there.`,
+      `${call}: job ${definition.name} belongs to the connection "${declared}", but was pushed to "${this.name}". ` +
+        `Push it with @InjectQueue('${declared}'), or with the default Queue, which routes it there.`,
     );
   }
 }
 
-function defined(entry: PushEntry, defaults: PushManyOptions, what: string): DefinedPush {
-  if (isEntryWithOptions(entry)) {
-    const { job } = entry;
-    const definition = definitionOfPushed(job, what);
-    return { job, definition, options: optionsOfEntry(entry, defaults, what), what };
+function requestsOf(method: string, entries: readonly PushEntry[], given: PushManyOptions): PushRequest[] {
+  if (!Array.isArray(entries)) {
+    throw new InvalidQueueArgumentException(
+      `${method}: the first argument must be an array of jobs, but got ${describeType(entries)}.`,
+    );
   }
-  return { job: entry, definition: definitionOfPushed(entry, what), options: defaults, what };
+  const defaults = parseDefaults(method, given);
+  return entries.map((entry: PushEntry, index) => {
+    const call = `${method}[${index}]`;
+    const job = hasOptions(entry) ? entry.job : entry;
+    const definition = definitionOfPushed(job, call);
+    const options = hasOptions(entry) ? parseEntryOptions(call, entry, defaults) : defaults;
+    return { job, definition, options, call };
+  });
 }
 
-/** A job has a method `handle`, a `{ job, …options }` has none. */
-function isEntryWithOptions(entry: PushEntry): entry is JobEntry {
+/** A job may have a property named `job` too, but it also has a `handle` method. */
+function hasOptions(entry: PushEntry): entry is JobEntry {
   return (
     typeof entry === 'object' &&
     entry !== null &&

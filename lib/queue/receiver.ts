@@ -1,125 +1,168 @@
 import {
-  DecodingDefectException,
+  type ConsumingBackend,
+  type Consumption,
   type Decoded,
   decodeItem,
+  type DecodingDefectException,
   type MalformedDisposition,
   MalformedJobSettledException,
-  type MalformedQueuedJobDataException,
   type QueueBackend,
   type QueuedJob,
   type ReservedItem,
-  type SettleOutcome,
   type Settlement,
+  type SettleOutcome,
 } from '../contract/index.js';
-import type { QueueReporter } from './reporter.js';
+import { asError } from './failure-of.js';
 
-/** What a reserve answers for one item. */
+/** The result of reserving one item: a job, or the reason why the item could not be decoded. */
 export type ReserveAnswer = QueuedJob | MalformedJobSettledException | DecodingDefectException;
 
-/** How long an envelope of a newer version rests before the next worker, perhaps a newer one, sees it. */
+export interface PollOptions {
+  /** The most items to reserve. */
+  readonly limit: number;
+  /** How long to keep polling, or Infinity. A request that is in flight at the deadline is still awaited. */
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal;
+  /** The same queues in another order. The wait keeps the first order, because SQS waits on one queue only. */
+  readonly reserveOrder?: readonly string[];
+}
+
+export interface PollResult {
+  readonly answers: readonly ReserveAnswer[];
+  /** When the request that found them was sent, by `performance.now()`. No lease began earlier. */
+  readonly requestedAt: number;
+}
+
+export interface ConsumerOptions {
+  /** How many unsettled deliveries the server may send. */
+  readonly prefetch: number;
+  /** Receives each item and must not block. `arrivedAt` is a `performance.now()` time. */
+  readonly take: (answer: ReserveAnswer, arrivedAt: number) => void;
+  /**
+   * Called at most once, if the consumer ends without `stop()`. Any error other than a `QueueServerException` is internal.
+   * Deliveries whose `lost` signal has not aborted can still be settled.
+   */
+  readonly ended: (error: Error) => void;
+}
+
+/** How long a job from a newer version of this package waits before another worker, perhaps a newer one, gets it. */
 const NEWER_VERSION_DELAY_SECONDS = 30;
 
-/** Decodes what was reserved; what is no job is settled here, so that it never stops a queue or a batch. */
+/** Reserves items and decodes them. It settles those that are not jobs, so that they never block a queue or a batch. */
 export class Receiver {
   readonly #backend: QueueBackend;
-  readonly #reporter: QueueReporter;
+  readonly #warn: (message: string) => void;
 
-  constructor(backend: QueueBackend, reporter: QueueReporter) {
+  constructor(backend: QueueBackend, warn: (message: string) => void) {
     this.#backend = backend;
-    this.#reporter = reporter;
+    this.#warn = warn;
   }
 
-  /** Decodes items that the backend reserved, in order. */
+  /** Reserves and waits in turn until it has an item, the timeout ends or the signal aborts. */
+  async poll(queues: readonly string[], options: PollOptions): Promise<PollResult> {
+    const backend = this.#backend;
+    const { limit, signal, reserveOrder = queues } = options;
+    let requestedAt = performance.now();
+    const deadline = requestedAt + options.timeoutMs;
+    while (queues.length > 0 && !signal.aborted) {
+      const reserved = await this.accept(await backend.reserve(reserveOrder, limit));
+      if (reserved.length > 0) return { answers: reserved, requestedAt };
+      requestedAt = performance.now();
+      const timeoutMs = deadline - requestedAt;
+      if (timeoutMs <= 0 || signal.aborted) break;
+      const received = await this.accept(await backend.waitForWork(queues, { timeoutMs, limit, signal }));
+      if (received.length > 0) return { answers: received, requestedAt };
+      requestedAt = performance.now();
+    }
+    return { answers: [], requestedAt };
+  }
+
+  /** Opens a consumer. Items are passed on in the order of their arrival, even if one must be settled first. */
+  async consume(
+    backend: ConsumingBackend,
+    queue: string,
+    { prefetch, take, ended }: ConsumerOptions,
+  ): Promise<Consumption> {
+    let hasEnded = false;
+    const end = (error: unknown): void => {
+      if (hasEnded) return;
+      hasEnded = true;
+      ended(asError(error));
+    };
+    let previous = Promise.resolve();
+    const onItem = (item: ReservedItem): void => {
+      const arrivedAt = performance.now();
+      const accept = async (): Promise<void> => {
+        for (const answer of await this.accept([item])) take(answer, arrivedAt);
+      };
+      previous = previous.then(accept).catch(end);
+    };
+    const consumption = await backend.consume(queue, { prefetch, onItem, onLost: end });
+    return {
+      async stop() {
+        await consumption.stop();
+        await previous;
+        hasEnded = true;
+      },
+    };
+  }
+
+  /** Decodes reserved items, in order. A job from a newer version is requeued and left out. */
   async accept(items: readonly ReservedItem[]): Promise<ReserveAnswer[]> {
-    if (items.length === 0) return [];
-    const decoded = items.map(decodeItem);
-    const jobs: QueuedJob[] = [];
-    for (const made of decoded) if (made.kind === 'job') jobs.push(made.job);
-    return jobs.length === items.length ? jobs : this.#acceptUnreadable(items, decoded);
-  }
-
-  async #acceptUnreadable(
-    items: readonly ReservedItem[],
-    decoded: readonly Decoded[],
-  ): Promise<ReserveAnswer[]> {
-    const outcomes = await this.#settleUnreadable(items, decoded);
+    const entries = items.map((item) => {
+      const decoded = decodeItem(item);
+      return { queue: item.queue, decoded, settlement: this.#settlementOf(item, decoded) };
+    });
+    const settlements = entries.map(({ settlement }) => settlement).filter((each) => each !== null);
+    const outcomes = settlements.length === 0 ? [] : [...(await this.#backend.settle(settlements))];
     const answers: ReserveAnswer[] = [];
-    for (const [index, item] of items.entries()) {
-      const made = decoded[index];
-      if (made === undefined) continue;
-      if (made.kind === 'job') answers.push(made.job);
-      else if (made.kind === 'defect') answers.push(made.error);
-      else if (made.kind === 'newer') this.#reportNewer(item, made.version);
-      else answers.push(this.#malformed(item, made.error, outcomes.get(index)));
+    for (const { queue, decoded, settlement } of entries) {
+      const outcome = settlement === null ? undefined : outcomes.shift();
+      if (decoded.kind === 'job') answers.push(decoded.job);
+      else if (decoded.kind === 'defect') answers.push(decoded.error);
+      else if (decoded.kind === 'newer') this.#warn(newerVersionWarning(queue, decoded.version));
+      else {
+        const failure = outcome !== undefined && 'error' in outcome ? outcome.error : null;
+        answers.push(
+          new MalformedJobSettledException(queue, this.#dispositionOf(outcome), decoded.error, failure),
+        );
+      }
     }
     return answers;
   }
 
-  async #settleUnreadable(
-    items: readonly ReservedItem[],
-    decoded: readonly Decoded[],
-  ): Promise<ReadonlyMap<number, SettleOutcome>> {
-    const indexes: number[] = [];
-    const settlements: Settlement[] = [];
-    for (const [index, item] of items.entries()) {
-      const settlement = this.#settlementOf(item, decoded[index]);
-      if (settlement === null) continue;
-      indexes.push(index);
-      settlements.push(settlement);
+  #settlementOf({ receipt }: ReservedItem, decoded: Decoded): Settlement | null {
+    switch (decoded.kind) {
+      case 'job':
+        return null;
+      case 'newer':
+        return { operation: 'release', receipt, changes: {}, delaySeconds: NEWER_VERSION_DELAY_SECONDS };
+      case 'defect':
+        // A lease expires by itself. Without one, the item would stay reserved for as long as this process is connected.
+        if (this.#backend.capabilities.extend) return null;
+        return { operation: 'release', receipt, changes: {}, delaySeconds: 0 };
+      case 'malformed': {
+        const { name, message } = decoded.error;
+        return {
+          operation: 'fail',
+          receipt,
+          failure: { cause: 'undecodable', error: name, message, stack: null },
+        };
+      }
     }
-    if (settlements.length === 0) return new Map();
-    const outcomes = await this.#backend.settle(settlements);
-    return new Map(indexes.map((index, at) => [index, outcomes[at] as SettleOutcome]));
   }
 
-  #malformed(
-    item: ReservedItem,
-    error: MalformedQueuedJobDataException,
-    outcome: SettleOutcome | undefined,
-  ): MalformedJobSettledException {
-    const disposition = this.#disposition(outcome);
-    const settlementError = outcome !== undefined && 'error' in outcome ? outcome.error : null;
-    return new MalformedJobSettledException(item.queue, disposition, error, settlementError);
-  }
-
-  #disposition(outcome: SettleOutcome | undefined): MalformedDisposition {
+  #dispositionOf(outcome: SettleOutcome | undefined): MalformedDisposition {
     if (outcome?.status === 'stale') return 'stale';
     if (outcome?.status !== 'applied') return 'unsettled';
     if (this.#backend.capabilities.failedJobs !== 'no') return 'failed-store';
     return this.#backend.keepsFailedElsewhere === true ? 'dead-letter' : 'removed';
   }
-
-  #reportNewer(item: ReservedItem, version: number): void {
-    this.#reporter.warn(
-      `A job on queue "${item.queue}" has an envelope of version ${version}, newer than this code reads. It was given ` +
-        `back for ${NEWER_VERSION_DELAY_SECONDS} s; deploy the newer code to the workers of this queue.`,
-    );
-  }
-
-  #settlementOf(item: ReservedItem, decoded: Decoded | undefined): Settlement | null {
-    // For recovery: a lease ends by itself, and without one the item would be held while the process is connected.
-    const isHeld = decoded?.kind === 'defect' && !this.#backend.capabilities.extend;
-    return isHeld ? returned(item, 0) : settlementOf(item, decoded);
-  }
 }
 
-function returned({ receipt }: ReservedItem, delaySeconds: number): Settlement {
-  return { operation: 'release', receipt, changes: {}, delaySeconds };
-}
-
-function settlementOf(item: ReservedItem, decoded: Decoded | undefined): Settlement | null {
-  if (decoded?.kind === 'newer') {
-    return returned(item, NEWER_VERSION_DELAY_SECONDS);
-  }
-  if (decoded?.kind !== 'malformed') return null;
-  return {
-    operation: 'fail',
-    receipt: item.receipt,
-    failure: {
-      cause: 'undecodable',
-      error: decoded.error.name,
-      message: decoded.error.message,
-      stack: null,
-    },
-  };
+function newerVersionWarning(queue: string, version: number): string {
+  return (
+    `A job on queue "${queue}" needs a newer version of this package (envelope version ${version}). It was requeued ` +
+    `for ${NEWER_VERSION_DELAY_SECONDS} seconds. Upgrade the workers of this queue.`
+  );
 }

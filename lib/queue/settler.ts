@@ -1,10 +1,9 @@
-import { failedSettlement, failedStore } from '../contract/failed-outcomes.js';
 import {
   type AckSettlement,
-  type Capabilities,
   DEFERRED_RANK,
   DELAY_SECONDS,
-  type FailSettlement,
+  failedSettlement,
+  failedStore,
   type FailureCause,
   type HeaderChanges,
   InvalidQueueArgumentException,
@@ -13,68 +12,61 @@ import {
   POSITIVE_SECONDS,
   type QueueBackend,
   type QueuedJob,
-  type ReturnSettlement,
   type Settlement,
   type SettleOutcome,
   StaleJobHandleException,
 } from '../contract/index.js';
-import { followUpsOf } from './chain-steps.js';
+import type { Chains } from './chains.js';
 import { failureOf } from './failure-of.js';
+import type { Verdict } from './feature.js';
 
-/** How long a job that goes back to its queue stays away. */
+/** The delay before a released or deferred job is delivered again. */
 export interface DelayOption {
-  /** 0 (the default) or a positive finite number. */
+  /** In seconds. Defaults to 0. */
   readonly delaySeconds?: number;
 }
 
-/** Returns the job to its queue for another attempt. */
-export function releaseOf(job: QueuedJob, delaySeconds: number): ReturnSettlement {
-  return requeueOf(job, delaySeconds, { attempts: job.header.attempts + 1 });
-}
-
-/** Returns the job without spending an attempt, as far as the backend can. `changes` are the worker's own. */
-export function requeueOf(job: QueuedJob, delaySeconds = 0, changes: HeaderChanges = {}): ReturnSettlement {
-  return { operation: 'release', receipt: job.handle, changes, delaySeconds };
-}
-
-/** Returns the job without spending an attempt. Its next delivery comes before the other jobs of the queue. */
-export function deferralOf(
-  job: QueuedJob,
-  delaySeconds: number,
-  { priorityLevels }: Capabilities,
-): ReturnSettlement {
-  const deferrals = job.header.deferrals + 1;
-  const changes = priorityLevels === 'none' ? { deferrals } : { deferrals, rank: DEFERRED_RANK };
-  return { operation: 'defer', receipt: job.handle, changes, delaySeconds };
-}
-
-/** Fails the job permanently. `secrets` are removed from the stored error. */
-export function permanentFailureOf(
-  job: QueuedJob,
-  error: unknown,
-  cause: FailureCause,
-  secrets: readonly string[],
-): FailSettlement {
-  return { operation: 'fail', receipt: job.handle, failure: failureOf(error, cause, secrets) };
-}
-
 /**
- * Sends settlements. `attempt()` returns the outcome. The other methods resolve when the server applied the settlement.
- * They throw `StaleJobHandleException` when nothing was written, `ServerRefused` when it may be tried again, and another
- * `QueueServerException` when the outcome is unknown.
+ * Sends settlements. A worker uses `attempt()`, which returns the outcome. The other methods serve `QueueConsumer` and the
+ * conformance suite. They throw `StaleJobHandleException` if the delivery has ended, `ServerRefused` if the call may be
+ * repeated, and another `QueueServerException` if the outcome is unknown.
  */
 export class Settler {
   readonly #backend: QueueBackend;
+  readonly #chains: Chains;
   /** Deliveries whose follow-ups were sent ahead of the ack. A repeated ack must not store them again. */
   readonly #followUps = new WeakMap<QueuedJob, 'stored' | 'unknown'>();
 
-  constructor(backend: QueueBackend) {
+  constructor(backend: QueueBackend, chains: Chains) {
     this.#backend = backend;
+    this.#chains = chains;
+  }
+
+  /** Translates a verdict for the backend. `secrets` are removed from a stored error. */
+  settlementOf(job: QueuedJob, verdict: Verdict, secrets: readonly string[] = []): Settlement {
+    const { handle: receipt, header } = job;
+    switch (verdict.action) {
+      case 'succeed':
+        return { operation: 'ack', receipt, followUps: verdict.followUps?.jobs ?? [] };
+      case 'retry':
+        return releaseOf(job, verdict.delaySeconds, { attempts: header.attempts + 1 });
+      case 'postpone':
+        return releaseOf(job, verdict.delaySeconds, { graceRounds: verdict.graceRounds });
+      case 'requeue':
+        return releaseOf(job, verdict.delaySeconds, {});
+      case 'defer': {
+        const rank = this.#backend.capabilities.priorityLevels === 'none' ? {} : { rank: DEFERRED_RANK };
+        const changes = { deferrals: header.deferrals + 1, ...rank };
+        return { operation: 'defer', receipt, changes, delaySeconds: verdict.delaySeconds };
+      }
+      case 'fail':
+        return { operation: 'fail', receipt, failure: failureOf(verdict.error, verdict.cause, secrets) };
+    }
   }
 
   /**
-   * Sends a settlement once. The next job of a chain is stored atomically with the ack where the backend can. Otherwise
-   * it is stored first, so it may run twice but is never lost, and `stored` is called in between.
+   * Sends a settlement once. Follow-ups are stored atomically with the ack if the backend can. Otherwise they are stored
+   * first, so they may run twice but are never lost, and `stored` is called in between.
    */
   async attempt(job: QueuedJob, settlement: Settlement, stored?: () => void): Promise<SettleOutcome> {
     if (settlement.operation === 'ack' && !this.#isAtomic(job, settlement.followUps)) {
@@ -86,48 +78,51 @@ export class Settler {
     } catch (error) {
       return failedSettlement(error);
     }
-    if (outcome === undefined) throw new TypeError('The backend returned no outcome for a settlement.');
+    if (outcome === undefined)
+      throw new TypeError("The backend's settle() must return one outcome for each entry.");
     return outcome;
   }
 
-  ack(
-    job: QueuedJob,
-    followUps: readonly NewJob[] = followUpsOf(job, null),
-    stored?: () => void,
-  ): Promise<void> {
-    return this.#settle(job, { operation: 'ack', receipt: job.handle, followUps }, stored);
+  /** `followUps` defaults to the next job of the chain. */
+  async ack(job: QueuedJob, followUps?: readonly NewJob[]): Promise<void> {
+    const next = followUps === undefined ? this.#chains.nextStep(job) : undefined;
+    const jobs = followUps ?? next?.jobs ?? [];
+    try {
+      await this.#settle(job, { operation: 'ack', receipt: job.handle, followUps: jobs }, next?.end);
+      next?.end();
+    } catch (error) {
+      next?.end(error, error instanceof StaleJobHandleException ? 'refused' : 'unknown');
+      throw error;
+    }
   }
 
-  async release(job: QueuedJob, { delaySeconds = 0 }: DelayOption = {}): Promise<void> {
-    await this.#return(job, releaseOf(job, delaySeconds));
+  async release(job: QueuedJob, options: DelayOption = {}): Promise<void> {
+    const delaySeconds = this.#parseDelay('release()', options);
+    await this.#settle(job, this.settlementOf(job, { action: 'retry', error: null, delaySeconds }));
   }
 
-  async defer(job: QueuedJob, { delaySeconds = 0 }: DelayOption = {}): Promise<void> {
-    await this.#return(job, deferralOf(job, delaySeconds, this.#backend.capabilities));
+  async defer(job: QueuedJob, options: DelayOption = {}): Promise<void> {
+    const delaySeconds = this.#parseDelay('defer()', options);
+    await this.#settle(job, this.settlementOf(job, { action: 'defer', error: null, delaySeconds }));
   }
 
-  async giveBack(job: QueuedJob, { delaySeconds }: DelayOption = {}, changes?: HeaderChanges): Promise<void> {
-    await this.#return(job, requeueOf(job, delaySeconds, changes));
+  async requeue(job: QueuedJob, options: DelayOption = {}, changes: HeaderChanges = {}): Promise<void> {
+    await this.#settle(job, releaseOf(job, this.#parseDelay('requeue()', options), changes));
   }
 
-  async fail(
-    job: QueuedJob,
-    error: unknown,
-    cause: FailureCause = 'fatal',
-    secrets: readonly string[] = [],
-  ): Promise<void> {
-    await this.#settle(job, permanentFailureOf(job, error, cause, secrets));
+  async fail(job: QueuedJob, error: unknown, cause: FailureCause = 'fatal'): Promise<void> {
+    await this.#settle(job, this.settlementOf(job, { action: 'fail', error, cause }));
   }
 
-  /** The lease ends `seconds` from now. Refused where there is no lease. */
-  async extend(job: QueuedJob, options: { readonly seconds: number }): Promise<void> {
-    parseArgument('extend(): seconds', POSITIVE_SECONDS, options.seconds);
+  async extend(job: QueuedJob, { seconds }: { readonly seconds: number }): Promise<void> {
+    parseArgument('extend(): seconds', POSITIVE_SECONDS, seconds);
     if (!this.#backend.capabilities.extend) {
       throw new InvalidQueueArgumentException(
-        `extend(): the backend "${this.#backend.driver}" has no leases; a delivery there ends only with its connection.`,
+        `extend(): the backend "${this.#backend.driver}" has no leases. A delivery lasts as long as its connection, ` +
+          'so remove the call.',
       );
     }
-    await this.#settle(job, { operation: 'extend', receipt: job.handle, seconds: options.seconds });
+    await this.#settle(job, { operation: 'extend', receipt: job.handle, seconds });
   }
 
   #isAtomic(job: QueuedJob, followUps: readonly NewJob[]): boolean {
@@ -157,25 +152,25 @@ export class Settler {
     return this.attempt(job, { ...ack, followUps: [] });
   }
 
-  async #return(job: QueuedJob, settlement: ReturnSettlement): Promise<void> {
-    const { operation, delaySeconds } = settlement;
-    parseArgument(`${operation}(): delaySeconds`, DELAY_SECONDS, delaySeconds);
-    const longest = this.#backend.capabilities.maxReleaseDelaySeconds;
-    if (delaySeconds > longest) {
-      throw new InvalidQueueArgumentException(
-        `${operation}(): delaySeconds: expected at most ${longest} on the backend "${this.#backend.driver}", ` +
-          `came ${delaySeconds}.`,
-      );
-    }
-    await this.#settle(job, settlement);
+  #parseDelay(call: string, { delaySeconds = 0 }: DelayOption): number {
+    const { driver, capabilities } = this.#backend;
+    parseArgument(`${call}: delaySeconds`, DELAY_SECONDS, delaySeconds);
+    if (delaySeconds <= capabilities.maxReleaseDelaySeconds) return delaySeconds;
+    throw new InvalidQueueArgumentException(
+      `${call}: delaySeconds must be at most ${capabilities.maxReleaseDelaySeconds} on the backend "${driver}", ` +
+        `but got ${delaySeconds}.`,
+    );
   }
 
   async #settle(job: QueuedJob, settlement: Settlement, stored?: () => void): Promise<void> {
     const outcome = await this.attempt(job, settlement, stored);
     if (outcome.status === 'applied') return;
-    if (outcome.status === 'stale') {
-      throw new StaleJobHandleException(settlement.operation, job.queue, job.id);
-    }
-    throw outcome.error;
+    throw outcome.status === 'stale'
+      ? new StaleJobHandleException(settlement.operation, job.queue, job.id)
+      : outcome.error;
   }
+}
+
+function releaseOf(job: QueuedJob, delaySeconds: number, changes: HeaderChanges): Settlement {
+  return { operation: 'release', receipt: job.handle, changes, delaySeconds };
 }

@@ -1,7 +1,5 @@
+export * from './health-server.js';
 export * from './inline-runner.js';
+export * from './options.js';
 export * from './queue-worker.js';
-export * from './watched-queues.js';
-export * from './worker-health-server.js';
-export * from './worker-options.js';
-export * from './worker-status.js';
-export { WorkerLog } from './worker-log.js';
+export { WorkerLog, type WorkerLogger } from './report/log.js';

@@ -2,127 +2,99 @@ import {
   decodeItem,
   type JobSpan,
   type NewJob,
+  parseArgument,
+  POSITIVE_SECONDS,
   type QueuedJob,
-  type QueueTelemetry,
 } from '../contract/index.js';
-import {
-  type DeliveryScope,
-  type DeliveryScopes,
-  type JobDefinition,
-  JobDelivery,
-  type JobRegistry,
-  type ProviderRef,
-} from '../jobs/index.js';
-import { FollowUpPushes, PushTelemetry } from '../queue/index.js';
-import { deliveryOutcome, spanErrorOf } from './delivery-outcome.js';
-import { JobTelemetry } from './job-telemetry.js';
-import { rebuild } from './rebuild.js';
-import { RunningDelivery } from './running-delivery.js';
-import { APPLIED } from './settlement-sender.js';
-import { throughMiddleware } from './through-middleware.js';
-import { ACK, type Transition } from './transition.js';
-import { errorFields, WorkerLog } from './worker-log.js';
-import type { WorkerDependencies, WorkerLogger } from './worker-options.js';
+import { JobDelivery } from '../jobs/index.js';
+import { Chains, TelemetryGuard, type Verdict } from '../queue/index.js';
+import { throughMiddleware } from './delivery/middleware.js';
+import { APPLIED } from './delivery/settlement.js';
+import { rebuild, SUCCEED } from './delivery/verdict.js';
+import type { WorkerDependencies } from './options.js';
+import { errorFields, WorkerLog } from './report/log.js';
+import { endSpan } from './report/reporter.js';
 
-/** What an inline run works with. */
-export interface InlineRunnerDependencies extends Pick<WorkerDependencies, 'inContext'> {
-  /** The connection's name. */
+interface InlineRunnerDependencies extends Omit<WorkerDependencies, 'connection' | 'listeners'> {
+  /** The name of the connection. */
   readonly connection: string;
-  readonly registry: JobRegistry;
-  readonly scopes: DeliveryScopes;
-  /** Around each run, the first outermost; none without it. */
-  readonly middleware?: readonly ProviderRef[];
-  readonly telemetry: QueueTelemetry | null;
-  readonly logger: WorkerLogger;
 }
 
 /**
- * Runs a job inside its push: rebuilt and checked as in a worker, in a scope of its own. There is one attempt and no
- * settlement, so that no job events are told: the caller has the outcome in hand.
+ * Runs a job inside its push, for `sync()`. The job is rebuilt and gets its own scope, as in a worker. There is one attempt
+ * and no settlement, and no events are emitted, because the caller gets the outcome.
  */
 export class InlineRunner {
   readonly #dependencies: InlineRunnerDependencies;
   readonly #log: WorkerLog;
-  readonly #telemetry: JobTelemetry;
-  readonly #followUps: FollowUpPushes;
+  readonly #telemetry: TelemetryGuard;
+  readonly #chains: Chains;
 
   constructor(dependencies: InlineRunnerDependencies) {
     const { connection, logger, telemetry } = dependencies;
     this.#dependencies = dependencies;
     this.#log = new WorkerLog(logger, connection, 'inline');
-    this.#telemetry = new JobTelemetry(telemetry, connection, this.#log);
-    const report = (_message: string, error?: unknown): void =>
-      this.#log.observerFailed('telemetry', error, null);
-    this.#followUps = new FollowUpPushes(
-      new PushTelemetry(telemetry, { warn: report, error: report }),
-      connection,
+    this.#telemetry = new TelemetryGuard(telemetry, connection, (...args) =>
+      this.#log.observerFailed(...args),
     );
+    this.#chains = new Chains(this.#telemetry);
   }
 
-  /**
-   * Runs the job, then what follows it in its chain. Rejects with the error of the job that threw, which ends the chain;
-   * a disposal that fails too is logged. When only a disposal fails, that is what it rejects with.
-   */
+  /** Runs the job and the rest of its chain. Rejects with the first error of a job, or else of a scope's disposal. */
   async run(pushed: NewJob): Promise<void> {
-    const job = decodedAgain(pushed);
+    const job = decode(pushed);
     const span = await (this.#dependencies.inContext?.(() => this.#run(job)) ?? this.#run(job));
-    const followUps = this.#telemetry.within(span, job, () => this.#followUps.of(job));
+    const followUps = this.#telemetry.within(span, job, () => this.#chains.nextStep(job));
     try {
-      for (const next of followUps.jobs) await this.run(next);
-      followUps.end();
+      for (const next of followUps?.jobs ?? []) await this.run(next);
+      followUps?.end();
     } catch (error) {
-      followUps.end(error, 'refused');
+      followUps?.end(error, 'refused');
       throw error;
     }
   }
 
   async #run(job: QueuedJob): Promise<JobSpan | null> {
     const { connection, registry, scopes, middleware = [] } = this.#dependencies;
+    const telemetry = this.#telemetry;
     const definition = registry.find(job.class);
-    const running = new RunningDelivery(job, connection, job.maxAttempts ?? 0);
-    const delivery = new JobDelivery(running);
+    const delivery = new JobDelivery({
+      job,
+      connection,
+      maxAttempts: job.maxAttempts ?? 0,
+      signal: new AbortController().signal,
+      extend: async (seconds) => void parseArgument('extend(): seconds', POSITIVE_SECONDS, seconds),
+    });
     const scope = scopes.open(definition, delivery);
-    const work = async (): Promise<unknown> => {
-      const span = this.#telemetry.start(job);
-      running.span = span;
-      const rebuilt = rebuild(definition, job);
-      if (span === null) return scope.handle(rebuilt);
-      return this.#telemetry.run(span, job, async () => scope.handle(rebuilt));
+    let span: JobSpan | null = null;
+    const end = (verdict: Verdict): void => {
+      span ??= telemetry.startJob(job);
+      endSpan(telemetry, span, { job, definition }, verdict, APPLIED);
     };
     try {
-      await (middleware.length === 0 ? work() : throughMiddleware(middleware, scope, delivery, work));
+      await throughMiddleware(middleware, scope, delivery, () => {
+        span = telemetry.startJob(job);
+        const instance = rebuild(definition, job);
+        return telemetry.within(span, job, () => scope.handle(instance));
+      });
     } catch (error) {
-      this.#endSpan(running, definition, { operation: 'fail', error, cause: 'fatal' });
-      await this.#disposeAfterFailure(job, scope);
+      end({ action: 'fail', error, cause: 'fatal' });
+      await scope.dispose().catch((failure: unknown) => {
+        this.#log.job('error', 'job.disposal-failed', job, null, errorFields(failure));
+      });
       throw error;
     }
-    this.#endSpan(running, definition, ACK);
+    end(SUCCEED);
     await scope.dispose();
-    return running.span;
-  }
-
-  #endSpan(running: RunningDelivery, definition: JobDefinition | null, transition: Transition): void {
-    const { job } = running;
-    running.span ??= this.#telemetry.start(job);
-    if (running.span === null) return;
-    const outcome = deliveryOutcome(running, definition, transition, APPLIED);
-    this.#telemetry.end(running.span, job, spanErrorOf(transition, APPLIED), outcome);
-  }
-
-  async #disposeAfterFailure(job: QueuedJob, scope: DeliveryScope): Promise<void> {
-    try {
-      await scope.dispose();
-    } catch (failure) {
-      this.#log.job('error', 'job.disposal-failed', job, null, errorFields(failure));
-    }
+    return span;
   }
 }
 
-/** What a job would be when it came out of a store: the handler meets the same values as on any other backend. */
-function decodedAgain({ queue, header, body }: NewJob): QueuedJob {
+/** The job is decoded from its stored form, so that the handler gets the same values as on any other backend. */
+function decode({ queue, header, body }: NewJob): QueuedJob {
   const decoded = decodeItem({ queue, receipt: null, header: { ...header }, body, leaseSeconds: null });
   if (decoded.kind === 'job') return decoded.job;
   throw decoded.kind === 'newer'
-    ? new TypeError('The envelope of a push is newer than its code.')
+    ? new TypeError('The pushed job needs a newer version of this package.')
     : decoded.error;
 }

@@ -5,353 +5,320 @@ import {
   parseArgument,
   QUEUE_NAMES,
   QueuedJob,
-  TIMEOUT_SECONDS,
 } from '../contract/index.js';
-import { JobMalformed } from '../events/index.js';
 import { inCleanContext } from '../internal/clean-context.js';
 import { endsWithin, LONGEST_TIMER_MS } from '../internal/deadline.js';
-import type { ReserveAnswer } from '../queue/index.js';
-import { DeliveryRunner } from './delivery-runner.js';
-import { DeliveryWatch } from './delivery-watch.js';
-import { EventTeller } from './event-teller.js';
-import { Intake } from './intake.js';
-import { JobTelemetry } from './job-telemetry.js';
-import { Outage } from './outage.js';
-import { pausedAmong } from './paused-queues.js';
-import { isMisconfiguration } from './misconfiguration.js';
-import { QueueOrder } from './queue-order.js';
-import { RunLimits } from './run-limits.js';
-import { RunningDeliveries } from './running-deliveries.js';
-import type { RunningDelivery } from './running-delivery.js';
-import { SettlementSender } from './settlement-sender.js';
-import { errorFields, WorkerLog } from './worker-log.js';
-import type { WorkerDependencies, WorkerOptions, WorkerResult } from './worker-options.js';
-import type { WorkerStatus } from './worker-status.js';
+import { InFlight } from '../internal/in-flight.js';
+import { backoffMs, sleep } from '../internal/time.js';
+import { type Feature, type ReserveAnswer, TelemetryGuard } from '../queue/index.js';
+import { Delivery, type DeliveryContext } from './delivery/delivery.js';
+import { SettlementSender } from './delivery/settlement.js';
+import { Watchdog } from './delivery/watchdog.js';
+import { crashLimit } from './features/crash-limit.js';
+import { failedJobHook } from './features/failed-job-hook.js';
+import { pausedQueuesNotice } from './features/paused-queues.js';
+import { FetchLoop, resultOfError } from './fetch/fetch-loop.js';
+import { type FetchContext, QueueOrder } from './fetch/poller.js';
+import { RunLimits } from './fetch/run-limits.js';
+import { Slots } from './fetch/slots.js';
+import type { WorkerStatus } from './health-server.js';
+import type { WorkerDependencies, WorkerOptions, WorkerResult } from './options.js';
+import { errorFields, WorkerLog } from './report/log.js';
+import { Reporter } from './report/reporter.js';
 
-/** How long handlers have to end after their signals were aborted, and then the backend to take the rest back. */
-const FORCED_STOP_STEP_MS = 1_000;
-const NOT_GIVEN_BACK = 'a delivery could not be given back';
-const SETTLEMENT_FAILED = 'a settlement failed in a way that is no trouble of the server';
+/** How long a forced stop waits for the aborted handlers, and then for the backend to requeue the remaining jobs. */
+const FORCED_STOP_WAIT_MS = 1_000;
+const TASK_BACKOFF = { firstMs: 1_000, longestMs: 30_000, jitter: true };
+
+const FORCED_TO_STOP = 'The worker was forced to stop.';
+const SETTLEMENT_FAILED = 'a settlement had an internal error';
+const ALL_SLOTS_ABANDONED =
+  'all slots are held by handlers that ignore their timeout. Restart the worker, and make those handlers pass ' +
+  'delivery.signal to the calls that they await';
 
 /**
- * Runs the jobs of one connection. `run()` is the loop of a worker; `processNext()` is a single step of it, for tests
- * and for scripts that run a number of jobs and end.
+ * Runs the jobs of one connection. `run()` is the loop of a worker. `processNext()` handles a single job, for tests and
+ * scripts.
  *
  * @publicApi
  */
 export class QueueWorker {
-  readonly #dependencies: WorkerDependencies;
+  readonly #context: DeliveryContext;
   readonly #options: WorkerOptions;
   readonly #log: WorkerLog;
-  readonly #teller: EventTeller;
-  readonly #telemetry: JobTelemetry;
-  readonly #runner: DeliveryRunner;
-  readonly #sender: SettlementSender;
   readonly #order: QueueOrder;
-  readonly #running = new RunningDeliveries();
-  readonly #watch: DeliveryWatch;
-  readonly #looking = new AbortController();
-  #intake: Intake | null = null;
+  readonly #slots: Slots;
+  readonly #watchdog: Watchdog;
+  /** Work without a slot that a stop also waits for: reports of malformed items, and requeues. */
+  readonly #background = new InFlight();
+  /** Aborts when the worker stops fetching. */
+  readonly #stopping = new AbortController();
+  /** Aborts when `run()` resolves. */
+  readonly #stopped = new AbortController();
+  #fetchLoop: FetchLoop | null = null;
   #result: Promise<WorkerResult> | null = null;
-  #ended = false;
-  #defect: WorkerResult | null = null;
-  #shutdownTimer: NodeJS.Timeout | null = null;
-  #forced: Promise<void> | null = null;
-  #endForced: (result: WorkerResult) => void = () => undefined;
-  readonly #forcedResult = new Promise<WorkerResult>((resolve) => (this.#endForced = resolve));
+  /** The result of the first error that stopped the worker. */
+  #failure: WorkerResult | null = null;
+  #shutdownTimer: NodeJS.Timeout | undefined;
+  #forcedStop: Promise<void> | null = null;
+  #endEarly: (result: WorkerResult) => void = () => undefined;
+  /** Ends the run while handlers are still running. */
+  readonly #earlyResult = new Promise<WorkerResult>((resolve) => (this.#endEarly = resolve));
 
   constructor(dependencies: WorkerDependencies, options: WorkerOptions) {
-    const { connection, listeners, scopes, logger, telemetry } = dependencies;
-    this.#dependencies = dependencies;
+    const { connection, logger, telemetry } = dependencies;
+    const { backend } = connection;
+    const log = new WorkerLog(logger, connection.name, options.name);
     this.#options = options;
-    this.#log = new WorkerLog(logger, connection.name, options.name);
-    this.#teller = new EventTeller(listeners, scopes, this.#log);
-    this.#telemetry = new JobTelemetry(telemetry, connection.name, this.#log);
-    this.#sender = new SettlementSender(connection, this.#log);
-    this.#order = new QueueOrder(connection, options);
-    this.#watch = new DeliveryWatch(this.#running, options.renewLeases, this.#log);
-    this.#runner = new DeliveryRunner(dependencies, options, {
-      log: this.#log,
-      teller: this.#teller,
-      telemetry: this.#telemetry,
-      watch: this.#watch,
-      sender: this.#sender,
-      running: this.#running,
-      abandoned: (defect) => this.#abandoned(defect),
-    });
+    this.#log = log;
+    this.#order = new QueueOrder(connection, options.queues, options.queuesTakeTurns);
+    this.#slots = new Slots(backend, options);
+    this.#watchdog = new Watchdog(() => this.#slots.all(), log);
+    this.#context = {
+      ...dependencies,
+      options,
+      log,
+      features: [
+        ...connection.features,
+        ...(backend.capabilities.countsCrashes ? [crashLimit(options.crashAllowance, log)] : []),
+        failedJobHook(log),
+        pausedQueuesNotice(backend, options.queues, log),
+      ],
+      telemetry: new TelemetryGuard(telemetry, connection.name, (...args) => log.observerFailed(...args)),
+      reporter: new Reporter(dependencies, options.name, log),
+      sender: new SettlementSender(connection, log),
+      watchdog: this.#watchdog,
+      slots: this.#slots,
+      onAbandoned: (thrown) => {
+        if (thrown !== null) this.#fail(SETTLEMENT_FAILED, thrown.error);
+        this.#checkAbandoned();
+      },
+    };
   }
 
   /** For health checks. */
   get status(): WorkerStatus {
-    const intake = this.#ended || this.stopping ? null : this.#intake;
+    const loop = this.stopping ? null : this.#fetchLoop;
     return {
-      sinceLastTurnMs: intake?.sinceLastTurnMs ?? 0,
+      sinceLastTurnMs: loop?.sinceLastIterationMs ?? 0,
       pollTimeoutSeconds: this.#options.pollTimeoutSeconds,
-      reached: intake?.reached ?? false,
+      reached: loop?.isReachable ?? false,
       stopping: this.stopping,
-      running: this.#running.size,
-      jobs: this.#running.jobs(),
+      running: this.#slots.size,
+      jobs: this.#slots.jobs(),
     };
   }
 
-  /** It takes no more work: it was told to stop, or its run is ending. */
+  /** Whether the worker has stopped fetching jobs. */
   get stopping(): boolean {
-    return this.#looking.signal.aborted;
+    return this.#stopping.signal.aborted;
   }
 
   /**
-   * Handles at most one delivery, or one malformed item, and resolves with whether there was one. `timeoutSeconds` 0
-   * looks without a deadline. After a stop it resolves with false. It waits for the handler to end, also for one whose
-   * time is over.
+   * Handles at most one job or malformed item, and returns whether there was one. Waits up to `timeoutSeconds` for it, or
+   * forever if that is 0. It waits for the handler even after a timeout. After `stop()` it returns false.
    *
-   * Errors: those of the backend while it looks; `DecodingDefectException`; the error of a settlement that is no
-   * trouble of the server. An error of the job is none of them.
+   * It rejects if the poll fails or on an internal error, but never with the job's error.
    */
   async processNext(timeoutSeconds: number, queues = this.#options.queues): Promise<boolean> {
-    const { connection } = this.#dependencies;
-    connection.assertDelivers();
-    parseArgument('processNext(): timeoutSeconds', TIMEOUT_SECONDS, timeoutSeconds);
-    parseArgument('processNext(): queues', QUEUE_NAMES, queues);
-    const timeoutMs = timeoutSeconds === 0 ? Infinity : timeoutSeconds * 1_000;
-    const { signal } = this.#looking;
-    const order = queues === this.#options.queues ? this.#order : new QueueOrder(connection, { queues });
-    const { answers, askedAt } = await order.fetch({ limit: 1, timeoutMs, signal });
+    const { connection } = this.#context;
+    const timeoutMs = connection.checkPoll('processNext()', timeoutSeconds, queues);
+    const order = queues === this.#options.queues ? this.#order : new QueueOrder(connection, queues);
+    const { answers, requestedAt } = await order.poll({ limit: 1, timeoutMs, signal: this.#stopping.signal });
     const [answer] = answers;
     if (answer === undefined) return false;
     if (answer instanceof DecodingDefectException) throw answer;
-    if (answer instanceof QueuedJob) await this.#serve(this.#hold(answer, askedAt));
-    else await this.#inOwnContext(() => this.#tellMalformed(answer));
+    await (answer instanceof QueuedJob ? this.#deliver(answer, requestedAt) : this.#reportMalformed(answer));
     return true;
   }
 
   /**
-   * Takes and runs jobs, up to `concurrency` at a time, until it is stopped or something ends it; resolves once all
-   * that it ran has ended. A second call answers with the same run.
-   *
-   * Errors: `InvalidQueueArgumentException` for an empty or bad list of queues, `QueueNotConsumableException` for a
-   * connection without deliveries. Everything else is a result.
+   * Runs up to `concurrency` jobs at a time until the worker stops, and resolves when they have ended. Further calls return
+   * the same promise. It rejects only for an invalid list of queues, or for a backend that does not deliver jobs.
    */
   run(): Promise<WorkerResult> {
     return (this.#result ??= inCleanContext(() => this.#run()));
   }
 
-  /**
-   * Takes no more work; what runs is finished and settled, then `run()` resolves. After `shutdownTimeoutSeconds` the stop
-   * is forced. Further calls change nothing.
-   */
+  /** Stops fetching and lets the running jobs finish. After `shutdownTimeoutSeconds` the stop is forced. */
   stop(): void {
-    if (!this.stopping && this.#running.size > 0) this.#logDrain();
-    this.#looking.abort();
-    this.#boundDrain();
-  }
-
-  /** Whoever watches a stop that takes long wants to know what for. */
-  #logDrain(): void {
-    this.#log.worker('log', 'worker.draining', {
-      running: this.#running.jobs(),
-      forcedInSeconds: this.#options.shutdownTimeoutSeconds,
-    });
-  }
-
-  /** The drain is not waited for longer than the shutdown timeout, from now on. */
-  #boundDrain(): void {
-    if (this.#shutdownTimer !== null || this.#result === null || this.#ended) return;
-    const timeoutMs = Math.min(this.#options.shutdownTimeoutSeconds * 1_000, LONGEST_TIMER_MS);
-    this.#shutdownTimer = setTimeout(() => void this.forceStop(), timeoutMs);
+    if (!this.stopping && this.#slots.size > 0) {
+      const forcedInSeconds = this.#options.shutdownTimeoutSeconds;
+      this.#log.worker('log', 'worker.draining', { running: this.#slots.jobs(), forcedInSeconds });
+    }
+    this.#stopping.abort();
+    this.#startShutdownTimer();
   }
 
   /**
-   * Aborts the signals of running jobs, waits a second, gives back what still runs and lets `run()` resolve with 1. A
-   * handler that ends later changes nothing any more. Resolves when that is done; further calls wait for the same.
+   * Aborts the signals of running jobs, waits a second, and requeues those that still run. `run()` then resolves with exit
+   * code 1. The result of a handler that ends later is ignored. Further calls return the same promise.
    */
   forceStop(): Promise<void> {
-    return (this.#forced ??= this.#force());
+    return (this.#forcedStop ??= this.#force());
   }
 
   async #run(): Promise<WorkerResult> {
-    const { connection } = this.#dependencies;
-    parseArgument('run(): queues', QUEUE_NAMES, this.#options.queues);
-    if (this.#options.queues.length === 0) {
-      throw new InvalidQueueArgumentException(
-        'run(): queues: expected at least one queue, came an empty list.',
-      );
+    const { connection, telemetry, sender } = this.#context;
+    const { queues, concurrency } = this.#options;
+    if (parseArgument('run(): queues', QUEUE_NAMES, queues).length === 0) {
+      throw new InvalidQueueArgumentException('run(): queues must have at least one name.');
     }
     connection.assertDelivers();
-    const { queues, concurrency } = this.#options;
     this.#log.worker('log', 'worker.started', { queues, concurrency });
-    const stopObserving = this.#telemetry.watch(connection, queues);
-    const drained = await Promise.race([this.#work(), this.#forcedResult]);
-    // Jobs that ended because they were aborted do not make a forced stop a graceful one.
-    const result = this.#forced === null ? drained : await this.#forcedResult;
-    this.#ended = true;
+    const stopObserving = telemetry.startWorker(connection, queues);
+    const drained = await Promise.race([this.#fetchAndDrain(), this.#earlyResult]);
+    // A forced stop stays forced, even if all the aborted handlers ended in time.
+    const result = this.#forcedStop === null ? drained : await this.#earlyResult;
+    this.#stopped.abort();
     stopObserving();
-    this.#looking.abort();
-    this.#watch.stop();
-    this.#sender.stop();
-    if (this.#shutdownTimer !== null) clearTimeout(this.#shutdownTimer);
+    this.#stopping.abort();
+    this.#watchdog.stop();
+    sender.stop();
+    clearTimeout(this.#shutdownTimer);
     const { exitCode, reason, error } = result;
-    this.#log.worker(exitCode === 0 ? 'log' : 'error', 'worker.stopped', {
-      exitCode,
-      reason,
-      ...(error === undefined ? {} : errorFields(error)),
-    });
+    const details = error === undefined ? {} : errorFields(error);
+    this.#log.worker(exitCode === 0 ? 'log' : 'error', 'worker.stopped', { exitCode, reason, ...details });
     return result;
   }
 
-  async #work(): Promise<WorkerResult> {
-    const limits = new RunLimits(this.#options);
-    this.#intake = new Intake({
-      connection: this.#dependencies.connection,
-      options: this.#options,
-      order: this.#order,
-      running: this.#running,
-      outage: new Outage(this.#log, this.#options.maxConnectionFailures),
+  async #fetchAndDrain(): Promise<WorkerResult> {
+    const { connection, options, features } = this.#context;
+    const limits = new RunLimits(options);
+    const context: FetchContext = {
+      connection,
+      options,
       limits,
-      signal: this.#looking.signal,
-      connected: () => void this.#tellPaused(),
-      take: (answer, reservedAt) => {
+      order: this.#order,
+      slots: this.#slots,
+      signal: this.#stopping.signal,
+      start: (answer, reservedAt) => {
         limits.take();
-        this.#take(answer, reservedAt);
+        this.#start(answer, reservedAt);
       },
-      giveBack: (job, reservedAt) => this.#return(job, reservedAt),
-    });
-    const result = await this.#intake.run();
-    this.#looking.abort();
-    // Handlers that ignored their time limit may ignore the end of the worker too.
-    if (this.#running.abandoned > 0) this.#boundDrain();
-    await this.#running.idle();
-    return this.#defect ?? result;
+      requeue: (job, reservedAt) => {
+        const delivery = new Delivery(this.#context, job, reservedAt);
+        void this.#background.track(this.#requeue(delivery, 'The worker stopped before the job started.'));
+      },
+    };
+    this.#fetchLoop = new FetchLoop(context, this.#log);
+    const result = await this.#fetchLoop.run(() =>
+      features.forEach((feature) => void this.#runTask(feature)),
+    );
+    this.#stopping.abort();
+    // Handlers that ignored their timeout may never end.
+    if (this.#slots.abandoned > 0) this.#startShutdownTimer();
+    await this.#idle();
+    return this.#failure ?? result;
   }
 
-  /** A queue that somebody paused looks like one without work. Asked once: a sweep must not pay for it. */
-  async #tellPaused(): Promise<void> {
-    const { connection } = this.#dependencies;
-    try {
-      const queues = await pausedAmong(connection, this.#options.queues);
-      if (queues.length > 0 && !this.#ended) this.#log.worker('log', 'worker.queues-paused', { queues });
-    } catch {
-      // Only a remark: trouble with the server is told by the look for work.
-    }
+  async #runTask(feature: Feature): Promise<void> {
+    const { signal } = this.#stopped;
+    let failures = 0;
+    let waitMs: number | null | undefined;
+    do {
+      try {
+        waitMs = await feature.periodicTask?.(signal);
+        failures = 0;
+      } catch (error) {
+        this.#log.observerFailed('periodic task', error, null);
+        waitMs = backoffMs((failures += 1), TASK_BACKOFF);
+      }
+    } while (typeof waitMs === 'number' && (await sleep(Math.min(waitMs, LONGEST_TIMER_MS), signal)));
   }
 
-  /** Starts what a reserve answered. A defect stops the worker, after everything else of the batch has run. */
-  #take(answer: ReserveAnswer, reservedAt: number): void {
+  /** An internal error stops the worker, but the rest of its batch still runs. */
+  #start(answer: ReserveAnswer, reservedAt: number): void {
     if (answer instanceof QueuedJob) {
-      this.#serve(this.#hold(answer, reservedAt)).catch((error: unknown) => {
-        this.#stopBy(SETTLEMENT_FAILED, error);
-      });
+      this.#deliver(answer, reservedAt).catch((error: unknown) => this.#fail(SETTLEMENT_FAILED, error));
     } else if (answer instanceof DecodingDefectException) {
-      this.#stopBy('the decoder failed', answer);
+      this.#fail('the decoder had an internal error', answer);
     } else {
-      this.#running.track(this.#inOwnContext(() => this.#tellMalformed(answer)));
+      void this.#background.track(this.#reportMalformed(answer));
     }
   }
 
-  #hold(job: QueuedJob, reservedAt: number): RunningDelivery {
-    const delivery = this.#runner.hold(job, reservedAt);
-    this.#running.add(delivery);
-    this.#watch.watch(delivery);
-    return delivery;
-  }
-
-  async #serve(delivery: RunningDelivery): Promise<void> {
+  async #deliver(job: QueuedJob, reservedAt: number): Promise<void> {
+    const delivery = new Delivery(this.#context, job, reservedAt);
+    this.#slots.add(delivery);
+    this.#watchdog.watch(delivery);
     try {
-      // Reserved while a forced stop was under way: it is not begun any more.
-      if (this.#forced === null) return await this.#inOwnContext(() => this.#runner.run(delivery));
-      delivery.stop(forcedToStop());
-      await this.#giveBackOne(delivery);
+      // A job that was reserved during a forced stop does not start.
+      await this.#inOwnContext(() =>
+        this.#forcedStop === null ? delivery.run() : delivery.requeue(new Error(FORCED_TO_STOP)),
+      );
     } finally {
-      this.#running.remove(delivery);
+      this.#slots.remove(delivery);
     }
   }
 
-  /** Nothing that one job stores in an `AsyncLocalStorage` reaches another, and neither does the store of a request. */
+  #reportMalformed(error: MalformedJobSettledException): Promise<void> {
+    return this.#inOwnContext(() => {
+      this.#context.telemetry.malformed(error);
+      return this.#context.reporter.malformed(error);
+    });
+  }
+
+  async #requeue(delivery: Delivery, reason: string): Promise<void> {
+    try {
+      await this.#inOwnContext(() => delivery.requeue(new Error(reason)));
+    } catch (error) {
+      this.#fail('a job could not be requeued', error);
+    }
+  }
+
+  /** A job must not see the `AsyncLocalStorage` stores of another job or of a request. */
   #inOwnContext<T>(work: () => T): T {
-    const { inContext } = this.#dependencies;
+    const { inContext } = this.#context;
     return inCleanContext(inContext === undefined ? work : () => inContext(work));
   }
 
-  /** It was not begun: back to its queue, with its attempt unspent. */
-  #return(job: QueuedJob, reservedAt: number): void {
-    const delivery = this.#runner.hold(job, reservedAt);
-    delivery.stop(new Error('The worker ended before the job began.'));
-    const returning = this.#giveBackOne(delivery);
-    const returned = returning.catch((error: unknown) => this.#stopBy(NOT_GIVEN_BACK, error));
-    this.#running.track(returned.finally(() => delivery.unfollow()));
+  async #idle(): Promise<void> {
+    await this.#slots.empty();
+    await this.#background.ended();
   }
 
-  /** A slot is held by a handler that ignores that its time is over. Without a free one the worker is of no use. */
-  #abandoned(defect: { readonly error: unknown } | null): void {
-    if (defect !== null) this.#stopBy(SETTLEMENT_FAILED, defect.error);
-    if (this.#running.abandoned >= this.#options.concurrency) {
-      this.#looking.abort();
-      const reason =
-        'handlers that ignore that their time is over hold all its slots: start it again, and pass the signal of the ' +
-        'delivery on to what those jobs wait for';
-      void this.#release(() => this.#running.errandsEnded()).then(() => {
-        this.#endForced(this.#defect ?? { exitCode: 1, reason });
+  #fail(reason: string, error: unknown): void {
+    this.#failure ??= resultOfError(error, reason);
+    this.#log.worker('error', 'worker.defect', { reason, ...errorFields(error) });
+    this.#stopping.abort();
+  }
+
+  /** A worker whose slots are all held by abandoned handlers cannot work, so it ends. */
+  #checkAbandoned(): void {
+    if (this.#slots.abandoned >= this.#options.concurrency) {
+      this.#stopping.abort();
+      void this.#requeueArrivals(() => this.#background.ended()).then(() => {
+        this.#endEarly(this.#failure ?? { exitCode: 1, reason: ALL_SLOTS_ABANDONED });
       });
     } else if (this.stopping) {
-      this.#boundDrain();
+      this.#startShutdownTimer();
     }
   }
 
-  #stopBy(reason: string, error: unknown): void {
-    const misconfigured = isMisconfiguration(error);
-    this.#defect ??= {
-      exitCode: misconfigured ? 64 : 70,
-      reason: misconfigured ? error.message : reason,
-      error,
-    };
-    this.#log.worker('error', 'worker.defect', { reason, ...errorFields(error) });
-    this.#looking.abort();
-  }
-
-  async #tellMalformed(error: MalformedJobSettledException): Promise<void> {
-    const { queue, disposition, message } = error;
-    const level = disposition === 'unsettled' ? 'error' : 'warn';
-    this.#log.worker(level, 'job.malformed', { queue, disposition, error: message });
-    this.#telemetry.malformed(error);
-    if (!this.#teller.wants(JobMalformed)) return;
-    const { connection } = this.#dependencies;
-    await this.#teller.tell(new JobMalformed(queue, connection.name, this.#options.name, error), null, null);
+  #startShutdownTimer(): void {
+    if (this.#result === null || this.#stopped.signal.aborted) return;
+    const timeoutMs = Math.min(this.#options.shutdownTimeoutSeconds * 1_000, LONGEST_TIMER_MS);
+    this.#shutdownTimer ??= setTimeout(() => void this.forceStop(), timeoutMs);
   }
 
   async #force(): Promise<void> {
-    this.#looking.abort();
-    this.#sender.stop();
-    const reason = forcedToStop();
-    for (const delivery of this.#running.all()) delivery.stop(reason);
-    await this.#release(() => this.#running.idle());
-    const left = this.#running.all();
-    if (left.length > 0) await endsWithin(FORCED_STOP_STEP_MS, this.#giveBack(left));
-    this.#endForced(this.#defect ?? { exitCode: 1, reason: forcedReason(left.length) });
+    this.#stopping.abort();
+    this.#context.sender.stop();
+    const error = new Error(FORCED_TO_STOP);
+    for (const delivery of this.#slots.all()) delivery.stop(error);
+    await this.#requeueArrivals(() => this.#idle());
+    const left = this.#slots.all();
+    await endsWithin(
+      FORCED_STOP_WAIT_MS,
+      Promise.all(left.map((each) => this.#requeue(each, FORCED_TO_STOP))),
+    );
+    const ignored = left.length === 0 ? '' : `, and ${left.length} of its handlers ignored the abort signal`;
+    this.#endEarly(this.#failure ?? { exitCode: 1, reason: `it was forced to stop${ignored}` });
   }
 
-  /** Returns what was not begun, then waits for `others`; for one step of a forced stop at most. */
-  async #release(others: () => Promise<void>): Promise<void> {
-    const released = this.#intake?.release() ?? Promise.resolve();
-    await endsWithin(FORCED_STOP_STEP_MS, released.then(others));
+  /** Requeues the jobs that a broker pushed and that have not started, then waits for `rest`. The wait is bounded. */
+  async #requeueArrivals(rest: () => Promise<void>): Promise<void> {
+    await endsWithin(FORCED_STOP_WAIT_MS, Promise.resolve(this.#fetchLoop?.requeueArrivals()).then(rest));
   }
-
-  async #giveBackOne(delivery: RunningDelivery): Promise<void> {
-    await this.#inOwnContext(() => this.#runner.giveBack(delivery));
-  }
-
-  async #giveBack(deliveries: readonly RunningDelivery[]): Promise<void> {
-    const results = await Promise.allSettled(deliveries.map((delivery) => this.#giveBackOne(delivery)));
-    for (const result of results) {
-      if (result.status === 'rejected') this.#stopBy(NOT_GIVEN_BACK, result.reason);
-    }
-  }
-}
-
-/** `deaf`: how many handlers still ran a second after their signals were aborted. */
-function forcedReason(deaf: number): string {
-  const reason = 'it was forced to stop';
-  return deaf === 0 ? reason : `${reason}; ${deaf} of its handlers did not end when its signal told it to`;
-}
-
-function forcedToStop(): Error {
-  return new Error('The worker was forced to stop.');
 }

@@ -2,7 +2,7 @@ import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { MAX_DELAY_SECONDS } from '../../lib/contract/index.js';
 import { type Backoff, Job } from '../../lib/jobs/index.js';
-import { delayAfter } from '../../lib/worker/delay-after.js';
+import { delayAfter } from '../../lib/worker/delivery/verdict.js';
 import { LONG } from '../support/long.js';
 
 const MANY = { numRuns: LONG ? 20_000 : 1_000 };

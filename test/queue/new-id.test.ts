@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest';
-import { newId } from '../../lib/queue/new-id.js';
+import { newId } from '../../lib/queue/prepare-push.js';
 
 test('an id is 32 hexadecimal digits, and no two are the same', () => {
   const ids = Array.from({ length: 10_000 }, newId);

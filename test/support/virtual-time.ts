@@ -1,4 +1,4 @@
-import { setImmediate as nextIteration } from 'node:timers/promises';
+import timers, { setImmediate as nextIteration } from 'node:timers/promises';
 import { beforeEach, vi } from 'vitest';
 
 /**
@@ -12,13 +12,31 @@ export function useVirtualTime(): void {
       toFake: ['setTimeout', 'clearTimeout', 'Date', 'performance'],
       shouldClearNativeTimers: true,
     });
+    // Vitest does not fake the promise timers, which `sleep()` uses.
+    const promiseTimer = vi.spyOn(timers, 'setTimeout').mockImplementation(fakePromiseTimer);
     const finished = new AbortController();
     const clock = runClock(finished.signal);
     return async () => {
       finished.abort();
       await clock;
+      promiseTimer.mockRestore();
       vi.useRealTimers();
     };
+  });
+}
+
+function fakePromiseTimer<T>(ms?: number, value?: T, { signal }: { signal?: AbortSignal } = {}): Promise<T> {
+  return new Promise((resolve, reject) => {
+    signal?.throwIfAborted();
+    const abort = (): void => {
+      clearTimeout(timer);
+      reject(signal?.reason);
+    };
+    const timer = setTimeout(() => {
+      signal?.removeEventListener('abort', abort);
+      resolve(value as T);
+    }, ms);
+    signal?.addEventListener('abort', abort);
   });
 }
 

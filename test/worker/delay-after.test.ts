@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { checkedDelay, delayAfter } from '../../lib/worker/delay-after.js';
+import { checkedDelay, delayAfter } from '../../lib/worker/delivery/verdict.js';
 
 const error = new Error('no');
 const at = (attempt: number) => ({ attempt, error, job: {} });

@@ -56,7 +56,7 @@ const returns: readonly Return[] = [
     what: 'a give-back',
     needs: { freeDeferral: true },
     adds: [0, 0],
-    end: (session, job) => session.settler.giveBack(job),
+    end: (session, job) => session.settler.requeue(job),
   },
 ];
 
@@ -99,7 +99,7 @@ const single: readonly ConformanceCase[] = [
       await session.take();
       await session.expireLease();
       await settler.defer(await session.take());
-      await settler.giveBack(await session.take());
+      await settler.requeue(await session.take());
       const job = await session.take();
       expectSame([job.attempts, job.deferrals], [3, 1], 'attempts and deferrals');
     },
@@ -127,7 +127,7 @@ const single: readonly ConformanceCase[] = [
     { freeDeferral: true },
     async (session) => {
       await session.push('a');
-      await session.settler.giveBack(await session.take(), {}, { graceRounds: 2 });
+      await session.settler.requeue(await session.take(), {}, { graceRounds: 2 });
       const job = await session.take();
       expectSame([job.header.graceRounds, job.attempts], [2, 1], 'grace rounds and attempts');
       await session.settler.release(job);

@@ -62,7 +62,7 @@ const withinOneQueue: readonly ConformanceCase[] = [
     async (session) => {
       await session.pushAll(['a', 'b']);
       const first = await session.take();
-      await session.settler.giveBack(first);
+      await session.settler.requeue(first);
       expectSame((await session.take()).id, first.id, 'the next job');
     },
   ),

@@ -28,7 +28,7 @@ const endings: readonly { what: string; needs: Needs; again: boolean; act: Act }
     what: 'a give-back',
     needs: { freeDeferral: true },
     again: true,
-    act: (session, job) => session.settler.giveBack(job),
+    act: (session, job) => session.settler.requeue(job),
   },
   { what: 'a reclaim', needs: { extend: true }, again: true, act: (session) => session.expireLease() },
 ];

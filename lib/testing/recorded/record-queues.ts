@@ -7,7 +7,6 @@ import {
   type SettleOutcome,
 } from '../../contract/index.js';
 import { memory } from '../../backends/memory/memory.js';
-import type { JobDefinition, JobInstance } from '../../jobs/index.js';
 import { quoted } from '../../module/connections.js';
 import { QueueApplication, type QueueApplicationSettings } from '../../module/queue-application.js';
 import { CONNECTION_FACTORIES, CONNECTIONS_CLASS, QUEUE_SETTINGS } from '../../module/queue-providers.js';
@@ -16,10 +15,7 @@ import {
   ClearableQueue,
   ConnectionDirectory,
   DEFAULT_CONNECTION,
-  type DefinedPush,
-  Pusher,
-  type PushOptions,
-  PushTelemetry,
+  type Feature,
   Queue,
   QueueAdmin,
   QueueConnection,
@@ -114,13 +110,15 @@ function overrideFacades(builder: TestingBuilder, connection: string): void {
 
 /** An in-memory connection that records its pushes. */
 export class RecordedConnection extends QueueConnection {
-  override readonly pusher: Pusher;
   readonly record: PushRecord;
 
   constructor(options: QueueConnectionOptions, record: PushRecord) {
-    super(options);
+    // The record needs the class of each pushed job, because a body has only its name.
+    const learnClasses: Feature = {
+      beforePush: (pushes) => pushes.forEach(({ definition }) => record.know(definition)),
+    };
+    super({ ...options, features: [learnClasses] });
     this.record = record;
-    this.pusher = new RecordedPusher(options, record);
   }
 
   static async open(
@@ -135,34 +133,6 @@ export class RecordedConnection extends QueueConnection {
       { name, backend, reporter: application.reporter, captureMetadata, telemetry },
       record,
     );
-  }
-}
-
-/** Records the class of each pushed job, because a body has only its name. */
-class RecordedPusher extends Pusher {
-  readonly #record: PushRecord;
-
-  constructor(
-    { backend, name, captureMetadata, telemetry, reporter }: QueueConnectionOptions,
-    record: PushRecord,
-  ) {
-    super(backend, name, captureMetadata ?? null, new PushTelemetry(telemetry ?? null, reporter));
-    this.#record = record;
-  }
-
-  override push(job: JobInstance, definition: JobDefinition, options: PushOptions): Promise<string | null> {
-    this.#record.know(definition);
-    return super.push(job, definition, options);
-  }
-
-  override pushMany(entries: readonly DefinedPush[]): Promise<(string | null)[]> {
-    for (const { definition } of entries) this.#record.know(definition);
-    return super.pushMany(entries);
-  }
-
-  override chain(entries: readonly DefinedPush[]): Promise<string[]> {
-    for (const { definition } of entries) this.#record.know(definition);
-    return super.chain(entries);
   }
 }
 

@@ -17,8 +17,13 @@ import {
 import { integer } from '../../internal/options.js';
 import { type JobDefinition, type JobInstance, rebuildJob } from '../../jobs/index.js';
 import type { QueueApplication } from '../../module/queue-application.js';
-import { DEFAULT_CONNECTION, type PushOptions, QueueConnection } from '../../queue/index.js';
-import { definitionOfPushed } from '../../queue/prepare-push.js';
+import {
+  DEFAULT_CONNECTION,
+  definitionOfPushed,
+  parsePushOptions,
+  type PushOptions,
+  QueueConnection,
+} from '../../queue/index.js';
 import {
   applicationOf,
   type ApplicationUnderTest,
@@ -69,7 +74,8 @@ export async function runJob(
   const { reporter } = application;
   const parts = { name: served.name, backend: delivery, reporter, captureMetadata, telemetry };
   const connection = new QueueConnection(parts);
-  await connection.pusher.push(job, definition, push);
+  const call = 'runJob()';
+  await connection.pusher.push({ job, definition, options: parsePushOptions(call, push), call });
   assertRebuilds(delivery, definition);
   const queue = push.queue ?? definition.queue;
   const outcome = await new ObservedWorker(application, connection).next(queue);

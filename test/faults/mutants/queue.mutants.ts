@@ -10,8 +10,8 @@ export const queueMutants: SourceMutants = {
     patches: [
       code(
         'receiver',
-        'else answers.push(this.#malformed(item, made.error, outcomes.get(index)));',
-        'else return [...answers, this.#malformed(item, made.error, outcomes.get(index))];',
+        '      const outcome = settlement === null ? undefined : outcomes.shift();\n',
+        '      if (answers.at(-1) instanceof MalformedJobSettledException) break;\n      const outcome = settlement === null ? undefined : outcomes.shift();\n',
       ),
     ],
     caughtBy: {
@@ -23,8 +23,8 @@ export const queueMutants: SourceMutants = {
     patches: [
       code(
         'receiver',
-        'const outcomes = await this.#backend.settle(settlements);',
-        "const outcomes = settlements.map((): SettleOutcome => ({ status: 'applied' }));",
+        '[...(await this.#backend.settle(settlements))]',
+        "settlements.map((): SettleOutcome => ({ status: 'applied' }))",
       ),
     ],
     caughtBy: { suite: 'sqlite', cases: ['malformed: a bad item frees its unique key'] },
@@ -33,8 +33,8 @@ export const queueMutants: SourceMutants = {
     patches: [
       code(
         'receiver',
-        "  if (decoded?.kind === 'newer') {\n    return returned(item, NEWER_VERSION_DELAY_SECONDS);\n  }\n  if (decoded?.kind !== 'malformed') return null;",
-        "  if (decoded?.kind === 'newer') {\n    return { operation: 'ack', receipt: item.receipt, followUps: [] };\n  }\n  if (decoded?.kind !== 'malformed') return null;",
+        "{ operation: 'release', receipt, changes: {}, delaySeconds: NEWER_VERSION_DELAY_SECONDS }",
+        "{ operation: 'ack', receipt, followUps: [] }",
       ),
     ],
     caughtBy: {
@@ -45,7 +45,7 @@ export const queueMutants: SourceMutants = {
   'an error of the backend is taken for an empty queue': {
     patches: [
       code(
-        'pop-loop',
+        'receiver',
         'await backend.reserve(reserveOrder, limit)',
         'await backend.reserve(reserveOrder, limit).catch(() => [])',
       ),

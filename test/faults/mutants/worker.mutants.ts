@@ -12,9 +12,9 @@ export const workerMutants: SourceMutants = {
   'a worker acks before it runs': {
     patches: [
       code(
-        'delivery-runner',
-        '    const openFailure = this.#open(delivery, course);\n',
-        '    const openFailure = this.#open(delivery, course);\n    await this.#parts.sender.send(delivery, ACK);\n',
+        'delivery/delivery',
+        "      this.#state = 'running';\n",
+        "      this.#state = 'running';\n      await this.#context.sender.send(this, SUCCEED, () => undefined);\n",
       ),
     ],
     caughtBy: caughtBy(
@@ -26,7 +26,7 @@ export const workerMutants: SourceMutants = {
   'a worker settles twice': {
     patches: [
       code(
-        'settlement-sender',
+        'delivery/settlement',
         "if (outcome.status === 'applied') return APPLIED;",
         "if (outcome.status === 'applied') continue;",
       ),
@@ -37,30 +37,30 @@ export const workerMutants: SourceMutants = {
     ),
   },
   'a worker repeats an unfenced settlement whose reply was lost': {
-    patches: [code('settlement-sender', 'changedNothing || backend.capabilities.fencedSettlement', 'true')],
+    patches: [code('delivery/settlement', 'changedNothing || backend.capabilities.fencedSettlement', 'true')],
     caughtBy: caughtBy('settlement', 'without a fence, only what was never sent is repeated: request lost'),
   },
   'a worker trusts a stale reply after the lease': {
-    patches: [code('settlement-sender', 'performance.now() < lease.endsAt', 'true')],
+    patches: [code('delivery/settlement', 'performance.now() < lease.endsAt', 'true')],
     caughtBy: caughtBy(
       'settlement',
       'a stale reply to a repeat proves nothing once the lease could have ended',
     ),
   },
   'a worker takes a settlement without an answer for applied': {
-    patches: [code('settlement-sender', "return { status: 'unknown', failure };", 'return APPLIED;')],
+    patches: [code('delivery/settlement', "return { status: 'unknown', error };", 'return APPLIED;')],
     caughtBy: caughtBy('settlement', "a 'release' without an answer is told as unknown and sent once only"),
   },
   'a worker tells a stale settlement as a success': {
-    patches: [code('settlement-sender', 'if (unconfirmed === null) {', 'if (false) {')],
+    patches: [code('delivery/settlement', 'if (unconfirmed === null) {', 'if (false) {')],
     caughtBy: caughtBy('settlement', "a stale 'release' is only told as lost, and the worker goes on"),
   },
   'a worker spends an attempt on what it gives back': {
     patches: [
       code(
-        'settlement-sender',
-        "case 'give-back':\n      return requeueOf(job);",
-        "case 'give-back':\n      return releaseOf(job, 0);",
+        '../queue/settler',
+        'releaseOf(job, verdict.delaySeconds, {})',
+        'releaseOf(job, verdict.delaySeconds, { attempts: header.attempts + 1 })',
       ),
     ],
     caughtBy: caughtBy(
@@ -69,21 +69,15 @@ export const workerMutants: SourceMutants = {
     ),
   },
   'a worker does not wait for what runs when it stops': {
-    patches: [
-      code(
-        'queue-worker',
-        '    await this.#running.idle();\n    return this.#defect ?? result;',
-        '    return this.#defect ?? result;',
-      ),
-    ],
+    patches: [code('queue-worker', '    await this.#idle();\n', '')],
     caughtBy: caughtBy('stop', 'a stop does not end the run before what runs has ended'),
   },
   'a worker loses what a reserve brings after a stop': {
     patches: [
       code(
         'queue-worker',
-        '      take: (answer, reservedAt) => {\n',
-        '      take: (answer, reservedAt) => {\n        if (this.stopping) return;\n',
+        '        limits.take();\n',
+        '        if (this.stopping) return;\n        limits.take();\n',
       ),
     ],
     caughtBy: caughtBy('stop', 'what a reserve in flight brings after a stop still runs'),
@@ -91,42 +85,38 @@ export const workerMutants: SourceMutants = {
   'a worker takes one more job on after it was told to stop': {
     patches: [
       code(
-        'sweeps',
-        'await this.#slot();\n      return false;',
-        'await this.#slot();\n      return this.turn();',
+        'fetch/poller',
+        'this.#waitsForSlot = false;\n      return false;',
+        'this.#waitsForSlot = false;\n      return this.next();',
       ),
       code(
-        'sweeps',
-        'limits.lookMs : 0, signal }',
-        'limits.lookMs : 0, signal: new AbortController().signal }',
+        'fetch/poller',
+        'limits.pollMs : 0, signal }',
+        'limits.pollMs : 0, signal: new AbortController().signal }',
       ),
     ],
     caughtBy: caughtBy('stop', 'a stop lets what runs finish and settle, and takes nothing new'),
   },
   'a worker renews a lease after the ack': {
-    patches: [
-      code('lease', '    this.#over = true;\n    return this.#sending;', '    return this.#sending;'),
-    ],
+    patches: [code('delivery/lease', '    this.#hasEnded = true;\n', '')],
     caughtBy: caughtBy(
       'timeouts',
       'the lease is renewed while a handler has its grace, and not after the settlement',
     ),
   },
   'a worker settles while a renewal is under way': {
-    patches: [code('delivery-runner', '    if (renewal !== null) await renewal;\n', '')],
+    patches: [code('delivery/delivery', '    if (renewal !== undefined) await renewal;\n', '')],
     caughtBy: caughtBy('lease-renewal', 'no renewal is under way when the settlement is sent'),
   },
   'a worker renews no lease': {
-    patches: [
-      code('lease', 'if (renews && this.#sending === null && now >= this.#renewAt) this.#renew();', ''),
-    ],
+    patches: [code('delivery/lease', 'if (now >= this.#nextRenewal) void this.#renew();', '')],
     caughtBy: caughtBy(
       'lease-renewal',
       'a rival finds nothing while the lease is renewed, and the job once it is not',
     ),
   },
   'a worker does not tell a handler that its lease is lost': {
-    patches: [code('delivery-runner', '        delivery.abort(reason);\n', '')],
+    patches: [code('delivery/delivery', '        this.abort(reason);\n', '')],
     caughtBy: caughtBy(
       'lease-renewal',
       'a renewal that is answered stale aborts the signal at once; the outcome still goes to the backend',
@@ -135,9 +125,9 @@ export const workerMutants: SourceMutants = {
   'a worker counts a renewal from its answer': {
     patches: [
       code(
-        'lease',
+        'delivery/lease',
         '      this.#endsAt = endsAt;\n',
-        '      this.#endsAt = performance.now() + seconds * 1_000;\n',
+        '      this.#endsAt = performance.now() + extensionMs;\n',
       ),
     ],
     caughtBy: caughtBy(
@@ -147,11 +137,7 @@ export const workerMutants: SourceMutants = {
   },
   'a worker ends when its server is lost': {
     patches: [
-      code(
-        'intake',
-        'const again = performance.now() < patience && (await outage.failed(error, signal));',
-        'const again = false;',
-      ),
+      code('fetch/fetch-loop', 'performance.now() < giveUpAt && (await this.#backOff(error));', 'false;'),
     ],
     caughtBy: caughtBy(
       'lost-server',
@@ -161,9 +147,9 @@ export const workerMutants: SourceMutants = {
   'a worker drops what was sent to it when its consumer is lost': {
     patches: [
       code(
-        'consumer',
-        '    this.#begin();\n    if (this.#failure !== null) await this.#failed(this.#failure);',
-        '    if (this.#failure !== null) this.#arrived = [];\n    if (this.#failure !== null) await this.#failed(this.#failure);',
+        'fetch/consumer',
+        '    this.#startWaiting();\n    if (this.#failure !== null) await',
+        '    if (this.#failure !== null) this.#arrivals.length = 0;\n    if (this.#failure !== null) await',
       ),
     ],
     caughtBy: caughtBy(
@@ -172,45 +158,25 @@ export const workerMutants: SourceMutants = {
     ),
   },
   'a worker runs what was lost before it began': {
-    patches: [
-      code(
-        'delivery-runner',
-        '    if (delivery.job.lost?.aborted === true) return this.#lostBeforeItBegan(delivery);\n',
-        '',
-      ),
-    ],
+    patches: [code('delivery/delivery', 'if (job.lost?.aborted === true) {', 'if (false) {')],
     caughtBy: caughtBy(
       'lost-channel',
       'a delivery that was lost before it began is not run, and is told as lost',
     ),
   },
   'a worker runs more than it has slots for': {
-    patches: [
-      code(
-        'consumer',
-        'return running.size < options.concurrency;',
-        'return running.size <= options.concurrency;',
-      ),
-    ],
+    patches: [code('fetch/consumer', 'slots.size < this.#context', 'slots.size <= this.#context')],
     caughtBy: caughtBy(
       'consumer-slots',
       'an abandoned handler keeps its slot: what the server sends beyond that waits, and runs when one is free',
     ),
   },
   'a worker runs a job that crashes it for ever': {
-    patches: [
-      code(
-        'crash-limit',
-        '  if (job.attempts <= most) return null;\n',
-        '  if (job.attempts <= most || most > 0) return null;\n',
-      ),
-    ],
+    patches: [code('features/crash-limit', 'if (attemptsLeft < 0) {', 'if (false) {')],
     caughtBy: caughtBy('crash-allowance', 'a job whose leases ran out in worker after worker is given up on'),
   },
   'a worker retries a job without end': {
-    patches: [
-      code('verdict', 'if (job.attempts >= delivery.maxAttempts) return', 'if (job.attempts < 0) return'),
-    ],
+    patches: [code('delivery/verdict', 'if (job.attempts >= maxAttempts) {', 'if (false) {')],
     caughtBy: caughtBy(
       'one-transition',
       'a job that throws below its cap is released, and at its cap it fails as exhausted',
@@ -219,9 +185,9 @@ export const workerMutants: SourceMutants = {
   'a worker stores the next step of a chain after a failure': {
     patches: [
       code(
-        'delivery-runner',
-        'this.#reporter.thrown(delivery, transition, definition);',
-        "if (transition.operation === 'fail') await this.#dependencies.connection.settler.ack(job);",
+        'delivery/delivery',
+        'reporter.decided(this, verdict);',
+        "if (verdict.action === 'fail') await this.#context.connection.settler.ack(this.job);",
       ),
     ],
     caughtBy: caughtBy('chains', 'nothing follows a final failure, until the job is retried and succeeds'),

@@ -55,6 +55,6 @@ function end(settler: Settler, delivery: QueuedJob, how: Ending, delay: number):
     case 'defer':
       return settler.defer(delivery, options);
     case 'give-back':
-      return settler.giveBack(delivery, options);
+      return settler.requeue(delivery, options);
   }
 }

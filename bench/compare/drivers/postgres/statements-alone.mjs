@@ -1,7 +1,7 @@
 import { columnsOf } from '../../../../dist/lib/backends/sql/job-row.js';
 import { POSTGRESQL_STATEMENTS } from '../../../../dist/lib/backends/sql/postgresql-statements.generated.js';
 import { newHeader } from '../../../../dist/lib/contract/index.js';
-import { newId } from '../../../../dist/lib/queue/new-id.js';
+import { newId } from '../../../../dist/lib/queue/prepare-push.js';
 import { peer } from '../../peers.mjs';
 
 const { Pool } = peer('pg');

@@ -1,0 +1,88 @@
+import {
+  type ChainStep,
+  encodeEnvelope,
+  InvalidQueueArgumentException,
+  type QueuedJob,
+} from '../contract/index.js';
+import { encodeArguments } from '../jobs/index.js';
+import { asError } from './failure-of.js';
+import type { Feature, FollowUps, HeldDelivery, Verdict } from './feature.js';
+import { type CheckedPush, encodePush, type PushRequest } from './prepare-push.js';
+import { assertSameTransaction } from './push-options.js';
+import type { Pusher } from './pusher.js';
+import { carrierOf, type TelemetryGuard } from './telemetry.js';
+
+/** Stores the first job of a chain, with the later steps in its body. Returns the ids of all steps. */
+export async function pushChain(pusher: Pusher, requests: readonly PushRequest[]): Promise<string[]> {
+  const pushes = pusher.check(requests);
+  const [first, ...later] = pushes;
+  if (first === undefined)
+    throw new InvalidQueueArgumentException('chain(): the list must have at least one job.');
+  for (const { call, definition, uniqueKey, options } of pushes) {
+    if (uniqueKey !== null) {
+      throw new InvalidQueueArgumentException(
+        `${call}: job ${definition.name} has a uniqueKey, but a duplicate would end the chain unnoticed. ` +
+          'Remove the key, or push the job outside the chain.',
+      );
+    }
+    // The later steps are stored inside the first job, so they need not repeat its transaction.
+    if (options.transaction !== undefined) assertSameTransaction(call, options, first.options.transaction);
+  }
+  await pusher.storeOne([first, ...later], (span) => encodePush(first, span, later.map(encodeStep)));
+  return pushes.map(({ id }) => id);
+}
+
+function encodeStep(push: CheckedPush): ChainStep {
+  const { definition } = push;
+  return {
+    id: push.id,
+    queue: push.queue,
+    class: definition.name,
+    ...encodeArguments(definition, push.job),
+    maxAttempts: push.maxAttempts,
+    priority: push.priority,
+    leaseSeconds: definition.leaseSeconds,
+    delaySeconds: push.delaySeconds,
+    // A step inherits the captured metadata from the job before it.
+    metadata: { ...push.options.metadata },
+  };
+}
+
+/** Continues chains: the ack of each job stores the next one. */
+export class Chains implements Feature {
+  readonly #telemetry: TelemetryGuard;
+
+  constructor(telemetry: TelemetryGuard) {
+    this.#telemetry = telemetry;
+  }
+
+  afterRun(delivery: HeldDelivery, verdict: Verdict): Verdict | undefined {
+    if (verdict.action !== 'succeed' || delivery.job.body.chain.length === 0) return undefined;
+    const followUps = delivery.withinSpan(() => this.nextStep(delivery.job));
+    return followUps && { action: 'succeed', followUps };
+  }
+
+  /** Returns the next job, with the rest of the chain in its body. This starts a span, which the caller must end. */
+  nextStep(job: QueuedJob): FollowUps | undefined {
+    const [step, ...chain] = job.body.chain;
+    if (step === undefined) return undefined;
+    // Every other field of the step is a field of the body.
+    const { id, queue, priority, leaseSeconds, delaySeconds, metadata: own, ...fields } = step;
+    const spans = this.#telemetry.startPush(id, step.class, queue);
+    // The inherited metadata has the carrier of the previous push, which the new carrier replaces.
+    const metadata = { ...job.metadata, ...carrierOf(spans.shared), ...own };
+    const envelope = encodeEnvelope(
+      { id, pushedAt: new Date().toISOString(), ...fields, metadata, chain },
+      { leaseSeconds, priority, uniqueKey: null },
+    );
+    let hasEnded = false;
+    return {
+      jobs: [{ id, queue, ...envelope, delaySeconds }],
+      end(error, status = 'unknown') {
+        if (hasEnded) return;
+        hasEnded = true;
+        spans.end(error, [error === undefined ? { status: 'applied' } : { status, error: asError(error) }]);
+      },
+    };
+  }
+}

@@ -1,0 +1,84 @@
+import type { FailureCause, NewJob, QueuedJob } from '../contract/index.js';
+import type { DeliveryScope, JobDefinition } from '../jobs/index.js';
+import type { CheckedPush } from './prepare-push.js';
+
+type Awaitable<T> = T | Promise<T>;
+
+/**
+ * The points at which a feature of this package joins a push or a worker. It is not a public API.
+ *
+ * Hooks are called in the order of the features. Only a returned promise is awaited, so a hook should return `undefined`
+ * synchronously for a job that does not use its feature. The three delivery hooks must handle their own server errors.
+ * If one throws, that is an internal error, which stops the worker.
+ */
+export interface Feature {
+  /** Called with the validated and serializable jobs of one call, just before they are stored. Throw to reject the push. */
+  beforePush?(pushes: readonly CheckedPush[]): Awaitable<void>;
+  /**
+   * Called before the middleware and the handler. While it waits, the job keeps its slot, its lease is renewed, and its
+   * timeout has not started. A returned verdict skips the job's code and the remaining `beforeRun` hooks.
+   */
+  beforeRun?(delivery: HeldDelivery): Awaitable<Verdict | undefined>;
+  /**
+   * Called before every settlement, also if the handler was skipped, timed out or is being requeued. The lease is still
+   * renewed. A returned verdict replaces the given one. If the backend rejects the follow-ups of a success, the job fails
+   * instead, and the hook is called again.
+   */
+  afterRun?(delivery: HeldDelivery, verdict: Verdict): Awaitable<Verdict | undefined>;
+  /** Called after the backend applied the settlement and the listeners ran, before the scope is disposed. */
+  afterSettle?(delivery: HeldDelivery, verdict: Verdict): Awaitable<void>;
+  /**
+   * Called in every worker once it has connected, and again after the milliseconds that it returns. Null ends the task.
+   * An error is logged and retried with backoff. The signal aborts when the worker has stopped, which does not wait for
+   * the task.
+   */
+  periodicTask?(signal: AbortSignal): Promise<number | null>;
+}
+
+/** One delivery of a job, while a worker holds it. */
+export interface HeldDelivery {
+  readonly job: QueuedJob;
+  /** Null if the application does not register the job's class. */
+  readonly definition: JobDefinition | null;
+  /** The limit of the push or the job, or else the worker's. */
+  readonly maxAttempts: number;
+  /** Null until the job has been rebuilt. */
+  readonly instance: object | null;
+  /** Null if the scope was not opened. */
+  readonly scope: DeliveryScope | null;
+  /** The time since the worker received the job. */
+  readonly durationMs: number;
+  /** Aborts on a timeout, a lost lease, a forced stop or `abort()`. */
+  readonly signal: AbortSignal;
+  /** Asks the handler to end. Only the first reason counts. */
+  abort(reason: Error): void;
+  /** Runs `work` in the telemetry context of the delivery. */
+  withinSpan<T>(work: () => T): T;
+}
+
+/** What the worker does with a delivery. `error` is the reason, usually what the job threw. */
+export type Verdict =
+  | { readonly action: 'succeed'; readonly followUps?: FollowUps }
+  /** Spends an attempt. */
+  | ({ readonly action: 'retry' } & Redelivery)
+  /** The job asked to run later. Spends no attempt, and the job then goes before the others in its queue. */
+  | ({ readonly action: 'defer' } & Redelivery)
+  /** The deployed version cannot rebuild the job, so it waits for a deploy. Spends no attempt. */
+  | ({ readonly action: 'postpone'; readonly graceRounds: number } & Redelivery)
+  /** As if the job had never been delivered. */
+  | ({ readonly action: 'requeue' } & Redelivery)
+  | { readonly action: 'fail'; readonly error: unknown; readonly cause: FailureCause };
+
+interface Redelivery {
+  readonly error: unknown;
+  readonly delaySeconds: number;
+  /** Why the delay differs from the one that the job asked for. */
+  readonly warning?: string | null;
+}
+
+/** Jobs that an ack stores. */
+export interface FollowUps {
+  readonly jobs: readonly NewJob[];
+  /** Ends the span of their push. Without an error, they were stored. Only the first call counts. */
+  end(error?: unknown, status?: 'refused' | 'unknown'): void;
+}

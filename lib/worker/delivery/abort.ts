@@ -1,0 +1,124 @@
+import { JobTimeoutException, LeaseLostException, type QueuedJob } from '../../contract/index.js';
+import { describeJob } from '../report/log.js';
+
+/** The signal of one delivery, and why it aborted. */
+export class AbortState {
+  readonly #job: QueuedJob;
+  /** Created on first use, because it is expensive and most handlers never read it. */
+  #controller: AbortController | null = null;
+  #reason: Error | null = null;
+  #stopReason: Error | null = null;
+  /** The backend's signal for a closed channel. All deliveries of the channel share it. */
+  #lost: AbortSignal | null;
+
+  constructor(job: QueuedJob) {
+    this.#job = job;
+    this.#lost = job.lost;
+  }
+
+  get signal(): AbortSignal {
+    if (this.#controller === null) {
+      this.#noteLoss();
+      this.#controller = new AbortController();
+      if (this.#reason !== null) this.#controller.abort(this.#reason);
+      // Not for every delivery, because adding a listener scans all the others.
+      else this.#lost?.addEventListener('abort', this.#noteLoss);
+    }
+    return this.#controller.signal;
+  }
+
+  /** Null unless the worker is forced to stop. */
+  get stopReason(): Error | null {
+    return this.#stopReason;
+  }
+
+  /** Why the worker asked the handler to end, if that is not the job's fault. */
+  get interruption(): 'forced-stop' | 'lease-lost' | null {
+    this.#noteLoss();
+    if (this.#stopReason !== null) return 'forced-stop';
+    return this.#reason instanceof LeaseLostException ? 'lease-lost' : null;
+  }
+
+  /** Only the first reason counts. */
+  abort(reason: Error): void {
+    this.#noteLoss();
+    this.#reason ??= reason;
+    this.#controller?.abort(this.#reason);
+  }
+
+  stop(reason: Error): void {
+    this.#stopReason ??= reason;
+    this.abort(reason);
+  }
+
+  /** Call when the delivery has ended, because the channel's signal outlives it. */
+  stopListening(): void {
+    this.#noteLoss();
+    if (this.#controller !== null) this.#lost?.removeEventListener('abort', this.#noteLoss);
+    this.#lost = null;
+  }
+
+  readonly #noteLoss = (): void => {
+    if (this.#lost?.aborted !== true) return;
+    const cause: unknown = this.#lost.reason;
+    this.#lost = null;
+    const detail = cause instanceof Error ? ` (${cause.message})` : '';
+    const message =
+      `${describeJob(this.#job)} lost its delivery${detail}. Another worker may run the job, so the handler ` +
+      'should stop.';
+    this.abort(new LeaseLostException(message, { cause }));
+  };
+}
+
+/** The timeout of a job with its middleware, and the grace period after it. The watchdog drives it through `check()`. */
+export class TimeLimit {
+  readonly #job: QueuedJob;
+  readonly #seconds: number;
+  readonly #graceSeconds: number;
+  #error: JobTimeoutException | null = null;
+  #dueAt: number;
+  #onGraceOver: (() => void) | undefined;
+
+  constructor(job: QueuedJob, seconds: number, graceSeconds: number) {
+    this.#job = job;
+    this.#seconds = seconds;
+    this.#graceSeconds = graceSeconds;
+    this.#dueAt = performance.now() + seconds * 1_000;
+  }
+
+  /** The end of the timeout, then the end of the grace period, then Infinity. */
+  get dueAt(): number {
+    return this.#dueAt;
+  }
+
+  /** Null until the job has timed out. */
+  get error(): JobTimeoutException | null {
+    return this.#error;
+  }
+
+  /** Returns whether the grace period ends before the attempt does. */
+  endsBefore(attempt: Promise<unknown>): Promise<boolean> {
+    return new Promise((resolve) => {
+      this.#onGraceOver = () => resolve(true);
+      void attempt.then(() => resolve(false));
+    });
+  }
+
+  cancel(): void {
+    this.#dueAt = Infinity;
+  }
+
+  check(now: number): void {
+    if (now < this.#dueAt) return;
+    if (this.#error !== null) {
+      this.cancel();
+      this.#onGraceOver?.();
+      return;
+    }
+    this.#dueAt = now + this.#graceSeconds * 1_000;
+    this.#error = new JobTimeoutException(
+      `${describeJob(this.#job)} timed out after ${this.#seconds} s, including middleware. Raise timeoutSeconds, or ` +
+        'make the job faster. To end it promptly, pass delivery.signal to the calls that it awaits.',
+    );
+  }
+}

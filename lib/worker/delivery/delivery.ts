@@ -1,0 +1,324 @@
+import {
+  type JobSpan,
+  parseArgument,
+  POSITIVE_SECONDS,
+  type QueuedJob,
+  StaleJobHandleException,
+} from '../../contract/index.js';
+import {
+  type DeliveryScope,
+  type JobDefinition,
+  JobDelivery,
+  type JobDeliveryFields,
+} from '../../jobs/index.js';
+import type { Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
+import type { WorkerDependencies, WorkerOptions } from '../options.js';
+import { errorFields, type WorkerLog } from '../report/log.js';
+import { endSpan, type Reporter } from '../report/reporter.js';
+import { AbortState, TimeLimit } from './abort.js';
+import { Lease } from './lease.js';
+import { throughMiddleware } from './middleware.js';
+import type { SettlementResult, SettlementSender } from './settlement.js';
+import { readable, rebuild, requeue, SUCCEED, verdictOnError } from './verdict.js';
+
+/**
+ * A delivery only moves down this list, and may skip states. It is settled by whichever comes first of its handler, its
+ * timeout and a forced stop. The others then find it `settling` or later, and do nothing.
+ */
+type State =
+  | 'reserved' // The `beforeRun` hooks decide whether the job runs.
+  | 'running' // The middleware and the handler run.
+  | 'settling' // The verdict is recorded and sent.
+  | 'settled' // Listeners and hooks run, and the scope is disposed.
+  | 'abandoned'; // It is settled, but its handler ignores the timeout and keeps the slot.
+
+/** What the job's code threw, which may be `undefined`. Null if it returned. */
+type Thrown = { readonly error: unknown } | null;
+
+/** What the deliveries of one worker share. */
+export interface DeliveryContext extends Omit<WorkerDependencies, 'telemetry'> {
+  readonly options: WorkerOptions;
+  readonly features: readonly Feature[];
+  readonly telemetry: TelemetryGuard;
+  readonly log: WorkerLog;
+  readonly reporter: Reporter;
+  readonly sender: SettlementSender;
+  readonly watchdog: { watch(delivery: Delivery): void; checkLag(delivery: Delivery): void };
+  readonly slots: {
+    settlementSent(delivery: Delivery, verdict: Verdict): void;
+    settlementFailed(delivery: Delivery): void;
+  };
+  /** A delivery was abandoned. `thrown` is an internal error of its settlement. */
+  onAbandoned(thrown: Thrown): void;
+}
+
+/** The life of one delivery, from its reservation to the disposal of its scope. The methods are in that order. */
+export class Delivery implements HeldDelivery, JobDeliveryFields {
+  readonly job: QueuedJob;
+  readonly definition: JobDefinition | null;
+  readonly maxAttempts: number;
+  readonly startedAt = performance.now();
+  /** Null on a backend without leases. */
+  readonly lease: Lease | null = null;
+  readonly #context: DeliveryContext;
+  readonly #abort: AbortState;
+  #state: State = 'reserved';
+  #scope: DeliveryScope | null = null;
+  #instance: object | null = null;
+  #timeLimit: TimeLimit | null = null;
+  #span: JobSpan | null = null;
+
+  /** `reservedAt` is the earliest `performance.now()` time at which the lease may have begun. */
+  constructor(context: DeliveryContext, job: QueuedJob, reservedAt: number) {
+    const { connection, registry, options, log, watchdog } = context;
+    this.#context = context;
+    this.job = job;
+    this.definition = registry.find(job.class);
+    this.maxAttempts = job.maxAttempts ?? options.maxAttempts;
+    this.#abort = new AbortState(job);
+    if (!connection.backend.capabilities.extend || job.leaseSeconds === null) return;
+    this.lease = new Lease(job, job.leaseSeconds * 1_000, reservedAt, {
+      settler: connection.settler,
+      renews: options.renewLeases,
+      onLost: (reason) => {
+        log.job('warn', 'job.lease-lost', job, this.durationMs, { error: reason.message });
+        this.abort(reason);
+      },
+      onRenewalFailed: (error) =>
+        log.job('warn', 'job.renewal-failed', job, this.durationMs, errorFields(error)),
+      onRescheduled: () => watchdog.watch(this),
+    });
+  }
+
+  /** Resolves when the handler has ended, whatever it did. Rejects only with an internal error. */
+  async run(): Promise<void> {
+    const { job } = this;
+    if (job.lost?.aborted === true) {
+      // The server redelivers the job, so there is nothing to run or to settle.
+      const error = new StaleJobHandleException('release', job.queue, job.id);
+      return this.#finish(requeue(null), { status: 'stale', error });
+    }
+    const view = new JobDelivery(this);
+    const scopeFailure = this.#openScope(view);
+    try {
+      for (const feature of this.#context.features) {
+        const returned = feature.beforeRun?.(this);
+        const verdict = returned instanceof Promise ? await returned : returned;
+        if (verdict !== undefined) return await this.#settle(verdict);
+        if (this.#abort.stopReason !== null) return await this.requeue(this.#abort.stopReason);
+      }
+      this.#state = 'running';
+      const timeLimit = this.#startTimeLimit();
+      const attempt =
+        this.#scope === null ? this.#failToStart(scopeFailure) : this.#attempt(this.#scope, view);
+      if (timeLimit !== null && (await timeLimit.endsBefore(attempt))) await this.#abandon(attempt);
+      else await this.#conclude(await attempt);
+    } finally {
+      this.#abort.stopListening();
+      await this.#scope?.dispose().catch((error: unknown) => {
+        this.#context.log.job('error', 'job.disposal-failed', job, null, errorFields(error));
+      });
+    }
+  }
+
+  #openScope(view: JobDelivery): Thrown {
+    try {
+      this.#scope = this.#context.scopes.open(this.definition, view);
+      return null;
+    } catch (error) {
+      return { error };
+    }
+  }
+
+  #startTimeLimit(): TimeLimit | null {
+    const seconds = this.definition?.timeoutSeconds ?? null;
+    if (seconds === null) return null;
+    this.#timeLimit = new TimeLimit(this.job, seconds, this.#context.options.timeoutGraceSeconds);
+    this.#context.watchdog.watch(this);
+    return this.#timeLimit;
+  }
+
+  /** A scope that cannot be opened fails the attempt, as a handler that throws would. */
+  async #failToStart(scopeFailure: Thrown): Promise<Thrown> {
+    await this.#reportStart();
+    return scopeFailure;
+  }
+
+  /** Runs the middleware, and the handler inside it. Never rejects. */
+  async #attempt(scope: DeliveryScope, view: JobDelivery): Promise<Thrown> {
+    const start = (): Promise<unknown> =>
+      this.#reportStart()?.then(() => this.#handle(scope)) ?? this.#handle(scope);
+    try {
+      await throughMiddleware(this.#context.middleware ?? [], scope, view, start);
+      return null;
+    } catch (error) {
+      return { error };
+    } finally {
+      this.#timeLimit?.cancel();
+    }
+  }
+
+  #reportStart(): Promise<void> | undefined {
+    this.#assertMayStart();
+    this.#span = this.#context.telemetry.startJob(this.job);
+    return this.#context.reporter.started(this);
+  }
+
+  #handle(scope: DeliveryScope): Promise<unknown> {
+    this.#assertMayStart();
+    const instance = rebuild(this.definition, this.job);
+    this.#instance = instance;
+    return this.withinSpan(() => scope.handle(instance));
+  }
+
+  /** Middleware and listeners may continue after a timeout or a forced stop. The job may run elsewhere by then. */
+  #assertMayStart(): void {
+    const reason = this.timeout ?? (this.#state === 'running' ? null : this.#abort.stopReason);
+    if (reason !== null) throw reason;
+  }
+
+  /** Fails the attempt now. The handler keeps its slot and scope until it ends, so that the concurrency is not exceeded. */
+  async #abandon(attempt: Promise<Thrown>): Promise<void> {
+    const { log, options } = this.#context;
+    log.job('error', 'job.abandoned', this.job, this.durationMs, {
+      timeoutGraceSeconds: options.timeoutGraceSeconds,
+      advice:
+        'The attempt has failed, but the handler keeps its slot until it ends. Pass delivery.signal to the calls that ' +
+        'it awaits.',
+    });
+    let thrown: Thrown = null;
+    try {
+      await this.#conclude(null);
+    } catch (error) {
+      thrown = { error };
+    }
+    this.#state = 'abandoned';
+    this.#context.onAbandoned(thrown);
+    await attempt;
+    log.job('warn', 'job.abandoned-ended', this.job, this.durationMs);
+  }
+
+  /** Turns the end of the attempt into a verdict. A timeout is the failure, whatever the handler made of it. */
+  #conclude(thrown: Thrown): Promise<void> | undefined {
+    const { watchdog, connection, options } = this.#context;
+    watchdog.checkLag(this);
+    if (this.#state !== 'running') return undefined;
+    const { timeout } = this;
+    if (timeout === null && thrown === null) return this.#settle(SUCCEED);
+    return this.#settle(
+      verdictOnError(this, timeout ?? readable(thrown?.error), {
+        interruption: timeout === null ? this.#abort.interruption : null,
+        capabilities: connection.backend.capabilities,
+        schemaGraceSeconds: options.schemaGraceSeconds,
+      }),
+    );
+  }
+
+  /** Returns the job to its queue without waiting for its handler. Does nothing if it is already being settled. */
+  async requeue(reason: Error): Promise<void> {
+    this.stop(reason);
+    await this.#settle(requeue(this.#abort.stopReason));
+  }
+
+  #settle(verdict: Verdict): Promise<void> | undefined {
+    if (this.#state !== 'reserved' && this.#state !== 'running') return undefined;
+    this.#state = 'settling';
+    return this.#send(verdict);
+  }
+
+  async #send(verdict: Verdict): Promise<void> {
+    const { features, reporter, sender, slots } = this.#context;
+    for (const feature of features) {
+      const returned = feature.afterRun?.(this, verdict);
+      verdict = (returned instanceof Promise ? await returned : returned) ?? verdict;
+    }
+    reporter.decided(this, verdict);
+    // A renewal must not overtake the settlement.
+    const renewal = this.lease?.end();
+    if (renewal !== undefined) await renewal;
+    const sending = sender.send(this, verdict, () => slots.settlementFailed(this));
+    slots.settlementSent(this, verdict);
+    const result = await sending;
+    // The follow-ups can never be stored. Failing this job keeps them for an operator.
+    if (result.status === 'rejected')
+      await this.#send({ action: 'fail', error: result.error, cause: 'fatal' });
+    else await this.#finish(verdict, result);
+  }
+
+  async #finish(verdict: Verdict, result: SettlementResult): Promise<void> {
+    const { telemetry, reporter, features } = this.#context;
+    this.#state = 'settled';
+    // A delivery whose handler never started gets a span too.
+    this.#span ??= telemetry.startJob(this.job);
+    endSpan(telemetry, this.#span, this, verdict, result);
+    if (result.status === 'internal-error') throw result.error;
+    const listeners = this.withinSpan(() => reporter.settled(this, verdict, result));
+    if (listeners !== undefined) await listeners;
+    if (result.status !== 'applied') return;
+    for (const feature of features) {
+      const returned = feature.afterSettle?.(this, verdict);
+      if (returned instanceof Promise) await returned;
+    }
+  }
+
+  // The handler, the features and the worker use the members below at any point of the life above.
+
+  get state(): State {
+    return this.#state;
+  }
+
+  get connection(): string {
+    return this.#context.connection.name;
+  }
+
+  get scope(): DeliveryScope | null {
+    return this.#scope;
+  }
+
+  get instance(): object | null {
+    return this.#instance;
+  }
+
+  get signal(): AbortSignal {
+    return this.#abort.signal;
+  }
+
+  get durationMs(): number {
+    return performance.now() - this.startedAt;
+  }
+
+  /** Null unless the job has timed out. */
+  get timeout(): Error | null {
+    return this.#timeLimit?.error ?? null;
+  }
+
+  /** When `check()` next has something to do. */
+  get dueAt(): number {
+    return Math.min(this.lease?.dueAt ?? Infinity, this.#timeLimit?.dueAt ?? Infinity);
+  }
+
+  /** Renews the lease, aborts the signal or abandons the handler, if that is due. */
+  check(now: number): void {
+    this.lease?.check(now);
+    this.#timeLimit?.check(now);
+    if (this.timeout !== null) this.abort(this.timeout);
+  }
+
+  abort(reason: Error): void {
+    this.#abort.abort(reason);
+  }
+
+  /** Aborts the signal for a forced stop. If the handler then throws, the job is requeued. */
+  stop(reason: Error): void {
+    this.#abort.stop(reason);
+  }
+
+  async extend(seconds: number): Promise<void> {
+    parseArgument('extend(): seconds', POSITIVE_SECONDS, seconds);
+    await this.lease?.extend(seconds);
+  }
+
+  withinSpan<T>(work: () => T): T {
+    return this.#context.telemetry.within(this.#span, this.job, work);
+  }
+}

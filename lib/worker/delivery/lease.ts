@@ -1,0 +1,143 @@
+import {
+  LeaseLostException,
+  type QueuedJob,
+  type SettleOutcome,
+  StaleJobHandleException,
+} from '../../contract/index.js';
+import type { Settler } from '../../queue/index.js';
+import { describeJob } from '../report/log.js';
+
+/** A lease is renewed when this share of it has passed. */
+const RENEW_AFTER = 1 / 3;
+/** A failed renewal is retried after this share of the lease, or after `LONGEST_RETRY_MS` if that is sooner. */
+const RETRY_AFTER = 1 / 10;
+const LONGEST_RETRY_MS = 5_000;
+
+interface LeaseOptions {
+  readonly settler: Settler;
+  readonly renews: boolean;
+  /** Called once, when another worker may have the job. */
+  onLost(reason: LeaseLostException): void;
+  onRenewalFailed(error: unknown): void;
+  /** `dueAt` has changed. */
+  onRescheduled(): void;
+}
+
+/**
+ * The lease of one delivery. Renewals and the handler's own `extend()` calls are sent one at a time, so that none
+ * overtakes another. All times are from `performance.now()`.
+ */
+export class Lease {
+  readonly lengthMs: number;
+  readonly #job: QueuedJob;
+  readonly #options: LeaseOptions;
+  #endsAt: number;
+  #renewAt: number;
+  #inFlight: Promise<void> | undefined;
+  #hasEnded = false;
+  #isLost = false;
+
+  constructor(job: QueuedJob, lengthMs: number, reservedAt: number, options: LeaseOptions) {
+    this.#job = job;
+    this.lengthMs = lengthMs;
+    this.#options = options;
+    this.#endsAt = reservedAt + lengthMs;
+    this.#renewAt = reservedAt + lengthMs * RENEW_AFTER;
+  }
+
+  /** Until this time, no other worker can have the job. */
+  get endsAt(): number {
+    return this.#endsAt;
+  }
+
+  /** When `check()` must next renew the lease or report its loss. */
+  get dueAt(): number {
+    if (this.#hasEnded) return Infinity;
+    return Math.min(this.#nextRenewal, this.#isLost ? Infinity : this.#endsAt);
+  }
+
+  /** An expired lease is still renewed. If no other worker has taken the job yet, that keeps them from it. */
+  check(now: number): void {
+    if (this.#hasEnded) return;
+    if (now >= this.#endsAt) this.#expire();
+    if (now >= this.#nextRenewal) void this.#renew();
+  }
+
+  /**
+   * Makes the lease end `seconds` from now, for the handler. Renewals do not shorten a longer lease. A shorter lease is
+   * renewed when a third of it has passed.
+   */
+  async extend(seconds: number): Promise<void> {
+    while (this.#inFlight !== undefined) await this.#inFlight;
+    const outcome: SettleOutcome = this.#hasEnded ? { status: 'stale' } : await this.#send(seconds);
+    if (outcome.status !== 'applied') throw outcome.status === 'stale' ? this.#staleError() : outcome.error;
+  }
+
+  /** Stops the renewals. If one is in flight, returns a promise for its end. */
+  end(): Promise<void> | undefined {
+    this.#hasEnded = true;
+    return this.#inFlight;
+  }
+
+  get #nextRenewal(): number {
+    return this.#options.renews && this.#inFlight === undefined ? this.#renewAt : Infinity;
+  }
+
+  #expire(): void {
+    const lose = (): void => {
+      if (performance.now() >= this.#endsAt) this.#lose('it expired before a renewal succeeded');
+    };
+    // After a blocked event loop, the response to a renewal may be waiting to be read.
+    if (this.#inFlight === undefined) lose();
+    else setImmediate(lose);
+  }
+
+  async #renew(): Promise<void> {
+    const outcome = await this.#send(this.lengthMs / 1_000);
+    if ('error' in outcome && !this.#hasEnded) this.#options.onRenewalFailed(outcome.error);
+  }
+
+  #send(seconds: number): Promise<SettleOutcome> {
+    const sentAt = performance.now();
+    const sending = this.#options.settler
+      .attempt(this.#job, { operation: 'extend', receipt: this.#job.handle, seconds })
+      .catch((error: Error): SettleOutcome => ({ status: 'unknown', error }));
+    this.#inFlight = sending.then((outcome) => this.#apply(outcome, sentAt, seconds * 1_000));
+    return sending;
+  }
+
+  /** The new lease is counted from the request, because the server may have applied it at once. */
+  #apply({ status }: SettleOutcome, sentAt: number, extensionMs: number): void {
+    const endsAt = sentAt + extensionMs;
+    this.#inFlight = undefined;
+    if (status === 'applied') {
+      this.#endsAt = endsAt;
+      this.#renewAt = Math.max(
+        sentAt + extensionMs * RENEW_AFTER,
+        endsAt - this.lengthMs * (1 - RENEW_AFTER),
+      );
+    } else if (status === 'stale') {
+      this.#endsAt = -Infinity;
+      this.#renewAt = Infinity;
+      this.#lose('the backend reported that the delivery has ended', this.#staleError());
+    } else {
+      // The request may have been applied, and may have shortened the lease.
+      this.#endsAt = Math.min(this.#endsAt, endsAt);
+      this.#renewAt = performance.now() + Math.min(this.lengthMs * RETRY_AFTER, LONGEST_RETRY_MS);
+    }
+    if (!this.#hasEnded) this.#options.onRescheduled();
+  }
+
+  #lose(reason: string, cause?: Error): void {
+    if (this.#isLost || this.#hasEnded) return;
+    this.#isLost = true;
+    const message =
+      `${describeJob(this.#job)} lost its lease, because ${reason}. Another worker may run the job, so the handler ` +
+      'should stop. If this happens often, raise leaseSeconds.';
+    this.#options.onLost(new LeaseLostException(message, { cause }));
+  }
+
+  #staleError(): Error {
+    return new StaleJobHandleException('extend', this.#job.queue, this.#job.id);
+  }
+}

@@ -1,0 +1,143 @@
+import { setMaxListeners } from 'node:events';
+import {
+  ConnectionFailed,
+  InvalidQueueArgumentException,
+  type QueuedJob,
+  QueueServerException,
+  ServerRefused,
+  StaleJobHandleException,
+  UnserializableJobException,
+} from '../../contract/index.js';
+import { backoffMs, sleep } from '../../internal/time.js';
+import { secretsOf } from '../../jobs/index.js';
+import type { FollowUps, HeldDelivery, QueueConnection, Verdict } from '../../queue/index.js';
+import { errorFields, type WorkerLog } from '../report/log.js';
+import type { Lease } from './lease.js';
+import { requeue } from './verdict.js';
+
+/** How a settlement ended, after all its repeats. After an internal error, the state of the job is unknown too. */
+export type SettlementResult =
+  | { readonly status: 'applied'; readonly error?: undefined }
+  | { readonly status: 'stale'; readonly error: StaleJobHandleException }
+  | { readonly status: 'unknown'; readonly error: QueueServerException }
+  | { readonly status: 'internal-error'; readonly error: unknown };
+
+/** The ack was not applied, because the backend will never accept its follow-ups. */
+interface Rejected {
+  readonly status: 'rejected';
+  readonly error: Error;
+}
+
+type LeasedDelivery = HeldDelivery & { readonly lease: Lease | null };
+
+export const APPLIED: SettlementResult = { status: 'applied' };
+
+/** A settlement that the server rejected is repeated this often even after the lease, and without a warning. */
+const QUICK_REPEATS = 3;
+const BACKOFF = { firstMs: 50, longestMs: 1_000, jitter: true };
+/** How long a settlement is repeated on a backend without leases. */
+const WITHOUT_LEASE_MS = 30_000;
+
+/** Sends the settlement of a delivery, and repeats it while that is safe and the lease lasts. */
+export class SettlementSender {
+  readonly #connection: QueueConnection;
+  readonly #log: WorkerLog;
+  readonly #stopped = new AbortController();
+
+  constructor(connection: QueueConnection, log: WorkerLog) {
+    this.#connection = connection;
+    this.#log = log;
+    // Every slot may be waiting for its next repeat.
+    setMaxListeners(0, this.#stopped.signal);
+  }
+
+  /** The worker no longer waits for an outage to end. */
+  stop(): void {
+    this.#stopped.abort();
+  }
+
+  /** Never rejects. The first attempt starts synchronously, and `onRepeat` is called before each later one. */
+  async send(
+    delivery: LeasedDelivery,
+    verdict: Verdict,
+    onRepeat: () => void,
+  ): Promise<SettlementResult | Rejected> {
+    const followUps = verdict.action === 'succeed' ? verdict.followUps : undefined;
+    let result: SettlementResult | Rejected;
+    try {
+      result = await this.#repeat(delivery, verdict, followUps, onRepeat);
+    } catch (error) {
+      const isInvalid =
+        error instanceof UnserializableJobException || error instanceof InvalidQueueArgumentException;
+      result = isInvalid && followUps ? { status: 'rejected', error } : { status: 'internal-error', error };
+    }
+    followUps?.end(
+      result.error,
+      result.status === 'stale' || result.status === 'rejected' ? 'refused' : 'unknown',
+    );
+    return result;
+  }
+
+  async #repeat(
+    delivery: LeasedDelivery,
+    verdict: Verdict,
+    followUps: FollowUps | undefined,
+    onRepeat: () => void,
+  ): Promise<SettlementResult> {
+    const { job, definition, lease } = delivery;
+    const { settler, backend } = this.#connection;
+    const secrets = verdict.action === 'fail' ? secretsOf(definition, job.args) : undefined;
+    const settlement = settler.settlementOf(job, verdict, secrets);
+    const { operation } = settlement;
+    /** The error of the first attempt that may have been applied. */
+    let unconfirmed: QueueServerException | null = null;
+    let repeatUntil: number | undefined;
+    for (let repeats = 0; ; repeats += 1) {
+      const outcome = await settler.attempt(job, settlement, followUps?.end);
+      if (outcome.status === 'applied') return APPLIED;
+      if (outcome.status === 'stale') {
+        if (unconfirmed === null) {
+          return { status: 'stale', error: new StaleJobHandleException(operation, job.queue, job.id) };
+        }
+        // While the lease lasts, only our earlier attempt can have ended the delivery. Later, another worker can have.
+        return lease !== null && performance.now() < lease.endsAt
+          ? APPLIED
+          : { status: 'unknown', error: unconfirmed };
+      }
+      const { error } = outcome;
+      if (!(error instanceof QueueServerException)) throw error;
+      const changedNothing = error instanceof ConnectionFailed || error instanceof ServerRefused;
+      if (outcome.status === 'unknown' && !changedNothing) unconfirmed ??= error;
+      // Without a fence, a repeat of what was applied could settle a later delivery of the job.
+      const isSafe =
+        outcome.status === 'refused' ||
+        (outcome.safeToRepeat ?? (changedNothing || backend.capabilities.fencedSettlement));
+      repeatUntil ??= lease?.endsAt ?? performance.now() + WITHOUT_LEASE_MS;
+      const isQuick = error instanceof ServerRefused && repeats < QUICK_REPEATS;
+      if (!isSafe || !(isQuick || this.#mayWait(job, repeatUntil)))
+        return this.#giveUp(job, unconfirmed ?? error);
+      if (repeats === QUICK_REPEATS) {
+        this.#log.job('warn', 'job.settlement-delayed', job, delivery.durationMs, {
+          operation,
+          ...errorFields(error),
+        });
+      }
+      onRepeat();
+      await sleep(backoffMs(repeats + 1, BACKOFF), isQuick ? undefined : this.#stopped.signal);
+    }
+  }
+
+  #mayWait(job: QueuedJob, until: number): boolean {
+    return performance.now() < until && job.lost?.aborted !== true && !this.#stopped.signal.aborted;
+  }
+
+  /** Without a lease, the job would stay reserved for as long as this worker is connected, so it is requeued. */
+  async #giveUp(job: QueuedJob, error: QueueServerException): Promise<SettlementResult> {
+    const { settler, backend } = this.#connection;
+    if (!backend.capabilities.extend) {
+      const outcome = await settler.attempt(job, settler.settlementOf(job, requeue(error)));
+      if ('error' in outcome && !(outcome.error instanceof QueueServerException)) throw outcome.error;
+    }
+    return { status: 'unknown', error };
+  }
+}

@@ -1,0 +1,130 @@
+import {
+  type Capabilities,
+  DeferJobException,
+  FailJobException,
+  JobReconstructionException,
+  MAX_DELAY_SECONDS,
+  type QueuedJob,
+} from '../../contract/index.js';
+import { type Backoff, type JobDefinition, rebuildJob } from '../../jobs/index.js';
+import type { HeldDelivery, Verdict } from '../../queue/index.js';
+
+/** How long a job that cannot be rebuilt waits before another worker, perhaps one with newer code, gets it. */
+const GRACE_ROUND_SECONDS = 30;
+
+interface Circumstances {
+  readonly interruption: 'forced-stop' | 'lease-lost' | null;
+  readonly capabilities: Capabilities;
+  readonly schemaGraceSeconds: number;
+}
+
+interface Delay {
+  readonly delaySeconds: number;
+  /** Why the delay differs from the one that the job asked for. */
+  readonly warning: string | null;
+}
+
+interface FailedAttempt {
+  /** Starts at 1. */
+  readonly attempt: number;
+  readonly error: unknown;
+  /** Null if the job could not be rebuilt. */
+  readonly job: object | null;
+}
+
+export const SUCCEED: Verdict = { action: 'succeed' };
+
+export function requeue(error: unknown): Verdict {
+  return { action: 'requeue', error, delaySeconds: 0 };
+}
+
+/** The retry policy: decides what happens to a job that threw. It does no I/O. */
+export function verdictOnError(
+  { job, definition, instance, maxAttempts }: HeldDelivery,
+  error: unknown,
+  { interruption, capabilities, schemaGraceSeconds }: Circumstances,
+): Verdict {
+  const longest = capabilities.maxReleaseDelaySeconds;
+  if (error instanceof FailJobException) return { action: 'fail', error, cause: 'fatal' };
+  if (error instanceof DeferJobException) {
+    return { action: 'defer', error, ...checkedDelay(error.seconds, longest, 'DeferJobException') };
+  }
+  // The worker asked the handler to end, so the error says nothing about the job.
+  if (interruption === 'forced-stop') return requeue(error);
+  // As after a crash, the attempt is spent and the crash limit decides whether the job runs again.
+  if (interruption === 'lease-lost') return { action: 'retry', error, delaySeconds: 0 };
+
+  // Old and new code run together during a deploy, so a job that one cannot rebuild waits for the other.
+  const notRebuilt = instance === null && error instanceof JobReconstructionException ? error.reason : null;
+  // If the backend counts every delivery as an attempt, it does not store the rounds.
+  const rounds = capabilities.freeDeferral ? job.header.graceRounds : job.header.attempts;
+  if (notRebuilt !== null && rounds < Math.ceil(schemaGraceSeconds / GRACE_ROUND_SECONDS)) {
+    const delaySeconds = Math.min(GRACE_ROUND_SECONDS, longest);
+    return { action: 'postpone', error, delaySeconds, graceRounds: rounds + 1 };
+  }
+  if (job.attempts >= maxAttempts) {
+    return { action: 'fail', error, cause: notRebuilt === 'unknown-class' ? 'unknown-class' : 'exhausted' };
+  }
+  const failed = { attempt: job.attempts, error, job: instance };
+  return { action: 'retry', error, ...delayAfter(definition?.backoff ?? 0, failed, longest) };
+}
+
+/** Returns the delay before a retry. Never throws: if the backoff throws or gives no usable number, the delay is 0. */
+export function delayAfter(backoff: Backoff, failed: FailedAttempt, longestSeconds: number): Delay {
+  try {
+    return checkedDelay(secondsAfter(backoff, failed), longestSeconds, 'The backoff');
+  } catch {
+    return { delaySeconds: 0, warning: 'The backoff function threw, so the job is retried without a delay.' };
+  }
+}
+
+function secondsAfter(backoff: Backoff, { attempt, error, job }: FailedAttempt): unknown {
+  if (typeof backoff === 'number') return backoff;
+  if (typeof backoff === 'function') return job === null ? 0 : backoff(attempt, error, job);
+  if ('base' in backoff) {
+    const { base, factor = 2, max = Infinity, jitter = 0 } = backoff;
+    // The power may overflow, and 0 times Infinity is NaN.
+    const grown = base === 0 ? 0 : base * factor ** (attempt - 1);
+    return Math.min(max, grown) * (1 - jitter * Math.random());
+  }
+  return backoff[Math.min(attempt, backoff.length) - 1] ?? 0;
+}
+
+/** Returns a delay that the backend accepts. `source` begins the warning. */
+export function checkedDelay(seconds: unknown, longestSeconds: number, source: string): Delay {
+  // The result of an async backoff function is not awaited, so its rejection would be unhandled.
+  if (seconds instanceof Promise) seconds.catch(() => undefined);
+  if (typeof seconds !== 'number' || Number.isNaN(seconds) || seconds < 0) {
+    return {
+      delaySeconds: 0,
+      warning: `${source} must give a number of 0 or more seconds. The delay is 0 instead.`,
+    };
+  }
+  // Even a backend without a limit cannot store an infinite delay.
+  const longest = Math.min(longestSeconds, MAX_DELAY_SECONDS);
+  if (seconds <= longest) return { delaySeconds: seconds, warning: null };
+  return {
+    delaySeconds: longest,
+    warning: `${source} exceeds the backend's limit. The delay is ${longest} s instead.`,
+  };
+}
+
+/** Creates the instance of a job. The `JobReconstructionException` that it may throw is what postpones a job. */
+export function rebuild(definition: JobDefinition | null, job: QueuedJob): object {
+  if (definition !== null) return rebuildJob(definition, job.body);
+  throw new JobReconstructionException(
+    'unknown-class',
+    `No job with the name or alias "${job.class}" is registered. Add its class to provideJobs(…) in a module that the ` +
+      `worker imports. If the class was renamed, give it @Job({ aliases: ['${job.class}'] }).`,
+  );
+}
+
+/** Replaces a thrown value that cannot be inspected. A proxy may throw even on `instanceof`, which would stop the worker. */
+export function readable(thrown: unknown): unknown {
+  try {
+    void (thrown instanceof Error);
+    return thrown;
+  } catch {
+    return new Error('The job threw a value that cannot be read.');
+  }
+}

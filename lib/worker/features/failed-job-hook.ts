@@ -1,0 +1,32 @@
+import { type JobDefinition, rebuildJob, secretsOf } from '../../jobs/index.js';
+import type { Feature, HeldDelivery } from '../../queue/index.js';
+import type { WorkerLog } from '../report/log.js';
+
+/** Calls a job's `@OnJobFailed()` method after a permanent failure. An error of that method is only logged. */
+export function failedJobHook(log: WorkerLog): Feature {
+  const call = async (delivery: HeldDelivery, definition: JobDefinition, error: unknown): Promise<void> => {
+    const { job, scope } = delivery;
+    try {
+      const instance = instanceOf(delivery, definition);
+      if (instance !== null) await scope?.failed?.(instance, error);
+    } catch (failure) {
+      log.observerFailed(`${definition.name}.failed`, failure, job, secretsOf(definition, job.args));
+    }
+  };
+  return {
+    afterSettle(delivery, verdict) {
+      const { definition } = delivery;
+      if (verdict.action !== 'fail' || definition?.onFailed == null) return undefined;
+      return delivery.withinSpan(() => call(delivery, definition, verdict.error));
+    },
+  };
+}
+
+/** A job can fail before it was rebuilt, as at the crash limit. If it cannot be rebuilt, there is no method to call. */
+function instanceOf({ instance, job }: HeldDelivery, definition: JobDefinition): object | null {
+  try {
+    return instance ?? rebuildJob(definition, job.body);
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,142 @@
+import {
+  canConsume,
+  QueueConfigurationException,
+  QueueServerException,
+  QueueUnavailableException,
+  SchemaOutdatedException,
+  ServerRefused,
+} from '../../contract/index.js';
+import { backoffMs, sleep, unlessAborted } from '../../internal/time.js';
+import type { WorkerResult } from '../options.js';
+import { errorFields, type WorkerLog } from '../report/log.js';
+import { Consumer } from './consumer.js';
+import { type FetchContext, Poller } from './poller.js';
+
+const RECONNECT_BACKOFF = { firstMs: 100, longestMs: 10_000, jitter: true };
+
+/** Connects, fetches jobs while there are free slots, and waits out outages of the server. */
+export class FetchLoop {
+  readonly #context: FetchContext;
+  readonly #log: WorkerLog;
+  readonly #poller: Poller;
+  /** Only for a single queue, because a broker that pushes cannot keep the order of several. */
+  readonly #consumer: Consumer | null;
+  #iteratedAt = performance.now();
+  #isConnected = false;
+  #failures = 0;
+  #failingSince = 0;
+
+  constructor(context: FetchContext, log: WorkerLog) {
+    const [queue, ...others] = context.options.queues;
+    const consumes = queue !== undefined && others.length === 0 && canConsume(context.connection.backend);
+    this.#context = context;
+    this.#log = log;
+    this.#poller = new Poller(context, () => this.#responded());
+    this.#consumer = consumes ? new Consumer(context, queue, () => this.#responded()) : null;
+  }
+
+  /** It is 0 while all slots are busy, however long that lasts. */
+  get sinceLastIterationMs(): number {
+    return this.#poller.waitsForSlot ? 0 : performance.now() - this.#iteratedAt;
+  }
+
+  get isReachable(): boolean {
+    return this.#isConnected && this.#failures === 0;
+  }
+
+  /** Returns why the fetching ended. Jobs may still be running. */
+  async run(onConnected: () => void): Promise<WorkerResult> {
+    const result = await this.#loop(onConnected);
+    try {
+      await this.#poller.close();
+      await this.#consumer?.close(this.#context.signal.aborted ? 'start' : 'requeue');
+      return result;
+    } catch (error) {
+      return result.exitCode !== 0 || error instanceof QueueServerException ? result : resultOfError(error);
+    }
+  }
+
+  /** Requeues the jobs that a broker has pushed or still pushes. Resolves when no more will arrive. */
+  async requeueArrivals(): Promise<void> {
+    await this.#consumer?.close('requeue');
+  }
+
+  async #loop(onConnected: () => void): Promise<WorkerResult> {
+    const { signal, options } = this.#context;
+    const giveUpAt = options.once ? performance.now() + options.pollTimeoutSeconds * 1_000 : Infinity;
+    while (!signal.aborted) {
+      this.#iteratedAt = performance.now();
+      try {
+        const reason = this.#isConnected ? await this.#fetch() : await this.#connect(onConnected);
+        if (reason !== null) return { exitCode: 0, reason };
+      } catch (error) {
+        if (!(error instanceof QueueServerException)) return resultOfError(error);
+        const retries = performance.now() < giveUpAt && (await this.#backOff(error));
+        if (!retries) {
+          const reason = `the server could not be reached (consecutive failures: ${this.#failures})`;
+          return { exitCode: 69, reason, error };
+        }
+      }
+    }
+    return { exitCode: 0, reason: 'it was asked to stop' };
+  }
+
+  /** A stop does not wait for a server that never responds. Nothing is reserved yet, so that is safe. */
+  async #connect(onConnected: () => void): Promise<null> {
+    const { connection, signal } = this.#context;
+    const connecting = connection.backend.connect().then(() => true);
+    if ((await unlessAborted(connecting, signal)) === null) return null;
+    this.#isConnected = true;
+    this.#responded();
+    onConnected();
+    return null;
+  }
+
+  /** Returns why the run must end, or null. */
+  async #fetch(): Promise<string | null> {
+    const { options, limits, slots } = this.#context;
+    const reached = limits.reached();
+    if (reached !== null) return reached;
+    await slots.beforePoll();
+    if (this.#consumer !== null && !this.#consumer.isFinished) await this.#consumer.next();
+    else if ((await this.#poller.next()) && options.once)
+      return limits.reached() ?? 'there was no job (once)';
+    return null;
+  }
+
+  /** Waits before the next try, or returns false if there is none. Only the first failure of an outage is logged. */
+  async #backOff(error: QueueServerException): Promise<boolean> {
+    const { options, signal } = this.#context;
+    if (this.#failures === 0) {
+      this.#failingSince = performance.now();
+      // A locked database does respond, and the operator should not look for a network problem.
+      const reason =
+        error instanceof ServerRefused
+          ? 'the server rejects requests for now'
+          : 'the server does not respond';
+      this.#log.worker('error', 'worker.connection-lost', { reason, ...errorFields(error) });
+    }
+    this.#failures += 1;
+    if (this.#failures >= options.maxConnectionFailures) return false;
+    await sleep(backoffMs(this.#failures, RECONNECT_BACKOFF), signal);
+    return true;
+  }
+
+  #responded(): void {
+    if (this.#failures === 0) return;
+    const outageMs = Math.round(performance.now() - this.#failingSince);
+    this.#log.worker('log', 'worker.connection-restored', { failures: this.#failures, outageMs });
+    this.#failures = 0;
+  }
+}
+
+/** Returns the result for an error that is not transient. An operator can fix tables, options and missing packages. */
+export function resultOfError(error: unknown, reason = 'the backend had an internal error'): WorkerResult {
+  const isMisconfiguration =
+    error instanceof SchemaOutdatedException ||
+    error instanceof QueueConfigurationException ||
+    error instanceof QueueUnavailableException;
+  return isMisconfiguration
+    ? { exitCode: 64, reason: error.message, error }
+    : { exitCode: 70, reason, error };
+}

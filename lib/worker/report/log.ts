@@ -1,0 +1,143 @@
+import type { QueuedJob } from '../../contract/index.js';
+import { failureOf } from '../../queue/index.js';
+
+/** The message of each log event about a job. It follows the job's name. */
+const JOB_MESSAGES = {
+  'job.started': 'started',
+  'job.succeeded': 'succeeded',
+  'job.threw': 'failed and will be retried',
+  'job.released': 'is scheduled for a retry',
+  'job.failed': 'failed permanently',
+  'job.deferred': 'was deferred',
+  'job.given-back': 'was requeued without spending an attempt',
+  'job.not-rebuilt': 'cannot be rebuilt by the deployed version',
+  'job.reclaimed': 'stalled and was redelivered',
+  'job.still-running': 'is still running',
+  'job.loop-blocked': 'may lose its lease because the event loop was blocked',
+  'job.renewal-failed': 'could not renew its lease',
+  'job.lease-lost': 'lost its lease',
+  'job.settlement-delayed': 'ended, and the worker keeps trying to store the result',
+  'job.settlement-lost': 'ended after its lease was lost, so the result was ignored',
+  'job.settlement-unknown': 'ended, but the server did not confirm the result',
+  'job.abandoned': 'timed out and is still running',
+  'job.abandoned-ended': 'ended after its timeout',
+  'job.backoff-refused': 'asked for an invalid delay',
+  'job.disposal-failed': 'ended, but one of its providers threw during disposal',
+  'worker.observer-failed': 'is unaffected, but a listener or hook threw',
+} as const;
+
+const WORKER_MESSAGES = {
+  'job.malformed': 'A message could not be decoded',
+  'worker.environment': 'The worker read its environment variables',
+  'worker.health': 'The health port is open',
+  'worker.started': 'The worker started',
+  'worker.queues-paused': 'Some queues are paused',
+  'worker.unwatched-queues': 'Registered jobs use queues that this worker does not watch',
+  'worker.unserved-connection': 'An in-memory connection has no worker',
+  'worker.runs-schedules': 'The worker also runs the schedules of @nestjs/schedule',
+  'worker.connection-lost': 'The server is unavailable',
+  'worker.connection-restored': 'The server is available again',
+  'worker.stopping': 'The worker received a stop signal',
+  'worker.draining': 'The worker is waiting for running jobs',
+  'worker.forced': 'The worker received a second signal and is stopping now',
+  'worker.stopped': 'The worker stopped',
+  'worker.not-started': 'The worker could not start',
+  'worker.close-failed': 'A shutdown hook threw',
+  'worker.defect': 'An internal or configuration error is stopping the worker',
+  'worker.observer-failed': 'A listener or hook threw',
+} as const;
+
+/** The fields have the whole error. The message has the start of its first line. */
+const MAX_DETAIL_LENGTH = 200;
+
+type Level = 'debug' | 'log' | 'warn' | 'error';
+type Fields = Readonly<Record<string, unknown>>;
+
+/** The part of Nest's `LoggerService` that a worker uses. Its entries are objects. */
+export interface WorkerLogger {
+  log(message: object): void;
+  warn(message: object): void;
+  error(message: object): void;
+  debug?(message: object): void;
+}
+
+/** Writes the log entries of a worker. If the logger throws or rejects, the entry is dropped. */
+export class WorkerLog {
+  readonly #logger: WorkerLogger;
+  readonly #connection: string;
+  readonly #worker: string;
+
+  constructor(logger: WorkerLogger, connection: string, worker: string) {
+    this.#logger = logger;
+    this.#connection = connection;
+    this.#worker = worker;
+  }
+
+  /** Logs about one delivery. `durationMs` is null if the job did not run. */
+  job(
+    level: Level,
+    event: keyof typeof JOB_MESSAGES,
+    job: QueuedJob,
+    durationMs: number | null,
+    fields?: Fields,
+  ): void {
+    this.#write(level, {
+      event,
+      msg: `Job ${job.class} ${JOB_MESSAGES[event]}${detailOf(fields)}`,
+      job: job.class,
+      id: job.id,
+      queue: job.queue,
+      connection: this.#connection,
+      attempts: job.attempts,
+      durationMs: durationMs === null ? null : Math.round(durationMs * 10) / 10,
+      worker: this.#worker,
+      ...fields,
+    });
+  }
+
+  /** Logs about the worker itself, or about an item that is not a job. */
+  worker(level: Level, event: keyof typeof WORKER_MESSAGES, fields?: Fields): void {
+    const msg = `${WORKER_MESSAGES[event]}${detailOf(fields)}`;
+    this.#write(level, { event, msg, connection: this.#connection, worker: this.#worker, ...fields });
+  }
+
+  /** Logs the error of a listener or hook that cannot affect the job. */
+  observerFailed(observer: string, error: unknown, job: QueuedJob | null, secrets?: readonly string[]): void {
+    const fields = { observer, ...errorFields(error, secrets) };
+    if (job === null) this.worker('warn', 'worker.observer-failed', fields);
+    else this.job('warn', 'worker.observer-failed', job, null, fields);
+  }
+
+  #write(level: Level, entry: Fields): void {
+    try {
+      // pino shows `msg` and winston shows `message`. The second is not enumerable, so JSON has the text once.
+      Object.defineProperty(entry, 'message', { value: entry['msg'], writable: true, configurable: true });
+      const written: unknown = this.#logger[level]?.(entry);
+      if (written instanceof Promise) written.catch(() => undefined);
+    } catch {
+      // There is nowhere left to report this error.
+    }
+  }
+}
+
+function detailOf(fields: Fields | undefined): string {
+  const detail = fields?.['error'] ?? fields?.['queues'] ?? fields?.['reason'] ?? fields?.['warning'];
+  const text = Array.isArray(detail) ? detail.join(', ') : detail;
+  if (typeof text !== 'string') return '';
+  const [line = ''] = text.slice(0, MAX_DETAIL_LENGTH).toWellFormed().split('\n', 1);
+  return `: ${line}${line.length < text.length ? '…' : ''}`;
+}
+
+/** Returns an error as strings without `secrets`, so that a JSON logger shows it. Never throws. */
+export function errorFields(
+  error: unknown,
+  secrets?: readonly string[],
+): { error: string; stack: string | null } {
+  const failure = failureOf(error, 'fatal', secrets);
+  return { error: `${failure.error}: ${failure.message}`, stack: failure.stack };
+}
+
+/** Begins an error message about a job. */
+export function describeJob(job: QueuedJob): string {
+  return `Job ${job.class} (${job.id}) on queue "${job.queue}"`;
+}

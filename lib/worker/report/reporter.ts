@@ -1,0 +1,201 @@
+import type {
+  DeliveryOutcome,
+  JobSpan,
+  MalformedJobSettledException,
+  SettleOperation,
+} from '../../contract/index.js';
+import {
+  type AnyJobEvent,
+  JobDeferred,
+  type JobEventFields,
+  JobFailedPermanently,
+  JobMalformed,
+  JobReleased,
+  JobSettlementLost,
+  JobSettlementUnknown,
+  JobStarted,
+  JobSucceeded,
+} from '../../events/index.js';
+import { type DeliveryScopes, redactArguments, secretsOf } from '../../jobs/index.js';
+import type { HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
+import type { SettlementResult } from '../delivery/settlement.js';
+import type { JobEventListener, WorkerDependencies } from '../options.js';
+import { errorFields, type WorkerLog } from './log.js';
+
+/**
+ * The public names of each verdict: its `operation` in events and logs, and what it `became` for telemetry. Its log events
+ * and event classes follow below. No other file maps a verdict to a public name.
+ */
+const PUBLIC_NAMES = {
+  succeed: { operation: 'ack', became: 'succeeded', jobFailed: false },
+  retry: { operation: 'release', became: 'released', jobFailed: true },
+  defer: { operation: 'defer', became: 'deferred', jobFailed: false },
+  postpone: { operation: 'release', became: 'deferred', jobFailed: true },
+  requeue: { operation: 'release', became: 'given-back', jobFailed: false },
+  fail: { operation: 'fail', became: 'failed', jobFailed: true },
+} as const satisfies Record<
+  Verdict['action'],
+  { operation: SettleOperation } & Pick<DeliveryOutcome, 'became' | 'jobFailed'>
+>;
+
+/**
+ * Writes the log entries of deliveries and emits their events. A method returns a promise only if there are listeners to
+ * wait for. That promise never rejects.
+ */
+export class Reporter {
+  readonly #listeners = new Map<unknown, JobEventListener[]>();
+  readonly #scopes: DeliveryScopes;
+  readonly #connection: string;
+  readonly #worker: string;
+  readonly #log: WorkerLog;
+
+  constructor({ listeners, scopes, connection }: WorkerDependencies, worker: string, log: WorkerLog) {
+    this.#scopes = scopes;
+    this.#connection = connection.name;
+    this.#worker = worker;
+    this.#log = log;
+    for (const event of listeners.flatMap(({ events }) => events)) {
+      const subscribed = listeners.filter(({ events }) => events.includes(event));
+      this.#listeners.set(event, subscribed);
+    }
+  }
+
+  /** If a job crashes the process, this is its last log entry. */
+  started(delivery: HeldDelivery): Promise<void> | undefined {
+    this.#log.job('debug', 'job.started', delivery.job, null);
+    if (!this.#listeners.has(JobStarted)) return undefined;
+    return delivery.withinSpan(() => this.#emit(new JobStarted(this.#fieldsOf(delivery)), delivery));
+  }
+
+  /** Logs a failure before its settlement. Only a permanent failure shows arguments, because the backend may drop them. */
+  decided(delivery: HeldDelivery, verdict: Verdict): void {
+    if (verdict.action === 'succeed') return;
+    const { job, definition, durationMs } = delivery;
+    if ('warning' in verdict && verdict.warning != null) {
+      this.#log.job('warn', 'job.backoff-refused', job, null, { warning: verdict.warning });
+    }
+    if (verdict.action === 'defer' || verdict.action === 'requeue') return;
+    const { error, stack } = errorFields(verdict.error, secretsOf(definition, job.args));
+    if (verdict.action === 'fail') {
+      const args = redactArguments(definition, job.args);
+      this.#log.job('error', 'job.failed', job, durationMs, { cause: verdict.cause, error, stack, args });
+    } else if (verdict.action === 'retry') {
+      this.#log.job('warn', 'job.threw', job, durationMs, {
+        delaySeconds: verdict.delaySeconds,
+        error,
+        stack,
+      });
+    } else {
+      const { delaySeconds, graceRounds } = verdict;
+      this.#log.job('warn', 'job.not-rebuilt', job, durationMs, { delaySeconds, graceRounds, error });
+    }
+  }
+
+  settled(
+    delivery: HeldDelivery,
+    verdict: Verdict,
+    result: Exclude<SettlementResult, { status: 'internal-error' }>,
+  ): Promise<void> | undefined {
+    if (result.status === 'applied') return this.#emit(this.#applied(delivery, verdict), delivery);
+    const { job, durationMs } = delivery;
+    const { operation } = PUBLIC_NAMES[verdict.action];
+    const fields = this.#fieldsOf(delivery);
+    const jobError = verdict.action === 'succeed' ? null : verdict.error;
+    if (result.status === 'stale') {
+      this.#log.job('warn', 'job.settlement-lost', job, durationMs, {
+        operation,
+        error: result.error.message,
+      });
+      return this.#emit(new JobSettlementLost(fields, operation, result.error, jobError), delivery);
+    }
+    this.#log.job('error', 'job.settlement-unknown', job, durationMs, {
+      operation,
+      ...errorFields(result.error),
+    });
+    return this.#emit(new JobSettlementUnknown(fields, operation, result.error, jobError), delivery);
+  }
+
+  async malformed(error: MalformedJobSettledException): Promise<void> {
+    const { queue, disposition, message } = error;
+    const level = disposition === 'unsettled' ? 'error' : 'warn';
+    this.#log.worker(level, 'job.malformed', { queue, disposition, error: message });
+    await this.#emit(new JobMalformed(queue, this.#connection, this.#worker, error), null);
+  }
+
+  /** Logs an applied settlement, and returns its event. */
+  #applied(delivery: HeldDelivery, verdict: Verdict): AnyJobEvent {
+    const { job, definition, durationMs } = delivery;
+    const fields = this.#fieldsOf(delivery);
+    switch (verdict.action) {
+      case 'succeed':
+        this.#log.job('log', 'job.succeeded', job, durationMs);
+        return new JobSucceeded(fields, durationMs);
+      case 'retry':
+        this.#log.job('debug', 'job.released', job, durationMs, { delaySeconds: verdict.delaySeconds });
+        return new JobReleased(fields, verdict.error, verdict.delaySeconds, durationMs);
+      case 'defer':
+      case 'postpone':
+      case 'requeue': {
+        const event = verdict.action === 'requeue' ? 'job.given-back' : 'job.deferred';
+        const { error } = errorFields(verdict.error, secretsOf(definition, job.args));
+        this.#log.job('log', event, job, durationMs, { delaySeconds: verdict.delaySeconds, error });
+        return new JobDeferred(fields, verdict.error, verdict.delaySeconds);
+      }
+      case 'fail': {
+        const args = redactArguments(definition, job.args);
+        return new JobFailedPermanently(fields, verdict.error, verdict.cause, args, durationMs);
+      }
+    }
+  }
+
+  #fieldsOf({ job }: HeldDelivery): JobEventFields {
+    const { id, queue, attempts } = job;
+    return { id, class: job.class, queue, connection: this.#connection, attempts, worker: this.#worker };
+  }
+
+  #emit(event: AnyJobEvent, delivery: HeldDelivery | null): Promise<void> | undefined {
+    const listeners = this.#listeners.get(event.constructor);
+    return listeners && this.#callInOrder(listeners, event, delivery);
+  }
+
+  async #callInOrder(
+    listeners: readonly JobEventListener[],
+    event: AnyJobEvent,
+    delivery: HeldDelivery | null,
+  ): Promise<void> {
+    for (const { provider, method } of listeners) {
+      try {
+        const instance =
+          this.#scopes.staticInstance?.(provider) ?? (await delivery?.scope?.resolve(provider));
+        if (instance === undefined) {
+          throw new TypeError(
+            `${provider.name} is created for each delivery, but this event has no delivery scope. Listen for the event ` +
+              'in a provider of the default scope.',
+          );
+        }
+        await Reflect.apply(Reflect.get(instance, method), instance, [event]);
+      } catch (error) {
+        this.#log.observerFailed(`${provider.name}.${String(method)}`, error, delivery?.job ?? null);
+      }
+    }
+  }
+}
+
+/** Ends the span of a delivery with the job's error if the job failed, and otherwise with the settlement's. */
+export function endSpan(
+  telemetry: TelemetryGuard,
+  span: JobSpan | null,
+  { job, definition }: Pick<HeldDelivery, 'job' | 'definition'>,
+  verdict: Verdict,
+  result: SettlementResult,
+): void {
+  if (span === null) return;
+  const { became, jobFailed } = PUBLIC_NAMES[verdict.action];
+  telemetry.endJob(span, job, jobFailed && 'error' in verdict ? verdict.error : result.error, {
+    became,
+    settlement: result.status === 'internal-error' ? 'unknown' : result.status,
+    cause: verdict.action === 'fail' ? verdict.cause : null,
+    jobFailed,
+    secrets: () => secretsOf(definition, job.args),
+  });
+}
