@@ -99,7 +99,7 @@ describe('queues of SQS that the environment describes', () => {
   test.each<[string, Variables, string[]]>([
     ['an endpoint that is no address', { QUEUE_SQS_ENDPOINT: 'localhost:4566' }, []],
     ['an address for a region', { QUEUE_SQS_REGION: 'https://sqs.eu' }, ['QUEUE_SQS_ENDPOINT']],
-    ['a lease that SQS cannot keep', { QUEUE_VISIBILITY_TIMEOUT_SECONDS: '7.5' }, ['sqs', '7.5']],
+    ['a lease that SQS cannot keep', { QUEUE_VISIBILITY_TIMEOUT_SECONDS: '7.5' }, ['integer', '7.5']],
     ['an account with dashes', { QUEUE_SQS_ACCOUNT_ID: '0123-4567-8901' }, ['12']],
   ])('refuses %s', (_, variables, facts) => {
     expect(() => read(variables)).toThrow(QueueConfigurationException);

@@ -1,9 +1,10 @@
 import * as v from 'valibot';
 import { brokerAddresses } from '../../backends/rabbitmq/address.js';
 import { RABBITMQ_OPTIONS as RABBITMQ } from '../../backends/rabbitmq/rabbitmq.options.js';
+import { SQS_OPTIONS as SQS } from '../../backends/sqs/sqs.options.js';
 import { integer, must } from '../../internal/options.js';
 import { CONNECTION_OPTIONS } from './connection-options.js';
-import { matching, numeric, type OptionTable, TEXT, TRUE_OR_FALSE } from './option.js';
+import { matching, numeric, type OptionTable, TRUE_OR_FALSE } from './option.js';
 
 /** The keys are options of `rabbitmq()`. All processes that share a queue must declare it with the same options. */
 export const RABBITMQ_OPTIONS = {
@@ -59,13 +60,7 @@ export const RABBITMQ_OPTIONS = {
 /** The keys are options of `sqs()`. The AWS SDK finds the credentials itself. */
 export const SQS_OPTIONS = {
   endpoint: {
-    schema: must(
-      'a URL that starts with http:// or https://',
-      v.pipe(v.string(), v.regex(/^https?:\/\//), v.url()),
-      {
-        secret: true,
-      },
-    ),
+    schema: v.unwrap(SQS.entries.endpoint),
     acceptsUrl: true,
     variable: 'QUEUE_SQS_<NAME>_ENDPOINT',
     summary: 'A custom endpoint, such as an emulator or a VPC endpoint.',
@@ -78,19 +73,19 @@ export const SQS_OPTIONS = {
     defaultText: '`AWS_REGION` or the profile',
   },
   accountId: {
-    ...matching(/^\d{12}$/, 'an account id of 12 digits'),
+    schema: v.unwrap(SQS.entries.accountId),
     variable: 'QUEUE_SQS_<NAME>_ACCOUNT_ID',
     summary: 'The account that owns the queues.',
     defaultText: "the caller's account",
   },
   queuePrefix: {
-    ...matching(/^[\w-]{1,79}$/, 'up to 79 letters, digits, "_" or "-"'),
+    schema: v.unwrap(SQS.entries.queuePrefix),
     variable: 'QUEUE_SQS_<NAME>_QUEUE_PREFIX',
     summary: 'Prefix for queue names.',
     defaultText: '`QUEUE_PREFIX`',
   },
   deadLetterQueue: {
-    ...TEXT,
+    schema: v.unwrap(SQS.entries.deadLetterQueue),
     variable: 'QUEUE_SQS_<NAME>_DEAD_LETTER_QUEUE',
     summary: 'The queue for failed jobs, without the prefix. If it is unset, failed jobs are deleted.',
   },
@@ -108,7 +103,4 @@ export const SQS_OPTIONS = {
   },
 } satisfies OptionTable;
 
-export const SQS_LEASE = {
-  ...CONNECTION_OPTIONS.leaseSeconds,
-  schema: must('a whole number of seconds above 0 on sqs', v.pipe(v.number(), v.integer(), v.minValue(1))),
-};
+export const SQS_LEASE = { ...CONNECTION_OPTIONS.leaseSeconds, schema: v.unwrap(SQS.entries.leaseSeconds) };

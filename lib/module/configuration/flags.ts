@@ -71,7 +71,7 @@ export function usageOf({ flag, variable, takes }: Option): string {
   return `${name}${takes === undefined ? '' : `=<${takes}>`}`;
 }
 
-export type HelpRow = readonly [usage: string, description: string];
+type HelpRow = readonly [usage: string, description: string];
 
 export const HELP_FLAG: HelpRow = ['--help', 'Show this help.'];
 

@@ -30,7 +30,7 @@ export const VARIABLE_OPTIONS = [...GENERAL_OPTIONS, ...optionsOf(...Object.valu
 );
 
 /** Holds only the names of variables, because a value may be a secret. */
-export interface EnvironmentReport {
+interface EnvironmentReport {
   /** The variables that are set and read. */
   readonly used: readonly string[];
   readonly warnings: readonly string[];
