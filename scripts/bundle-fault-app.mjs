@@ -1,12 +1,12 @@
-// Makes one file of each process of a fault trial with the library and Nest in it: a trial starts five of them or more, and
-// loading a thousand modules is most of what a process costs. Client libraries stay as they are installed.
+// Bundles each process of a fault run with the library and Nest. A run starts five or more processes, and loading a
+// thousand modules is most of their cost. Client libraries are not bundled.
 import { join } from 'node:path';
 import { build } from 'vite';
 import { root } from './run.mjs';
 
 const MODULES = join(root, 'build/fault-modules/app');
 const CLIENTS = ['@mikro-orm', 'mikro-orm', 'better-sqlite3', 'ioredis', 'amqplib', '@aws-sdk'];
-/** What Nest asks for, and does without. */
+/** Nest's own optional peers. */
 const OPTIONAL = ['@nestjs/microservices', '@nestjs/websockets', 'class-transformer', 'class-validator'];
 
 const isOneOf = (names) => (id) => names.some((name) => id === name || id.startsWith(`${name}/`));

@@ -14,10 +14,13 @@ const mikroOrm = (version) =>
   );
 
 const conformance = (backend) => `test/conformance/${backend}.test.ts`;
-const NEST_TESTS = ['module', 'jobs', 'listeners', 'health', 'testing', 'multi-tenant'].map(
+const NEST_TESTS = ['module', 'jobs/scope', 'listeners', 'health', 'testing', 'multi-tenant'].map(
   (name) => `test/${name}/`,
 );
-const SQL = ['sqlite', 'postgres', 'mariadb', 'mysql'];
+// Nest 10 itself leaves a rejection unhandled when a constructor in a request-scoped forwardRef() cycle throws.
+const NEST_10_TESTS = [...NEST_TESTS, '--testNamePattern=^(?!.*placeholder in a cycle)'];
+const SQL = ['sqlite', 'postgres', 'mariadb'];
+const THROUGH_ORM = { KINETIS_TEST_THROUGH_ORM: '1' };
 
 /**
  * The packages to install instead of this project's, and the backends to run conformance on. A set with `tests` runs
@@ -33,9 +36,23 @@ const SETS = {
     backends: ['redis', 'redis-cluster', 'rabbitmq', 'sqs'],
   },
   'previous-brokers': { packages: ['ioredis@5', 'amqplib@1'], backends: ['redis', 'rabbitmq'] },
-  'lowest-mikro-orm': { packages: mikroOrm('6.6.0'), backends: SQL },
-  'newest-mikro-orm': { packages: mikroOrm('6'), backends: SQL },
-  'nest-10': {
+  // Conformance on MariaDB uses mysql2. better-sqlite3 13 needs Node 22, so the `node24` step covers it.
+  'lowest-drivers': { packages: ['pg@8.9.0', 'mysql2@3.2.0', 'better-sqlite3@9.0.0'], backends: SQL },
+  'newest-drivers': { packages: ['pg@8', 'mysql2@3', 'better-sqlite3@12'], backends: SQL },
+  'lowest-mikro-orm': { packages: mikroOrm('6.6.0'), backends: SQL, env: THROUGH_ORM },
+  'newest-mikro-orm': { packages: mikroOrm('6'), backends: SQL, env: THROUGH_ORM },
+  'nest-10.0': {
+    packages: [
+      ...nest('10.0.0'),
+      '@nestjs/config@3.0.0',
+      '@nestjs/terminus@10.0.0',
+      '@nestjs/event-emitter@2.0.0',
+      '@nestjs/schedule@3.0.0',
+    ],
+    backends: ['memory'],
+    tests: NEST_10_TESTS,
+  },
+  'nest-10.4': {
     packages: [
       ...nest('10'),
       '@nestjs/config@3',
@@ -44,8 +61,7 @@ const SETS = {
       '@nestjs/schedule@4',
     ],
     backends: ['memory'],
-    // Nest 10 itself leaves a rejection unhandled when a constructor in a request-scoped forwardRef() cycle throws.
-    tests: [...NEST_TESTS, '--testNamePattern=^(?!.*placeholder in a cycle)'],
+    tests: NEST_10_TESTS,
   },
   'nest-11': {
     packages: [
@@ -84,24 +100,28 @@ async function install(name, packages) {
   rmSync(folder, { recursive: true, force: true });
   mkdirSync(folder, { recursive: true });
   writeFileSync(join(folder, 'package.json'), JSON.stringify({ allowScripts: { 'better-sqlite3': true } }));
-  await mustRun('npm', ['install', '--no-audit', '--legacy-peer-deps', ...packages], { cwd: folder });
+  const testsSqlite = packages.some((spec) => spec.startsWith('better-sqlite3@'));
+  const flags = ['--no-audit', '--legacy-peer-deps', `--ignore-scripts=${!testsSqlite}`];
+  await mustRun('npm', ['install', ...flags, ...packages], { cwd: folder });
   console.log(await mustRun('npm', ['ls', '--depth=0', '--legacy-peer-deps'], { cwd: folder }));
+  // MikroORM's own copy of better-sqlite3 was not compiled, so it uses this project's.
+  if (!testsSqlite) rmSync(join(folder, 'node_modules/better-sqlite3'), { recursive: true, force: true });
   const copy = join(folder, 'project');
   const filter = (path) => !path.endsWith('node_modules');
   for (const path of COPIED) cpSync(join(root, path), join(copy, path), { recursive: true, filter });
   return copy;
 }
 
-/** Set KINETIS_TEST_CLIENTS to run only the sets whose name contains its value. Returns null if no set is left. */
+/** KINETIS_TEST_CLIENTS, a regular expression, selects sets by name. Returns null if no set is left. */
 export async function checkClients(chosen) {
   const counts = [];
-  for (const [name, { packages, tests, ...set }] of Object.entries(SETS)) {
+  for (const [name, { packages, tests, env, ...set }] of Object.entries(SETS)) {
     const backends = set.backends.filter((backend) => chosen.includes(backend));
-    if (backends.length === 0 || !name.includes(process.env.KINETIS_TEST_CLIENTS ?? '')) continue;
+    if (backends.length === 0 || !new RegExp(process.env.KINETIS_TEST_CLIENTS ?? '').test(name)) continue;
     await ensureBuilt('sample', 'fixtures');
     const count = await runVitest(['--tagsFilter=!release', ...(tests ?? backends.map(conformance))], {
       cwd: await install(name, packages),
-      env: { ...process.env, KINETIS_TEST_BACKENDS: backends.join(',') },
+      env: { ...process.env, ...env, KINETIS_TEST_BACKENDS: backends.join(',') },
     });
     console.log(`${name}: ${count.passed} passed, ${count.failed} failed`);
     counts.push(count);

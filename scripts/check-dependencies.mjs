@@ -1,13 +1,12 @@
-// npm run check:dependencies: licences of everything in the lock file, and known weaknesses of what an installation brings.
-// One line a check, then "N passed, N failed". KINETIS_AUDIT=require: an audit that nobody
-// answers fails. --offline asks nobody.
+// npm run check:dependencies: checks the licences in the lock file, and audits the run-time dependencies. --offline skips
+// the audit. With KINETIS_AUDIT=require, an audit that cannot be run is a failure.
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { report } from './count-results.mjs';
 import { root, run } from './run.mjs';
 
-/** Ask for no more than that their notice is kept. */
+/** These licences require only that their notice is kept. */
 const ALLOWED = [
   'MIT',
   'ISC',
@@ -20,23 +19,20 @@ const ALLOWED = [
   'Python-2.0',
 ];
 
-/** Other licences, each of a package that is not in the tarball, and why it may stay. */
+/** Packages with other licences, and why they are acceptable. None of them is in the tarball. */
 const UNUSUAL = {
-  mariadb: [
-    'LGPL-2.1-or-later',
-    'the driver of @mikro-orm/mariadb: an application that wants it installs it, unchanged',
-  ],
-  lightningcss: ['MPL-2.0', 'of vite, which only runs the tests'],
+  mariadb: ['LGPL-2.1-or-later', 'the driver of @mikro-orm/mariadb, which an application installs itself'],
+  lightningcss: ['MPL-2.0', 'a dependency of vite, which only runs the tests'],
 };
 
-/** The licence that a package names, in its older form too; null where it names none. */
+/** Returns a package's licence, also from the older `licenses` field, or null. */
 export function licenceOf(entry, manifest = {}) {
   const named = entry.license ?? manifest.license ?? manifest.licenses;
   if (Array.isArray(named)) return named.map(({ type }) => type).join(' OR ') || null;
   return named?.type ?? named ?? null;
 }
 
-/** Whether an expression of SPDX is satisfied by licences of the list: one side of OR, both of AND. */
+/** Whether the allowed licences satisfy an SPDX expression with OR and AND. */
 export function isAllowed(licence, allowed = ALLOWED) {
   if (licence === null) return false;
   const plain = licence.replaceAll(/[()]/g, ' ').trim();
@@ -45,7 +41,7 @@ export function isAllowed(licence, allowed = ALLOWED) {
     .some((side) => side.split(/\s+AND\s+/).every((one) => allowed.includes(one.trim())));
 }
 
-/** Where a dependency of the package at `from` lies, as Node.js looks for it; null where it is not installed. */
+/** Resolves a dependency of the package at `from` as Node does. Returns null if it is not installed. */
 function placeOf(packages, from, name) {
   for (let folder = from; ;) {
     const place = `${folder === '' ? '' : `${folder}/`}node_modules/${name}`;
@@ -56,7 +52,7 @@ function placeOf(packages, from, name) {
   }
 }
 
-/** Everything that these packages bring, themselves included, and which of them are not in the lock file. */
+/** Returns these packages with all their dependencies, and the names that are not in the lock file. */
 export function closureOf(packages, names) {
   const places = new Set();
   const missing = names.filter((name) => placeOf(packages, '', name) === null);
@@ -83,8 +79,8 @@ function manifestOf(place) {
   return existsSync(file) ? JSON.parse(readFileSync(file, 'utf8')) : {};
 }
 
-/** What is wrong with the licences of these places, one line each. */
-export function licenceTroubles(packages, places, unusual = UNUSUAL) {
+/** Returns a line for each package whose licence is not allowed. */
+export function licenceProblems(packages, places, unusual = UNUSUAL) {
   return places.flatMap((place) => {
     const licence = licenceOf(packages[place], manifestOf(place));
     const [known] =
@@ -93,22 +89,22 @@ export function licenceTroubles(packages, places, unusual = UNUSUAL) {
       [];
     return isAllowed(licence) || (licence !== null && licence === known)
       ? []
-      : [`${nameOf(place)}: ${licence ?? 'none named'}`];
+      : [`${nameOf(place)}: ${licence ?? 'no licence'}`];
   });
 }
 
-/** What `npm audit` said, or that nobody answered it. */
+/** Interprets the output of `npm audit`. */
 export function verdictOf({ code, output }) {
   let audit = {};
   try {
     audit = JSON.parse(output.slice(output.indexOf('{'), output.lastIndexOf('}') + 1));
   } catch {
-    return { status: 'not checked', why: 'npm audit answered what is no report' };
+    return { status: 'not checked', why: 'npm audit did not print a report' };
   }
   if (audit.metadata?.vulnerabilities === undefined) {
     return {
       status: 'not checked',
-      why: `the registry does not answer audits (${audit.message ?? audit.error?.summary ?? 'no reason given'})`,
+      why: `the registry does not support audits (${audit.message ?? audit.error?.summary ?? 'no reason given'})`,
     };
   }
   const { high = 0, critical = 0 } = audit.metadata.vulnerabilities;
@@ -120,35 +116,35 @@ export function verdictOf({ code, output }) {
   };
 }
 
-/** Runs the checks and returns how many passed, failed and could not be made. */
+/** Runs the checks and returns how many passed, failed and could not be run. */
 export async function checkDependencies({ isOffline = false } = {}) {
   const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8'));
   const count = { passed: 0, failed: 0, 'not checked': 0 };
-  const say = (status, what, why) => {
+  const record = (status, what, why) => {
     count[status] += 1;
     console.log(
       `${{ passed: 'ok', failed: 'FAILED', 'not checked': 'NOT CHECKED' }[status].padEnd(12)}${what}: ${why}`,
     );
   };
   const licences = (what, places, unusual) => {
-    const troubles = licenceTroubles(packages, places, unusual);
-    say(
-      troubles.length === 0 ? 'passed' : 'failed',
+    const problems = licenceProblems(packages, places, unusual);
+    record(
+      problems.length === 0 ? 'passed' : 'failed',
       what,
-      troubles.join('; ') || `${places.length} packages`,
+      problems.join('; ') || `${places.length} packages`,
     );
   };
   const runtime = closureOf(packages, Object.keys(manifest.dependencies));
   const peers = closureOf(packages, Object.keys(manifest.peerDependencies));
   licences('licences of the run-time dependencies', runtime.places, {});
-  licences('licences of the peers and what they bring', peers.places);
+  licences('licences of the peers and their dependencies', peers.places);
   licences(
     'licences of everything in the lock file',
     Object.keys(packages).filter((place) => place !== ''),
   );
   for (const name of [...runtime.missing, ...peers.missing]) {
-    say('not checked', `licence of ${name}`, 'it is not in the lock file');
+    record('not checked', `licence of ${name}`, 'it is not in the lock file');
   }
   for (const [name, [licence, why]] of Object.entries(UNUSUAL))
     console.log(`${'unusual'.padEnd(12)}${name}: ${licence}, ${why}`);
@@ -158,7 +154,7 @@ export async function checkDependencies({ isOffline = false } = {}) {
     : await run('npm', ['audit', '--omit=dev', '--audit-level=high', '--json'], { capture: true });
   const { status, why } = verdictOf(audit);
   const counts = status === 'not checked' && process.env.KINETIS_AUDIT === 'require' ? 'failed' : status;
-  say(counts, 'known weaknesses of the run-time dependencies (npm audit)', why);
+  record(counts, 'known vulnerabilities of the run-time dependencies (npm audit)', why);
   return count;
 }
 

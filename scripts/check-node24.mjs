@@ -1,12 +1,13 @@
-// Tests the packed package with MikroORM 7 on Node 24, in a folder outside of the project.
-import { cp, mkdir, mkdtemp, rm } from 'node:fs/promises';
+// Tests the packed package with MikroORM 7 on Node 24, in a folder outside the project.
+import { cp, mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ensureBuilt } from './build.mjs';
+import { sum } from './count-results.mjs';
 import { pack } from './package/pack.mjs';
 import { binOf, mustRun, root, run } from './run.mjs';
 
-/** The Node that the leg runs on, from the npm registry: called by its path, so that nothing else runs on it. */
+/** Node comes from the npm registry and is called by its path, so that only these tests run on it. */
 const NODE = 'node@24';
 
 /** What runs on each backend: a test file and its arguments. */
@@ -31,12 +32,12 @@ const parts = [
 
 async function timed(what, body) {
   const start = performance.now();
-  const answer = await body();
+  const result = await body();
   console.log(`${what}: ${((performance.now() - start) / 1_000).toFixed(1)} s`);
-  return answer;
+  return result;
 }
 
-/** Installs Node, the tarball and what the application needs; answers where, and the path of Node. */
+/** Installs Node, the tarball and the application's dependencies. Returns the folder and the path of Node. */
 async function install(folder) {
   const { tarball } = await pack(folder);
   const [runtime, place] = [join(folder, 'runtime'), join(folder, 'application')];
@@ -52,7 +53,7 @@ async function install(folder) {
 const failedTests = /^ *not ok (?:.|\n)*?^ *\.\.\.$/gm;
 const numberOf = (word, report) => Number(new RegExp(`^# ${word} (\\d+)$`, 'm').exec(report)?.[1] ?? 0);
 
-/** Runs one part; answers how many of its tests passed and failed. A part that ended without counting has failed. */
+/** Runs one part, and returns how many tests passed and failed. A part that prints no counts has failed. */
 async function runPart({ file, args }, { place, node }) {
   const { code, output } = await run(node, ['--test-reporter=tap', `out/${file}.test.js`, ...args], {
     cwd: place,
@@ -80,6 +81,18 @@ async function checkParts(chosen, installed) {
   return count;
 }
 
+/** Replaces the lowest supported MikroORM 7 with the newest, and node:sqlite with the newest better-sqlite3. */
+async function upgrade({ place }) {
+  const { dependencies } = JSON.parse(await readFile(join(place, 'package.json'), 'utf8'));
+  const orm = Object.keys(dependencies).filter((name) => name.startsWith('@mikro-orm/'));
+  // npm keeps an installed version that is in range, so the old packages go first.
+  await mustRun('npm', ['uninstall', '--no-audit', ...orm], { cwd: place });
+  await mustRun('npm', ['install', '--no-audit', ...orm.map((name) => `${name}@7`), 'better-sqlite3@13'], {
+    cwd: place,
+  });
+  console.log(await mustRun('npm', ['ls', '--depth=0'], { cwd: place }));
+}
+
 /** Runs the parts for these backends, and returns how many tests passed and failed. Null when there is no such part. */
 export async function checkNode24(backends) {
   const chosen = parts.filter(({ backend }) => backends.includes(backend));
@@ -90,7 +103,10 @@ export async function checkNode24(backends) {
     const installed = await timed('pack and install', () => install(folder));
     console.log(`Node ${installed.version}`);
     await timed('tsc', () => mustRun(process.execPath, [binOf('typescript', 'tsc'), '-p', installed.place]));
-    return await checkParts(chosen, installed);
+    const lowest = await checkParts(chosen, installed);
+    await timed('upgrade', () => upgrade(installed));
+    const conformance = chosen.filter(({ file }) => file === 'conformance');
+    return sum([lowest, await checkParts(conformance, installed)]);
   } catch (error) {
     console.error(error.message);
     return { passed: 0, failed: 1 };

@@ -1,5 +1,5 @@
-// npm start: the sample application. Builds what is out of date, migrates the SQLite file, then runs the web application
-// and a worker as two processes until one of them ends or a signal comes.
+// npm start: builds the sample application if needed and migrates its SQLite file. Then runs the web application and a
+// worker as two processes, until one of them exits or a signal arrives.
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,7 +9,7 @@ import { root, runNode } from './run.mjs';
 /** One Ctrl-C reaches this process twice under npm: from the terminal and from npm, which forwards it. */
 const SAME_SIGNAL_MS = 500;
 
-/** What a script of the sample ends with when a setting does not fit: it has said so. */
+/** The sample's exit code for an invalid setting. It has printed the reason already. */
 const USAGE = 64;
 class UsageError extends Error {}
 
@@ -20,10 +20,10 @@ async function step(what, ...args) {
   throw code === USAGE ? new UsageError() : new Error(`${what} failed.`);
 }
 
-/** What the web application ends with when its port is taken: it has said so. */
+/** The web application's exit code when its port is in use. It has printed the reason already. */
 const PORT_TAKEN = 98;
 
-/** Resolves when every child has ended: with 0 when that was asked for and each ended in order, else with 1. */
+/** `wait()` resolves when every child has exited: with 0 after a requested and clean stop, and otherwise with 1. */
 class Children {
   #running = new Map();
   #stopping = null;
@@ -31,7 +31,7 @@ class Children {
 
   start(name, args, stdout) {
     if (this.#stopping !== null) return null;
-    // A process group of its own: Ctrl-C in a terminal reaches this process, which forwards it once.
+    // With its own process group, the child gets Ctrl-C only once, from this process.
     const detached = process.platform !== 'win32';
     const child = spawn(process.execPath, args, {
       cwd: root,
@@ -55,17 +55,17 @@ class Children {
 
   #ended(name, code, signal) {
     this.#running.delete(name);
-    const inOrder = this.#stopping !== null && (code === 0 || signal === this.#stopping);
-    if (!inOrder) {
+    const isClean = this.#stopping !== null && (code === 0 || signal === this.#stopping);
+    if (!isClean) {
       this.#exitCode = 1;
-      if (code !== PORT_TAKEN) process.stderr.write(`${name} ended with ${signal ?? code}.\n`);
+      if (code !== PORT_TAKEN) process.stderr.write(`${name} exited with ${signal ?? `code ${code}`}.\n`);
       if (this.#stopping === null) this.stop('SIGTERM');
     }
     if (this.#running.size === 0) this.allEnded();
   }
 }
 
-/** Shows what the web application prints; calls back with its address once it is known. */
+/** Forwards the output of the web application, and calls `callback` with its URL. */
 function onAddress(web, callback) {
   let text = '';
   let known = false;
@@ -92,7 +92,7 @@ function forwardSignals(children) {
   }
 }
 
-/** A signal to npm ends npm and its shell, and does not reach this process: it would stay behind, with its port. */
+/** A signal to npm stops npm and its shell, but not this process, which would keep the port open. */
 function stopWithNpm(children) {
   if (process.env.npm_lifecycle_event === undefined) return;
   const parent = process.ppid;
@@ -105,7 +105,8 @@ function stopWithNpm(children) {
 }
 
 async function main() {
-  if (!existsSync(join(root, 'node_modules'))) throw new Error('Nothing is installed yet: run npm ci first.');
+  if (!existsSync(join(root, 'node_modules')))
+    throw new Error('The dependencies are not installed. Run npm ci first.');
   await ensureBuilt('sample');
   await step('Migrating the database', 'dist/migrate.js');
   const children = new Children();

@@ -1,4 +1,4 @@
-// npm run test:mutants: breaks the library on purpose, in many ways, and fails where neither suite nor tests notice.
+// npm run test:mutants: breaks the library in many ways, and fails if the tests miss one of them.
 import { existsSync } from 'node:fs';
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -11,13 +11,12 @@ import { chooseBackends, EMBEDDED, SERVERS, VARIANTS, withBackends } from './tes
 const usage = `Usage: npm run test:mutants [-- options]
   --backend=<a,b> only the mutants that are caught on these backends
   --only=<text>   only the mutants whose description matches this regular expression
-  --list          names the mutants, and runs none
-  --whole-suite   runs the whole conformance suite on each, and says which cases object
+  --list          lists the mutants without running them
+  --whole-suite   runs the whole conformance suite on each mutant, and lists the cases that fail
   --help          shows this
 
-The library is compiled into build/mutants/, each mutant with its change, and the cases and tests that are to catch it
-run against that. Every one of them has to pass on the library as it is. The last line counts both; a mutant that
-survives is a failure.`;
+Each mutant is a changed copy of the library in build/mutants/. Its tests must fail on that copy, and pass on the
+unchanged library. The last line counts both kinds of run. A mutant that survives is a failure.`;
 
 const options = {
   backend: { type: 'string' },

@@ -1,5 +1,5 @@
 // Installs the package in the applications of test/package, as a user would, and runs them.
-import { cp, readFile, writeFile } from 'node:fs/promises';
+import { cp, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { mustRun, root, run } from '../run.mjs';
 import { withServers } from './servers.mjs';
@@ -20,7 +20,7 @@ const INSTALL_ENV = { ...process.env, npm_config_prefer_offline: 'true', npm_con
 export async function install(name, source, folder) {
   const cwd = join(folder, name);
   await cp(join(root, 'test/package', name), cwd, { recursive: true });
-  if (name in APPLICATIONS) await cp(join(root, 'test/package/app'), join(cwd, 'src'), { recursive: true });
+  if (name in APPLICATIONS) await addSharedSources(join(cwd, 'src'));
   const { pnpm = false } = APPLICATIONS[name] ?? {};
   if (pnpm && source.startsWith('git+')) {
     // pnpm builds a git dependency only if the application allows that commit. The README has this step.
@@ -30,6 +30,15 @@ export async function install(name, source, folder) {
   const command = pnpm ? ['exec', '--yes', '--', 'pnpm@10', 'add'] : ['install'];
   await mustRun('npm', [...command, source], { cwd, env: INSTALL_ENV });
   return cwd;
+}
+
+/** Moves the files of test/package/app next to the application's own, so that they use its node_modules. */
+async function addSharedSources(src) {
+  for (const file of await readdir(src)) {
+    const text = await readFile(join(src, file), 'utf8');
+    await writeFile(join(src, file), text.replaceAll("'../../app/", "'./"));
+  }
+  await cp(join(root, 'test/package/app'), src, { recursive: true });
 }
 
 /** Compiles the application, creates the tables with the package's command, and runs a job on each backend. */

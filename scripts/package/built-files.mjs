@@ -8,7 +8,7 @@ import { root } from '../run.mjs';
 const lib = join(root, 'dist/lib');
 const options = { ecmaVersion: 'latest', sourceType: 'module' };
 
-/** The packages that an application must have: dependencies and required peers. */
+/** Returns the required packages (dependencies and required peers), the optional peers, and the exported subpaths. */
 async function packages() {
   const manifest = JSON.parse(await readFile(join(root, 'package.json'), 'utf8'));
   const peers = Object.keys(manifest.peerDependencies);
@@ -32,8 +32,8 @@ const isRelative = (specifier) => specifier.startsWith('.');
 
 const declarationOf = (path) => path.replace(/\.js$/, '.d.ts');
 
-/** Every file that `entry` reaches by relative imports, with the packages that it names. */
-async function reach(entry, importsOf, toFile) {
+/** Follows the relative imports of `entry`, and maps each file to the packages that it imports. */
+async function packagesByFile(entry, importsOf, toFile) {
   const named = new Map();
   const waiting = [entry];
   for (let file = waiting.pop(); file !== undefined; file = waiting.pop()) {
@@ -50,14 +50,14 @@ async function reach(entry, importsOf, toFile) {
   return named;
 }
 
-function refuse(named, allowed, what) {
+function assertOnlyImports(named, allowed, what) {
   const wrong = [...named].flatMap(([file, names]) =>
-    names.filter((name) => !allowed.includes(name)).map((name) => `${relative(root, file)} names ${name}`),
+    names.filter((name) => !allowed.includes(name)).map((name) => `${relative(root, file)} imports ${name}`),
   );
-  if (wrong.length > 0) throw new Error(`${what}: ${wrong.join('; ')}`);
+  if (wrong.length > 0) throw new Error(`${what}: ${[...new Set(wrong)].join('; ')}`);
 }
 
-/** What a declaration file names: imports, `import('x')` types and type references. */
+/** Returns a declaration file's imports, `import('x')` types and type references. */
 function declaredImports(text) {
   const { importedFiles, typeReferenceDirectives } = ts.preProcessFile(text, true, true);
   return [...importedFiles, ...typeReferenceDirectives.filter(({ fileName }) => fileName !== 'node')].map(
@@ -65,14 +65,14 @@ function declaredImports(text) {
   );
 }
 
-/** No declaration that `.` reaches names an optional peer; those of a subpath name known packages only. */
+/** The types of `.` import no optional peer, and the types of a subpath import only declared packages. */
 export async function checkDeclarations() {
   const { required, optional, subpaths } = await packages();
-  const main = await reach(join(lib, 'index.d.ts'), declaredImports, declarationOf);
-  refuse(main, required, 'the types of "." need more than the required packages');
+  const main = await packagesByFile(join(lib, 'index.d.ts'), declaredImports, declarationOf);
+  assertOnlyImports(main, required, 'the types of "." need more than the required packages');
   for (const subpath of subpaths) {
-    const declarations = await reach(join(lib, `${subpath}.d.ts`), declaredImports, declarationOf);
-    refuse(
+    const declarations = await packagesByFile(join(lib, `${subpath}.d.ts`), declaredImports, declarationOf);
+    assertOnlyImports(
       declarations,
       [...required, ...optional],
       `the types of "./${subpath}" need an undeclared package`,
@@ -87,7 +87,7 @@ function staticImports(text) {
 }
 
 function allowedStatically(file, required, optional) {
-  if (file.startsWith('backends/') || file.startsWith('contract/')) return [];
+  if (file.startsWith('backends/') || file.startsWith('contract/')) return ['valibot'];
   return /^(health|telemetry|bull-board|listeners\/emitter)\b/.test(file)
     ? [...required, ...optional]
     : required;
@@ -110,24 +110,24 @@ export async function checkStaticImports() {
   if (wrong.length > 0) throw new Error(wrong.join('; '));
 }
 
-/** CommonJS applications, Jest and bundlers cannot take `import.meta` or a top-level await. */
+/** CommonJS applications, Jest and bundlers cannot load `import.meta` or a top-level await. */
 export async function checkSyntax() {
   const wrong = [];
   for (const file of await builtFiles()) {
     const program = parse(await readFile(join(lib, file), 'utf8'), options);
-    wrong.push(...refusedSyntax(program, true).map((what) => `${file}: ${what}`));
+    wrong.push(...unsupportedSyntax(program, true).map((what) => `${file}: ${what}`));
   }
   if (!existsSync(join(lib, 'index.js'))) wrong.push('dist/lib/index.js does not exist');
   if (wrong.length > 0) throw new Error(wrong.join('; '));
 }
 
-function refusedSyntax(node, topLevel) {
+function unsupportedSyntax(node, topLevel) {
   const found = [];
   if (node.type === 'MetaProperty' && node.meta.name === 'import') found.push('import.meta');
   if (topLevel && (node.type === 'AwaitExpression' || node.await === true)) found.push('top-level await');
   const inside = topLevel && !node.type.includes('Function');
   for (const child of Object.values(node).flat()) {
-    if (typeof child?.type === 'string') found.push(...refusedSyntax(child, inside));
+    if (typeof child?.type === 'string') found.push(...unsupportedSyntax(child, inside));
   }
   return found;
 }

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { root, run } from '../run.mjs';
 
-/** Packs the project into `folder`; answers the tarball's path and the paths of the files in it. */
+/** Packs the project into `folder`. Returns the path of the tarball and the files in it. */
 export async function pack(folder) {
   const { code, output } = await run(
     'npm',
@@ -12,7 +12,7 @@ export async function pack(folder) {
     },
   );
   if (code !== 0) throw new Error(`npm pack failed:\n${output}`);
-  // npm 10 answers a list, npm 12 an object by name.
+  // npm 10 prints an array, and npm 12 an object keyed by package name.
   const [packed] = Object.values(JSON.parse(output.slice(output.search(/^[[{]/m))));
   return { tarball: join(folder, packed.filename), files: packed.files.map(({ path }) => path) };
 }
@@ -47,6 +47,6 @@ export async function checkFiles({ files }) {
     ...requiredFolders.filter((folder) => !files.some((file) => file.startsWith(folder))),
   ];
   const unexpected = files.filter((file) => !expected.some((pattern) => pattern.test(file)));
-  if (missing.length > 0) throw new Error(`missing in the tarball: ${missing.join(', ')}`);
-  if (unexpected.length > 0) throw new Error(`unexpected in the tarball: ${unexpected.join(', ')}`);
+  if (missing.length > 0) throw new Error(`The tarball lacks ${missing.join(', ')}`);
+  if (unexpected.length > 0) throw new Error(`The tarball should not contain ${unexpected.join(', ')}`);
 }

@@ -1,4 +1,4 @@
-import { Inject, Injectable, type OnModuleInit, Scope } from '@nestjs/common';
+import { Inject, Injectable, Module, type OnModuleInit, Scope } from '@nestjs/common';
 import { EventEmitter2 } from '@nestjs/event-emitter';
 import { afterEach, describe, expect, it } from 'vitest';
 import { OnQueuedEvent, QueuedEvent } from '../../lib/event-emitter.js';
@@ -134,6 +134,21 @@ describe('an event', () => {
     const { journal } = await open([Early, Mails]);
     await journal.has(1);
     expect(journal.lines).toEqual([expect.stringContaining('early')]);
+  });
+
+  it('that a deeply imported module emits during startup is received', async () => {
+    @Module({})
+    class DeepModule implements OnModuleInit {
+      constructor(@Inject(EventEmitter2) readonly emitter: EventEmitter2) {}
+      async onModuleInit(): Promise<void> {
+        listened = await this.emitter.emitAsync('user.registered', new UserRegistered(1, 'deep', AT));
+      }
+    }
+    @Module({ imports: [DeepModule] })
+    class FeatureModule {}
+    let listened: unknown[] = [];
+    await open([Mails], { imports: [FeatureModule] });
+    expect(listened).toHaveLength(1);
   });
 
   it('that a listener emits in the worker is pushed like any other', async () => {

@@ -4,7 +4,7 @@ import {
   closureOf,
   isAllowed,
   licenceOf,
-  licenceTroubles,
+  licenceProblems,
   verdictOf,
 } from '../../scripts/check-dependencies.mjs';
 
@@ -34,8 +34,8 @@ test('what a package brings is found where Node.js looks for it', () => {
   const { places, missing } = closureOf(packages, ['a', 'not-there']);
   expect(places).toEqual(['node_modules/a', 'node_modules/a/node_modules/b', 'node_modules/c']);
   expect(missing).toEqual(['not-there']);
-  expect(licenceTroubles(packages, Object.keys(packages))).toEqual(['b: GPL-3.0']);
-  expect(licenceTroubles(packages, places)).toEqual([]);
+  expect(licenceProblems(packages, Object.keys(packages))).toEqual(['b: GPL-3.0']);
+  expect(licenceProblems(packages, places)).toEqual([]);
 });
 
 test('an audit that nobody answers is told as not checked, and a weakness as a failure', () => {

@@ -28,3 +28,6 @@ export function isTested(backend: string): boolean {
   }
   return testedBackends().includes(backend);
 }
+
+/** Makes SQL conformance run on `sql({ orm })` instead of `sql({ url })`. The release tier's `clients` step sets it. */
+export const THROUGH_ORM = process.env['KINETIS_TEST_THROUGH_ORM'] === '1';

@@ -6,7 +6,7 @@ import { InFlight } from '../../internal/in-flight.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { notPrepared } from './errors.js';
 import { RequestFailed, type Stage } from './request-failed.js';
-import type { SqsSettings } from './sqs.options.js';
+import type { SqsOptions, SqsSettings } from './sqs.options.js';
 
 /** The responses of all requests that this backend makes. */
 interface Outputs {
@@ -98,7 +98,7 @@ export class Transport {
       const config = {
         ...(region && { region }),
         ...(endpoint && { endpoint }),
-        ...(credentials && { credentials }),
+        ...(credentials && { credentials: credentials as NonNullable<SqsOptions['credentials']> }),
       };
       // Every other mode, which AWS_DEFAULTS_MODE can select, adds a connect timer that counts a blocked event loop.
       return { sdk, client: client ?? new sdk.SQSClient({ ...config, defaultsMode: 'legacy' }) };

@@ -1,5 +1,5 @@
-// node scripts/package/getting-started/check.mjs [11|12]: follows the walkthrough in docs/ as a check of the package
-// does, and prints each command with what it printed. It takes the library as it was last built.
+// node scripts/package/getting-started/check.mjs [11|12]: follows the getting started guide with the last build of the
+// library, and prints each command with its output.
 import { copyFile, mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
@@ -18,10 +18,10 @@ function nodeCondition() {
   return major > 22 || (major === 22 && minor >= 17) ? 'node 22' : 'node 20';
 }
 
-/** Steps before, within and after the section that has steps for a server. It is followed once for each server. */
+/** Splits the steps into those before, in and after the section about servers, which is repeated for each server. */
 function partsOf(steps) {
   const forServer = steps.find(({ conditions }) => conditions.some((name) => SERVERS.includes(name)));
-  if (forServer === undefined) throw new Error(`expected steps on ${SERVERS.join(' or ')}`);
+  if (forServer === undefined) throw new Error(`The guide has no steps on ${SERVERS.join(' or ')}`);
   const first = steps.findIndex(({ section }) => section === forServer.section);
   const last = steps.findLastIndex(({ section }) => section === forServer.section);
   return [steps.slice(0, first), steps.slice(first, last + 1), steps.slice(last + 1)];
@@ -35,7 +35,7 @@ async function followAll(walk, steps, nest) {
   await walk.follow(before.slice(0, firstStop), holding);
   if (walk.commands.length >= TOO_MANY) {
     throw new Error(
-      `expected the first job after fewer than ${TOO_MANY} commands; it took ${walk.commands.length}`,
+      `The first job must take fewer than ${TOO_MANY} commands, but took ${walk.commands.length}.`,
     );
   }
   await walk.follow(before.slice(firstStop), holding);
@@ -49,7 +49,7 @@ async function followAll(walk, steps, nest) {
   await walk.follow(after, holding);
 }
 
-/** Follows the page in a new project of `nest`, 11 or 12, below `folder`; answers the commands and what they printed. */
+/** Follows the guide in a new Nest 11 or 12 project in `folder`. Returns the commands and their output. */
 export async function followPage(nest, { tarball }, folder) {
   const place = join(folder, `nest-new-${nest}`);
   await mkdir(place);

@@ -1,4 +1,4 @@
-/** What differs from run to run: ids, ages, and spaces that align columns. */
+/** Normalizes what differs between runs: ids, ages, and the spaces that align columns. */
 const plain = (line) =>
   line
     .replace(/\b[0-9a-f]{32}\b/g, '<id>')
@@ -11,7 +11,7 @@ const escaped = (text) => text.replace(/[.*+?^${}()|[\]\\]/g, String.raw`\$&`);
 /** A line of the page as a pattern: "…" stands for anything. */
 const patternOf = (line) => new RegExp(plain(line).split('…').map(escaped).join('.*'));
 
-/** The first line of the page that an output does not have, in order, or null where it has all. */
+/** Returns the first line of `shown` that `output` lacks or has out of order, or null. */
 export function missingLine(shown, output) {
   const printed = output.split('\n').map(plain);
   let from = 0;

@@ -1,12 +1,12 @@
-// What the walkthrough says to do, in order. A comment before a block says what it is for:
-//   <!-- run -->                   commands that end
-//   <!-- start: worker -->         a command that goes on, in a terminal of this name
+// Reads the steps of the getting started guide. A comment before a code block gives its meaning:
+//   <!-- run -->                   commands that exit
+//   <!-- start: worker -->         a command that keeps running, in a terminal with this name
 //   <!-- stop: worker -->          Ctrl-C there; no block
 //   <!-- prints -->                what the commands before it print, or <!-- prints: worker --> that terminal
 //   <!-- file: test/getting-started/<stage>/a.ts -->   an example, which becomes src/a.ts of the new project
 //   <!-- write: .env -->           any other whole file of the new project
-//   <!-- adds to: a.json -->       members of a JSON file that is there
-// With ", on nest 11" or ", on postgres and node 20" it is done only there.
+//   <!-- adds to: a.json -->       members of an existing JSON file
+// With ", on nest 11" or ", on postgres and node 20" the step runs only under those conditions.
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { root } from '../../run.mjs';
@@ -17,15 +17,15 @@ const comment = /^<!-- (run|start|stop|prints|file|write|adds to)(?:: (\S+?))?(?
 const otherComment = /^<!-- (\/?generated|external names|not compiled|prettier-ignore)/;
 const fence = /^```\w*$/;
 
-/** The path in the new project of a file of the examples. */
+/** Returns the path that an example file gets in the new project. */
 function placeOf(file) {
   return file.slice(examples.length).replace(/^[^/]+\//, 'src/');
 }
 
-/** The first block after a line: its text. */
+/** Returns the text of the first code block after a line. */
 function blockAfter(lines, index) {
   const first = lines.findIndex((line, at) => at > index && line !== '');
-  if (!fence.test(lines[first] ?? '')) throw new Error(`expected a block after ${lines[index]}`);
+  if (!fence.test(lines[first] ?? '')) throw new Error(`Expected a code block after ${lines[index]}`);
   const last = lines.indexOf('```', first);
   return lines.slice(first + 1, last).join('\n');
 }
@@ -40,7 +40,7 @@ export function readPage(page) {
     const [, verb, name, on] = comment.exec(line) ?? [];
     if (verb === undefined) {
       if (line.startsWith('<!--') && !otherComment.test(line))
-        throw new Error(`expected a step, got ${line}`);
+        throw new Error(`Expected a step, but got ${line}`);
       continue;
     }
     if (verb === 'file' && !name.startsWith(examples)) continue;
@@ -61,6 +61,7 @@ export async function readWalkthrough() {
   const files = (await readdir(docs, { recursive: true })).filter((file) => file.endsWith('.md'));
   const pages = await Promise.all(files.map((file) => readFile(join(docs, file), 'utf8')));
   const found = pages.filter((page) => /^<!-- run\b/m.test(page));
-  if (found.length !== 1) throw new Error(`expected one page with <!-- run --> steps, got ${found.length}`);
+  if (found.length !== 1)
+    throw new Error(`Expected one page with <!-- run --> steps, but got ${found.length}`);
   return readPage(found[0]);
 }

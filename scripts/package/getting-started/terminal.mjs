@@ -5,7 +5,7 @@ import { once } from 'node:events';
 // eslint-disable-next-line no-control-regex
 const ESCAPES = /\u001b\[[\d;]*m/g;
 
-/** A command as somebody typed it into a terminal of their own: its output, and Ctrl-C. */
+/** Runs a command as if in its own terminal, with its output and Ctrl-C. */
 export class Terminal {
   #child;
   #closed;
@@ -13,7 +13,7 @@ export class Terminal {
   #waiting = new Set();
 
   constructor(command, { cwd, env }) {
-    // A group of its own, since Ctrl-C reaches a command and all that it started.
+    // It gets its own process group, because Ctrl-C reaches a command and all its children.
     this.#child = spawn('sh', ['-c', command], {
       cwd,
       env,
@@ -23,7 +23,7 @@ export class Terminal {
     for (const stream of [this.#child.stdout, this.#child.stderr]) {
       stream.setEncoding('utf8').on('data', (text) => {
         this.#printed += text;
-        for (const look of this.#waiting) look();
+        for (const check of this.#waiting) check();
       });
     }
     this.#closed = once(this.#child, 'close').then(([code, signal]) => code ?? signal);
@@ -38,28 +38,30 @@ export class Terminal {
     return this.#closed;
   }
 
-  /** Waits until the output is as `accept` wants it, for as long as the command runs and three minutes at most. */
+  /** Waits until `accept` returns true for the output. Throws if the command exits or three minutes pass. */
   async until(what, accept) {
-    let look;
+    let check;
     let timer;
     const seen = new Promise((resolve, reject) => {
-      look = () => accept(this.output) && resolve();
-      timer = setTimeout(() => reject(new Error('not within three minutes')), 180_000);
-      look();
-      this.#waiting.add(look);
-      void this.#closed.then((code) => reject(new Error(`it ended with ${code}`)));
+      check = () => accept(this.output) && resolve();
+      timer = setTimeout(() => reject(new Error('three minutes passed')), 180_000);
+      check();
+      this.#waiting.add(check);
+      void this.#closed.then((code) => reject(new Error(`it exited with ${code}`)));
     });
     try {
       await seen;
     } catch (error) {
-      throw new Error(`expected ${what}; ${error.message}. It printed:\n${this.output}`, { cause: error });
+      throw new Error(`Expected ${what}, but ${error.message}. It printed:\n${this.output}`, {
+        cause: error,
+      });
     } finally {
       clearTimeout(timer);
-      this.#waiting.delete(look);
+      this.#waiting.delete(check);
     }
   }
 
-  /** Ctrl-C; answers how it ended. */
+  /** Sends Ctrl-C, and returns the exit code or signal. */
   async interrupt() {
     const timer = setTimeout(() => this.#signal('SIGKILL'), 20_000);
     this.#signal('SIGINT');
@@ -72,7 +74,7 @@ export class Terminal {
     try {
       process.kill(-this.#child.pid, signal);
     } catch (error) {
-      if (error.code !== 'ESRCH') throw error; // it has ended
+      if (error.code !== 'ESRCH') throw error; // ESRCH means that it has exited.
     }
   }
 }

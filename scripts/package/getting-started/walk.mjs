@@ -2,10 +2,10 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { missingLine } from './printed.mjs';
-import { addMembers, compiles, keysOf, lendBetterSqlite, writePageFile } from './project.mjs';
+import { addMembers, compiles, keysOf, copyBetterSqlite, writePageFile } from './project.mjs';
 import { Terminal } from './terminal.mjs';
 
-/** What npm tells the scripts that it runs, and what would decide instead of the page's own .env. */
+/** Variables that are not passed on: those that npm sets, and those that would override the guide's .env. */
 const foreign = /^(npm_(?!config_)|npm_config_local_prefix$|INIT_CWD$|(QUEUE|DB|REDIS)_)/;
 
 async function freePort() {
@@ -17,15 +17,15 @@ async function freePort() {
   return String(port);
 }
 
-/** Somebody who does what the page says, and looks whether it prints what the page shows. */
+/** Runs the steps of the guide, and compares their output with what the guide shows. */
 export class Walk {
   /** Every command so far, with what it printed. */
   commands = [];
   #folder;
   #commonJs;
   #port;
-  /** What stands instead of values of the page's .env. */
-  #instead = {};
+  /** Overrides for values in the guide's .env. */
+  #overrides = {};
   #dotEnv = '';
   #terminals = new Map();
   #lastOutput = '';
@@ -35,10 +35,10 @@ export class Walk {
     this.#commonJs = commonJs;
   }
 
-  /** Does the steps whose conditions all hold. `instead` has other values for keys of the page's .env. */
-  async follow(steps, holding, instead = {}) {
+  /** Runs the steps whose conditions are all in `holding`. `overrides` replaces values in the guide's .env. */
+  async follow(steps, holding, overrides = {}) {
     this.#port ??= await freePort();
-    this.#instead = instead;
+    this.#overrides = overrides;
     for (const step of steps) {
       if (!step.conditions.every((condition) => holding.includes(condition))) continue;
       try {
@@ -50,7 +50,7 @@ export class Walk {
     }
   }
 
-  /** Ends what the page left running, or a failure did. */
+  /** Stops the commands that are still running. */
   async end() {
     for (const name of this.#terminals.keys()) await this.#stop({ name });
   }
@@ -81,8 +81,8 @@ export class Walk {
       const start = performance.now();
       const code = await terminal.end();
       this.commands.at(-1).seconds = (performance.now() - start) / 1_000;
-      if (code !== 0) throw new Error(`${command} ended with ${code}:\n${terminal.output.slice(-4_000)}`);
-      if (compiles(command)) await lendBetterSqlite(this.#folder);
+      if (code !== 0) throw new Error(`${command} exited with ${code}:\n${terminal.output.slice(-4_000)}`);
+      if (compiles(command)) await copyBetterSqlite(this.#folder);
       this.#lastOutput += terminal.output;
     }
   }
@@ -94,13 +94,14 @@ export class Walk {
   async #stop({ name }) {
     const code = await this.#terminals.get(name).interrupt();
     this.#terminals.delete(name);
-    if (name === 'worker' && code !== 0) throw new Error(`expected a worker to end with 0, got ${code}`);
+    if (name === 'worker' && code !== 0)
+      throw new Error(`Expected the worker to exit with code 0, but got ${code}.`);
   }
 
   async #prints({ name, text }) {
     if (name === undefined) {
       const line = missingLine(text, this.#lastOutput);
-      if (line !== null) throw new Error(`expected "${line}"; got:\n${this.#lastOutput}`);
+      if (line !== null) throw new Error(`Expected "${line}", but got:\n${this.#lastOutput}`);
     } else {
       const accept = (output) => missingLine(text, output) === null;
       await this.#terminals.get(name).until(`"${text}"`, accept);
@@ -112,7 +113,7 @@ export class Walk {
     if (step.name === '.env') this.#dotEnv = step.text;
   }
 
-  /** Types a command; null where it only went into another folder. */
+  /** Starts a command. Returns null for `cd`, which only changes the folder. */
   #open(typed) {
     const command = typed.replace('localhost:3000', `localhost:${this.#port}`);
     const terminal = command.startsWith('cd ') ? null : new Terminal(command, this.#place(command));
@@ -123,11 +124,11 @@ export class Walk {
 
   #place(command) {
     const own = Object.entries(process.env).filter(([key]) => !foreign.test(key));
-    const instead = Object.entries(this.#instead).filter(([key]) => keysOf(this.#dotEnv).includes(key));
+    const overrides = Object.entries(this.#overrides).filter(([key]) => keysOf(this.#dotEnv).includes(key));
     return {
       cwd: this.#folder,
       env: {
-        ...Object.fromEntries([...own, ...instead]),
+        ...Object.fromEntries([...own, ...overrides]),
         PORT: this.#port,
         npm_config_yes: 'true',
         ...(compiles(command) ? { npm_config_ignore_scripts: 'true' } : {}),

@@ -10,6 +10,7 @@ import {
   testBackendContext,
 } from '../../../lib/testing.js';
 import { DEADLINE_MS } from '../eventually.js';
+import { THROUGH_ORM } from '../servers.js';
 import { sqlRequests } from '../sql-requests.js';
 import { administer, type ServerDriver, type ServerOrm, urlOf } from '../sql-servers.js';
 import { headerColumns } from './header-columns.js';
@@ -43,8 +44,11 @@ export async function openSqlServerHarness(driver: ServerDriver): Promise<SqlSer
   const url = urlOf({ name, address: { ...driver.address, host: '127.0.0.1', port: wire.port } }, database);
   await migrateSqlQueue({ url });
   const foreign = await driver.open({ dbName: database });
+  const orm = THROUGH_ORM
+    ? await driver.open({ dbName: database, host: '127.0.0.1', port: wire.port })
+    : null;
   const newBackend = async (leaseSeconds: number): Promise<QueueBackend> =>
-    sql({ url, leaseSeconds, acquireTimeoutMs: DEADLINE_MS })(testBackendContext());
+    sql({ ...(orm ? { orm } : { url }), leaseSeconds, acquireTimeoutMs: DEADLINE_MS })(testBackendContext());
   const execute = (text: string, values: readonly unknown[] = []): Promise<unknown> =>
     foreign.em.getConnection().execute(text, [...values], 'run');
   return {
@@ -82,6 +86,7 @@ export async function openSqlServerHarness(driver: ServerDriver): Promise<SqlSer
       },
     },
     async close() {
+      await orm?.close(true);
       await wire.close();
       await foreign.close(true);
       await administer(

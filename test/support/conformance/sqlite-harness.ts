@@ -13,6 +13,7 @@ import {
   testBackendContext,
 } from '../../../lib/testing.js';
 import { DEADLINE_MS } from '../eventually.js';
+import { THROUGH_ORM } from '../servers.js';
 import { headerColumns } from './header-columns.js';
 
 /** The part of better-sqlite3 that the harness uses; the package brings no types. */
@@ -57,6 +58,11 @@ function advance(database: Database, seconds: number): void {
     .run(ms, ms);
 }
 
+async function openOrm(dbName: string) {
+  const { MikroORM } = await import('@mikro-orm/better-sqlite');
+  return MikroORM.init({ dbName, entities: [], discovery: { warnWhenNoEntities: false } });
+}
+
 export interface SqliteHarness {
   readonly harness: ConformanceHarness;
   /** Removes the database. */
@@ -69,8 +75,9 @@ export async function openSqliteHarness(): Promise<SqliteHarness> {
   const file = join(folder, 'queue.sqlite');
   const url = `sqlite:${file}`;
   await migrateSqlQueue({ url });
+  const orm = THROUGH_ORM ? await openOrm(file) : null;
   const newBackend = async (leaseSeconds: number): Promise<QueueBackend> =>
-    sql({ url, leaseSeconds, acquireTimeoutMs: DEADLINE_MS })(testBackendContext());
+    sql({ ...(orm ? { orm } : { url }), leaseSeconds, acquireTimeoutMs: DEADLINE_MS })(testBackendContext());
   const database = new BetterSqlite(file);
   database.pragma('busy_timeout = 5000');
   return {
@@ -99,6 +106,7 @@ export async function openSqliteHarness(): Promise<SqliteHarness> {
     },
     async close() {
       database.close();
+      await orm?.close(true);
       await rm(folder, { recursive: true, force: true });
     },
   };

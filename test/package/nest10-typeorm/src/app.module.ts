@@ -37,7 +37,7 @@ function backendOf(config: ConfigService): BackendFactory {
 })
 export class AppModule {}
 
-export async function pushInApplication(app: INestApplicationContext, job: Greet): Promise<string> {
+export async function push(app: INestApplicationContext, job: Greet): Promise<string | null> {
   await app.get(HealthCheckService).check([async () => app.get(QueueHealthIndicator).workerCheck('worker')]);
   const queue = app.get(Queue);
   if (backend !== 'sql') return queue.push(job);

@@ -12,7 +12,7 @@ const url = process.env.DB_URL ?? '';
 })
 export class AppModule {}
 
-export async function pushInApplication(app: INestApplicationContext, job: Greet): Promise<string> {
+export async function push(app: INestApplicationContext, job: Greet): Promise<string | null> {
   const db = drizzle(url);
   try {
     return await db.transaction((tx) => app.get(Queue).push(job, { transaction: tx }));

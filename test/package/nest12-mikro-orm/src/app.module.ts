@@ -25,7 +25,7 @@ export class AppModule implements OnApplicationShutdown {
   }
 }
 
-export function pushInApplication(app: INestApplicationContext, job: Greet): Promise<string> {
+export function push(app: INestApplicationContext, job: Greet): Promise<string | null> {
   const em = app.get(MikroORM).em.fork();
   return em.transactional((tx) => app.get(Queue).push(job, { transaction: tx }));
 }
