@@ -22,7 +22,7 @@ function settles(calls: readonly ScriptCall[], receipt: Receipt | undefined): bo
   return calls.map(({ args }) => receipt instanceof RedisReceipt && args.includes(receipt.token));
 }
 
-describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the same turn', () => {
+describe.runIf(isTested('redis'))('an ack and a reserve in the same tick', () => {
   it('are one script', async () => {
     const { backend, ack, recordScripts } = await opened(3);
     const [one, two] = await backend.reserve(['mail'], 2);
@@ -35,7 +35,7 @@ describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the sa
     expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 1 });
   });
 
-  it('are one script too where the reserve comes some promises later', async () => {
+  it('are one script even if the reserve comes a few promises later', async () => {
     const { backend, ack, recordScripts } = await opened();
     const [one] = await backend.reserve(['mail'], 1);
     const ran = recordScripts();
@@ -46,7 +46,7 @@ describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the sa
     expect(ran()).toHaveLength(1);
   });
 
-  it('are answered each for itself', async () => {
+  it('each get their own outcome', async () => {
     const { backend, ack } = await opened();
     const [one] = await backend.reserve(['mail'], 1);
     expect(await ack(one?.receipt)).toEqual({ status: 'applied' });
@@ -55,7 +55,7 @@ describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the sa
     expect(await acked).toEqual([{ status: 'stale' }, { status: 'stale' }]);
   });
 
-  it('acknowledge on a queue that is paused, for good', async () => {
+  it('acknowledge on a paused queue', async () => {
     const { backend, ack, client, prefix } = await opened();
     const [one] = await backend.reserve(['mail'], 1);
     await client.set(queueKey(prefix, 'mail', 'paused'), '1');
@@ -65,7 +65,7 @@ describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the sa
     expect(await backend.count('mail')).toMatchObject({ ready: 1, reserved: 0 });
   });
 
-  it('acknowledge where nothing is left to reserve', async () => {
+  it('acknowledge when nothing is left to reserve', async () => {
     const { backend, ack } = await opened(1);
     const [one] = await backend.reserve(['mail'], 1);
     const acked = ack(one?.receipt);
@@ -83,7 +83,7 @@ describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the sa
     expect(await client.hlen(queueKey(prefix, 'mail', 'running'))).toBe(0);
   });
 
-  it('acknowledge although the reserve could not be made', async () => {
+  it('acknowledge although the reserve could not be sent', async () => {
     const { backend, ack } = await opened();
     const [one] = await backend.reserve(['mail'], 1);
     const defect = new TypeError('a defect');
@@ -99,7 +99,7 @@ describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the sa
     });
   });
 
-  it('are two where something is to be freed, and the settlement is the first', async () => {
+  it('are two scripts if the ack frees something, and the ack goes first', async () => {
     const { backend, ack, recordScripts } = await opened(0);
     await backend.store([newJob({ uniqueKey: 'a'.repeat(64) })]);
     const [one] = await backend.reserve(['mail'], 1);
@@ -110,7 +110,7 @@ describe.runIf(isTested('redis'))('an ack and the reserve that is sent in the sa
     expect(settles(ran(), one?.receipt)).toEqual([true, false]);
   });
 
-  it('do not take a release along, which would come back a look later', async () => {
+  it('do not include a release, whose job would miss that reserve', async () => {
     const { backend, recordScripts } = await opened(1);
     const [one] = await backend.reserve(['mail'], 1);
     const ran = recordScripts();

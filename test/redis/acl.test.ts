@@ -6,7 +6,7 @@ import { clientOf, idOf, newJob, openRedis, privateRedis } from '../support/redi
 import { documentedRights } from '../support/redis-rights.js';
 import { isTested } from '../support/servers.js';
 
-describe.runIf(isTested('redis'))('a user with the rights that docs/redis.md lists', () => {
+describe.runIf(isTested('redis'))('a user with the permissions that docs/redis.md lists', () => {
   it('can do everything that the queue does, and nothing to another prefix', async () => {
     const server = await privateRedis();
     const client = clientOf(server);
@@ -44,7 +44,7 @@ describe.runIf(isTested('redis'))('a user with the rights that docs/redis.md lis
     expect(log.map(String).filter((entry) => !entry.includes('elsewhere'))).toEqual([]);
   });
 
-  it('is told when its password is wrong, without the password', async () => {
+  it('gets an error for a wrong password that does not show it', async () => {
     const server = await privateRedis();
     await clientOf(server).config('SET', 'requirepass', 'right');
     const backend = await openRedis({ url: server.url.replace('//', '//:hunter2@') });

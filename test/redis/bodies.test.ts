@@ -19,7 +19,7 @@ const none = { changes: {}, delaySeconds: 0 };
 
 describe.runIf(isTested('redis'))('a body', () => {
   it.each(['', '\n', '{\n"a":1\n}', 'é€\u{1f600}|\0'])(
-    'that is %j stays apart from those pushed with it',
+    'that is %j is not mixed up with those pushed with it',
     async (odd) => {
       const backend = await openRedis({ prefix: newPrefix().prefix });
       const bodies = [odd, '{}', odd];
@@ -28,47 +28,44 @@ describe.runIf(isTested('redis'))('a body', () => {
     },
   );
 
-  it.each(Object.entries(payloads))(
-    'of %s comes back byte for byte, whatever becomes of the job',
-    async (_, body) => {
-      const { prefix, client } = newPrefix();
-      const backend = await openRedis({ prefix, leaseSeconds: 0.001 });
-      const job = { ...newJob({ priority: 3 }), body };
-      await backend.store([job]);
-      const take = async (): Promise<ReservedItem> => {
-        const item = await waitFor('the job', async () => (await backend.reserve(['mail'], 1))[0]);
-        expect(item.body === body, 'the body is the one that was pushed').toBe(true);
-        return item;
-      };
-      const settle = async (settlement: Settlement): Promise<void> => {
-        expect(await backend.settle([settlement])).toEqual([{ status: 'applied' }]);
-      };
-      await take();
-      // The lease ends by itself.
-      await settle({ operation: 'release', receipt: (await take()).receipt, ...none });
-      await settle({
-        operation: 'defer',
-        receipt: (await take()).receipt,
-        changes: { rank: 1_000 },
-        delaySeconds: 0,
-      });
-      await settle({
-        operation: 'release',
-        receipt: (await take()).receipt,
-        changes: {},
-        delaySeconds: 0.01,
-      });
-      const failure = { cause: 'fatal', error: 'Error', message: 'é|', stack: null } as const;
-      await settle({ operation: 'fail', receipt: (await take()).receipt, failure });
-      const failed = await backend.findFailed(job.id);
-      expect([failed?.body === body, failed?.failure]).toEqual([true, failure]);
-      expect(await backend.retryFailed(job.id)).toBe('retried');
-      await settle({ operation: 'ack', receipt: (await take()).receipt, followUps: [] });
-      expect(await client.exists(queueKey(prefix, 'mail', 'bodies')), 'no body is left behind').toBe(0);
-    },
-  );
+  it.each(Object.entries(payloads))('of %s is unchanged in every state of the job', async (_, body) => {
+    const { prefix, client } = newPrefix();
+    const backend = await openRedis({ prefix, leaseSeconds: 0.001 });
+    const job = { ...newJob({ priority: 3 }), body };
+    await backend.store([job]);
+    const take = async (): Promise<ReservedItem> => {
+      const item = await waitFor('the job', async () => (await backend.reserve(['mail'], 1))[0]);
+      expect(item.body === body, 'the body is the one that was pushed').toBe(true);
+      return item;
+    };
+    const settle = async (settlement: Settlement): Promise<void> => {
+      expect(await backend.settle([settlement])).toEqual([{ status: 'applied' }]);
+    };
+    await take();
+    // The lease ends by itself.
+    await settle({ operation: 'release', receipt: (await take()).receipt, ...none });
+    await settle({
+      operation: 'defer',
+      receipt: (await take()).receipt,
+      changes: { rank: 1_000 },
+      delaySeconds: 0,
+    });
+    await settle({
+      operation: 'release',
+      receipt: (await take()).receipt,
+      changes: {},
+      delaySeconds: 0.01,
+    });
+    const failure = { cause: 'fatal', error: 'Error', message: 'é|', stack: null } as const;
+    await settle({ operation: 'fail', receipt: (await take()).receipt, failure });
+    const failed = await backend.findFailed(job.id);
+    expect([failed?.body === body, failed?.failure]).toEqual([true, failure]);
+    expect(await backend.retryFailed(job.id)).toBe('retried');
+    await settle({ operation: 'ack', receipt: (await take()).receipt, followUps: [] });
+    expect(await client.exists(queueKey(prefix, 'mail', 'bodies')), 'no body is left behind').toBe(0);
+  });
 
-  it('leaves with its job by clear, remove, forget, flush and retention', async () => {
+  it('is deleted with its job by clear, remove, forget, flush and retention', async () => {
     const { prefix, client } = newPrefix();
     const backend = await openRedis({ prefix, failedJobs: { maxCount: 1 } });
     const large = () => newJob({ args: { text: 'x'.repeat(5_000) } });
@@ -98,7 +95,7 @@ describe.runIf(isTested('redis'))('a body', () => {
     expect(await bodies()).toBe(0);
   });
 
-  it('of a chain’s step that was stored twice stays for the second one when the first has ended', async () => {
+  it('of a chain’s job that was stored twice is kept for the second copy when the first has ended', async () => {
     const { prefix } = newPrefix();
     const backend = await openRedis({ prefix });
     const job = newJob({ args: { text: 'x'.repeat(5_000) } });

@@ -32,7 +32,7 @@ const troubles: readonly {
 ];
 
 describe.runIf(isTested('redis'))('a worker process', () => {
-  it('outlasts a broken store, and runs what is due after the mend', async () => {
+  it('survives a broken key, and runs the due jobs after the fix', async () => {
     const server = await privateRedis(['--appendonly', 'yes']);
     const client = clientOf(server);
     const queue = queueOver(await openRedis({ url: server.url }));

@@ -12,7 +12,7 @@ import { waitFor } from '../support/eventually.js';
 import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../support/redis-queue.js';
 import { isTested } from '../support/servers.js';
 
-/** What each transition writes to, and so what may stand in its way. */
+/** The keys that each transition writes to, which can therefore break it. */
 const inTheWay: readonly QueueKey[] = [
   'pending',
   'delayed',
@@ -25,7 +25,7 @@ const inTheWay: readonly QueueKey[] = [
 
 describe.runIf(isTested('redis'))('a key of the wrong type', () => {
   it.each(inTheWay)(
-    '%s: nothing moves while it is there, and everything goes on when it is mended',
+    '%s: nothing moves while it is there, and everything continues when it is fixed',
     async (key) => {
       const { prefix, client } = newPrefix();
       const backend = await openRedis({ prefix });
@@ -35,7 +35,7 @@ describe.runIf(isTested('redis'))('a key of the wrong type', () => {
       await backend.store(jobs);
       const isThere = (await client.exists(broken)) === 1;
       if (isThere) await client.rename(broken, aside);
-      // A set is what none of them is.
+      // None of the keys is a set.
       await client.sadd(broken, 'a stranger');
       await expect(backend.reserve(['mail'], 10)).rejects.toBeInstanceOf(ServerRefused);
       const [outcome] = await backend.store([newJob()]);
@@ -54,7 +54,7 @@ describe.runIf(isTested('redis'))('a key of the wrong type', () => {
   );
 
   it.each(['failed', 'failed-index', 'unique', 'delayed'] as const)(
-    '%s: a settlement is refused, its delivery stays current and can be settled when it is mended',
+    '%s: a settlement is refused, its delivery stays current and can be settled when it is fixed',
     async (key) => {
       const { prefix, client } = newPrefix();
       const backend = await openRedis({ prefix });
@@ -72,7 +72,7 @@ describe.runIf(isTested('redis'))('a key of the wrong type', () => {
   );
 
   it.each(['leased', 'running'] as const)(
-    '%s: an ack is refused, and its delivery can be settled when it is mended',
+    '%s: an ack is refused, and its delivery can be settled when it is fixed',
     async (key) => {
       const { prefix, client } = newPrefix();
       const backend = await openRedis({ prefix });

@@ -8,7 +8,7 @@ import { clientOf, idOf, newJob, openRedis } from '../support/redis-queue.js';
 import { isTested } from '../support/servers.js';
 
 const PENDING = queueKey('kinetis_queue', 'mail', 'pending');
-/** After this a node that says nothing is taken to be gone. */
+/** After this time, a silent node is considered down. */
 const NODE_TIMEOUT = ['--cluster-node-timeout', '1000'];
 
 /** Which node of the cluster holds the queue. */
@@ -45,7 +45,7 @@ async function addReplica(of: Redis): Promise<PrivateRedis> {
 }
 
 describe.runIf(isTested('redis-cluster'))('a queue whose master is killed', () => {
-  it('goes on where its replica took over, with the same connection of the queue', async () => {
+  it('continues on the promoted replica without reopening the backend', async () => {
     const cluster = await startRedisCluster(NODE_TIMEOUT);
     onTestFinished(() => cluster.remove());
     const backend = await openRedis({ cluster: { nodes: cluster.nodes }, commandTimeoutMs: 1_000 });
@@ -55,7 +55,7 @@ describe.runIf(isTested('redis-cluster'))('a queue whose master is killed', () =
     const { place, node } = await holderOf(cluster);
     await addReplica(node);
     await cluster.kill(place);
-    // Each try is a job of its own: one that came to nothing may be of unknown outcome.
+    // Each try is a new job, because a failed push may have an unknown outcome.
     const after = await waitFor('a push to the new master', async () => {
       const job = newJob();
       return (await backend.store([job]))[0]?.status === 'applied' && job;

@@ -27,7 +27,7 @@ const stores: readonly [name: string, open: () => Promise<RedisOptions>][] = [
 
 describe.each(stores)('three reservers, two pushers and a promoter on %s', (name, openStore) => {
   it.runIf(isTested(name))(
-    `lose nothing and end each job once in ${SECONDS} s in each other's way`,
+    `lose nothing and end each job once in ${SECONDS} s of contention`,
     { timeout: (SECONDS + 60) * 1_000 },
     async () => {
       const options = { ...(await openStore()), leaseSeconds: LEASE_SECONDS };

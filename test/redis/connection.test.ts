@@ -25,7 +25,7 @@ function errorOf(outcome: StoreOutcome | undefined): Error | null {
   return outcome !== undefined && 'error' in outcome ? outcome.error : null;
 }
 
-/** A wire to the tests' server, and its address for the backend. */
+/** A proxy to the test server, and its URL. */
 async function wireToServer(): Promise<{ readonly wire: TcpProxy; readonly url: string }> {
   const url = redisTestUrl();
   const wire = await TcpProxy.open({ host: url.hostname, port: Number(url.port) || 6379 });
@@ -35,7 +35,7 @@ async function wireToServer(): Promise<{ readonly wire: TcpProxy; readonly url: 
 }
 
 describe.runIf(isTested('redis'))('a push', () => {
-  it('while nobody listens is refused: nothing was sent', async () => {
+  it('to a closed port is refused without being sent', async () => {
     const [port] = await freePorts(1);
     const backend = await openRedis({ url: `redis://:hunter2@127.0.0.1:${port}` });
     const [outcome] = await backend.store([newJob()]);
@@ -46,7 +46,7 @@ describe.runIf(isTested('redis'))('a push', () => {
     expect(error?.message).not.toContain('hunter2');
   });
 
-  it('to a server that takes the connection and says nothing is given up on, and never sent later', async () => {
+  it('to a silent server times out, and is never sent later', async () => {
     const { prefix, client } = newPrefix();
     const { wire, url } = await wireToServer();
     const timeouts = manualTimeouts();
@@ -62,7 +62,7 @@ describe.runIf(isTested('redis'))('a push', () => {
     expect(await keysOf(client, `${prefix}:{mail}`)).toEqual([]);
   });
 
-  it('that was sent and not answered is of unknown outcome, and is not sent again', async () => {
+  it('that got no response has an unknown outcome, and is not sent again', async () => {
     const { prefix } = newPrefix();
     const { wire, url } = await wireToServer();
     const timeouts = manualTimeouts();
@@ -78,7 +78,7 @@ describe.runIf(isTested('redis'))('a push', () => {
     expect(new Set(ids).size, 'no job is there twice').toBe(ids.length);
   });
 
-  it('after the server forgot every script is stored, and so is all that follows', async () => {
+  it('after SCRIPT FLUSH is stored, and so are later ones', async () => {
     const server = await privateRedis();
     const client = clientOf(server);
     const backend = await openRedis({ url: server.url });
@@ -97,7 +97,7 @@ describe.runIf(isTested('redis'))('a push', () => {
 });
 
 describe.runIf(isTested('redis-cluster'))('on a cluster', () => {
-  it('a push to a node that is gone is refused or unknown, and the other nodes go on', async () => {
+  it('a push to a node that is gone is refused or unknown, and the other nodes keep working', async () => {
     const cluster = await startRedisCluster();
     onTestFinished(() => cluster.remove());
     const backend = await openRedis({
@@ -122,8 +122,8 @@ describe.runIf(isTested('redis-cluster'))('on a cluster', () => {
   });
 });
 
-describe.runIf(isTested('redis'))('a command that was given up on', () => {
-  it('before it was sent is not sent when the server answers again', async () => {
+describe.runIf(isTested('redis'))('a command that timed out', () => {
+  it('before it was sent is not sent when the server responds again', async () => {
     const { prefix, client } = newPrefix();
     const { wire: between, url } = await wireToServer();
     between.stall();
@@ -138,7 +138,7 @@ describe.runIf(isTested('redis'))('a command that was given up on', () => {
     expect(await client.exists(`${prefix}:late`)).toBe(0);
   });
 
-  it('makes way for a PING when ioredis writes it after all, so that replies stay in step', async () => {
+  it('is replaced by a PING if ioredis still writes it, so that replies match their commands', async () => {
     const timeouts = manualTimeouts();
     const { wire, kept } = standIn('ready');
     await expect(timeouts.expireDuring(wire.send('set', ['late', 1]))).rejects.toMatchObject({ sent: false });
@@ -150,7 +150,7 @@ describe.runIf(isTested('redis'))('a command that was given up on', () => {
     await wire.close();
   });
 
-  it('is not kept for as long as the server is away', async () => {
+  it('is not kept in memory while the server is down', async () => {
     const timeouts = manualTimeouts();
     const { wire, client, kept } = standIn('connecting');
     await expect(timeouts.expireDuring(wire.send('set', ['late', 1]))).rejects.toMatchObject({ sent: false });
@@ -185,7 +185,7 @@ describe('a client that behaves unlike the tested ioredis', () => {
   });
 });
 
-/** A wire whose client only keeps what it is told to send. */
+/** A connection whose client only records its commands. */
 function standIn(status: string): {
   readonly wire: RedisConnection;
   readonly client: EventEmitter;

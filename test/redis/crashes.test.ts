@@ -18,7 +18,7 @@ const MOST_WAITING = 200;
 
 describe.runIf(isTested('redis'))(`a Redis that is killed ${CRASHES} times under load`, () => {
   it(
-    'with appendfsync always: nothing that was accepted is lost, nothing that was done comes again',
+    'with appendfsync always: no accepted job is lost, and no completed job is redelivered',
     { timeout: (CRASHES * 20 + 60) * 1_000 },
     async () => {
       const server = await privateRedis(['--appendonly', 'yes', '--appendfsync', 'always']);

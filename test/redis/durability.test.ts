@@ -31,7 +31,7 @@ describe.runIf(isTested('redis'))('at start', () => {
     expect(await warningsOn(server)).toEqual([]);
   });
 
-  it('a server that forbids to be asked is taken to be fine', async () => {
+  it('a server that hides its settings causes no warning', async () => {
     const server = await privateRedis();
     const client = clientOf(server);
     await client.acl('SETUSER', 'shy', 'on', '>secret', '~*', '&*', '+@all', '-info', '-config');

@@ -9,7 +9,7 @@ import { isTested } from '../support/servers.js';
 
 type TheirOptions = ClientOptions & { readonly replyMapping?: 'legacy' | 'resp3' };
 
-/** What an application may have set for its own commands, and what the queue's must not do. */
+/** Options of an application's client that must not apply to the queue's commands. */
 const theirOptions: readonly [what: string, options: TheirOptions][] = [
   ['the options of ioredis', {}],
   ['a prefix of its keys', { keyPrefix: 'theirs:' }],
@@ -47,7 +47,7 @@ async function useAll(backend: RedisBackend): Promise<void> {
 }
 
 describe.runIf(isTested('redis'))('a client of the application', () => {
-  it.each(theirOptions)('with %s shows the way, and is not closed', async (_what, options) => {
+  it.each(theirOptions)('with %s supplies the settings, and is not closed', async (_what, options) => {
     const { prefix } = newPrefix();
     const theirs = new Redis(redisTestUrl().href, options);
     onTestFinished(async () => {
@@ -67,7 +67,7 @@ describe.runIf(isTested('redis'))('a client of the application', () => {
 });
 
 describe.runIf(isTested('redis-cluster'))('a cluster client of the application', () => {
-  it('shows the way, whatever it does with its own commands, and is not closed', async () => {
+  it('supplies the settings, whatever its other options, and is not closed', async () => {
     const cluster = await startRedisCluster();
     onTestFinished(() => cluster.remove());
     const theirs = new Cluster([...cluster.nodes], {

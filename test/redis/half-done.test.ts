@@ -26,7 +26,7 @@ const settlements: readonly [string, SettlementOf][] = [
   ['an extension', (receipt) => ({ operation: 'extend', receipt, seconds: 0.1 })],
 ];
 
-/** A backend with all rights, and one whose scripts end midway, at the one command that its user lacks. */
+/** A backend with all permissions, and one whose scripts end midway, at the one command that its user lacks. */
 async function openBoth(lacking: string) {
   const server = await privateRedis();
   const client = clientOf(server);
@@ -36,7 +36,7 @@ async function openBoth(lacking: string) {
   return { client, whole, lame: await openRedis({ url, leaseSeconds: LEASE_SECONDS }) };
 }
 
-/** Runs what is there to its end, failed jobs too; answers the ids of all that came. */
+/** Completes every job, including failed ones, and returns their ids. */
 async function drained(backend: RedisBackend): Promise<ReadonlySet<string>> {
   const ids = new Set<string>();
   await waitFor('every job to be done', async () => {
@@ -50,13 +50,13 @@ async function drained(backend: RedisBackend): Promise<ReadonlySet<string>> {
   return ids;
 }
 
-/** Keys of the queue, but for those that may stay: the counter of places, and a failed job that is found by its id only. */
+/** The keys of the queue, except those that may remain: the counter of places, and a failed job that is found by its id only. */
 async function leftOf(client: Redis): Promise<string[]> {
   return (await keysOf(client, 'kinetis_queue:{mail}')).filter((key) => !/:(place|failed)$/.test(key));
 }
 
 describe.runIf(isTested('redis')).each(WRITING)('a script that ends midway, at %s', (lacking) => {
-  it('loses no job that it was to lease or to bring back, and leaves nothing behind for ever', async () => {
+  it('loses no job that it was leasing or recovering, and leaks no key', async () => {
     const { client, whole, lame } = await openBoth(lacking);
     const sweep = (): Promise<unknown> => lame.reserve(['mail'], 1).catch(() => undefined);
     // Of the two places that jobs are leased from, one at a time.
@@ -74,7 +74,7 @@ describe.runIf(isTested('redis')).each(WRITING)('a script that ends midway, at %
   });
 
   it.each(settlements)(
-    'is %s: the job comes again or was done, and nothing stays for ever',
+    'is %s: the job is redelivered or completed, and no key leaks',
     async (_, settlementOf) => {
       const { client, whole, lame } = await openBoth(lacking);
       const job = newJob();
@@ -91,7 +91,7 @@ describe.runIf(isTested('redis')).each(WRITING)('a script that ends midway, at %
 });
 
 describe.runIf(isTested('redis'))('a token without a job', () => {
-  it('is passed over where jobs are looked at, and removed by the sweep after its lease', async () => {
+  it('is skipped by browsing, and removed by a reserve after its lease', async () => {
     const { prefix, client } = newPrefix();
     const backend = await openRedis({ prefix });
     const leased = queueKey(prefix, 'mail', 'leased');
@@ -122,7 +122,7 @@ describe.runIf(isTested('redis'))('a token without a job', () => {
 });
 
 describe.runIf(isTested('redis'))('a job in running whose token is gone', () => {
-  it('is still its holder’s to settle', async () => {
+  it('can still be settled by its worker', async () => {
     const { prefix, client } = newPrefix();
     const backend = await openRedis({ prefix });
     await backend.store([newJob(), newJob()]);
@@ -136,7 +136,7 @@ describe.runIf(isTested('redis'))('a job in running whose token is gone', () => 
     expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 1 });
   });
 
-  it('is leased anew by a sweep, and comes back when that lease ends', async () => {
+  it('gets a new lease from a reserve, and is redelivered when that lease ends', async () => {
     const { prefix, client } = newPrefix();
     const backend = await openRedis({ prefix, leaseSeconds: LEASE_SECONDS });
     const job = newJob({ uniqueKey: 'a'.repeat(64) });

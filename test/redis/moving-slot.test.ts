@@ -39,7 +39,7 @@ async function endMove({ slot, from, to, toId }: Move): Promise<void> {
 }
 
 describe.runIf(isTested('redis-cluster'))('a queue whose slot moves to another node', () => {
-  it('takes plain pushes on the way from whoever may ask, refuses others, and goes on where it arrives', async () => {
+  it('accepts plain pushes from a user with ASKING, rejects others, and continues on the new node', async () => {
     const cluster = await startRedisCluster();
     onTestFinished(() => cluster.remove());
     await cluster.client.ping();
@@ -56,14 +56,14 @@ describe.runIf(isTested('redis-cluster'))('a queue whose slot moves to another n
     const [first, second] = [newJob(), newJob()];
     for (const own of [backend, shy]) await own.store([newJob({ queue: 'other' })]);
     await backend.store([first]);
-    // Of a queue without a key the old node says: ask the other one.
+    // The old node redirects the commands for a queue that has no keys.
     const moves = [await beginMove(cluster.client, 'mail'), await beginMove(cluster.client, 'empty')];
     const statuses = async (own: typeof backend, jobs: readonly NewJob[]) =>
       (await own.store(jobs)).map(({ status }) => status);
     const onTheWay = newJob();
     expect(await statuses(backend, [onTheWay, newJob({ queue: 'empty' })])).toEqual(['applied', 'applied']);
     expect(await statuses(shy, [newJob({ queue: 'empty' })])).toEqual(['refused']);
-    // What has a rank needs several keys, of which some are elsewhere by now.
+    // A job with a priority needs several keys, and some have moved by now.
     for (const own of [backend, shy]) {
       expect(await statuses(own, [newJob({ priority: 1 })])).toEqual(['refused']);
     }

@@ -1,9 +1,9 @@
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { redisSettings } from '../../lib/backends/redis/redis.options.js';
-import { QueueConfigurationException, QueueUnavailableException } from '../../lib/contract/index.js';
+import { QueueConfigurationException } from '../../lib/contract/index.js';
 import { redis, type RedisOptions } from '../../lib/redis.js';
+import { expectLazyConnection, expectNeedsPackage } from '../support/backend-factory.js';
 import { bareContext } from '../support/bare-context.js';
-import { connectionCounter } from '../support/connection-counter.js';
 import { newJob } from '../support/new-job.js';
 import { clientOf, privateRedis } from '../support/redis-queue.js';
 import { isTested } from '../support/servers.js';
@@ -50,36 +50,10 @@ describe('redis()', () => {
     expect((await redis(new Options())(bareContext())).leaseSeconds).toBe(7);
   });
 
-  it('names what to install where ioredis is missing', async () => {
-    vi.doMock('ioredis', () => {
-      throw new Error('Cannot find package');
-    });
-    try {
-      const opening = Promise.resolve(redis()(bareContext()));
-      await expect(opening).rejects.toBeInstanceOf(QueueUnavailableException);
-      await expect(opening).rejects.toThrow(/npm install ioredis@6/);
-    } finally {
-      vi.doUnmock('ioredis');
-    }
-  });
+  it('names ioredis if it cannot be loaded', () => expectNeedsPackage('ioredis', redis()));
 
-  it('makes no connection before the first use', async () => {
-    const [unused, used] = [await connectionCounter(), await connectionCounter()];
-    const open = async (host: string) => {
-      const backend = await redis({ url: `redis://:hunter2@${host}`, commandTimeoutMs: 40_000 })(
-        bareContext(),
-      );
-      onTestFinished(() => backend.close());
-      return backend;
-    };
-    await open(unused.host);
-    // This one is opened later and used, so the first has had the time to connect.
-    const [outcome] = await (await open(used.host)).store([newJob()]);
-    expect(outcome).toMatchObject({ status: 'refused', error: { code: 'QUEUE_CONNECTION_FAILED' } });
-    expect(outcome).toHaveProperty('error.message', expect.not.stringContaining('hunter2'));
-    expect(used.connections).toBeGreaterThan(0);
-    expect(unused.connections).toBe(0);
-  });
+  it('makes no connection before the first use', () =>
+    expectLazyConnection((host) => redis({ url: `redis://:hunter2@${host}`, commandTimeoutMs: 40_000 })));
 });
 
 /** Opens a backend with exactly these options. */

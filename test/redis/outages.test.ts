@@ -15,7 +15,7 @@ function errorOf(outcome: StoreOutcome | undefined): Error | null {
 const everythingOf = (value: unknown): string =>
   inspect(value, { depth: Infinity, maxArrayLength: null, maxStringLength: null, showHidden: true });
 
-/** A wire to a server, which loses requests of one command; the target may be changed for later connections. */
+/** A proxy that drops requests of one command; the target may be changed for later connections. */
 async function wireTo({ port }: PrivateRedis, losing = '') {
   const target = { host: '127.0.0.1', port };
   const reader = () => (chunk: Buffer) => {
@@ -80,7 +80,7 @@ describe.runIf(isTested('redis'))('the queue', () => {
     await waitFor('a push', async () => (await backend.store([newJob()]))[0]?.status === 'applied');
   });
 
-  it('tells that a push was not sent when the name of its queue got no answer', async () => {
+  it('reports a push as not sent if registering its queue got no response', async () => {
     const server = await privateRedis();
     const { wire, url } = await wireTo(server, 'sadd');
     const backend = await openRedis({ url });
@@ -94,7 +94,7 @@ describe.runIf(isTested('redis'))('the queue', () => {
   });
 });
 
-describe.runIf(isTested('redis'))('an error, with all that it was caused by, does not hold', () => {
+describe.runIf(isTested('redis'))('an error, including its causes, does not contain', () => {
   it('a password', async () => {
     const server = await privateRedis();
     await clientOf(server).config('SET', 'requirepass', 'right');
@@ -116,7 +116,7 @@ describe.runIf(isTested('redis'))('an error, with all that it was caused by, doe
 });
 
 describe.runIf(isTested('redis-cluster'))('the queue on a cluster', () => {
-  it('tells that a cluster which is down refused a push, and did not leave it unknown', async () => {
+  it('reports a push to a cluster that is down as refused, not as unknown', async () => {
     const cluster = await startRedisCluster();
     onTestFinished(() => cluster.remove());
     // The client retries a cluster that is down until the timeout.
@@ -137,7 +137,7 @@ describe.runIf(isTested('redis-cluster'))('the queue on a cluster', () => {
 });
 
 describe.runIf(isTested('redis-cluster'))(
-  'an error of a cluster, with all that it was caused by, does not hold',
+  'an error of a cluster, including its causes, does not contain',
   () => {
     it('a password', async () => {
       const cluster = await startRedisCluster();

@@ -3,8 +3,8 @@ import { queueKey } from '../../lib/backends/redis/keyspace.js';
 import { newJob, newPrefix, openRedis } from '../support/redis-queue.js';
 import { isTested } from '../support/servers.js';
 
-describe.runIf(isTested('redis'))('a store over two queues of which the server refuses one', () => {
-  it('stores all of the one and none of the other, and says which', async () => {
+describe.runIf(isTested('redis'))('a push to two queues, of which the server rejects one', () => {
+  it('stores all jobs of one queue and none of the other, and says which', async () => {
     const { prefix, client } = newPrefix();
     const backend = await openRedis({ prefix });
     await client.set(queueKey(prefix, 'broken', 'pending'), 'a stranger');

@@ -10,7 +10,7 @@ const ROUNDS = 1_000;
 
 describe.runIf(isTested('redis'))('an expired lease', () => {
   it(
-    'that two sweepers and a settlement reach for has one winner, 1000 times',
+    'that two reserves and a settlement race for has one winner, 1000 times',
     { timeout: 120_000 },
     async () => {
       const { prefix } = newPrefix();
@@ -28,7 +28,7 @@ describe.runIf(isTested('redis'))('an expired lease', () => {
         const sweep = (sweeper: RedisBackend) => sweeper.reserve(['mail'], 1);
         const first = early.map(sweep);
         const settling = holder.settle([ack]);
-        // A settlement is sent at the end of the turn.
+        // A settlement is sent at the end of the tick.
         await new Promise((resolve) => process.nextTick(resolve));
         const [outcomes, ...sweeps] = await Promise.all([settling, ...first, ...late.map(sweep)]);
         const settled = outcomes[0]?.status === 'applied' ? 1 : 0;

@@ -6,7 +6,7 @@ import { isTested } from '../support/servers.js';
 const JOBS = 2_500;
 
 describe.runIf(isTested('redis'))('a reserve of thousands', () => {
-  it('goes in steps of a thousand, and has all of them, in order', async () => {
+  it('runs in batches of a thousand, and returns all jobs in order', async () => {
     const { backend, recordScripts } = await openRecordedRedis(newPrefix().prefix);
     const jobs = Array.from({ length: JOBS }, () => newJob());
     await backend.store(jobs);

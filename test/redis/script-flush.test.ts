@@ -1,5 +1,5 @@
 // @module-tag release
-// A load test. wire.test.ts checks a flushed script cache without load.
+// A load test. connection.test.ts checks a flushed script cache without load.
 import type { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { RedisOptions } from '../../lib/redis.js';
@@ -41,15 +41,15 @@ const stores: readonly [name: string, backend: string, open: () => Promise<Store
   ],
 ];
 
-/** Lets servers forget every script, again and again; answers how often. */
+/** Flushes the script cache of the servers repeatedly, and returns how often. */
 async function forgetScripts(masters: readonly Redis[], signal: AbortSignal): Promise<number> {
   let times = 0;
   for (; !signal.aborted; times += 1) await Promise.all(masters.map((master) => master.script('FLUSH')));
   return times;
 }
 
-describe.each(stores)('on %s that forgets every script again and again', (name, backend, open) => {
-  it.runIf(isTested(backend))(`a worker runs ${JOBS} jobs once each and nobody notices`, async () => {
+describe.each(stores)('on %s whose script cache is flushed repeatedly', (name, backend, open) => {
+  it.runIf(isTested(backend))(`a worker runs ${JOBS} jobs once each, without an error`, async () => {
     const { options, masters } = await open();
     const queue = queueOver(await openRedis(options));
     const bench = new ServerBench({ driver: 'redis', ...options }, 90);

@@ -55,7 +55,7 @@ describe.runIf(isTested('redis'))('the token of a delivery', () => {
     expect(await keysOf(client, `${prefix}:{mail}`)).toEqual([]);
   });
 
-  it('of a job that came back settles nothing, though another delivery of it is current', async () => {
+  it('of a redelivered job settles nothing, though another delivery of it is current', async () => {
     const { prefix } = newPrefix();
     const backend = await openRedis({ prefix, leaseSeconds: 0.001 });
     await backend.store([newJob()]);
@@ -100,7 +100,7 @@ describe.runIf(isTested('redis'))('the token of a delivery', () => {
     expect(ran().map(({ args }) => args)).toEqual([items.map(tokenOf)]);
   });
 
-  it('leaves with its delivery, however that ends', async () => {
+  it('is removed with its delivery, however that ends', async () => {
     const { prefix, client } = newPrefix();
     const backend = await openRedis({ prefix });
     const ended = everySettlement(null).filter(({ operation }) => operation !== 'extend');
@@ -114,7 +114,7 @@ describe.runIf(isTested('redis'))('the token of a delivery', () => {
   });
 });
 
-describe.runIf(isTested('redis'))('what is no readable job', () => {
+describe.runIf(isTested('redis'))('a malformed job', () => {
   const foreign: readonly [string, Buffer][] = [
     ['nothing', Buffer.alloc(0)],
     ['a stranger', Buffer.from('a stranger')],
@@ -124,7 +124,7 @@ describe.runIf(isTested('redis'))('what is no readable job', () => {
     ['every byte', Buffer.from(Array.from({ length: 256 }, (_, byte) => byte))],
   ];
 
-  it.each(foreign)('is carried byte for byte, whatever becomes of it: %s', async (_, bytes) => {
+  it.each(foreign)('is unchanged in every state: %s', async (_, bytes) => {
     const { prefix, client } = newPrefix();
     const backend = await openRedis({ prefix, leaseSeconds: 0.001 });
     await client.lpush(queueKey(prefix, 'mail', 'pending'), bytes);

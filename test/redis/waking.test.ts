@@ -13,7 +13,7 @@ import { whileTimersStand } from '../support/standing-timers.js';
 
 const LONG = { timeoutMs: 60_000, limit: 1, signal: new AbortController().signal };
 
-/** Sweeps and waits, as an idle worker does, until something comes. */
+/** Polls and waits, as an idle worker does, until it gets a job. */
 async function next(backend: RedisBackend): Promise<ReservedItem> {
   for (;;) {
     const [item] = await backend.reserve(['mail'], 1);
@@ -40,7 +40,7 @@ async function expectWoken(worker: RedisBackend, options: RedisOptions): Promise
   expect((await worker.reserve(['mail'], 1)).map(idOf)).toEqual([job.id]);
 }
 
-/** How many listen for hints. */
+/** The number of subscribers to notifications. */
 async function listenersOn(client: Redis): Promise<number> {
   const channel = notificationChannel('kinetis_queue');
   return Number(((await client.pubsub('NUMSUB', channel)) as unknown[])[1]);
@@ -54,7 +54,7 @@ async function setUp() {
 }
 
 describe.runIf(isTested('redis'))('an idle worker', () => {
-  it('hears of a push of another process', async () => {
+  it('is notified of a push by another process', async () => {
     const { url, worker, listeners } = await setUp();
     await listen(worker);
     await waitFor('the worker to listen', async () => (await listeners()) === 1);
@@ -72,7 +72,7 @@ describe.runIf(isTested('redis'))('an idle worker', () => {
     expect(Date.now() - pushedAt).toBeGreaterThanOrEqual(299);
   });
 
-  it('goes on when the connection that hears was killed, and hears again', async () => {
+  it('continues when its subscriber is killed, and subscribes again', async () => {
     const { url, client, pusher, worker, listeners } = await setUp();
     const coming = next(worker);
     await waitFor('the worker to listen', async () => (await listeners()) === 1);
@@ -85,7 +85,7 @@ describe.runIf(isTested('redis'))('an idle worker', () => {
   });
 
   it.each(['request', 'answer'] as const)(
-    'hears again when its new subscription was lost on its way too: the %s',
+    'subscribes again when its new subscription is lost too: the %s',
     async (part) => {
       const server = await privateRedis();
       const client = clientOf(server);
@@ -107,7 +107,7 @@ describe.runIf(isTested('redis'))('an idle worker', () => {
     },
   );
 
-  it('asks for its subscription again now and then, for it may be lost unseen', async () => {
+  it('renews its subscription regularly, because it can be lost unnoticed', async () => {
     const { client, worker } = await setUp();
     const subscriptions = async (): Promise<number> =>
       Number(/cmdstat_subscribe:calls=(\d+)/.exec(await client.info('commandstats'))?.[1] ?? 0);
@@ -122,7 +122,7 @@ describe.runIf(isTested('redis'))('an idle worker', () => {
     });
   });
 
-  it('hears few hints of one queue, however many jobs are pushed, and none of a job for later', async () => {
+  it('gets few notifications for one queue, however many jobs are pushed, and none for a delayed job', async () => {
     const { client, pusher } = await setUp();
     const heard: string[] = [];
     const listener = client.duplicate();
@@ -140,7 +140,7 @@ describe.runIf(isTested('redis'))('an idle worker', () => {
 });
 
 describe.runIf(isTested('redis-cluster'))('an idle worker of a cluster', () => {
-  it('hears again when the connection that hears was killed', async () => {
+  it('subscribes again when its subscriber is killed', async () => {
     const cluster = await startRedisCluster();
     onTestFinished(() => cluster.remove());
     await cluster.client.ping();

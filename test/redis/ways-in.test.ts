@@ -16,7 +16,7 @@ function testFolder(): string {
   return folder.path;
 }
 
-/** A certificate for 127.0.0.1 that signs itself. */
+/** A self-signed certificate for 127.0.0.1. */
 function certificateIn(folder: string): { readonly cert: string; readonly key: string } {
   const [cert, key] = [join(folder, 'cert.pem'), join(folder, 'key.pem')];
   const request = ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '1', '-subj', '/CN=localhost'];
@@ -48,7 +48,7 @@ async function startSentinel(master: number): Promise<number> {
 }
 
 describe.runIf(isTested('redis'))('the queue', () => {
-  it('speaks TLS', async () => {
+  it('connects over TLS', async () => {
     const { cert, key } = certificateIn(testFolder());
     const [port = 0] = await freePorts(1);
     const files = ['--tls-cert-file', cert, '--tls-key-file', key, '--tls-ca-cert-file', cert];

@@ -6,7 +6,7 @@ function script(name: string, find: string, replace: string): SourcePatch {
 
 const LOST_MIDWAY: CaughtBy = {
   file: 'test/redis/half-done.test.ts',
-  tests: ['loses no job that it was to lease or to bring back, and leaves nothing behind for ever'],
+  tests: ['loses no job that it was leasing or recovering, and leaks no key'],
   backend: 'redis',
 };
 
@@ -103,7 +103,7 @@ export const redisMutants: SourceMutants = {
     patches: [script('reserve', 'if RUNNING_SIZE > LEASED_SIZE then', 'if false then')],
     caughtBy: {
       file: 'test/redis/half-done.test.ts',
-      tests: ['is leased anew by a sweep, and comes back when that lease ends'],
+      tests: ['gets a new lease from a reserve, and is redelivered when that lease ends'],
       backend: 'redis',
     },
   },
@@ -133,7 +133,7 @@ export const redisMutants: SourceMutants = {
     ],
     caughtBy: {
       file: 'test/redis/half-done.test.ts',
-      tests: ['is passed over where jobs are looked at, and removed by the sweep after its lease'],
+      tests: ['is skipped by browsing, and removed by a reserve after its lease'],
       backend: 'redis',
     },
   },
@@ -153,7 +153,7 @@ export const redisMutants: SourceMutants = {
         'if PAUSED_SIZE > 0 then for i = 4, #ARGV do answer[#answer + 1] = 1 end return answer end',
       ),
     ],
-    caughtBy: ackedWithReserve('acknowledge on a queue that is paused, for good'),
+    caughtBy: ackedWithReserve('acknowledge on a paused queue'),
   },
   'redis takes the acks of a reserve that was refused for applied': {
     patches: [
