@@ -36,6 +36,19 @@ export interface EnvironmentReader {
 
 type Warn = (message: string) => void;
 
+/** Returns the factories of an application at boot. `names` are the connections that `forRoot()` saw when it was called. */
+export function applicationFactories(
+  names: readonly string[],
+  modules: ModulesContainer,
+): ConnectionFactories {
+  const factories = environmentFactories(process.env, applicationReader(modules));
+  if (Object.keys(factories).every((name) => names.includes(name))) return factories;
+  throw new QueueConfigurationException(
+    'QUEUE_CONNECTIONS was set after KinetisQueueModule.forRoot() was called. Import ConfigModule.forRoot() before it, ' +
+      'or start Node with --env-file=.env.',
+  );
+}
+
 /** Describes an application. MikroORM is recognized by its provider tokens, because it may not be installed. */
 export function applicationReader(modules: ModulesContainer): EnvironmentReader {
   const hasMikroOrm = [...modules.values()].some(({ providers }) =>

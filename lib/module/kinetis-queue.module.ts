@@ -6,7 +6,7 @@ import { type BackendFactory, QueueConfigurationException } from '../contract/in
 import { didYouMean } from '../internal/near-miss.js';
 import { parseOptions } from '../internal/options.js';
 import { installedVersion } from '../internal/peer.js';
-import { applicationReader, environmentFactories, environmentNames } from './environment-connections.js';
+import { applicationFactories, environmentNames } from './environment-connections.js';
 import {
   CONNECTION_FACTORIES,
   CONNECTIONS_CLASS,
@@ -51,8 +51,7 @@ export class KinetisQueueModule {
     const factories = {
       provide: CONNECTION_FACTORIES,
       inject: [ModulesContainer],
-      useFactory: (modules: ModulesContainer) =>
-        environmentFactories(process.env, applicationReader(modules)),
+      useFactory: (modules: ModulesContainer) => applicationFactories(names, modules),
     };
     return register(options, names, [factories], { fromEnvironment: true });
   }

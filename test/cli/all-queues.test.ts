@@ -37,7 +37,7 @@ describe.each(STORES)('on %s', (_, open) => {
   });
 });
 
-test('jobs whose unique keys are held stay, and those behind them are reached', async () => {
+test('jobs whose unique keys are in use are skipped, and later jobs are still retried', async () => {
   const { env, backend } = await sqliteStore();
   await failJob(backend, newJob({ queue: 'mail' }));
   const keys = Array.from({ length: 120 }, (_, n) => String(n).padStart(64, '0'));

@@ -17,7 +17,7 @@ describe('help', () => {
   });
 
   test.each(COMMANDS.map((command) => [command.name, command] as const))(
-    '%s --help tells every flag, and touches nothing',
+    '%s --help lists every flag, and touches nothing',
     async (name, { options }) => {
       const { code, out } = await commandLine([...name.split(' '), '--help']);
       expect(code).toBe(0);
@@ -89,14 +89,14 @@ describe('connections', () => {
     ['wrong.mjs', "export default { ledger: 'redis' };", ['wrong.mjs', 'ledger']],
     ['other.mjs', 'export default { ledger: () => 1 };', ['default', 'ledger']],
     ['odd.mjs', 'export default { default: () => 1 };', ['default', 'QueueBackend']],
-  ])('a --config file %s is refused', async (name, text, facts) => {
+  ])('a --config file %s is rejected', async (name, text, facts) => {
     const folder = await folderWith(text === '' ? {} : { [name]: text });
     const { code, out, err } = await commandLine(['stats', `--config=${name}`], { folder });
     expect({ code, out }).toEqual({ code: 64, out: '' });
     expect(err).toMatch(mentions(...facts));
   });
 
-  test('a file of variables that is not there is refused', async () => {
+  test('a missing env file is rejected', async () => {
     const { code, err } = await commandLine(['stats', '--env-file=none.env']);
     expect(code).toBe(64);
     expect(err).toMatch(mentions('--env-file', 'none.env', 'ENOENT'));
@@ -139,7 +139,7 @@ describe('exit codes', () => {
     expect((await commandLine([...argv, '--queue=mail'], { folder })).code).toBe(0);
   });
 
-  test.each(['redis', 'sql'])('69 where the server of %s is not reached', async (driver) => {
+  test.each(['redis', 'sql'])('69 where the server of %s is unreachable', async (driver) => {
     const [port = 0] = await freePorts(1);
     const env =
       driver === 'redis'
@@ -155,7 +155,7 @@ describe('exit codes', () => {
     expect(err).not.toContain('hunter2');
   });
 
-  test('70 where the command fails by a mistake, and its stack is shown', async () => {
+  test('70 for an internal error, with its stack', async () => {
     const folder = await folderWith({
       'config.mjs': `export default { default: () => { throw new TypeError('x is not y'); } };`,
     });
@@ -165,7 +165,21 @@ describe('exit codes', () => {
   });
 });
 
-test('a misspelt variable is warned of', async () => {
+test.each([
+  ['Redis', 'REDIS_URL', 'redis'],
+  ['RabbitMQ', 'QUEUE_RABBITMQ_URL', 'amqp'],
+])('a URL parameter that %s does not apply causes a warning', async (backend, variable, scheme) => {
+  const [port] = await freePorts(1);
+  const env = {
+    QUEUE_CONNECTION: backend,
+    [variable]: `${scheme}://127.0.0.1:${port}?ssl_cert_reqs=hunter2`,
+  };
+  const { err } = await commandLine(['migrate'], { env });
+  expect(err).toMatch(mentions('warning', 'ssl_cert_reqs'));
+  expect(err).not.toContain('hunter2');
+});
+
+test('a misspelled variable causes a warning', async () => {
   const { env } = await sqliteStore();
   const { code, err } = await commandLine(['stats'], { env: { ...env, QUEUE_PREFX: 'shop' } });
   expect(code).toBe(0);

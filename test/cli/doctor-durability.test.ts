@@ -40,7 +40,7 @@ async function settingsOf(driver: 'postgresql' | 'mariadb', port: number): Promi
 }
 
 test.runIf(isTested('postgres'))(
-  'settings of PostgreSQL that lose or damage what was committed are each told with their mend',
+  'settings of PostgreSQL that lose or damage what was committed are each reported with a fix',
   async () => {
     const off = ['fsync', 'full_page_writes', 'synchronous_commit'].flatMap((name) => ['-c', `${name}=off`]);
     const port = await started(await newPrivatePostgres(off));
@@ -58,7 +58,7 @@ test.runIf(isTested('postgres'))('PostgreSQL as it is installed keeps what was c
 });
 
 test.runIf(isTested('mariadb'))(
-  'settings of MariaDB that lose what was committed are each told with their mend',
+  'settings of MariaDB that lose what was committed are each reported with a fix',
   async () => {
     const port = await started(
       await newPrivateMariadb([
@@ -99,7 +99,7 @@ test('SQLite keeps commits through the death of a process, and says what a power
 test.each([
   ['off', 'warning'],
   ['full', 'ok'],
-])('of a connection of the application to SQLite its own setting is told: %s', async (level, expected) => {
+])("the setting of the application's SQLite connection is reported: %s", async (level, expected) => {
   const { env } = await sqliteStore();
   const folder = await folderWith({
     'config.mjs': `

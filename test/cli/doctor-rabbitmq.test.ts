@@ -54,7 +54,7 @@ describe.runIf(isTested('rabbitmq'))('doctor on RabbitMQ', () => {
     );
   }
 
-  test('without a queue it says what was not looked at', async () => {
+  test('without a queue it reports what was not checked', async () => {
     const { code, about } = await findingsOf(env);
     expect(about('server')).toMatchObject([{ level: 'ok' }]);
     expect(about('topology')).toEqual([
@@ -87,7 +87,7 @@ describe.runIf(isTested('rabbitmq'))('doctor on RabbitMQ', () => {
     await consumption.stop();
   });
 
-  test('a queue that is not there is told, and not made', async () => {
+  test('a missing queue is reported, and not created', async () => {
     const { code, about } = await findingsOf(env, '--queue=mail');
     expect(about('queue mail')).toMatchObject([{ level: 'warning', mend: expect.any(String) }]);
     expect(code).toBe(0);
@@ -108,7 +108,7 @@ describe.runIf(isTested('rabbitmq'))('doctor on RabbitMQ', () => {
     await pushOne();
   });
 
-  test('a user is told which right it lacks', async () => {
+  test('a missing permission is reported', async () => {
     await pushOne();
     const user = vhost.name;
     await rabbitmqctl('add_user', user, 'hunter2');
@@ -131,7 +131,7 @@ describe.runIf(isTested('rabbitmq'))('doctor on RabbitMQ', () => {
     }
   });
 
-  test('each queue is looked at, also behind one that is refused', async () => {
+  test('every queue is checked, even after one is rejected', async () => {
     await pushOne();
     const channel = await plainChannel(vhost.url);
     await channel.assertQueue(`${queuePrefix}first`, { durable: true });

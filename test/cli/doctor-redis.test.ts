@@ -14,7 +14,7 @@ async function findingsOn(url: string, topic: string) {
 const NOT_ASKED = ['hello', 'info', 'config|get', 'select', 'evalsha', 'eval', 'ping', 'time'];
 
 describe.runIf(isTested('redis'))('doctor on Redis', () => {
-  test('warns of eviction and of a server that keeps nothing, with the mend of each', async () => {
+  test('warns of eviction and of a server that keeps nothing, with a fix for each', async () => {
     const server = await privateRedis(['--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru']);
     const { code, findings } = await findingsOn(server.url, 'settings');
     expect(code).toBe(0);
@@ -37,7 +37,7 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
     expect((await findingsOn(server.url, 'settings')).findings).toMatchObject([{ level: 'ok' }]);
   });
 
-  test('tells each documented permission that a user lacks, and none where it lacks none', async () => {
+  test('reports exactly the documented permissions that a user lacks', async () => {
     const server = await privateRedis(['--appendonly', 'yes']);
     const client = clientOf(server);
     const url = server.url.replace('//', '//queue:hunter2@');
@@ -58,7 +58,7 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
     }
   });
 
-  test('tells a user that may not run scripts', async () => {
+  test('reports a user that may not run scripts', async () => {
     const server = await privateRedis();
     await clientOf(server).acl('SETUSER', 'queue', 'reset', ...documentedRights().rules, '-evalsha', '-eval');
     const { findings } = await findingsOn(server.url.replace('//', '//queue:hunter2@'), 'grants');

@@ -29,14 +29,14 @@ describe.runIf(isTested('sqs'))('doctor on SQS', () => {
   });
   afterEach(() => vi.unstubAllEnvs());
 
-  test('without a queue it says that nobody was asked, not that the server answers', async () => {
+  test('without a queue it reports that the server was not contacted', async () => {
     const [port] = await freePorts(1);
     const { code, about } = await findingsOf(sqsOn(port));
     expect(about('server')).toMatchObject([{ level: 'warning', mend: expect.stringContaining('--queue') }]);
     expect(code).toBe(0);
   });
 
-  test('a service that is not reached is a problem, and ends with 69', async () => {
+  test('a service that is unreachable is a problem, and exits with 69', async () => {
     const [port] = await freePorts(1);
     const { code, findings } = await findingsOf(sqsOn(port), '--queue=mail');
     expect(code).toBe(69);
@@ -51,7 +51,7 @@ describe.runIf(isTested('sqs'))('doctor on SQS', () => {
     ]);
   });
 
-  test('what answers for a queue is told to answer', async () => {
+  test('a server that responds for a queue is reported as responding', async () => {
     const { code, about } = await findingsOf(await emulated('test_mail'), '--queue=mail');
     expect(about('server')).toEqual([
       {

@@ -21,7 +21,7 @@ async function findingsWith(told: Partial<Finding>, warning: string): Promise<re
   return (JSON.parse(out) as { findings: Finding[] }).findings;
 }
 
-test('a backend that looks at its server is heard when it warns of something else', async () => {
+test('a warning that the diagnosis does not cover is reported', async () => {
   const findings = await findingsWith({ topic: 'disk', message: 'it is slow' }, 'own(): memory is full');
   expect(findings.map(({ topic, message }) => `${topic}: ${message}`)).toEqual([
     expect.stringMatching(/^connection: /),
@@ -32,7 +32,7 @@ test('a backend that looks at its server is heard when it warns of something els
   ]);
 });
 
-test('what it tells and warns of is told once', async () => {
+test('a warning that the diagnosis repeats is reported once', async () => {
   const findings = await findingsWith(
     { topic: 'disk', message: 'it is slow' },
     'own(): it is slow: buy one.',
@@ -40,7 +40,7 @@ test('what it tells and warns of is told once', async () => {
   expect(findings.filter(({ message }) => message.includes('it is slow'))).toHaveLength(1);
 });
 
-test('what a backend says of its server itself stands for the answer to connect()', async () => {
+test("a backend's own server finding replaces the default one", async () => {
   const findings = await findingsWith({ topic: 'server', message: 'not asked' }, 'x');
   expect(findings.filter(({ topic }) => topic === 'server').map(({ message }) => message)).toEqual([
     'not asked',

@@ -23,7 +23,7 @@ async function doctor(env: Store['env'], ...argv: string[]) {
 }
 
 describe.each(STORES)('on %s', (_, open) => {
-  test('a store as it should be has no problem, and nothing to mend beside the settings of its server', async () => {
+  test('a healthy store has no problem, and needs no fix other than server settings', async () => {
     const { env, backend } = await open();
     await backend.store([newJob()]);
     const { code, err, findings } = await doctor(env, '--waited=3600');
@@ -35,7 +35,7 @@ describe.each(STORES)('on %s', (_, open) => {
     );
   });
 
-  test('jobs that wait with nobody reading are a problem; taken ones are not', async () => {
+  test('waiting jobs are a problem only if no worker fetches them', async () => {
     const { env, backend } = await open();
     await backend.store([newJob(), newJob()]);
     const lonely = await doctor(env, '--waited=0.000001');
@@ -56,7 +56,7 @@ describe.each(STORES)('on %s', (_, open) => {
     ]);
   });
 
-  test('a paused queue that holds jobs is warned of', async () => {
+  test('a paused queue with jobs causes a warning', async () => {
     const { env, backend } = await open();
     await backend.store([newJob()]);
     await commandLine(['pause', '--queue=mail'], { env });
@@ -73,7 +73,7 @@ describe.each(STORES)('on %s', (_, open) => {
   });
 });
 
-test('it prints a line for each, and below it the mend', async () => {
+test('it prints a line for each finding, with the fix below it', async () => {
   const { env, backend } = await sqliteStore();
   await backend.store([newJob()]);
   const argv = ['doctor', '--waited=0.000001', '--observe=0.05'];
@@ -102,7 +102,7 @@ test('missing tables are a problem, with the command that makes them', async () 
 });
 
 test.each(['redis', 'postgresql'])(
-  'a server of %s that is not reached is a problem, and ends with 69',
+  'a server of %s that is unreachable is a problem, and exits with 69',
   async (name) => {
     const [port = 0] = await freePorts(1);
     const env: Record<string, string> =
@@ -126,13 +126,13 @@ test.each(['redis', 'postgresql'])(
   },
 );
 
-test('a configuration that cannot be used ends with 64', async () => {
+test('a configuration that cannot be used exits with 64', async () => {
   expect((await commandLine(['doctor'], { env: {} })).code).toBe(64);
   expect((await doctor({ QUEUE_CONNECTION: 'sql' })).code).toBe(64);
 });
 
 test.runIf(isTested('postgres'))(
-  'a user of PostgreSQL that may only push is told what it lacks to work',
+  'a user of PostgreSQL that may only push gets the permissions that a worker would need listed',
   async () => {
     const { env } = await serverStore('postgresql');
     const driver = driverNamed('postgresql');

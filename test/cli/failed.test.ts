@@ -51,7 +51,7 @@ describe.each(STORES)('on %s', (_, open) => {
     });
   });
 
-  test('failed list goes on where a page ended', async () => {
+  test('failed list continues from a cursor', async () => {
     const { env, backend } = await open();
     for (const n of [1, 2, 3]) await failJob(backend, mailJob(n));
     const first = await commandLine(['failed', 'list', '--limit=2'], { env });
@@ -60,7 +60,7 @@ describe.each(STORES)('on %s', (_, open) => {
     expect(JSON.parse(second.out)).toMatchObject({ jobs: [{ id: ID }], cursor: null });
   });
 
-  test('failed show tells sizes of arguments, and their values only with --show-args', async () => {
+  test('failed show prints the sizes of arguments, and their values only with --show-args', async () => {
     const { env, backend } = await open();
     await failJob(backend, mailJob(1));
     const { code, out, err } = await commandLine(['failed', 'show', `--id=${ID}`], { env });
@@ -94,7 +94,7 @@ describe.each(STORES)('on %s', (_, open) => {
     expect(JSON.parse(all.out)).toMatchObject({ jobs: [{ args: { to: 'ada@example.com', token: SECRET } }] });
   });
 
-  test('failed retry --id puts one back, and ends with 1 where one cannot', async () => {
+  test('failed retry --id requeues a job, and exits with 1 if it cannot', async () => {
     const { env, backend } = await open();
     const key = 'a'.repeat(64);
     await failJob(backend, mailJob(1));
@@ -208,7 +208,7 @@ test.each([
 });
 
 test.each([['list'], ['show', '--id=1'], ['retry', '--all'], ['forget', '--id=1'], ['flush', '--force']])(
-  'failed %s ends with 1 where the backend keeps none',
+  'failed %s exits with 1 where the backend keeps none',
   async (...argv) => {
     const folder = await crippledFolder(await sqliteStore(), { failedJobs: 'no' });
     const { code, err } = await commandLine(['failed', ...argv, '--config=config.mjs'], { folder });

@@ -85,7 +85,7 @@ test('several that migrate at once all end well', async () => {
   expect(results.map(({ code }) => code)).toEqual([0, 0, 0]);
 });
 
-test('a look at the tables makes no SQLite file', async () => {
+test('checking the tables creates no SQLite file', async () => {
   const env = await sqliteDatabase();
   for (const flag of ['--check', '--sql']) await commandLine(['migrate', flag], { env });
   expect(existsSync(env['DB_DATABASE'] ?? '')).toBe(false);
@@ -106,7 +106,7 @@ test('the prefix of the environment names the tables', async () => {
   await backend.connect();
 });
 
-test('--check tells programs', async () => {
+test('--check prints JSON', async () => {
   const env = await sqliteDatabase();
   const { code, out } = await commandLine(['migrate', '--check', '--json'], { env });
   expect({ code, ...(JSON.parse(out) as object) }).toEqual({
@@ -130,12 +130,12 @@ test('newer tables are left alone, and serve this code', async () => {
   expect((await commandLine(['migrate', '--check'], { env })).code).toBe(0);
 });
 
-test('--check and --sql together are refused', async () => {
+test('--check and --sql together are rejected', async () => {
   const { code, err } = await commandLine(['migrate', '--check', '--sql'], { env: await sqliteDatabase() });
   expect({ code, err }).toEqual({ code: 64, err: expect.stringMatching(mentions('--check', '--sql')) });
 });
 
-test('a path that is no file is told, and 69 ends it', async () => {
+test('a path that is not a file is reported, with exit code 69', async () => {
   const env = { QUEUE_CONNECTION: 'sql', DB_DATABASE: dirname(await temporaryFile()) };
   const { code, err } = await commandLine(['migrate'], { env });
   expect(code).toBe(69);

@@ -105,7 +105,7 @@ test.runIf(isTested('redis'))('each of 10,000 jobs arrives once', { tags: ['rele
 );
 
 test.runIf(isTested('redis'))(
-  'where the destination cannot be looked into, the jobs of the step that was killed arrive twice, and no others',
+  'if the destination cannot be searched, the jobs of the killed batch arrive twice, and no others',
   async () => {
     const target = `
       const capabilities = { ...backend.capabilities, browse: false };

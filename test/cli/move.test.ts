@@ -133,7 +133,7 @@ async function sqlitePair(): Promise<{ source: Store; target: Store; env: Record
   return { source, target, env: { ...TWO, ...source.env, ...target.env } };
 }
 
-test('what cannot be moved stays, is told, and comes back to its queue', async () => {
+test('a job that cannot be moved is reported and requeued at the source', async () => {
   const { source, target, env } = await sqlitePair();
   const key = 'c'.repeat(64);
   const held = newJob({ uniqueKey: key });
@@ -198,7 +198,7 @@ test.each([
   expect(err).toMatch(mentions(...facts));
 });
 
-test('a paused queue is refused before any other is touched', async () => {
+test('a paused queue is rejected before any other is touched', async () => {
   const { source, env } = await sqlitePair();
   await source.backend.store([newJob(), newJob({ queue: 'reports' })]);
   await commandLine(['pause', '--queue=reports'], { env });
@@ -220,7 +220,7 @@ test('a destination without tables is found before anything is touched', async (
   ]);
 });
 
-test.each(STORES)('two connections to one store of %s are refused, and no job is lost', async (_, open) => {
+test.each(STORES)('two connections to one store of %s are rejected, and no job is lost', async (_, open) => {
   const { env, backend } = await open();
   const jobs = [newJob(), newJob({ delaySeconds: 3_600 })];
   await backend.store(jobs);
@@ -252,7 +252,7 @@ async function changedFolder(
   });
 }
 
-test('jobs go back to the source at once where the destination does not take them', async () => {
+test('jobs are requeued at the source at once if the destination fails', async () => {
   const { source, target } = await sqlitePair();
   await source.backend.store(Array.from({ length: 150 }, () => newJob()));
   const folder = await changedFolder(source, target, {
@@ -269,7 +269,7 @@ test('jobs go back to the source at once where the destination does not take the
   expect(await source.backend.count('mail')).toMatchObject({ ready: 50, reserved: 0 });
 });
 
-test('one job that the destination refuses does not keep the others back', async () => {
+test('one job that the destination rejects does not block the others', async () => {
   const { source, target } = await sqlitePair();
   const jobs = [newJob(), newJob({ args: { text: 'too large' } }), newJob()];
   await source.backend.store(jobs);
@@ -287,7 +287,7 @@ test('one job that the destination refuses does not keep the others back', async
   expect([...(await storedOn(source.backend, 'mail')).keys()]).toEqual([jobs[1]?.id]);
 });
 
-test('a job that a worker of the source takes in the last moment is taken back', async () => {
+test('the copy of a job that a worker fetches during the move is removed', async () => {
   const { source, target } = await sqlitePair();
   const job = newJob({ delaySeconds: 3_600 });
   await source.backend.store([job]);
@@ -307,7 +307,7 @@ test('a job that a worker of the source takes in the last moment is taken back',
   expect((await storedOn(target.backend, 'mail')).size).toBe(0);
 });
 
-test('a signal ends it after a step, and started again it goes on', async () => {
+test('a signal stops it after a batch, and a second run continues', async () => {
   const { source, target, env } = await sqlitePair();
   await source.backend.store(Array.from({ length: 300 }, () => newJob()));
   const stop = new AbortController();

@@ -4,7 +4,7 @@ import { commandLine } from './support/command-line.js';
 import { folderWith, sqliteFactory, OVERRIDE } from './support/config-file.js';
 import { sqliteStore } from './support/sqlite-store.js';
 
-test('a backend of ones own can tell doctor of its server, and be migrated', async () => {
+test('a custom backend can be diagnosed and migrated', async () => {
   const folder = await folderWith({
     'config.mjs': `
       const open = ${sqliteFactory(await sqliteStore())};
@@ -42,7 +42,7 @@ test('a backend of ones own can tell doctor of its server, and be migrated', asy
   expect(await run('migrate', '--check')).toMatchObject({ code: 0 });
 });
 
-test('what a backend without diagnose() warns of at its start, doctor tells', async () => {
+test('doctor reports the startup warnings of a backend without diagnose()', async () => {
   const folder = await folderWith({
     'config.mjs': `
       const open = ${sqliteFactory(await sqliteStore())};

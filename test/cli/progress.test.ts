@@ -35,7 +35,7 @@ test('nothing to do shows nothing', () => {
   expect(written).toEqual([]);
 });
 
-test('work that takes its time is asked how much is left', async () => {
+test('slow work is polled for the remaining count', async () => {
   const { written, progress } = progressOn(false, 10);
   let end: (value: string) => void = () => undefined;
   const work = new Promise<string>((resolve) => (end = resolve));

@@ -13,7 +13,7 @@ async function waitingOn(backend: QueueBackend, queue: string): Promise<number> 
   return ready + (delayed ?? 0);
 }
 
-test.each(STORES)('clear discards what waits, and leaves what a worker holds, on %s', async (_, open) => {
+test.each(STORES)('clear deletes waiting jobs and keeps reserved ones, on %s', async (_, open) => {
   const { env, backend } = await open();
   await filled(backend);
   const { code, out } = await commandLine(['clear', '--queue=mail,imports', '--force'], { env });
@@ -65,7 +65,7 @@ test.each([
   [['clear', '--queue=mail', '--force'], { clear: false }],
   [['pause', '--queue=mail'], { pause: false }],
   [['resume', '--queue=mail'], { pause: false }],
-])('%j on a backend that cannot ends with 1, and touches nothing', async (argv, capabilities) => {
+])('%j on a backend that cannot exits with 1, and touches nothing', async (argv, capabilities) => {
   const store = await sqliteStore();
   await filled(store.backend);
   const folder = await crippledFolder(store, capabilities);

@@ -18,7 +18,7 @@ describe('a broker that the environment describes', () => {
   test.each<[string, Variables, unknown]>([
     ['this machine, where nothing is said', { QUEUE_RABBITMQ_URL: '' }, {}],
     [
-      'an address as it is',
+      'a URL as it is',
       { QUEUE_RABBITMQ_URL: 'amqps://u:p@h/v?heartbeat=5' },
       { url: 'amqps://u:p@h/v?heartbeat=5' },
     ],
@@ -53,14 +53,14 @@ describe('a broker that the environment describes', () => {
   });
 
   test.each<[string, Variables, string[]]>([
-    ['an address of something else', { QUEUE_RABBITMQ_URL: 'http://u:secret@h' }, []],
+    ['a URL of something else', { QUEUE_RABBITMQ_URL: 'http://u:secret@h' }, []],
     ['an unencoded password', { QUEUE_RABBITMQ_URL: 'amqp://u:secret/x@h' }, ['encodeURIComponent']],
-    ['an address for a prefix', { QUEUE_RABBITMQ_QUEUE_PREFIX: 'amqp://u:secret@h' }, ['QUEUE_RABBITMQ_URL']],
+    ['a URL for a prefix', { QUEUE_RABBITMQ_QUEUE_PREFIX: 'amqp://u:secret@h' }, ['QUEUE_RABBITMQ_URL']],
     ['a prefix with a dot', { QUEUE_RABBITMQ_QUEUE_PREFIX: 'a.b' }, ['a.b']],
     ['another type', { QUEUE_RABBITMQ_QUEUE_TYPE: 'stream' }, ['classic', 'quorum', 'stream']],
     ['too few levels', { QUEUE_RABBITMQ_MAX_PRIORITY: '2' }, ['3', '255']],
     ['no time at all', { QUEUE_RABBITMQ_MESSAGE_TTL: '0' }, []],
-  ])('refuses %s, and shows no secret', (_, variables, facts) => {
+  ])('rejects %s, and shows no secret', (_, variables, facts) => {
     expect(() => read(variables)).toThrow(QueueConfigurationException);
     expect(() => read(variables)).toThrow(mentions(...Object.keys(variables), ...facts));
     expect(() => read(variables)).not.toThrow('secret');
@@ -98,16 +98,16 @@ describe('queues of SQS that the environment describes', () => {
 
   test.each<[string, Variables, string[]]>([
     ['an endpoint that is no address', { QUEUE_SQS_ENDPOINT: 'localhost:4566' }, []],
-    ['an address for a region', { QUEUE_SQS_REGION: 'https://sqs.eu' }, ['QUEUE_SQS_ENDPOINT']],
+    ['a URL for a region', { QUEUE_SQS_REGION: 'https://sqs.eu' }, ['QUEUE_SQS_ENDPOINT']],
     ['a lease that SQS cannot keep', { QUEUE_VISIBILITY_TIMEOUT_SECONDS: '7.5' }, ['integer', '7.5']],
     ['an account with dashes', { QUEUE_SQS_ACCOUNT_ID: '0123-4567-8901' }, ['12']],
-  ])('refuses %s', (_, variables, facts) => {
+  ])('rejects %s', (_, variables, facts) => {
     expect(() => read(variables)).toThrow(QueueConfigurationException);
     expect(() => read(variables)).toThrow(mentions(...Object.keys(variables), ...facts));
   });
 });
 
-test('variables of a broker that no connection has are the application’s affair', () => {
+test('variables of a broker that no connection has are not listed as used', () => {
   const environment = { QUEUE_CONNECTION: 'memory', QUEUE_RABBITMQ_URL: 'amqp://h', QUEUE_SQS_REGION: 'eu' };
   expect(inspectEnvironment(environment, ['default'])).toEqual({
     used: ['QUEUE_CONNECTION'],

@@ -65,7 +65,7 @@ describe('connections from the environment', () => {
       { QUEUE_CONNECTION: 'memory', QUEUE_VISIBILITY_TIMEOUT_SECONDS: '1m' },
       ['QUEUE_VISIBILITY_TIMEOUT_SECONDS', '1m'],
     ],
-  ])('%s is refused at boot, and names the variable', async (_, variables, facts) => {
+  ])('%s is rejected at boot, and names the variable', async (_, variables, facts) => {
     const booting = boot(variables as Record<string, string>);
     await expect(booting).rejects.toThrow(QueueConfigurationException);
     await expect(booting).rejects.toThrow(mentions(...facts));
@@ -81,6 +81,15 @@ describe('connections from the environment', () => {
     ['database', 'sql'],
   ])('QUEUE_CONNECTION=%s means %s', (spelling, backend) => {
     expect(connectionOf({ QUEUE_CONNECTION: spelling }).backend).toBe(backend);
+  });
+
+  test('connection names that are loaded after forRoot() fail the boot with the fix', async () => {
+    stub({});
+    const imports = [KinetisQueueModule.forRoot()];
+    stub({ QUEUE_CONNECTIONS: 'default,b', QUEUE_CONNECTION: 'memory', QUEUE_B_CONNECTION: 'memory' });
+    await expect(Test.createTestingModule({ imports }).compile()).rejects.toThrow(
+      mentions('QUEUE_CONNECTIONS', 'ConfigModule'),
+    );
   });
 
   test('each connection reads its own variables, and shares lease and prefix', () => {
@@ -148,14 +157,14 @@ describe('a worker from the environment', () => {
     ['QUEUE_SCHEMA_GRACE', 'Infinity'],
     ['QUEUE_POLL_TIMEOUT', 'Infinity'],
     ['QUEUE_CONNECTION_NAME', 'a b'],
-  ])('%s=%s is refused', (variable, value) => {
+  ])('%s=%s is rejected', (variable, value) => {
     const read = () => readWorkerEnvironment({ [variable]: value });
     expect(read).toThrow(QueueConfigurationException);
     expect(read).toThrow(mentions(variable, value));
   });
 });
 
-describe('remarks on the environment', () => {
+describe('the report on the environment', () => {
   const remarks = (environment: Record<string, string>) =>
     inspectEnvironment(environment, ['default', 'ledger']);
 
@@ -190,7 +199,7 @@ describe('remarks on the environment', () => {
     ]);
   });
 
-  test("a platform's variables are nobody's configuration", () => {
+  test("a platform's variables are ignored", () => {
     const environment = {
       QUEUE_PORT: 'tcp://10.0.0.1:6379',
       QUEUE_PORT_6379_TCP_ADDR: '10.0.0.1',

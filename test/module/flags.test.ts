@@ -35,6 +35,7 @@ describe('flags', () => {
     [['--concurency=2'], ['--concurency', '--concurrency']],
     [['--queues=mail'], ['--queues', '--queue']],
     [['--verbose'], ['--verbose', '--help']],
+    [['--env-file=.env'], ['node --env-file=.env']],
     [['-q', 'mail'], ['-q']],
     [['mail'], ['mail']],
     [['--', 'mail'], []],

@@ -66,9 +66,9 @@ describe('a server that the environment describes', () => {
       { options: { host: 'h', port: 6380, username: 'u', password: 'p://w', db: 0, tls: {} } },
     ],
     ['no TLS', { REDIS_HOST: '::1', REDIS_TLS: 'FALSE' }, { options: { host: '::1' } }],
-    ['an address as it is', { REDIS_URL: 'redis://u:p@h/1?family=6' }, { url: 'redis://u:p@h/1?family=6' }],
+    ['a URL as it is', { REDIS_URL: 'redis://u:p@h/1?family=6' }, { url: 'redis://u:p@h/1?family=6' }],
     [
-      'an address, and what goes before its parts',
+      'a URL whose parts are overridden',
       {
         REDIS_URL: 'redis://u:p@h:1/2?family=6',
         REDIS_HOST: '::1',
@@ -81,12 +81,12 @@ describe('a server that the environment describes', () => {
       { url: 'rediss://a%40b:p%3A%2F%25%40w@[::1]:6380/3?family=6' },
     ],
     [
-      'an address with TLS, and a user for it',
+      'a URL with TLS, and a user for it',
       { REDIS_URL: 'rediss://h', REDIS_USERNAME: 'u', REDIS_PASSWORD: 'p' },
       { url: 'rediss://u:p@h' },
     ],
     [
-      'an address without a host is this machine',
+      'a URL without a host is this machine',
       { REDIS_URL: 'redis://', REDIS_PASSWORD: 'p' },
       { url: 'redis://:p@localhost' },
     ],
@@ -114,7 +114,7 @@ describe('a server that the environment describes', () => {
     [{ REDIS_DB: '-1' }, ['REDIS_DB', '-1']],
     [{ REDIS_DB: 'shop' }, ['REDIS_DB', 'shop']],
     [{ REDIS_TLS: 'yes' }, ['REDIS_TLS', 'yes']],
-  ])('%j is refused, and no secret is shown', (variables, facts) => {
+  ])('%j is rejected, and no secret is shown', (variables, facts) => {
     expect(() => read(variables)).toThrow(QueueConfigurationException);
     expect(() => read(variables)).toThrow(mentions(...facts));
     expect(() => read(variables)).not.toThrow('pass-word');
@@ -129,7 +129,7 @@ describe('a server that the environment describes', () => {
   });
 });
 
-describe('remarks on the variables of Redis', () => {
+describe('the report on Redis variables', () => {
   const remarks = (variables: Record<string, string>) => inspectEnvironment(variables, ['default', 'ledger']);
 
   test('they are named as used only where a connection has the driver', () => {
@@ -185,7 +185,7 @@ describe.runIf(isTested('redis'))('Redis from the environment', () => {
   /** The variables of a server, for a connection with this word. */
   function serverOf(form: string, word: string, user: string): Record<string, string> {
     const { hostname, port } = new URL(server.url);
-    if (form === 'an address') {
+    if (form === 'a URL') {
       return { [`REDIS_${word}URL`]: `redis://${user}:pass-word@${hostname}:${port}/${DATABASE}` };
     }
     return {
@@ -200,9 +200,9 @@ describe.runIf(isTested('redis'))('Redis from the environment', () => {
 
   test.each([
     ['default', 'parts'],
-    ['default', 'an address'],
+    ['default', 'a URL'],
     ['ledger', 'parts'],
-    ['ledger', 'an address'],
+    ['ledger', 'a URL'],
   ])('a worker of "%s" runs what was pushed; the server is given as %s', async (connection, form) => {
     const { client, prefix, user } = await handedOver();
     const isDefault = connection === 'default';
@@ -235,7 +235,7 @@ describe.runIf(isTested('redis'))('Redis from the environment', () => {
   });
 
   test('boot says which variables it read, and shows no value of them', async () => {
-    stub({ QUEUE_CONNECTION: 'redis', ...serverOf('an address', '', 'secret-user'), DB_DATABASE: 'a' });
+    stub({ QUEUE_CONNECTION: 'redis', ...serverOf('a URL', '', 'secret-user'), DB_DATABASE: 'a' });
     const log = new LogLines();
     const app = await NestFactory.createApplicationContext(application(), {
       logger: log,
@@ -248,7 +248,7 @@ describe.runIf(isTested('redis'))('Redis from the environment', () => {
     expect(lines.join('\n')).not.toMatch(/pass-word|secret-user/);
   });
 
-  test.each(['parts', 'an address'])('a password that is refused is not shown; given as %s', async (form) => {
+  test.each(['parts', 'a URL'])('a password that is rejected is not shown; given as %s', async (form) => {
     const { prefix, user } = await handedOver();
     stub({ QUEUE_CONNECTION: 'redis', ...serverOf(form, '', `${user}_gone`), QUEUE_PREFIX: prefix });
     const run = start(application(), ['--max-connection-failures=1']);

@@ -55,7 +55,7 @@ test('the environment alone gives a SQLite queue, opened at its first use', asyn
   expect((await run.app).get(Journal, { strict: false }).lines).toEqual(['stored']);
 });
 
-test('a worker on a file without tables ends with 64 and names the mend', async () => {
+test('a worker on a file without tables exits with 64 and names the fix', async () => {
   const run = start(application());
   expect(await run.ended).toBe(64);
   expect(JSON.stringify(run.log.event('worker.stopped'))).toMatch(/migrat/i);
@@ -96,7 +96,7 @@ describe('a database that the environment describes', () => {
       { connection: { driver: 'sqlite', file: 'shop.sqlite' } },
     ],
     [
-      'an address, and what goes before its parts',
+      'a URL whose parts are overridden',
       { DB_DRIVER: 'mariadb', DB_URL: 'mysql://h/a', DB_USER: 'u' },
       { connection: { driver: 'mariadb', url: 'mysql://h/a', user: 'u' } },
     ],
@@ -134,7 +134,7 @@ describe('a database that the environment describes', () => {
     ['postgres', 'postgresql'],
     ['mysql', 'mysql'],
     ['mariadb', 'mariadb'],
-  ])('a server that the address alone names: %s', (scheme, driver) => {
+  ])('a server that the URL alone names: %s', (scheme, driver) => {
     const url = `${scheme}://h/a`;
     expect(read({ DB_URL: url })).toEqual({ connection: { driver, url } });
   });
@@ -157,7 +157,7 @@ describe('a database that the environment describes', () => {
     [{ DB_DRIVER: 'mysql', DB_DATABASE: 'a', DB_PORT: '0' }, ['DB_PORT', '0']],
     [{ DB_DRIVER: 'mysql', DB_DATABASE: 'a', DB_SSL: 'require' }, ['DB_SSL', 'require']],
     [{ DB_DRIVER: 'mysql', DB_DATABASE: 'a', DB_SCHEMA: 'a b' }, ['DB_SCHEMA', 'a b']],
-  ])('%j is refused, and no secret is shown', (variables, facts) => {
+  ])('%j is rejected, and no secret is shown', (variables, facts) => {
     expect(() => read(variables)).toThrow(QueueConfigurationException);
     expect(() => read(variables)).toThrow(mentions(...facts));
     expect(() => read(variables)).not.toThrow('pass-word');
@@ -322,40 +322,37 @@ async function handedOver(driver: ServerDriver): Promise<{ database: string; sch
 }
 
 describe.each(testedDrivers())('$name at $server from the environment', (driver) => {
-  test.each(['parts', 'an address'])(
-    'a worker runs what was pushed; the server is given as %s',
-    async (form) => {
-      const { database, schema, user } = await handedOver(driver);
-      const { host, port } = driver.address;
-      const connection: SqlServerConnectionOptions =
-        form === 'parts'
-          ? { driver: driver.name, host, port, database, user, password: 'pass-word' }
-          : { driver: driver.name, url: `${driver.name}://${user}:pass-word@${host}:${port}/${database}` };
-      await migrateSqlQueue(connection, { tablePrefix: 'shop_', schema });
-      const { url, password } = connection;
-      const variables = {
-        DB_DRIVER: driver.name,
-        DB_SCHEMA: schema,
-        DB_URL: url,
-        DB_DATABASE: connection.database,
-      };
-      const others = {
-        DB_HOST: connection.host,
-        DB_PORT: connection.port?.toString(),
-        DB_USER: connection.user,
-        DB_PASSWORD: password,
-      };
-      for (const [name, value] of Object.entries({ ...variables, ...others })) vi.stubEnv(name, value);
-      const run = start(application(), ['--once'], async (worker) => {
-        await worker.get(Queue).push(new Note('stored'));
-      });
-      expect(await run.ended).toBe(0);
-      expect((await run.app).get(Journal, { strict: false }).lines).toEqual(['stored']);
-      expect(JSON.stringify(run.log.lines)).not.toContain('pass-word');
-    },
-  );
+  test.each(['parts', 'a URL'])('a worker runs what was pushed; the server is given as %s', async (form) => {
+    const { database, schema, user } = await handedOver(driver);
+    const { host, port } = driver.address;
+    const connection: SqlServerConnectionOptions =
+      form === 'parts'
+        ? { driver: driver.name, host, port, database, user, password: 'pass-word' }
+        : { driver: driver.name, url: `${driver.name}://${user}:pass-word@${host}:${port}/${database}` };
+    await migrateSqlQueue(connection, { tablePrefix: 'shop_', schema });
+    const { url, password } = connection;
+    const variables = {
+      DB_DRIVER: driver.name,
+      DB_SCHEMA: schema,
+      DB_URL: url,
+      DB_DATABASE: connection.database,
+    };
+    const others = {
+      DB_HOST: connection.host,
+      DB_PORT: connection.port?.toString(),
+      DB_USER: connection.user,
+      DB_PASSWORD: password,
+    };
+    for (const [name, value] of Object.entries({ ...variables, ...others })) vi.stubEnv(name, value);
+    const run = start(application(), ['--once'], async (worker) => {
+      await worker.get(Queue).push(new Note('stored'));
+    });
+    expect(await run.ended).toBe(0);
+    expect((await run.app).get(Journal, { strict: false }).lines).toEqual(['stored']);
+    expect(JSON.stringify(run.log.lines)).not.toContain('pass-word');
+  });
 
-  test('a password that is refused is not shown, nor is one in an address', async () => {
+  test('a password that is rejected is not shown, nor is one in a URL', async () => {
     const { database, user } = await handedOver(driver);
     const { host, port } = driver.address;
     // PostgreSQL trusts this machine here and asks for no password: there the role is one that does not exist.

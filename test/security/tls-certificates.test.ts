@@ -8,6 +8,7 @@ import { rabbitmq } from '../../lib/rabbitmq.js';
 import { redis } from '../../lib/redis.js';
 import { migrateSqlQueue, sql, type SqlServerConnectionOptions } from '../../lib/sql.js';
 import { sqs } from '../../lib/sqs.js';
+import { commandLine } from '../cli/support/command-line.js';
 import { bareContext } from '../support/bare-context.js';
 import { deferred } from '../support/eventually.js';
 import { newJob } from '../support/new-job.js';
@@ -180,6 +181,19 @@ function databaseCases(
     const { address, backend } = driverNamed(driver);
     const { user } = address;
     const database = backend === 'postgres' ? 'postgres' : 'mysql';
+    test.each(['DATABASE_URL', 'DB_URL'])(
+      'DB_SSL=true overrides the sslmode of %s, and the CLI names the fix',
+      async (variable) => {
+        const url = `${driver}://${user}@localhost:${servers.get(right)?.port}/${database}?sslmode=require`;
+        const env = { QUEUE_CONNECTION: 'sql', [variable]: url };
+        expect((await commandLine(['migrate'], { env })).code).toBe(0);
+        const { code, err } = await commandLine(['migrate'], { env: { ...env, DB_SSL: 'true' } });
+        expect(code).toBe(69);
+        expect(err).toMatch(REFUSAL);
+        expect(err).toContain('sslrootcert');
+      },
+    );
+
     certificateCases({
       async through(certificate) {
         const port = servers.get(certificate)?.port ?? 0;

@@ -25,6 +25,8 @@ export function readFlags<Table extends OptionTable>(
     if (token.name === 'help' || token.name === 'h') return { help: true, given: {} };
     const row = Object.entries(table).find(([, { flag }]) => flag === token.name);
     if (row === undefined) {
+      if (token.name === 'env-file')
+        throw usageError('--env-file must come before the script: node --env-file=.env dist/worker.');
       const flags = Object.values(table).flatMap(({ flag }) => flag ?? []);
       throw usageError(`Unknown flag ${token.rawName}.${didYouMean(token.name, [...flags, 'help'], '--')}`);
     }

@@ -1,14 +1,18 @@
 import * as v from 'valibot';
+import { REDIS_URL } from '../../backends/redis/redis.options.js';
 import { integer, must } from '../../internal/options.js';
 import { type Given, numeric, type OptionTable, PORT, SECRET, TEXT, TRUE_OR_FALSE } from './option.js';
 import type { Variables } from './variables.js';
 
 export const REDIS_OPTIONS = {
   url: {
-    schema: must('a URL such as redis://user:password@host:6379/0', v.pipe(v.string(), v.check(isRedisUrl)), {
-      secret: true,
-      advice: 'Percent-encode special characters in the password with encodeURIComponent().',
-    }),
+    schema: v.pipe(
+      REDIS_URL,
+      v.check(
+        hasValidParts,
+        'must have only a database number as its path, and a password that is encoded with encodeURIComponent().',
+      ),
+    ),
     acceptsUrl: true,
     variable: 'REDIS_<NAME>_URL',
     summary: 'A URL such as `redis://user:password@host:6379/0`.',
@@ -74,13 +78,12 @@ function withParts(
   return url.href;
 }
 
-function isRedisUrl(text: string): boolean {
+function hasValidParts(text: string): boolean {
   try {
     const { username, password, pathname } = new URL(text);
     // ioredis decodes the credentials, and would throw later for a lone "%".
     decodeURIComponent(`${username}:${password}`);
-    // ioredis would not use TLS for a scheme in upper case.
-    return /^rediss?:\/\//.test(text) && /^(\/\d*)?$/.test(pathname);
+    return /^(\/\d*)?$/.test(pathname);
   } catch {
     return false;
   }
