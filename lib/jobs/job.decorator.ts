@@ -42,7 +42,7 @@ function declareJob(target: JobClass, options: JobOptions): void {
     target,
     name,
     explicitName: settings.name !== undefined,
-    args: planConstructor(target, settings.args ?? null, { title, isJob: true, job: name, pathPrefix: '' }),
+    args: planConstructor(target, settings.args ?? null, { title, isJob: true, job: name, prefix: '' }),
     inject: options.inject ?? null,
     onFailed: (Reflect.getMetadata(ON_FAILED, prototype) as OnJobFailedOptions | undefined) ?? null,
   });

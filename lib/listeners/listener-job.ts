@@ -58,21 +58,28 @@ export function defineListenerJob(
     }
   };
   Object.defineProperty(target, 'name', { value: id });
-  const event = { property: 'event', path: 'event', sensitive: false, optional: false, warning: null };
+  const event = {
+    index: 0,
+    property: 'event',
+    parameter: 'event',
+    sensitive: false,
+    optional: false,
+    warning: null,
+  };
   const args = [
     planArgument({ ...event, job: id, codec: stringCodec, advice: 'Emit an event whose name is a string.' }),
-    ...parameters.map((parameter) => planValue(id, parameter, settings.sensitive)),
+    ...parameters.map((parameter, index) => planValue(id, parameter, index + 1, settings.sensitive)),
   ];
   return defineJob(settings, { target, name: id, explicitName: true, args, inject: null, onFailed: null });
 }
 
 /** Every value is optional. For a missing one, the listener gets undefined, as it would inside `emit()`. */
-function planValue(id: string, parameter: ValueParameter, sensitive: boolean): ArgumentPlan {
+function planValue(id: string, parameter: ValueParameter, index: number, sensitive: boolean): ArgumentPlan {
   const { name } = parameter;
   const codec = codecFor(id, parameter);
   const { parts } = codec;
   const warning = parts?.flatMap((part) => part.warning ?? []).join(' ') || null;
-  const plan = { property: name, path: name, sensitive, optional: true, warning, parts };
+  const plan = { index, property: name, parameter: name, sensitive, optional: true, warning, parts };
   return planArgument({ ...plan, job: id, codec, advice: ADVICE });
 }
 
@@ -103,7 +110,7 @@ function eventClassCodec(id: string, name: string, target: EventClass): ValueCod
     );
   }
   const job = `${id}, event class ${target.name}`;
-  const args = planConstructor(target, null, { title, isJob: false, job, pathPrefix: `${name}.` });
+  const args = planConstructor(target, null, { title, isJob: false, job, prefix: `${name}.` });
   const type = { name: job, target, args };
   return {
     parts: args.length > 0 ? args : undefined,

@@ -11,7 +11,7 @@ interface ConstructorSubject extends ClassSubject {
   /** The job's name, for error messages. */
   readonly job: string;
   /** What precedes each property in `undefinedArgs`, such as `payload.`. */
-  readonly pathPrefix: string;
+  readonly prefix: string;
 }
 
 /**
@@ -24,11 +24,14 @@ export function planConstructor(
   args: readonly string[] | null,
   subject: ConstructorSubject,
 ): readonly ArgumentPlan[] {
-  return namedParameters(target, args, subject).map((parameter) => planParameter(parameter, subject));
+  return namedParameters(target, args, subject).map((parameter, position) =>
+    planParameter(parameter, position, subject),
+  );
 }
 
 function planParameter(
   { property, sources, hasDefault }: NamedParameter,
+  position: number,
   subject: ConstructorSubject,
 ): ArgumentPlan {
   const marks = sources.map(({ owner, index }) => parameterMarks(owner).get(index));
@@ -37,8 +40,9 @@ function planParameter(
   const codec = marks.find((mark) => mark?.codec)?.codec ?? builtInCodec(type);
   return planArgument({
     job: subject.job,
+    index: position,
     property,
-    path: subject.pathPrefix + property,
+    parameter: subject.prefix + property,
     codec: codec ?? plainCodec,
     sensitive: marks.some((mark) => mark?.sensitive),
     optional:

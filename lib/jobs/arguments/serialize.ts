@@ -41,7 +41,7 @@ export function encodeInstance(
   for (const plan of type.args) {
     const value = readArgument(type, plan, instance);
     if (value !== undefined) args[plan.property] = plan.encode(value, undefinedArgs);
-    else if (!plan.optional) undefinedArgs.push(plan.path);
+    else if (!plan.optional) undefinedArgs.push(plan.parameter);
   }
   return args;
 }
@@ -96,7 +96,7 @@ function decodeArguments(type: SerializableClass, { args, undefinedArgs = [] }: 
       used += 1;
       return plan.decode(value, undefinedArgs);
     }
-    if (plan.optional || undefinedArgs.includes(plan.path)) return undefined;
+    if (plan.optional || undefinedArgs.includes(plan.parameter)) return undefined;
     throw new JobReconstructionException(
       'missing-argument',
       `Job ${type.name}: the stored job has no argument "${plan.property}", but the deployed constructor requires ` +

@@ -153,7 +153,7 @@ function nextLevel(level: number): number {
 }
 
 /** Sets an own property. Assigning to `__proto__` would change the prototype instead. */
-export function putOwn<Value>(object: Record<string, Value>, key: string, value: Value): void {
+function putOwn<Value>(object: Record<string, Value>, key: string, value: Value): void {
   if (key === '__proto__') defineOwn(object, key, value);
   else object[key] = value;
 }
@@ -174,7 +174,7 @@ export function isPlainObject(value: unknown): value is object {
   return prototype === Object.prototype || prototype === null || isObjectPrototype(prototype);
 }
 
-export function isPlainArray(value: unknown): value is readonly unknown[] {
+function isPlainArray(value: unknown): value is readonly unknown[] {
   if (!Array.isArray(value)) return false;
   const prototype = Reflect.getPrototypeOf(value);
   if (prototype === Array.prototype) return true;
