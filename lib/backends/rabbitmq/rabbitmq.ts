@@ -1,4 +1,5 @@
 import type { BackendFactory } from '../../contract/index.js';
+import { bindMembers } from '../../internal/bind-members.js';
 import { importAmqpLib } from './connection.js';
 import { RabbitMqBackend } from './rabbitmq.backend.js';
 import { type RabbitMqOptions, rabbitMqSettings, rabbitMqWarnings } from './rabbitmq.options.js';
@@ -18,6 +19,8 @@ export function rabbitmq(options: RabbitMqOptions = {}): BackendFactory {
     for (const warning of rabbitMqWarnings(options, settings)) context.warn(warning);
     await importAmqpLib();
     const connectionName = settings.connectionName ?? `kinetis ${context.connection}`;
-    return new RabbitMqBackend({ ...settings, connectionName }, (message) => context.warn(message));
+    return bindMembers(
+      new RabbitMqBackend({ ...settings, connectionName }, (message) => context.warn(message)),
+    );
   };
 }

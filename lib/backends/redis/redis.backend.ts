@@ -26,6 +26,7 @@ import type {
   StoreOutcome,
   WaitOptions,
 } from '../../contract/index.js';
+import { bindMembers } from '../../internal/bind-members.js';
 import { deleteInBatches } from '../../internal/batcher.js';
 import { RedisConnection } from './connection.js';
 import { diagnoseRedis, durabilityWarnings } from './diagnose.js';
@@ -54,7 +55,7 @@ export function redis(options: RedisOptions = {}): BackendFactory {
   return async (context) => {
     await importIoRedis();
     for (const warning of settings.warnings) context.warn(warning);
-    return new RedisBackend(settings, (message) => context.warn(message));
+    return bindMembers(new RedisBackend(settings, (message) => context.warn(message)));
   };
 }
 

@@ -1,4 +1,5 @@
 import type { BackendFactory } from '../../contract/index.js';
+import { bindMembers } from '../../internal/bind-members.js';
 import { databaseSource } from './open-database.js';
 import { SqlClient } from './sql-client.js';
 import { SqlBackend } from './sql.backend.js';
@@ -21,6 +22,6 @@ export function sql(options: SqlOptions = {}): BackendFactory {
   return async (context) => {
     for (const warning of settings.warnings) context.warn(warning);
     const source = await databaseSource(settings, context);
-    return new SqlBackend(new SqlClient(source, settings), settings, context);
+    return bindMembers(new SqlBackend(new SqlClient(source, settings), settings, context));
   };
 }

@@ -1,4 +1,5 @@
 import type { BackendFactory } from '../../contract/index.js';
+import { bindMembers } from '../../internal/bind-members.js';
 import { unknownOptions } from '../../internal/options.js';
 import { SqsBackend } from './sqs.backend.js';
 import { SQS_OPTIONS, type SqsOptions, sqsSettings } from './sqs.options.js';
@@ -18,6 +19,6 @@ export function sqs(options: SqsOptions = {}): BackendFactory {
   return async (context) => {
     for (const warning of unknownOptions('sqs()', SQS_OPTIONS, options)) context.warn(warning);
     await importSqs();
-    return new SqsBackend(settings, (message) => context.warn(message));
+    return bindMembers(new SqsBackend(settings, (message) => context.warn(message)));
   };
 }
