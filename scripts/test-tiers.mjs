@@ -60,7 +60,7 @@ function serverTests(run, options = {}) {
 
 /** Installs the libraries of test/orms unless they are current, and runs its tests. */
 async function ormTests(run) {
-  if (!run.backends.some((name) => ['postgres', 'mariadb'].includes(name))) return null;
+  if (!run.backends.some((name) => ['postgres', 'mariadb', 'mysql'].includes(name))) return null;
   const cwd = join(root, 'test/orms');
   if ((await runProgram('npm', ['ls'], { cwd, capture: true })).code !== 0)
     await mustRun('npm', ['ci'], { cwd });
@@ -153,6 +153,7 @@ export const TIERS = {
     steps: {
       tagged: taggedTests,
       variants: variantTests,
+      orms: (run) => ormTests({ ...run, backends: run.backends.filter((name) => name === 'mysql') }),
       versions: versionTests,
       clients: script(checkClients),
       seeds: randomSeedTests,

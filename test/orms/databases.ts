@@ -4,33 +4,33 @@ import { randomUUID } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import pg from 'pg';
-import type { SqlConnectionOptions } from '../../lib/sql.js';
+import { Client as PgClient } from 'pg';
 import { isTested } from '../support/servers.js';
-import { driverNamed, type ServerAddress } from '../support/sql-servers.js';
+import { driverNamed, mysqlServer, type ServerAddress } from '../support/sql-servers.js';
 
 export type Kind = 'postgresql' | 'mysql' | 'sqlite';
 
-/** An empty database. `url` and `server` are for the servers, and `file` is for SQLite. */
+/** An empty database. `server` is set for the servers, and `file` for SQLite. */
 export interface Database {
   readonly kind: Kind;
   readonly url: string;
   readonly server?: ServerAddress & { readonly database: string };
   readonly file: string;
-  readonly connection: SqlConnectionOptions;
   /** Runs a statement on a new connection. */
   query(statement: string): Promise<Record<string, unknown>[]>;
   drop(): Promise<unknown>;
 }
 
-/** SQLite needs no server, so it is always tested. `mysql` runs on the MariaDB server. */
+/** SQLite needs no server, so it is always tested. `mysql` runs on MySQL if this run has it, or else on MariaDB. */
 export function isAvailable(kind: Kind): boolean {
-  return kind === 'sqlite' || isTested(kind === 'mysql' ? 'mariadb' : 'postgres');
+  return { sqlite: true, postgresql: isTested('postgres'), mysql: isTested('mariadb') || isTested('mysql') }[
+    kind
+  ];
 }
 
 export async function createDatabase(kind: Kind): Promise<Database> {
   if (kind === 'sqlite') return createFile();
-  const { address } = driverNamed(kind);
+  const { address } = kind === 'mysql' && isTested('mysql') ? mysqlServer : driverNamed(kind);
   const database = `kinetis_test_${randomUUID().slice(0, 8)}`;
   const login = [address.user, address.password ?? []].flat().map(encodeURIComponent).join(':');
   const base = `${kind === 'mysql' ? 'mysql' : 'postgres'}://${login}@${address.host}:${address.port}`;
@@ -41,16 +41,15 @@ export async function createDatabase(kind: Kind): Promise<Database> {
     url,
     server: { ...address, database },
     file: '',
-    connection: { driver: kind, url },
     query: (statement) => queryServer(url, statement),
     drop: () => queryServer(admin, `drop database ${database}${kind === 'mysql' ? '' : ' with (force)'}`),
   };
 }
 
 async function queryServer(url: string, statement: string): ReturnType<Database['query']> {
-  const connection = url.startsWith('mysql') ? await mysql.createConnection(url) : new pg.Client(url);
+  const connection = url.startsWith('mysql') ? await mysql.createConnection(url) : new PgClient(url);
   try {
-    if (!(connection instanceof pg.Client)) return (await connection.query(statement))[0];
+    if (!(connection instanceof PgClient)) return (await connection.query(statement))[0];
     await connection.connect();
     return (await connection.query(statement)).rows;
   } finally {
@@ -63,9 +62,8 @@ function createFile(): Database {
   const file = join(folder, 'shop.sqlite');
   return {
     kind: 'sqlite',
-    url: '',
+    url: `sqlite:${file}`,
     file,
-    connection: { driver: 'sqlite', file },
     async query(statement) {
       const db = new Sqlite(file);
       try {

@@ -15,7 +15,7 @@ import mysqlCallbacks from 'mysql2';
 import mysql from 'mysql2/promise';
 import { ClsModule } from 'nestjs-cls';
 import { createRequire } from 'node:module';
-import pg from 'pg';
+import { type Client as PgClient, Pool } from 'pg';
 import postgres from 'postgres';
 import { Sequelize } from 'sequelize';
 import { AbstractLogger, DataSource } from 'typeorm';
@@ -152,7 +152,7 @@ function drizzle(driver: string, kind: Kind, connect: typeof drizzlePg): Library
 
 export function openKysely({ kind, url, file }: Database, log: Log = () => {}): Kysely<unknown> {
   const dialect = {
-    postgresql: () => new PostgresDialect({ pool: new pg.Pool({ connectionString: url }) }),
+    postgresql: () => new PostgresDialect({ pool: new Pool({ connectionString: url }) }),
     mysql: () => new MysqlDialect({ pool: mysqlCallbacks.createPool(url) }),
     sqlite: () => new SqliteDialect({ database: new Sqlite(file) }),
   }[kind]();
@@ -221,8 +221,8 @@ function plain(name: string, kinds: Kind[], wrap: (connection: never) => unknown
         const db = new Sqlite(file);
         return manual(wrap(db), [], (statement) => db.exec(statement), db.close.bind(db));
       }
-      const pool = kind === 'mysql' ? mysql.createPool(url) : new pg.Pool({ connectionString: url });
-      const connection = await (pool instanceof pg.Pool ? pool.connect() : pool.getConnection());
+      const pool = kind === 'mysql' ? mysql.createPool(url) : new Pool({ connectionString: url });
+      const connection = await (pool instanceof Pool ? pool.connect() : pool.getConnection());
       const close = (): Promise<void> => {
         connection.release();
         return pool.end();
@@ -299,7 +299,7 @@ export const LIBRARIES: readonly Library[] = [
   nestjsCls,
   postgresJs,
   plain('a connection of the driver', ['postgresql', 'mysql', 'sqlite'], (connection) => connection),
-  plain('{ query }', ['postgresql', 'mysql'], (connection: pg.Client) => ({
+  plain('{ query }', ['postgresql', 'mysql'], (connection: PgClient) => ({
     query: (text: string, values: unknown[]) => connection.query(text, values),
   })),
   plain('{ query }', ['sqlite'], (db: Sqlite.Database) => ({

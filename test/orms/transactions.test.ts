@@ -43,10 +43,15 @@ beforeAll(async () => {
   for (const kind of KINDS) {
     const [own, other] = [await createDatabase(kind), await createDatabase(kind)];
     databases.set(kind, { own, other });
-    await migrateSqlQueue(own.connection);
-    await migrateSqlQueue(other.connection);
+    await migrateSqlQueue({ url: own.url });
+    await migrateSqlQueue({ url: other.url });
     await own.query('create table orders (n integer primary key)');
     await own.query(REJECT_JOBS[kind]);
+    if (kind !== 'postgresql') continue;
+    await own.query('create schema "Jobs-2"');
+    await own.query('alter table kinetis_queue_schema rename to hidden');
+    await migrateSqlQueue({ url: `${own.url}?schema=Jobs-2` });
+    await own.query('alter table hidden rename to kinetis_queue_schema');
   }
 });
 
@@ -57,7 +62,7 @@ afterAll(async () => {
 function useLibrary(library: Library, kind: Kind): void {
   beforeAll(async () => {
     database = databases.get(kind).own;
-    backend = await sql({ connection: database.connection })(backendContext());
+    backend = await sql({ url: database.url })(backendContext());
     queue = queueOver(backend);
     logged = [];
     client = await library.open(database, (...details) => logged.push(details));
@@ -228,7 +233,7 @@ function safetyCases(library: Library, kind: Kind): void {
 
   it.each(KINDS)('rejects a transaction if the queue is in another database (%s)', async (otherKind) => {
     const { other } = databases.get(otherKind);
-    const elsewhere = queueOver(await openBackend({ connection: other.connection }));
+    const elsewhere = queueOver(await openBackend({ url: other.url }));
     let error: unknown;
     const committed = client.transaction(async (transaction) => {
       error = await elsewhere.push(new BookOrder(), { transaction }).catch((thrown: unknown) => thrown);
@@ -251,6 +256,16 @@ function safetyCases(library: Library, kind: Kind): void {
     },
   );
 
+  it.runIf(kind === 'postgresql').each(['schema=Jobs-2', 'options=-c search_path%3D"Jobs-2"'])(
+    'stores the job in the schema of the queue, with ?%s',
+    async (parameter) => {
+      const elsewhere = queueOver(await openBackend({ url: `${database.url}?${parameter}` }));
+      const id = await client.transaction((transaction) => elsewhere.push(new BookOrder(), { transaction }));
+      expect(await column('id', '"Jobs-2".kinetis_queue_jobs')).toContain(id);
+      expect(await storedIds()).toEqual([]);
+    },
+  );
+
   it.runIf(kind === 'mysql')('rejects a session with NO_BACKSLASH_ESCAPES', async () => {
     await client.transaction(async (transaction) => {
       await client.execute(transaction, "set session sql_mode = 'NO_BACKSLASH_ESCAPES'");
@@ -268,14 +283,14 @@ for (const library of LIBRARIES) {
     describe(`a push in a transaction of ${library.name} (${kind})`, () => {
       useLibrary(library, kind);
       sharedCases();
-      describe('safety', () => safetyCases(library, kind));
+      safetyCases(library, kind);
     });
   }
 }
 
 it("rejects Drizzle's synchronous SQLite transactions, which end before a push can finish", async () => {
   const { own } = databases.get('sqlite');
-  const sqliteQueue = queueOver(await openBackend({ connection: own.connection }));
+  const sqliteQueue = queueOver(await openBackend({ url: own.url }));
   const db = drizzle(new Sqlite(own.file));
   onTestFinished(() => void db.$client.close());
   const [pushed] = db.transaction((transaction) => [sqliteQueue.push(new BookOrder(), { transaction })]);
@@ -285,7 +300,7 @@ it("rejects Drizzle's synchronous SQLite transactions, which end before a push c
 it.each(KINDS)('joins a controlled Kysely transaction, also as MikroORM 7 holds it (%s)', async (kind) => {
   database = databases.get(kind).own;
   await database.query('delete from kinetis_queue_jobs');
-  const ownQueue = queueOver(await openBackend({ connection: database.connection }));
+  const ownQueue = queueOver(await openBackend({ url: database.url }));
   const db = openKysely(database);
   onTestFinished(() => db.destroy());
   const trx = await db.startTransaction().execute();

@@ -1,8 +1,12 @@
-import { expect, it } from 'vitest';
+import { Client } from 'pg';
+import { expect, it, onTestFinished } from 'vitest';
 import { InvalidQueueArgumentException } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
+import { newPrivatePostgres } from '../support/private-postgres.js';
+import { started } from '../support/private-server.js';
 import { newQueueDatabase } from '../support/server-queue.js';
+import { isTested } from '../support/servers.js';
 import { newJob, openBackend } from '../support/sql-files.js';
 import {
   describeOnEachServer,
@@ -42,7 +46,7 @@ async function ordersOf({ orm }: Shop): Promise<number[]> {
 const applied = { status: 'applied' } as const;
 
 describeOnEachServer('a push in a transaction of the application', (driver) => {
-  it('is there with the commit, and not before', async () => {
+  it('is stored at the commit, and not before', async () => {
     const shop = await openShop(driver);
     await shop.orm.em.transactional(async (em) => {
       await order(em, 1);
@@ -53,7 +57,7 @@ describeOnEachServer('a push in a transaction of the application', (driver) => {
     expect(await ordersOf(shop)).toEqual([1]);
   });
 
-  it('is gone with a rollback', async () => {
+  it('is not stored after a rollback', async () => {
     const shop = await openShop(driver);
     const failing = shop.orm.em.transactional(async (em) => {
       await order(em, 1);
@@ -65,7 +69,7 @@ describeOnEachServer('a push in a transaction of the application', (driver) => {
     expect(await ordersOf(shop)).toEqual([]);
   });
 
-  it('that is refused takes back what it stored, and the application may go on and commit', async () => {
+  it('undoes its own changes when it fails, and the application can still commit', async () => {
     const shop = await openShop(driver);
     const tooLarge = newJob({ header: { serial: Number.MAX_VALUE } });
     await shop.orm.em.transactional(async (em) => {
@@ -98,7 +102,7 @@ describeOnEachServer('a push in a transaction of the application', (driver) => {
     },
   );
 
-  it('tells of a unique key that is taken', async () => {
+  it('reports a unique key that is held', async () => {
     const shop = await openShop(driver);
     const uniqueKey = 'a'.repeat(64);
     await shop.backend.store([newJob({ uniqueKey })]);
@@ -109,7 +113,7 @@ describeOnEachServer('a push in a transaction of the application', (driver) => {
     expect(await shop.backend.count('mail')).toMatchObject({ ready: 2 });
   });
 
-  it('over another MikroORM on the same database is stored, and on another database refused', async () => {
+  it('is accepted from another MikroORM on the same database, and rejected on another database', async () => {
     const shop = await openShop(driver);
     const sibling = await openServerOrm(driver, shop.database);
     await sibling.em.transactional((em) => shop.backend.store([newJob()], { transaction: em }));
@@ -119,7 +123,7 @@ describeOnEachServer('a push in a transaction of the application', (driver) => {
     await expect(refused).rejects.toBeInstanceOf(InvalidQueueArgumentException);
   });
 
-  it('waits for no connection but its own: the application may hold all of its pool', async () => {
+  it('works while the application uses all connections of its pool', async () => {
     const database = await newDatabase(driver);
     const orm = await openServerOrm(driver, database, { pool: { min: 0, max: 1 } });
     await migrateSqlQueue(orm);
@@ -133,13 +137,34 @@ describeOnEachServer('a push in a transaction of the application', (driver) => {
   });
 });
 
-describeOnEachServer('pushes in flight together', (driver) => {
+it.runIf(isTested('postgres'))(
+  'a transaction is still recognised after the server has restarted',
+  async () => {
+    const server = await started(await newPrivatePostgres());
+    onTestFinished(() => server.remove());
+    const url = `postgres://postgres@127.0.0.1:${server.port}/postgres`;
+    await migrateSqlQueue({ url });
+    const backend = await openBackend({ url });
+    async function push(): Promise<unknown> {
+      const transaction = new Client(url);
+      await transaction.connect();
+      await transaction.query('begin');
+      return backend.store([newJob()], { transaction }).finally(() => transaction.end());
+    }
+    expect(await push()).toEqual([applied]);
+    await server.kill();
+    await server.start();
+    expect(await push()).toEqual([applied]);
+  },
+);
+
+describeOnEachServer('concurrent pushes', (driver) => {
   async function opened() {
     const { connection, countCommits } = await countingWire(await newQueueDatabase(driver));
     return { backend: await openBackend({ connection }), countCommits };
   }
 
-  it('become few steps, and one that is refused does not take the others down', async () => {
+  it('are batched, and one that is rejected does not fail the others', async () => {
     const { backend, countCommits } = await opened();
     await backend.store([newJob()]);
     const commits = countCommits();
@@ -157,7 +182,7 @@ describeOnEachServer('pushes in flight together', (driver) => {
     expect(await backend.count('many')).toMatchObject({ delayed: 49 });
   });
 
-  it('that come together and are all well become one step', async () => {
+  it('are stored with one commit', async () => {
     const { backend, countCommits } = await opened();
     await backend.store([newJob()]);
     const commits = countCommits();
@@ -165,7 +190,7 @@ describeOnEachServer('pushes in flight together', (driver) => {
     expect(commits()).toBe(1);
   });
 
-  it('keep the bodies of one step apart, whatever is in them', async () => {
+  it('keep their bodies separate, whatever they contain', async () => {
     const { backend } = await opened();
     const bodies = [
       '',
@@ -183,7 +208,7 @@ describeOnEachServer('pushes in flight together', (driver) => {
     expect(items.map(({ body }) => body)).toEqual(bodies);
   });
 
-  it('settle in one step, whatever is asked for each', async () => {
+  it('are settled with one commit, whatever the operations', async () => {
     const { backend, countCommits } = await opened();
     await backend.store(Array.from({ length: 40 }, () => newJob()));
     const items = await backend.reserve(['mail'], 40);

@@ -51,7 +51,7 @@ import { SettleBatches } from './settle-batches.js';
 import type { SqlClient, Work } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
 import { StoreBatches } from './store-batches.js';
-import { storeInTransaction } from './transactions/store-in-transaction.js';
+import { storeInTransaction } from './transactions/join-transaction.js';
 
 export const SQL_CAPABILITIES: Capabilities = {
   durable: true,

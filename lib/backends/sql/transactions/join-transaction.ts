@@ -1,11 +1,27 @@
-import type { SqlDialect } from '../dialects/sql-dialect.js';
-import type { SqlSession, SqlValue } from '../executor/sql-executor.js';
-import { type Statements, withSavepoints } from '../executor/transaction.js';
+import {
+  type NewJob,
+  QueueServerException,
+  ServerRefused,
+  type StoreOutcome,
+  UnserializableJobException,
+} from '../../../contract/index.js';
+import type { InsertOptions, SqlDialect } from '../dialects/sql-dialect.js';
+import type { SqlSession } from '../executor/sql-executor.js';
+import { readyQueuesOf } from '../job-row.js';
+import { StatementFailed, translateError, withoutValues } from '../server-errors.js';
 import { failureOf, type SqlClient, type Work } from '../sql-client.js';
-import { withoutValues } from '../server-errors.js';
+import type { SqlSettings } from '../sql.options.js';
 import { type AdaptedTransaction, has, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
+import { adaptTransaction } from './orm-adapters.js';
+import { portableSession } from './portable-session.js';
 
-/** Tells databases apart. On PostgreSQL, the start time identifies the server, and the port those started together. */
+/** How long an insert waits for one of the queue's own connections. It can do without one. */
+const LONGEST_ACQUIRE_MS = 1_000;
+
+/** The errors after which InnoDB has rolled back the whole transaction: changed since it was read, and deadlock. */
+const ROLLS_BACK_ALL: readonly unknown[] = [1020, 1213];
+
+/** Tells databases apart. On PostgreSQL, the start time and the port identify the server. */
 const IDENTITY = {
   postgresql: `select concat_ws(' ', current_database(), extract(epoch from pg_postmaster_start_time()), current_setting('port')) as id`,
   mysql: `select concat_ws(' ', database(), @@hostname, @@port, @@datadir) as id, @@session.sql_mode as modes`,
@@ -29,11 +45,52 @@ const locations = new WeakMap<SqlDialect, Location>();
 /** The last work that was started on each connection of the application. */
 const lastWork = new WeakMap<object, Promise<unknown>>();
 
+/** Stores jobs in a transaction of the application. Calls `onCommit` after the commit, if the library reports it. */
+export async function storeInTransaction(
+  client: SqlClient,
+  settings: SqlSettings,
+  jobs: readonly NewJob[],
+  given: unknown,
+  onCommit: () => void,
+): Promise<readonly StoreOutcome[]> {
+  const transaction = await adaptTransaction(given);
+  const options: InsertOptions = {
+    notify: settings.notify ? readyQueuesOf(jobs) : [],
+    lockWaitMs: Math.ceil(settings.commandTimeoutMs),
+    caller: {
+      id: transaction.id ?? {},
+      outside: (work) => client.session(work, Math.min(settings.acquireTimeoutMs, LONGEST_ACQUIRE_MS)),
+    },
+  };
+  try {
+    const stored = await joinTransaction(client, settings.tables.prefix, transaction, (session, dialect) =>
+      dialect.insert(session, jobs, options),
+    );
+    transaction.onCommit?.(onCommit);
+    return stored.map((applied) => ({ status: applied ? 'applied' : 'duplicate' }));
+  } catch (cause) {
+    const error = asRollback(cause) ?? translateError(cause, 'push()');
+    if (!(error instanceof QueueServerException || error instanceof UnserializableJobException)) throw error;
+    return jobs.map(() => ({ status: 'refused', error }));
+  }
+}
+
+/** The caller must not continue after such an error, because each later statement would commit by itself. */
+function asRollback(error: unknown): ServerRefused | null {
+  const cause = error instanceof StatementFailed ? error.cause : null;
+  if (!(cause instanceof Error && 'errno' in cause && ROLLS_BACK_ALL.includes(cause.errno))) return null;
+  return new ServerRefused(
+    `push(): the database rolled back your whole transaction because of a conflict with another one (error ` +
+      `${String(cause.errno)}). The job was not stored. Do not continue in this transaction. Run it again from the start.`,
+    { cause },
+  );
+}
+
 /**
  * Runs work inside a transaction of the application, after checking that it is open and on the queue's database. The work
  * runs in a savepoint: if it fails, only its own changes are undone, and the application can still commit.
  */
-export function joinTransaction<T>(
+function joinTransaction<T>(
   client: SqlClient,
   tablePrefix: string,
   transaction: AdaptedTransaction,
@@ -54,7 +111,7 @@ async function runInSavepoint<T>(
 ): Promise<T> {
   const { executor, dialect } = await client.database();
   let schema: string | null = null;
-  const session = sessionIn(transaction, dialect, (sql) => qualified(sql, tablePrefix, schema));
+  const session = portableSession(transaction, dialect.name, () => ({ prefix: tablePrefix, schema }));
   const isOwnOrm =
     executor.ormConnection !== undefined && executor.ormConnection === transaction.ormConnection;
   const check = async (): Promise<void> => {
@@ -126,37 +183,4 @@ async function assertSqliteTransaction(session: SqlSession): Promise<void> {
   if ((await session.run('begin').catch(() => null)) === null) return;
   await session.run('rollback');
   throw invalidTransaction(NOT_IN_TRANSACTION);
-}
-
-/** Adds the schema to table names that have none, because the application may use another search_path. */
-function qualified(sql: string, tablePrefix: string, schema: string | null): string {
-  if (schema === null) return sql;
-  const tables = new RegExp(`(?<![\\w."])${tablePrefix}(jobs|failed_jobs|paused_queues|schema)\\b`, 'g');
-  return sql.replace(tables, (table) => `${schema}.${table}`);
-}
-
-function sessionIn(
-  { statements, isOpen }: AdaptedTransaction,
-  dialect: SqlDialect,
-  rewrite: (sql: string) => string,
-): SqlSession {
-  const prepare = (sql: string, values: readonly SqlValue[] = []): Parameters<Statements['run']> => {
-    // After the transaction, its connection may already serve another request.
-    if (isOpen?.() === false) throw invalidTransaction(NOT_IN_TRANSACTION);
-    // Libraries expand or convert arrays in different ways, so they only get strings, numbers and null.
-    if (dialect.name === 'postgresql') return [rewrite(sql), values.map(asPostgresqlValue)];
-    let index = 0;
-    return [sql.replaceAll('?', () => [values[index++]].flat().fill('?').join(', ')), values.flat()];
-  };
-  return withSavepoints({
-    run: async (sql, values) => statements.run(...prepare(sql, values)),
-    all: async (sql, values) => statements.all(...prepare(sql, values)),
-  });
-}
-
-/** Writes an array as a PostgreSQL array literal. */
-function asPostgresqlValue(value: SqlValue): SqlValue {
-  if (!Array.isArray(value)) return value;
-  const items = value.map((item) => (item === null ? 'null' : `"${String(item).replace(/["\\]/g, '\\$&')}"`));
-  return `{${items.join(',')}}`;
 }
