@@ -242,7 +242,8 @@ function databaseCases(
       ['sslmode=require&sslrootcert=RIGHT', 'sslrootcert'],
       ['sslmode=verify-ca&sslrootcert=RIGHT', 'sslrootcert'],
       ['sslmode=verify-full', 'sslrootcert'],
-      ['sslmode=verify-full&sslrootcert=WRONG', 'verify-ca'],
+      // The mariadb driver reports a wrong host name as a self-signed certificate.
+      ['sslmode=verify-full&sslrootcert=WRONG', driver === 'mariadb' ? 'host' : 'verify-ca'],
     ])('?%s rejects it, and the error mentions %s', async (query, fix) => {
       await expect(isEncrypted(wrong, query)).rejects.toThrow(fix);
     });

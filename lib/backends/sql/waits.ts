@@ -37,7 +37,8 @@ export async function retryWhileLocked<T>(
  * would otherwise starve timers, signals and requests.
  */
 export async function eventLoopTurn(): Promise<void> {
-  if (performance.now() - yieldedAt < LONGEST_BLOCK_MS) return;
+  // A fake clock may have been ahead of the real one.
+  if (Math.abs(performance.now() - yieldedAt) < LONGEST_BLOCK_MS) return;
   await new Promise((resolve) => realSetImmediate(resolve));
   yieldedAt = performance.now();
 }

@@ -58,7 +58,7 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
   ],
   [
     /self.signed|unable to (verify|get)/i,
-    "The server's certificate is not trusted. Set `ssl: { ca }` or NODE_EXTRA_CA_CERTS to trust its CA. Or remove `ssl` " +
+    "The server's certificate is not trusted, or is for another host. Set `ssl: { ca }` or NODE_EXTRA_CA_CERTS to trust its CA. Or remove `ssl` " +
       'and DB_SSL, and end the URL with ?sslmode=verify-full&sslrootcert=<CA file>, or with ?sslmode=require to skip the check.',
   ],
   [/not support (SSL|secure)|SSL_DISABLED/i, 'Enable TLS on the server, or turn it off for this connection.'],
