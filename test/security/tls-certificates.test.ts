@@ -1,7 +1,7 @@
 import { chmodSync, writeFileSync } from 'node:fs';
 import { createConnection } from 'mysql2/promise';
 import { inspect } from 'node:util';
-import pg from 'pg';
+import { Client } from 'pg';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import type { QueueBackend } from '../../lib/contract/index.js';
 import { rabbitmq } from '../../lib/rabbitmq.js';
@@ -305,7 +305,7 @@ describe.runIf(isTested('postgres'))('PostgreSQL over TLS', () => {
     return newPrivatePostgres(['--ssl=on', ...files, `--hba-file=${rules}`]);
   }
   databaseCases(['postgresql'], start, async (port) => {
-    const client = new pg.Client({ host: '127.0.0.1', port, user: 'postgres' });
+    const client = new Client({ host: '127.0.0.1', port, user: 'postgres' });
     await client.connect();
     await client.query('create role certified login').finally(() => client.end());
   });

@@ -76,6 +76,11 @@ describe('the URL of a server', () => {
       {},
     ],
     [{ url: 'mysql://h/d?options=secret&pgbouncer=true' }, ['options', 'pgbouncer'], {}],
+    [
+      { url: 'mysql://h/d?useSSL=false&verifyServerCertificate=true' },
+      ['verifyServerCertificate'],
+      { tls: [undefined] },
+    ],
     [{ url: 'postgres://h/d?schema=a;secret' }, ['schema'], { schema: undefined }],
     [{ url: 'postgres://h/d?schema=a', schema: 'b' }, ['schema'], { schema: undefined }],
     [{ url: 'postgres://h/d?sslmode=require', ssl: true }, ['sslmode'], { tls: [true] }],

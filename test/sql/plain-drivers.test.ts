@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import mysql from 'mysql2';
-import pg from 'pg';
+import { Pool } from 'pg';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { ConnectionFailed } from '../../lib/contract/index.js';
 import { migrateSqlQueue, type SqlOptions } from '../../lib/sql.js';
@@ -126,7 +126,7 @@ describe.runIf(isTested('postgres'))('a pool of pg', () => {
       { ...address, password: () => Promise.resolve('p#ss'), onConnect },
       { connectionString, query_timeout: 1, connectionTimeoutMillis: 1 },
     ]) {
-      const pool = new pg.Pool(options);
+      const pool = new Pool(options);
       await migrateSqlQueue({ pool });
       expect(await runJob({ pool })).toEqual([]);
       expect(pool).toMatchObject({ totalCount: 0, ending: false });

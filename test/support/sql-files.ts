@@ -55,7 +55,7 @@ export async function openBackend(options: SqlOptions, context = backendContext(
 
 /** The database below a backend, closed when the test ends. */
 export async function openDatabase(options: SqlOptions): Promise<SqlDatabase> {
-  const database = await (await databaseSource(sqlSettings(options), backendContext())).open();
+  const database = await (await databaseSource(sqlSettings(options), backendContext()))();
   onTestFinished(() => database.executor.close());
   return database;
 }

@@ -1,8 +1,11 @@
+import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { QueueConfigurationException } from '../../contract/index.js';
-import { readTls, type Tls, type UrlParameters } from './url-tls.js';
 
-export type ServerDriver = 'postgresql' | 'mariadb' | 'mysql';
+export type ServerDriver = keyof typeof SCHEMES;
+
+/** The `ssl` option of a driver. Undefined leaves the choice to the driver, and pg then reads PGSSLMODE. */
+export type Tls = boolean | object | undefined;
 
 /** A database server and how to log in to it. A part that is undefined gets the driver's default. */
 export interface Server {
@@ -41,17 +44,38 @@ const SCHEMES = {
   mariadb: ['mariadb:', 'mysql:'],
 };
 
+/** The query of a URL. Its names are in lower case, without hyphens and underscores. */
+interface UrlParameters {
+  readonly owner: string;
+  readonly unread: ReadonlyMap<string, { readonly name: string; readonly value: string }>;
+  /** Returns the value of the first of these parameters that is present, and marks it as applied. */
+  take(...names: string[]): string | undefined;
+}
+
+/** The modes of libpq, and how other tools spell them. */
+const MODES = {
+  disable: /^(disabled?|false|0|no|off)$/i,
+  allow: /^allow$/i,
+  prefer: /^prefer(red)?$/i,
+  require: /^(required?|(no|skip)-verify|accept_invalid_certs)$/i,
+  'verify-ca': /^verify[-_]ca$/i,
+  'verify-full': /^(verify[-_](full|identity)|strict|true|1|yes|on)$/i,
+};
+
+type Mode = keyof typeof MODES;
+
 /** The name is written into statements, in quotes. */
 const SCHEMA_NAME = /^[\w-]{1,63}$/;
 
 /** Stands in for an empty host after a user name, which libpq allows and `URL` does not. */
 const NO_HOST = 'no-host';
 
+const UNENCODED =
+  'is not a valid URL. If the password contains characters such as # / ? @ or %, percent-encode it with ' +
+  'encodeURIComponent(). For example, write # as %23.';
+
 /** Reads the URL of a database, and warns about each parameter that is not applied. No message shows a value. */
-export function readUrl(
-  url: string,
-  context: UrlContext,
-): Server | { readonly driver: 'sqlite'; readonly file: string } {
+export function readUrl(url: string, context: UrlContext): Server | { driver: 'sqlite'; file: string } {
   const { owner, warn } = context;
   const [, path, query] = /^(?:sqlite|file):(?:\/\/)?([^?]*)\??(.*)$/i.exec(url) ?? [];
   if (path === undefined) return readServerUrl(url, context);
@@ -64,6 +88,8 @@ export function readServerUrl(text: string, context: UrlContext): Server {
   const { owner } = context;
   const url = parse(owner, text);
   const driver = driverOf(url, context);
+  // Tools spell one parameter as `sslmode`, `ssl-mode`, `ssl_mode` or `sslMode`.
+  const normalize = (name: string): string => name.toLowerCase().replaceAll(/[-_]/g, '');
   const unread = new Map([...url.searchParams].map(([name, value]) => [normalize(name), { name, value }]));
   const take: UrlParameters['take'] = (...names) => {
     const name = names.find((candidate) => unread.has(candidate)) ?? '';
@@ -96,14 +122,13 @@ export function readServerUrl(text: string, context: UrlContext): Server {
 function parse(owner: string, text: string): URL {
   const complete = URL.canParse(text) ? text : text.replace('@/', `@${NO_HOST}/`);
   if (!URL.canParse(complete)) {
-    if (/:\/\/.*@/.test(text)) failUnencoded(owner);
-    fail(owner, 'must be a URL such as postgresql://user:password@host:5432/database.');
+    fail(owner, /:\/\/.*@/.test(text) ? UNENCODED : 'must be a URL such as postgresql://host:5432/database.');
   }
   const url = new URL(complete);
   // After a "/", "?" or "#" in a password, the real host ends up in a later part of the URL.
   const later = url.pathname + [...url.searchParams.keys()].join() + url.hash;
   const hasLostPath = url.pathname === '' && /@.*\//.test(url.search);
-  if (url.host !== '' && (/@.*\//.test(later) || hasLostPath)) failUnencoded(owner);
+  if (url.host !== '' && (/@.*\//.test(later) || hasLostPath)) fail(owner, UNENCODED);
   return url;
 }
 
@@ -112,24 +137,16 @@ function driverOf({ protocol }: URL, { owner, driver }: UrlContext): ServerDrive
   const found = candidates.find((candidate) => SCHEMES[candidate].includes(protocol));
   if (found !== undefined) return found;
   // The scheme is not shown: in a malformed URL, it may be the user name.
-  return fail(
-    owner,
-    driver === undefined
-      ? 'must start with postgresql://, postgres://, mysql://, mariadb://, sqlite: or file:.'
-      : `must start with ${SCHEMES[driver].join('// or ')}//, because the driver is ${driver}.`,
-  );
-}
-
-/** Tools spell one parameter as `sslmode`, `ssl-mode`, `ssl_mode` or `sslMode`. */
-function normalize(name: string): string {
-  return name.toLowerCase().replaceAll(/[-_]/g, '');
+  const schemes = new Set(candidates.flatMap((candidate) => SCHEMES[candidate]));
+  const rest = driver === undefined ? ' or sqlite:' : `, because the driver is ${driver}`;
+  return fail(owner, `must start with ${[...schemes].join('// or ')}//${rest}.`);
 }
 
 function decode(owner: string, part: string): string {
   try {
     return decodeURIComponent(part);
   } catch {
-    return failUnencoded(owner);
+    return fail(owner, UNENCODED);
   }
 }
 
@@ -137,12 +154,80 @@ function ignored(owner: string, name: string): string {
   return `${owner}: the parameter "${name.slice(0, 40)}" is ignored. docs/sql-connections.md says which parameters apply, and when.`;
 }
 
-function failUnencoded(owner: string): never {
-  return fail(
-    owner,
-    'is not a valid URL. If the password contains characters such as # / ? @ or %, percent-encode it with ' +
-      'encodeURIComponent(). For example, write # as %23.',
-  );
+/** Returns the TLS settings that the parameters ask for, in the order in which to try them. */
+function readTls(parameters: UrlParameters, host: string, isPostgresql: boolean): readonly Tls[] {
+  const { owner, take, unread } = parameters;
+  // libpq never encrypts a Unix socket.
+  if (host.startsWith('/')) return [undefined];
+  if (unread.get('ssl')?.value.startsWith('{')) return [parseJson(owner, take('ssl') ?? '')];
+  const hasFiles = ['sslrootcert', 'sslca', 'sslcert'].some((name) => unread.has(name));
+  const mode = readMode(parameters) ?? (hasFiles ? 'verify-full' : undefined);
+  if (mode === undefined) {
+    assertNoTlsRequest(parameters);
+    return [undefined];
+  }
+  if (mode === 'disable') return [false];
+  const files = readFiles(parameters);
+  const unverified = { ...files, rejectUnauthorized: false };
+  if (mode === 'allow' && isPostgresql) return [false, unverified];
+  if (mode === 'allow' || mode === 'prefer') return [unverified, false];
+  // Without `host`, Node would compare the certificate of an IP address with "localhost".
+  if (mode === 'verify-full') return [{ ...files, host: host || 'localhost' }];
+  if (files.ca !== undefined)
+    return [{ ...files, verifyIdentity: false, checkServerIdentity: () => undefined }];
+  if (mode === 'require') return [unverified];
+  // Anyone can get a certificate from a public CA, so checking against those without the name proves nothing.
+  return fail(owner, 'has sslmode=verify-ca but no CA. Add sslrootcert=<file>, or use sslmode=verify-full.');
+}
+
+function readMode({ owner, take, unread }: UrlParameters): Mode | undefined {
+  const modes = Object.keys(MODES) as Mode[];
+  const read = (...names: string[]): Mode | undefined => {
+    const value = take(...names);
+    const found = modes.find((mode) => MODES[mode].test(value ?? ''));
+    if (value === undefined || found !== undefined) return found;
+    return fail(owner, `has an unknown ${names.join(' or ')}. Set sslmode to one of ${modes.join(', ')}.`);
+  };
+  const mode = read('sslmode') ?? read('ssl', 'tls');
+  if (mode === 'disable') return mode;
+  // In JDBC and Prisma, one parameter turns on encryption and another one verification.
+  const isRequired = [read('usessl'), read('requiressl')].includes('verify-full');
+  const verification = isRequired ? read('verifyservercertificate') : read('sslaccept');
+  if (verification === 'verify-full' || unread.get('sslrootcert')?.value === 'system') return 'verify-full';
+  return mode ?? (isRequired || verification === 'require' ? 'require' : undefined);
+}
+
+function readFiles({ owner, take }: UrlParameters): { readonly ca?: string } {
+  const read = (...names: string[]): string | undefined => {
+    const path = take(...names);
+    try {
+      return path === undefined || path === 'system' ? undefined : readFileSync(path, 'utf8');
+    } catch (error) {
+      return fail(owner, `has a file in ${names[0]} that cannot be read (${String(error)}). Check its path.`);
+    }
+  };
+  const [ca, cert, key] = [read('sslrootcert', 'sslca'), read('sslcert'), read('sslkey')];
+  // Prisma names the CA in sslcert. A client certificate is of no use without its key.
+  const files = key === undefined ? { ca: ca ?? cert } : { ca, cert, key, passphrase: take('sslpassword') };
+  return Object.fromEntries(Object.entries(files).filter(([, value]) => value !== undefined));
+}
+
+/** mysql2 takes its TLS options as JSON in the `ssl` parameter. */
+function parseJson(owner: string, json: string): object {
+  try {
+    return JSON.parse(json) as object;
+  } catch {
+    return fail(owner, 'has invalid JSON in its ssl parameter. Use sslmode=verify-full instead.');
+  }
+}
+
+/** A warning would not be enough here, because the password would be sent unencrypted. */
+function assertNoTlsRequest({ owner, unread }: UrlParameters): void {
+  for (const [key, { name, value }] of unread) {
+    const isOptional = [MODES.disable, MODES.allow, MODES.prefer].some((mode) => mode.test(value));
+    if (!/^(use|require)?(ssl|tls)/.test(key) || isOptional) continue;
+    fail(owner, `has "${name.slice(0, 40)}", which does not turn on TLS. Add sslmode=verify-full.`);
+  }
 }
 
 function fail(owner: string, problem: string): never {

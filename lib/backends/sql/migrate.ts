@@ -4,7 +4,7 @@ import {
   type SchemaState,
 } from '../../contract/index.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
-import { migrationsOn, SCHEMA_VERSION, type SqlDialectName } from './migrations.js';
+import { pendingStatements, SCHEMA_VERSION } from './migrations.js';
 import { databaseSource, type SourceContext } from './open-database.js';
 import { StatementFailed, translateError } from './server-errors.js';
 import { SqlClient } from './sql-client.js';
@@ -15,7 +15,6 @@ import {
   sqlSettings,
   unknownSqlOptions,
 } from './sql.options.js';
-import type { TableNames } from './tables.js';
 
 /**
  * Where the tables go. Pass the same values as to `sql()`.
@@ -24,13 +23,12 @@ import type { TableNames } from './tables.js';
  */
 export type MigrateSqlQueueOptions = Pick<SqlOptions, 'tablePrefix' | 'schema'>;
 
-/** How long a migration waits for a connection, and for another process that migrates, in milliseconds. */
-const LONGEST_WAIT_MS = 30_000;
-
-/** These override the settings of the backend. Building an index over many rows can take up to an hour. */
+/** These override the settings of the backend. A migration may wait for another process, or index many rows. */
 const MIGRATION_SETTINGS = {
   poolSize: 1,
-  acquireTimeoutMs: LONGEST_WAIT_MS,
+  leaseSeconds: Number.POSITIVE_INFINITY,
+  acquireTimeoutMs: 30_000,
+  longestLockWaitMs: 30_000,
   commandTimeoutMs: 3_600_000,
   prepareStatements: false,
 };
@@ -48,20 +46,12 @@ export async function migrateSqlQueue(
   database: MikroOrmLike | SqlConnectionOptions | Pick<SqlOptions, 'url' | 'ssl'> | Pick<SqlOptions, 'pool'>,
   options: MigrateSqlQueueOptions = {},
 ): Promise<number> {
+  const owner = 'migrateSqlQueue()';
   const { tablePrefix, schema } = options;
-  const tables = {
-    ...(tablePrefix === undefined ? {} : { tablePrefix }),
-    ...(schema === undefined ? {} : { schema }),
-  };
-  const settings = sqlSettings({ ...sourceOptions(database), ...tables }, 'migrateSqlQueue()');
+  const settings = sqlSettings({ tablePrefix, schema, ...sourceOptions(database) } as SqlOptions, owner);
   // No application is running here, so there is no logger and no provider.
-  const context = {
-    connection: '',
-    resolve: () => undefined as never,
-    warn: (message: string) => process.emitWarning(message),
-  };
-  for (const warning of [...settings.warnings, ...unknownSqlOptions('migrateSqlQueue()', options)])
-    context.warn(warning);
+  const context = { warn: (message: string) => process.emitWarning(message) } as SourceContext;
+  for (const warning of [...settings.warnings, ...unknownSqlOptions(owner, options)]) context.warn(warning);
   return migrateTables(settings, context);
 }
 
@@ -74,18 +64,13 @@ function sourceOptions(database: Parameters<typeof migrateSqlQueue>[0]): SqlOpti
 /** Applies the pending migrations over a separate connection, and returns the version of the tables. */
 export async function migrateTables(settings: SqlSettings, context: SourceContext): Promise<number> {
   const source = await databaseSource({ ...settings, ...MIGRATION_SETTINGS }, context, true);
-  const client = new SqlClient(source, {
-    leaseSeconds: Number.POSITIVE_INFINITY,
-    acquireTimeoutMs: LONGEST_WAIT_MS,
-    longestLockWaitMs: LONGEST_WAIT_MS,
-  });
+  const client = new SqlClient(source, MIGRATION_SETTINGS);
   try {
     const { tables } = await client.database();
     return await client.session((session, dialect) =>
       dialect.exclusively(session, async () => {
         const present = await dialect.presentVersion(session);
-        for (const statement of pendingStatements(dialect.name, tables, present))
-          await session.run(statement);
+        for (const sql of pendingStatements(dialect.name, tables, present)) await session.run(sql);
         return Math.max(present, SCHEMA_VERSION);
       }),
     );
@@ -116,10 +101,4 @@ export async function schemaState(client: SqlClient, settings: SqlSettings): Pro
     // The SQLite file does not exist yet.
     return { present: 0, needed, statements: pendingStatements('sqlite', settings.tables, 0) };
   }
-}
-
-function pendingStatements(dialect: SqlDialectName, tables: TableNames, present: number): string[] {
-  return migrationsOn(dialect, tables).flatMap(({ version, statements }) =>
-    version > present ? statements : [],
-  );
 }

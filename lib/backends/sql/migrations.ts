@@ -33,18 +33,21 @@ export function kinetisQueueSql(
   dialect: SqlDialectName,
   tablePrefix: string = DEFAULT_TABLE_PREFIX,
 ): readonly SqlMigration[] {
-  return migrationsOn(dialect, { prefix: tablePrefix, schema: null });
-}
-
-export function migrationsOn(dialect: SqlDialectName, tables: TableNames): readonly SqlMigration[] {
-  // A plain name stays unquoted, because it is also a part of the migration's lock name.
-  const isPlain = /^[a-z_][a-z0-9_]*$/.test(tables.schema ?? '');
-  const quoted = isPlain ? tables : quotedSchema(tables, dialect === 'mysql' ? '`' : '"');
+  const tables = { prefix: tablePrefix, schema: null };
   return MIGRATIONS[dialect].map(({ version, name, statements }) => ({
     version,
-    name: withTableNames(name, { ...tables, schema: null }),
-    statements: statements.map((statement) => withTableNames(statement, quoted)),
+    name: withTableNames(name, tables),
+    statements: statements.map((statement) => withTableNames(statement, tables)),
   }));
+}
+
+/** Returns the statements that bring the tables from the `present` version up to date. */
+export function pendingStatements(dialect: SqlDialectName, tables: TableNames, present: number): string[] {
+  // A plain name stays unquoted, because it is also a part of the migration's lock name.
+  const isPlain = /^[a-z_][a-z0-9_]*$/.test(tables.schema ?? '');
+  const names = isPlain ? tables : quotedSchema(tables, dialect === 'mysql' ? '`' : '"');
+  const pending = MIGRATIONS[dialect].filter(({ version }) => version > present);
+  return pending.flatMap(({ statements }) => statements.map((sql) => withTableNames(sql, names)));
 }
 
 interface MigrationLike {

@@ -1,4 +1,4 @@
-import { type BackendContext, QueueConfigurationException, QueueException } from '../../contract/index.js';
+import { type BackendContext, QueueConfigurationException } from '../../contract/index.js';
 import type { Server } from './database-url.js';
 import { MysqlDialect } from './dialects/mysql.dialect.js';
 import { PostgresqlDialect } from './dialects/postgresql.dialect.js';
@@ -15,17 +15,17 @@ import {
   type MikroOrmLike,
 } from './executor/mikro-orm.js';
 import { mysqlProtocol } from './executor/mysql.driver.js';
-import { PgListener } from './executor/pg-listener.js';
+import { listenToPostgres } from './executor/pg-listener.js';
 import { pgProtocol } from './executor/pg.driver.js';
 import type { Connect } from './executor/server-connection.js';
 import { serverExecutor } from './executor/server.executor.js';
-import { AcquireFailed, cannotConnect, type SqlExecutor } from './executor/sql-executor.js';
+import type { SqlExecutor } from './executor/sql-executor.js';
 import { openSqliteFile, watchSqlite } from './executor/sqlite.executor.js';
 import type { SqlSettings } from './sql.options.js';
 import type { TableNames } from './tables.js';
 
 /** Called with the queue that has new jobs, or with null when any queue may have some. */
-export type OnWork = (queue: string | null) => void;
+type OnWork = (queue: string | null) => void;
 
 export interface SqlDatabase {
   readonly executor: SqlExecutor;
@@ -35,12 +35,8 @@ export interface SqlDatabase {
   readonly listen: ((onWork: OnWork, onUndeliverable: () => void) => { close(): Promise<void> }) | null;
 }
 
-export interface DatabaseSource {
-  /** Whether the connection is the queue's own, so that its settings may be changed. */
-  readonly owned: boolean;
-  /** Opens the database. It is called on first use, and again if that fails. */
-  open(): Promise<SqlDatabase>;
-}
+/** Opens the database. It is called on first use, and again if that fails. */
+export type DatabaseSource = () => Promise<SqlDatabase>;
 
 export type SourceContext = Pick<BackendContext, 'connection' | 'resolve' | 'warn'>;
 
@@ -53,41 +49,22 @@ export async function databaseSource(
   const { source } = settings;
   switch (source.kind) {
     case 'orm':
-      return sourceOf(false, () => openMikroOrm(settings, source.orm));
+      return async () => openMikroOrm(settings, source.orm);
     case 'context': {
       const find = await mikroOrmFinder(context, source.contextName);
-      return sourceOf(false, () => openMikroOrm(settings, find()));
+      return async () => openMikroOrm(settings, find());
     }
     case 'pool':
-      return sourceOf(true, () => openServer(settings, isPgPool(source.pool), poolConnector(source.pool)));
+      return async () => openServer(settings, isPgPool(source.pool), poolConnector(source.pool));
     case 'file': {
       const Database = await loadSqliteDriver();
-      return sourceOf(true, () =>
-        openSqlite(settings, () => openSqliteFile(Database, source.file, mayCreate)),
-      );
+      return async () => openSqlite(settings, () => openSqliteFile(Database, source.file, mayCreate));
     }
     case 'server': {
       const library = await loadServerDriver(source.server.driver);
-      return sourceOf(true, () =>
-        openUrl(settings, library, source.server, (message) => context.warn(message)),
-      );
+      return () => openUrl(settings, library, source.server, context);
     }
   }
-}
-
-function sourceOf(owned: boolean, open: () => SqlDatabase | Promise<SqlDatabase>): DatabaseSource {
-  return {
-    owned,
-    async open() {
-      try {
-        return await open();
-      } catch (error) {
-        throw error instanceof QueueException || error instanceof AcquireFailed
-          ? error
-          : cannotConnect(error);
-      }
-    },
-  };
 }
 
 function openMikroOrm(settings: SqlSettings, orm: MikroOrmLike): SqlDatabase {
@@ -120,7 +97,7 @@ function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Conne
   const channel = dialect.notificationChannel;
   if (channel === null) return { executor, dialect, tables, listen: null };
   const listen: SqlDatabase['listen'] = (onWork, onUndeliverable) =>
-    new PgListener({ connect, executor, commandTimeoutMs, channel, onWork, onUndeliverable });
+    listenToPostgres({ connect, executor, commandTimeoutMs, channel, onWork, onUndeliverable });
   return { executor, dialect, tables, listen };
 }
 
@@ -132,7 +109,7 @@ async function openUrl(
   settings: SqlSettings,
   library: LoadedLibrary,
   server: Server,
-  warn: (message: string) => void,
+  context: SourceContext,
 ): Promise<SqlDatabase> {
   const open = (target: Server): SqlDatabase => {
     const tables = { ...settings.tables, schema: target.schema ?? settings.tables.schema };
@@ -144,14 +121,14 @@ async function openUrl(
   const plain = open({ ...server, schema: undefined, options: undefined });
   let chosen: SqlDatabase | undefined;
   try {
-    const isMoved = !(await hasTables(applied, settings)) && (await hasTables(plain, settings));
-    if (isMoved) {
-      warn(
+    const needsPlain = !(await hasTables(applied, settings)) && (await hasTables(plain, settings));
+    if (needsPlain) {
+      context.warn(
         `sql(): the URL parameter "${parameters.join('" and "')}" is ignored, because the queue's tables were found only ` +
           'without it, in the default schema. They stay in use. Move the tables, or remove the parameter.',
       );
     }
-    return (chosen = isMoved ? plain : applied);
+    return (chosen = needsPlain ? plain : applied);
   } finally {
     for (const database of [applied, plain]) if (database !== chosen) await database.executor.close();
   }
@@ -162,14 +139,10 @@ async function hasTables({ executor, dialect }: SqlDatabase, settings: SqlSettin
   try {
     return (await executor.session(settings, (session) => dialect.presentVersion(session))) > 0;
   } catch (error) {
-    // PgBouncer rejects a login with `options`, and some hosts reject one without.
-    if (error instanceof AcquireFailed) {
-      if (
-        /unsupported startup parameter|endpoint/i.test(String(error.cause)) &&
-        'severity' in Object(error.cause)
-      )
-        return false;
-    } else if (dialect.classify(error) === 'forbidden') return false;
+    // PgBouncer rejects a login with `options`, and a host that routes by `options=endpoint=…` rejects one without.
+    const { severity, message } = Object(Object(error).cause);
+    if (severity !== undefined && /unsupported startup parameter|endpoint id/i.test(message)) return false;
+    if (dialect.classify(error) === 'forbidden') return false;
     throw error;
   }
 }

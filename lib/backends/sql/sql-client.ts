@@ -103,12 +103,12 @@ export class SqlClient {
   async #open(): Promise<SqlDatabase> {
     let database: SqlDatabase;
     try {
-      database = await (this.#toClose = this.#source.open());
+      database = await (this.#toClose = this.#source());
     } catch (error) {
       if (error instanceof QueueException || error instanceof AcquireFailed) throw error;
       throw cannotConnect(error);
     }
-    const prepare = database.dialect.preparation?.(this.#source.owned) ?? null;
+    const prepare = database.dialect.preparation?.(database.executor.ormConnection === undefined) ?? null;
     try {
       if (prepare !== null) await this.#runOn(database, prepare, this.#acquireTimeoutMs);
       return database;

@@ -168,7 +168,7 @@ const OPTIONS = v.object({
 type Parsed = v.InferOutput<typeof OPTIONS>;
 
 /** Where the database is. */
-export type SqlSource =
+type SqlSource =
   | { readonly kind: 'context'; readonly contextName: string | undefined }
   | { readonly kind: 'orm'; readonly orm: MikroOrmLike }
   | { readonly kind: 'pool'; readonly pool: SqlPoolLike }
@@ -216,31 +216,26 @@ function sourceOf(options: Parsed, owner: string, warn: UrlContext['warn']): Sql
   if (given.length > 1) fail(`${owner}: ${given.join(' and ')} each name a database. Set only one of them.`);
   const empty = ['url', 'pool'].find((name) => name in options);
   if (given.length === 0 && empty !== undefined) {
-    fail(
-      `${owner}: ${empty} is undefined. If it comes from an environment variable, set that variable or load your .env file first.`,
-    );
+    fail(`${owner}: ${empty} is undefined. If it comes from a variable, set it or load .env first.`);
   }
-  const context = { owner: `${owner}: url`, ssl, hasSchema: options.schema !== undefined, warn };
-  const target = url === undefined ? undefined : readUrl(url, context);
-  if (target !== undefined && target.driver !== 'sqlite') {
-    if (!target.database)
-      fail(`${owner}: url must end with a database name, as in postgresql://host/database.`);
-    return { kind: 'server', server: target };
-  }
-  if (ssl !== undefined)
+  const label = `${owner}: ${url === undefined ? 'connection.url' : 'url'}`;
+  const context = { owner: label, ssl, hasSchema: options.schema !== undefined, warn };
+  const target = url === undefined ? connection && targetOf(connection, context) : readUrl(url, context);
+  if (ssl !== undefined && (url === undefined || target?.driver === 'sqlite')) {
     warn(`${owner}: the option "ssl" is ignored. It applies only to the "url" of a server.`);
-  if (target !== undefined) return { kind: 'file', file: target.file };
+  }
   if (pool !== undefined) return { kind: 'pool', pool };
   if (orm !== undefined) return { kind: 'orm', orm };
-  if (connection === undefined) return { kind: 'context', contextName };
-  if (connection.driver === 'sqlite') return { kind: 'file', file: connection.file };
-  const server = serverOf(connection, { ...context, owner: `${owner}: connection.url` });
-  if (!server.database)
-    fail(`${owner}: connection.database is required unless the URL ends with a database name.`);
-  return { kind: 'server', server };
+  if (target === undefined) return { kind: 'context', contextName };
+  if (target.driver === 'sqlite') return { kind: 'file', file: target.file };
+  if (target.database) return { kind: 'server', server: target };
+  const fix = url === undefined ? 'Set connection.database, or end the URL with it' : 'End the url with it';
+  return fail(`${owner}: the database name is missing. ${fix}, as in postgresql://host/shop.`);
 }
 
-function serverOf({ url, ssl, ...parts }: v.InferOutput<typeof SERVER>, context: UrlContext): Server {
+function targetOf(connection: NonNullable<Parsed['connection']>, context: UrlContext) {
+  if (connection.driver === 'sqlite') return connection;
+  const { url, ssl, ...parts } = connection;
   const { driver } = parts;
   const local = driver === 'postgresql' ? { port: 5432, user: 'postgres' } : { port: 3306, user: 'root' };
   const base: Server =

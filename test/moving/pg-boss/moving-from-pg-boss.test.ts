@@ -1,10 +1,9 @@
 import { Test, type TestingModule } from '@nestjs/testing';
-import { MikroORM } from '@mikro-orm/core';
 import { Queue } from '@kinetis/nestjs-queue';
 import { drain, recordQueues } from '@kinetis/nestjs-queue/testing';
 import { migrateSqlQueue } from '@kinetis/nestjs-queue/sql';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { connectionTo, driverNamed, newDatabase } from '../../support/sql-servers.js';
+import { driverNamed, newDatabase, urlOf } from '../../support/sql-servers.js';
 import { isTested } from '../../support/servers.js';
 import { drainOrders, type OldBoss, type OldJob } from './drain-orders.js';
 import { ImportOrders, Orders } from './import-orders.job.js';
@@ -102,21 +101,18 @@ test('a job that pg-boss redelivers, because it could not be completed, is pushe
 
 test.runIf(isTested('postgres'))('a row and its job are committed together, or neither is', async () => {
   const driver = driverNamed('postgresql');
-  const connection = connectionTo(driver, await newDatabase(driver));
-  await migrateSqlQueue(connection);
-  const { user, password, host, port, database } = connection;
-  const secret = password === undefined ? '' : `:${encodeURIComponent(password)}`;
-  vi.stubEnv('DATABASE_URL', `postgresql://${user}${secret}@${host}:${port}/${database}`);
-  const { AppModule } = await import('./app.module.js');
+  const url = urlOf(driver, await newDatabase(driver));
+  await migrateSqlQueue({ url });
+  vi.stubEnv('DATABASE_URL', url);
+  const { AppModule, pool } = await import('./app.module.js');
   const { Uploads } = await import('./uploads.js');
   const app: TestingModule = await Test.createTestingModule({ imports: [AppModule] }).compile();
-  const orm = app.get(MikroORM, { strict: false });
   onTestFinished(async () => {
     vi.unstubAllEnvs();
     await app.close();
-    await orm.close(true);
+    await pool.end();
   });
-  const execute = (sql: string): Promise<{ n: string }[]> => orm.em.fork().getConnection().execute(sql);
+  const execute = async (sql: string): Promise<unknown[]> => (await pool.query(sql)).rows;
   await execute('create table uploads (file text primary key, written_by bigint default txid_current())');
   await execute('alter table kinetis_queue_jobs add column written_by bigint default txid_current()');
   const uploads = app.get(Uploads);

@@ -1,28 +1,39 @@
-import { MikroORM } from '@mikro-orm/core';
-import { Injectable } from '@nestjs/common';
+import { Inject, Injectable } from '@nestjs/common';
 import { Queue } from '@kinetis/nestjs-queue';
 import { ImportOrders } from './import-orders.job.js';
+
+type Query = (sql: string, values?: unknown[]) => Promise<{ rows: unknown[] }>;
+
+export interface PgPool {
+  query: Query;
+  connect(): Promise<{ query: Query; release(): void }>;
+  end(): Promise<void>;
+}
 
 @Injectable()
 export class Uploads {
   constructor(
     private readonly queue: Queue,
-    private readonly orm: MikroORM,
+    @Inject('POOL') private readonly pool: PgPool,
   ) {}
 
   /** Commits the row and the job together. Stores neither and returns false if the shop already has an import. */
   async store(file: string, shop: string): Promise<boolean> {
     // #region transaction
-    return this.orm.em.fork().transactional(async (transaction) => {
-      const options = { transaction, uniqueKey: `import-${shop}` };
+    const client = await this.pool.connect();
+    try {
+      await client.query('begin');
+      const options = { transaction: client, uniqueKey: `import-${shop}` };
       const id = await this.queue.push(new ImportOrders(file, shop), options);
-      if (id === null) return false;
-      const context = transaction.getTransactionContext();
-      await transaction
-        .getConnection()
-        .execute('insert into uploads (file) values (?)', [file], 'run', context);
-      return true;
-    });
+      if (id !== null) await client.query('insert into uploads (file) values ($1)', [file]);
+      await client.query('commit');
+      return id !== null;
+    } catch (error) {
+      await client.query('rollback');
+      throw error;
+    } finally {
+      client.release();
+    }
     // #endregion
   }
 }

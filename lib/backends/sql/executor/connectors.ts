@@ -1,7 +1,6 @@
 import { connect, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import type { Server } from '../database-url.js';
-import type { Tls } from '../url-tls.js';
+import type { Server, Tls } from '../database-url.js';
 import type { Connect, RawConnection, SocketOwner } from './server-connection.js';
 
 /** The npm package that talks to the server. */
@@ -112,7 +111,6 @@ export function poolConnector(pool: unknown): Connect {
   return async (owner) => {
     const { Client, options } = pool as PgPool;
     const raw = await logIn(new Client({ ...withHidden(options), ...overrides('pg', options, owner) }));
-    // Errors go to the listener of logIn() meanwhile.
     await options.onConnect?.(raw);
     return raw;
   };
@@ -179,17 +177,17 @@ function streamOption(library: ClientLibrary, given: Options, { keep, lost }: So
       keep(custom?.(argument) ?? mysqlSocket(argument?.config ?? given), abortWithError);
   }
   return (callback: Callback<Duplex>): void => {
-    let isDone = false;
-    const done: Callback<Duplex> = (error, socket) => {
-      if (isDone) return void (error || socket?.destroy());
-      isDone = true;
+    let isSettled = false;
+    const settle: Callback<Duplex> = (error, socket) => {
+      if (isSettled) return void (error || socket?.destroy());
+      isSettled = true;
       if (error) callback(error);
       else callback(null, keep(socket ?? mysqlSocket(given), abortWithEnd));
     };
     // The application's function may never call back.
-    void lost.then(() => done(aborted()));
-    const returned = custom === undefined ? mysqlSocket(given) : custom(done);
-    if (returned && !isDone) done(null, returned);
+    void lost.then(() => settle(aborted()));
+    const returned = custom === undefined ? mysqlSocket(given) : custom(settle);
+    if (returned && !isSettled) settle(null, returned);
   };
 }
 

@@ -13,22 +13,22 @@ const PACKAGES = {
 
 async function importDriver(name: keyof typeof PACKAGES): Promise<unknown> {
   const { supported, load } = PACKAGES[name];
-  const loaded = await importPeer(
-    { name, supported, neededBy: 'sql()', Exception: QueueUnavailableException },
-    load,
-  );
+  const peer = { name, supported, neededBy: 'sql()', Exception: QueueUnavailableException };
+  const loaded = await importPeer(peer, load);
   return loaded.default ?? loaded;
 }
 
 /** Returns the result of the first loader that works. If none does, it throws the error of the first one. */
-async function firstOf<T>(first: () => Promise<T>, ...others: (() => T | Promise<T>)[]): Promise<T> {
-  try {
-    return await first();
-  } catch (error) {
-    const [next, ...rest] = others;
-    if (next === undefined) throw error;
-    return firstOf(async () => next(), ...rest).catch(() => Promise.reject(error));
+async function firstOf<T>(...loaders: (() => T | Promise<T>)[]): Promise<T> {
+  const errors: unknown[] = [];
+  for (const load of loaders) {
+    try {
+      return await load();
+    } catch (error) {
+      errors.push(error);
+    }
   }
+  throw errors[0];
 }
 
 /**
@@ -74,7 +74,7 @@ function usable(exported: unknown): SqliteClass {
     return Database;
   } catch (cause) {
     throw new QueueUnavailableException(
-      `sql(): better-sqlite3 is installed, but does not run. Rebuild it with \`npm rebuild better-sqlite3\`, and allow its install script. ${String(cause)}`,
+      `sql(): better-sqlite3 does not run. Allow its install script and rebuild it. ${String(cause)}`,
       { cause },
     );
   }

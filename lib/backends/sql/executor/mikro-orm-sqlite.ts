@@ -118,7 +118,7 @@ async function acquireFromKnex(knex: () => Knex, timeoutMs: number) {
 function kyselySessions(kysely: () => Kysely): SqlExecutor['session'] {
   let key: unknown;
   return ({ acquireTimeoutMs }, work) =>
-    new Promise((done, reject) => {
+    new Promise((succeed, reject) => {
       let isLate = false;
       const cancel = setDeadline(acquireTimeoutMs, () => {
         isLate = true;
@@ -133,7 +133,7 @@ function kyselySessions(kysely: () => Kysely): SqlExecutor['session'] {
           .connection()
           .execute(async (connection) => {
             cancel();
-            if (!isLate) await run(kyselyStatements(connection)).then(done, reject);
+            if (!isLate) await run(kyselyStatements(connection)).then(succeed, reject);
           });
       lend().catch((error: unknown) => {
         cancel();

@@ -4,7 +4,7 @@ import {
   QueueConfigurationException,
   QueueUnavailableException,
 } from '../../../contract/index.js';
-import { checkPeer, installedVersion } from '../../../internal/peer.js';
+import { installedVersion, isInRange } from '../../../internal/peer.js';
 import {
   type ClientLibrary,
   isPool,
@@ -57,7 +57,7 @@ export function isMikroOrm(value: unknown): value is MikroOrmLike {
   return hasMethod(value, 'close') && 'em' in value && isEntityManager(value.em);
 }
 
-export function isEntityManager(value: unknown): value is EntityManagerLike {
+function isEntityManager(value: unknown): value is EntityManagerLike {
   return hasMethod(value, 'getConnection') && hasMethod(value, 'getTransactionContext');
 }
 
@@ -98,13 +98,9 @@ async function mikroOrmClass(): Promise<unknown> {
 
 /** Throws if the installed MikroORM is too old or too new. */
 export function checkMikroOrmVersion(): void {
-  const supported = '^6.6 || ^7';
-  checkPeer({
-    name: '@mikro-orm/core',
-    supported,
-    neededBy: 'sql()',
-    Exception: QueueConfigurationException,
-  });
+  const version = installedVersion('@mikro-orm/core');
+  if (version !== null && !isInRange(version, '^6.6 || ^7'))
+    throw unsupportedOrm('this MikroORM is not supported');
 }
 
 /** Returns the error for a MikroORM that the queue cannot use. It names the installed versions. */
@@ -175,15 +171,13 @@ function knexConnector(getKnex: () => unknown, library: ClientLibrary): Connect 
 
 /** A second connection object builds a pool that is never used. Unlike the application's, it has a fresh password. */
 function kyselyConnector(orm: MikroOrmLike, library: ClientLibrary): Connect {
-  const Connection = Object(orm.em.getConnection()).constructor as new (
-    ...values: unknown[]
-  ) => OrmConnection;
+  const Connection: new (...values: unknown[]) => OrmConnection = Object(orm.em.getConnection()).constructor;
   const driverOptions = (): Options => {
     const option = orm.config?.get('driverOptions');
     const given = Object(typeof option === 'function' ? option() : option) as Options;
+    const isKysely = 'getExecutor' in given || 'createDriver' in given;
     // With idle connections to remove, a pool of mysql2 would start a timer.
-    if (!('getExecutor' in given || 'createDriver' in given))
-      return { ...given, connectionLimit: 1, maxIdle: 1 };
+    if (!isKysely) return { ...given, connectionLimit: 1, maxIdle: 1 };
     throw new QueueConfigurationException(
       "sql(): MikroORM's driverOptions are a Kysely instance or dialect, so the queue cannot open its own connections. " +
         'Give sql() the `url` or the `pool` of the same database instead.',

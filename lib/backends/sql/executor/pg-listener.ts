@@ -39,94 +39,76 @@ interface PgClient extends RawConnection {
  * Listens on a channel over a dedicated connection, which is replaced when it fails or goes silent. Nothing waits for the
  * listener, because a worker also polls.
  */
-export class PgListener {
-  readonly #options: ListenerOptions;
-  readonly #done: Promise<void>;
-  #isStopped = false;
-  #failures = 0;
-  /** Ends the current wait. */
-  #interrupt = (): void => undefined;
-
-  constructor(options: ListenerOptions) {
-    this.#options = options;
-    this.#done = this.#keepListening();
-  }
-
-  /** Resolves when the connection has ended. */
-  close(): Promise<void> {
-    this.#isStopped = true;
-    this.#interrupt();
-    return this.#done;
-  }
-
-  async #keepListening(): Promise<void> {
-    while (!this.#isStopped) {
-      const connection = new ServerConnection(this.#options.connect);
-      await this.#untilClosed(Promise.race([this.#listen(connection), connection.lost]));
-      await connection.destroy();
-      if (this.#isStopped) return;
-      this.#failures += 1;
-      const delayMs = backoffMs(this.#failures, RECONNECT);
-      let timer: NodeJS.Timeout | undefined;
-      await this.#untilClosed(new Promise((resolve) => (timer = setTimeout(resolve, delayMs).unref())));
-      clearTimeout(timer);
-    }
-  }
+export function listenToPostgres(options: ListenerOptions): { close(): Promise<void> } {
+  let isStopped = false;
+  /** Ends the current connection, or the delay before the next one. */
+  let interrupt = (): void => undefined;
+  let failures = 0;
 
   /** Ends only when the connection is of no more use. */
-  async #listen(connection: ServerConnection): Promise<void> {
-    const options = this.#options;
+  async function listen(connection: ServerConnection): Promise<void> {
     const client = (await within(CONNECT_TIMEOUT_MS, connection.ready)) as PgClient;
-    if (!(await this.#getsNotifications(client))) {
-      this.#isStopped = true;
+    if (!(await getsNotifications(client, options))) {
+      isStopped = true;
       return options.onUndeliverable();
     }
     client.on('notification', ({ channel, payload }) => {
-      if (channel === options.channel && !this.#isStopped) options.onWork(payload ?? '');
+      if (channel === options.channel && !isStopped) options.onWork(payload ?? '');
     });
-    const listen = `listen "${options.channel}"`;
-    await this.#query(client, listen);
+    const subscribe = (): Promise<unknown> => query(client, `listen "${options.channel}"`, options);
+    await subscribe();
     if (!connection.isOpen) return;
-    this.#failures = 0;
+    failures = 0;
     options.onWork(null);
     // To listen again changes nothing, so it serves as the heartbeat.
-    await new Promise((_, reject) => {
-      const timer = setInterval(() => void this.#query(client, listen).catch(reject), HEARTBEAT_MS).unref();
-      void connection.lost.then(() => clearInterval(timer));
-    });
+    const timer = setInterval(() => void subscribe().catch(() => connection.destroy()), HEARTBEAT_MS).unref();
+    await connection.lost;
+    clearInterval(timer);
   }
 
-  /**
-   * A pooler makes up the process id of the login. In transaction mode it also accepts LISTEN and then drops the
-   * notifications. The test has its own channel, because its LISTEN stays on a shared server connection.
-   */
-  async #getsNotifications(client: PgClient): Promise<boolean> {
-    const { rows } = await this.#query(client, 'select pg_backend_pid() as pid');
-    if (Number(rows[0]?.pid) === client.processID) return true;
-    const testChannel = `kinetis_test_${randomText(8, 'hex')}`;
-    let hasArrived = false;
-    const arrival = new Promise<boolean>((resolve) => {
-      client.on('notification', ({ channel }) => channel === testChannel && resolve((hasArrived = true)));
-    });
-    await this.#query(client, `listen ${testChannel}`);
-    const { executor, commandTimeoutMs } = this.#options;
-    await executor.session({ acquireTimeoutMs: commandTimeoutMs }, ({ run }) => run(`notify ${testChannel}`));
-    await endsWithin(TEST_NOTIFICATION_MS, arrival);
-    // However slow a server is, it sends a waiting notification before its next response.
-    await this.#query(client, 'select 1');
-    await this.#query(client, `unlisten ${testChannel}`);
-    return hasArrived;
+  async function keepListening(): Promise<void> {
+    const connection = new ServerConnection(options.connect);
+    interrupt = () => void connection.destroy();
+    await Promise.race([listen(connection), connection.lost]).catch(() => undefined);
+    await connection.destroy();
+    if (isStopped) return;
+    failures += 1;
+    const timer = setTimeout(() => (running = keepListening()), backoffMs(failures, RECONNECT)).unref();
+    interrupt = () => clearTimeout(timer);
   }
 
-  #query(client: PgClient, sql: string): ReturnType<PgClient['query']> {
-    return within(Math.min(this.#options.commandTimeoutMs, HEARTBEAT_MS), client.query(sql));
-  }
+  let running = keepListening();
+  return {
+    close() {
+      isStopped = true;
+      interrupt();
+      return running;
+    },
+  };
+}
 
-  /** Resolves when the work has ended, with or without an error, or when the listener is closed. */
-  #untilClosed(work: Promise<unknown>): Promise<void> {
-    return new Promise((resolve) => {
-      this.#interrupt = resolve;
-      void work.catch(() => undefined).then(() => resolve());
-    });
-  }
+/**
+ * A pooler makes up the process id of the login. In transaction mode it also accepts LISTEN and then drops the
+ * notifications. The test has its own channel, because its LISTEN stays on a shared server connection.
+ */
+async function getsNotifications(client: PgClient, options: ListenerOptions): Promise<boolean> {
+  const { rows } = await query(client, 'select pg_backend_pid() as pid', options);
+  if (Number(rows[0]?.pid) === client.processID) return true;
+  const testChannel = `kinetis_test_${randomText(8, 'hex')}`;
+  let hasArrived = false;
+  const arrival = new Promise<boolean>((resolve) => {
+    client.on('notification', ({ channel }) => channel === testChannel && resolve((hasArrived = true)));
+  });
+  await query(client, `listen ${testChannel}`, options);
+  const { executor, commandTimeoutMs } = options;
+  await executor.session({ acquireTimeoutMs: commandTimeoutMs }, ({ run }) => run(`notify ${testChannel}`));
+  await endsWithin(TEST_NOTIFICATION_MS, arrival);
+  // However slow a server is, it sends a waiting notification before its next response.
+  await query(client, 'select 1', options);
+  await query(client, `unlisten ${testChannel}`, options);
+  return hasArrived;
+}
+
+function query(client: PgClient, sql: string, { commandTimeoutMs }: ListenerOptions) {
+  return within(Math.min(commandTimeoutMs, HEARTBEAT_MS), client.query(sql));
 }

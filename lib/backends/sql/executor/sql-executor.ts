@@ -58,24 +58,15 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
   ],
   [
     /self.signed|unable to (verify|get)/i,
-    "The server's certificate is not trusted, or is for another host. Set `ssl: { ca }` or NODE_EXTRA_CA_CERTS to trust its CA. Or remove `ssl` " +
-      'and DB_SSL, and end the URL with ?sslmode=verify-full&sslrootcert=<CA file>, or with ?sslmode=require to skip the check.',
+    "The server's certificate is not trusted, or is for another host. To trust its CA, set `ssl: { ca }`, NODE_EXTRA_CA_CERTS " +
+      'or ?sslrootcert=<CA file> in the URL. To skip the check, use ?sslmode=require. `ssl` and DB_SSL win over the URL.',
   ],
   [/not support (SSL|secure)|SSL_DISABLED/i, 'Enable TLS on the server, or turn it off for this connection.'],
-  [
-    /no encryption|SSL off|insecure transport/i,
-    'If the server requires TLS, add sslmode=require to the URL.',
-  ],
-  [
-    /28P01|28000|ACCESS_DENIED|password/,
-    'Check the user name and the password. In a URL, percent-encode the password with encodeURIComponent().',
-  ],
+  [/no encryption|SSL off|insecure transport/i, 'If the server needs TLS, add sslmode=require to the URL.'],
+  [/28P01|28000|ACCESS_DENIED|password/, 'Check the user and the password, which a URL must percent-encode.'],
   [/3D000|ER_BAD_DB/, 'Create the database, or correct its name.'],
   [/SQLITE/, 'Check the path and the permissions of the file.'],
-  [
-    /ECONN|ENOTFOUND|EAI_|ETIMEDOUT|UNREACH|ENOENT/,
-    'Check that the database is running, and that its host and port are right.',
-  ],
+  [/ECONN|ENOTFOUND|EAI_|ETIMEDOUT|UNREACH|ENOENT/, 'Check the host and the port, and that the server runs.'],
 ];
 
 /** Returns the error for a failure to connect. Its message gives the cause, and the fix if that is known. */
@@ -83,7 +74,6 @@ export function cannotConnect(cause: unknown): AcquireFailed {
   const { code, message = cause } = Object(cause) as { code?: unknown; message?: unknown };
   const reason = [code, message].filter(Boolean).join(': ');
   const advice = ADVICE.find(([pattern]) => pattern.test(reason))?.[1] ?? '';
-  return new AcquireFailed('lost', `Could not connect to the database (${reason}). ${advice}`.trimEnd(), {
-    cause,
-  });
+  const text = `Could not connect to the database (${reason}). ${advice}`;
+  return new AcquireFailed('lost', text.trimEnd(), { cause });
 }

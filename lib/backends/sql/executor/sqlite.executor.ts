@@ -25,7 +25,7 @@ interface PreparedStatement {
 }
 
 /** A database of better-sqlite3 or node:sqlite. */
-export interface SqliteHandle {
+interface SqliteHandle {
   prepare(sql: string): PreparedStatement;
   close(): void;
 }
@@ -107,18 +107,12 @@ const fileLocks = new Map<unknown, Promise<void>>();
  * Runs the queue's work on one file in sequence, across all connections of this process. Two interleaved transactions would
  * block the event loop while one waits for the other. `key` is the absolute path, or any identity of an in-memory database.
  */
-export async function withFileLock<T>(key: unknown, work: () => Promise<T>): Promise<T> {
-  const previous = fileLocks.get(key);
-  let unlock = (): void => undefined;
-  const lock = new Promise<void>((done) => (unlock = done));
+export function withFileLock<T>(key: unknown, work: () => Promise<T>): Promise<T> {
+  const result = (fileLocks.get(key) ?? Promise.resolve()).then(work);
+  const unlock = (): void => void (fileLocks.get(key) === lock && fileLocks.delete(key));
+  const lock = result.then(unlock, unlock);
   fileLocks.set(key, lock);
-  try {
-    if (previous !== undefined) await previous;
-    return await work();
-  } finally {
-    if (fileLocks.get(key) === lock) fileLocks.delete(key);
-    unlock();
-  }
+  return result;
 }
 
 /**
