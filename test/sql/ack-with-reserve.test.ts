@@ -14,7 +14,7 @@ function seqOf(item: ReservedItem | undefined): number {
   return (item.receipt as SqlReceipt).seq;
 }
 
-describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
+describeOnEachServer('an ack and a reserve in the same tick', (driver) => {
   /** A connected backend behind a proxy, and a queue that holds jobs. */
   async function opened(count = 2, options: SqlOptions = {}) {
     const direct = await newQueueDatabase(driver);
@@ -36,7 +36,7 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
     return { direct, proxy, backend, queue, ack, next, execute, countCommits };
   }
 
-  it('are one step', async () => {
+  it('are one transaction', async () => {
     const { backend, queue, ack, next, countCommits } = await opened(3);
     const [one, two] = await next(2);
     const commits = countCommits();
@@ -47,7 +47,7 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
     expect(await backend.count(queue)).toMatchObject({ ready: 0, reserved: 1 });
   });
 
-  it('are one step too where the reserve comes some promises later', async () => {
+  it('are one transaction even if the reserve comes a few promises later', async () => {
     const { ack, next, countCommits } = await opened();
     const [one] = await next();
     const commits = countCommits();
@@ -58,7 +58,7 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
     expect(commits()).toBe(1);
   });
 
-  it('are one step where the acks come while another reserve is under way', async () => {
+  it('are one transaction if the acks arrive while another reserve is in flight', async () => {
     const { ack, next, countCommits } = await opened(3);
     await whileTimersStand(async () => {
       const [one] = await next();
@@ -72,7 +72,7 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
     });
   });
 
-  it('do not wait for a reserve that does not come back', async () => {
+  it('do not wait for a stalled reserve', async () => {
     const { direct, queue, next } = await opened();
     const [one] = await next();
     const { connection, held } = await holdingWire(direct);
@@ -85,7 +85,7 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
     expect(await underWay).toHaveLength(1);
   });
 
-  it('are answered each for itself', async () => {
+  it('each get their own outcome', async () => {
     const { queue, ack, next } = await opened(3);
     const [one] = await next();
     expect(await ack(one?.receipt)).toEqual({ status: 'applied' });
@@ -100,7 +100,7 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
     expect(await ack(two?.receipt)).toEqual({ status: 'applied' });
   });
 
-  it('acknowledge on a queue that is paused, for good', async () => {
+  it('acknowledge on a paused queue', async () => {
     const { backend, queue, ack, next } = await opened();
     const [one] = await next();
     await backend.pauseQueue(queue);
@@ -110,7 +110,7 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
     expect(await backend.count(queue)).toMatchObject({ ready: 1, reserved: 0 });
   });
 
-  it('acknowledge where nothing is left to reserve', async () => {
+  it('acknowledge when nothing is left to reserve', async () => {
     const { backend, queue, ack, next } = await opened(1);
     const [one] = await next();
     const acked = ack(one?.receipt);
@@ -119,7 +119,7 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
     expect(await backend.count(queue)).toMatchObject({ ready: 0, reserved: 0 });
   });
 
-  it('acknowledge although the step is refused', async () => {
+  it('acknowledge although the reserve is rejected', async () => {
     const { backend, queue, ack, next, execute } = await opened(1);
     const [one] = await next();
     await backend.store([newJob({ queue, priority: 5 })]);
@@ -133,7 +133,7 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
     expect(await backend.count(queue)).toMatchObject({ ready: 1, reserved: 0 });
   });
 
-  it('acknowledge where the look for the next job fails', async () => {
+  it('acknowledge although the search for the next job fails', async () => {
     const { ack, next, execute } = await opened(1);
     const [one] = await next(2);
     await execute('drop table kinetis_queue_paused_queues');
@@ -142,7 +142,7 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
     expect(await acked).toEqual({ status: 'applied' });
   });
 
-  it('do not acknowledge again where the answer to the commit is lost', async () => {
+  it('do not acknowledge again if the response to the commit is lost', async () => {
     const { proxy, ack, next, countCommits } = await opened();
     const [one] = await next();
     const commits = countCommits();
@@ -153,7 +153,7 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
     expect(commits()).toBe(1);
   });
 
-  it('do not take a release along, and the reserve comes behind it', async () => {
+  it('do not include a release, and the reserve waits for it', async () => {
     // With one connection, a reserve that does not wait is sure to overtake the release.
     const { backend, next, countCommits } = await opened(1, { poolSize: 1 });
     const [one] = await next();
@@ -166,7 +166,7 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
     expect(commits()).toBe(2);
   });
 
-  it('do not take an ack along that stores what follows it', async () => {
+  it('do not include an ack with follow-ups', async () => {
     const { backend, queue, next, countCommits } = await opened(1);
     const [one] = await next();
     const commits = countCommits();
@@ -178,7 +178,7 @@ describeOnEachServer('an ack and the reserve of the same turn', (driver) => {
     expect(commits()).toBe(2);
   });
 
-  it('find what falls due while a queue gives all that it is asked for', async () => {
+  it('find due jobs while every reserve comes back full', async () => {
     const { backend, queue, ack, next } = await opened();
     await backend.store([newJob({ queue, priority: 5, delaySeconds: 0.2 })]);
     for (let found = false; !found;) {

@@ -5,7 +5,7 @@ import { migrated, newJob } from '../support/sql-files.js';
 
 const failure: Failure = { cause: 'fatal', error: 'TypeError', message: "it's ? :gone", stack: null };
 
-/** Stores jobs and gives all of them up, the oldest first. */
+/** Stores jobs and fails all of them, oldest first. */
 async function fail(backend: SqlBackend, jobs: readonly ReturnType<typeof newJob>[]): Promise<void> {
   for (const job of jobs) {
     await backend.store([job]);
@@ -20,7 +20,7 @@ async function bodies(backend: SqlBackend, queue = 'mail'): Promise<unknown[]> {
 }
 
 describe('failed jobs of the sql backend', () => {
-  it('keep what went wrong, and leave their queue in the same step', async () => {
+  it('keep their error, and leave their queue in the same transaction', async () => {
     const { backend } = await migrated();
     const job = newJob({ uniqueKey: 'b'.repeat(64), priority: 3 });
     await fail(backend, [job]);
@@ -30,7 +30,7 @@ describe('failed jobs of the sql backend', () => {
     expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 0, failed: 1 });
   });
 
-  it('are kept up to a number of each queue', async () => {
+  it('are kept up to a number for each queue', async () => {
     const { backend } = await migrated({ failedJobs: { maxCount: 2 } });
     const jobs = [newJob(), newJob(), newJob()];
     await fail(backend, [newJob({ queue: 'other' }), ...jobs]);
@@ -49,7 +49,7 @@ describe('failed jobs of the sql backend', () => {
     expect(await bodies(backend)).toEqual([young.body]);
   });
 
-  it('are removed where none are kept', async () => {
+  it('are deleted if none are kept', async () => {
     const { backend, orm } = await migrated({ failedJobs: false });
     expect(backend.capabilities.failedJobs).toBe('no');
     await fail(backend, [newJob()]);
@@ -58,7 +58,7 @@ describe('failed jobs of the sql backend', () => {
     expect(rows).toEqual([]);
   });
 
-  it('come back all of them, however many, and one a unique key', async () => {
+  it('are all retried, however many, but only one for each unique key', async () => {
     const { backend } = await migrated();
     const uniqueKey = 'c'.repeat(64);
     await fail(backend, [newJob({ uniqueKey }), newJob({ uniqueKey })]);
@@ -71,13 +71,13 @@ describe('failed jobs of the sql backend', () => {
     expect(await backend.flushFailed()).toBe(1);
   });
 
-  it('wake a waiting worker when they come back', async () => {
+  it('wake a waiting worker when they are retried', async () => {
     const { backend } = await migrated();
     const job = newJob();
     await fail(backend, [job]);
     expect(await backend.reserve(['mail'], 1)).toEqual([]);
     expect(await backend.retryFailed(job.id)).toBe('retried');
-    // The sweep above is older than the retry, so this wait does not begin; a vanished hint would cost a second.
+    // The retry came after the poll above, so this wait ends at once. A lost notification would cost a second.
     let ended = false;
     const { signal } = new AbortController();
     const waiting = backend.waitForWork(['mail'], { timeoutMs: 60_000, limit: 1, signal });
@@ -86,7 +86,7 @@ describe('failed jobs of the sql backend', () => {
     expect(ended).toBe(true);
   });
 
-  it('stay with their queue when a transaction of many fails is refused by one', async () => {
+  it('are recorded although another failure in their batch is rejected', async () => {
     const { backend } = await migrated();
     await backend.store([newJob(), newJob()]);
     const items = await backend.reserve(['mail'], 2);
@@ -100,7 +100,7 @@ describe('failed jobs of the sql backend', () => {
     expect(await backend.count('mail')).toMatchObject({ reserved: 1, failed: 1 });
   });
 
-  it('refuse a cursor that no page gave', async () => {
+  it('reject an invalid cursor', async () => {
     const { backend } = await migrated();
     await expect(backend.listFailed({ limit: 1, cursor: 'x' })).rejects.toBeInstanceOf(
       InvalidQueueArgumentException,

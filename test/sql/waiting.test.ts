@@ -55,7 +55,7 @@ describe('waiting for work on the sql backend', () => {
     expect(await waiting).toEqual([]);
   });
 
-  it('does not begin when a job came after the sweep began', async () => {
+  it('does not begin if a job was stored after the poll began', async () => {
     const { backend } = await migrated();
     const sweep = backend.reserve(['mail'], 1);
     const stored = backend.store([newJob()]);

@@ -33,7 +33,7 @@ export const postgresqlMutants: SourceMutants = {
   },
   'postgresql ignores the token of an ack that goes with a reserve': {
     patches: [statement('next', ')))) is true', ')))) is not null')],
-    caughtBy: ackedWithReserve('are answered each for itself'),
+    caughtBy: ackedWithReserve('each get their own outcome'),
   },
   'postgresql waits for what another reserve has in hand': {
     patches: [statement('next', '    for update of waiting skip locked\n', '')],
@@ -47,7 +47,7 @@ export const postgresqlMutants: SourceMutants = {
         replace: 'while (false)',
       },
     ],
-    caughtBy: ackedWithReserve('do not take a release along, and the reserve comes behind it'),
+    caughtBy: ackedWithReserve('do not include a release, and the reserve waits for it'),
   },
   'postgresql keeps the plans that it made for empty tables': {
     patches: [

@@ -41,7 +41,7 @@ function listeners(orm: ServerOrm): Promise<{ pid: number }[]> {
     .execute("select pid from pg_stat_activity where datname = current_database() and query like 'listen %'");
 }
 
-/** Ends the worker's first wait, during which it begins to listen. Only a hint can end a wait while timers stand. */
+/** Ends the worker's first wait, during which it begins to listen. Only a notification can end a wait while timers stand. */
 async function untilListening({ worker }: Two): Promise<void> {
   stopTimers();
   await worker.reserve(['mail'], 1);
@@ -49,7 +49,7 @@ async function untilListening({ worker }: Two): Promise<void> {
   await worker.reserve(['mail'], 1);
 }
 
-describe.runIf(isTested('postgres'))('hints between processes on PostgreSQL', () => {
+describe.runIf(isTested('postgres'))('notifications between processes on PostgreSQL', () => {
   it('end the wait of a worker of another process', async () => {
     const two = await twoBackends();
     await untilListening(two);
@@ -73,7 +73,7 @@ describe.runIf(isTested('postgres'))('hints between processes on PostgreSQL', ()
     expect(await two.worker.reserve(['mail'], 10)).toHaveLength(1);
   });
 
-  it('are heard again after the connection that listens was lost', async () => {
+  it('are received again after the listening connection was lost', async () => {
     const two = await twoBackends();
     await untilListening(two);
     vi.useRealTimers();
@@ -107,7 +107,7 @@ describe.runIf(isTested('postgres'))('hints between processes on PostgreSQL', ()
     expect(heard).toEqual(['mail', 'last']);
   });
 
-  it('are neither sent nor heard with notify: false, and the pause finds the job', async () => {
+  it('are neither sent nor received with notify: false, and a poll finds the job', async () => {
     const two = await twoBackends({ notify: false });
     await two.worker.reserve(['mail'], 1);
     const waiting = two.worker.waitForWork(['mail'], WAIT);
@@ -118,7 +118,7 @@ describe.runIf(isTested('postgres'))('hints between processes on PostgreSQL', ()
   });
 });
 
-describe.each([driverNamed('mariadb'), mysqlServer])('$server, which has no hints,', (other) => {
+describe.each([driverNamed('mariadb'), mysqlServer])('$server, which has no notifications,', (other) => {
   it.runIf(isTested(other.server))(
     'ends a wait for work after 100 ms, so that the worker polls',
     async () => {
@@ -135,7 +135,7 @@ describe.each([driverNamed('mariadb'), mysqlServer])('$server, which has no hint
   );
 });
 
-/** Listens beside the backends. */
+/** Listens over a separate connection. */
 async function listening({ orm }: Two) {
   const database = await openDatabase({ orm });
   return {
