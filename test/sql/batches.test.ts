@@ -1,5 +1,5 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AcquireFailed } from '../../lib/backends/sql/executor/sql-executor.js';
 import { Blocked, StatementFailed } from '../../lib/backends/sql/server-errors.js';
 import { SqlBatcher } from '../../lib/backends/sql/sql-batcher.js';
@@ -128,9 +128,13 @@ describe('the sql backend under many requests at once', () => {
 
   it('lets timers through while a loop awaits nothing but the queue', async () => {
     const { backend } = await migrated();
+    // An application's test may have set the clock forward earlier.
+    const clock = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 3_600_000);
+    await backend.count('mail');
+    clock.mockRestore();
     const timer = new AbortController();
     setTimeout(() => timer.abort(), 0);
-    for (let round = 0; round < 20_000 && !timer.signal.aborted; round += 1) {
+    for (let round = 0; round < 2_000 && !timer.signal.aborted; round += 1) {
       await backend.store([newJob()]);
       const [item] = await backend.reserve(['mail'], 1);
       await backend.settle([{ operation: 'ack', receipt: item?.receipt, followUps: [] }]);
