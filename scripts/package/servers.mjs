@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { connect } from 'amqplib';
 import { Redis } from 'ioredis';
-import pg from 'pg';
+import { Client } from 'pg';
 import { requireBackends } from '../test-backends.mjs';
 
 const OPEN = {
@@ -22,7 +22,7 @@ const OPEN = {
   async postgres(database) {
     const url = new URL(process.env.KINETIS_TEST_POSTGRES_URL || 'postgresql://postgres@127.0.0.1:5432');
     url.pathname = '/postgres';
-    const client = new pg.Client(url.href);
+    const client = new Client(url.href);
     await client.connect();
     await client.query(`create database ${database}`);
     url.pathname = `/${database}`;
