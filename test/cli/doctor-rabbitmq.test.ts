@@ -100,7 +100,7 @@ describe.runIf(isTested('rabbitmq'))('doctor on RabbitMQ', () => {
     expect(about('queue mail')[0]).toEqual({
       topic: 'queue mail',
       level: 'problem',
-      message: expect.stringMatching(new RegExp(`${name}.*inequivalent arg '${argument}'`)),
+      message: expect.stringMatching(new RegExp(`inequivalent arg '${argument}' for queue '${name}'`)),
       mend: expect.any(String),
     });
     expect(code).toBe(1);
