@@ -72,4 +72,6 @@ export interface Capabilities {
   readonly atomicPushMany: boolean | 'same-queue';
   /** The server can send jobs to a worker that watches one queue, up to a limit of unsettled jobs. */
   readonly pushDelivery: boolean;
+  /** The server can be the state store of this connection and of others. Defaults to false. */
+  readonly stateStore?: boolean;
 }

@@ -13,5 +13,6 @@ export * from './pages.js';
 export * from './queue-backend.js';
 export * from './queued-job.js';
 export * from './settlement.js';
+export * from './state-store.js';
 export * from './store.js';
 export * from './telemetry.js';

@@ -1,6 +1,7 @@
 import type { RawHeader } from './envelope.js';
 import { keepsFailedJobs } from './failed-jobs-backend.js';
 import type { QueueBackend, ReservedItem } from './queue-backend.js';
+import type { StateStore } from './state-store.js';
 
 /** A backend that can discard waiting jobs. Declared by `capabilities.clear`. */
 export interface ClearingBackend extends QueueBackend {
@@ -133,6 +134,16 @@ export function canMigrate(backend: QueueBackend): backend is MigratingBackend {
   return ['migrate', 'schemaState'].every((method) => typeof Reflect.get(backend, method) === 'function');
 }
 
+/** A backend whose server can also hold state. Declared by `capabilities.stateStore`. */
+export interface StateStoreBackend extends QueueBackend {
+  /** Returns the same store on every call. It does no I/O. */
+  stateStore(): StateStore;
+}
+
+export function hasStateStore(backend: QueueBackend): backend is StateStoreBackend {
+  return backend.capabilities.stateStore === true;
+}
+
 const REQUIRED_METHODS = ['connect', 'store', 'reserve', 'waitForWork', 'settle', 'count', 'close'];
 
 const OPTIONAL_METHODS = [
@@ -140,6 +151,7 @@ const OPTIONAL_METHODS = [
   ['listQueues', canListQueues, ['queues']],
   ['pause', canPause, ['pauseQueue', 'resumeQueue']],
   ['pushDelivery', canConsume, ['consume']],
+  ['stateStore', hasStateStore, ['stateStore']],
   ['browse', canBrowse, ['listJobs', 'findJob', 'removeJob', 'promoteJob']],
   [
     'failedJobs',

@@ -4,9 +4,30 @@ import { InvalidQueueArgumentException } from './exceptions.js';
 export function placeOfCursor(cursor: string | undefined, start: number): number {
   if (cursor === undefined) return start;
   if (/^\d{1,15}$/.test(cursor)) return Number(cursor);
-  throw new InvalidQueueArgumentException(
+  throw invalidCursor();
+}
+
+function invalidCursor(): InvalidQueueArgumentException {
+  return new InvalidQueueArgumentException(
     'cursor is not valid. Pass the cursor of the previous page unchanged, or leave it out for the first page.',
   );
+}
+
+/** The place of a record in its group of the state store. */
+export type StatePlace = readonly [position: number, name: string];
+
+export function compareStatePlaces([positionA, nameA]: StatePlace, [positionB, nameB]: StatePlace): number {
+  return positionA - positionB || Number(nameA > nameB) - Number(nameA < nameB);
+}
+
+export function stateCursorOf(place: StatePlace): string {
+  return place.join(':');
+}
+
+export function placeOfStateCursor(cursor: string): StatePlace {
+  const [, position, name] = /^(-?\d{1,16}):([ -~]{1,200})$/.exec(cursor) ?? [];
+  if (name === undefined) throw invalidCursor();
+  return [Number(position), name];
 }
 
 /** Returns a page and the cursor of the next. Fetch at least one entry more than `limit`, to show whether there is one. */

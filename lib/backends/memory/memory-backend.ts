@@ -19,6 +19,8 @@ import {
   type RetryOutcome,
   type SettleOutcome,
   type Settlement,
+  type StateStore,
+  type StateStoreBackend,
   type StoredFailedJob,
   type StoredJob,
   type StoreOutcome,
@@ -28,6 +30,7 @@ import { Notifier } from '../../internal/notifier.js';
 import { MemoryQueue, storedJob } from './memory-queue.js';
 import type { MemoryEntry, MemoryReceipt } from './memory-entry.js';
 import { MemoryFailedJobs } from './memory-failed-jobs.js';
+import { MemoryStateStore } from './memory-state-store.js';
 
 /** A clock for the memory backend. `now()` returns milliseconds, like `Date.now()`. */
 export interface MemoryClock {
@@ -58,6 +61,7 @@ export const MEMORY_CAPABILITIES: Capabilities = {
   atomicFollowUps: true,
   atomicPushMany: true,
   pushDelivery: false,
+  stateStore: true,
 };
 
 /** A test can move its clock at any time, so a wait never lasts longer than this. */
@@ -67,7 +71,13 @@ const STALE = { status: 'stale' } as const;
 
 /** Every operation is synchronous, and therefore atomic. */
 export class MemoryBackend
-  implements ClearingBackend, ListingBackend, FailedJobsBackend, BrowsingBackend, PausingBackend
+  implements
+    ClearingBackend,
+    ListingBackend,
+    FailedJobsBackend,
+    BrowsingBackend,
+    PausingBackend,
+    StateStoreBackend
 {
   readonly driver = 'memory';
   readonly capabilities: Capabilities;
@@ -77,6 +87,7 @@ export class MemoryBackend
   readonly #queues = new Map<string, MemoryQueue>();
   readonly #notifier = new Notifier();
   readonly #retentionWarnings: RetentionWarnings;
+  readonly #state = new MemoryStateStore(() => this.#clock.now());
   #seq = 0;
 
   constructor(
@@ -213,6 +224,10 @@ export class MemoryBackend
     if (entry === undefined || !this.#queue(queue).promote(entry, this.#clock.now())) return false;
     this.#notifier.notifyAll();
     return true;
+  }
+
+  stateStore(): StateStore {
+    return this.#state;
   }
 
   async close(): Promise<void> {

@@ -20,6 +20,7 @@ import { faultCases } from './faults.cases.js';
 import { chainCases } from './chain.cases.js';
 import { failedCases } from './failed.cases.js';
 import { popCases } from './pop.cases.js';
+import { stateCases } from './state.cases.js';
 import { staleCases } from './stale.cases.js';
 import { versionCases } from './versions.cases.js';
 
@@ -54,6 +55,7 @@ export const conformanceCases: readonly ConformanceCase[] = [
   ...backendCases,
   ...consumeCases,
   ...faultCases,
+  ...stateCases,
 ];
 
 /** A case that does not apply to a backend, and what the backend lacks. */

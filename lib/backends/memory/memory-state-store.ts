@@ -1,0 +1,150 @@
+import {
+  type DueRecords,
+  compareStatePlaces,
+  placeOfStateCursor,
+  stateCursorOf,
+  type StatePlace,
+  type StateOutcome,
+  type StatePage,
+  type StatePut,
+  type StateRecord,
+  type StateSnapshot,
+  type StateStore,
+  type StateTime,
+  type StateWrite,
+} from '../../contract/index.js';
+
+interface Entry {
+  readonly record: StateRecord;
+  readonly listed: StatePut['listed'];
+  readonly expiresAt: number;
+  dueAt: number;
+}
+
+/** The records of one kind. */
+class Kind {
+  readonly entries = new Map<string, Entry>();
+  /** No record is due before this time, so an idle poll need not check them. */
+  nextDueAt = Infinity;
+}
+
+/** Keeps records in this process. Every operation is synchronous, and therefore atomic. */
+export class MemoryStateStore implements StateStore {
+  readonly #now: () => number;
+  readonly #kinds = new Map<string, Kind>();
+  /** No record expires before this time. */
+  #nextExpiry = Infinity;
+
+  constructor(now: () => number) {
+    this.#now = () => Math.floor(now());
+  }
+
+  async connect(): Promise<void> {}
+
+  async read(kind: string, names: readonly string[]): Promise<StateSnapshot<StateRecord | null>> {
+    const now = this.#now();
+    return { now, records: names.map((name) => this.#find(kind, name, now)) };
+  }
+
+  async write(writes: readonly StateWrite[]): Promise<readonly StateOutcome[]> {
+    const now = this.#now();
+    return writes.map(({ kind, name, ifVersion, put }) => {
+      const current = this.#find(kind, name, now);
+      if ((current?.version ?? null) !== ifVersion) return { status: 'conflict', now, current };
+      if (put === null) this.#kind(kind).entries.delete(name);
+      else this.#put(this.#kind(kind), name, put, now);
+      return { status: 'applied', now };
+    });
+  }
+
+  async claimDue(name: string, { limit, leaseMs }: { limit: number; leaseMs: number }): Promise<DueRecords> {
+    const now = this.#now();
+    const kind = this.#kind(name);
+    let due: Entry[] = [];
+    if (kind.nextDueAt <= now) {
+      const live = [...kind.entries.values()].filter(({ expiresAt }) => expiresAt > now);
+      due = live
+        .filter(({ dueAt }) => dueAt <= now)
+        .sort((a, b) => a.dueAt - b.dueAt)
+        .slice(0, limit);
+      for (const entry of due) entry.dueAt = now + leaseMs;
+      kind.nextDueAt = live.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), Infinity);
+    }
+    return {
+      now,
+      records: due.map(({ record }) => record),
+      nextDueAt: kind.nextDueAt === Infinity ? null : kind.nextDueAt,
+    };
+  }
+
+  async list(
+    kind: string,
+    group: string,
+    { limit, cursor }: { limit: number; cursor?: string },
+  ): Promise<StatePage> {
+    const now = this.#now();
+    const after = cursor === undefined ? null : placeOfStateCursor(cursor);
+    const found = this.#group(kind, group).filter(
+      (entry) => entry.expiresAt > now && (after === null || compareStatePlaces(placeOf(entry), after) > 0),
+    );
+    const last = found.length > limit ? found[limit - 1] : undefined;
+    const records = found.slice(0, limit).map(({ record }) => record);
+    return { now, records, cursor: last === undefined ? null : stateCursorOf(placeOf(last)) };
+  }
+
+  async count(kind: string, group: string): Promise<number> {
+    return this.#group(kind, group).length;
+  }
+
+  async trim(kind: string, group: string, { keep, limit }: { keep: number; limit: number }): Promise<number> {
+    const excess = this.#group(kind, group).slice(keep).slice(-limit);
+    for (const { record } of excess) this.#kind(kind).entries.delete(record.name);
+    return excess.length;
+  }
+
+  async removeExpired(limit: number): Promise<number> {
+    const now = this.#now();
+    if (this.#nextExpiry > now) return 0;
+    let removed = 0;
+    this.#nextExpiry = Infinity;
+    for (const { entries } of this.#kinds.values()) {
+      for (const [name, { expiresAt }] of entries) {
+        if (expiresAt <= now && removed < limit && entries.delete(name)) removed += 1;
+        else this.#nextExpiry = Math.min(this.#nextExpiry, expiresAt);
+      }
+    }
+    return removed;
+  }
+
+  #put(kind: Kind, name: string, { version, value, due, expires, listed }: StatePut, now: number): void {
+    const [dueAt, expiresAt] = [timeOf(due, now), timeOf(expires, now)];
+    kind.entries.set(name, { record: { name, version, value, updatedAt: now }, listed, dueAt, expiresAt });
+    kind.nextDueAt = Math.min(kind.nextDueAt, dueAt);
+    this.#nextExpiry = Math.min(this.#nextExpiry, expiresAt);
+  }
+
+  #find(kind: string, name: string, now: number): StateRecord | null {
+    const entry = this.#kinds.get(kind)?.entries.get(name);
+    return entry !== undefined && entry.expiresAt > now ? entry.record : null;
+  }
+
+  #group(kind: string, group: string): Entry[] {
+    const members = [...this.#kind(kind).entries.values()].filter(({ listed }) => listed?.group === group);
+    return members.sort((a, b) => compareStatePlaces(placeOf(a), placeOf(b)));
+  }
+
+  #kind(name: string): Kind {
+    let kind = this.#kinds.get(name);
+    if (kind === undefined) this.#kinds.set(name, (kind = new Kind()));
+    return kind;
+  }
+}
+
+function timeOf(time: StateTime | undefined, now: number): number {
+  if (time === undefined) return Infinity;
+  return 'at' in time ? time.at : now + time.inMs;
+}
+
+function placeOf({ listed, record }: Entry): StatePlace {
+  return [listed?.position ?? 0, record.name];
+}
