@@ -1,4 +1,5 @@
 import type { Capabilities } from './capabilities.js';
+import type { FeatureOptions } from './feature-options.js';
 import type { RawHeader } from './envelope.js';
 import type { Receipt, Settlement, SettleOutcome } from './settlement.js';
 import type { NewJob, StoreOptions, StoreOutcome } from './store.js';
@@ -45,6 +46,8 @@ export interface QueueBackend {
    * asks for this many in each, as far as it has free slots.
    */
   readonly deliveriesPerRequest?: number;
+  /** The features that the application turned on for this connection. The connection implements them, not the backend. */
+  readonly featureOptions?: FeatureOptions;
   /** Sentences that explain why a feature is missing. They are added to the error that a caller gets. */
   readonly whyNot?: { readonly clear?: string; readonly failedJobs?: string; readonly priority?: string };
 

@@ -108,6 +108,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
         new QueueConnection({ name, backend, reporter: this.reporter, captureMetadata, telemetry }),
       );
     }
+    this.connections.linkStateStores();
     return this.connections;
   }
 

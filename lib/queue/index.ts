@@ -11,3 +11,4 @@ export * from './receiver.js';
 export * from './settler.js';
 export * from './stored-jobs.js';
 export * from './telemetry.js';
+export * from './state-client.js';

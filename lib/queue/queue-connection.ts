@@ -2,6 +2,9 @@ import {
   canConsume,
   canListQueues,
   type Consumption,
+  FEATURE_SETTINGS,
+  type FeatureSettings,
+  hasStateStore,
   InvalidQueueArgumentException,
   LIMIT,
   MalformedJobSettledException,
@@ -10,6 +13,7 @@ import {
   parseArgument,
   QUEUE_NAMES,
   type QueueBackend,
+  QueueConfigurationException,
   type QueueCounts,
   QueuedJob,
   QueueNotAdministrableException,
@@ -17,6 +21,7 @@ import {
   type QueueTelemetry,
   TIMEOUT_SECONDS,
 } from '../contract/index.js';
+import { parseOptions } from '../internal/options.js';
 import { Chains } from './chains.js';
 import type { Feature } from './feature.js';
 import type { CaptureMetadata } from './prepare-push.js';
@@ -29,6 +34,7 @@ import {
   type ReserveAnswer,
 } from './receiver.js';
 import { Settler } from './settler.js';
+import { StateClient } from './state-client.js';
 import { TelemetryGuard } from './telemetry.js';
 
 /** The name of the connection that `Queue` injects by class. */
@@ -58,7 +64,9 @@ export class QueueConnection implements ObservedConnection {
   readonly features: readonly Feature[];
   readonly pusher: Pusher;
   readonly settler: Settler;
+  readonly settings: FeatureSettings;
   readonly #receiver: Receiver;
+  #state: StateClient | null = null;
 
   constructor({
     name,
@@ -70,6 +78,12 @@ export class QueueConnection implements ObservedConnection {
   }: QueueConnectionOptions) {
     this.name = name;
     this.backend = backend;
+    this.settings = parseOptions(
+      this.description,
+      FEATURE_SETTINGS,
+      backend.featureOptions ?? {},
+      QueueConfigurationException,
+    );
     this.telemetry = new TelemetryGuard(telemetry, name, (hook, error) =>
       reporter.warn(`The hook ${hook} threw. Jobs are not affected.`, error),
     );
@@ -82,6 +96,35 @@ export class QueueConnection implements ObservedConnection {
 
   get driver(): string {
     return this.backend.driver;
+  }
+
+  /** The name of the connection whose server is the state store, or null if it is off. */
+  get stateStoreName(): string | null {
+    const { stateStore } = this.settings;
+    return stateStore === true ? this.name : stateStore || null;
+  }
+
+  /** Call this once, with the connection that `stateStoreName` names, before anything uses the state store. */
+  useStateStore({ backend, description }: QueueConnection): void {
+    const invalid = (problem: string): Error =>
+      new QueueConfigurationException(
+        `The state store of ${this.description} cannot be ${description}, because ${problem}. ` +
+          'Set stateStore to the name of a SQL or Redis connection.',
+      );
+    if (!hasStateStore(backend)) throw invalid('that backend cannot hold state');
+    if (this.backend.capabilities.durable && !backend.capabilities.durable)
+      throw invalid('it is not durable');
+    this.#state = new StateClient(backend.stateStore());
+  }
+
+  /** Returns the state store, or throws an error that says how to turn it on. `feature` begins that error. */
+  state(feature: string): StateClient {
+    if (this.#state !== null) return this.#state;
+    const value = hasStateStore(this.backend) ? 'true' : "'<name of a SQL or Redis connection>'";
+    throw new QueueConfigurationException(
+      `${feature} needs a state store, but ${this.description} has none. Add \`stateStore: ${value}\` to its options, ` +
+        'or set QUEUE_STATE_STORE if the environment configures it.',
+    );
   }
 
   /** Polls for the next deliveries. The caller has validated the arguments. */
@@ -178,6 +221,21 @@ export class ConnectionDirectory {
       `There is no connection named "${name}". Configured connections: ${known || 'none'}. ` +
         'Correct the name, or add it to `connections` of KinetisQueueModule.',
     );
+  }
+
+  /** Gives each connection the state store that it names. Call this after all connections were added. */
+  linkStateStores(): void {
+    for (const connection of this.all()) {
+      const name = connection.stateStoreName;
+      if (name === null) continue;
+      const holder = this.#connections.get(name);
+      if (holder === undefined) {
+        throw new QueueConfigurationException(
+          `The stateStore of ${connection.description} is "${name}", but there is no such connection. Add it, or correct the name.`,
+        );
+      }
+      connection.useStateStore(holder);
+    }
   }
 
   all(): readonly QueueConnection[] {

@@ -3,13 +3,16 @@ import {
   type BackendFactory,
   FAILED_JOBS,
   type FailedJobsOption,
+  FEATURE_OPTIONS,
+  type FeatureOptions,
   QueueConfigurationException,
+  withFeatures,
 } from '../../contract/index.js';
 import { type EntriesOf, parseOptions, positive, unknownOptions } from '../../internal/options.js';
 import { MemoryBackend, type MemoryClock } from './memory-backend.js';
 
 /** Options of `memory()`. */
-export interface MemoryOptions {
+export interface MemoryOptions extends FeatureOptions {
   /** How long a reservation lasts. Defaults to 90 seconds. */
   readonly leaseSeconds?: number;
   /** How long failed jobs are kept. */
@@ -25,6 +28,7 @@ const OPTIONS = v.object({
     v.custom<MemoryClock>(() => true),
     { now: () => Date.now() },
   ),
+  ...FEATURE_OPTIONS,
 } satisfies EntriesOf<MemoryOptions>);
 
 /**
@@ -42,6 +46,7 @@ export function memory(options: MemoryOptions = {}): BackendFactory {
   );
   return (context) => {
     for (const warning of unknownOptions('memory()', OPTIONS, options)) context.warn(warning);
-    return new MemoryBackend(leaseSeconds, clock, failedJobs, (message) => context.warn(message));
+    const backend = new MemoryBackend(leaseSeconds, clock, failedJobs, (message) => context.warn(message));
+    return withFeatures(backend, options);
   };
 }

@@ -1,6 +1,6 @@
 import type { ConnectionOptions as TlsOptions } from 'node:tls';
 import * as v from 'valibot';
-import { QueueConfigurationException } from '../../contract/index.js';
+import { FEATURE_OPTIONS, type FeatureOptions, QueueConfigurationException } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import {
   BOOLEAN,
@@ -54,7 +54,7 @@ export interface TopologyOptions {
  *
  * @publicApi
  */
-export interface RabbitMqOptions extends TopologyOptions {
+export interface RabbitMqOptions extends TopologyOptions, FeatureOptions {
   /**
    * `amqp://user:password@host:port/vhost`, or `amqps://` for TLS. For a cluster, pass an array or separate the hosts with
    * commas, and they are tried in order. Defaults to `amqp://127.0.0.1:5672`.
@@ -133,6 +133,7 @@ export const RABBITMQ_OPTIONS = v.object({
   messageTtl: v.nullish(integer(1, MAX_TTL_MS), null),
   // A push must be confirmed before its hold queue can expire. With less time, healthy pushes would fail.
   holdGranularityMs: v.nullish(integer(100, MAX_HOLD_MS), 1_000),
+  ...FEATURE_OPTIONS,
 } satisfies EntriesOf<RabbitMqOptions>);
 
 const SETTINGS = v.pipe(

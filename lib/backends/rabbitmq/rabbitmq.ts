@@ -1,4 +1,4 @@
-import type { BackendFactory } from '../../contract/index.js';
+import { type BackendFactory, withFeatures } from '../../contract/index.js';
 import { bindMembers } from '../../internal/bind-members.js';
 import { importAmqpLib } from './connection.js';
 import { RabbitMqBackend } from './rabbitmq.backend.js';
@@ -19,8 +19,9 @@ export function rabbitmq(options: RabbitMqOptions = {}): BackendFactory {
     for (const warning of rabbitMqWarnings(options, settings)) context.warn(warning);
     await importAmqpLib();
     const connectionName = settings.connectionName ?? `kinetis ${context.connection}`;
-    return bindMembers(
+    const backend = bindMembers(
       new RabbitMqBackend({ ...settings, connectionName }, (message) => context.warn(message)),
     );
+    return withFeatures(backend, options);
   };
 }

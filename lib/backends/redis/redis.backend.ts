@@ -1,30 +1,31 @@
 import { RetentionWarnings } from '../../contract/failed-jobs-retention.js';
-import type {
-  BackendFactory,
-  BrowsePage,
-  BrowseQuery,
-  BrowsingBackend,
-  Capabilities,
-  ClearingBackend,
-  DiagnosingBackend,
-  FailedJobsBackend,
-  FailedJobsPage,
-  FailedJobsQuery,
-  Finding,
-  ListingBackend,
-  NewJob,
-  PausingBackend,
-  QueueCounts,
-  ReservedItem,
-  RetryAllResult,
-  RetryOutcome,
-  Settlement,
-  SettleOutcome,
-  StoredFailedJob,
-  StoredJob,
-  StoreOptions,
-  StoreOutcome,
-  WaitOptions,
+import {
+  type BackendFactory,
+  type BrowsePage,
+  type BrowseQuery,
+  type BrowsingBackend,
+  type Capabilities,
+  type ClearingBackend,
+  type DiagnosingBackend,
+  type FailedJobsBackend,
+  type FailedJobsPage,
+  type FailedJobsQuery,
+  type Finding,
+  type ListingBackend,
+  type NewJob,
+  type PausingBackend,
+  type QueueCounts,
+  type ReservedItem,
+  type RetryAllResult,
+  type RetryOutcome,
+  type Settlement,
+  type SettleOutcome,
+  type StoredFailedJob,
+  type StoredJob,
+  type StoreOptions,
+  type StoreOutcome,
+  type WaitOptions,
+  withFeatures,
 } from '../../contract/index.js';
 import { bindMembers } from '../../internal/bind-members.js';
 import { deleteInBatches } from '../../internal/batcher.js';
@@ -55,7 +56,8 @@ export function redis(options: RedisOptions = {}): BackendFactory {
   return async (context) => {
     await importIoRedis();
     for (const warning of settings.warnings) context.warn(warning);
-    return bindMembers(new RedisBackend(settings, (message) => context.warn(message)));
+    const backend = bindMembers(new RedisBackend(settings, (message) => context.warn(message)));
+    return withFeatures(backend, options);
   };
 }
 

@@ -2,7 +2,12 @@ import type { ConnectionOptions } from 'node:tls';
 import type { Cluster, ClusterNode, ClusterOptions, Redis, RedisOptions as ClientOptions } from 'ioredis';
 import * as v from 'valibot';
 import { FAILED_JOBS } from '../../contract/failed-jobs-retention.js';
-import { type FailedJobsOption, QueueConfigurationException } from '../../contract/index.js';
+import {
+  type FailedJobsOption,
+  FEATURE_OPTIONS,
+  type FeatureOptions,
+  QueueConfigurationException,
+} from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import {
   type EntriesOf,
@@ -29,7 +34,7 @@ export interface RedisClusterOptions {
  *
  * @publicApi
  */
-export interface RedisOptions {
+export interface RedisOptions extends FeatureOptions {
   /** `redis://[user:password@]host:port/database`, or `rediss://` for TLS. */
   readonly url?: string;
   /**
@@ -143,6 +148,7 @@ const OPTIONS = v.object({
   leaseSeconds: v.nullish(positive('seconds'), 90),
   failedJobs: FAILED_JOBS,
   commandTimeoutMs: v.nullish(positive('milliseconds', LONGEST_TIMER_MS), 5_000),
+  ...FEATURE_OPTIONS,
 } satisfies EntriesOf<RedisOptions>);
 
 type ServerKey = keyof typeof SERVER;

@@ -1,6 +1,11 @@
 import * as v from 'valibot';
 import { FAILED_JOBS } from '../../contract/failed-jobs-retention.js';
-import { type FailedJobsOption, QueueConfigurationException } from '../../contract/index.js';
+import {
+  type FailedJobsOption,
+  FEATURE_OPTIONS,
+  type FeatureOptions,
+  QueueConfigurationException,
+} from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import {
   BOOLEAN,
@@ -61,7 +66,7 @@ export type SqlConnectionOptions = SqliteConnectionOptions | SqlServerConnection
  *
  * @publicApi
  */
-export interface SqlOptions {
+export interface SqlOptions extends FeatureOptions {
   /**
    * A `postgresql:`, `mysql:`, `mariadb:`, `sqlite:` or `file:` URL. Install pg, mysql2 or better-sqlite3 for it. Passing
    * `undefined` throws, so that a missing environment variable is noticed.
@@ -163,6 +168,7 @@ const OPTIONS = v.object({
   commandTimeoutMs: v.nullish(positive('milliseconds'), 30_000),
   notify: v.nullish(BOOLEAN, true),
   prepareStatements: v.nullish(BOOLEAN),
+  ...FEATURE_OPTIONS,
 } satisfies EntriesOf<SqlOptions>);
 
 type Parsed = v.InferOutput<typeof OPTIONS>;

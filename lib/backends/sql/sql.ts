@@ -1,4 +1,4 @@
-import type { BackendFactory } from '../../contract/index.js';
+import { type BackendFactory, withFeatures } from '../../contract/index.js';
 import { bindMembers } from '../../internal/bind-members.js';
 import { databaseSource } from './open-database.js';
 import { SqlClient } from './sql-client.js';
@@ -22,6 +22,7 @@ export function sql(options: SqlOptions = {}): BackendFactory {
   return async (context) => {
     for (const warning of settings.warnings) context.warn(warning);
     const source = await databaseSource(settings, context);
-    return bindMembers(new SqlBackend(new SqlClient(source, settings), settings, context));
+    const backend = bindMembers(new SqlBackend(new SqlClient(source, settings), settings, context));
+    return withFeatures(backend, options);
   };
 }

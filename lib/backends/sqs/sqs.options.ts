@@ -1,6 +1,6 @@
 import type { SQSClient, SQSClientConfig } from '@aws-sdk/client-sqs';
 import * as v from 'valibot';
-import { QueueConfigurationException } from '../../contract/index.js';
+import { FEATURE_OPTIONS, type FeatureOptions, QueueConfigurationException } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { BOOLEAN, type EntriesOf, integer, must, parseOptions } from '../../internal/options.js';
 import { BATCH_BYTES, MAX_NAME_LENGTH, MAX_VISIBILITY_SECONDS } from './message.js';
@@ -10,7 +10,7 @@ import { BATCH_BYTES, MAX_NAME_LENGTH, MAX_VISIBILITY_SECONDS } from './message.
  *
  * @publicApi
  */
-export interface SqsOptions {
+export interface SqsOptions extends FeatureOptions {
   /** The AWS region. Defaults to the one that the SDK finds in the environment or the shared config files. */
   readonly region?: string;
   /** The URL of a VPC endpoint or an emulator. Defaults to the endpoint of the region. */
@@ -83,6 +83,7 @@ export const SQS_OPTIONS = v.object({
   maxMessageBytes: v.nullish(integer(1), BATCH_BYTES),
   requestTimeoutMs: v.nullish(integer(1, LONGEST_TIMER_MS - MAX_WAIT_SECONDS * 1_000), 10_000),
   retrySends: v.optional(BOOLEAN, false),
+  ...FEATURE_OPTIONS,
 } satisfies EntriesOf<SqsOptions>);
 
 const SETTINGS = v.pipe(

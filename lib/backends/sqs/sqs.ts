@@ -1,4 +1,4 @@
-import type { BackendFactory } from '../../contract/index.js';
+import { type BackendFactory, withFeatures } from '../../contract/index.js';
 import { bindMembers } from '../../internal/bind-members.js';
 import { unknownOptions } from '../../internal/options.js';
 import { SqsBackend } from './sqs.backend.js';
@@ -19,6 +19,7 @@ export function sqs(options: SqsOptions = {}): BackendFactory {
   return async (context) => {
     for (const warning of unknownOptions('sqs()', SQS_OPTIONS, options)) context.warn(warning);
     await importSqs();
-    return bindMembers(new SqsBackend(settings, (message) => context.warn(message)));
+    const backend = bindMembers(new SqsBackend(settings, (message) => context.warn(message)));
+    return withFeatures(backend, options);
   };
 }

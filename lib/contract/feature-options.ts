@@ -1,0 +1,54 @@
+import * as v from 'valibot';
+import { BOOLEAN, type EntriesOf, integer, must } from '../internal/options.js';
+import { NAME, POSITIVE_SECONDS } from './checks.js';
+
+/**
+ * The optional features of a connection. Every backend that stores jobs accepts these options.
+ *
+ * @publicApi
+ */
+export interface FeatureOptions {
+  /**
+   * Where job status and schedules are kept: `true` for this connection's own server, or the name of another connection.
+   * RabbitMQ and SQS must name another connection. Defaults to false, which turns those features off.
+   */
+  readonly stateStore?: boolean | string;
+  /** Tracks every job of this connection, unless the job or the push sets `track: false`. Defaults to false. */
+  readonly track?: boolean;
+  /** How long the status of a finished job is kept. The first limit that is reached applies. */
+  readonly history?: HistoryOptions;
+}
+
+/** The retention of finished tracked jobs. */
+export interface HistoryOptions {
+  /** Defaults to one day. */
+  readonly maxAgeSeconds?: number;
+  /** Counted separately for each queue and final state. Defaults to 10,000. */
+  readonly maxCount?: number;
+}
+
+/** Spread these into the options schema of a backend. */
+export const FEATURE_OPTIONS = {
+  stateStore: v.optional(
+    must('true, false or the name of a connection', v.union([v.boolean(), NAME])),
+    false,
+  ),
+  track: v.optional(BOOLEAN, false),
+  history: v.optional(
+    v.object({
+      maxAgeSeconds: v.optional(POSITIVE_SECONDS, 24 * 3_600),
+      maxCount: v.optional(integer(1), 10_000),
+    } satisfies EntriesOf<HistoryOptions>),
+    {},
+  ),
+} satisfies EntriesOf<FeatureOptions>;
+
+export const FEATURE_SETTINGS = v.object(FEATURE_OPTIONS);
+
+/** `FeatureOptions` with their defaults. */
+export type FeatureSettings = v.InferOutput<typeof FEATURE_SETTINGS>;
+
+/** Passes the feature options of a backend function on to its connection. */
+export function withFeatures<Backend extends object>(backend: Backend, options: FeatureOptions): Backend {
+  return Object.assign(backend, { featureOptions: v.parse(FEATURE_SETTINGS, options) });
+}
