@@ -21,6 +21,7 @@ export {
   OnJobEvent,
 } from './events/index.js';
 export * from './contract/exceptions.js';
+export * from './contract/tracking-exceptions.js';
 
 // Types of options and results.
 export type {
@@ -44,14 +45,22 @@ export type {
   FailedJobs,
   FailedJobsFilter,
   FailedJobsListOptions,
+  FinishedJobState,
+  HistoryListOptions,
   JobBrowser,
   JobEntry,
+  JobHistory,
+  JobStatus,
   JobView,
   PushEntry,
   PushManyOptions,
   PushOptions,
   PushResult,
   ReserveAnswer,
+  ResultOptions,
+  TrackedJob,
+  TrackedJobState,
+  WatchOptions,
 } from './queue/index.js';
 export type { MemoryClock } from './backends/memory/memory-backend.js';
 export type { MemoryOptions } from './backends/memory/memory.js';
@@ -147,6 +156,8 @@ export type {
   StoredJob,
   StoreOptions,
   StoreOutcome,
+  Tracking,
+  TrackOption,
   WaitOptions,
   WireValue,
 } from './contract/index.js';

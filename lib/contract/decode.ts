@@ -9,6 +9,7 @@ import {
   type JobBody,
   type JobHeader,
   type StoredArguments,
+  type Tracking,
   type WireObject,
 } from './envelope.js';
 import { QueuedJob } from './queued-job.js';
@@ -101,6 +102,7 @@ function decodeBody(body: Fields): JobBody {
     maxAttempts: nullableCount(body, 'maxAttempts', 'body'),
     metadata: strings(body['metadata'], 'body.metadata'),
     chain: list(body['chain'], 'body.chain').map((step, index) => decodeStep(step, `body.chain[${index}]`)),
+    ...decodeTracking(body, 'body'),
   };
 }
 
@@ -120,6 +122,13 @@ function decodeArguments(fields: Fields, at: string): StoredArguments {
   return { args, undefinedArgs: names(fields['undefinedArgs'], `${at}.undefinedArgs`) };
 }
 
+function decodeTracking(fields: Fields, at: string): { readonly track: Tracking } | undefined {
+  if (fields['track'] === undefined) return undefined;
+  const track = record(fields['track'], `${at}.track`);
+  if (track['retentionSeconds'] === undefined) return { track: {} };
+  return { track: { retentionSeconds: positive(track, 'retentionSeconds', `${at}.track`) } };
+}
+
 function decodeStep(value: unknown, at: string): ChainStep {
   const step = record(value, at);
   if (!isName(step['queue'])) throw malformed(`${at}.queue`, 'a queue name');
@@ -137,6 +146,7 @@ function decodeStep(value: unknown, at: string): ChainStep {
     leaseSeconds: step['leaseSeconds'] === null ? null : positive(step, 'leaseSeconds', at),
     delaySeconds,
     metadata: strings(step['metadata'], `${at}.metadata`),
+    ...decodeTracking(step, at),
   };
 }
 

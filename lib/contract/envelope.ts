@@ -11,7 +11,7 @@ export const FEATURES_VERSION = 2;
  * The body fields that a worker must not ignore. A job requires each one that is set on it or on a later job of its
  * chain. To keep a new feature's jobs away from older workers, add its field here and read it in `decode.ts`.
  */
-export const FEATURE_FIELDS = ['undefinedArgs'] as const satisfies readonly (keyof JobBody &
+export const FEATURE_FIELDS = ['undefinedArgs', 'track'] as const satisfies readonly (keyof JobBody &
   keyof ChainStep)[];
 
 /** The `rank` of a deferred job. It is above every priority, and lasts until the next delivery. */
@@ -92,6 +92,12 @@ export interface StoredArguments {
   readonly undefinedArgs?: readonly string[] | undefined;
 }
 
+/** Marks a job whose status is kept in the state store. */
+export interface Tracking {
+  /** How long the status is kept after the job has finished. Defaults to the connection's `history.maxAgeSeconds`. */
+  readonly retentionSeconds?: number | undefined;
+}
+
 /** A later job of a chain, which is stored when the job before it succeeds. */
 export interface ChainStep extends StoredArguments {
   /** The id that the job will have. It is assigned when the chain is pushed. */
@@ -104,6 +110,8 @@ export interface ChainStep extends StoredArguments {
   readonly delaySeconds: number;
   /** These entries are added to the metadata that the job inherits from the job before it. */
   readonly metadata: { readonly [key: string]: string };
+  /** It is absent unless the job is tracked. */
+  readonly track?: Tracking | undefined;
 }
 
 /**
@@ -121,6 +129,8 @@ export interface JobBody extends StoredArguments {
   readonly maxAttempts: number | null;
   readonly metadata: { readonly [key: string]: string };
   readonly chain: readonly ChainStep[];
+  /** It is absent unless the job is tracked. */
+  readonly track?: Tracking | undefined;
 }
 
 export function encodeBody(body: JobBody): string {

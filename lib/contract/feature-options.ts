@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { BOOLEAN, type EntriesOf, integer, must } from '../internal/options.js';
+import { BOOLEAN, type EntriesOf, integer, must, type Schema, strictOptions } from '../internal/options.js';
 import { NAME, POSITIVE_SECONDS } from './checks.js';
 
 /**
@@ -26,6 +26,16 @@ export interface HistoryOptions {
   /** Counted separately for each queue and final state. Defaults to 10,000. */
   readonly maxCount?: number;
 }
+
+/** Whether a job is tracked. An object turns tracking on, and sets how many seconds the finished job's status is kept. */
+export type TrackOption = boolean | { readonly retentionSeconds?: number };
+
+const TRACK_SETTINGS = strictOptions({ retentionSeconds: v.optional(POSITIVE_SECONDS) });
+const TRACK_FLAG = must('true, false or an object such as { retentionSeconds: 3600 }', v.boolean());
+
+export const TRACK = v.lazy((input) =>
+  typeof input === 'object' && input !== null ? TRACK_SETTINGS : TRACK_FLAG,
+) as Schema<TrackOption>;
 
 /** Spread these into the options schema of a backend. */
 export const FEATURE_OPTIONS = {

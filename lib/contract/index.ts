@@ -17,3 +17,4 @@ export * from './settlement.js';
 export * from './state-store.js';
 export * from './store.js';
 export * from './telemetry.js';
+export * from './tracking-exceptions.js';

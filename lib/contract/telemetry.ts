@@ -38,6 +38,8 @@ export interface DeliveryOutcome {
   readonly cause: FailureCause | null;
   /** True if the error came from the job, and false if it came from the settlement or there is none. */
   readonly jobFailed: boolean;
+  /** True if the job was removed because it is cancelled. `became` is then `failed`, without a cause or an error. */
+  readonly cancelled?: boolean;
   /** The strings in `@Sensitive()` arguments. They must not appear in a recorded error. */
   secrets(): readonly string[];
 }

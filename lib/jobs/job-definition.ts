@@ -1,5 +1,5 @@
 import 'reflect-metadata';
-import { JobDeclarationException, parseArgument, UNIQUE_KEY } from '../contract/index.js';
+import { JobDeclarationException, parseArgument, type TrackOption, UNIQUE_KEY } from '../contract/index.js';
 import { describeType } from '../internal/describe.js';
 import type { ArgumentPlan } from './arguments/argument-plan.js';
 import type { Backoff, SharedJobSettings } from './job-options.js';
@@ -34,6 +34,8 @@ export interface JobDefinition {
   readonly priority: number;
   readonly leaseSeconds: number | null;
   readonly timeoutSeconds: number | null;
+  /** It is undefined if the connection decides. */
+  readonly track?: TrackOption | undefined;
   readonly args: readonly ArgumentPlan[];
   readonly inject: readonly unknown[] | null;
   /** It is null if the class has no `@OnJobFailed()` method. */
@@ -57,6 +59,7 @@ export function defineJob(
     priority: settings.priority,
     leaseSeconds: settings.leaseSeconds ?? null,
     timeoutSeconds: settings.timeoutSeconds ?? null,
+    track: settings.track,
   });
   Reflect.defineMetadata(DEFINITION, definition, fields.target);
   return definition;

@@ -8,6 +8,8 @@ export interface JobDeliveryFields {
   readonly maxAttempts: number;
   readonly signal: AbortSignal;
   extend(seconds: number): Promise<void>;
+  /** Stores the progress of a tracked job. */
+  readonly onProgress?: ((value: unknown) => Promise<void>) | undefined;
 }
 
 /**
@@ -51,7 +53,7 @@ export class JobDelivery {
     return (this.#pushedAt ??= this.#fields.job.pushedAt);
   }
 
-  /** Aborts when the job loses its lease or times out, or when the worker is forced to stop. */
+  /** Aborts when the job loses its lease, times out or is cancelled, or when the worker is forced to stop. */
   get signal(): AbortSignal {
     // The worker creates a signal only when a handler reads it.
     return this.#fields.signal;
@@ -71,6 +73,16 @@ export class JobDelivery {
    */
   extend(options: { readonly seconds: number }): Promise<void> {
     return this.#fields.extend(options.seconds);
+  }
+
+  /**
+   * Reports the progress of a tracked job, such as a percentage. It must be JSON data of at most 16 KiB. Writes are
+   * throttled, and the last value is always stored. It does nothing if the job is not tracked.
+   *
+   * @throws UnserializableResultException if the value is invalid. An error of the state store is only logged.
+   */
+  async progress(value: unknown): Promise<void> {
+    await this.#fields.onProgress?.(value);
   }
 }
 

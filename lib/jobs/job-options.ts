@@ -5,6 +5,8 @@ import {
   NAME,
   POSITIVE_SECONDS,
   PRIORITY,
+  TRACK,
+  type TrackOption,
 } from '../contract/index.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { type EntriesOf, must, parseOptions } from '../internal/options.js';
@@ -55,6 +57,8 @@ export interface JobOptions {
   readonly leaseSeconds?: number;
   /** How many seconds the job may take, including its middleware. There is no limit by default. */
   readonly timeoutSeconds?: number;
+  /** Keeps the job's status, progress and result for `queue.job(id)`. Defaults to the connection's `track`. */
+  readonly track?: TrackOption;
   /** The properties that hold the constructor's arguments, in order. By default they are read from its source. */
   readonly args?: readonly string[];
   /** The injection tokens for the parameters of `handle()`, in order. Defaults to the parameters' emitted types. */
@@ -116,6 +120,7 @@ export const SHARED_JOB_OPTIONS = {
   priority: v.optional(PRIORITY, 0),
   leaseSeconds: v.optional(POSITIVE_SECONDS),
   timeoutSeconds: v.optional(POSITIVE_SECONDS),
+  track: v.optional(TRACK),
 } satisfies EntriesOf<SharedJobOptions>;
 
 export type SharedJobSettings = v.InferOutput<v.ObjectSchema<typeof SHARED_JOB_OPTIONS, undefined>>;

@@ -19,6 +19,7 @@ import { checkNest, discoverJobs, NestDeliveryScopes } from '../jobs/scope/index
 import {
   type CaptureMetadata,
   ConnectionDirectory,
+  DEFAULT_CONNECTION,
   errorText,
   QueueConnection,
   type QueueReporter,
@@ -82,13 +83,15 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
   async onModuleInit(): Promise<void> {
     await checkNest(this.#modules, this.#moduleRef);
     this.#jobs ??= this.#discover();
+    this.#assertStateStores();
     this.#logEnvironment();
   }
 
   /** Runs after every `onModuleDestroy`, which may still push, and before the application's databases close. */
   async beforeApplicationShutdown(): Promise<void> {
     for (const stop of this.#stopObserving) stop();
-    for (const { name, backend } of this.connections.all()) {
+    for (const { name, backend, tracker } of this.connections.all()) {
+      tracker.close();
       try {
         await backend.close();
       } catch (error) {
@@ -167,6 +170,14 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
       `Job ${name} uses the unknown connection "${connection}". Use one of ${quoted(connections)}, or add it to the ` +
         'connections of KinetisQueueModule.',
     );
+  }
+
+  #assertStateStores(): void {
+    for (const { name, track, connection: declared } of this.jobs.registry.definitions()) {
+      if (!track) continue;
+      const connection = this.connections.get(declared ?? DEFAULT_CONNECTION);
+      if (connection.backend.capabilities.delivers) connection.state(`The tracked job ${name}`);
+    }
   }
 
   /** Logs only the names of variables, because a value may be a secret. */

@@ -13,12 +13,9 @@ const MAX_STACK_LENGTH = 32_768;
  * place of each secret. Never throws.
  */
 export function failureOf(error: unknown, cause: FailureCause, secrets: readonly string[] = []): Failure {
-  const spellings = spellingsOf(secrets);
-  const clean = (text: string, maxLength: number): string => {
-    // Redaction comes first, because a secret that was cut in two would not be found.
-    for (const spelling of spellings) text = text.replaceAll(spelling, REDACTED);
-    return storable(text, maxLength);
-  };
+  const redact = redactor(secrets);
+  // Redaction comes first, because a secret that was cut in two would not be found.
+  const clean = (text: string, maxLength: number): string => storable(redact(text), maxLength);
   try {
     const message = messageOfThrown(error, (text) => clean(text, MAX_MESSAGE_LENGTH));
     const stack = textAt(error, 'stack');
@@ -43,6 +40,12 @@ export function asError(error: unknown): Error {
 export function errorText(error: unknown): { readonly message: string; readonly stack: string | undefined } {
   const { error: name, message, stack } = failureOf(error, 'fatal');
   return { message: message || name, stack: stack ?? undefined };
+}
+
+/** Returns a function that puts `[redacted]` in place of each secret. */
+export function redactor(secrets: readonly string[]): (text: string) => string {
+  const spellings = spellingsOf(secrets);
+  return (text) => spellings.reduce((rest, spelling) => rest.replaceAll(spelling, REDACTED), text);
 }
 
 /** Returns the secrets in plain, JSON and URL form. The longest comes first, because one may contain another. */

@@ -1,4 +1,4 @@
-import type { FailureCause, NewJob, QueuedJob } from '../contract/index.js';
+import type { FailureCause, NewJob, QueuedJob, StoreOutcome } from '../contract/index.js';
 import type { DeliveryScope, JobDefinition } from '../jobs/index.js';
 import type { CheckedPush } from './prepare-push.js';
 
@@ -13,7 +13,15 @@ type Awaitable<T> = T | Promise<T>;
  */
 export interface Feature {
   /** Called with the validated and serializable jobs of one call, just before they are stored. Throw to reject the push. */
-  beforePush?(pushes: readonly CheckedPush[]): Awaitable<void>;
+  beforePush?(pushes: readonly CheckedPush[], jobs: readonly NewJob[]): Awaitable<unknown>;
+  /** Called with the backend's outcome for each of `jobs`. A chain has several pushes, but only one job. */
+  afterPush?(
+    pushes: readonly CheckedPush[],
+    jobs: readonly NewJob[],
+    outcomes: readonly StoreOutcome[],
+  ): Awaitable<unknown>;
+  /** Called when a worker has connected, before it fetches a job. An error counts as one of the backend's `connect()`. */
+  beforeStart?(): Promise<void>;
   /**
    * Called before the middleware and the handler. While it waits, the job keeps its slot, its lease is renewed, and its
    * timeout has not started. A returned verdict skips the job's code and the remaining `beforeRun` hooks.
@@ -46,10 +54,16 @@ export interface HeldDelivery {
   readonly instance: object | null;
   /** Null if the scope was not opened. */
   readonly scope: DeliveryScope | null;
+  /** The call of `handle()`, or null if there was none. */
+  readonly handling: Promise<unknown> | null;
+  /** Receives the values of `JobDelivery.progress()`. */
+  onProgress: ((value: unknown) => Promise<void>) | undefined;
   /** The time since the worker received the job. */
   readonly durationMs: number;
   /** Aborts on a timeout, a lost lease, a forced stop or `abort()`. */
   readonly signal: AbortSignal;
+  /** Corrects the number of this attempt. Only `beforeRun` may call it. */
+  setAttempts(attempts: number): void;
   /** Asks the handler to end. Only the first reason counts. */
   abort(reason: Error): void;
   /** Runs `work` in the telemetry context of the delivery. */
@@ -67,6 +81,8 @@ export type Verdict =
   | ({ readonly action: 'postpone'; readonly graceRounds: number } & Redelivery)
   /** As if the job had never been delivered. */
   | ({ readonly action: 'requeue' } & Redelivery)
+  /** The job is cancelled. It is acked, and its chain ends. */
+  | { readonly action: 'discard'; readonly error: unknown }
   | { readonly action: 'fail'; readonly error: unknown; readonly cause: FailureCause };
 
 interface Redelivery {

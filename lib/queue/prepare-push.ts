@@ -10,6 +10,7 @@ import {
   parseArgument,
   type PushSpan,
   type QueueBackend,
+  type Tracking,
   UnserializableJobException,
 } from '../contract/index.js';
 import { randomText } from '../internal/random.js';
@@ -40,6 +41,7 @@ export interface PushRequest {
 /** A push that has its defaults and that the backend supports. */
 export interface CheckedPush extends PushRequest {
   readonly id: string;
+  readonly pushedAt: string;
   readonly queue: string;
   readonly delaySeconds: number;
   readonly maxAttempts: number | null;
@@ -47,6 +49,7 @@ export interface CheckedPush extends PushRequest {
   /** The hash of the key. */
   readonly uniqueKey: string | null;
   readonly metadata: Metadata;
+  readonly track: Tracking | undefined;
 }
 
 /** Throws `InvalidQueueArgumentException` if the value is not a job. */
@@ -75,15 +78,24 @@ export function checkPush(
     options,
     call,
     id: newId(),
+    pushedAt: now().iso,
     queue: options.queue ?? definition.queue,
     delaySeconds: options.delaySeconds ?? 0,
     maxAttempts: options.maxAttempts === undefined ? definition.maxAttempts : options.maxAttempts,
     priority: options.priority ?? definition.priority,
     uniqueKey: key === null ? null : hashUniqueKey(key),
     metadata,
+    track: trackingOf(options, definition, backend),
   };
   assertSupported(push, backend);
   return push;
+}
+
+/** A backend that runs the job inside the push has no status to keep. */
+function trackingOf(options: PushOptions, job: JobDefinition, backend: QueueBackend): Tracking | undefined {
+  const track = options.track ?? job.track ?? backend.featureOptions?.track ?? false;
+  if (track === false || !backend.capabilities.delivers) return undefined;
+  return { ...(typeof job.track === 'object' ? job.track : {}), ...(track === true ? {} : track) };
 }
 
 function assertSupported(push: CheckedPush, { driver, capabilities, whyNot }: QueueBackend): void {
@@ -118,13 +130,14 @@ export function encodePush(
   const { header, body } = encodeEnvelope(
     {
       id: push.id,
-      pushedAt: now().iso,
+      pushedAt: push.pushedAt,
       class: definition.name,
       args,
       undefinedArgs,
       maxAttempts: push.maxAttempts,
       metadata: span === null ? push.metadata : { ...carrierOf(span), ...push.metadata },
       chain,
+      track: push.track,
     },
     { leaseSeconds: definition.leaseSeconds, priority: push.priority, uniqueKey: push.uniqueKey },
   );

@@ -7,6 +7,8 @@ import {
   NAME,
   parseArgument,
   PRIORITY,
+  TRACK,
+  type TrackOption,
   UNIQUE_KEY,
 } from '../contract/index.js';
 import { describe } from '../internal/describe.js';
@@ -32,6 +34,8 @@ export interface PushOptions {
   readonly uniqueKey?: string;
   /** String keys and values that are stored with the job, up to 4 KB in total. */
   readonly metadata?: Readonly<Record<string, string>>;
+  /** Keeps the job's status, progress and result for `queue.job(id)`. Defaults to the job's `track`. */
+  readonly track?: TrackOption;
   /** An open database transaction. The job is stored only if it commits. The backend must support transactions. */
   readonly transaction?: unknown;
 }
@@ -77,6 +81,7 @@ const PUSH_OPTIONS = v.object({
     ),
   ),
   transaction: v.optional(v.unknown()),
+  track: v.optional(TRACK),
 } satisfies EntriesOf<PushOptions>);
 
 const OPTION_NAMES = Object.keys(PUSH_OPTIONS.entries);

@@ -97,12 +97,16 @@ export class Pusher {
     try {
       const jobs = encode();
       for (const feature of this.#features) {
-        const returned = feature.beforePush?.(pushes);
+        const returned = feature.beforePush?.(pushes, jobs);
         if (returned instanceof Promise) await returned;
       }
       outcomes = await (spans.shared === null
         ? this.#backend.store(jobs, options)
         : this.#telemetry.within(spans.shared, null, async () => this.#backend.store(jobs, options)));
+      for (const feature of this.#features) {
+        const returned = feature.afterPush?.(pushes, jobs, outcomes);
+        if (returned instanceof Promise) await returned;
+      }
       const result = resultOf(outcomes);
       spans.end(undefined, outcomes);
       return result;

@@ -13,10 +13,12 @@ import {
 import type { QueueConnection } from './queue-connection.js';
 import type { Queue } from './queue.js';
 import { FailedJobs, JobBrowser } from './stored-jobs.js';
+import { JobHistory } from './tracking/job-history.js';
+import { trackingFailedJobs, trackingRemovals } from './tracking/tracked-admin.js';
 
 /**
- * Manages failed jobs, browses stored jobs, and pauses and resumes queues. An operation that the backend does not support
- * throws `QueueNotAdministrableException`. So does injecting this class, if the backend supports none of them.
+ * Manages failed jobs, browses stored and finished jobs, and pauses and resumes queues. An operation that the backend does
+ * not support throws `QueueNotAdministrableException`. So does injecting this class, if the backend supports none of them.
  *
  * @publicApi
  */
@@ -25,8 +27,8 @@ export class QueueAdmin {
 
   constructor(queue: Queue) {
     this.#connection = queue.connection;
-    const { backend } = this.#connection;
-    if (!keepsFailedJobs(backend) && !canBrowse(backend) && !canPause(backend)) {
+    const { backend, hasStateStore } = this.#connection;
+    if (!keepsFailedJobs(backend) && !canBrowse(backend) && !canPause(backend) && !hasStateStore) {
       const operations = 'keep failed jobs, browse jobs or pause queues';
       throw this.#unsupported('QueueAdmin', operations, backend.whyNot?.failedJobs);
     }
@@ -34,16 +36,22 @@ export class QueueAdmin {
 
   /** The jobs that failed permanently. */
   get failed(): FailedJobs {
-    const { backend } = this.#connection;
-    if (keepsFailedJobs(backend)) return new FailedJobs(backend);
-    throw this.#unsupported('failed', 'keep failed jobs', backend.whyNot?.failedJobs);
+    const { backend, hasStateStore, tracker } = this.#connection;
+    if (!keepsFailedJobs(backend))
+      throw this.#unsupported('failed', 'keep failed jobs', backend.whyNot?.failedJobs);
+    return new FailedJobs(backend, hasStateStore ? trackingFailedJobs(backend, tracker.records()) : backend);
   }
 
   /** The jobs that are ready, delayed or reserved. */
   get browse(): JobBrowser {
-    const { backend } = this.#connection;
-    if (canBrowse(backend)) return new JobBrowser(backend);
-    throw this.#unsupported('browse', 'browse jobs');
+    const { backend, hasStateStore, tracker } = this.#connection;
+    if (!canBrowse(backend)) throw this.#unsupported('browse', 'browse jobs');
+    return new JobBrowser(backend, hasStateStore ? trackingRemovals(backend, tracker.records()) : backend);
+  }
+
+  /** The tracked jobs that have finished. Throws `QueueConfigurationException` if the connection has no state store. */
+  get history(): JobHistory {
+    return new JobHistory(this.#connection.tracker.records('history'));
   }
 
   /** Stops all workers from fetching jobs of the queue. Pushes still work, and running jobs finish. */

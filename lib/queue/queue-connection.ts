@@ -36,6 +36,7 @@ import {
 import { Settler } from './settler.js';
 import { StateClient } from './state-client.js';
 import { TelemetryGuard } from './telemetry.js';
+import { Tracker } from './tracking/tracker.js';
 
 /** The name of the connection that `Queue` injects by class. */
 export const DEFAULT_CONNECTION = 'default';
@@ -65,6 +66,7 @@ export class QueueConnection implements ObservedConnection {
   readonly pusher: Pusher;
   readonly settler: Settler;
   readonly settings: FeatureSettings;
+  readonly tracker = new Tracker(this);
   readonly #receiver: Receiver;
   #state: StateClient | null = null;
 
@@ -88,7 +90,7 @@ export class QueueConnection implements ObservedConnection {
       reporter.warn(`The hook ${hook} threw. Jobs are not affected.`, error),
     );
     const chains = new Chains(this.telemetry);
-    this.features = [...features, chains];
+    this.features = [...features, this.tracker, chains];
     this.pusher = new Pusher(backend, this.telemetry, this.features, captureMetadata);
     this.settler = new Settler(backend, chains);
     this.#receiver = new Receiver(backend, (message) => reporter.warn(message));
@@ -102,6 +104,10 @@ export class QueueConnection implements ObservedConnection {
   get stateStoreName(): string | null {
     const { stateStore } = this.settings;
     return stateStore === true ? this.name : stateStore || null;
+  }
+
+  get hasStateStore(): boolean {
+    return this.#state !== null;
   }
 
   /** Call this once, with the connection that `stateStoreName` names, before anything uses the state store. */
@@ -120,6 +126,12 @@ export class QueueConnection implements ObservedConnection {
   /** Returns the state store, or throws an error that says how to turn it on. `feature` begins that error. */
   state(feature: string): StateClient {
     if (this.#state !== null) return this.#state;
+    if (!this.backend.capabilities.delivers) {
+      throw new QueueConfigurationException(
+        `${feature} needs a state store, but ${this.description} runs each job inside its push. Use ` +
+          'memory({ stateStore: true }) with a worker instead.',
+      );
+    }
     const value = hasStateStore(this.backend) ? 'true' : "'<name of a SQL or Redis connection>'";
     throw new QueueConfigurationException(
       `${feature} needs a state store, but ${this.description} has none. Add \`stateStore: ${value}\` to its options, ` +
@@ -227,6 +239,7 @@ export class ConnectionDirectory {
   linkStateStores(): void {
     for (const connection of this.all()) {
       const name = connection.stateStoreName;
+      if (name === null && connection.settings.track) connection.state('The option `track`');
       if (name === null) continue;
       const holder = this.#connections.get(name);
       if (holder === undefined) {

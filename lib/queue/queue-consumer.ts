@@ -38,7 +38,8 @@ export class QueueConsumer {
   }
 
   /** Removes a job that succeeded, and stores the next job of its chain. */
-  ack(job: QueuedJob): Promise<void> {
+  async ack(job: QueuedJob): Promise<void> {
+    await this.#connection.tracker.settling(job);
     return this.#connection.settler.ack(job);
   }
 
@@ -53,7 +54,8 @@ export class QueueConsumer {
   }
 
   /** Fails the job permanently. */
-  fail(job: QueuedJob, error: unknown): Promise<void> {
+  async fail(job: QueuedJob, error: unknown): Promise<void> {
+    await this.#connection.tracker.settling(job, { error });
     return this.#connection.settler.fail(job, error);
   }
 

@@ -1,6 +1,6 @@
-import { InvalidQueueArgumentException, type QueueCounts } from '../contract/index.js';
+import { InvalidQueueArgumentException, JOB_ID, parseArgument, type QueueCounts } from '../contract/index.js';
 import { describeType } from '../internal/describe.js';
-import type { JobInstance } from '../jobs/index.js';
+import { isJobClass, type JobClass, jobDefinition, type JobInstance } from '../jobs/index.js';
 import { pushChain } from './chains.js';
 import { definitionOfPushed, type PushRequest } from './prepare-push.js';
 import {
@@ -15,6 +15,7 @@ import {
   type PushResult,
 } from './push-options.js';
 import { type ConnectionDirectory, DEFAULT_CONNECTION, type QueueConnection } from './queue-connection.js';
+import { TrackedJob } from './tracking/tracked-job.js';
 
 /**
  * Pushes jobs. Inject the class for the connection `default`, or use `@InjectQueue(name)` for another connection.
@@ -76,6 +77,27 @@ export class Queue {
     return pushChain(this.#routeAll('chain()', requests).pusher, requests);
   }
 
+  /**
+   * Returns the handle of a tracked job, without contacting a server. The job's class gives the result its type, and selects
+   * the connection as it does for a push.
+   *
+   * @throws QueueConfigurationException if the connection has no state store
+   */
+  job<J extends JobInstance = JobInstance>(
+    id: string,
+    jobClass?: JobClass<J>,
+  ): TrackedJob<Awaited<ReturnType<J['handle']>>> {
+    const call = 'job()';
+    parseArgument(`${call}: id`, JOB_ID, id);
+    if (jobClass === undefined) return new TrackedJob(this.connection.tracker, id);
+    if (!isJobClass(jobClass)) {
+      throw new InvalidQueueArgumentException(
+        `${call}: the second argument must be a class that has @Job(), but got ${describeType(jobClass)}.`,
+      );
+    }
+    return new TrackedJob(this.#route({ definition: jobDefinition(jobClass), call }).tracker, id);
+  }
+
   /** Returns the number of ready and delayed jobs. */
   size(queue = 'default'): Promise<number> {
     return this.connection.size(queue);
@@ -102,7 +124,7 @@ export class Queue {
   }
 
   /** Only the default `Queue` forwards a job to the connection that the job declares. */
-  #route({ definition, call }: PushRequest): QueueConnection {
+  #route({ definition, call }: Pick<PushRequest, 'definition' | 'call'>): QueueConnection {
     const declared = definition.connection;
     if (declared === null || declared === this.name) return this.connection;
     if (this.name === DEFAULT_CONNECTION) return this.#directory.get(declared);

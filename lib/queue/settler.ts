@@ -48,6 +48,8 @@ export class Settler {
     switch (verdict.action) {
       case 'succeed':
         return { operation: 'ack', receipt, followUps: verdict.followUps?.jobs ?? [] };
+      case 'discard':
+        return { operation: 'ack', receipt, followUps: [] };
       case 'retry':
         return releaseOf(job, verdict.delaySeconds, { attempts: header.attempts + 1 });
       case 'postpone':

@@ -18,6 +18,7 @@ import {
   type StoredJob,
 } from '../contract/index.js';
 import { oneOf } from '../internal/options.js';
+import type { FailedJobChanges, Removal } from './tracking/tracked-admin.js';
 
 /** The fields of a stored job. Arguments are not redacted. */
 export type JobView = Pick<
@@ -99,8 +100,10 @@ const BROWSE_QUERY = v.object({
  */
 export class FailedJobs {
   readonly #backend: FailedJobsBackend;
+  readonly #changes: FailedJobChanges;
 
-  constructor(backend: FailedJobsBackend) {
+  constructor(backend: FailedJobsBackend, changes: FailedJobChanges = backend) {
+    this.#changes = changes;
     this.#backend = backend;
   }
 
@@ -142,25 +145,25 @@ export class FailedJobs {
    */
   async retry(id: string, { queue }: FailedJobsFilter = {}): Promise<RetryOutcome> {
     this.#checkJob('failed.retry()', id, queue);
-    return this.#backend.retryFailed(id, queue);
+    return this.#changes.retryFailed(id, queue);
   }
 
   /** Retries all failed jobs, or those of one queue. */
   async retryAll({ queue }: FailedJobsFilter = {}): Promise<RetryAllResult> {
     this.#checkQueue('failed.retryAll()', queue);
-    return this.#backend.retryAllFailed(queue);
+    return this.#changes.retryAllFailed(queue);
   }
 
   /** Deletes a failed job. Returns false if there is none with this id. */
   async forget(id: string, { queue }: FailedJobsFilter = {}): Promise<boolean> {
     this.#checkJob('failed.forget()', id, queue);
-    return this.#backend.forgetFailed(id, queue);
+    return this.#changes.forgetFailed(id, queue);
   }
 
   /** Deletes all failed jobs, or those of one queue. Returns how many it deleted. */
   async flush({ queue }: FailedJobsFilter = {}): Promise<number> {
     this.#checkQueue('failed.flush()', queue);
-    return this.#backend.flushFailed(queue);
+    return this.#changes.flushFailed(queue);
   }
 
   get #scans(): boolean {
@@ -189,8 +192,10 @@ export class FailedJobs {
  */
 export class JobBrowser {
   readonly #backend: BrowsingBackend;
+  readonly #removal: Removal;
 
-  constructor(backend: BrowsingBackend) {
+  constructor(backend: BrowsingBackend, removal: Removal = backend) {
+    this.#removal = removal;
     this.#backend = backend;
   }
 
@@ -211,10 +216,10 @@ export class JobBrowser {
     return stored === null ? null : browsedJobOf(stored);
   }
 
-  /** Deletes a ready or delayed job. Returns false if the job does not exist or is reserved. */
+  /** Deletes a ready or delayed job, and cancels it if it is tracked. Returns false if the job does not exist or is reserved. */
   async remove(queue: string, id: string): Promise<boolean> {
     parseArgument('browse.remove()', ONE_JOB, { queue, id });
-    return this.#backend.removeJob(queue, id);
+    return this.#removal.removeJob(queue, id);
   }
 
   /** Makes a delayed job ready now. Returns false if there is no such delayed job. */

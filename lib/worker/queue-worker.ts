@@ -10,7 +10,13 @@ import { inCleanContext } from '../internal/clean-context.js';
 import { endsWithin, LONGEST_TIMER_MS } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
-import { type Feature, type ReserveAnswer, TelemetryGuard } from '../queue/index.js';
+import {
+  DEFAULT_CONNECTION,
+  type Feature,
+  type ReserveAnswer,
+  TelemetryGuard,
+  TrackedRuns,
+} from '../queue/index.js';
 import { Delivery, type DeliveryContext } from './delivery/delivery.js';
 import { SettlementSender } from './delivery/settlement.js';
 import { Watchdog } from './delivery/watchdog.js';
@@ -66,9 +72,14 @@ export class QueueWorker {
   readonly #earlyResult = new Promise<WorkerResult>((resolve) => (this.#endEarly = resolve));
 
   constructor(dependencies: WorkerDependencies, options: WorkerOptions) {
-    const { connection, logger, telemetry } = dependencies;
+    const { connection, registry, logger, telemetry } = dependencies;
     const { backend } = connection;
     const log = new WorkerLog(logger, connection.name, options.name);
+    const expectsTrackedJobs =
+      connection.settings.track ||
+      registry
+        .definitions()
+        .some((job) => job.track && (job.connection ?? DEFAULT_CONNECTION) === connection.name);
     this.#options = options;
     this.#log = log;
     this.#order = new QueueOrder(connection, options.queues, options.queuesTakeTurns);
@@ -79,8 +90,14 @@ export class QueueWorker {
       options,
       log,
       features: [
+        new TrackedRuns(connection.tracker, {
+          ...options,
+          log,
+          expectsTrackedJobs,
+          stopped: this.#stopped.signal,
+        }),
         ...connection.features,
-        ...(backend.capabilities.countsCrashes ? [crashLimit(options.crashAllowance, log)] : []),
+        crashLimit(options.crashAllowance, backend.capabilities, log),
         failedJobHook(log),
         pausedQueuesNotice(backend, options.queues, log),
       ],
@@ -201,7 +218,7 @@ export class QueueWorker {
         void this.#background.track(this.#requeue(delivery, 'The worker stopped before the job started.'));
       },
     };
-    this.#fetchLoop = new FetchLoop(context, this.#log);
+    this.#fetchLoop = new FetchLoop(context, this.#log, features);
     const result = await this.#fetchLoop.run(() =>
       features.forEach((feature) => void this.#runTask(feature)),
     );

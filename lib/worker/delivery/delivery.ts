@@ -2,7 +2,7 @@ import {
   type JobSpan,
   parseArgument,
   POSITIVE_SECONDS,
-  type QueuedJob,
+  QueuedJob,
   StaleJobHandleException,
 } from '../../contract/index.js';
 import {
@@ -54,12 +54,14 @@ export interface DeliveryContext extends Omit<WorkerDependencies, 'telemetry'> {
 
 /** The life of one delivery, from its reservation to the disposal of its scope. The methods are in that order. */
 export class Delivery implements HeldDelivery, JobDeliveryFields {
-  readonly job: QueuedJob;
+  job: QueuedJob;
   readonly definition: JobDefinition | null;
   readonly maxAttempts: number;
   readonly startedAt = performance.now();
   /** Null on a backend without leases. */
   readonly lease: Lease | null = null;
+  handling: Promise<unknown> | null = null;
+  onProgress: HeldDelivery['onProgress'];
   readonly #context: DeliveryContext;
   readonly #abort: AbortState;
   #state: State = 'reserved';
@@ -98,15 +100,18 @@ export class Delivery implements HeldDelivery, JobDeliveryFields {
       const error = new StaleJobHandleException('release', job.queue, job.id);
       return this.#finish(requeue(null), { status: 'stale', error });
     }
-    const view = new JobDelivery(this);
-    const scopeFailure = this.#openScope(view);
     try {
+      let verdict: Verdict | undefined;
       for (const feature of this.#context.features) {
         const returned = feature.beforeRun?.(this);
-        const verdict = returned instanceof Promise ? await returned : returned;
-        if (verdict !== undefined) return await this.#settle(verdict);
-        if (this.#abort.stopReason !== null) return await this.requeue(this.#abort.stopReason);
+        verdict = returned instanceof Promise ? await returned : returned;
+        if (verdict !== undefined || this.#abort.stopReason !== null) break;
       }
+      // A job that does not run needs a scope too, for its listeners.
+      const view = new JobDelivery(this);
+      const scopeFailure = this.#openScope(view);
+      if (verdict !== undefined) return await this.#settle(verdict);
+      if (this.#abort.stopReason !== null) return await this.requeue(this.#abort.stopReason);
       this.#state = 'running';
       const timeLimit = this.#startTimeLimit();
       const attempt =
@@ -168,7 +173,7 @@ export class Delivery implements HeldDelivery, JobDeliveryFields {
     this.#assertMayStart();
     const instance = rebuild(this.definition, this.job);
     this.#instance = instance;
-    return this.withinSpan(() => scope.handle(instance));
+    return this.withinSpan(() => (this.handling = scope.handle(instance)));
   }
 
   /** Middleware and listeners may continue after a timeout or a forced stop. The job may run elsewhere by then. */
@@ -302,6 +307,14 @@ export class Delivery implements HeldDelivery, JobDeliveryFields {
     this.lease?.check(now);
     this.#timeLimit?.check(now);
     if (this.timeout !== null) this.abort(this.timeout);
+  }
+
+  setAttempts(attempts: number): void {
+    const { job } = this;
+    if (attempts === job.attempts) return;
+    const header = { ...job.header, attempts: attempts - 1 };
+    const { queue, handle, body, leaseSeconds, lost } = job;
+    this.job = new QueuedJob({ queue, handle, header, body, leaseSeconds, lost: lost ?? undefined });
   }
 
   abort(reason: Error): void {

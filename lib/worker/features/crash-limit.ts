@@ -1,16 +1,20 @@
-import { MaxAttemptsExceededException } from '../../contract/index.js';
+import { type Capabilities, MaxAttemptsExceededException } from '../../contract/index.js';
 import type { Feature } from '../../queue/index.js';
 import { describeJob, type WorkerLog } from '../report/log.js';
 
 /**
- * Fails a job that keeps crashing its workers, without running it again. It needs a backend with `countsCrashes`.
+ * Fails a job that keeps crashing its workers, without running it again. It needs a backend with `countsCrashes`, or a
+ * tracked job, whose record counts them.
  *
  * A job that throws fails at its max attempts, so a later attempt proves that earlier deliveries were never settled. Up to
  * that limit, a crash cannot be told from a retry.
  */
-export function crashLimit(allowance: number, log: WorkerLog): Feature {
+export function crashLimit(allowance: number, capabilities: Capabilities, log: WorkerLog): Feature {
+  const { countsCrashes, freeDeferral } = capabilities;
   return {
     beforeRun({ job, maxAttempts }) {
+      // Without `freeDeferral`, a deferral looks like a crash.
+      if (!countsCrashes && !(freeDeferral && job.body.track !== undefined)) return undefined;
       const regularAttempts = Math.max(maxAttempts, 1);
       const attemptsLeft = regularAttempts + allowance - job.attempts;
       if (attemptsLeft < 0) {

@@ -7,6 +7,7 @@ import {
   ServerRefused,
 } from '../../contract/index.js';
 import { backoffMs, sleep, unlessAborted } from '../../internal/time.js';
+import type { Feature } from '../../queue/index.js';
 import type { WorkerResult } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { Consumer } from './consumer.js';
@@ -18,6 +19,7 @@ const RECONNECT_BACKOFF = { firstMs: 100, longestMs: 10_000, jitter: true };
 export class FetchLoop {
   readonly #context: FetchContext;
   readonly #log: WorkerLog;
+  readonly #features: readonly Feature[];
   readonly #poller: Poller;
   /** Only for a single queue, because a broker that pushes cannot keep the order of several. */
   readonly #consumer: Consumer | null;
@@ -26,11 +28,12 @@ export class FetchLoop {
   #failures = 0;
   #failingSince = 0;
 
-  constructor(context: FetchContext, log: WorkerLog) {
+  constructor(context: FetchContext, log: WorkerLog, features: readonly Feature[]) {
     const [queue, ...others] = context.options.queues;
     const consumes = queue !== undefined && others.length === 0 && canConsume(context.connection.backend);
     this.#context = context;
     this.#log = log;
+    this.#features = features;
     this.#poller = new Poller(context, () => this.#responded());
     this.#consumer = consumes ? new Consumer(context, queue, () => this.#responded()) : null;
   }
@@ -84,7 +87,10 @@ export class FetchLoop {
   /** A stop does not wait for a server that never responds. Nothing is reserved yet, so that is safe. */
   async #connect(onConnected: () => void): Promise<null> {
     const { connection, signal } = this.#context;
-    const connecting = connection.backend.connect().then(() => true);
+    const connecting = connection.backend.connect().then(async () => {
+      for (const feature of this.#features) await feature.beforeStart?.();
+      return true;
+    });
     if ((await unlessAborted(connecting, signal)) === null) return null;
     this.#isConnected = true;
     this.#responded();

@@ -32,6 +32,7 @@ const PUBLIC_NAMES = {
   defer: { operation: 'defer', became: 'deferred', jobFailed: false },
   postpone: { operation: 'release', became: 'deferred', jobFailed: true },
   requeue: { operation: 'release', became: 'given-back', jobFailed: false },
+  discard: { operation: 'ack', became: 'failed', jobFailed: false },
   fail: { operation: 'fail', became: 'failed', jobFailed: true },
 } as const satisfies Record<
   Verdict['action'],
@@ -69,7 +70,7 @@ export class Reporter {
 
   /** Logs a failure before its settlement. Only a permanent failure shows arguments, because the backend may drop them. */
   decided(delivery: HeldDelivery, verdict: Verdict): void {
-    if (verdict.action === 'succeed') return;
+    if (verdict.action === 'succeed' || verdict.action === 'discard') return;
     const { job, definition, durationMs } = delivery;
     if ('warning' in verdict && verdict.warning != null) {
       this.#log.job('warn', 'job.backoff-refused', job, null, { warning: verdict.warning });
@@ -96,7 +97,10 @@ export class Reporter {
     verdict: Verdict,
     result: Exclude<SettlementResult, { status: 'internal-error' }>,
   ): Promise<void> | undefined {
-    if (result.status === 'applied') return this.#emit(this.#applied(delivery, verdict), delivery);
+    if (result.status === 'applied') {
+      const event = this.#applied(delivery, verdict);
+      return event && this.#emit(event, delivery);
+    }
     const { job, durationMs } = delivery;
     const { operation } = PUBLIC_NAMES[verdict.action];
     const fields = this.#fieldsOf(delivery);
@@ -122,14 +126,17 @@ export class Reporter {
     await this.#emit(new JobMalformed(queue, this.#connection, this.#worker, error), null);
   }
 
-  /** Logs an applied settlement, and returns its event. */
-  #applied(delivery: HeldDelivery, verdict: Verdict): AnyJobEvent {
+  /** Logs an applied settlement, and returns its event. No event describes a cancellation. */
+  #applied(delivery: HeldDelivery, verdict: Verdict): AnyJobEvent | undefined {
     const { job, definition, durationMs } = delivery;
     const fields = this.#fieldsOf(delivery);
     switch (verdict.action) {
       case 'succeed':
         this.#log.job('log', 'job.succeeded', job, durationMs);
         return new JobSucceeded(fields, durationMs);
+      case 'discard':
+        this.#log.job('log', 'job.cancelled', job, durationMs);
+        return undefined;
       case 'retry':
         this.#log.job('debug', 'job.released', job, durationMs, { delaySeconds: verdict.delaySeconds });
         return new JobReleased(fields, verdict.error, verdict.delaySeconds, durationMs);
@@ -196,6 +203,7 @@ export function endSpan(
     settlement: result.status === 'internal-error' ? 'unknown' : result.status,
     cause: verdict.action === 'fail' ? verdict.cause : null,
     jobFailed,
+    ...(verdict.action === 'discard' && { cancelled: true }),
     secrets: () => secretsOf(definition, job.args),
   });
 }

@@ -1,0 +1,46 @@
+import { QueueException } from './exceptions.js';
+
+/**
+ * No status is stored under this id. The job was not tracked, or its retention has ended.
+ *
+ * @publicApi
+ */
+export class UnknownJobException extends QueueException {
+  readonly code = 'UNKNOWN_JOB';
+}
+
+/**
+ * The job whose result was awaited failed permanently. The message has the job's error.
+ *
+ * @publicApi
+ */
+export class JobFailedException extends QueueException {
+  readonly code = 'JOB_FAILED';
+}
+
+/**
+ * The job was cancelled or removed. `result()` rejects with it, and it is the reason of the running job's signal.
+ *
+ * @publicApi
+ */
+export class JobCancelledException extends QueueException {
+  readonly code = 'JOB_CANCELLED';
+}
+
+/**
+ * `result()` stopped waiting. The job is not affected.
+ *
+ * @publicApi
+ */
+export class ResultTimeoutException extends QueueException {
+  readonly code = 'RESULT_TIMEOUT';
+}
+
+/**
+ * A job's result or progress is too large or is not JSON data. The message never shows the value.
+ *
+ * @publicApi
+ */
+export class UnserializableResultException extends QueueException {
+  readonly code = 'UNSERIALIZABLE_RESULT';
+}

@@ -1,0 +1,115 @@
+import * as v from 'valibot';
+import { LIMIT, NAME, parseArgument } from '../../contract/index.js';
+import { type EntriesOf, must, oneOf } from '../../internal/options.js';
+import {
+  FINISHED_STATES,
+  type FinishedJobState,
+  type JobStatus,
+  parseRecord,
+  statusOf,
+} from './job-record.js';
+import { JOB_KIND, type JobRecords } from './job-records.js';
+
+/** The options of `history.list()`. */
+export interface HistoryListOptions {
+  readonly queue: string;
+  /** Defaults to `succeeded`. */
+  readonly state?: FinishedJobState;
+  /** The size of a page. Defaults to 50. */
+  readonly limit?: number;
+  /** The cursor of the previous page. */
+  readonly cursor?: string;
+}
+
+const LIST_OPTIONS = v.object({
+  queue: NAME,
+  state: v.optional(oneOf(...FINISHED_STATES), 'succeeded'),
+  limit: v.optional(LIMIT, 50),
+  cursor: v.optional(must('the cursor of the previous page', v.string())),
+} satisfies EntriesOf<HistoryListOptions>);
+
+/**
+ * The tracked jobs of one connection that have finished and are still retained.
+ *
+ * @publicApi
+ */
+export class JobHistory {
+  readonly #records: JobRecords;
+
+  /** @internal */
+  constructor(records: JobRecords) {
+    this.#records = records;
+  }
+
+  /** Returns a page, newest first. `cursor` is null on the last page, and an earlier page may be short. */
+  async list(
+    options: HistoryListOptions,
+  ): Promise<{ readonly jobs: readonly JobStatus[]; readonly cursor: string | null }> {
+    const { queue, state, limit, cursor } = parseArgument('history.list()', LIST_OPTIONS, options);
+    const page = await this.#records.client.store.list(
+      JOB_KIND,
+      this.#records.groupOf(queue, state),
+      cursor === undefined ? { limit } : { limit, cursor },
+    );
+    const jobs = page.records.flatMap(({ name, value }) => {
+      const record = parseRecord(value);
+      return record === null ? [] : statusOf(name, record);
+    });
+    return { jobs, cursor: page.cursor };
+  }
+
+  /** Returns the number of jobs in each state. An expired job may count until a worker removes it. */
+  async counts(queue: string): Promise<Readonly<Record<FinishedJobState, number>>> {
+    parseArgument('history.counts(): queue', NAME, queue);
+    const { store } = this.#records.client;
+    const count = (state: FinishedJobState) => store.count(JOB_KIND, this.#records.groupOf(queue, state));
+    const [succeeded, failed, cancelled] = await Promise.all([
+      count('succeeded'),
+      count('failed'),
+      count('cancelled'),
+    ]);
+    return { succeeded, failed, cancelled };
+  }
+}
+
+const SWEEP_MS = 60_000;
+/** A history that is growing is trimmed this often. */
+const TRIM_MS = 5_000;
+const DELETE_LIMIT = 1_000;
+
+/** A worker's share of the retention: it trims the history of its own queues, and removes expired records of any kind. */
+export class HistorySweeper {
+  readonly #records: JobRecords;
+  readonly #queues: readonly string[];
+  readonly #grown = new Set<string>();
+  #sweptAt = -Infinity;
+
+  constructor(records: JobRecords, queues: readonly string[]) {
+    this.#records = records;
+    this.#queues = queues;
+  }
+
+  noteFinished(queue: string): void {
+    this.#grown.add(queue);
+  }
+
+  /** Returns the milliseconds until the next call. Each call deletes one batch of each sort, so that a stop can end it. */
+  async sweep(): Promise<number> {
+    const { client, history } = this.#records;
+    const isDue = performance.now() - this.#sweptAt >= SWEEP_MS;
+    const queues = isDue ? this.#queues : [...this.#grown];
+    this.#grown.clear();
+    const hasMoreExpired = isDue && (await client.store.removeExpired(DELETE_LIMIT)) >= DELETE_LIMIT;
+    let hasMore = hasMoreExpired;
+    for (const queue of queues) {
+      for (const state of FINISHED_STATES) {
+        const options = { keep: history.maxCount, limit: DELETE_LIMIT };
+        const deleted = await client.store.trim(JOB_KIND, this.#records.groupOf(queue, state), options);
+        if (deleted >= DELETE_LIMIT) this.#grown.add(queue);
+        hasMore ||= deleted >= DELETE_LIMIT;
+      }
+    }
+    if (isDue && !hasMoreExpired) this.#sweptAt = performance.now();
+    return hasMore ? 0 : TRIM_MS;
+  }
+}

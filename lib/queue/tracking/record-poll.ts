@@ -1,0 +1,80 @@
+import type { StateView } from '../state-client.js';
+
+/** How often a process reads the records that it watches. */
+export const POLL_MS = 250;
+
+export interface RecordWatcher {
+  /** Called after every poll, even if the record has not changed, and after each write of this process. */
+  onView(view: StateView): void;
+  onError?(error: unknown): void;
+}
+
+interface Watched {
+  readonly watchers: RecordWatcher[];
+  /** Counts the views that were passed on. A read that another view has overtaken may be out of date. */
+  views: number;
+}
+
+/** One poll for all the records that a process watches. It has no timer while nothing is watched. */
+export class RecordPoll {
+  readonly #read: (id: string) => Promise<StateView>;
+  readonly #watched = new Map<string, Watched>();
+  #timer: NodeJS.Timeout | undefined;
+  #isPolling = false;
+
+  /** `read` must combine the calls of one tick into batches. */
+  constructor(read: (id: string) => Promise<StateView>) {
+    this.#read = read;
+  }
+
+  add(id: string, watcher: RecordWatcher): void {
+    const watched = this.#watched.get(id);
+    if (watched === undefined) this.#watched.set(id, { watchers: [watcher], views: 0 });
+    else watched.watchers.push(watcher);
+    this.#schedule();
+  }
+
+  remove(id: string, watcher: RecordWatcher): void {
+    const watchers = this.#watched.get(id)?.watchers ?? [];
+    const index = watchers.indexOf(watcher);
+    if (index < 0) return;
+    watchers.splice(index, 1);
+    if (watchers.length === 0) this.#watched.delete(id);
+    if (this.#watched.size > 0) return;
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+  }
+
+  publish(id: string, view: StateView): void {
+    const watched = this.#watched.get(id);
+    if (watched === undefined) return;
+    watched.views += 1;
+    for (const watcher of watched.watchers.slice()) watcher.onView(view);
+  }
+
+  /** Reads a watched record without waiting for the next poll. Never rejects. */
+  async refresh(id: string): Promise<void> {
+    const watched = this.#watched.get(id);
+    if (watched === undefined) return;
+    const { views } = watched;
+    try {
+      const view = await this.#read(id);
+      if (this.#watched.get(id) === watched && watched.views === views) this.publish(id, view);
+    } catch (error) {
+      for (const watcher of watched.watchers.slice()) watcher.onError?.(error);
+    }
+  }
+
+  #schedule(): void {
+    if (this.#isPolling || this.#watched.size === 0) return;
+    this.#timer ??= setTimeout(() => void this.#poll(), POLL_MS);
+  }
+
+  async #poll(): Promise<void> {
+    this.#timer = undefined;
+    this.#isPolling = true;
+    await Promise.all([...this.#watched.keys()].map((id) => this.refresh(id)));
+    this.#isPolling = false;
+    this.#schedule();
+  }
+}

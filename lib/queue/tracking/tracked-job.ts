@@ -1,0 +1,179 @@
+import * as v from 'valibot';
+import {
+  canBrowse,
+  JobCancelledException,
+  JobFailedException,
+  parseArgument,
+  QueueServerException,
+  ResultTimeoutException,
+  TIMEOUT_SECONDS,
+  UnknownJobException,
+  UnserializableResultException,
+} from '../../contract/index.js';
+import { setDeadline } from '../../internal/deadline.js';
+import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
+import type { StateView } from '../state-client.js';
+import { finished, isFinished, type JobStatus, statusOf } from './job-record.js';
+import { type JobRecords, recordIn } from './job-records.js';
+import type { RecordWatcher } from './record-poll.js';
+import { removeCancelled } from './tracked-admin.js';
+import type { Tracker } from './tracker.js';
+
+/** The options of `watch()`. */
+export interface WatchOptions {
+  /** Ends the wait, but does not cancel the job. */
+  readonly signal?: AbortSignal;
+}
+
+/** The options of `result()`. */
+export interface ResultOptions extends WatchOptions {
+  /** How many seconds to wait, or 0 to wait forever. Defaults to 300. */
+  readonly timeoutSeconds?: number;
+}
+
+const SIGNAL = v.optional(must('an AbortSignal', v.instance(AbortSignal)));
+const WATCH_OPTIONS = strictOptions({ signal: SIGNAL } satisfies EntriesOf<WatchOptions>);
+const RESULT_OPTIONS = strictOptions({
+  signal: SIGNAL,
+  timeoutSeconds: v.optional(TIMEOUT_SECONDS, 300),
+} satisfies EntriesOf<ResultOptions>);
+
+/**
+ * A tracked job, from `queue.job(id)`. It works in any process that has the job's connection.
+ *
+ * @publicApi
+ */
+export class TrackedJob<Result = unknown> {
+  readonly id: string;
+  readonly #tracker: Tracker;
+  readonly #records: JobRecords;
+
+  /** @internal */
+  constructor(tracker: Tracker, id: string) {
+    this.id = id;
+    this.#tracker = tracker;
+    this.#records = tracker.records('job()');
+  }
+
+  /** Returns null if the job is unknown: it was not tracked, or its retention has ended. */
+  status(): Promise<JobStatus<Result> | null> {
+    return this.#tracker.status(this.id);
+  }
+
+  /**
+   * Waits until the job has finished, and returns what its `handle()` returned. It keeps waiting through retries and
+   * through an outage of the state store. If the signal aborts, it rejects with the signal's reason.
+   *
+   * @throws JobFailedException, JobCancelledException, UnknownJobException, ResultTimeoutException or
+   *   UnserializableResultException
+   */
+  async result(options: ResultOptions = {}): Promise<Result> {
+    const { signal, timeoutSeconds } = parseArgument('result()', RESULT_OPTIONS, options);
+    const hasEnded = (view: StateView): boolean => isFinished(recordIn(view)?.state ?? 'failed');
+    const view = await this.#until(hasEnded, { signal, timeoutSeconds, readsNow: true });
+    const { name, state, error, result } = this.#statusIn(view);
+    const job = `Job ${name} (${this.id})`;
+    if (state === 'cancelled') throw new JobCancelledException(`${job} was cancelled, so it has no result.`);
+    if (state === 'failed')
+      throw new JobFailedException(`${job} failed permanently: ${error?.name}: ${error?.message}`);
+    if (error !== null) throw new UnserializableResultException(error.message);
+    return result as Result;
+  }
+
+  /**
+   * Yields the status now and after each change, and ends after a finished one or when the signal aborts. Changes that
+   * follow each other quickly may be combined.
+   *
+   * @throws UnknownJobException
+   */
+  async *watch(options: WatchOptions = {}): AsyncGenerator<JobStatus<Result>, void, undefined> {
+    const { signal } = parseArgument('watch()', WATCH_OPTIONS, options);
+    // The renewal of a claim changes a record's version, but not its value.
+    let seen: string | undefined | null = null;
+    for (;;) {
+      let view: StateView;
+      try {
+        view = await this.#until(({ record }) => record?.value !== seen, { signal, readsNow: seen === null });
+      } catch (error) {
+        if (signal?.aborted === true) return;
+        throw error;
+      }
+      seen = view.record?.value;
+      const status = this.#statusIn(view);
+      yield status;
+      if (isFinished(status.state)) return;
+    }
+  }
+
+  /**
+   * Cancels the job, and the rest of its chain. A waiting job never runs. The signal of a running job aborts, its outcome
+   * is ignored, and it is not retried. Returns false if the job is unknown or had already finished.
+   */
+  async cancel(): Promise<boolean> {
+    let before = null as JobStatus['state'] | null;
+    const view = await this.#records.update(this.id, (record) => {
+      before = record?.state ?? null;
+      if (record === null || isFinished(record.state)) return undefined;
+      return { ...finished(record, 'cancelled'), isQueued: true };
+    });
+    const { backend } = this.#tracker;
+    if (before === 'waiting' && canBrowse(backend)) {
+      // This frees the job's unique key now. If it fails, a worker drops the job when it is due.
+      await removeCancelled(this.#records, backend, this.#statusIn(view)).catch(() => undefined);
+    }
+    return before !== null && !isFinished(before);
+  }
+
+  #statusIn(view: StateView): JobStatus<Result> {
+    const record = recordIn(view);
+    if (record !== null) return statusOf(this.id, record);
+    throw new UnknownJobException(
+      'No tracked job has this id. Check that the job was pushed with `track` on this connection, and that its ' +
+        'retention has not ended.',
+    );
+  }
+
+  /** Joins the shared poll until a view is accepted. */
+  #until(
+    accepts: (view: StateView) => boolean,
+    wait: { signal: AbortSignal | undefined; readsNow: boolean; timeoutSeconds?: number },
+  ): Promise<StateView> {
+    const { poll, closed } = this.#records;
+    const { timeoutSeconds = 0 } = wait;
+    const signals = wait.signal === undefined ? [closed] : [wait.signal, closed];
+    return new Promise((resolve, reject) => {
+      for (const signal of signals) signal.throwIfAborted();
+      let outage: unknown;
+      const end = (settle: () => void): void => {
+        poll.remove(this.id, watcher);
+        for (const signal of signals) signal.removeEventListener('abort', onAbort);
+        cancelDeadline?.();
+        settle();
+      };
+      const onAbort = (): void => end(() => reject(signals.find(({ aborted }) => aborted)?.reason));
+      const onTimeout = (): void => end(() => reject(timedOut(timeoutSeconds, outage)));
+      const watcher: RecordWatcher = {
+        onView(view) {
+          outage = undefined;
+          if (accepts(view)) end(() => resolve(view));
+        },
+        onError(error) {
+          if (error instanceof QueueServerException) outage = error;
+          else end(() => reject(error));
+        },
+      };
+      const cancelDeadline = timeoutSeconds === 0 ? null : setDeadline(timeoutSeconds * 1_000, onTimeout);
+      for (const signal of signals) signal.addEventListener('abort', onAbort);
+      poll.add(this.id, watcher);
+      if (wait.readsNow) void poll.refresh(this.id);
+    });
+  }
+}
+
+function timedOut(seconds: number, outage: unknown): Error {
+  const problem = outage === undefined ? 'the job did not finish' : 'the state store could not be read';
+  return new ResultTimeoutException(
+    `result(): ${problem} within ${seconds} s. The job was not cancelled. Call result() again, or raise timeoutSeconds.`,
+    outage === undefined ? undefined : { cause: outage },
+  );
+}
