@@ -125,6 +125,7 @@ const prisma: Library = {
     const db = new PrismaClient({ adapter }).$extends({});
     return client<typeof db>({
       transaction: (work) => db.$transaction(work, { timeout: 30_000 }),
+      nested: (tx, work) => tx.$transaction(work),
       execute: (tx, statement) => tx.$executeRawUnsafe(statement),
       outside: [db],
       close: () => db.$disconnect(),

@@ -15,6 +15,8 @@ export interface AdaptedTransaction {
   readonly id?: object | undefined;
   /** Absent if the library does not track it. The database is asked instead. */
   readonly isOpen?: (() => boolean) | undefined;
+  /** Set if the library cannot send `savepoint`. Each statement is then atomic only by itself. */
+  readonly lacksSavepoints?: boolean;
   /** Registers a callback for the commit, if the library reports it. */
   readonly onCommit?: (callback: () => void) => void;
   /** MikroORM's connection. If the queue uses it too, the database is known to be the same. */

@@ -193,6 +193,8 @@ function adaptPrisma(tx: Prisma): AdaptedTransaction {
     id,
     // Prisma rejects each statement after the end.
     isOpen: () => true,
+    // Prisma prepares every statement, and MySQL cannot prepare `savepoint`.
+    lacksSavepoints: Reflect.get(tx, '_activeProvider') === 'mysql',
   };
 }
 

@@ -1,6 +1,6 @@
 import type { SqlDialect } from '../dialects/sql-dialect.js';
 import type { SqlSession, SqlValue } from '../executor/sql-executor.js';
-import { withSavepoints } from '../executor/transaction.js';
+import { type Statements, withSavepoints } from '../executor/transaction.js';
 import type { TableNames } from '../tables.js';
 import { type AdaptedTransaction, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
 
@@ -9,7 +9,7 @@ import { type AdaptedTransaction, invalidTransaction, NOT_IN_TRANSACTION } from 
  * in different ways, so they get only strings, numbers and null (ADR 0033).
  */
 export function portableSession(
-  { statements, isOpen }: AdaptedTransaction,
+  { statements, isOpen, lacksSavepoints }: AdaptedTransaction,
   dialect: SqlDialect['name'],
   tables: () => TableNames,
 ): SqlSession {
@@ -22,10 +22,11 @@ export function portableSession(
       Array.isArray(value) ? value.map(() => '?').join(', ') : '?';
     return [sql.replaceAll('?', () => placeholdersOf(values[index++])), values.flat()];
   }
-  return withSavepoints({
+  const adapted: Statements = {
     run: async (sql, values) => statements.run(...portable(sql, values)),
     all: async (sql, values) => statements.all(...portable(sql, values)),
-  });
+  };
+  return lacksSavepoints === true ? { ...adapted, atomically: (work) => work() } : withSavepoints(adapted);
 }
 
 /** Adds the quoted schema to table names that have none, because the application may use another search_path. */
