@@ -1,4 +1,4 @@
-// node wake-up.test.js: a worker on PostgreSQL hears of the pushes of another process, over LISTEN.
+// node wake-up.test.js: a worker on PostgreSQL is woken by the pushes of another process, over LISTEN.
 import type { QueueBackend } from '@kinetis/nestjs-queue';
 import { migrateSqlQueue, sql } from '@kinetis/nestjs-queue/sql';
 import { testBackendContext } from '@kinetis/nestjs-queue/testing';
@@ -8,12 +8,21 @@ import { newDatabase, type Orm, type TestDatabase } from './databases.js';
 import { waitFor } from './eventually.js';
 import { newJob } from './new-job.js';
 
-/** The queues that a backend is told of from now on; it would find their jobs without being told, only later. */
-function toldOf(backend: QueueBackend): string[] {
-  const queues: string[] = [];
-  const notifier = Reflect.get(backend, 'notifier') as { notify(queue: string): void };
-  mock.method(notifier, 'notify', (queue: string) => void queues.push(queue));
-  return queues;
+const WAIT = { timeoutMs: 20_000, signal: new AbortController().signal, limit: 1 };
+
+/** Resolves when a push wakes the worker. Timers stand still meanwhile, so only a notification can end its wait. */
+async function wakeByPush(worker: QueueBackend, pusher: QueueBackend): Promise<void> {
+  await worker.reserve(['mail'], 10);
+  mock.timers.enable({ apis: ['setTimeout'] });
+  try {
+    const waiting = worker.waitForWork(['mail'], WAIT);
+    await pusher.store([newJob()]);
+    await waiting;
+  } finally {
+    mock.timers.reset();
+    await pusher.close();
+  }
+  assert.equal((await worker.reserve(['mail'], 10)).length, 1);
 }
 
 void describe('a worker on PostgreSQL', () => {
@@ -38,31 +47,27 @@ void describe('a worker on PostgreSQL', () => {
   };
 
   for (const source of ['orm', 'connection'] as const) {
-    void test(`hears of a push, and again after its connection was lost (${source})`, async () => {
-      const target = source === 'orm' ? { orm } : { connection: database.connection };
-      const open = async (): Promise<QueueBackend> => sql(target)(testBackendContext());
-      const [pusher, worker] = [await open(), await open()];
-      await worker.reserve(['mail'], 1);
-      const stop = new AbortController();
-      const waiting = worker.waitForWork(['mail'], { timeoutMs: 20_000, signal: stop.signal, limit: 1 });
-      await waitFor('a listening connection', async () => (await listening()).length === 1);
-      const told = toldOf(worker);
-      await pusher.store([newJob()]);
-      await waitFor('the hint', () => told.includes('mail'));
+    void test(
+      `is woken by a push, also after a lost connection (${source})`,
+      { timeout: 60_000 },
+      async (context) => {
+        const target = source === 'orm' ? { orm } : { connection: database.connection };
+        const open = async (): Promise<QueueBackend> => sql(target)(testBackendContext());
+        const worker = await open();
+        context.after(() => worker.close());
+        await worker.reserve(['mail'], 1);
+        await worker.waitForWork(['mail'], { ...WAIT, timeoutMs: 1 });
+        await waitFor('a listening connection', async () => (await listening()).length === 1);
+        await wakeByPush(worker, await open());
 
-      const [lost] = await listening();
-      await orm.em.getConnection().execute(`select pg_terminate_backend(${lost})`);
-      await waitFor('another listening connection', async () => {
-        const [found] = await listening();
-        return found !== undefined && found !== lost;
-      });
-      told.length = 0;
-      await pusher.store([newJob()]);
-      await waitFor('the hint', () => told.includes('mail'));
-      assert.ok((await worker.reserve(['mail'], 10)).length > 0);
-      stop.abort();
-      await waiting;
-      await Promise.all([pusher.close(), worker.close()]);
-    });
+        const [lost] = await listening();
+        await orm.em.getConnection().execute(`select pg_terminate_backend(${lost})`);
+        await waitFor('another listening connection', async () => {
+          const [found] = await listening();
+          return found !== undefined && found !== lost;
+        });
+        await wakeByPush(worker, await open());
+      },
+    );
   }
 });
