@@ -93,15 +93,16 @@ function decodeHeader(raw: Fields, v: number): JobHeader {
 
 function decodeBody(body: Fields): JobBody {
   const pushedAt = decodePushedAt(body);
-  return {
+  const decoded = {
     id: matching(body, 'id', ID, 'body'),
     pushedAt,
     class: nonEmpty(body, 'class', 'body'),
-    ...decodeArguments(body, 'body'),
+    args: record(body['args'], 'body.args') as WireObject,
     maxAttempts: nullableCount(body, 'maxAttempts', 'body'),
     metadata: strings(body['metadata'], 'body.metadata'),
     chain: list(body['chain'], 'body.chain').map((step, index) => decodeStep(step, `body.chain[${index}]`)),
   };
+  return withFeatures(decoded, body, 'body');
 }
 
 /** Jobs that were pushed together have the same time, which is the slowest field to validate. */
@@ -114,10 +115,11 @@ function decodePushedAt(body: Fields): string {
   return (lastPushedAt = pushedAt);
 }
 
-function decodeArguments(fields: Fields, at: string): StoredArguments {
-  const args = record(fields['args'], `${at}.args`) as WireObject;
-  if (fields['undefinedArgs'] === undefined) return { args };
-  return { args, undefinedArgs: names(fields['undefinedArgs'], `${at}.undefinedArgs`) };
+/** Adds the `FEATURE_FIELDS` that a body or a step has. */
+function withFeatures<Job extends StoredArguments>(job: Job, { undefinedArgs }: Fields, at: string): Job {
+  return undefinedArgs === undefined
+    ? job
+    : { ...job, undefinedArgs: names(undefinedArgs, `${at}.undefinedArgs`) };
 }
 
 function decodeStep(value: unknown, at: string): ChainStep {
@@ -127,17 +129,18 @@ function decodeStep(value: unknown, at: string): ChainStep {
   if (typeof delaySeconds !== 'number' || !(delaySeconds >= 0)) {
     throw malformed(`${at}.delaySeconds`, 'a number of 0 or more');
   }
-  return {
+  const decoded = {
     id: matching(step, 'id', ID, at),
     queue: step['queue'],
     class: nonEmpty(step, 'class', at),
-    ...decodeArguments(step, at),
+    args: record(step['args'], `${at}.args`) as WireObject,
     maxAttempts: nullableCount(step, 'maxAttempts', at),
     priority: integer(step, 'priority', MIN_PRIORITY, MAX_PRIORITY, at),
     leaseSeconds: step['leaseSeconds'] === null ? null : positive(step, 'leaseSeconds', at),
     delaySeconds,
     metadata: strings(step['metadata'], `${at}.metadata`),
   };
+  return withFeatures(decoded, step, at);
 }
 
 /** Size and depth are checked before parsing, because anything with access to the server may have written the body. */

@@ -1,9 +1,7 @@
 import { integer } from '../internal/options.js';
-import { MAX_ATTEMPTS, NAME, parseArgument, PRIORITY } from './checks.js';
+import { isName, MAX_ATTEMPTS, MAX_PRIORITY, MIN_PRIORITY, NAME, parseArgument, PRIORITY } from './checks.js';
 import type { JobBody, JobHeader, WireValue } from './envelope.js';
 import type { Receipt } from './settlement.js';
-
-const ATTEMPTS = integer(0);
 
 /** The argument of `QueuedJob`'s constructor. */
 export interface QueuedJobFields {
@@ -33,10 +31,7 @@ export class QueuedJob {
   readonly lost: AbortSignal | null;
 
   constructor(fields: QueuedJobFields) {
-    parseArgument('QueuedJob: queue', NAME, fields.queue);
-    parseArgument('QueuedJob: maxAttempts', MAX_ATTEMPTS, fields.body.maxAttempts);
-    parseArgument('QueuedJob: priority', PRIORITY, fields.header.priority);
-    parseArgument('QueuedJob: attempts', ATTEMPTS, fields.header.attempts);
+    assertValid(fields);
     this.queue = fields.queue;
     this.handle = fields.handle;
     this.header = fields.header;
@@ -83,4 +78,23 @@ export class QueuedJob {
   get metadata(): { readonly [key: string]: string } {
     return this.body.metadata;
   }
+}
+
+/** This runs for every delivery, so a schema is used only to throw the error. */
+function assertValid({
+  queue,
+  header: { attempts, priority },
+  body: { maxAttempts },
+}: QueuedJobFields): void {
+  if (!isName(queue)) parseArgument('QueuedJob: queue', NAME, queue);
+  if (maxAttempts !== null && !isCount(maxAttempts))
+    parseArgument('QueuedJob: maxAttempts', MAX_ATTEMPTS, maxAttempts);
+  if (!Number.isInteger(priority) || priority < MIN_PRIORITY || priority > MAX_PRIORITY) {
+    parseArgument('QueuedJob: priority', PRIORITY, priority);
+  }
+  if (!isCount(attempts)) parseArgument('QueuedJob: attempts', integer(0), attempts);
+}
+
+function isCount(value: number): boolean {
+  return Number.isSafeInteger(value) && value >= 0;
 }
