@@ -1,5 +1,5 @@
 // What the package could reach if its own code cost nothing, and what other designs could: npm run bench -- ceilings <backend>
-import { comparisons, node24 } from './compare/contestants.mjs';
+import { comparisons, node24 } from './compare/libraries.mjs';
 import { figureOf, median } from './compare/figures.mjs';
 import { progress } from './compare/measure.mjs';
 import { columns, spread } from './compare/report.mjs';
@@ -36,13 +36,13 @@ const alone = {
   kind: 'ours',
   driver: new URL(`compare/drivers/${backend}/${driver}.mjs`, import.meta.url).href,
 };
-const contestants = [
-  ...comparison.contestants.filter(({ name }) => name === 'ours' || name === peer),
+const libraries = [
+  ...comparison.libraries.filter(({ name }) => name === 'ours' || name === peer),
   ...Object.entries(designs).map(([name, options]) => ({ ...alone, name, options })),
-].map((contestant) => ({ ...contestant, node: comparison.needsNode24 === true ? node24 : process.execPath }));
+].map((library) => ({ ...library, node: comparison.needsNode24 === true ? node24 : process.execPath }));
 const { rounds, signal } = await runComparison(backend, {
   comparison,
-  contestants,
+  libraries,
   plan: planOf(backend, comparison),
   effort: { warmMs: 2_000, ms: 1_500, samples: 200, bytes: 200 },
   rounds: 3,
@@ -56,7 +56,7 @@ function toPeer(name, measurement) {
   const ratios = rounds.map((round) => valueOf(round[name]) / valueOf(round[peer]));
   return spread(figureOf(ratios));
 }
-const rows = contestants
+const rows = libraries
   .filter(({ name }) => name !== peer)
   .map(({ name }) => [name, ...only.map((measurement) => toPeer(name, measurement))]);
 console.log(columns([[`÷ ${peer}`, ...only], ...rows]));

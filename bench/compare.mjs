@@ -2,16 +2,15 @@
 // npm run bench -- <backend>
 import { existsSync } from 'node:fs';
 import { cpus } from 'node:os';
-import { comparisons, node24 } from './compare/contestants.mjs';
+import { comparisons, node24 } from './compare/libraries.mjs';
 import { keepRecord, writePage } from './compare/docs/write-docs.mjs';
 import { readFlags, refuse } from './compare/flags.mjs';
-import { judgeTargets } from './compare/judge-targets.mjs';
+import { checkTargets, targets } from './compare/targets.mjs';
 import { progress } from './compare/measure.mjs';
 import { recordOf } from './compare/record.mjs';
 import { aboveBareText, columns, roundsText, rowsOf, scaleTablesOf } from './compare/report.mjs';
 import { runComparison } from './compare/run-comparison.mjs';
 import { planOf } from './compare/scales/plan.mjs';
-import { targets } from './compare/targets.mjs';
 import { versionsOf } from './compare/versions.mjs';
 
 const { backend, wanted, only, rounds, effort, json, writeDocs, remakeDocs } = readFlags();
@@ -25,16 +24,16 @@ const node = comparison.needsNode24 === true ? node24 : process.execPath;
 for (const path of [new URL('peers/node_modules', import.meta.url), ...(node === node24 ? [node24] : [])]) {
   if (!existsSync(path)) refuse('The peers are not installed.');
 }
-const contestants = comparison.contestants
+const libraries = comparison.libraries
   .filter(({ kind, name }) => kind !== 'peer' || wanted === undefined || wanted.includes(name))
-  .map((contestant) => ({ ...contestant, node }));
-const versions = versionsOf(contestants);
+  .map((library) => ({ ...library, node }));
+const versions = versionsOf(libraries);
 const plan = planOf(backend, comparison);
 const tell = progress(json);
 
 const ran = await runComparison(backend, {
   comparison,
-  contestants,
+  libraries,
   plan,
   effort,
   rounds,
@@ -51,10 +50,10 @@ if (ran.signal !== undefined) {
 
 const machine = `${cpus().length} × ${cpus()[0].model}, Node ${node === node24 ? '24' : process.versions.node}`;
 const date = new Date().toISOString().slice(0, 10);
-const record = recordOf({ ran, backend, machine, contestants, plan, effort, versions, date });
-const judged = judgeTargets(targets[backend], record);
+const record = recordOf({ ran, backend, machine, libraries, plan, effort, versions, date });
+const checked = checkTargets(targets[backend], record);
 if (json) {
-  console.log(JSON.stringify({ ...record, targets: judged }));
+  console.log(JSON.stringify({ ...record, targets: checked }));
 } else {
   console.log(`${backend}: ${machine}; ${record.server}`);
   console.log(
@@ -70,7 +69,7 @@ if (json) {
   console.log('\nTargets');
   console.log(
     columns(
-      judged.map(({ what, verdict }) => [what, verdict]),
+      checked.map(({ what, verdict }) => [what, verdict]),
       2,
     ),
   );

@@ -2,7 +2,7 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { comparisons } from './compare/contestants.mjs';
+import { comparisons } from './compare/libraries.mjs';
 
 const folder = fileURLToPath(new URL('.', import.meta.url));
 const names = readdirSync(folder)

@@ -101,8 +101,8 @@ async function measure({ backends, batches, rounds, isOver }) {
   for (let round = -warmUp; round < rounds && !isOver(); round += 1) {
     const queues = [...QUEUES.slice(round % 5), ...QUEUES.slice(0, round % 5)];
     // Another one begins each time, so that none always follows the same neighbour.
-    for (let place = 0; place < cases.length; place += 1) {
-      const one = cases[(place + round + warmUp) % cases.length];
+    for (let index = 0; index < cases.length; index += 1) {
+      const one = cases[(index + round + warmUp) % cases.length];
       const took = await reserveOnce(one, queues);
       if (round >= 0) one.millis.push(took);
     }

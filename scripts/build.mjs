@@ -26,7 +26,7 @@ const TARGETS = {
   },
   faults: {
     title: 'the application of the fault runs',
-    sources: ['test/faults', 'scripts/bundle-fault-app.mjs'],
+    sources: ['test/faults', 'test/support/random.ts', 'scripts/bundle-fault-app.mjs'],
     output: 'build/faults/app',
     build: () => tsc('test/faults/app').then(() => node('scripts/bundle-fault-app.mjs')),
   },
@@ -55,7 +55,7 @@ async function buildLib() {
 
 function filesOf(source) {
   const path = join(root, source);
-  if (/\.(json|mjs)$/.test(source)) return [path];
+  if (/\.(json|mjs|ts)$/.test(source)) return [path];
   return readdirSync(path, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile() && !entry.name.includes('.generated.'))
     .map((entry) => join(entry.parentPath, entry.name));

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { build } from 'vite';
 import { root } from './run.mjs';
 
-const MODULES = join(root, 'build/fault-modules/app');
+const MODULES = join(root, 'build/fault-modules/faults/app');
 const CLIENTS = ['@mikro-orm', 'mikro-orm', 'better-sqlite3', 'ioredis', 'amqplib', '@aws-sdk'];
 /** Nest's own optional peers. */
 const OPTIONAL = ['@nestjs/microservices', '@nestjs/websockets', 'class-transformer', 'class-validator'];

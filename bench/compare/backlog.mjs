@@ -1,16 +1,16 @@
 // Jobs that wait before a measurement.
-import { ContestantProcess } from './process.mjs';
+import { LibraryProcess } from './process.mjs';
 
 /**
  * Pushes `count` jobs by processes of their own, or, for a store that is its process, by the worker; `onPushed` is called
  * with how many each call pushed.
  */
-export async function fill({ place, contestant, where, worker }, { count, bytes, ...more }) {
+export async function fill({ testbed, library, where, worker }, { count, bytes, ...more }) {
   const { processes = 1, inFlight = 1, onPushed = () => {} } = more;
-  if (place.inProcess === true) return worker.ask('fill', { count, bytes });
+  if (testbed.inProcess === true) return worker.ask('fill', { count, bytes });
   const share = Math.ceil(count / processes);
   const pushers = Array.from({ length: processes }, async (_, index) => {
-    const pusher = await ContestantProcess.start(contestant, where);
+    const pusher = await LibraryProcess.start(library, where);
     pusher.onPushed = onPushed;
     try {
       await pusher.ask('fill', { count: Math.min(share, count - index * share), bytes, inFlight });
@@ -19,18 +19,18 @@ export async function fill({ place, contestant, where, worker }, { count, bytes,
     }
   });
   await Promise.all(pushers);
-  return place.filled?.(where);
+  return testbed.filled?.(where);
 }
 
 /** The figures of a drain of `count` jobs by a worker of its own. */
-export async function fillAndDrain(place, contestant, { count, bytes, ...drain }) {
-  const where = await place.fresh(contestant);
-  const worker = await ContestantProcess.start(contestant, where);
+export async function fillAndDrain(testbed, library, { count, bytes, ...drain }) {
+  const where = await testbed.fresh(library);
+  const worker = await LibraryProcess.start(library, where);
   try {
-    await fill({ place, contestant, where, worker }, { count, bytes });
+    await fill({ testbed, library, where, worker }, { count, bytes });
     return await worker.ask('drain', { count, ...drain });
   } finally {
-    // What is left of the backlog is thrown away with the place.
+    // What is left of the backlog is thrown away with the testbed.
     await worker.end({ kill: true });
   }
 }

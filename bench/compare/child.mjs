@@ -1,13 +1,13 @@
-// A process of one contestant: it opens its driver, does what the parent asks, and answers with what it measured.
+// A process of one library: it opens its driver, does what the parent asks, and answers with what it measured.
 import { measurements } from './measurements.mjs';
 
 const { driver, where, options } = JSON.parse(process.argv[2]);
 const { open, how } = await import(driver);
-const contestant = await open(where, options);
+const library = await open(where, options);
 
 async function measure({ call, command, args }) {
   try {
-    process.send({ call, answer: await measurements[command](contestant, args) });
+    process.send({ call, answer: await measurements[command](library, args) });
   } catch (error) {
     process.send({ call, error: String(error?.stack ?? error) });
   }

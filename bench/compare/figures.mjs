@@ -36,11 +36,11 @@ function flat(figures) {
 /** Where less is better, the best peer is the smallest. */
 const lessIsBetter = (name) => !name.startsWith('drain') && !name.startsWith('enqueue');
 
-function leaf(rounds, contestants, name) {
-  const valuesOf = (contestant) => rounds.map((round) => round[contestant?.name]?.[name]);
-  const figures = (contestant) => figureOf(valuesOf(contestant));
+function leaf(rounds, libraries, name) {
+  const valuesOf = (library) => rounds.map((round) => round[library?.name]?.[name]);
+  const figures = (library) => figureOf(valuesOf(library));
   const measured = (kind) =>
-    contestants.filter((contestant) => contestant.kind === kind && figures(contestant) !== null);
+    libraries.filter((library) => library.kind === kind && figures(library) !== null);
   const [ours] = measured('ours');
   const [scoped] = measured('scoped');
   const [bare] = measured('bare');
@@ -66,7 +66,7 @@ function leaf(rounds, contestants, name) {
 }
 
 /** `{ enqueue: { one, … }, drain: { c1, … }, latency: { p50, p99 }, … }`, each leaf with medians, spreads and ratios. */
-export function summarize(rounds, contestants) {
+export function summarize(rounds, libraries) {
   const flatRounds = rounds.map((round) =>
     Object.fromEntries(Object.entries(round).map(([who, figures]) => [who, flat(figures)])),
   );
@@ -75,7 +75,7 @@ export function summarize(rounds, contestants) {
   for (const name of names) {
     const [group, key] = name.split('.');
     summary[group] ??= {};
-    summary[group][key] = leaf(flatRounds, contestants, name);
+    summary[group][key] = leaf(flatRounds, libraries, name);
   }
   return summary;
 }

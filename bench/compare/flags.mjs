@@ -1,13 +1,13 @@
 // What the command line asks of compare.mjs; what it cannot ask for ends the process with 64.
 import { parseArgs } from 'node:util';
-import { comparisons } from './contestants.mjs';
+import { comparisons } from './libraries.mjs';
 
 const names = Object.keys(comparisons);
 const USAGE = `Usage: npm run bench -- <${names.join(' | ')}> [options]
   --peers=<a,b>    only these of the peers (none: none)
   --only=<a,b>     these measurements: enqueue, drain, latency, or one of them, such as drain.c100; or scales: our own drain
                    by payload, worker processes and backlog (enqueue,drain,latency)
-  --rounds=3       how often each contestant is measured, in turn
+  --rounds=3       how often each library is measured, in turn
   --warm=2         seconds before a drain counts, half of them before pushes do: a new process runs code that is not compiled yet
   --seconds=1.5    how long one measurement counts
   --samples=200    pushes to an idle worker in a round, fewer where it is slow
@@ -75,9 +75,7 @@ export function readFlags() {
   }
   if (flags['write-docs']) refuseParts(flags.only, flags.peers);
   const wanted = flags.peers?.split(',').filter((name) => name !== 'none');
-  const known = comparisons[backend].contestants
-    .filter(({ kind }) => kind === 'peer')
-    .map(({ name }) => name);
+  const known = comparisons[backend].libraries.filter(({ kind }) => kind === 'peer').map(({ name }) => name);
   for (const name of wanted ?? []) {
     if (!known.includes(name))
       refuse(`Expected --peers to be of ${known.join(', ') || 'none'}, came "${name}".`);

@@ -12,15 +12,15 @@ export function progress(quiet, startedAt = Date.now()) {
 /** `only`: what is wanted, or the part of its name before a dot. */
 const wants = (only, name) => only.some((part) => `${name}.`.startsWith(`${part}.`));
 
-/** `measure(name, take)` of one contestant in one round, for what is wanted. */
-export function measureOf({ contestant, round, rounds, only, tell }) {
+/** `measure(name, take)` of one library in one round, for what is wanted. */
+export function measureOf({ library, round, rounds, only, tell }) {
   return async (name, take) => {
     if (!wants(only, name)) return undefined;
-    tell(`round ${round} of ${rounds}: ${contestant.name}, ${name}`);
+    tell(`round ${round} of ${rounds}: ${library.name}, ${name}`);
     try {
       return await take();
     } catch (error) {
-      throw new Error(`${contestant.name}, ${name}: ${error.message}`, { cause: error });
+      throw new Error(`${library.name}, ${name}: ${error.message}`, { cause: error });
     }
   };
 }

@@ -1,4 +1,4 @@
-// What a process of a contestant measures. A driver is { push(payload), pushMany(payloads), work(concurrency, onJob), close() };
+// What a process of a library measures. A driver is { push(payload), pushMany(payloads), work(concurrency, onJob), close() };
 // onJob is what the handler of a job does, and gets its payload.
 import { setTimeout as pause } from 'node:timers/promises';
 import { monotonicMs } from './monotonic-ms.mjs';
@@ -36,16 +36,16 @@ async function pushFor({ push, loops, step, warmMs, ms }) {
 }
 
 export const measurements = {
-  async enqueue(contestant, { mode, bytes, warmMs, ms }) {
-    const one = (n) => contestant.push(payloadOf(n, bytes));
+  async enqueue(library, { mode, bytes, warmMs, ms }) {
+    const one = (n) => library.push(payloadOf(n, bytes));
     if (mode === 'one') return pushFor({ push: one, loops: 1, step: 1, warmMs, ms });
     if (mode === 'inFlight100') return pushFor({ push: one, loops: 100, step: 1, warmMs, ms });
-    const many = (n, step) => contestant.pushMany(payloads(n, step, bytes));
+    const many = (n, step) => library.pushMany(payloads(n, step, bytes));
     return pushFor({ push: many, loops: 1, step: BULK, warmMs, ms });
   },
 
   /** Pushes a backlog by `inFlight` loops, in calls of a thousand jobs or of some megabytes, and tells the parent of each. */
-  async fill(contestant, { count, bytes, inFlight = 1 }) {
+  async fill(library, { count, bytes, inFlight = 1 }) {
     const step = Math.max(1, Math.min(BULK, Math.floor(BULK_BYTES / bytes)));
     let next = 0;
     const loop = async () => {
@@ -53,7 +53,7 @@ export const measurements = {
         const from = next;
         const pushed = Math.min(count - from, step);
         next += pushed;
-        await contestant.pushMany(payloads(from, pushed, bytes));
+        await library.pushMany(payloads(from, pushed, bytes));
         process.send({ pushed });
       }
     };
@@ -65,7 +65,7 @@ export const measurements = {
    * Drains a backlog of `count`: the rate from the moment when `warmMs` have gone since the first job, or `warmJobs` are
    * done, half of the backlog if nothing is said, to the last job or the end of the time.
    */
-  async drain(contestant, { concurrency, count, warmMs, warmJobs = count / 2, ms }) {
+  async drain(library, { concurrency, count, warmMs, warmJobs = count / 2, ms }) {
     let done = 0;
     let [first, from, doneFrom, at] = [0, 0, 0, 0];
     let cpu = null;
@@ -82,7 +82,7 @@ export const measurements = {
       if (done === count || (from > 0 && at - from >= ms)) finished.resolve();
     };
     const stopProfile = await startProfile(`drain.c${concurrency}`);
-    await contestant.work(concurrency, onJob);
+    await library.work(concurrency, onJob);
     await Promise.race([finished.promise, pause(ms + warmMs + 20_000, null, { ref: false })]);
     const [to, doneTo] = [at, done];
     if (from === 0) throw new Error(`drained ${done} of ${count} before ${warmMs} ms were over`);
@@ -97,9 +97,9 @@ export const measurements = {
   },
 
   /** Works on, for `countBetween`. */
-  async work(contestant, { concurrency }) {
+  async work(library, { concurrency }) {
     worked = { from: Infinity, to: 0, jobs: 0, lastAt: 0 };
-    await contestant.work(concurrency, () => {
+    await library.work(concurrency, () => {
       const at = monotonicMs();
       if (at < worked.from || at >= worked.to) return;
       worked.jobs += 1;
@@ -109,7 +109,7 @@ export const measurements = {
   },
 
   /** Jobs between two moments of the machine's clock, which its processes share, and when the last of them was. */
-  async countBetween(_contestant, { from, to }) {
+  async countBetween(_library, { from, to }) {
     if (monotonicMs() >= from) throw new Error('the time to count had begun when it was told');
     Object.assign(worked, { from, to });
     await pause(to - monotonicMs() + 20);
@@ -117,26 +117,26 @@ export const measurements = {
   },
 
   /** Works at concurrency 1 and tells the parent when each job starts. */
-  async listen(contestant) {
-    await contestant.work(1, ({ invoice }) => process.send({ started: invoice, at: monotonicMs() }));
+  async listen(library) {
+    await library.work(1, ({ invoice }) => process.send({ started: invoice, at: monotonicMs() }));
     return null;
   },
 
   /** Begins a profile of this process, which `endProfile` writes. */
-  async beginProfile(_contestant, { name }) {
+  async beginProfile(_library, { name }) {
     endProfile = await startProfile(name);
   },
 
   endProfile: () => endProfile(),
 
-  async ping(contestant, { n, bytes }) {
+  async ping(library, { n, bytes }) {
     const at = monotonicMs();
-    await contestant.push(payloadOf(n, bytes));
+    await library.push(payloadOf(n, bytes));
     return at;
   },
 
-  async close(contestant) {
-    await contestant.close();
+  async close(library) {
+    await library.close();
     return null;
   },
 };

@@ -1,4 +1,4 @@
-// What every contestant carries: the arguments of one job. `bytes` is the length of its text as JSON, about.
+// What every library carries: the arguments of one job. `bytes` is the length of its text as JSON, about.
 const FRAME = 120;
 
 export function payloadOf(n, bytes = 200) {

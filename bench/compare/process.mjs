@@ -1,4 +1,4 @@
-// The parent's side of a contestant's process.
+// The parent's side of a library's process.
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 const script = fileURLToPath(new URL('child.mjs', import.meta.url));
 const CLOSE_MS = 10_000;
 
-export class ContestantProcess {
+export class LibraryProcess {
   static #running = new Set();
   static #stopped = false;
 
@@ -22,32 +22,32 @@ export class ContestantProcess {
   /** Called when the process ends by itself. */
   onFailed = () => {};
 
-  /** Starts a process; `contestant.how` then says how its driver is set. */
-  static async start(contestant, where) {
-    if (ContestantProcess.#stopped) throw new Error('the run is being stopped');
-    const { name, driver, options = {}, node } = contestant;
-    const started = new ContestantProcess();
+  /** Starts a process; `library.how` then says how its driver is set. */
+  static async start(library, where) {
+    if (LibraryProcess.#stopped) throw new Error('the run is being stopped');
+    const { name, driver, options = {}, node } = library;
+    const started = new LibraryProcess();
     const child = fork(script, [JSON.stringify({ driver, where, options })], {
       execPath: node ?? process.execPath,
-      env: { ...process.env, KINETIS_BENCH_CONTESTANT: name },
+      env: { ...process.env, KINETIS_BENCH_LIBRARY: name },
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
     });
     started.#child = child;
-    ContestantProcess.#running.add(started);
+    LibraryProcess.#running.add(started);
     child.on('message', (message) => started.#receive(message));
     child.on('error', (error) => started.#failAll(error));
     child.on('exit', (code, signal) => {
-      ContestantProcess.#running.delete(started);
+      LibraryProcess.#running.delete(started);
       started.#failAll(new Error(`the process of ${name} ended with ${code ?? signal}`));
     });
-    contestant.how = await started.#answer('ready');
+    library.how = await started.#answer('ready');
     return started;
   }
 
   /** Ends all processes, and starts no more. */
   static async stopAll() {
-    ContestantProcess.#stopped = true;
-    await Promise.all([...ContestantProcess.#running].map((running) => running.end({ kill: true })));
+    LibraryProcess.#stopped = true;
+    await Promise.all([...LibraryProcess.#running].map((running) => running.end({ kill: true })));
   }
 
   ask(command, args = {}) {

@@ -3,7 +3,7 @@ import { Session } from 'node:inspector/promises';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 
-/** Starts to profile; answers how to stop, which writes `<contestant> <name>.cpuprofile`. */
+/** Starts to profile; answers how to stop, which writes `<library> <name>.cpuprofile`. */
 export async function startProfile(name, folder = process.env.KINETIS_BENCH_PROFILE) {
   if (folder === undefined) return async () => {};
   await mkdir(folder, { recursive: true });
@@ -13,7 +13,7 @@ export async function startProfile(name, folder = process.env.KINETIS_BENCH_PROF
   await session.post('Profiler.start');
   return async () => {
     const { profile } = await session.post('Profiler.stop');
-    const file = `${process.env.KINETIS_BENCH_CONTESTANT} ${name}.cpuprofile`;
+    const file = `${process.env.KINETIS_BENCH_LIBRARY} ${name}.cpuprofile`;
     await writeFile(join(folder, file), JSON.stringify(profile));
     session.disconnect();
   };

@@ -3,9 +3,9 @@ import { summarize } from './figures.mjs';
 import { summarizeScales } from './scales/summarize-scales.mjs';
 
 /** `ran`: what `runComparison` answers. Groups that were not measured are not there; `scales` is null then. */
-export function recordOf({ ran, backend, machine, contestants, plan, effort, versions, date }) {
+export function recordOf({ ran, backend, machine, libraries, plan, effort, versions, date }) {
   const hows = Object.fromEntries(
-    contestants.filter(({ kind, how }) => kind !== 'scoped' && how).map(({ name, how }) => [name, how]),
+    libraries.filter(({ kind, how }) => kind !== 'scoped' && how).map(({ name, how }) => [name, how]),
   );
   const scales = summarizeScales(ran.scaleRounds, plan);
   const rounds = ran.rounds.length;
@@ -20,7 +20,7 @@ export function recordOf({ ran, backend, machine, contestants, plan, effort, ver
     bytes: effort.bytes,
     rounds,
     minutes,
-    ...summarize(ran.rounds, contestants),
+    ...summarize(ran.rounds, libraries),
     scales: scales === null ? null : { date, rounds, minutes, ...scales },
   };
 }

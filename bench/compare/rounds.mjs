@@ -1,7 +1,7 @@
-// Measures every contestant in turn, round by round, so that what the machine does meanwhile meets all of them alike.
+// Measures every library in turn, round by round, so that what the machine does meanwhile meets all of them alike.
 import { setTimeout as pause } from 'node:timers/promises';
 import { fillAndDrain } from './backlog.mjs';
-import { ContestantProcess } from './process.mjs';
+import { LibraryProcess } from './process.mjs';
 
 const CONCURRENCIES = { c1: 1, c10: 10, c100: 100 };
 /** A worker that looks each second would take minutes for all samples: it gets fewer, never below a number. */
@@ -11,8 +11,8 @@ const MODES = ['one', 'inFlight100', 'bulk'];
 
 /** @typedef {{ warmMs: number, ms: number, samples: number, bytes: number }} Effort */
 
-async function enqueue(place, contestant, mode, { warmMs, ms, bytes }) {
-  const pusher = await ContestantProcess.start(contestant, await place.fresh(contestant));
+async function enqueue(testbed, library, mode, { warmMs, ms, bytes }) {
+  const pusher = await LibraryProcess.start(library, await testbed.fresh(library));
   try {
     return (await pusher.ask('enqueue', { mode, warmMs: warmMs / 2, ms, bytes })).perSecond;
   } finally {
@@ -39,13 +39,13 @@ function nextStart(listener) {
 }
 
 /** From before the push to the start of the handler in an idle worker of another process, in milliseconds. */
-async function latencies(place, contestant, { samples, bytes }) {
-  const where = await place.fresh(contestant);
-  const listener = await ContestantProcess.start(contestant, where);
+async function latencies(testbed, library, { samples, bytes }) {
+  const where = await testbed.fresh(library);
+  const listener = await LibraryProcess.start(library, where);
   let pusher = null;
   const millis = [];
   try {
-    pusher = await ContestantProcess.start(contestant, where);
+    pusher = await LibraryProcess.start(library, where);
     await listener.ask('listen');
     await listener.ask('beginProfile', { name: 'latency-worker' });
     await pusher.ask('beginProfile', { name: 'latency-pusher' });
@@ -66,9 +66,9 @@ async function latencies(place, contestant, { samples, bytes }) {
   return millis;
 }
 
-async function drain(place, contestant, name, { comparison, effort }) {
-  const count = comparison.backlog[name] / (contestant.slow === true ? 10 : 1);
-  const drained = await fillAndDrain(place, contestant, {
+async function drain(testbed, library, name, { comparison, effort }) {
+  const count = comparison.backlog[name] / (library.slow === true ? 10 : 1);
+  const drained = await fillAndDrain(testbed, library, {
     concurrency: CONCURRENCIES[name],
     count,
     ...effort,
@@ -81,25 +81,25 @@ async function drain(place, contestant, name, { comparison, effort }) {
 }
 
 /**
- * The figures of one round, by contestant and measurement. All take one measurement before any takes the next: what is
- * compared is seconds apart. `measuring(contestant)(name, take)` takes those that are wanted.
+ * The figures of one round, by library and measurement. All take one measurement before any takes the next: what is
+ * compared is seconds apart. `measuring(library)(name, take)` takes those that are wanted.
  */
-export async function measureAll({ place, contestants, comparison, effort, measuring }) {
-  const figures = Object.fromEntries(contestants.map(({ name }) => [name, {}]));
+export async function measureAll({ testbed, libraries, comparison, effort, measuring }) {
+  const figures = Object.fromEntries(libraries.map(({ name }) => [name, {}]));
   const inTurn = async (who, name, take) => {
     for (const one of who) Object.assign(figures[one.name], await measuring(one)(name, () => take(one)));
   };
   // A push knows nothing of the scope in which its job will run.
-  const pushers = contestants.filter(({ kind }) => kind !== 'scoped');
+  const pushers = libraries.filter(({ kind }) => kind !== 'scoped');
   for (const mode of MODES) {
     const name = `enqueue.${mode}`;
-    await inTurn(pushers, name, async (one) => ({ [name]: await enqueue(place, one, mode, effort) }));
+    await inTurn(pushers, name, async (one) => ({ [name]: await enqueue(testbed, one, mode, effort) }));
   }
   for (const name of Object.keys(CONCURRENCIES)) {
-    await inTurn(contestants, `drain.${name}`, (one) => drain(place, one, name, { comparison, effort }));
+    await inTurn(libraries, `drain.${name}`, (one) => drain(testbed, one, name, { comparison, effort }));
   }
-  if (place.inProcess !== true) {
-    await inTurn(contestants, 'latency', async (one) => ({ latency: await latencies(place, one, effort) }));
+  if (testbed.inProcess !== true) {
+    await inTurn(libraries, 'latency', async (one) => ({ latency: await latencies(testbed, one, effort) }));
   }
   return figures;
 }

@@ -1,7 +1,7 @@
-// All rounds on one place, which is closed in every case, as every process is ended.
+// All rounds on one testbed, which is closed in every case, as every process is ended.
 import { setTimeout as pause } from 'node:timers/promises';
 import { measureOf } from './measure.mjs';
-import { ContestantProcess } from './process.mjs';
+import { LibraryProcess } from './process.mjs';
 import { measureAll } from './rounds.mjs';
 import { measureScales } from './scales/measure-scales.mjs';
 
@@ -14,20 +14,20 @@ function stopOnSignals() {
   let stopped = null;
   const stop = (signal) => {
     stopped ??= signal;
-    void ContestantProcess.stopAll();
+    void LibraryProcess.stopAll();
   };
   for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, stop);
   return { signal: () => stopped };
 }
 
 async function measureRound(run, round) {
-  const { place, comparison, contestants, plan, effort, rounds, only, tell } = run;
-  const measuring = (contestant) => measureOf({ contestant, round, rounds, only, tell });
+  const { testbed, comparison, libraries, plan, effort, rounds, only, tell } = run;
+  const measuring = (library) => measureOf({ library, round, rounds, only, tell });
   // Nobody is always the one who meets what another has left for the server to clear up.
-  const order = round % 2 === 0 ? contestants.toReversed() : contestants;
-  const figures = await measureAll({ place, contestants: order, comparison, effort, measuring });
-  const contestant = contestants.find(({ kind }) => kind === 'ours');
-  const scaled = { place, contestant, effort, tell, measure: measuring(contestant) };
+  const order = round % 2 === 0 ? libraries.toReversed() : libraries;
+  const figures = await measureAll({ testbed, libraries: order, comparison, effort, measuring });
+  const library = libraries.find(({ kind }) => kind === 'ours');
+  const scaled = { testbed, library, effort, tell, measure: measuring(library) };
   return { figures, scales: await measureScales(scaled, plan, run.withBacklog) };
 }
 
@@ -47,31 +47,31 @@ async function measureRounds(run) {
 }
 
 /** A server that an interrupt ended as well may not answer any more; what failed before is worth more than that. */
-async function closePlace(place) {
-  await ContestantProcess.stopAll();
+async function closeTestbed(testbed) {
+  await LibraryProcess.stopAll();
   const late = new AbortController();
   const tooLate = pause(CLOSE_MS, `not within ${CLOSE_MS / 1_000} s`, late).catch(() => null);
-  const closed = place.close().then(
+  const closed = testbed.close().then(
     () => null,
     (error) => error.message,
   );
   const problem = await Promise.race([closed, tooLate]);
   late.abort();
-  if (problem !== null) process.stderr.write(`the place was not closed: ${problem}\n`);
+  if (problem !== null) process.stderr.write(`the testbed was not closed: ${problem}\n`);
 }
 
 /** @returns the figures of each round, or `{ signal }` of a run that was told to stop. */
 export async function runComparison(backend, run) {
   const stop = stopOnSignals();
-  const { openPlace } = await import(`./places/${backend}.mjs`);
-  const place = await openPlace();
+  const { openTestbed } = await import(`./testbeds/${backend}.mjs`);
+  const testbed = await openTestbed();
   try {
-    const measured = await measureRounds({ ...run, place });
-    return { ...measured, server: place.settings };
+    const measured = await measureRounds({ ...run, testbed });
+    return { ...measured, server: testbed.settings };
   } catch (error) {
     if (stop.signal() === null) throw error;
     return { signal: stop.signal() };
   } finally {
-    await closePlace(place);
+    await closeTestbed(testbed);
   }
 }

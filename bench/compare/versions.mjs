@@ -1,4 +1,4 @@
-// The version of what each contestant runs on, from its installed package.
+// The version of what each library runs on, from its installed package.
 import { readFileSync } from 'node:fs';
 
 const root = new URL('../../', import.meta.url);
@@ -18,9 +18,9 @@ function installed(name) {
 }
 
 /** `{ ours: '@kinetis/nestjs-queue 0.1.0', bullmq: 'bullmq 6.7.0', … }`; nothing for one that has no package. */
-export function versionsOf(contestants) {
+export function versionsOf(libraries) {
   const versions = {};
-  for (const { name, kind, package: library = null } of contestants) {
+  for (const { name, kind, package: library = null } of libraries) {
     if (kind === 'ours') {
       const own = read('package.json');
       versions[name] = `${own.name} ${own.version}`;

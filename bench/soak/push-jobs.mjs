@@ -34,12 +34,12 @@ async function pushOne(queue, job, options = {}) {
 }
 
 function kindOf(n) {
-  const place = n % 100;
-  return KINDS.findLast(({ from }) => from <= place);
+  const testbed = n % 100;
+  return KINDS.findLast(({ from }) => from <= testbed);
 }
 
 /** Pushes at a steady rate until the signal aborts, and resolves when the last push was answered. */
-export async function pushJobs({ queue, ledger, rate, signal, onError }) {
+export async function pushJobs({ queue, tally, rate, signal, onError }) {
   const startedAt = performance.now();
   const inFlight = new Set();
   let next = 0;
@@ -47,12 +47,12 @@ export async function pushJobs({ queue, ledger, rate, signal, onError }) {
     const { numbers: count, push } = kindOf(next);
     const numbers = Array.from({ length: count }, (_, index) => next + index);
     next += count;
-    const pushing = note(push(queue, numbers), numbers, ledger, onError).finally(() =>
+    const pushing = note(push(queue, numbers), numbers, tally, onError).finally(() =>
       inFlight.delete(pushing),
     );
     inFlight.add(pushing);
   };
-  const mayPush = (due) => next < due && inFlight.size < MOST_IN_FLIGHT && ledger.pending < MOST_PENDING;
+  const mayPush = (due) => next < due && inFlight.size < MOST_IN_FLIGHT && tally.pending < MOST_PENDING;
   while (!signal.aborted) {
     const due = Math.floor(((performance.now() - startedAt) / 1_000) * rate);
     while (mayPush(due)) launch();
@@ -61,15 +61,15 @@ export async function pushJobs({ queue, ledger, rate, signal, onError }) {
   await Promise.all(inFlight);
 }
 
-async function note(answer, numbers, ledger, onError) {
+async function note(answer, numbers, tally, onError) {
   try {
     const ids = await answer;
     for (const [index, n] of numbers.entries()) {
-      if (ids[index] === null) ledger.refused += 1;
-      else ledger.push(n);
+      if (ids[index] === null) tally.refused += 1;
+      else tally.push(n);
     }
   } catch (error) {
-    ledger.unknown += numbers.length;
+    tally.unknown += numbers.length;
     onError(error);
   }
 }

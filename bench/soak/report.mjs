@@ -1,4 +1,4 @@
-import { round, count } from './judge.mjs';
+import { round, count } from './checker.mjs';
 import { trendOf } from './trend.mjs';
 
 const CODES = { holds: 0, fails: 1, 'cannot tell': 2 };

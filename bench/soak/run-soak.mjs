@@ -3,9 +3,9 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { NestFactory } from '@nestjs/core';
 import { Queue, QueueAdmin } from '../../dist/lib/index.js';
 import { backendOf } from '../support/ping-backend.mjs';
-import { judge } from './judge.mjs';
-import { Ledger } from './ledger.mjs';
-import { places } from './places.mjs';
+import { checkSoak } from './checker.mjs';
+import { Tally } from './tally.mjs';
+import { testbeds } from './testbeds.mjs';
 import { processSampler } from './process-sample.mjs';
 import { pushJobs } from './push-jobs.mjs';
 import { figuresOf, verdictOf } from './report.mjs';
@@ -22,20 +22,20 @@ const say = (line) => process.stderr.write(`${line}\n`);
 
 /** Runs one soak on one backend; answers what it found. */
 export async function soak({ backend: name, minutes, rate, concurrency, signal }) {
-  const place = await places[name]();
+  const testbed = await testbeds[name]();
   try {
-    return await soakOn(place, { name, minutes, rate, concurrency, signal });
+    return await soakOn(testbed, { name, minutes, rate, concurrency, signal });
   } finally {
-    await place.close();
+    await testbed.close();
   }
 }
 
-async function soakOn(place, { name, minutes, rate, concurrency, signal }) {
-  say(`${place.version}: ${minutes} minutes at ${rate} jobs a second`);
-  const ledger = new Ledger();
-  const worker = await startWorker({ backend: place.backend, concurrency, ledger });
+async function soakOn(testbed, { name, minutes, rate, concurrency, signal }) {
+  say(`${testbed.version}: ${minutes} minutes at ${rate} jobs a second`);
+  const tally = new Tally();
+  const worker = await startWorker({ backend: testbed.backend, concurrency, tally });
   const app = await NestFactory.createApplicationContext(
-    moduleOver(await backendOf(place.backend), { done: new DoneJobs(), events: new EventCounts() }),
+    moduleOver(await backendOf(testbed.backend), { done: new DoneJobs(), events: new EventCounts() }),
     { logger: false },
   );
   const admin = await app.resolve(QueueAdmin);
@@ -43,9 +43,9 @@ async function soakOn(place, { name, minutes, rate, concurrency, signal }) {
   const over = endAfter(minutes, signal);
   const startedAt = performance.now();
   const sampling = startSampling({
-    ledger,
+    tally,
     worker,
-    place,
+    testbed,
     minutes,
     sampleSelf: processSampler(),
     say,
@@ -54,7 +54,7 @@ async function soakOn(place, { name, minutes, rate, concurrency, signal }) {
   const pushErrors = [];
   await pushJobs({
     queue: app.get(Queue),
-    ledger,
+    tally,
     rate,
     signal: over,
     onError: (error) => pushErrors.length < 20 && pushErrors.push(error),
@@ -62,30 +62,30 @@ async function soakOn(place, { name, minutes, rate, concurrency, signal }) {
   const pushedMinutes = (performance.now() - startedAt) / 60_000;
   const samples = await sampling;
   say('pushed; waiting for the jobs that are left');
-  await drained(ledger);
+  await drained(tally);
   await worker.sample();
   const retried = await retrying.stop();
   const exitCode = await worker.stop();
-  const left = await place.stored();
+  const left = await testbed.stored();
   await app.close();
   for (const error of [...pushErrors, ...worker.errors].slice(0, 5))
     say(JSON.stringify(error?.message ?? error));
-  const { pushed, handled, duplicates, refused, unknown } = ledger;
+  const { pushed, handled, duplicates, refused, unknown } = tally;
   const run = {
     backend: name,
-    version: place.version,
-    unit: place.unit,
-    atRest: place.atRest,
+    version: testbed.version,
+    unit: testbed.unit,
+    atRest: testbed.atRest,
     rate,
     concurrency,
     minutes: pushedMinutes,
-    jobs: { pushed, handled, duplicates, refused, unknown, ...ledger.account },
+    jobs: { pushed, handled, duplicates, refused, unknown, ...tally.account },
     events: worker.events,
     retried,
     left,
     exitCode,
   };
-  const checks = judge({ ...run, samples });
+  const checks = checkSoak({ ...run, samples });
   return { ...run, verdict: verdictOf(checks), checks, figures: figuresOf(samples), samples };
 }
 
@@ -122,11 +122,11 @@ function retryFailedJobs(admin) {
   };
 }
 
-async function drained(ledger) {
+async function drained(tally) {
   let fewest = Infinity;
   let since = performance.now();
-  while (ledger.pending > 0 && performance.now() - since < PATIENCE_MS) {
-    if (ledger.pending < fewest) [fewest, since] = [ledger.pending, performance.now()];
+  while (tally.pending > 0 && performance.now() - since < PATIENCE_MS) {
+    if (tally.pending < fewest) [fewest, since] = [tally.pending, performance.now()];
     await pause(100);
   }
   // What would come twice comes within the time that the longest delay takes.

@@ -18,7 +18,7 @@ export function trendOf(points) {
 }
 
 /** Whether a slope stays at or below a bound: `holds`, `fails`, or `cannot tell` where its confidence spans the bound. */
-export function judgeSlope({ slope, within }, bound) {
+export function checkSlope({ slope, within }, bound) {
   if (slope + within <= bound) return 'holds';
   return slope - within > bound ? 'fails' : 'cannot tell';
 }

@@ -83,21 +83,21 @@ export const DATABASES = Object.keys(SERVERS);
  */
 export async function openDepthDatabases({ database, depths, progress }) {
   const server = SERVERS[database];
-  const place = await placeOn(server);
+  const testbed = await placeOn(server);
   const opened = [];
   const close = async () => {
-    for (const { name } of opened) await place.drop(name);
-    await place.close();
+    for (const { name } of opened) await testbed.drop(name);
+    await testbed.close();
   };
   try {
     for (const depth of depths) {
       const name = `kinetis_test_depth_${randomBytes(6).toString('hex')}`;
-      const connection = await place.create(name);
+      const connection = await testbed.create(name);
       opened.push({ name, depth, connection });
       await migrateSqlQueue(connection);
-      await fill(server, await place.orm(name), depth, progress);
+      await fill(server, await testbed.orm(name), depth, progress);
     }
-    return { version: await place.version(), opened, close };
+    return { version: await testbed.version(), opened, close };
   } catch (error) {
     await close();
     throw error;

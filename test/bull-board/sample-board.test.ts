@@ -2,8 +2,8 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Page } from 'playwright-core';
 import { expect, test } from 'vitest';
-import { chromiumPath, startChromium } from '../support/chromium.js';
-import { sampleFolder, SampleProcess } from '../support/sample-process.js';
+import { chromiumPath, startChromium } from '../support/processes/chromium.js';
+import { sampleFolder, SampleProcess } from '../support/processes/sample-process.js';
 
 const PASSWORD = 'board-test-password';
 

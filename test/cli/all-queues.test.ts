@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { keepsFailedJobs } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
-import { newJob } from '../support/new-job.js';
+import { newJob } from '../support/backends/jobs.js';
 import { mentions } from '../support/mentions.js';
 import { interruptedFolder } from './support/between-queues.js';
 import { commandLine, jsonOf } from './support/command-line.js';

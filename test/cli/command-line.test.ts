@@ -2,11 +2,11 @@ import { describe, expect, test } from 'vitest';
 import { COMMANDS } from '../../lib/cli/run-command.js';
 import { COMMON_OPTIONS } from '../../lib/cli/options.js';
 import type { Option } from '../../lib/module/configuration/option.js';
-import { freePorts } from '../support/private-redis.js';
-import { newJob } from '../support/sql-files.js';
+import { freePorts } from '../support/network/free-port.mjs';
+import { newJob } from '../support/sql/files.js';
 import { mentions } from '../support/mentions.js';
 import { commandLine } from './support/command-line.js';
-import { crippledFolder, folderWith, sqliteFactory } from './support/config-file.js';
+import { limitedFolder, folderWith, sqliteFactory } from './support/config-file.js';
 import { sqliteStore } from './support/sqlite-store.js';
 
 describe('help', () => {
@@ -131,11 +131,11 @@ describe('exit codes', () => {
   });
 
   test('64 where the backend cannot list its queues and none is named', async () => {
-    const folder = await crippledFolder(await sqliteStore(), { listQueues: false });
+    const folder = await limitedFolder(await sqliteStore(), { listQueues: false });
     const argv = ['stats', '--config=config.mjs'];
     const { code, err } = await commandLine(argv, { folder });
     expect(code).toBe(64);
-    expect(err).toMatch(mentions('crippled', '--queue'));
+    expect(err).toMatch(mentions('limited', '--queue'));
     expect((await commandLine([...argv, '--queue=mail'], { folder })).code).toBe(0);
   });
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { mentions } from '../support/mentions.js';
 import { isTested } from '../support/servers.js';
-import { temporaryFile } from '../support/sql-files.js';
-import { administer, connectionTo, driverNamed, newDatabase } from '../support/sql-servers.js';
+import { temporaryFile } from '../support/sql/files.js';
+import { administer, connectionTo, driverNamed, newDatabase } from '../support/sql/servers.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { folderWith } from './support/config-file.js';
 

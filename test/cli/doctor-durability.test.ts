@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { newPrivateMariadb } from '../support/private-mariadb.js';
-import { newPrivatePostgres } from '../support/private-postgres.js';
-import type { PrivateServer } from '../support/private-server.js';
+import { newPrivateMariadb } from '../support/sql/private-mariadb.js';
+import { newPrivatePostgres } from '../support/sql/private-postgres.js';
+import type { PrivateServer } from '../support/processes/private-server.js';
 import { isTested } from '../support/servers.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import { mentions } from '../support/mentions.js';

@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
-import { openRabbitMq, plainChannel } from '../support/rabbitmq-queue.js';
-import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
-import { newJob } from '../support/new-job.js';
+import { openRabbitMq, plainChannel } from '../support/rabbitmq/queue.js';
+import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq/servers.js';
+import { newJob } from '../support/backends/jobs.js';
 import { isTested } from '../support/servers.js';
 import { mentions } from '../support/mentions.js';
 import { findingsOf } from './support/findings.js';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { clientOf, privateRedis } from '../support/redis-queue.js';
-import { documentedRights } from '../support/redis-rights.js';
+import { clientOf, privateRedis } from '../support/redis/queue.js';
+import { documentedPermissions } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
 import { mentions } from '../support/mentions.js';
 import { findingsOf } from './support/findings.js';
@@ -41,7 +41,7 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
     const server = await privateRedis(['--appendonly', 'yes']);
     const client = clientOf(server);
     const url = server.url.replace('//', '//queue:hunter2@');
-    const { rules } = documentedRights();
+    const { rules } = documentedPermissions();
     await client.acl('SETUSER', 'queue', 'reset', ...rules);
     expect((await findingsOn(url, 'grants')).findings).toMatchObject([{ level: 'ok', mend: null }]);
     const commands = rules
@@ -60,7 +60,14 @@ describe.runIf(isTested('redis'))('doctor on Redis', () => {
 
   test('reports a user that may not run scripts', async () => {
     const server = await privateRedis();
-    await clientOf(server).acl('SETUSER', 'queue', 'reset', ...documentedRights().rules, '-evalsha', '-eval');
+    await clientOf(server).acl(
+      'SETUSER',
+      'queue',
+      'reset',
+      ...documentedPermissions().rules,
+      '-evalsha',
+      '-eval',
+    );
     const { findings } = await findingsOn(server.url.replace('//', '//queue:hunter2@'), 'grants');
     expect(findings).toMatchObject([
       { level: 'problem', message: expect.stringMatching(mentions('+eval', '+evalsha')) },

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { freePorts } from '../support/private-redis.js';
+import { freePorts } from '../support/network/free-port.mjs';
 import { isTested } from '../support/servers.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
 import { findingsOf } from './support/findings.js';
 
 type Environment = Readonly<Record<string, string>>;

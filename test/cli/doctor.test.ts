@@ -1,13 +1,13 @@
 import { describe, expect, test } from 'vitest';
 import type { Finding } from '../../lib/contract/index.js';
-import { newJob } from '../support/new-job.js';
+import { newJob } from '../support/backends/jobs.js';
 import { isTested } from '../support/servers.js';
-import { freePorts } from '../support/private-redis.js';
-import { temporaryFile } from '../support/sql-files.js';
-import { administer, driverNamed } from '../support/sql-servers.js';
+import { freePorts } from '../support/network/free-port.mjs';
+import { temporaryFile } from '../support/sql/files.js';
+import { administer, driverNamed } from '../support/sql/servers.js';
 import { mentions } from '../support/mentions.js';
 import { commandLine } from './support/command-line.js';
-import { crippledFolder } from './support/config-file.js';
+import { limitedFolder } from './support/config-file.js';
 import { sqliteStore, type Store } from './support/sqlite-store.js';
 import { serverStore, STORES } from './support/stores.js';
 
@@ -166,7 +166,7 @@ test.runIf(isTested('postgres'))(
 test('a backend that cannot list its queues is asked by name', async () => {
   const store = await sqliteStore();
   await store.backend.store([newJob()]);
-  const folder = await crippledFolder(store, { listQueues: false });
+  const folder = await limitedFolder(store, { listQueues: false });
   const argv = ['doctor', '--json', '--config=config.mjs', '--waited=0.000001', '--observe=0.05'];
   const all = await commandLine(argv, { folder });
   expect(all.code).toBe(0);

@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { readEnvFile } from '../../lib/module/configuration/env-file.js';
 import { mentions } from '../support/mentions.js';
-import { newJob } from '../support/new-job.js';
+import { newJob } from '../support/backends/jobs.js';
 import { commandLine } from './support/command-line.js';
 import { folderWith } from './support/config-file.js';
 import { kinetisQueue } from './support/kinetis-queue.js';

@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
 import { encodeBody, type NewJob } from '../../lib/contract/index.js';
-import { newJob } from '../support/new-job.js';
+import { newJob } from '../support/backends/jobs.js';
 import { mentions } from '../support/mentions.js';
 import { commandLine, jsonOf } from './support/command-line.js';
-import { crippledFolder } from './support/config-file.js';
+import { limitedFolder } from './support/config-file.js';
 import { failJob } from './support/fail-job.js';
 import { sqliteStore } from './support/sqlite-store.js';
 import { STORES } from './support/stores.js';
@@ -210,10 +210,10 @@ test.each([
 test.each([['list'], ['show', '--id=1'], ['retry', '--all'], ['forget', '--id=1'], ['flush', '--force']])(
   'failed %s exits with 1 where the backend keeps none',
   async (...argv) => {
-    const folder = await crippledFolder(await sqliteStore(), { failedJobs: 'no' });
+    const folder = await limitedFolder(await sqliteStore(), { failedJobs: 'no' });
     const { code, err } = await commandLine(['failed', ...argv, '--config=config.mjs'], { folder });
     expect(code).toBe(1);
-    expect(err).toMatch(mentions('crippled', 'default'));
+    expect(err).toMatch(mentions('limited', 'default'));
   },
 );
 
@@ -227,9 +227,9 @@ test.each([
 ])('failed %s asks for --queue where the backend has to scan', async (...argv) => {
   const store = await sqliteStore();
   await failJob(store.backend, mailJob(1));
-  const folder = await crippledFolder(store, { failedJobs: 'scan' });
+  const folder = await limitedFolder(store, { failedJobs: 'scan' });
   const { code, err } = await commandLine(['failed', ...argv, '--config=config.mjs'], { folder });
   expect(code).toBe(64);
-  expect(err).toMatch(mentions('--queue', 'crippled'));
+  expect(err).toMatch(mentions('--queue', 'limited'));
   expect((await store.backend.count('mail')).failed).toBe(1);
 });

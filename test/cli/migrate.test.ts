@@ -2,10 +2,10 @@ import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { kinetisQueueSql, sql } from '../../lib/sql.js';
-import { bareContext } from '../support/bare-context.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 import { isTested } from '../support/servers.js';
-import { temporaryFile } from '../support/sql-files.js';
-import { administer, driverNamed, newDatabase } from '../support/sql-servers.js';
+import { temporaryFile } from '../support/sql/files.js';
+import { administer, driverNamed, newDatabase } from '../support/sql/servers.js';
 import { mentions } from '../support/mentions.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 
@@ -101,7 +101,7 @@ test('the prefix of the environment names the tables', async () => {
   const backend = await sql({
     connection: { driver: 'sqlite', file: env['DB_DATABASE'] ?? '' },
     tablePrefix: 'shop_',
-  })(bareContext());
+  })(testBackendContext());
   onTestFinished(() => backend.close());
   await backend.connect();
 });
@@ -121,7 +121,7 @@ test('--check prints JSON', async () => {
 test('newer tables are left alone, and serve this code', async () => {
   const env = await sqliteDatabase();
   await commandLine(['migrate'], { env });
-  const { openOrm } = await import('../support/sql-files.js');
+  const { openOrm } = await import('../support/sql/files.js');
   const orm = await openOrm(env['DB_DATABASE'] ?? '');
   await orm.em
     .getConnection()

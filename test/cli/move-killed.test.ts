@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import type { QueueBackend } from '../../lib/contract/index.js';
-import { idOf, newJob } from '../support/new-job.js';
+import { idOf, newJob } from '../support/backends/jobs.js';
 import { isTested } from '../support/servers.js';
-import { openOrm } from '../support/sql-files.js';
+import { openOrm } from '../support/sql/files.js';
 import { folderWith, OVERRIDE } from './support/config-file.js';
 import { kinetisQueue } from './support/kinetis-queue.js';
 import { sqliteStore } from './support/sqlite-store.js';

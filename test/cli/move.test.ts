@@ -7,7 +7,7 @@ import {
   type QueueBackend,
   type StoredJob,
 } from '../../lib/contract/index.js';
-import { newJob } from '../support/new-job.js';
+import { newJob } from '../support/backends/jobs.js';
 import { mentions } from '../support/mentions.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { folderWith, sqliteFactory, OVERRIDE } from './support/config-file.js';

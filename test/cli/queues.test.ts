@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import type { QueueBackend } from '../../lib/contract/index.js';
-import { newJob } from '../support/new-job.js';
+import { newJob } from '../support/backends/jobs.js';
 import { mentions } from '../support/mentions.js';
 import { commandLine } from './support/command-line.js';
-import { crippledFolder } from './support/config-file.js';
+import { limitedFolder } from './support/config-file.js';
 import { filled } from './support/filled.js';
 import { sqliteStore } from './support/sqlite-store.js';
 import { STORES } from './support/stores.js';
@@ -68,9 +68,9 @@ test.each([
 ])('%j on a backend that cannot exits with 1, and touches nothing', async (argv, capabilities) => {
   const store = await sqliteStore();
   await filled(store.backend);
-  const folder = await crippledFolder(store, capabilities);
+  const folder = await limitedFolder(store, capabilities);
   const { code, out, err } = await commandLine([...argv, '--config=config.mjs'], { folder });
   expect({ code, out }).toEqual({ code: 1, out: '' });
-  expect(err).toMatch(mentions('crippled', 'default'));
+  expect(err).toMatch(mentions('limited', 'default'));
   expect(await store.backend.count('mail')).toMatchObject({ ready: 3, delayed: 1, paused: false });
 });

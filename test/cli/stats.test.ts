@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { newJob } from '../support/new-job.js';
+import { newJob } from '../support/backends/jobs.js';
 import { mentions } from '../support/mentions.js';
 import { commandLine } from './support/command-line.js';
 import { filled } from './support/filled.js';

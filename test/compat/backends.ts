@@ -4,7 +4,7 @@ import { MikroORM as MariaDbOrm } from '@mikro-orm/mariadb';
 import { MikroORM as PostgresOrm } from '@mikro-orm/postgresql';
 import { Redis } from 'ioredis';
 import { onTestFinished } from 'vitest';
-import { newVhost } from '../support/rabbitmq-servers.js';
+import { newVhost } from '../support/rabbitmq/servers.js';
 import { current, type Environment, type Version } from './versions.js';
 
 export const BACKENDS = ['sqlite', 'postgres', 'mariadb', 'redis', 'rabbitmq'] as const;

@@ -3,8 +3,8 @@
 import { expect, test } from 'vitest';
 import { failingCases } from '../support/conformance/failing-cases.js';
 import { mutants, wrappedMemory } from '../support/conformance/mutants/index.js';
-import { rabbitmqHarness, sqsHarness } from '../support/crippled/crippled-harness.js';
-import { rabbitmqMutants, sqsMutants } from '../support/crippled/mutants.js';
+import { rabbitmqHarness, sqsHarness } from '../support/limited/limited-harness.js';
+import { rabbitmqMutants, sqsMutants } from '../support/limited/mutants.js';
 
 const broken = [
   ...Object.entries(mutants).map(

@@ -1,9 +1,9 @@
 import { afterAll } from 'vitest';
 import { runConformance } from '../support/conformance/run-conformance.js';
 import { openSqlServerHarness } from '../support/conformance/sql-server-harness.js';
-import { startPgbouncer } from '../support/private-pgbouncer.js';
+import { startPgbouncer } from '../support/sql/private-pgbouncer.js';
 import { isTested } from '../support/servers.js';
-import { driverNamed } from '../support/sql-servers.js';
+import { driverNamed } from '../support/sql/servers.js';
 
 if (isTested('pgbouncer')) {
   const pooler = await startPgbouncer();

@@ -3,7 +3,7 @@ import { type ConformanceHarness, planConformance } from '../../lib/testing.js';
 import { openRedisHarness } from '../support/conformance/redis-harness.js';
 import { openSqlServerHarness } from '../support/conformance/sql-server-harness.js';
 import { isTested } from '../support/servers.js';
-import { driverNamed } from '../support/sql-servers.js';
+import { driverNamed } from '../support/sql/servers.js';
 
 /** Backends whose server keeps the time; on the others it is the process's own machine that does. */
 const servers: readonly {

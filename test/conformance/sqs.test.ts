@@ -2,7 +2,7 @@ import { afterAll, describe, expect, test } from 'vitest';
 import { openSqsHarness } from '../support/conformance/sqs-harness.js';
 import { runConformance } from '../support/conformance/run-conformance.js';
 import { isTested } from '../support/servers.js';
-import { actionOf, documentedPolicies } from '../support/sqs-policies.js';
+import { actionOf, documentedPolicies } from '../support/sqs/policies.js';
 
 describe.each(['sqs'].filter(isTested))('%s', async () => {
   const { harness, gateway, close } = await openSqsHarness();

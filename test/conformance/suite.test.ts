@@ -4,7 +4,7 @@ import { conformanceCases, malformedKinds, planConformance } from '../../lib/tes
 import { harness as ownHarness } from './own-backend/harness.js';
 import { memoryHarness } from '../support/conformance/memory-harness.js';
 import { silentlySkipped } from '../support/conformance/run-conformance.js';
-import { rabbitmqHarness, sqsHarness } from '../support/crippled/crippled-harness.js';
+import { rabbitmqHarness, sqsHarness } from '../support/limited/limited-harness.js';
 import { openSqliteHarness } from '../support/conformance/sqlite-harness.js';
 import { syncHarness } from '../support/conformance/sync-harness.js';
 
@@ -21,7 +21,7 @@ test('what a case needs is plain data', () => {
   for (const { needs } of conformanceCases) expect(structuredClone(needs)).toEqual(needs);
 });
 
-test('every case runs on memory, on SQLite or on a crippled store, but for what none of them can hold', () => {
+test('every case runs on memory, on SQLite or on a limited store, but for what none of them can hold', () => {
   const harnesses = [memoryHarness, sqlite.harness, rabbitmqHarness(), sqsHarness(), syncHarness];
   const ran = harnesses.flatMap((harness) => planConformance(harness).applicable);
   const titles = new Set(ran.map(({ title }) => title));

@@ -9,8 +9,8 @@ import {
   realTimeMemoryHarness,
 } from '../support/conformance/memory-harness.js';
 import { wrappedMemory } from '../support/conformance/mutants/index.js';
-import { lackingHarness, rabbitmqHarness, sqsHarness } from '../support/crippled/crippled-harness.js';
-import { oneLess } from '../support/crippled/profiles.js';
+import { lackingHarness, rabbitmqHarness, sqsHarness } from '../support/limited/limited-harness.js';
+import { oneLess } from '../support/limited/profiles.js';
 
 vi.setConfig({ testTimeout: 300_000 });
 

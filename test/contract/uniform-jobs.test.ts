@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { areUniform } from '../../lib/contract/store.js';
-import { newJob } from '../support/new-job.js';
+import { newJob } from '../support/backends/jobs.js';
 
 test('jobs that differ in id and body are alike', () => {
   expect(areUniform([newJob(), newJob({ args: { to: 'a' } })])).toBe(true);

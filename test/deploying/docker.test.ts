@@ -6,8 +6,8 @@ import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js
 import type { Queue } from '../../lib/queue/index.js';
 import { Work } from '../support/apps/work.job.js';
 import { waitFor } from '../support/eventually.js';
-import { ProcessBench } from '../support/process-bench.js';
-import { temporaryFolder } from '../support/sqlite-queue.js';
+import { ProcessFixture } from '../support/processes/process-fixture.js';
+import { temporaryFolder } from '../support/sql/sqlite-queue.js';
 import { ProcessOne, requireNamespaces } from './process-one.js';
 
 // Processes that start on a machine that is busy with other tests.
@@ -17,12 +17,12 @@ const dockerfile = readFileSync('docs/deploying/Dockerfile', 'utf8');
 const [, cmd = ''] = /^CMD (.*)$/m.exec(dockerfile) ?? [];
 const folder = temporaryFolder();
 
-let bench: ProcessBench;
+let bench: ProcessFixture;
 let queue: Queue;
 let started: ProcessOne | null = null;
 
 beforeEach(async () => {
-  bench = new ProcessBench();
+  bench = new ProcessFixture();
   queue = await bench.open(90);
   await queue.push(new Work(0, 'hold'));
 });
@@ -67,7 +67,7 @@ async function startInJob(command: readonly string[], cwd?: string): Promise<Pro
   const env = {
     ...process.env,
     DATABASE_FILE: bench.databaseFile,
-    LEDGER_FILE: join(files, 'ledger'),
+    HISTORY_FILE: join(files, 'history'),
     HOLD_FILE: join(files, 'hold'),
     LEASE_SECONDS: '90',
   };

@@ -14,9 +14,9 @@ import {
   type StoreOutcome,
 } from '../../lib/contract/index.js';
 import { openTelemetry } from '../../lib/opentelemetry.js';
-import { queuesOver, StoringBackend } from '../support/fake-backend.js';
-import { ScriptedBackend } from '../support/scripted-backend.js';
-import { LabelledJob, WorkerBench } from '../support/worker-bench.js';
+import { queuesOver, StoringBackend } from '../support/backends/fake-backend.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 import { at, parseYaml } from './parse-yaml.js';
 import { type Series, seriesOf } from './prometheus-series.js';
 import { groupedBy, selectorsIn } from './prom-ql.js';
@@ -38,7 +38,7 @@ async function measure(): Promise<readonly Series[]> {
   const reader = new PeriodicExportingMetricReader({ exporter, exportIntervalMillis: 3_600_000 });
   const meterProvider = new MeterProvider({ readers: [reader] });
   const telemetry = openTelemetry({ meterProvider, measureQueues: { default: ['default'] } });
-  await deliver(new WorkerBench(new ScriptedBackend(), [LabelledJob], telemetry));
+  await deliver(new WorkerFixture(new ScriptedBackend(), [LabelledJob], telemetry));
   const answers: readonly StoreOutcome[] = [
     { status: 'duplicate' },
     { status: 'refused', error: new ServerRefused('full') },
@@ -61,7 +61,7 @@ async function measure(): Promise<readonly Series[]> {
 }
 
 /** Deliveries that succeed, are tried again, are given up on, whose settlements are lost and without an answer, and no job. */
-async function deliver(bench: WorkerBench): Promise<void> {
+async function deliver(bench: WorkerFixture): Promise<void> {
   const worker = bench.worker({ maxAttempts: 2 });
   for (const settlement of ['applied', 'stale', 'unknown'] as const) {
     if (settlement !== 'applied') bench.backend.nextSettlements.push(settlement);

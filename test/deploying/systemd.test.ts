@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { readFlags } from '../../lib/module/configuration/flags.js';
 import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
-import { temporaryFolder } from '../support/sqlite-queue.js';
+import { temporaryFolder } from '../support/sql/sqlite-queue.js';
 
 const unit = readFileSync('docs/deploying/shop-worker@.service', 'utf8');
 const settings = new Map(

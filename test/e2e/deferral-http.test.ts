@@ -20,7 +20,7 @@ import {
 } from '../../lib/index.js';
 import { sql } from '../../lib/sql.js';
 import { deferred, eventually } from '../support/eventually.js';
-import { migrated } from '../support/sql-files.js';
+import { migrated } from '../support/sql/files.js';
 
 const RETRY_AFTER_SECONDS = 600;
 /** Outlasts the time that the test skips. */

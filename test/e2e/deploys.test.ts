@@ -3,21 +3,21 @@ import type { JobInstance } from '../../lib/jobs/index.js';
 import { type Queue, QueueAdmin } from '../../lib/queue/index.js';
 import * as v1 from '../support/apps/deploy-v1.jobs.js';
 import * as v2 from '../support/apps/deploy-v2.jobs.js';
-import type { ProcessBench } from '../support/process-bench.js';
-import { newPostgresBench } from '../support/server-queue.js';
+import type { ProcessFixture } from '../support/processes/process-fixture.js';
+import { newPostgresFixture } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
-import type { WorkerProcess } from '../support/worker-process.js';
+import type { WorkerProcess } from '../support/processes/worker-process.js';
 import { waitFor } from '../support/eventually.js';
 
 // Several processes start one after another, on a machine that may be busy.
 vi.setConfig({ testTimeout: 180_000 });
 
-let bench: ProcessBench;
+let bench: ProcessFixture;
 let queue: Queue;
 let admin: QueueAdmin;
 
 beforeEach(async () => {
-  bench = await newPostgresBench();
+  bench = await newPostgresFixture();
   queue = await bench.open(90);
   admin = new QueueAdmin(queue);
 });

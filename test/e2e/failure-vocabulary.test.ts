@@ -31,7 +31,7 @@ import {
 } from '../../lib/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { eventually } from '../support/eventually.js';
-import { temporaryFolder } from '../support/sqlite-queue.js';
+import { temporaryFolder } from '../support/sql/sqlite-queue.js';
 
 @Injectable()
 class Outcomes {

@@ -2,20 +2,20 @@ import { afterEach, describe, expect, it, vi } from 'vitest';
 import { keepsFailedJobs } from '../../lib/contract/index.js';
 import type { Queue } from '../../lib/queue/index.js';
 import { Deaf, Exit, KILL_POINTS, Step } from '../support/apps/failing.jobs.js';
-import { ProcessBench } from '../support/process-bench.js';
-import { newPostgresBench } from '../support/server-queue.js';
+import { ProcessFixture } from '../support/processes/process-fixture.js';
+import { newPostgresFixture } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
-import type { WorkerProcess } from '../support/worker-process.js';
+import type { WorkerProcess } from '../support/processes/worker-process.js';
 import { waitFor } from '../support/eventually.js';
 
 // Several processes start one after another, on a machine that may be busy.
 vi.setConfig({ testTimeout: 180_000 });
 
-let bench: ProcessBench;
+let bench: ProcessFixture;
 let queue: Queue;
 let leaseSeconds: number;
 
-async function open(opened: ProcessBench, lease: number): Promise<void> {
+async function open(opened: ProcessFixture, lease: number): Promise<void> {
   [bench, leaseSeconds] = [opened, lease];
   queue = await bench.open(leaseSeconds);
 }
@@ -55,7 +55,7 @@ describe.runIf(isTested('sqlite'))('a chain whose worker is killed at every step
     `loses no step and runs none again after its ack, ${KILLS} kills long`,
     { tags: ['release'], timeout: 270_000 },
     async () => {
-      await open(new ProcessBench(), 1);
+      await open(new ProcessFixture(), 1);
       const ids = new Map<string, string>();
       for (let chain = 0; chain < CHAINS; chain += 1) {
         const steps = Array.from({ length: STEPS }, (_, step) => {
@@ -70,7 +70,7 @@ describe.runIf(isTested('sqlite'))('a chain whose worker is killed at every step
       });
       const seen: string[] = [];
       const acked = new Set<string>();
-      for (const { event, id = '' } of bench.ledger()) {
+      for (const { event, id = '' } of bench.history()) {
         if (event === 'JobSucceeded') acked.add(id);
         if (event !== 'start') continue;
         expect(acked.has(id), `step ${ids.get(id)} ran again after its ack`).toBe(false);
@@ -91,7 +91,7 @@ describe.runIf(isTested('sqlite'))('a chain whose worker is killed at every step
 
 describe.runIf(isTested('postgres'))('a job that ends its worker each time', () => {
   it('ends in the failed store after the crash allowance, with its cause', async () => {
-    await open(await newPostgresBench(), 90);
+    await open(await newPostgresFixture(), 90);
     const id = await queue.push(new Exit());
     const { backend } = queue.connection;
     if (!keepsFailedJobs(backend)) throw new Error('Expected the sql backend to keep failed jobs.');
@@ -113,7 +113,7 @@ describe.runIf(isTested('postgres'))('a job that ends its worker each time', () 
 
 describe.runIf(isTested('postgres'))('a handler that ignores its signal', () => {
   it('is settled once, keeps its slot, and ends the worker with 1 when all slots are abandoned', async () => {
-    await open(await newPostgresBench(), 90);
+    await open(await newPostgresFixture(), 90);
     await queue.pushMany([new Deaf(), new Deaf()]);
     const worker = startWorker('--queue=deaf', '--concurrency=2');
     await bench.seen('aborted', 2);

@@ -4,17 +4,17 @@ import { createRequire } from 'node:module';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Queue } from '../../lib/queue/index.js';
 import { Work } from '../support/apps/work.job.js';
-import { ProcessBench } from '../support/process-bench.js';
+import { ProcessFixture } from '../support/processes/process-fixture.js';
 
 const LEASE_SECONDS = 2;
 const SLOW = 0;
 const MARKER = 1;
 
-let bench: ProcessBench;
+let bench: ProcessFixture;
 let queue: Queue;
 
 beforeEach(async () => {
-  bench = new ProcessBench();
+  bench = new ProcessFixture();
   queue = await bench.open(LEASE_SECONDS);
 });
 

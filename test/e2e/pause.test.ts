@@ -6,10 +6,10 @@ import { KinetisQueueModule } from '../../lib/index.js';
 import { type Queue, QueueAdmin } from '../../lib/queue/index.js';
 import { sql, type SqlConnectionOptions } from '../../lib/sql.js';
 import { Work } from '../support/apps/work.job.js';
-import type { ProcessBench } from '../support/process-bench.js';
-import { newPostgresBench } from '../support/server-queue.js';
+import type { ProcessFixture } from '../support/processes/process-fixture.js';
+import { newPostgresFixture } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
-import type { WorkerProcess } from '../support/worker-process.js';
+import type { WorkerProcess } from '../support/processes/worker-process.js';
 import { waitFor } from '../support/eventually.js';
 
 // Several processes start one after another, on a machine that may be busy.
@@ -22,13 +22,13 @@ const BACKLOG = 20;
 const MARKERS = 1_000;
 const BACKLOG_CHECK = { queue: PAUSED, maxWaiting: 100, timeoutMs: 45_000 };
 
-let bench: ProcessBench;
+let bench: ProcessFixture;
 let queue: Queue;
 let admin: QueueAdmin;
 let markers = 0;
 
 beforeEach(async () => {
-  bench = await newPostgresBench();
+  bench = await newPostgresFixture();
   queue = await bench.open(90);
   admin = new QueueAdmin(queue);
   markers = 0;

@@ -4,7 +4,7 @@ import { createServer } from 'node:http';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { sampleFolder, SampleProcess } from '../support/sample-process.js';
+import { sampleFolder, SampleProcess } from '../support/processes/sample-process.js';
 
 // Processes that start on a machine that is busy with other tests.
 vi.setConfig({ testTimeout: 120_000 });

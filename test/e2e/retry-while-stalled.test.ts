@@ -1,10 +1,10 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { type Queue, QueueAdmin, QueueConsumer } from '../../lib/queue/index.js';
 import { Work } from '../support/apps/work.job.js';
-import type { ProcessBench } from '../support/process-bench.js';
-import { newPostgresBench } from '../support/server-queue.js';
+import type { ProcessFixture } from '../support/processes/process-fixture.js';
+import { newPostgresFixture } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
-import type { WorkerProcess } from '../support/worker-process.js';
+import type { WorkerProcess } from '../support/processes/worker-process.js';
 
 // Several processes start one after another, on a machine that may be busy.
 vi.setConfig({ testTimeout: 180_000 });
@@ -12,11 +12,11 @@ vi.setConfig({ testTimeout: 180_000 });
 /** Long enough that no worker renews it: the tests end it, as a stall of the worker would. */
 const LEASE_SECONDS = 3_600;
 
-let bench: ProcessBench;
+let bench: ProcessFixture;
 let queue: Queue;
 
 beforeEach(async () => {
-  bench = await newPostgresBench();
+  bench = await newPostgresFixture();
   queue = await bench.open(LEASE_SECONDS);
 });
 

@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest';
-import { sampleFolder, SampleProcess } from '../support/sample-process.js';
+import { sampleFolder, SampleProcess } from '../support/processes/sample-process.js';
 import { waitFor } from '../support/eventually.js';
 
 const START = 'scripts/start.mjs';

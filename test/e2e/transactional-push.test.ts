@@ -9,11 +9,11 @@ import { KinetisQueueModule, provideJobs } from '../../lib/index.js';
 import { InAppWorker } from '../../lib/module/worker/in-app-worker.js';
 import { Queue } from '../../lib/queue/index.js';
 import { sql } from '../../lib/sql.js';
-import { Ledger } from '../support/apps/ledger.js';
+import { History } from '../support/apps/history.js';
 import { OutcomesListener } from '../support/apps/outcomes.listener.js';
 import { Order } from '../support/apps/transaction-order.job.js';
-import { ProcessBench } from '../support/process-bench.js';
-import { openOrm } from '../support/sql-files.js';
+import { ProcessFixture } from '../support/processes/process-fixture.js';
+import { openOrm } from '../support/sql/files.js';
 import { waitFor } from '../support/eventually.js';
 
 const TRANSACTIONS = 100;
@@ -31,11 +31,11 @@ const orderRow = new EntitySchema<OrderRow>({
   properties: { n: { type: 'number', primary: true } },
 });
 
-let bench: ProcessBench;
+let bench: ProcessFixture;
 let orm: MikroORM;
 
 beforeEach(async () => {
-  bench = new ProcessBench();
+  bench = new ProcessFixture();
   await bench.open(90);
   orm = await openOrm(bench.databaseFile, { entities: [orderRow] });
   await orm.schema.updateSchema({ safe: true, dropTables: false });
@@ -45,7 +45,7 @@ afterEach(() => bench.close());
 
 /** An application whose queue goes over the application's own connection. */
 async function application(worker: boolean, acquireTimeoutMs = 15_000): Promise<INestApplicationContext> {
-  const ledger = new Ledger(join(dirname(bench.databaseFile), 'ledger'));
+  const history = new History(join(dirname(bench.databaseFile), 'history'));
   @Module({
     imports: [
       KinetisQueueModule.forRoot({
@@ -53,7 +53,7 @@ async function application(worker: boolean, acquireTimeoutMs = 15_000): Promise<
         ...(worker ? { worker: { concurrency: 2, pollTimeoutSeconds: 1 } } : {}),
       }),
     ],
-    providers: [{ provide: Ledger, useValue: ledger }, OutcomesListener, ...provideJobs(Order)],
+    providers: [{ provide: History, useValue: history }, OutcomesListener, ...provideJobs(Order)],
   })
   class ShopModule {}
   const app = await NestFactory.createApplicationContext(ShopModule, { logger: false, abortOnError: false });

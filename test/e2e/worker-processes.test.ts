@@ -1,15 +1,15 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { type Queue, QueueConsumer } from '../../lib/queue/index.js';
 import { Work, type WorkKind } from '../support/apps/work.job.js';
-import { ProcessBench } from '../support/process-bench.js';
-import type { WorkerProcess } from '../support/worker-process.js';
+import { ProcessFixture } from '../support/processes/process-fixture.js';
+import type { WorkerProcess } from '../support/processes/worker-process.js';
 import { waitFor } from '../support/eventually.js';
 
-let bench: ProcessBench;
+let bench: ProcessFixture;
 let queue: Queue;
 
 beforeEach(() => {
-  bench = new ProcessBench();
+  bench = new ProcessFixture();
 });
 
 afterEach(() => bench.close());
@@ -72,7 +72,7 @@ describe('workers in processes of their own', () => {
 function zombieSettlements(): number {
   const latest = new Map<unknown, number>();
   let zombies = 0;
-  for (const { event, id, attempt = 0 } of bench.ledger()) {
+  for (const { event, id, attempt = 0 } of bench.history()) {
     if (event === 'start') latest.set(id, Math.max(attempt, latest.get(id) ?? 0));
     if (event === 'JobSucceeded' && attempt < (latest.get(id) ?? 0)) zombies += 1;
   }

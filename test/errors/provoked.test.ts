@@ -11,10 +11,10 @@ import { Handle, Job, type JobDelivery } from '../../lib/jobs/index.js';
 import { ClearableQueue, KinetisQueueModule, memory, provideJobs, Queue, sync } from '../../lib/index.js';
 import { QueueAdmin, QueueConsumer } from '../../lib/queue/index.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
-import { migrated, newJob, openBackend } from '../support/sql-files.js';
-import { queuesOver } from '../support/fake-backend.js';
-import { ScriptedBackend } from '../support/scripted-backend.js';
-import { LabelledJob, WorkerBench } from '../support/worker-bench.js';
+import { migrated, newJob, openBackend } from '../support/sql/files.js';
+import { queuesOver } from '../support/backends/fake-backend.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
 /** In every payload below: no message may show it. */
 const PAYLOAD = 'hunter2-in-the-payload';
@@ -70,7 +70,7 @@ async function application(metadata: ModuleMetadata) {
 }
 
 /** The final failure of one job, as a listener is told of it. */
-async function failureOf(bench: WorkerBench, options: Partial<WorkerOptions> = {}): Promise<unknown> {
+async function failureOf(bench: WorkerFixture, options: Partial<WorkerOptions> = {}): Promise<unknown> {
   await bench.worker(options, [JobFailedPermanently]).processNext(1);
   const [event] = bench.events;
   return event instanceof JobFailedPermanently ? event.error : undefined;
@@ -94,7 +94,7 @@ async function syncQueue(): Promise<Queue> {
   return app.get(Queue);
 }
 
-async function delivered(bench: WorkerBench): Promise<{ consumer: QueueConsumer; job: QueuedJob }> {
+async function delivered(bench: WorkerFixture): Promise<{ consumer: QueueConsumer; job: QueuedJob }> {
   await bench.queue.push(new LabelledJob(PAYLOAD));
   const consumer = new QueueConsumer(bench.queue);
   return { consumer, job: (await consumer.pop(1, ['default'])) as QueuedJob };
@@ -102,7 +102,7 @@ async function delivered(bench: WorkerBench): Promise<{ consumer: QueueConsumer;
 
 /** What the signal of a running delivery aborts with. */
 async function abortedBy(
-  bench: WorkerBench,
+  bench: WorkerFixture,
   meanwhile: (delivery: JobDelivery) => unknown,
 ): Promise<unknown> {
   let reason: unknown;
@@ -135,7 +135,7 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
     by: async () => {
       const backend = new ScriptedBackend();
       backend.extraItems.push(ScriptedBackend.defectItem());
-      return thrownBy(() => new WorkerBench(backend).worker().processNext(1));
+      return thrownBy(() => new WorkerFixture(backend).worker().processNext(1));
     },
     code: 'DECODING_DEFECT',
     names: ['default'],
@@ -149,7 +149,7 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
     names: ['KinetisQueueModule'],
   },
   InvalidQueueArgumentException: {
-    by: () => thrownBy(() => new WorkerBench().queue.push(new LabelledJob(PAYLOAD), { delaySeconds: -1 })),
+    by: () => thrownBy(() => new WorkerFixture().queue.push(new LabelledJob(PAYLOAD), { delaySeconds: -1 })),
     code: 'INVALID_QUEUE_ARGUMENT',
     names: ['delaySeconds', '-1'],
   },
@@ -173,7 +173,7 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
   },
   JobReconstructionException: {
     by: async () => {
-      const bench = new WorkerBench();
+      const bench = new WorkerFixture();
       await bench.backend.store([stored({ secret: PAYLOAD })]);
       return failureOf(bench, { schemaGraceSeconds: 0 });
     },
@@ -182,7 +182,7 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
   },
   JobTimeoutException: {
     by: async () => {
-      const bench = new WorkerBench(new ScriptedBackend(), [Timed]);
+      const bench = new WorkerFixture(new ScriptedBackend(), [Timed]);
       bench.handler = ({ signal }) => (signal.aborted ? undefined : once(signal, 'abort'));
       await bench.queue.push(new Timed(PAYLOAD));
       return failureOf(bench);
@@ -192,7 +192,7 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
   },
   LeaseLostException: {
     by: () => {
-      const bench = new WorkerBench();
+      const bench = new WorkerFixture();
       bench.backend.nextSettlements.push('stale');
       return abortedBy(bench, (delivery) => thrownBy(() => delivery.extend({ seconds: 5 })));
     },
@@ -201,7 +201,7 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
   },
   MalformedJobSettledException: {
     by: async () => {
-      const bench = new WorkerBench();
+      const bench = new WorkerFixture();
       bench.backend.extraItems.push(ScriptedBackend.malformedItem());
       return thrownBy(() => new QueueConsumer(bench.queue).pop(1, ['default']));
     },
@@ -210,7 +210,7 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
   },
   MalformedQueuedJobDataException: {
     by: async () => {
-      const bench = new WorkerBench();
+      const bench = new WorkerFixture();
       await bench.backend.store([{ ...newJob({ queue: 'default' }), body: `{"id":"${PAYLOAD}"}` }]);
       const [answer] = await bench.connection.reserve(['default'], 1);
       return answer instanceof Error ? answer.cause : undefined;
@@ -220,7 +220,7 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
   },
   MaxAttemptsExceededException: {
     by: async () => {
-      const bench = new WorkerBench();
+      const bench = new WorkerFixture();
       await bench.backend.store([stored({ label: PAYLOAD, secret: PAYLOAD }, 9)]);
       return failureOf(bench);
     },
@@ -308,7 +308,7 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
   },
   StaleJobHandleException: {
     by: async () => {
-      const { consumer, job } = await delivered(new WorkerBench());
+      const { consumer, job } = await delivered(new WorkerFixture());
       await consumer.ack(job);
       return thrownBy(() => consumer.ack(job));
     },

@@ -1,7 +1,12 @@
-import type { BackendFactory, QueueBackend } from '../../lib/contract/index.js';
+import {
+  type BackendFactory,
+  type FailedJobsBackend,
+  keepsFailedJobs,
+  type QueueBackend,
+} from '../../lib/contract/index.js';
 import { ConnectionDirectory, Queue, QueueConnection, QueueConsumer } from '../../lib/queue/index.js';
-import { bareContext } from '../support/bare-context.js';
-import type { DirectQueue } from './target.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
+import { type DirectQueue, FAULT_QUEUE, type Leftovers } from './target.js';
 
 /** The queue over a backend, as an application would inject it, without the application. */
 export function directQueueOver(backend: QueueBackend): DirectQueue {
@@ -14,5 +19,19 @@ export function directQueueOver(backend: QueueBackend): DirectQueue {
 }
 
 export async function openDirectQueue(factory: BackendFactory): Promise<DirectQueue> {
-  return directQueueOver(await factory(bareContext()));
+  return directQueueOver(await factory(testBackendContext()));
+}
+
+const MANY = 1_000;
+
+/** What a backend that counts exactly says of the run's queue. */
+export async function leftoversOf(backend: QueueBackend): Promise<Leftovers> {
+  const { ready, delayed, reserved, failed } = await backend.count(FAULT_QUEUE);
+  const failedIds = keepsFailedJobs(backend) ? await failedIdsOf(backend) : null;
+  return { ready, delayed: delayed ?? 0, reserved: reserved ?? 0, failed, failedIds };
+}
+
+async function failedIdsOf(backend: FailedJobsBackend): Promise<readonly string[]> {
+  const { jobs } = await backend.listFailed({ queue: FAULT_QUEUE, limit: MANY });
+  return jobs.map(({ id }) => id);
 }

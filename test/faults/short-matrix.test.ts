@@ -1,11 +1,11 @@
 // The fault runs of the servers tier. Each fault hits by construction, and no rule here reads a clock.
 import { expect, test } from 'vitest';
 import { isTested } from '../support/servers.js';
-import { pushReplyLost } from './cells/network/push-reply-lost.js';
-import { crossedSettlement } from './cells/process/crossed-settlement.js';
-import { killedBeforeAck } from './cells/process/killed-before-ack.js';
+import { pushReplyLost } from './scenarios/network/reply-lost.js';
+import { crossedSettlement } from './scenarios/process/crossed-settlement.js';
+import { killedBeforeAck } from './scenarios/process/worker-killed.js';
 import { TARGETS } from './targets/index.js';
-import { runTrial } from './trial.js';
+import { executeRun } from './run/execute.js';
 
 const RULES = [
   'lost',
@@ -22,18 +22,18 @@ const RULES = [
 
 const runs = [
   // Here leases must end by themselves. One that ends too early only causes a second delivery, which is allowed.
-  { cell: killedBeforeAck, leaseSeconds: 2, on: ['postgres', 'mariadb', 'redis', 'rabbitmq', 'sqs'] },
-  { cell: crossedSettlement, leaseSeconds: 600, on: ['postgres', 'mariadb', 'redis'] },
-  { cell: pushReplyLost, leaseSeconds: 2, on: ['redis', 'rabbitmq'] },
+  { scenario: killedBeforeAck, leaseSeconds: 2, on: ['postgres', 'mariadb', 'redis', 'rabbitmq', 'sqs'] },
+  { scenario: crossedSettlement, leaseSeconds: 600, on: ['postgres', 'mariadb', 'redis'] },
+  { scenario: pushReplyLost, leaseSeconds: 2, on: ['redis', 'rabbitmq'] },
 ] as const;
 
-for (const { cell, leaseSeconds, on } of runs) {
+for (const { scenario, leaseSeconds, on } of runs) {
   test.each(on.filter(isTested))(
-    `${cell.title} on %s loses, invents and leaves no job`,
+    `${scenario.title} on %s loses, invents and leaves no job`,
     { timeout: 300_000 },
     async (name) => {
-      const options = { cell, target: TARGETS[name], seed: 1, leaseSeconds, drainDeadlineMs: 180_000 };
-      const { verdict, folder } = await runTrial({ ...options, rules: RULES });
+      const options = { scenario, target: TARGETS[name], seed: 1, leaseSeconds, drainDeadlineMs: 180_000 };
+      const { verdict, folder } = await executeRun({ ...options, rules: RULES });
       expect(verdict.violations, `The histories are in ${folder}.`).toEqual([]);
     },
   );

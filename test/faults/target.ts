@@ -15,7 +15,7 @@ export const TARGET_NAMES = [
 ] as const;
 export type TargetName = (typeof TARGET_NAMES)[number];
 
-/** What a backend promises about its deliveries, for the judge, and for cells that ask whether they make sense. */
+/** What a backend promises about its deliveries, for the checker, and for scenarios that ask whether they make sense. */
 export interface DeliveryRules {
   /** A settlement by a delivery that is no longer current is told stale and changes nothing. */
   readonly fenced: boolean;
@@ -35,7 +35,7 @@ export interface DeliveryRules {
 /** Whose wire it is: each role has a proxy of its own. */
 export type Role = 'pusher' | 'workers';
 
-/** A server of the trial's own; what it has said yes to outlives a kill. */
+/** A server of the run's own; what it has said yes to outlives a kill. */
 export interface FaultServer {
   /** SIGKILL to all of its processes. Resolves when they are gone. */
   kill(): Promise<void>;
@@ -85,10 +85,10 @@ export interface DirectQueue {
   close(): Promise<void>;
 }
 
-/** The queue that every trial uses. */
+/** The queue that every run uses. */
 export const FAULT_QUEUE = 'faults';
 
-/** A backend made ready for one trial, empty and with names of its own. */
+/** A backend made ready for one run, empty and with names of its own. */
 export interface FaultTarget {
   readonly name: TargetName;
   readonly rules: DeliveryRules;
@@ -99,9 +99,9 @@ export interface FaultTarget {
    * among them.
    */
   environment(role: Role): Readonly<Record<string, string>>;
-  /** null unless the cell needs one. */
+  /** null unless the scenario needs one. */
   readonly server: FaultServer | null;
-  /** null unless the cell needs one. */
+  /** null unless the scenario needs one. */
   readonly proxies: Readonly<Record<Role, FaultProxy>> | null;
   /** Opens the queue past every proxy. Each call a connection of its own; on memory always the same backend. */
   open(): Promise<DirectQueue>;
@@ -110,7 +110,7 @@ export interface FaultTarget {
   close(): Promise<void>;
 }
 
-/** What a cell needs of its target; what it does not need the target need not start. */
+/** What a scenario needs of its target; what it does not need the target need not start. */
 export interface TargetNeeds {
   readonly server: boolean;
   readonly proxy: boolean;

@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest';
-import { sampleFolder, SampleProcess } from '../support/sample-process.js';
+import { sampleFolder, SampleProcess } from '../support/processes/sample-process.js';
 import { MailModule, Welcomes } from '../../sample/readme/mail.module.js';
 import { AppModule } from '../../sample/readme/app.module.js';
 import { Test } from '@nestjs/testing';

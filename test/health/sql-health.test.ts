@@ -6,7 +6,7 @@ import { KinetisQueueHealthModule, QueueHealthIndicator } from '../../lib/health
 import { resultsOf } from './results-of.js';
 import { KinetisQueueModule } from '../../lib/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
-import { temporaryFile } from '../support/sql-files.js';
+import { temporaryFile } from '../support/sql/files.js';
 
 /** The default timeout of a check is one second, which a busy machine can miss. */
 const patient = { timeoutMs: 45_000 };

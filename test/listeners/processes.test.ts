@@ -1,15 +1,15 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Queue } from '../../lib/queue/index.js';
-import { ProcessBench } from '../support/process-bench.js';
+import { ProcessFixture } from '../support/processes/process-fixture.js';
 
 const ORDERS = 20;
 const LEASE_SECONDS = 600;
 
-let bench: ProcessBench;
+let bench: ProcessFixture;
 let queue: Queue;
 
 beforeEach(async () => {
-  bench = new ProcessBench();
+  bench = new ProcessFixture();
   queue = await bench.open(LEASE_SECONDS);
 });
 
@@ -20,7 +20,7 @@ it('a web process that emits and closes at once leaves a job for each event, whi
   const web = bench.startWorker('listeners-web', { leaseSeconds: LEASE_SECONDS, env });
   expect([await web.exit(), web.output.includes('ERROR')]).toEqual([0, false]);
   expect(await queue.counts('receipts')).toMatchObject({ ready: ORDERS });
-  expect(bench.ledger()).toEqual([]);
+  expect(bench.history()).toEqual([]);
 
   const worker = bench.startWorker('listeners-worker', {
     leaseSeconds: LEASE_SECONDS,

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { memory } from '../../lib/backends/memory/memory.js';
 import { sync } from '../../lib/backends/sync/sync.js';
-import { bareContext } from '../support/bare-context.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 
 describe('an unknown option', () => {
   it.each([
@@ -9,7 +9,7 @@ describe('an unknown option', () => {
     ['sync()', sync, /"lease"/],
   ])('of %s is named in a warning', async (_, backend, names) => {
     const warnings: string[] = [];
-    await backend({ lease: 5 })(bareContext('default', (message) => warnings.push(message)));
+    await backend({ lease: 5 })(testBackendContext('default', (message) => warnings.push(message)));
     expect(warnings).toEqual([expect.stringMatching(names)]);
   });
 });

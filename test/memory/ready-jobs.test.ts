@@ -2,7 +2,7 @@ import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type MemoryEntry, ReadyJobs } from '../../lib/backends/memory/memory-entry.js';
 import { rankOf } from '../../lib/backends/redis/member.js';
-import { newJob } from '../support/new-job.js';
+import { newJob } from '../support/backends/jobs.js';
 
 const step = fc.oneof(fc.integer({ min: -1, max: 1 }), fc.constantFrom('pop', 'release', 'remove'));
 

@@ -2,7 +2,7 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import { memory } from '../../lib/backends/memory/memory.js';
 import { newHeader } from '../../lib/contract/index.js';
-import { bareContext } from '../support/bare-context.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 
 const job = {
   id: '0'.repeat(32),
@@ -14,7 +14,7 @@ const job = {
 const never = new AbortController().signal;
 
 it('a wait on the memory backend ends at once when a job came between the sweep and the wait', async () => {
-  const backend = await memory()(bareContext());
+  const backend = await memory()(testBackendContext());
   expect(await backend.reserve(['mail'], 1)).toEqual([]);
   await backend.store([job]);
   const wait = backend.waitForWork(['mail'], { timeoutMs: 60_000, limit: 1, signal: never });

@@ -22,8 +22,8 @@ import {
 import { readRedis } from '../../lib/module/configuration/redis-variables.js';
 import { Variables } from '../../lib/module/configuration/variables.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
-import { PrivateRedis } from '../support/private-redis.js';
-import { keysOf, plainClient } from '../support/redis-servers.js';
+import { PrivateRedis } from '../support/redis/private-server.js';
+import { keysOf, plainClient } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
 import { Eavesdropper } from '../security/support/eavesdropper.js';
 import { Journal, Note } from './support/jobs.js';

@@ -19,7 +19,7 @@ import {
   sync,
 } from '../../lib/index.js';
 import { eventually, waitFor } from '../support/eventually.js';
-import { whileTimersStand } from '../support/standing-timers.js';
+import { withTimersStopped } from '../support/time.js';
 import { Gate, Journal, Mail, Note, Slow } from './support/jobs.js';
 import { LogLines, type Run, start } from './support/run.js';
 import { mentions } from '../support/mentions.js';
@@ -266,7 +266,7 @@ describe('signals', () => {
     await queue.push(new Slow('slow'));
     await journal.has(1);
     // The deadline of a forced stop must not end it first.
-    await whileTimersStand(async () => {
+    await withTimersStopped(async () => {
       process.emit('SIGTERM');
       process.emit('SIGTERM');
       expect(await run.ended).toBe(1);

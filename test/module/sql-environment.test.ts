@@ -10,8 +10,8 @@ import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } fro
 import { KinetisQueueModule, provideJobs, Queue, QueueConfigurationException } from '../../lib/index.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
 import { migrateSqlQueue, type SqlOptions, type SqlServerConnectionOptions } from '../../lib/sql.js';
-import { openBackend } from '../support/sql-files.js';
-import { administer, newDatabase, type ServerDriver, testedDrivers } from '../support/sql-servers.js';
+import { openBackend } from '../support/sql/files.js';
+import { administer, newDatabase, type ServerDriver, testedDrivers } from '../support/sql/servers.js';
 import { Journal, Note } from './support/jobs.js';
 import { connectionOf } from './support/environment.js';
 import { start } from './support/run.js';

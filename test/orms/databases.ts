@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Client as PgClient } from 'pg';
 import { isTested } from '../support/servers.js';
-import { driverNamed, mysqlServer, type ServerAddress } from '../support/sql-servers.js';
+import { driverNamed, mysqlServer, type ServerAddress } from '../support/sql/servers.js';
 
 export type Kind = 'postgresql' | 'mysql' | 'sqlite';
 

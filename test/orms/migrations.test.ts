@@ -9,7 +9,7 @@ import { DataSource, EntitySchema, type QueryRunner } from 'typeorm';
 import { DataSource as OldDataSource, EntitySchema as OldEntitySchema } from 'typeorm-0.3';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { kinetisQueueSql } from '../../lib/sql.js';
-import { newJob, openBackend } from '../support/sql-files.js';
+import { newJob, openBackend } from '../support/sql/files.js';
 import { createDatabase, type Database, isAvailable, type Kind } from './databases.js';
 import { openKnex, openKysely, typeOrmOptions } from './libraries.js';
 

@@ -6,8 +6,8 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished }
 import { MAX_DELAY_SECONDS } from '../../lib/contract/checks.js';
 import type { QueueBackend } from '../../lib/contract/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
-import { queueOver } from '../support/server-queue.js';
-import { backendContext, openBackend } from '../support/sql-files.js';
+import { queueOver } from '../support/sql/server-queue.js';
+import { backendContext, openBackend } from '../support/sql/files.js';
 import { createDatabase, type Database, isAvailable, type Kind } from './databases.js';
 import { type Client, LIBRARIES, type Library, openKysely } from './libraries.js';
 

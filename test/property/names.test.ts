@@ -15,7 +15,7 @@ import {
 } from '../../lib/contract/index.js';
 import { assertConnectionNames } from '../../lib/module/connections.js';
 import { ClearableQueue, QueueAdmin } from '../../lib/queue/index.js';
-import { queuesOver } from '../support/fake-backend.js';
+import { queuesOver } from '../support/backends/fake-backend.js';
 import { newJob } from './name-jobs.js';
 
 const MANY = { numRuns: 1_000 };

@@ -12,7 +12,7 @@ import { openSqlServerHarness } from '../support/conformance/sql-server-harness.
 import { openSqliteHarness } from '../support/conformance/sqlite-harness.js';
 import { LONG } from '../support/long.js';
 import { isTested } from '../support/servers.js';
-import { driverNamed } from '../support/sql-servers.js';
+import { driverNamed } from '../support/sql/servers.js';
 
 const DELAY_SECONDS = 100;
 const delay = fc.constantFrom(0, 0, DELAY_SECONDS);

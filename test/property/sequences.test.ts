@@ -9,7 +9,7 @@ import { openSqliteHarness } from '../support/conformance/sqlite-harness.js';
 import { openSqsHarness } from '../support/conformance/sqs-harness.js';
 import { LONG } from '../support/long.js';
 import { isTested } from '../support/servers.js';
-import { driverNamed } from '../support/sql-servers.js';
+import { driverNamed } from '../support/sql/servers.js';
 import { arbitrarySteps } from './sequences/arbitrary-steps.js';
 import { runSteps } from './sequences/run-steps.js';
 

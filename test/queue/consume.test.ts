@@ -7,13 +7,13 @@ import {
 } from '../../lib/contract/index.js';
 import { QueueConnection, type ReserveAnswer } from '../../lib/queue/index.js';
 import { deferred, eventually } from '../support/eventually.js';
-import { ScriptedBackend } from '../support/scripted-backend.js';
-import { SendingBackend } from '../support/sending-backend.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { SendingBackend } from '../support/backends/sending-backend.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 async function consuming(jobs: number) {
   const backend = new SendingBackend();
-  const bench = new WorkerBench(backend);
+  const bench = new WorkerFixture(backend);
   for (let index = 0; index < jobs; index += 1) await bench.push(`${index}`);
   const answers: ReserveAnswer[] = [];
   const times: number[] = [];
@@ -89,7 +89,7 @@ test('a defect of a settlement ends it, and what came behind is handed on', asyn
 });
 
 test('an error of the opening is its own, and nothing is told beside it', async () => {
-  const bench = new WorkerBench(new SendingBackend());
+  const bench = new WorkerFixture(new SendingBackend());
   const refused = new ConnectionFailed('refused');
   (bench.backend as SendingBackend).nextConsumes.push(refused);
   const ends: Error[] = [];

@@ -10,7 +10,7 @@ import {
 import { Handle, Job } from '../../lib/jobs/index.js';
 import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/memory-backend.js';
 import type { PushOptions } from '../../lib/queue/index.js';
-import { queuesOver, StoringBackend } from '../support/fake-backend.js';
+import { queuesOver, StoringBackend } from '../support/backends/fake-backend.js';
 import { mentions } from '../support/mentions.js';
 
 @Job({ queue: 'mail', maxAttempts: 4, priority: 2, leaseSeconds: 30 })

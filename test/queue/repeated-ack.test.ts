@@ -2,12 +2,12 @@ import { expect, test } from 'vitest';
 import { ServerRefused, type SettleOutcome, type Settlement } from '../../lib/contract/index.js';
 import { MemoryBackend } from '../../lib/backends/memory/memory-backend.js';
 import { Note } from '../../lib/testing/conformance/fixtures.js';
-import { CrippledBackend } from '../support/crippled/crippled-backend.js';
-import { sqsProfile } from '../support/crippled/profiles.js';
-import { queuesOver } from '../support/fake-backend.js';
+import { LimitedBackend } from '../support/limited/limited-backend.js';
+import { sqsProfile } from '../support/limited/profiles.js';
+import { queuesOver } from '../support/backends/fake-backend.js';
 
 /** Refuses the first ack, after the follow-up was stored. */
-class RefusesFirstAck extends CrippledBackend {
+class RefusesFirstAck extends LimitedBackend {
   #refused = false;
 
   override async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {

@@ -4,11 +4,11 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import { PublishNotConfirmedException, type ReservedItem } from '../../lib/contract/index.js';
 import { rabbitmq } from '../../lib/rabbitmq.js';
-import { bareContext } from '../support/bare-context.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 import { waitFor } from '../support/eventually.js';
-import { newJob } from '../support/new-job.js';
-import { newPrivateRabbitmq } from '../support/private-rabbitmq.js';
-import { openRabbitMq, settleOne } from '../support/rabbitmq-queue.js';
+import { newJob } from '../support/backends/jobs.js';
+import { newPrivateRabbitmq } from '../support/rabbitmq/private-server.js';
+import { openRabbitMq, settleOne } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
 
 const CONFIRM_TIMEOUT_MS = 2_000;
@@ -19,7 +19,7 @@ describe.runIf(isTested('rabbitmq'))('while the memory alarm of the broker is on
     onTestFinished(() => server.remove());
     await server.start();
     const warnings: string[] = [];
-    const context = { ...bareContext(), warn: (message: string) => void warnings.push(message) };
+    const context = { ...testBackendContext(), warn: (message: string) => void warnings.push(message) };
     const options = { url: server.url.href, confirmTimeoutMs: CONFIRM_TIMEOUT_MS };
     const backend = (await rabbitmq(options)(context)) as RabbitMqBackend;
     onTestFinished(() => backend.close());

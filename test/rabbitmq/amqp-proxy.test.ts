@@ -1,9 +1,9 @@
 import { type ChannelModel, connect } from 'amqplib';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
-import { namesIn } from '../support/amqp-frames.js';
-import { AmqpProxy } from '../support/amqp-proxy.js';
+import { namesIn } from '../support/rabbitmq/amqp-frames.js';
+import { AmqpProxy } from '../support/rabbitmq/amqp-proxy.js';
 import { deferred, waitFor } from '../support/eventually.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import { newVhost, type TestVhost } from '../support/rabbitmq/servers.js';
 import { isTested } from '../support/servers.js';
 
 describe.runIf(isTested('rabbitmq'))('the AMQP proxy of the tests', () => {

@@ -1,12 +1,11 @@
-import type { INestApplicationContext } from '@nestjs/common';
-import { Module } from '@nestjs/common';
+import { type INestApplicationContext, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { type InAppWorkerOptions, KinetisQueueModule, provideJobs, Queue } from '../../lib/index.js';
 import { rabbitmq } from '../../lib/rabbitmq.js';
 import { Gate, Journal, Note, Slow } from '../module/support/jobs.js';
 import { eventually, waitFor } from '../support/eventually.js';
-import { consumersOf, LONG_TIMEOUTS, plainConnection, useVhost } from '../support/rabbitmq-queue.js';
+import { consumersOf, LONG_TIMEOUTS, plainConnection, useVhost } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
 
 describe.runIf(isTested('rabbitmq'))('an application on RabbitMQ', () => {

@@ -3,11 +3,11 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { LONG } from '../support/long.js';
-import { newPrivateRabbitmq, type PrivateRabbitmq } from '../support/private-rabbitmq.js';
-import { RabbitMqLoad } from '../support/rabbitmq-load.js';
-import { openRabbitMq, plainChannel } from '../support/rabbitmq-queue.js';
+import { newPrivateRabbitmq, type PrivateRabbitmq } from '../support/rabbitmq/private-server.js';
+import { RabbitMqLoad } from '../support/rabbitmq/load.js';
+import { openRabbitMq, plainChannel } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const KILLS = LONG ? 10 : 2;
 const BETWEEN_KILLS = 100;
@@ -54,7 +54,7 @@ describe.runIf(isTested('rabbitmq'))('a real broker', () => {
       // By default, the broker checks for such deliveries only once a minute.
       for (const [name, ms] of Object.entries({ consumer_timeout: 1_000, channel_tick_interval: 500 }))
         await server.control('eval', `application:set_env(rabbit, ${name}, ${ms}).`);
-      const bench = new WorkerBench(await openRabbitMq(server.url, options));
+      const bench = new WorkerFixture(await openRabbitMq(server.url, options));
       const told = deferred<unknown>();
       bench.handler = ({ signal }) => {
         if (bench.begun.length > 1) return undefined;
@@ -78,7 +78,7 @@ describe.runIf(isTested('rabbitmq'))('a real broker', () => {
   );
 
   it('is down during shutdown: the worker still stops', { timeout: 180_000 }, async () => {
-    const bench = new WorkerBench(await openRabbitMq(server.url, options));
+    const bench = new WorkerFixture(await openRabbitMq(server.url, options));
     await bench.push('before');
     const worker = bench.worker();
     const run = worker.run();

@@ -1,10 +1,10 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { deferred, waitFor } from '../support/eventually.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
-import { newJob } from '../support/new-job.js';
-import { drain, openRabbitMq, openWire, settleOne, useVhost } from '../support/rabbitmq-queue.js';
+import { newJob } from '../support/backends/jobs.js';
+import { drain, openRabbitMq, openWire, settleOne, useVhost } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+import { TcpProxy } from '../support/network/tcp-proxy.js';
 
 describe.runIf(isTested('rabbitmq'))('close()', () => {
   const vhost = useVhost();

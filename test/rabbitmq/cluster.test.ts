@@ -5,11 +5,11 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { QueueServerException } from '../../lib/contract/index.js';
 import { JobFailedPermanently, JobSucceeded } from '../../lib/events/index.js';
 import { waitFor } from '../support/eventually.js';
-import { newJob } from '../support/new-job.js';
-import { startPrivateCluster } from '../support/private-rabbitmq.js';
-import { nextItem, openRabbitMq, settleOne } from '../support/rabbitmq-queue.js';
+import { newJob } from '../support/backends/jobs.js';
+import { startPrivateCluster } from '../support/rabbitmq/private-server.js';
+import { nextItem, openRabbitMq, settleOne } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const OPTIONS = { queueType: 'quorum', messageTtl: 600_000, confirmTimeoutMs: 15_000 } as const;
 const KINDS = ['plain', 'delayed', 'retried', 'failing'] as const;
@@ -42,8 +42,8 @@ describe.runIf(isTested('rabbitmq-quorum'))('a cluster of three RabbitMQ 4 nodes
       const holder = await openRabbitMq(victim.url, holding);
       expect(await holder.store([newJob({ delaySeconds: 60 })])).toEqual([{ status: 'applied' }]);
 
-      const bench = new WorkerBench(await openRabbitMq(urls, OPTIONS));
-      const producer = new WorkerBench(await openRabbitMq(urls, OPTIONS));
+      const bench = new WorkerFixture(await openRabbitMq(urls, OPTIONS));
+      const producer = new WorkerFixture(await openRabbitMq(urls, OPTIONS));
       const started = new Set<string>();
       bench.handler = ({ id }, { label }) => {
         const isFirst = !started.has(id);

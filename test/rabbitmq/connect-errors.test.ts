@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { ConnectionFailed } from '../../lib/contract/index.js';
-import { newJob } from '../support/new-job.js';
-import { freePort } from '../support/server-child.js';
-import { openRabbitMq, useVhost } from '../support/rabbitmq-queue.js';
+import { newJob } from '../support/backends/jobs.js';
+import { freePort } from '../support/network/free-port.mjs';
+import { openRabbitMq, useVhost } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
 
 const SECRETS = /\bada\b|hunter2/;

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { waitFor } from '../support/eventually.js';
-import { newJob } from '../support/new-job.js';
-import { freePort } from '../support/server-child.js';
-import { openRabbitMq, openWire, useVhost } from '../support/rabbitmq-queue.js';
-import { rabbitmqctl } from '../support/rabbitmq-servers.js';
+import { newJob } from '../support/backends/jobs.js';
+import { freePort } from '../support/network/free-port.mjs';
+import { openRabbitMq, openWire, useVhost } from '../support/rabbitmq/queue.js';
+import { rabbitmqctl } from '../support/rabbitmq/servers.js';
 import { isTested } from '../support/servers.js';
 
 describe.runIf(isTested('rabbitmq'))('a connection to RabbitMQ', () => {

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
-import { RabbitMqLoad } from '../support/rabbitmq-load.js';
-import { openRabbitMq, openWire, plainChannel, useVhost } from '../support/rabbitmq-queue.js';
+import { RabbitMqLoad } from '../support/rabbitmq/load.js';
+import { openRabbitMq, openWire, plainChannel, useVhost } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const CUTS = 20;
 const BETWEEN_CUTS = 20;
@@ -44,8 +44,8 @@ describe.runIf(isTested('rabbitmq'))('a worker', () => {
     ['sweeps two queues', ['work', 'other']],
   ])('that %s runs what is pushed after its queue was deleted, delayed jobs too', async (_what, queues) => {
     const options = { queuePrefix: `test-deleted-${queues.length}-` };
-    const bench = new WorkerBench(await openRabbitMq(vhost.url, options));
-    const pusher = new WorkerBench(await openRabbitMq(vhost.url, options));
+    const bench = new WorkerFixture(await openRabbitMq(vhost.url, options));
+    const pusher = new WorkerFixture(await openRabbitMq(vhost.url, options));
     const channel = await plainChannel(vhost.url);
     const worker = bench.worker({ queues });
     const run = worker.run();
@@ -70,7 +70,7 @@ describe.runIf(isTested('rabbitmq'))('a worker', () => {
   it('that was stopped does not consume again after its queue or connection is restored', async () => {
     const wire = await openWire(vhost.url);
     const options = { queuePrefix: 'test-stopped-' };
-    const bench = new WorkerBench(await openRabbitMq(wire.through(vhost.url), options));
+    const bench = new WorkerFixture(await openRabbitMq(wire.through(vhost.url), options));
     const channel = await plainChannel(vhost.url);
     const consumers = async (): Promise<number> =>
       (await channel.checkQueue(`${options.queuePrefix}default`)).consumerCount;
@@ -95,7 +95,7 @@ describe.runIf(isTested('rabbitmq'))('a worker', () => {
   });
 
   it('aborts its running job, and names the consumer timeout, when the broker cancels its consumer', async () => {
-    const bench = new WorkerBench(await openRabbitMq(vhost.url, { queuePrefix: 'test-cancelled-' }));
+    const bench = new WorkerFixture(await openRabbitMq(vhost.url, { queuePrefix: 'test-cancelled-' }));
     const running = deferred<AbortSignal>();
     const finished = deferred();
     bench.handler = ({ signal }) => {

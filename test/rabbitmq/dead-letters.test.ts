@@ -4,7 +4,7 @@ import { DeliveryChannel } from '../../lib/backends/rabbitmq/delivery-channel.js
 import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import type { RabbitMqOptions } from '../../lib/rabbitmq.js';
 import { waitFor } from '../support/eventually.js';
-import { idOf, newJob } from '../support/new-job.js';
+import { idOf, newJob } from '../support/backends/jobs.js';
 import {
   drain,
   nextItem,
@@ -14,7 +14,7 @@ import {
   plainConnection,
   settleOne,
   useVhost,
-} from '../support/rabbitmq-queue.js';
+} from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
 
 const FAILURE = { cause: 'exhausted', error: 'Error', message: 'no', stack: null } as const;

@@ -6,8 +6,8 @@ import { describe, expect, it } from 'vitest';
 import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import type { NewJob } from '../../lib/contract/index.js';
 import type { RabbitMqOptions } from '../../lib/rabbitmq.js';
-import { idOf, newJob } from '../support/new-job.js';
-import { openRabbitMq, settleOne, type WhenFinished, useVhost } from '../support/rabbitmq-queue.js';
+import { idOf, newJob } from '../support/backends/jobs.js';
+import { openRabbitMq, settleOne, type WhenFinished, useVhost } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
 
 const JOBS = 1_000;

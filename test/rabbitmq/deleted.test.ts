@@ -2,8 +2,8 @@ import type { Channel } from 'amqplib';
 import { describe, expect, it } from 'vitest';
 import { deadQueueName } from '../../lib/backends/rabbitmq/topology.js';
 import { waitFor } from '../support/eventually.js';
-import { idOf, newJob } from '../support/new-job.js';
-import { openRabbitMq, plainChannel, settleOne, useVhost } from '../support/rabbitmq-queue.js';
+import { idOf, newJob } from '../support/backends/jobs.js';
+import { openRabbitMq, plainChannel, settleOne, useVhost } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
 
 const FAILURE = { cause: 'fatal', error: 'Error', message: '', stack: null } as const;

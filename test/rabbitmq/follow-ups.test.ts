@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { idOf, newJob } from '../support/new-job.js';
+import { idOf, newJob } from '../support/backends/jobs.js';
 import {
   drainAll,
   nextItem,
@@ -7,7 +7,7 @@ import {
   openWire,
   settleOne,
   useVhost,
-} from '../support/rabbitmq-queue.js';
+} from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
 
 describe.runIf(isTested('rabbitmq'))('an ack with follow-ups', () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { newJob } from '../support/new-job.js';
-import { nextItem, openRabbitMq, plainChannel, settleOne, useVhost } from '../support/rabbitmq-queue.js';
+import { newJob } from '../support/backends/jobs.js';
+import { nextItem, openRabbitMq, plainChannel, settleOne, useVhost } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
 
 const FAILURE = { cause: 'exhausted', error: 'Error', message: 'no', stack: null } as const;

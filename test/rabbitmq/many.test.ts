@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { idOf, newJob } from '../support/new-job.js';
-import { openRabbitMq, useVhost } from '../support/rabbitmq-queue.js';
+import { idOf, newJob } from '../support/backends/jobs.js';
+import { openRabbitMq, useVhost } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
 
 /** More than a channel buffers before it waits for its socket. */

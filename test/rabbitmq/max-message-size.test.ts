@@ -2,9 +2,9 @@
 // It starts a broker.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { UnserializableJobException } from '../../lib/contract/index.js';
-import { newJob } from '../support/new-job.js';
-import { newPrivateRabbitmq, type PrivateRabbitmq } from '../support/private-rabbitmq.js';
-import { drainAll, nextItem, openRabbitMq, settleOne } from '../support/rabbitmq-queue.js';
+import { newJob } from '../support/backends/jobs.js';
+import { newPrivateRabbitmq, type PrivateRabbitmq } from '../support/rabbitmq/private-server.js';
+import { drainAll, nextItem, openRabbitMq, settleOne } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
 
 const LIMIT = 4_000;

@@ -3,8 +3,8 @@ import { brokerAddresses, hostAndPort } from '../../lib/backends/rabbitmq/addres
 import { rabbitMqSettings } from '../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { QueueConfigurationException } from '../../lib/contract/index.js';
 import { rabbitmq, type RabbitMqOptions } from '../../lib/rabbitmq.js';
-import { expectLazyConnection, expectNeedsPackage } from '../support/backend-factory.js';
-import { bareContext } from '../support/bare-context.js';
+import { expectLazyConnection, expectNeedsPackage } from '../support/backends/factory.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 
 const refused: readonly [why: string, options: { readonly [option: string]: unknown }, names: RegExp][] = [
   ['a URL with another scheme', { url: 'http://user:hunter2@host' }, /\burl\b/],
@@ -75,7 +75,7 @@ describe('rabbitmq()', () => {
     [{ url: 'amqp://ada:12?hunter2@a' }, ['***']],
   ])('warns once about each ignored URL parameter of %j', async (options, names) => {
     const warnings: string[] = [];
-    await rabbitmq(options)(bareContext('default', (warning) => warnings.push(warning)));
+    await rabbitmq(options)(testBackendContext('default', (warning) => warnings.push(warning)));
     expect(warnings).toEqual(names.map((name) => expect.stringContaining(`"${name}"`)));
     expect(warnings.join()).not.toContain('hunter2');
   });
@@ -97,7 +97,7 @@ describe('rabbitmq()', () => {
   it('warns about an unknown option, but not about the keys of tls', async () => {
     const warnings: string[] = [];
     const options = { url: 'amqps://host', tls: { servername: 'host' }, prefix: 'shop-' };
-    await rabbitmq(options)(bareContext('default', (warning) => warnings.push(warning)));
+    await rabbitmq(options)(testBackendContext('default', (warning) => warnings.push(warning)));
     expect(warnings).toEqual([expect.stringContaining('"queuePrefix"')]);
   });
 });

@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { PublishNotConfirmedException, type StoreOutcome } from '../../lib/contract/index.js';
-import { namesIn } from '../support/amqp-frames.js';
-import { newJob } from '../support/new-job.js';
-import { drain, openRabbitMq, openWire } from '../support/rabbitmq-queue.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
+import { namesIn } from '../support/rabbitmq/amqp-frames.js';
+import { newJob } from '../support/backends/jobs.js';
+import { drain, openRabbitMq, openWire } from '../support/rabbitmq/queue.js';
+import { newVhost, type TestVhost } from '../support/rabbitmq/servers.js';
 import { isTested } from '../support/servers.js';
 
 const PUBLISHES = 2_000;

@@ -3,9 +3,9 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import { ServerRefused } from '../../lib/contract/index.js';
 import type { RabbitMqOptions } from '../../lib/rabbitmq.js';
 import { waitFor } from '../support/eventually.js';
-import { newJob } from '../support/new-job.js';
-import { openRabbitMq, settleOne } from '../support/rabbitmq-queue.js';
-import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
+import { newJob } from '../support/backends/jobs.js';
+import { openRabbitMq, settleOne } from '../support/rabbitmq/queue.js';
+import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq/servers.js';
 import { isTested } from '../support/servers.js';
 
 const FAILURE = { cause: 'fatal', error: 'Error', message: '', stack: null } as const;

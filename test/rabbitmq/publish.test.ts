@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest';
 import type { Connection } from '../../lib/backends/rabbitmq/connection.js';
 import { messageOf, sendMessage } from '../../lib/backends/rabbitmq/publish.js';
-import { newJob } from '../support/new-job.js';
+import { newJob } from '../support/backends/jobs.js';
 
 const NACK = { status: 'unknown', cause: new Error('message nacked') };
 

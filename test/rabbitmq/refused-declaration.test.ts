@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { QueueConfigurationException } from '../../lib/contract/index.js';
-import { newJob } from '../support/new-job.js';
-import { drain, openRabbitMq, plainChannel, useVhost } from '../support/rabbitmq-queue.js';
+import { newJob } from '../support/backends/jobs.js';
+import { drain, openRabbitMq, plainChannel, useVhost } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
 
 describe.runIf(isTested('rabbitmq'))('a declaration that the broker rejects', () => {

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
 import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import type { ReservedItem, Settlement } from '../../lib/contract/index.js';
-import type { AmqpProxy } from '../support/amqp-proxy.js';
+import type { AmqpProxy } from '../support/rabbitmq/amqp-proxy.js';
 import { waitFor } from '../support/eventually.js';
 import { LONG } from '../support/long.js';
-import { newJob } from '../support/new-job.js';
-import { drain, nextItem, openRabbitMq, openWire, settleOne, useVhost } from '../support/rabbitmq-queue.js';
+import { newJob } from '../support/backends/jobs.js';
+import { drain, nextItem, openRabbitMq, openWire, settleOne, useVhost } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
 
 const ROUNDS = LONG ? 50 : 3;

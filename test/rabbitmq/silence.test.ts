@@ -1,10 +1,10 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { PublishNotConfirmedException, QueueServerException } from '../../lib/contract/index.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
-import { idOf, newJob } from '../support/new-job.js';
-import { nextItem, openRabbitMq, openWire as openAmqpWire, useVhost } from '../support/rabbitmq-queue.js';
+import { idOf, newJob } from '../support/backends/jobs.js';
+import { nextItem, openRabbitMq, openWire as openAmqpWire, useVhost } from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+import { TcpProxy } from '../support/network/tcp-proxy.js';
 
 const confirmTimeoutMs = MANUAL_TIMEOUT_MS;
 

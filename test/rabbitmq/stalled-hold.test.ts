@@ -2,11 +2,11 @@
 // It has to act between the time to live and the expiry of a queue, which the broker counts in real seconds.
 import { setTimeout as pause } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
-import { namesIn } from '../support/amqp-frames.js';
+import { namesIn } from '../support/rabbitmq/amqp-frames.js';
 import { waitFor } from '../support/eventually.js';
-import { idOf, newJob } from '../support/new-job.js';
-import { openRabbitMq, openWire, settleOne, type WhenFinished, useVhost } from '../support/rabbitmq-queue.js';
-import { rabbitmqctl } from '../support/rabbitmq-servers.js';
+import { idOf, newJob } from '../support/backends/jobs.js';
+import { openRabbitMq, openWire, settleOne, type WhenFinished, useVhost } from '../support/rabbitmq/queue.js';
+import { rabbitmqctl } from '../support/rabbitmq/servers.js';
 import { isTested } from '../support/servers.js';
 
 /** The time to live of the hold queue; it expires after twice that. */

@@ -1,11 +1,11 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { tierQueueName } from '../../lib/backends/rabbitmq/topology.js';
 import type { ReservedItem } from '../../lib/contract/index.js';
-import type { AmqpMethod } from '../support/amqp-frames.js';
+import type { AmqpMethod } from '../support/rabbitmq/amqp-frames.js';
 import { deferred } from '../support/eventually.js';
-import { idOf, newJob } from '../support/new-job.js';
-import { openRabbitMq, openWire, useVhost } from '../support/rabbitmq-queue.js';
-import { rabbitmqctl } from '../support/rabbitmq-servers.js';
+import { idOf, newJob } from '../support/backends/jobs.js';
+import { openRabbitMq, openWire, useVhost } from '../support/rabbitmq/queue.js';
+import { rabbitmqctl } from '../support/rabbitmq/servers.js';
 import { isTested } from '../support/servers.js';
 
 type Backend = Awaited<ReturnType<typeof openRabbitMq>>;

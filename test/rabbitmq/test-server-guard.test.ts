@@ -1,9 +1,9 @@
 // @module-tag release
 // It starts two brokers.
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
-import { newPrivateRabbitmq, type PrivateRabbitmq } from '../support/private-rabbitmq.js';
-import { plainChannel } from '../support/rabbitmq-queue.js';
-import { newVhost, rabbitmqctl } from '../support/rabbitmq-servers.js';
+import { newPrivateRabbitmq, type PrivateRabbitmq } from '../support/rabbitmq/private-server.js';
+import { plainChannel } from '../support/rabbitmq/queue.js';
+import { newVhost, rabbitmqctl } from '../support/rabbitmq/servers.js';
 import { isTested } from '../support/servers.js';
 
 async function vhostsOf(server: PrivateRabbitmq): Promise<string[]> {

@@ -2,7 +2,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import type { ReservedItem, Settlement } from '../../lib/contract/index.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
-import { newJob } from '../support/new-job.js';
+import { newJob } from '../support/backends/jobs.js';
 import {
   drain,
   drainAll,
@@ -12,7 +12,7 @@ import {
   plainChannel,
   settleOne,
   useVhost,
-} from '../support/rabbitmq-queue.js';
+} from '../support/rabbitmq/queue.js';
 import { isTested } from '../support/servers.js';
 
 const failure = { cause: 'fatal', error: 'Error', message: 'no', stack: null } as const;

@@ -3,8 +3,8 @@ import { NestFactory } from '@nestjs/core';
 import { expect, it, onTestFinished } from 'vitest';
 import { ClearableQueue, KinetisQueueModule, Queue, QueueAdmin } from '../../lib/index.js';
 import { rabbitmq, type RabbitMqOptions } from '../../lib/rabbitmq.js';
-import { connectionCounter } from '../support/connection-counter.js';
-import { LabelledJob } from '../support/worker-bench.js';
+import { connectionCounter } from '../support/network/connection-counter.js';
+import { LabelledJob } from '../support/worker/worker-fixture.js';
 
 /** Returns a queue whose broker is never contacted, because each call is rejected first. */
 async function queueOf(options: RabbitMqOptions): Promise<Queue> {

@@ -3,10 +3,10 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { queueKey } from '../../lib/backends/redis/keyspace.js';
 import { RedisReceipt } from '../../lib/backends/redis/deliveries.js';
 import type { Receipt, SettleOutcome } from '../../lib/contract/index.js';
-import { newJob, newPrefix } from '../support/redis-queue.js';
-import { openRecordedRedis, type ScriptCall } from '../support/redis-recording.js';
+import { newJob, newPrefix } from '../support/redis/queue.js';
+import { openRecordedRedis, type ScriptCall } from '../support/redis/recording.js';
 import { isTested } from '../support/servers.js';
-import { whileTimersStand } from '../support/standing-timers.js';
+import { withTimersStopped } from '../support/time.js';
 
 async function opened(count = 2) {
   const { prefix, client } = newPrefix();
@@ -91,7 +91,7 @@ describe.runIf(isTested('redis'))('an ack and a reserve in the same tick', () =>
       throw defect;
     });
     onTestFinished(() => send.mockRestore());
-    await whileTimersStand(async () => {
+    await withTimersStopped(async () => {
       const acked = ack(one?.receipt);
       await expect(backend.reserve(['mail'], 1)).rejects.toBe(defect);
       expect(await acked).toEqual({ status: 'applied' });

@@ -1,16 +1,16 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { ConnectionFailed } from '../../lib/contract/index.js';
-import { startRedisCluster } from '../support/private-redis-cluster.js';
+import { startRedisCluster } from '../support/redis/private-cluster.js';
 import { waitFor } from '../support/eventually.js';
-import { clientOf, idOf, newJob, openRedis, privateRedis } from '../support/redis-queue.js';
-import { documentedRights } from '../support/redis-rights.js';
+import { clientOf, idOf, newJob, openRedis, privateRedis } from '../support/redis/queue.js';
+import { documentedPermissions } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
 
 describe.runIf(isTested('redis'))('a user with the permissions that docs/redis.md lists', () => {
   it('can do everything that the queue does, and nothing to another prefix', async () => {
     const server = await privateRedis();
     const client = clientOf(server);
-    await client.acl('SETUSER', 'queue', ...documentedRights().rules);
+    await client.acl('SETUSER', 'queue', ...documentedPermissions().rules);
     const url = server.url.replace('//', '//queue:hunter2@');
     const backend = await openRedis({ url });
     await backend.connect();
@@ -61,7 +61,7 @@ describe.runIf(isTested('redis-cluster'))('a user of a cluster', () => {
     onTestFinished(() => cluster.remove());
     await cluster.client.ping();
     for (const node of cluster.client.nodes('master')) {
-      await node.acl('SETUSER', 'queue', ...documentedRights().onCluster);
+      await node.acl('SETUSER', 'queue', ...documentedPermissions().onCluster);
     }
     const redisOptions = { username: 'queue', password: 'hunter2' };
     const backend = await openRedis({ cluster: { nodes: cluster.nodes, options: { redisOptions } } });

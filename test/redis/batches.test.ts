@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { newJob, newPrefix, openRedis } from '../support/redis-queue.js';
-import { openRecordedRedis } from '../support/redis-recording.js';
+import { newJob, newPrefix, openRedis } from '../support/redis/queue.js';
+import { openRecordedRedis } from '../support/redis/recording.js';
 import { isTested } from '../support/servers.js';
 
 test.runIf(isTested('redis'))('a hundred pushes, and a hundred acks, cost one round trip', async () => {

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { queueKey } from '../../lib/backends/redis/keyspace.js';
 import type { ReservedItem, Settlement } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
-import { newJob, newPrefix, openRedis } from '../support/redis-queue.js';
+import { newJob, newPrefix, openRedis } from '../support/redis/queue.js';
 import { isTested } from '../support/servers.js';
 
 const payloads = {

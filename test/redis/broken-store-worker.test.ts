@@ -3,9 +3,9 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { queueKey } from '../../lib/backends/redis/keyspace.js';
 import { Work } from '../support/apps/work.job.js';
 import { waitFor } from '../support/eventually.js';
-import { clientOf, LONG_TIMEOUT, openRedis, privateRedis } from '../support/redis-queue.js';
-import { ServerBench } from '../support/server-bench.js';
-import { queueOver } from '../support/server-queue.js';
+import { clientOf, LONG_TIMEOUT, openRedis, privateRedis } from '../support/redis/queue.js';
+import { ServerWorkers } from '../support/processes/server-workers.js';
+import { queueOver } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
 
 const DELAYED = queueKey('kinetis_queue', 'work', 'delayed');
@@ -36,11 +36,11 @@ describe.runIf(isTested('redis'))('a worker process', () => {
     const server = await privateRedis(['--appendonly', 'yes']);
     const client = clientOf(server);
     const queue = queueOver(await openRedis({ url: server.url }));
-    const bench = new ServerBench({ driver: 'redis', url: server.url, ...LONG_TIMEOUT }, 90);
+    const bench = new ServerWorkers({ driver: 'redis', url: server.url, ...LONG_TIMEOUT }, 90);
     onTestFinished(() => bench.close());
     const worker = bench.startWorker();
     await queue.push(new Work(0, 'quick'));
-    await bench.ledger.seen('JobSucceeded', 1);
+    await bench.history.seen('JobSucceeded', 1);
     for (const [index, { what, code, begin, end }] of troubles.entries()) {
       await queue.push(new Work(index + 1, 'quick'), { delaySeconds: 3_600 });
       // The job becomes due and the store breaks in one transaction, so the worker cannot get in between.
@@ -50,13 +50,13 @@ describe.runIf(isTested('redis'))('a worker process', () => {
         bench.logged('error').some((line) => JSON.stringify(line).includes(code)),
       );
       expect(await client.zcard(DELAYED), 'it is where it was').toBe(1);
-      expect(bench.ledger.count('start')).toBe(index + 1);
+      expect(bench.history.count('start')).toBe(index + 1);
       await end(client);
-      await bench.ledger.seen('JobSucceeded', index + 2);
+      await bench.history.seen('JobSucceeded', index + 2);
     }
     expect(worker.child.exitCode).toBeNull();
     expect(await bench.stop()).toEqual([0]);
-    expect(bench.ledger.of('start').map(({ n, attempt }) => [n, attempt])).toEqual([
+    expect(bench.history.of('start').map(({ n, attempt }) => [n, attempt])).toEqual([
       [0, 1],
       [1, 1],
       [2, 1],

@@ -9,7 +9,7 @@ import {
 } from '../../lib/contract/index.js';
 import { QueueConnection } from '../../lib/queue/index.js';
 import { waitFor } from '../support/eventually.js';
-import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../support/redis-queue.js';
+import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../support/redis/queue.js';
 import { isTested } from '../support/servers.js';
 
 /** The keys that each transition writes to, which can therefore break it. */

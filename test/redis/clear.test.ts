@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { createHash } from 'node:crypto';
 import type { NewJob } from '../../lib/contract/index.js';
-import { newJob, newPrefix } from '../support/redis-queue.js';
-import { openRecordedRedis } from '../support/redis-recording.js';
-import { keysOf } from '../support/redis-servers.js';
+import { newJob, newPrefix } from '../support/redis/queue.js';
+import { openRecordedRedis } from '../support/redis/recording.js';
+import { keysOf } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
 
 const JOBS = 5_000;

@@ -2,9 +2,10 @@ import type { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { queueKey } from '../../lib/backends/redis/keyspace.js';
 import { waitFor } from '../support/eventually.js';
-import { type PrivateRedisCluster, startRedisCluster } from '../support/private-redis-cluster.js';
-import { freePorts, PrivateRedis } from '../support/private-redis.js';
-import { clientOf, idOf, newJob, openRedis } from '../support/redis-queue.js';
+import { type PrivateRedisCluster, startRedisCluster } from '../support/redis/private-cluster.js';
+import { freePorts } from '../support/network/free-port.mjs';
+import { PrivateRedis } from '../support/redis/private-server.js';
+import { clientOf, idOf, newJob, openRedis } from '../support/redis/queue.js';
 import { isTested } from '../support/servers.js';
 
 const PENDING = queueKey('kinetis_queue', 'mail', 'pending');

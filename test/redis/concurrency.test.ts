@@ -5,9 +5,9 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import type { RedisOptions } from '../../lib/redis.js';
 import { waitFor } from '../support/eventually.js';
 import { LONG } from '../support/long.js';
-import { startRedisCluster } from '../support/private-redis-cluster.js';
-import { newPrefix, openRedis } from '../support/redis-queue.js';
-import { ServerLoad } from '../support/server-load.js';
+import { startRedisCluster } from '../support/redis/private-cluster.js';
+import { newPrefix, openRedis } from '../support/redis/queue.js';
+import { ServerLoad } from '../support/sql/load.js';
 import { isTested } from '../support/servers.js';
 
 const SECONDS = LONG ? 30 : 5;

@@ -11,15 +11,15 @@ import {
 import { redisSettings } from '../../lib/backends/redis/redis.options.js';
 import { RedisConnection } from '../../lib/backends/redis/connection.js';
 import { redis } from '../../lib/redis.js';
-import { bareContext } from '../support/bare-context.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 import { waitFor } from '../support/eventually.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
-import { freePorts } from '../support/private-redis.js';
-import { startRedisCluster } from '../support/private-redis-cluster.js';
-import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../support/redis-queue.js';
-import { keysOf, redisTestUrl } from '../support/redis-servers.js';
+import { freePorts } from '../support/network/free-port.mjs';
+import { startRedisCluster } from '../support/redis/private-cluster.js';
+import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../support/redis/queue.js';
+import { keysOf, redisTestUrl } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+import { TcpProxy } from '../support/network/tcp-proxy.js';
 
 function errorOf(outcome: StoreOutcome | undefined): Error | null {
   return outcome !== undefined && 'error' in outcome ? outcome.error : null;
@@ -168,7 +168,7 @@ describe('a client that behaves unlike the tested ioredis', () => {
     const descriptor = Object.getOwnPropertyDescriptor(Command.prototype, 'toWritable') ?? {};
     Reflect.deleteProperty(Command.prototype, 'toWritable');
     onTestFinished(() => void Object.defineProperty(Command.prototype, 'toWritable', descriptor));
-    await expect(redis()(bareContext())).rejects.toBeInstanceOf(QueueUnavailableException);
+    await expect(redis()(testBackendContext())).rejects.toBeInstanceOf(QueueUnavailableException);
   });
 
   it('is rejected before the first push if it writes commands in another way', async () => {

@@ -1,13 +1,13 @@
 // @module-tag release
 // It kills the server many times under load.
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { deliveriesOf } from '../support/deliveries.js';
+import { deliveriesOf } from '../support/backends/deliveries.js';
 import { waitFor } from '../support/eventually.js';
 import { LONG } from '../support/long.js';
-import { openRedis, privateRedis } from '../support/redis-queue.js';
-import { RedisPusher } from '../support/redis-pusher.js';
-import { ServerBench } from '../support/server-bench.js';
-import { queueOver } from '../support/server-queue.js';
+import { openRedis, privateRedis } from '../support/redis/queue.js';
+import { RedisPusher } from '../support/redis/pusher.js';
+import { ServerWorkers } from '../support/processes/server-workers.js';
+import { queueOver } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
 
 const CRASHES = LONG ? 100 : 20;
@@ -23,20 +23,20 @@ describe.runIf(isTested('redis'))(`a Redis that is killed ${CRASHES} times under
     async () => {
       const server = await privateRedis(['--appendonly', 'yes', '--appendfsync', 'always']);
       const queue = queueOver(await openRedis({ url: server.url }));
-      const bench = new ServerBench({ driver: 'redis', url: server.url }, LEASE_SECONDS);
+      const bench = new ServerWorkers({ driver: 'redis', url: server.url }, LEASE_SECONDS);
       onTestFinished(() => bench.close());
       const worker = bench.startWorker('--concurrency=8');
-      const done = (): number => bench.ledger.count('JobSucceeded');
+      const done = (): number => bench.history.count('JobSucceeded');
       const pusher = new RedisPusher(queue, done, MOST_WAITING);
 
       const stop = new AbortController();
       const pushing = Promise.all([1, 2, 3].map(() => pusher.push(stop.signal)));
       pushing.catch(() => undefined);
-      await bench.ledger.seen('JobSucceeded', BETWEEN_CRASHES);
+      await bench.history.seen('JobSucceeded', BETWEEN_CRASHES);
       for (let crash = 0; crash < CRASHES; crash += 1) {
         await server.kill();
         await server.start();
-        await bench.ledger.seen('JobSucceeded', done() + BETWEEN_CRASHES);
+        await bench.history.seen('JobSucceeded', done() + BETWEEN_CRASHES);
       }
       stop.abort();
       await pushing;
@@ -47,14 +47,14 @@ describe.runIf(isTested('redis'))(`a Redis that is killed ${CRASHES} times under
       expect(worker.child.exitCode, 'the worker that was started first is the one that works').toBeNull();
       expect(await bench.stop()).toEqual([0]);
 
-      const lines = bench.ledger.lines();
+      const lines = bench.history.lines();
       const { ids, again, unreported, afterSuccess, withoutCause } = deliveriesOf(lines);
       console.log(
         `${CRASHES} crashes: ${pusher.accepted.size} pushes accepted, ${pusher.refused.size} refused, ${pusher.unknown} unknown; ` +
-          `${bench.ledger.count('start')} deliveries, ${again} of them repeated`,
+          `${bench.history.count('start')} deliveries, ${again} of them repeated`,
       );
       expect([...pusher.accepted].filter((id) => !ids.has(id))).toEqual([]);
-      expect(bench.ledger.of('start').filter(({ n = 0 }) => pusher.refused.has(n))).toEqual([]);
+      expect(bench.history.of('start').filter(({ n = 0 }) => pusher.refused.has(n))).toEqual([]);
       expect({ unreported, afterSuccess, withoutCause }).toEqual({
         unreported: [],
         afterSuccess: [],

@@ -1,15 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import { redis } from '../../lib/redis.js';
-import { bareContext } from '../support/bare-context.js';
-import { clientOf, LONG_TIMEOUT, privateRedis } from '../support/redis-queue.js';
-import type { PrivateRedis } from '../support/private-redis.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
+import { clientOf, LONG_TIMEOUT, privateRedis } from '../support/redis/queue.js';
+import type { PrivateRedis } from '../support/redis/private-server.js';
 import { isTested } from '../support/servers.js';
 
 async function warningsOn(server: PrivateRedis, user = ''): Promise<string[]> {
   const warnings: string[] = [];
   const url = server.url.replace('//', `//${user}`);
   const backend = await redis({ url, ...LONG_TIMEOUT })(
-    bareContext('default', (message) => warnings.push(message)),
+    testBackendContext('default', (message) => warnings.push(message)),
   );
   await backend.connect();
   await backend.close();

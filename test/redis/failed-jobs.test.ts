@@ -2,9 +2,9 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { memory } from '../../lib/backends/memory/memory.js';
 import type { FailedJobsBackend, FailedJobsOption } from '../../lib/contract/index.js';
 import { redis } from '../../lib/redis.js';
-import { bareContext } from '../support/bare-context.js';
-import { idOf, LONG_TIMEOUT, newJob, newPrefix } from '../support/redis-queue.js';
-import { redisTestUrl } from '../support/redis-servers.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
+import { idOf, LONG_TIMEOUT, newJob, newPrefix } from '../support/redis/queue.js';
+import { redisTestUrl } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
 
 const failure = { cause: 'fatal', error: 'Error', message: 'no', stack: null } as const;
@@ -26,7 +26,7 @@ for (const name of ['memory', 'redis']) {
           ? memory({ failedJobs })
           : redis({ url: redisTestUrl().href, prefix: newPrefix().prefix, failedJobs, ...LONG_TIMEOUT });
       const backend = (await factory(
-        bareContext('default', (message) => warnings.push(message)),
+        testBackendContext('default', (message) => warnings.push(message)),
       )) as FailedJobsBackend;
       onTestFinished(() => backend.close());
       const jobs = Array.from({ length: count }, () => newJob());

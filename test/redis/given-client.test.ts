@@ -2,9 +2,9 @@ import { Cluster, Redis, type RedisOptions as ClientOptions } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { RedisBackend } from '../../lib/backends/redis/redis.backend.js';
 import { waitFor } from '../support/eventually.js';
-import { startRedisCluster } from '../support/private-redis-cluster.js';
-import { idOf, newJob, newPrefix, openRedis } from '../support/redis-queue.js';
-import { keysOf, redisTestUrl } from '../support/redis-servers.js';
+import { startRedisCluster } from '../support/redis/private-cluster.js';
+import { idOf, newJob, newPrefix, openRedis } from '../support/redis/queue.js';
+import { keysOf, redisTestUrl } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
 
 type TheirOptions = ClientOptions & { readonly replyMapping?: 'legacy' | 'resp3' };

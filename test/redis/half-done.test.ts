@@ -4,9 +4,8 @@ import type { RedisBackend } from '../../lib/backends/redis/redis.backend.js';
 import { queueKey } from '../../lib/backends/redis/keyspace.js';
 import type { ReservedItem, Settlement } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
-import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../support/redis-queue.js';
-import { documentedRights } from '../support/redis-rights.js';
-import { keysOf } from '../support/redis-servers.js';
+import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../support/redis/queue.js';
+import { documentedPermissions, keysOf } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
 
 const LEASE_SECONDS = 0.05;
@@ -30,7 +29,7 @@ const settlements: readonly [string, SettlementOf][] = [
 async function openBoth(lacking: string) {
   const server = await privateRedis();
   const client = clientOf(server);
-  await client.acl('SETUSER', 'queue', ...documentedRights().rules, `-${lacking}`);
+  await client.acl('SETUSER', 'queue', ...documentedPermissions().rules, `-${lacking}`);
   const url = server.url.replace('//', '//queue:hunter2@');
   const whole = await openRedis({ url: server.url, leaseSeconds: LEASE_SECONDS });
   return { client, whole, lame: await openRedis({ url, leaseSeconds: LEASE_SECONDS }) };

@@ -3,9 +3,9 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { queueKey } from '../../lib/backends/redis/keyspace.js';
 import type { NewJob } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
-import { startRedisCluster } from '../support/private-redis-cluster.js';
-import { idOf, newJob, openRedis } from '../support/redis-queue.js';
-import { documentedRights } from '../support/redis-rights.js';
+import { startRedisCluster } from '../support/redis/private-cluster.js';
+import { idOf, newJob, openRedis } from '../support/redis/queue.js';
+import { documentedPermissions } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
 
 interface Move {
@@ -43,7 +43,7 @@ describe.runIf(isTested('redis-cluster'))('a queue whose slot moves to another n
     const cluster = await startRedisCluster();
     onTestFinished(() => cluster.remove());
     await cluster.client.ping();
-    const rules = documentedRights().onCluster;
+    const rules = documentedPermissions().onCluster;
     for (const node of cluster.client.nodes('master')) {
       await node.acl('SETUSER', 'queue', ...rules);
       await node.acl('SETUSER', 'shy', ...rules, '-asking');

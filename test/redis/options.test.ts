@@ -2,10 +2,10 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { redisSettings } from '../../lib/backends/redis/redis.options.js';
 import { QueueConfigurationException } from '../../lib/contract/index.js';
 import { redis, type RedisOptions } from '../../lib/redis.js';
-import { expectLazyConnection, expectNeedsPackage } from '../support/backend-factory.js';
-import { bareContext } from '../support/bare-context.js';
-import { newJob } from '../support/new-job.js';
-import { clientOf, privateRedis } from '../support/redis-queue.js';
+import { expectLazyConnection, expectNeedsPackage } from '../support/backends/factory.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
+import { newJob } from '../support/backends/jobs.js';
+import { clientOf, privateRedis } from '../support/redis/queue.js';
 import { isTested } from '../support/servers.js';
 
 const INVALID: readonly [why: string, options: { readonly [option: string]: unknown }, names: RegExp][] = [
@@ -47,7 +47,7 @@ describe('redis()', () => {
         return this.#seconds;
       }
     }
-    expect((await redis(new Options())(bareContext())).leaseSeconds).toBe(7);
+    expect((await redis(new Options())(testBackendContext())).leaseSeconds).toBe(7);
   });
 
   it('names ioredis if it cannot be loaded', () => expectNeedsPackage('ioredis', redis()));
@@ -59,7 +59,7 @@ describe('redis()', () => {
 /** Opens a backend with exactly these options. */
 async function openWith(options: object) {
   const warnings: string[] = [];
-  const context = bareContext('default', (message) => warnings.push(message));
+  const context = testBackendContext('default', (message) => warnings.push(message));
   const backend = await redis({ commandTimeoutMs: 40_000, ...options })(context);
   onTestFinished(() => backend.close());
   return { backend, warnings };

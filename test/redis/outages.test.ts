@@ -2,11 +2,12 @@ import { inspect } from 'node:util';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { ConnectionFailed, ServerRefused, type StoreOutcome } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
-import { startRedisCluster } from '../support/private-redis-cluster.js';
-import { freePorts, type PrivateRedis } from '../support/private-redis.js';
-import { clientOf, idOf, newJob, openRedis, privateRedis } from '../support/redis-queue.js';
+import { startRedisCluster } from '../support/redis/private-cluster.js';
+import { freePorts } from '../support/network/free-port.mjs';
+import type { PrivateRedis } from '../support/redis/private-server.js';
+import { clientOf, idOf, newJob, openRedis, privateRedis } from '../support/redis/queue.js';
 import { isTested } from '../support/servers.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+import { TcpProxy } from '../support/network/tcp-proxy.js';
 
 function errorOf(outcome: StoreOutcome | undefined): Error | null {
   return outcome !== undefined && 'error' in outcome ? outcome.error : null;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { queueKey } from '../../lib/backends/redis/keyspace.js';
-import { newJob, newPrefix, openRedis } from '../support/redis-queue.js';
+import { newJob, newPrefix, openRedis } from '../support/redis/queue.js';
 import { isTested } from '../support/servers.js';
 
 describe.runIf(isTested('redis'))('a push to two queues, of which the server rejects one', () => {

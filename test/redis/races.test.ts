@@ -3,7 +3,7 @@
 import { describe, expect, it } from 'vitest';
 import type { RedisBackend } from '../../lib/backends/redis/redis.backend.js';
 import { waitFor } from '../support/eventually.js';
-import { newJob, newPrefix, openRedis } from '../support/redis-queue.js';
+import { newJob, newPrefix, openRedis } from '../support/redis/queue.js';
 import { isTested } from '../support/servers.js';
 
 const ROUNDS = 1_000;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { idOf, newJob, newPrefix } from '../support/redis-queue.js';
-import { openRecordedRedis } from '../support/redis-recording.js';
+import { idOf, newJob, newPrefix } from '../support/redis/queue.js';
+import { openRecordedRedis } from '../support/redis/recording.js';
 import { isTested } from '../support/servers.js';
 
 const JOBS = 2_500;

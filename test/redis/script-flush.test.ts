@@ -4,10 +4,10 @@ import type { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { RedisOptions } from '../../lib/redis.js';
 import { Work } from '../support/apps/work.job.js';
-import { startRedisCluster } from '../support/private-redis-cluster.js';
-import { clientOf, openRedis, privateRedis } from '../support/redis-queue.js';
-import { ServerBench } from '../support/server-bench.js';
-import { queueOver } from '../support/server-queue.js';
+import { startRedisCluster } from '../support/redis/private-cluster.js';
+import { clientOf, openRedis, privateRedis } from '../support/redis/queue.js';
+import { ServerWorkers } from '../support/processes/server-workers.js';
+import { queueOver } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
 
 const JOBS = 3_000;
@@ -52,7 +52,7 @@ describe.each(stores)('on %s whose script cache is flushed repeatedly', (name, b
   it.runIf(isTested(backend))(`a worker runs ${JOBS} jobs once each, without an error`, async () => {
     const { options, masters } = await open();
     const queue = queueOver(await openRedis(options));
-    const bench = new ServerBench({ driver: 'redis', ...options }, 90);
+    const bench = new ServerWorkers({ driver: 'redis', ...options }, 90);
     onTestFinished(() => bench.close());
     bench.startWorker('--concurrency=10');
     const stop = new AbortController();
@@ -60,16 +60,16 @@ describe.each(stores)('on %s whose script cache is flushed repeatedly', (name, b
     for (let n = 0; n < JOBS; n += PUSH_SIZE) {
       await queue.pushMany(Array.from({ length: PUSH_SIZE }, (_, index) => new Work(n + index, 'quick')));
     }
-    await bench.ledger.seen('JobSucceeded', JOBS);
+    await bench.history.seen('JobSucceeded', JOBS);
     stop.abort();
     const times = await forgetting;
     expect(await bench.stop()).toEqual([0]);
-    const started = bench.ledger.of('start');
+    const started = bench.history.of('start');
     console.log(`${name}: scripts were forgotten ${times} times while ${started.length} jobs ran`);
     expect(times).toBeGreaterThan(100);
     expect(started).toHaveLength(JOBS);
     expect(new Set(started.map(({ n }) => n)).size).toBe(JOBS);
-    expect(bench.ledger.count('JobSucceeded')).toBe(JOBS);
+    expect(bench.history.count('JobSucceeded')).toBe(JOBS);
     expect(bench.logged('warn', 'error', 'fatal')).toEqual([]);
     expect(bench.printed()).toEqual([]);
     expect(await queue.counts('work')).toMatchObject({ ready: 0, delayed: 0, reserved: 0, failed: 0 });

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { UnserializableJobException } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
-import { clientOf, newJob, openRedis, privateRedis } from '../support/redis-queue.js';
+import { clientOf, newJob, openRedis, privateRedis } from '../support/redis/queue.js';
 import { isTested } from '../support/servers.js';
 
 const LIMIT = 1_024 * 1_024;

@@ -3,13 +3,13 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { RedisOptions } from '../../lib/redis.js';
-import { blockEventLoop } from '../support/block-event-loop.js';
+import { blockEventLoop } from '../support/time.js';
 import { waitFor } from '../support/eventually.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
-import { startRedisCluster } from '../support/private-redis-cluster.js';
-import { clientOf, newJob, newPrefix, openRedis, privateRedis } from '../support/redis-queue.js';
+import { startRedisCluster } from '../support/redis/private-cluster.js';
+import { clientOf, newJob, newPrefix, openRedis, privateRedis } from '../support/redis/queue.js';
 import { isTested } from '../support/servers.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+import { TcpProxy } from '../support/network/tcp-proxy.js';
 
 const host = '127.0.0.1';
 const BRIEFLY = { timeoutMs: 1, limit: 1, signal: new AbortController().signal };

@@ -4,9 +4,9 @@ import { RedisReceipt } from '../../lib/backends/redis/deliveries.js';
 import { SCRIPTS } from '../../lib/backends/redis/scripts.generated.js';
 import type { Receipt, ReservedItem, Settlement } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
-import { newJob, newPrefix, openRedis } from '../support/redis-queue.js';
-import { openRecordedRedis } from '../support/redis-recording.js';
-import { keysOf } from '../support/redis-servers.js';
+import { newJob, newPrefix, openRedis } from '../support/redis/queue.js';
+import { openRecordedRedis } from '../support/redis/recording.js';
+import { keysOf } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
 
 const failure = { cause: 'fatal', error: 'Error', message: '', stack: null } as const;

@@ -5,11 +5,11 @@ import type { RedisBackend } from '../../lib/backends/redis/redis.backend.js';
 import { notificationChannel } from '../../lib/backends/redis/keyspace.js';
 import type { ReservedItem } from '../../lib/contract/index.js';
 import type { RedisOptions } from '../../lib/redis.js';
-import { startRedisCluster } from '../support/private-redis-cluster.js';
-import { clientOf, idOf, newJob, openRedis, privateRedis } from '../support/redis-queue.js';
+import { startRedisCluster } from '../support/redis/private-cluster.js';
+import { clientOf, idOf, newJob, openRedis, privateRedis } from '../support/redis/queue.js';
 import { isTested } from '../support/servers.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
-import { whileTimersStand } from '../support/standing-timers.js';
+import { TcpProxy } from '../support/network/tcp-proxy.js';
+import { withTimersStopped } from '../support/time.js';
 
 const LONG = { timeoutMs: 60_000, limit: 1, signal: new AbortController().signal };
 
@@ -33,7 +33,7 @@ async function expectWoken(worker: RedisBackend, options: RedisOptions): Promise
   await pusher.connect();
   const job = newJob();
   onTestFinished(() => void vi.useRealTimers());
-  await whileTimersStand(async () => {
+  await withTimersStopped(async () => {
     expect(await worker.reserve(['mail'], 1)).toEqual([]);
     await Promise.all([worker.waitForWork(['mail'], LONG), pusher.store([job])]);
   });
@@ -129,7 +129,7 @@ describe.runIf(isTested('redis'))('an idle worker', () => {
     listener.on('message', (_channel, queue: string) => heard.push(queue));
     await listener.subscribe(notificationChannel('kinetis_queue'));
     await pusher.store([newJob({ queue: 'later', delaySeconds: 60 })]);
-    await whileTimersStand(async () => {
+    await withTimersStopped(async () => {
       for (let count = 0; count < 200; count += 1) await pusher.store([newJob()]);
     });
     await pusher.store([newJob({ queue: 'last' })]);

@@ -5,10 +5,10 @@ import { join } from 'node:path';
 import { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { waitFor } from '../support/eventually.js';
-import { freePorts } from '../support/private-redis.js';
-import { idOf, newJob, openRedis, privateRedis } from '../support/redis-queue.js';
+import { freePorts } from '../support/network/free-port.mjs';
+import { idOf, newJob, openRedis, privateRedis } from '../support/redis/queue.js';
 import { isTested } from '../support/servers.js';
-import { temporaryFolder } from '../support/sqlite-queue.js';
+import { temporaryFolder } from '../support/sql/sqlite-queue.js';
 
 function testFolder(): string {
   const folder = temporaryFolder();

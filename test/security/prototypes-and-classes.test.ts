@@ -11,8 +11,8 @@ import {
 } from '../../lib/jobs/index.js';
 import type { Session } from '../../lib/testing/conformance/session.js';
 import { memory } from '../../lib/backends/memory/memory.js';
-import { bareContext } from '../support/bare-context.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 import { LONG } from '../support/long.js';
 import { seeded } from './support/hostile-text.js';
 import { testedStores } from './support/stores.js';
@@ -211,8 +211,8 @@ describe('a class name that nobody listed', () => {
   );
 
   test('fails its job, for which nothing is constructed or run, and the worker goes on', async () => {
-    const backend = await memory()(bareContext());
-    const bench = new WorkerBench(backend);
+    const backend = await memory()(testBackendContext());
+    const bench = new WorkerFixture(backend);
     const before = snapshot();
     const header = newHeader({ leaseSeconds: null, priority: 0, uniqueKey: null });
     const jobs = NAMES.map((name, at) => {

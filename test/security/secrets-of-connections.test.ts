@@ -6,12 +6,12 @@ import { KinetisQueueHealthModule, QueueHealthIndicator } from '../../lib/health
 import { Handle, Job, KinetisQueueModule, provideJobs, Queue } from '../../lib/index.js';
 import { commandLine } from '../cli/support/command-line.js';
 import { start } from '../module/support/run.js';
-import { rabbitmqTestUrl } from '../support/rabbitmq-servers.js';
-import { redisTestUrl } from '../support/redis-servers.js';
+import { rabbitmqTestUrl } from '../support/rabbitmq/servers.js';
+import { redisTestUrl } from '../support/redis/servers.js';
 import { isTested } from '../support/servers.js';
-import { driverNamed } from '../support/sql-servers.js';
-import { temporaryFolder } from '../support/sqlite-queue.js';
-import { freePort } from '../support/server-child.js';
+import { driverNamed } from '../support/sql/servers.js';
+import { temporaryFolder } from '../support/sql/sqlite-queue.js';
+import { freePort } from '../support/network/free-port.mjs';
 import { makeCertificate } from './support/certificates.js';
 import { Eavesdropper } from './support/eavesdropper.js';
 import { everythingIn, spellingsOf } from './support/said.js';

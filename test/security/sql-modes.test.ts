@@ -2,10 +2,10 @@ import { describe, expect, test } from 'vitest';
 import { InvalidQueueArgumentException } from '../../lib/contract/index.js';
 import { sql } from '../../lib/sql.js';
 import { Note } from '../../lib/testing/conformance/fixtures.js';
-import { bareContext } from '../support/bare-context.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 import { LONG } from '../support/long.js';
-import { newQueueDatabase, queueOver } from '../support/server-queue.js';
-import { administer, openServerOrm, type ServerDriver, testedDrivers } from '../support/sql-servers.js';
+import { newQueueDatabase, queueOver } from '../support/sql/server-queue.js';
+import { administer, openServerOrm, type ServerDriver, testedDrivers } from '../support/sql/servers.js';
 import { hostileTexts } from './support/hostile-text.js';
 import { everythingIn } from './support/said.js';
 
@@ -43,7 +43,7 @@ describe.each(cases)(
     test('what is pushed is data: it comes back as it was, and what was there stays', async () => {
       const connection = await newQueueDatabase(driver);
       const orm = await openServerOrm(driver, connection.database ?? '');
-      const backend = await sql({ orm })(bareContext());
+      const backend = await sql({ orm })(testBackendContext());
       const queue = queueOver(backend);
       try {
         await queue.push(new Note('was there'), { queue: 'innocent' });
@@ -87,7 +87,7 @@ describe.each(mysqls)('$name at $server, in a transaction with sql_mode $modes',
   test('a push is refused before a value is sent, for it could become a statement', async () => {
     const connection = await newQueueDatabase(driver);
     const orm = await openServerOrm(driver, connection.database ?? '');
-    const backend = await sql({ orm })(bareContext());
+    const backend = await sql({ orm })(testBackendContext());
     const queue = queueOver(backend);
     try {
       await queue.push(new Note('was there'), { queue: 'innocent' });
@@ -117,7 +117,7 @@ describe.each(mysqls)('$name at $server, in a transaction with sql_mode $modes',
 describe.each(testedDrivers())('$name at $server: an error of the database', (driver) => {
   test('is told without the values of its statement', async () => {
     const connection = await newQueueDatabase(driver);
-    const backend = await sql({ connection })(bareContext());
+    const backend = await sql({ connection })(testBackendContext());
     try {
       const check =
         driver.backend === 'postgres' ? "position('planted' in body) = 0" : "locate('planted', body) = 0";

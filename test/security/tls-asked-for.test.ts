@@ -5,7 +5,7 @@ import { QueueConfigurationException, type QueueBackend } from '../../lib/contra
 import { rabbitmq } from '../../lib/rabbitmq.js';
 import { redis } from '../../lib/redis.js';
 import { sql, type SqlServerConnectionOptions } from '../../lib/sql.js';
-import { bareContext } from '../support/bare-context.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 import { waitFor } from '../support/eventually.js';
 import { readRedis } from '../../lib/module/configuration/redis-variables.js';
 import { Variables } from '../../lib/module/configuration/variables.js';
@@ -29,7 +29,7 @@ async function listen(options: Parameters<typeof Eavesdropper.listen>[0] = {}): 
 }
 
 async function open(factory: ReturnType<Factory>): Promise<QueueBackend> {
-  const backend = await factory(bareContext());
+  const backend = await factory(testBackendContext());
   onTestFinished(async () => {
     // Otherwise the backend waits for the responses that they owe it.
     for (const eavesdropper of listening.splice(0)) await eavesdropper.close();

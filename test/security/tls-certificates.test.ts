@@ -9,22 +9,22 @@ import { redis } from '../../lib/redis.js';
 import { migrateSqlQueue, sql, type SqlServerConnectionOptions } from '../../lib/sql.js';
 import { sqs } from '../../lib/sqs.js';
 import { commandLine } from '../cli/support/command-line.js';
-import { bareContext } from '../support/bare-context.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 import { deferred } from '../support/eventually.js';
-import { newJob } from '../support/new-job.js';
-import { newPrivateMariadb } from '../support/private-mariadb.js';
-import { newPrivatePostgres } from '../support/private-postgres.js';
-import type { PrivateServer } from '../support/private-server.js';
-import { newVhost, type TestVhost } from '../support/rabbitmq-servers.js';
-import { newPrefix } from '../support/redis-queue.js';
-import { redisTestUrl } from '../support/redis-servers.js';
-import { runToEnd } from '../support/server-child.js';
+import { newJob } from '../support/backends/jobs.js';
+import { newPrivateMariadb } from '../support/sql/private-mariadb.js';
+import { newPrivatePostgres } from '../support/sql/private-postgres.js';
+import type { PrivateServer } from '../support/processes/private-server.js';
+import { newVhost, type TestVhost } from '../support/rabbitmq/servers.js';
+import { newPrefix } from '../support/redis/queue.js';
+import { redisTestUrl } from '../support/redis/servers.js';
+import { runToEnd } from '../support/processes/server-process.js';
 import { isTested } from '../support/servers.js';
-import { queryOnce } from '../support/sql-files.js';
-import { driverNamed } from '../support/sql-servers.js';
-import { temporaryFolder } from '../support/sqlite-queue.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+import { queryOnce } from '../support/sql/files.js';
+import { driverNamed } from '../support/sql/servers.js';
+import { temporaryFolder } from '../support/sql/sqlite-queue.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
+import { TcpProxy } from '../support/network/tcp-proxy.js';
 import { type Certificate, makeCertificate } from './support/certificates.js';
 import { type Place, TlsEnd } from './support/tls-end.js';
 
@@ -112,7 +112,7 @@ describe.runIf(isTested('redis'))('redis over TLS', () => {
           prefix,
           commandTimeoutMs: 45_000,
           ...(trust === 'default' ? {} : { options: { tls: tlsOptions(trust) } }),
-        })(bareContext());
+        })(testBackendContext());
     },
   });
 });
@@ -134,7 +134,7 @@ describe.runIf(isTested('rabbitmq'))('rabbitmq over TLS', () => {
           url,
           connectTimeoutMs: 45_000,
           ...(trust === 'default' ? {} : { tls: tlsOptions(trust) }),
-        })(bareContext());
+        })(testBackendContext());
     },
   });
 });
@@ -147,7 +147,7 @@ describe.runIf(isTested('sqs'))('sqs over TLS', () => {
     const end = await tlsEnd(right, { host: '127.0.0.1', port: emulator.port });
     const credentials = { accessKeyId: 'test', secretAccessKey: 'test' };
     const endpoint = `https://localhost:${end.port}`;
-    const backend = await open(sqs({ endpoint, region: 'us-east-1', credentials })(bareContext()));
+    const backend = await open(sqs({ endpoint, region: 'us-east-1', credentials })(testBackendContext()));
     const [outcome] = await backend.store([newJob({ queue: 'test-tls' })]);
     expect(outcome?.status).toBe('refused');
     expect(inspect(outcome, { depth: 9 })).toMatch(REFUSAL);
@@ -201,7 +201,7 @@ function databaseCases(
         await migrateSqlQueue(plain);
         return async (trust) => {
           const ssl = trust === 'default' ? true : tlsOptions(trust);
-          return sql({ connection: { ...plain, ssl } })(bareContext());
+          return sql({ connection: { ...plain, ssl } })(testBackendContext());
         };
       },
     });
@@ -280,7 +280,7 @@ function databaseCases(
       });
       onTestFinished(() => proxy.close());
       const connection = { driver, host: 'localhost', port: proxy.port, user, database, ssl: true };
-      const queue = await open(sql({ connection })(bareContext()));
+      const queue = await open(sql({ connection })(testBackendContext()));
       const stored = queue.store([newJob()]);
       await handshake.promise;
       await queue.close();

@@ -2,12 +2,12 @@ import { expect, it } from 'vitest';
 import { SqlReceipt } from '../../lib/backends/sql/job-row.js';
 import type { Receipt, ReservedItem, SettleOutcome } from '../../lib/contract/index.js';
 import type { SqlOptions } from '../../lib/sql.js';
-import { newQueueDatabase } from '../support/server-queue.js';
-import { SETTLEMENTS } from '../support/settlements.js';
-import { newJob, openBackend } from '../support/sql-files.js';
-import { administer, describeOnEachServer } from '../support/sql-servers.js';
-import { countingWire, holdingWire } from '../support/sql-wire.js';
-import { whileTimersStand } from '../support/standing-timers.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
+import { SETTLEMENTS } from '../support/backends/jobs.js';
+import { newJob, openBackend } from '../support/sql/files.js';
+import { administer, describeOnEachServer } from '../support/sql/servers.js';
+import { countingWire, holdingWire } from '../support/sql/wire.js';
+import { withTimersStopped } from '../support/time.js';
 
 function seqOf(item: ReservedItem | undefined): number {
   if (item === undefined) throw new Error('Expected a delivery, came none.');
@@ -60,7 +60,7 @@ describeOnEachServer('an ack and a reserve in the same tick', (driver) => {
 
   it('are one transaction if the acks arrive while another reserve is in flight', async () => {
     const { ack, next, countCommits } = await opened(3);
-    await whileTimersStand(async () => {
+    await withTimersStopped(async () => {
       const [one] = await next();
       const commits = countCommits();
       const underWay = next();

@@ -3,7 +3,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AcquireFailed } from '../../lib/backends/sql/executor/sql-executor.js';
 import { Blocked, StatementFailed } from '../../lib/backends/sql/server-errors.js';
 import { SqlBatcher } from '../../lib/backends/sql/sql-batcher.js';
-import { migrated, newJob } from '../support/sql-files.js';
+import { migrated, newJob } from '../support/sql/files.js';
 
 const INVALID = new StatementFailed('invalid', new RangeError('invalid'));
 

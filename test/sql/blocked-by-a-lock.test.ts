@@ -3,11 +3,11 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { asSqlReceipt } from '../../lib/backends/sql/job-row.js';
 import { ServerRefused } from '../../lib/contract/index.js';
 import type { SqlOptions } from '../../lib/sql.js';
-import { newQueueDatabase } from '../support/server-queue.js';
-import { SETTLEMENTS } from '../support/settlements.js';
-import { newJob, openBackend } from '../support/sql-files.js';
-import { isLockAwaited } from '../support/sql-lock-waits.js';
-import { describeOnEachServer, openServerOrm, type ServerDriver } from '../support/sql-servers.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
+import { SETTLEMENTS } from '../support/backends/jobs.js';
+import { newJob, openBackend } from '../support/sql/files.js';
+import { isLockAwaited } from '../support/sql/lock-waits.js';
+import { describeOnEachServer, openServerOrm, type ServerDriver } from '../support/sql/servers.js';
 
 const applied = { status: 'applied' };
 const duplicate = { status: 'duplicate' };

@@ -2,7 +2,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { QueueConfigurationException } from '../../lib/contract/index.js';
 import { migrateSqlQueue, sql, type SqlConnectionOptions } from '../../lib/sql.js';
 import { mentions } from '../support/mentions.js';
-import { backendContext, openBackend } from '../support/sql-files.js';
+import { backendContext, openBackend } from '../support/sql/files.js';
 
 const secret = 'pass-word';
 

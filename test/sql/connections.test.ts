@@ -18,7 +18,7 @@ import {
   openBackend,
   openOrm,
   temporaryFile,
-} from '../support/sql-files.js';
+} from '../support/sql/files.js';
 
 /** Takes the write lock of a file, as another process would, and says how to give it back. */
 async function lock(file: string): Promise<() => Promise<void>> {

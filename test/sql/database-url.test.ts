@@ -5,7 +5,7 @@ import { sqlSettings } from '../../lib/backends/sql/sql.options.js';
 import { QueueConfigurationException } from '../../lib/contract/index.js';
 import { migrateSqlQueue, sql, type SqlOptions } from '../../lib/sql.js';
 import { mentions } from '../support/mentions.js';
-import { newJob, openBackend, temporaryFile } from '../support/sql-files.js';
+import { newJob, openBackend, temporaryFile } from '../support/sql/files.js';
 
 function serverOf(options: SqlOptions) {
   const { source, warnings } = sqlSettings(options);

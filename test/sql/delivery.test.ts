@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { ReservedItem } from '../../lib/contract/index.js';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 import { waitFor } from '../support/eventually.js';
-import { migrated, newJob } from '../support/sql-files.js';
+import { migrated, newJob } from '../support/sql/files.js';
 
 async function one(backend: SqlBackend): Promise<ReservedItem> {
   const [item] = await backend.reserve(['mail'], 1);

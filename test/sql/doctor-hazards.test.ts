@@ -1,12 +1,12 @@
 import { IsolationLevel } from '@mikro-orm/core';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
-import { newPrivatePostgres } from '../support/private-postgres.js';
-import { type PrivateServer, started } from '../support/private-server.js';
-import { newQueueDatabase } from '../support/server-queue.js';
+import { newPrivatePostgres } from '../support/sql/private-postgres.js';
+import { type PrivateServer, started } from '../support/processes/private-server.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
-import { openBackend } from '../support/sql-files.js';
-import { driverNamed, openServerOrm, type ServerDriver } from '../support/sql-servers.js';
+import { openBackend } from '../support/sql/files.js';
+import { driverNamed, openServerOrm, type ServerDriver } from '../support/sql/servers.js';
 
 async function warningsOf(backend: SqlBackend, about: string): Promise<string[]> {
   const findings = await backend.diagnose();

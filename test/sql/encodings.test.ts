@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Failure } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
-import { newJob, openBackend } from '../support/sql-files.js';
+import { newJob, openBackend } from '../support/sql/files.js';
 import {
   connectionTo,
   describeOnEachServer,
@@ -9,7 +9,7 @@ import {
   openServerOrm,
   type ServerDriver,
   testedDrivers,
-} from '../support/sql-servers.js';
+} from '../support/sql/servers.js';
 
 interface Kind {
   readonly what: string;

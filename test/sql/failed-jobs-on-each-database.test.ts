@@ -3,10 +3,10 @@ import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 import type { FailedJobsOption, NewJob } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import { waitFor } from '../support/eventually.js';
-import { newQueueDatabase } from '../support/server-queue.js';
-import { SETTLEMENTS } from '../support/settlements.js';
-import { backendContext, newJob, openBackend, openOrm, temporaryFile } from '../support/sql-files.js';
-import { describeOnEachServer, openServerOrm, type ServerDriver } from '../support/sql-servers.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
+import { SETTLEMENTS } from '../support/backends/jobs.js';
+import { backendContext, newJob, openBackend, openOrm, temporaryFile } from '../support/sql/files.js';
+import { describeOnEachServer, openServerOrm, type ServerDriver } from '../support/sql/servers.js';
 
 const FORBID_DELETES = {
   sqlite: `create trigger keep before delete on kinetis_queue_failed_jobs begin select raise(abort, 'kept'); end`,

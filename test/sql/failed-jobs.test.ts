@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 import { type Failure, InvalidQueueArgumentException } from '../../lib/contract/index.js';
-import { migrated, newJob } from '../support/sql-files.js';
+import { migrated, newJob } from '../support/sql/files.js';
 
 const failure: Failure = { cause: 'fatal', error: 'TypeError', message: "it's ? :gone", stack: null };
 

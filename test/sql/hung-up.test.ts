@@ -1,10 +1,11 @@
 import type { Socket } from 'node:net';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { deferred, waitFor } from '../support/eventually.js';
-import { newJob, openBackend, stopTimers } from '../support/sql-files.js';
-import { newQueueDatabase } from '../support/server-queue.js';
-import { describeWithEachDriver } from '../support/sql-servers.js';
-import { type Relay, TcpProxy, type Wire } from '../support/tcp-proxy.js';
+import { newJob, openBackend } from '../support/sql/files.js';
+import { stopTimers } from '../support/time.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
+import { describeWithEachDriver } from '../support/sql/servers.js';
+import { type Relay, TcpProxy, type Wire } from '../support/network/tcp-proxy.js';
 
 const COMMAND_TIMEOUT_MS = 40_000;
 

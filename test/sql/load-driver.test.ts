@@ -3,7 +3,7 @@ import { loadServerDriver, loadSqliteDriver } from '../../lib/backends/sql/execu
 import { QueueConfigurationException, QueueUnavailableException } from '../../lib/contract/index.js';
 import type { Peer } from '../../lib/internal/peer.js';
 import { mentions } from '../support/mentions.js';
-import { openBackend } from '../support/sql-files.js';
+import { openBackend } from '../support/sql/files.js';
 
 /** The packages that this library cannot reach itself, and the versions that it is shown. */
 const { hidden, versions } = vi.hoisted(() => ({

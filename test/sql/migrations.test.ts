@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { SchemaOutdatedException } from '../../lib/contract/index.js';
 import { kinetisQueueMigrations, kinetisQueueSql, migrateSqlQueue } from '../../lib/sql.js';
-import { newJob, openBackend, openOrm, temporaryFile } from '../support/sql-files.js';
+import { newJob, openBackend, openOrm, temporaryFile } from '../support/sql/files.js';
 
 type Orm = Awaited<ReturnType<typeof openOrm>>;
 

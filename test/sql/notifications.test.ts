@@ -2,9 +2,10 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import { waitFor } from '../support/eventually.js';
-import { newQueueDatabase } from '../support/server-queue.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
-import { newJob, openBackend, openDatabase, stopTimers } from '../support/sql-files.js';
+import { newJob, openBackend, openDatabase } from '../support/sql/files.js';
+import { stopTimers, withTimersStopped } from '../support/time.js';
 import {
   administer,
   driverNamed,
@@ -12,8 +13,7 @@ import {
   newDatabase,
   openServerOrm,
   type ServerOrm,
-} from '../support/sql-servers.js';
-import { whileTimersStand } from '../support/standing-timers.js';
+} from '../support/sql/servers.js';
 
 const WAIT = { timeoutMs: 20_000, signal: new AbortController().signal, limit: 1 };
 
@@ -99,7 +99,7 @@ describe.runIf(isTested('postgres'))('notifications between processes on Postgre
     onTestFinished(() => handle.close());
     await handle.ready;
     await two.pusher.store([newJob({ queue: 'later', delaySeconds: 60 })]);
-    await whileTimersStand(async () => {
+    await withTimersStopped(async () => {
       for (let count = 0; count < 100; count += 1) await two.pusher.store([newJob()]);
     });
     await two.pusher.store([newJob({ queue: 'last' })]);

@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Settlement, UnserializableJobException } from '../../lib/contract/index.js';
-import { newPrivateMariadb } from '../support/private-mariadb.js';
-import { type PrivateServer, started } from '../support/private-server.js';
-import { newQueueDatabase } from '../support/server-queue.js';
+import { newPrivateMariadb } from '../support/sql/private-mariadb.js';
+import { type PrivateServer, started } from '../support/processes/private-server.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
-import { newJob, openBackend } from '../support/sql-files.js';
-import { driverNamed, openServerOrm, type ServerDriver } from '../support/sql-servers.js';
+import { newJob, openBackend } from '../support/sql/files.js';
+import { driverNamed, openServerOrm, type ServerDriver } from '../support/sql/servers.js';
 
 const LIMIT = 65_536;
 const applied = { status: 'applied' };

@@ -5,18 +5,18 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { ConnectionFailed } from '../../lib/contract/index.js';
 import { migrateSqlQueue, type SqlOptions } from '../../lib/sql.js';
 import { mentions } from '../support/mentions.js';
-import { newPrivatePostgres } from '../support/private-postgres.js';
-import { started } from '../support/private-server.js';
-import { freePort } from '../support/server-child.js';
+import { newPrivatePostgres } from '../support/sql/private-postgres.js';
+import { started } from '../support/processes/private-server.js';
+import { freePort } from '../support/network/free-port.mjs';
 import { isTested } from '../support/servers.js';
-import { backendContext, newJob, openBackend, queryOnce } from '../support/sql-files.js';
+import { backendContext, newJob, openBackend, queryOnce } from '../support/sql/files.js';
 import {
   administer,
   describeWithEachDriver,
   driverNamed,
   newDatabase,
   urlOf,
-} from '../support/sql-servers.js';
+} from '../support/sql/servers.js';
 
 /** Stores, reserves and acks one job, and returns the warnings. */
 async function runJob(options: SqlOptions): Promise<string[]> {

@@ -4,8 +4,8 @@ import type { Settlement } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import { waitFor } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
-import { newJob, openBackend } from '../support/sql-files.js';
-import { driverNamed, newDatabase, openServerOrm, type ServerOrm } from '../support/sql-servers.js';
+import { newJob, openBackend } from '../support/sql/files.js';
+import { driverNamed, newDatabase, openServerOrm, type ServerOrm } from '../support/sql/servers.js';
 
 /** Executions behind which PostgreSQL keeps a plan for good, or until the table's statistics change. */
 const UNTIL_KEPT = 12;

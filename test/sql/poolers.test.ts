@@ -2,12 +2,12 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import type { QueueBackend } from '../../lib/contract/index.js';
 import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../lib/sql.js';
 import { eventually, waitFor } from '../support/eventually.js';
-import { startPgbouncer } from '../support/private-pgbouncer.js';
-import { newQueueDatabase } from '../support/server-queue.js';
+import { startPgbouncer } from '../support/sql/private-pgbouncer.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
-import { backendContext, newJob, openBackend } from '../support/sql-files.js';
-import { driverNamed, newDatabase, openServerOrm, urlOf } from '../support/sql-servers.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+import { backendContext, newJob, openBackend } from '../support/sql/files.js';
+import { driverNamed, newDatabase, openServerOrm, urlOf } from '../support/sql/servers.js';
+import { TcpProxy } from '../support/network/tcp-proxy.js';
 
 const driver = driverNamed('postgresql');
 const WAIT = { timeoutMs: 1, signal: new AbortController().signal, limit: 1 };

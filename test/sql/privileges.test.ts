@@ -6,7 +6,7 @@ import { type Failure, ServerRefused, type Settlement } from '../../lib/contract
 import { SCHEMA_VERSION } from '../../lib/backends/sql/migrations.js';
 import { waitFor } from '../support/eventually.js';
 import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../lib/sql.js';
-import { newJob, openBackend } from '../support/sql-files.js';
+import { newJob, openBackend } from '../support/sql/files.js';
 import {
   administer,
   describeOnEachServer,
@@ -14,7 +14,7 @@ import {
   openServerOrm,
   type ServerDriver,
   type ServerOrm,
-} from '../support/sql-servers.js';
+} from '../support/sql/servers.js';
 
 const page = readFileSync('docs/sql.md', 'utf8');
 const roles = ['migrator', 'pusher', 'worker', 'operator', 'reader', 'monitor'] as const;

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import type { StoreOutcome } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
-import { startSqlChild } from '../support/sql-child-process.js';
-import { newJob, openBackend, openOrm, temporaryFile } from '../support/sql-files.js';
+import { startSqlChild } from '../support/sql/child-process.js';
+import { newJob, openBackend, openOrm, temporaryFile } from '../support/sql/files.js';
 
 describe('two processes on one SQLite file', () => {
   it('may migrate at once, and give each job to one of them', async () => {

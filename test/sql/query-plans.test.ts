@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { SQLITE_STATEMENTS } from '../../lib/backends/sql/sqlite-statements.generated.js';
-import { migrated, newJob } from '../support/sql-files.js';
+import { migrated, newJob } from '../support/sql/files.js';
 
 type StatementName = keyof typeof SQLITE_STATEMENTS;
 

@@ -1,11 +1,11 @@
 import { MikroORM } from '@mikro-orm/mariadb';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { SqlOptions } from '../../lib/sql.js';
-import { newPrivateMariadb } from '../support/private-mariadb.js';
-import type { PrivateServer } from '../support/private-server.js';
+import { newPrivateMariadb } from '../support/sql/private-mariadb.js';
+import type { PrivateServer } from '../support/processes/private-server.js';
 import { isTested } from '../support/servers.js';
-import { openBackend } from '../support/sql-files.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+import { openBackend } from '../support/sql/files.js';
+import { TcpProxy } from '../support/network/tcp-proxy.js';
 
 /**
  * What the client library asks by itself when it has logged in. Nobody hears of a connection that is lost meanwhile, and

@@ -3,10 +3,10 @@ import { expect, it } from 'vitest';
 import { canBrowse, type BrowsingBackend, type QueueBackend } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
 import { LONG } from '../support/long.js';
-import { ServerLoad } from '../support/server-load.js';
-import { newQueueDatabase } from '../support/server-queue.js';
-import { describeOnEachServer, openServerOrm, type ServerDriver } from '../support/sql-servers.js';
-import { openBackend } from '../support/sql-files.js';
+import { ServerLoad } from '../support/sql/load.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
+import { describeOnEachServer, openServerOrm, type ServerDriver } from '../support/sql/servers.js';
+import { openBackend } from '../support/sql/files.js';
 
 const SECONDS = LONG ? 30 : 5;
 const LEASE_SECONDS = 2;

@@ -7,12 +7,12 @@ import {
 } from '../../lib/backends/sql/dialects/driver-errors.js';
 import { QueueConfigurationException } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
-import { newPrivateMariadb } from '../support/private-mariadb.js';
-import { started } from '../support/private-server.js';
-import { newQueueDatabase } from '../support/server-queue.js';
+import { newPrivateMariadb } from '../support/sql/private-mariadb.js';
+import { started } from '../support/processes/private-server.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
-import { newJob, openBackend } from '../support/sql-files.js';
-import { administer, describeWithEachDriver, driverNamed, openServerOrm } from '../support/sql-servers.js';
+import { newJob, openBackend } from '../support/sql/files.js';
+import { administer, describeWithEachDriver, driverNamed, openServerOrm } from '../support/sql/servers.js';
 
 function errorWith(fields: object): Error {
   return Object.assign(new Error('from the server'), fields);

@@ -3,9 +3,10 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AcquireFailed, type SqlSession } from '../../lib/backends/sql/executor/sql-executor.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
-import { freePort } from '../support/server-child.js';
+import { freePort } from '../support/network/free-port.mjs';
 import { isTested } from '../support/servers.js';
-import { openDatabase, queryOnce, stopTimers } from '../support/sql-files.js';
+import { openDatabase, queryOnce } from '../support/sql/files.js';
+import { stopTimers } from '../support/time.js';
 import {
   administer,
   describeWithEachDriver,
@@ -15,8 +16,8 @@ import {
   type ServerDriver,
   type ServerOrm,
   urlOf,
-} from '../support/sql-servers.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+} from '../support/sql/servers.js';
+import { TcpProxy } from '../support/network/tcp-proxy.js';
 
 const patient = { acquireTimeoutMs: 45_000 };
 

@@ -7,12 +7,12 @@ import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../lib/sql.
 import { Work } from '../support/apps/work.job.js';
 import { waitFor } from '../support/eventually.js';
 import { LONG } from '../support/long.js';
-import { newPrivateMariadb } from '../support/private-mariadb.js';
-import { newPrivatePostgres } from '../support/private-postgres.js';
-import { deliveriesOf } from '../support/deliveries.js';
-import { ServerBench } from '../support/server-bench.js';
-import { queueOver } from '../support/server-queue.js';
-import { openBackend } from '../support/sql-files.js';
+import { newPrivateMariadb } from '../support/sql/private-mariadb.js';
+import { newPrivatePostgres } from '../support/sql/private-postgres.js';
+import { deliveriesOf } from '../support/backends/deliveries.js';
+import { ServerWorkers } from '../support/processes/server-workers.js';
+import { queueOver } from '../support/sql/server-queue.js';
+import { openBackend } from '../support/sql/files.js';
 import { isTested } from '../support/servers.js';
 
 const KILLS = LONG ? 20 : 5;
@@ -82,20 +82,20 @@ describe.each(servers)('a $name that is killed again and again', ({ name, isTher
       const connection: SqlServerConnectionOptions = { ...at, host: '127.0.0.1', port: server.port };
       await migrateSqlQueue(connection);
       const queue = queueOver(await openBackend({ connection, leaseSeconds: LEASE_SECONDS }));
-      const bench = new ServerBench(connection, LEASE_SECONDS);
+      const bench = new ServerWorkers(connection, LEASE_SECONDS);
       onTestFinished(() => bench.close());
       for (let count = 0; count < 2; count += 1) bench.startWorker('--concurrency=8');
 
       const stop = new AbortController();
-      const pusher = new Pusher(queue, () => bench.ledger.count('JobSucceeded'));
+      const pusher = new Pusher(queue, () => bench.history.count('JobSucceeded'));
       const pushing = Promise.all([1, 2, 3].map(() => pusher.push(stop.signal)));
       pushing.catch(() => undefined);
       for (let kill = 0; kill < KILLS; kill += 1) {
-        await bench.ledger.seen('JobSucceeded', bench.ledger.count('JobSucceeded') + LEAST_WORK, 60_000);
+        await bench.history.seen('JobSucceeded', bench.history.count('JobSucceeded') + LEAST_WORK, 60_000);
         await server.kill();
         await server.start();
       }
-      await bench.ledger.seen('JobSucceeded', bench.ledger.count('JobSucceeded') + LEAST_WORK, 60_000);
+      await bench.history.seen('JobSucceeded', bench.history.count('JobSucceeded') + LEAST_WORK, 60_000);
       stop.abort();
       await pushing;
       await waitFor(
@@ -109,15 +109,15 @@ describe.each(servers)('a $name that is killed again and again', ({ name, isTher
       const running = bench.workers.filter(({ child }) => child.exitCode === null);
       expect(await bench.stop()).toEqual([0, 0]);
 
-      const { ids, again, unreported, afterSuccess, withoutCause } = deliveriesOf(bench.ledger.lines());
-      const unknown = bench.ledger.count('JobSettlementUnknown');
+      const { ids, again, unreported, afterSuccess, withoutCause } = deliveriesOf(bench.history.lines());
+      const unknown = bench.history.count('JobSettlementUnknown');
       const restored = bench
         .logged('log')
         .filter(({ message }) => message.event === 'worker.connection-restored');
       console.log(
         `${name}, ${KILLS} kills: ${pusher.accepted.size} pushes accepted, ${JSON.stringify(Object.fromEntries(pusher.rejected))}, ` +
-          `${bench.ledger.count('start')} deliveries, ${again} of them repeated, ` +
-          `${unknown} settlements unknown, ${bench.ledger.count('JobSettlementLost')} stale, ` +
+          `${bench.history.count('start')} deliveries, ${again} of them repeated, ` +
+          `${unknown} settlements unknown, ${bench.history.count('JobSettlementLost')} stale, ` +
           `${restored.length} outages told as over`,
       );
       expect(running).toHaveLength(2);

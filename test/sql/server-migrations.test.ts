@@ -5,8 +5,8 @@ import { fileURLToPath } from 'node:url';
 import { expect, it, onTestFinished } from 'vitest';
 import { QueueConfigurationException, SchemaOutdatedException } from '../../lib/contract/index.js';
 import { kinetisQueueMigrations, kinetisQueueSql, migrateSqlQueue } from '../../lib/sql.js';
-import { newJob, openBackend } from '../support/sql-files.js';
-import { schemaLines } from '../support/sql-schema.js';
+import { newJob, openBackend } from '../support/sql/files.js';
+import { schemaLines } from '../support/sql/schema.js';
 import {
   connectionTo,
   describeOnEachServer,
@@ -15,8 +15,8 @@ import {
   type ServerAddress,
   type ServerDriver,
   type ServerOrm,
-} from '../support/sql-servers.js';
-import { WorkerProcess } from '../support/worker-process.js';
+} from '../support/sql/servers.js';
+import { WorkerProcess } from '../support/processes/worker-process.js';
 
 /** Servers by what differs: the folder of their migrations, their shell, and what `schema` names. */
 const servers = {
@@ -172,7 +172,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
       env: {
         DATABASE_CONNECTION: JSON.stringify(connectionTo(driver, database)),
         LEASE_SECONDS: '90',
-        LEDGER_FILE: '/dev/null',
+        HISTORY_FILE: '/dev/null',
       },
     });
     onTestFinished(() => worker.kill());

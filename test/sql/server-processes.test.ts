@@ -4,10 +4,10 @@ import { expect, it, onTestFinished } from 'vitest';
 import { Work } from '../support/apps/work.job.js';
 import { waitFor } from '../support/eventually.js';
 import { LONG } from '../support/long.js';
-import { ServerBench } from '../support/server-bench.js';
-import { newQueueDatabase, queueOver } from '../support/server-queue.js';
-import { openBackend } from '../support/sql-files.js';
-import { describeOnEachServer } from '../support/sql-servers.js';
+import { ServerWorkers } from '../support/processes/server-workers.js';
+import { newQueueDatabase, queueOver } from '../support/sql/server-queue.js';
+import { openBackend } from '../support/sql/files.js';
+import { describeOnEachServer } from '../support/sql/servers.js';
 
 const JOBS = LONG ? 20_000 : 5_000;
 const PROCESSES = 6;
@@ -17,7 +17,7 @@ describeOnEachServer('six worker processes', (driver) => {
   it(`run ${JOBS} jobs exactly once each, and none of them sees an error`, { timeout: 180_000 }, async () => {
     const connection = await newQueueDatabase(driver);
     const queue = queueOver(await openBackend({ connection }));
-    const bench = new ServerBench(connection, 90);
+    const bench = new ServerWorkers(connection, 90);
     onTestFinished(() => bench.close());
     for (let count = 0; count < PROCESSES; count += 1) bench.startWorker('--concurrency=10');
     await waitFor(
@@ -28,13 +28,13 @@ describeOnEachServer('six worker processes', (driver) => {
     for (let n = 0; n < JOBS; n += PUSH_SIZE) {
       await queue.pushMany(Array.from({ length: PUSH_SIZE }, (_, index) => new Work(n + index, 'quick')));
     }
-    await bench.ledger.seen('JobSucceeded', JOBS, 150_000);
+    await bench.history.seen('JobSucceeded', JOBS, 150_000);
     expect(await bench.stop()).toEqual(Array.from({ length: PROCESSES }, () => 0));
 
-    const started = bench.ledger.of('start');
+    const started = bench.history.of('start');
     expect(started).toHaveLength(JOBS);
     expect(new Set(started.map(({ n }) => n)).size).toBe(JOBS);
-    expect(bench.ledger.count('JobSucceeded')).toBe(JOBS);
+    expect(bench.history.count('JobSucceeded')).toBe(JOBS);
     expect(new Set(started.map(({ pid }) => pid)).size).toBeGreaterThan(1);
     expect(bench.logged('warn', 'error', 'fatal')).toEqual([]);
     expect(bench.printed()).toEqual([]);

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { type Backlog, openBacklog } from '../support/plans/backlog.js';
-import { growsOnMariadb, growsOnMysql, MYSQL_PLANS } from '../support/plans/mysql-plans.js';
-import { growsOnPostgresql, POSTGRESQL_PLANS } from '../support/plans/postgresql-plans.js';
+import { type Backlog, openBacklog } from '../support/sql/plans/backlog.js';
+import { growsOnMariadb, growsOnMysql, MYSQL_PLANS } from '../support/sql/plans/mysql-plans.js';
+import { growsOnPostgresql, POSTGRESQL_PLANS } from '../support/sql/plans/postgresql-plans.js';
 import { isTested } from '../support/servers.js';
 
 const namesOf = <Plans extends object>(plans: Plans): (keyof Plans)[] =>

@@ -3,19 +3,19 @@ import { expect, it, onTestFinished } from 'vitest';
 import { InvalidQueueArgumentException } from '../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../lib/sql.js';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
-import { newPrivatePostgres } from '../support/private-postgres.js';
-import { started } from '../support/private-server.js';
-import { newQueueDatabase } from '../support/server-queue.js';
+import { newPrivatePostgres } from '../support/sql/private-postgres.js';
+import { started } from '../support/processes/private-server.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
-import { newJob, openBackend } from '../support/sql-files.js';
+import { newJob, openBackend } from '../support/sql/files.js';
 import {
   describeOnEachServer,
   newDatabase,
   openServerOrm,
   type ServerDriver,
   type ServerOrm,
-} from '../support/sql-servers.js';
-import { countingWire } from '../support/sql-wire.js';
+} from '../support/sql/servers.js';
+import { countingWire } from '../support/sql/wire.js';
 
 interface Shop {
   readonly database: string;

@@ -2,11 +2,12 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { QueueBackend, ReservedItem, Settlement } from '../../lib/contract/index.js';
 import type { Queue } from '../../lib/queue/index.js';
 import type { SqlOptions } from '../../lib/sql.js';
-import { newQueueDatabase, queueOver } from '../support/server-queue.js';
-import { newJob, openBackend, stopTimers } from '../support/sql-files.js';
-import { sqlRequests } from '../support/sql-requests.js';
-import { connectionTo, describeWithEachDriver, type ServerDriver } from '../support/sql-servers.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+import { newQueueDatabase, queueOver } from '../support/sql/server-queue.js';
+import { newJob, openBackend } from '../support/sql/files.js';
+import { stopTimers } from '../support/time.js';
+import { sqlRequests } from '../support/sql/requests.js';
+import { connectionTo, describeWithEachDriver, type ServerDriver } from '../support/sql/servers.js';
+import { TcpProxy } from '../support/network/tcp-proxy.js';
 import { Work } from '../support/apps/work.job.js';
 
 const QUEUE = 'work';

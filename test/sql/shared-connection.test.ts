@@ -5,7 +5,8 @@ import {
   ServerRefused,
   TransactionRequiredException,
 } from '../../lib/contract/index.js';
-import { migrated, newJob, openOrm, stopTimers, temporaryFile } from '../support/sql-files.js';
+import { migrated, newJob, openOrm, temporaryFile } from '../support/sql/files.js';
+import { stopTimers } from '../support/time.js';
 
 describe('the connection that the application and the queue share', () => {
   it('refuses a push that waits for a transaction of the application, and stores nothing later', async () => {

@@ -2,13 +2,13 @@ import { Socket } from 'node:net';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
-import { blockEventLoop } from '../support/block-event-loop.js';
+import { blockEventLoop, stopTimers } from '../support/time.js';
 import { MANUAL_TIMEOUT_MS } from '../support/manual-timeouts.js';
-import { newQueueDatabase } from '../support/server-queue.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
 import { isTested } from '../support/servers.js';
-import { newJob, openBackend, stopTimers } from '../support/sql-files.js';
-import { describeWithEachDriver, driverNamed, type ServerDriver } from '../support/sql-servers.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+import { newJob, openBackend } from '../support/sql/files.js';
+import { describeWithEachDriver, driverNamed, type ServerDriver } from '../support/sql/servers.js';
+import { TcpProxy } from '../support/network/tcp-proxy.js';
 
 const WAIT = { timeoutMs: 1, signal: new AbortController().signal, limit: 1 };
 const PATIENT = { commandTimeoutMs: MANUAL_TIMEOUT_MS, acquireTimeoutMs: 600_000, leaseSeconds: 3_600 };

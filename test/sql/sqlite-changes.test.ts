@@ -1,6 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { describe, expect, it, vi } from 'vitest';
-import { migrated, newJob, openBackend, openOrm, stopTimers } from '../support/sql-files.js';
+import { migrated, newJob, openBackend, openOrm } from '../support/sql/files.js';
+import { stopTimers } from '../support/time.js';
 
 const WAIT = { timeoutMs: 20_000, signal: new AbortController().signal, limit: 1 };
 

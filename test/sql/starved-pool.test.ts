@@ -20,14 +20,14 @@ import {
 } from '../../lib/index.js';
 import { sql } from '../../lib/sql.js';
 import { waitFor } from '../support/eventually.js';
-import { newQueueDatabase } from '../support/server-queue.js';
-import { openBackend } from '../support/sql-files.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
+import { openBackend } from '../support/sql/files.js';
 import {
   describeOnEachServer,
   openServerOrm,
   type ServerDriver,
   type ServerOrm,
-} from '../support/sql-servers.js';
+} from '../support/sql/servers.js';
 
 const LEASE_SECONDS = 1.5;
 const JOBS = 4;

@@ -2,7 +2,7 @@ import { createRequire } from 'node:module';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 import { waitFor } from '../support/eventually.js';
-import { migrated, newJob } from '../support/sql-files.js';
+import { migrated, newJob } from '../support/sql/files.js';
 
 /** The driver has no types of its own. */
 interface Connection {

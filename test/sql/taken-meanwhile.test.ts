@@ -3,16 +3,16 @@ import { expect, it } from 'vitest';
 import type { SqlBackend } from '../../lib/backends/sql/sql.backend.js';
 import type { SettleOutcome } from '../../lib/contract/index.js';
 import { waitFor } from '../support/eventually.js';
-import { newQueueDatabase } from '../support/server-queue.js';
-import { SETTLEMENTS } from '../support/settlements.js';
-import { newJob, openBackend } from '../support/sql-files.js';
-import { isLockAwaited } from '../support/sql-lock-waits.js';
+import { newQueueDatabase } from '../support/sql/server-queue.js';
+import { SETTLEMENTS } from '../support/backends/jobs.js';
+import { newJob, openBackend } from '../support/sql/files.js';
+import { isLockAwaited } from '../support/sql/lock-waits.js';
 import {
   describeOnEachServer,
   openServerOrm,
   type ServerDriver,
   type ServerOrm,
-} from '../support/sql-servers.js';
+} from '../support/sql/servers.js';
 
 const LATER_MS = 9_000_000_000_000;
 

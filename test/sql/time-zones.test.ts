@@ -4,7 +4,7 @@ import { POSTGRESQL_STATEMENTS } from '../../lib/backends/sql/postgresql-stateme
 import { migrateSqlQueue } from '../../lib/sql.js';
 import { waitFor } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
-import { newJob, openBackend } from '../support/sql-files.js';
+import { newJob, openBackend } from '../support/sql/files.js';
 import {
   administer,
   describeOnEachServer,
@@ -14,7 +14,7 @@ import {
   openServerOrm,
   type ServerDriver,
   type ServerOrm,
-} from '../support/sql-servers.js';
+} from '../support/sql/servers.js';
 
 /** Around the hour that Berlin skips, and the one that it has twice: 02:30 on that night is two of these. */
 const instants = [

@@ -1,5 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
-import { migrated, newJob, stopTimers } from '../support/sql-files.js';
+import { migrated, newJob } from '../support/sql/files.js';
+import { stopTimers } from '../support/time.js';
 
 const never = new AbortController().signal;
 

@@ -4,16 +4,16 @@ import { SQSClient } from '@aws-sdk/client-sqs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { ConnectionFailed, QueueConfigurationException } from '../../lib/contract/index.js';
 import { sqs } from '../../lib/sqs.js';
-import { bareContext } from '../support/bare-context.js';
-import { blockEventLoop } from '../support/block-event-loop.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
+import { blockEventLoop } from '../support/time.js';
 import { optionsOf } from '../support/conformance/sqs-harness.js';
 import { deferred, waitFor } from '../support/eventually.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
 import { isTested } from '../support/servers.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
-import { lost, refuses } from '../support/sqs-faults.js';
-import { SqsGateway } from '../support/sqs-gateway.js';
-import { newJob, newQueueName, openSqs } from '../support/sqs-queue.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
+import { lost, refuses } from '../support/sqs/faults.js';
+import { SqsGateway } from '../support/sqs/gateway.js';
+import { newJob, newQueueName, openSqs } from '../support/sqs/queue.js';
 
 const SECRET = 'hunter2hunter2';
 
@@ -37,7 +37,9 @@ describe.runIf(isTested('sqs'))('the SQS client', () => {
     vi.stubEnv('AWS_ACCESS_KEY_ID', 'from-the-environment');
     vi.stubEnv('AWS_SECRET_ACCESS_KEY', SECRET);
     try {
-      const backend = await sqs({ endpoint: gateway.endpoint, requestTimeoutMs: 40_000 })(bareContext());
+      const backend = await sqs({ endpoint: gateway.endpoint, requestTimeoutMs: 40_000 })(
+        testBackendContext(),
+      );
       await backend.connect();
       expect((await backend.store([newJob({ queue })]))[0]?.status).toBe('applied');
       await backend.close();
@@ -55,7 +57,7 @@ describe.runIf(isTested('sqs'))('the SQS client', () => {
       const backend = await sqs({
         endpoint: `http://127.0.0.1:${emulator.port}`,
         credentials: { accessKeyId: 'a', secretAccessKey: SECRET },
-      })(bareContext());
+      })(testBackendContext());
       await expect(backend.connect()).rejects.toThrow(QueueConfigurationException);
       await expect(backend.connect()).rejects.toThrow(/region/);
       await backend.close();

@@ -2,9 +2,9 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { deadLetterCopy, number, text } from '../../lib/backends/sqs/message.js';
 import type { Failure, ReservedItem, Settlement } from '../../lib/contract/index.js';
 import { isTested } from '../support/servers.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
-import { lost, refuses } from '../support/sqs-faults.js';
-import { newJob, newQueueName, openSqs, type OpenSqsOptions, type SqsBench } from '../support/sqs-queue.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
+import { lost, refuses } from '../support/sqs/faults.js';
+import { newJob, newQueueName, openSqs, type OpenSqsOptions, type SqsFixture } from '../support/sqs/queue.js';
 
 const FAILURE: Failure = { cause: 'exhausted', error: 'Error', message: 'no \uFFFE', stack: 'at x' };
 
@@ -18,14 +18,14 @@ describe.runIf(isTested('sqs'))('a job on SQS that fails permanently', () => {
   async function openWithDeadLetters(
     options: OpenSqsOptions = {},
     deadAttributes = {},
-  ): Promise<SqsBench & { readonly dead: string }> {
+  ): Promise<SqsFixture & { readonly dead: string }> {
     const dead = newQueueName();
     await emulator.createQueue((options.queuePrefix ?? '') + dead, deadAttributes);
     return { ...(await openSqs(emulator, { deadLetterQueue: dead, ...options })), dead };
   }
 
   async function failing(
-    { backend, queue }: SqsBench,
+    { backend, queue }: SqsFixture,
     failure = FAILURE,
     args = {},
   ): Promise<{ item: ReservedItem; fail: Settlement }> {

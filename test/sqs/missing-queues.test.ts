@@ -2,10 +2,10 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ServerRefused } from '../../lib/contract/index.js';
 import { eventually } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
-import { refuses } from '../support/sqs-faults.js';
-import { idOf, newJob, newQueueName, openSqs } from '../support/sqs-queue.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
+import { refuses } from '../support/sqs/faults.js';
+import { idOf, newJob, newQueueName, openSqs } from '../support/sqs/queue.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const wait = { timeoutMs: 1_000, limit: 1, signal: new AbortController().signal };
 
@@ -81,7 +81,7 @@ describe.runIf(isTested('sqs'))('one missing queue among several on SQS', () => 
   it('is not an outage for a worker', async () => {
     const { backend, queue, warnings } = await openSqs(emulator, { waitTimeSeconds: 1 });
     const missing = newQueueName();
-    const bench = new WorkerBench(backend);
+    const bench = new WorkerFixture(backend);
     const run = bench.worker({ queues: [missing, queue], maxJobs: 2, maxConnectionFailures: 1 }).run();
     await bench.push('a', { queue });
     await eventually('the first job', () => bench.begun.length === 1);

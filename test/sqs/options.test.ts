@@ -3,8 +3,8 @@ import { describe, expect, it } from 'vitest';
 import { sqsSettings } from '../../lib/backends/sqs/sqs.options.js';
 import { QueueConfigurationException } from '../../lib/contract/index.js';
 import { sqs, type SqsOptions } from '../../lib/sqs.js';
-import { expectLazyConnection, expectNeedsPackage } from '../support/backend-factory.js';
-import { bareContext } from '../support/bare-context.js';
+import { expectLazyConnection, expectNeedsPackage } from '../support/backends/factory.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 
 const client = new SQSClient({ region: 'us-east-1' });
 
@@ -51,7 +51,7 @@ describe('sqs()', () => {
   it('warns about an unknown option, and names the nearest known one', async () => {
     const warnings: string[] = [];
     const options = { client, retrySends: true, deadLeterQueue: 'dead' };
-    await sqs(options)(bareContext('default', (message) => warnings.push(message)));
+    await sqs(options)(testBackendContext('default', (message) => warnings.push(message)));
     expect(warnings).toEqual([expect.stringMatching(/deadLeterQueue.*deadLetterQueue/)]);
   });
 

@@ -3,11 +3,11 @@ import { ServerRefused } from '../../lib/contract/index.js';
 import type { SqsBackend } from '../../lib/backends/sqs/sqs.backend.js';
 import { waitFor } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
-import type { SqsGateway } from '../support/sqs-gateway.js';
-import { actionOf, documentedPolicies, queueOf, type Statement } from '../support/sqs-policies.js';
-import { newJob, openSqs, type OpenSqsOptions, type SqsBench } from '../support/sqs-queue.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
+import type { SqsGateway } from '../support/sqs/gateway.js';
+import { actionOf, documentedPolicies, queueOf, type Statement } from '../support/sqs/policies.js';
+import { newJob, openSqs, type OpenSqsOptions, type SqsFixture } from '../support/sqs/queue.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const { pusher, worker } = documentedPolicies();
 
@@ -37,7 +37,10 @@ describe.runIf(isTested('sqs'))('the policies of the documentation', () => {
   });
   afterAll(() => emulator.stop());
 
-  async function openShop(statements: readonly Statement[], options: OpenSqsOptions = {}): Promise<SqsBench> {
+  async function openShop(
+    statements: readonly Statement[],
+    options: OpenSqsOptions = {},
+  ): Promise<SqsFixture> {
     for (const queue of ['mail', 'imports', 'dead']) {
       await emulator.deleteQueue(`shop-${queue}`);
       await emulator.createQueue(`shop-${queue}`);
@@ -66,7 +69,7 @@ describe.runIf(isTested('sqs'))('the policies of the documentation', () => {
 
   it('allow exactly what a worker needs', async () => {
     const shop = await openShop(worker, { deadLetterQueue: 'dead', waitTimeSeconds: 1 });
-    const bench = new WorkerBench<SqsBackend>(shop.backend);
+    const bench = new WorkerFixture<SqsBackend>(shop.backend);
     bench.handler = async (delivery, { label }) => {
       if (label === 'fails' && delivery.attempts === 1) throw new Error('once more');
       if (label === 'fails') throw new Error('no');

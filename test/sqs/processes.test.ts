@@ -4,11 +4,11 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, 
 import { Work } from '../support/apps/work.job.js';
 import { optionsOf } from '../support/conformance/sqs-harness.js';
 import { waitFor } from '../support/eventually.js';
-import { ServerBench } from '../support/server-bench.js';
+import { ServerWorkers } from '../support/processes/server-workers.js';
 import { isTested } from '../support/servers.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
-import { openSqs, type SqsBench } from '../support/sqs-queue.js';
-import { temporaryFolder } from '../support/sqlite-queue.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
+import { openSqs, type SqsFixture } from '../support/sqs/queue.js';
+import { temporaryFolder } from '../support/sql/sqlite-queue.js';
 
 const JOBS = 500;
 const PROCESSES = 3;
@@ -24,9 +24,9 @@ describe.runIf(isTested('sqs'))('worker processes on SQS', () => {
     await emulator.createQueue('work');
   });
 
-  async function openBench(leaseSeconds: number): Promise<SqsBench & { readonly bench: ServerBench }> {
+  async function openBench(leaseSeconds: number): Promise<SqsFixture & { readonly bench: ServerWorkers }> {
     const sqs = await openSqs(emulator);
-    const bench = new ServerBench(
+    const bench = new ServerWorkers(
       { driver: 'sqs', requestTimeoutMs: 40_000, ...optionsOf(sqs.gateway) },
       leaseSeconds,
     );
@@ -44,10 +44,10 @@ describe.runIf(isTested('sqs'))('worker processes on SQS', () => {
     const { api, bench } = await openBench(90);
     await api.pushMany(Array.from({ length: JOBS }, (_, n) => new Work(n, 'quick')));
     for (let count = 0; count < PROCESSES; count += 1) bench.startWorker('--concurrency=20');
-    await bench.ledger.seen('JobSucceeded', JOBS);
+    await bench.history.seen('JobSucceeded', JOBS);
     expect(await bench.stop()).toEqual(Array.from({ length: PROCESSES }, () => 0));
-    expect(new Set(bench.ledger.of('start').map(({ n }) => n)).size).toBe(JOBS);
-    expect(bench.ledger.count('start')).toBe(JOBS);
+    expect(new Set(bench.history.of('start').map(({ n }) => n)).size).toBe(JOBS);
+    expect(bench.history.count('start')).toBe(JOBS);
     expect(bench.logged('warn', 'error', 'fatal')).toEqual([]);
     expect(await left()).toBe(0);
   });
@@ -61,15 +61,15 @@ describe.runIf(isTested('sqs'))('worker processes on SQS', () => {
     const { api, bench } = await openBench(600);
     await api.push(new Work(1, 'hold'));
     const killed = bench.startWorker();
-    await bench.ledger.seen('start', 1);
+    await bench.history.seen('start', 1);
     await killed.kill();
     await emulator.advance(601);
     bench.startWorker();
-    await bench.ledger.seen('start', 2);
+    await bench.history.seen('start', 2);
     writeFileSync(holdFile, '');
-    await bench.ledger.seen('JobSucceeded', 1);
+    await bench.history.seen('JobSucceeded', 1);
     await waitFor('the queue to be empty', async () => (await left()) === 0);
-    expect(bench.ledger.of('start').map(({ attempt }) => attempt)).toEqual([1, 2]);
+    expect(bench.history.of('start').map(({ attempt }) => attempt)).toEqual([1, 2]);
     expect((await bench.stop()).at(-1)).toBe(0);
   });
 });

@@ -11,12 +11,12 @@ import {
 } from '../../lib/contract/index.js';
 import { Note } from '../../lib/testing/conformance/fixtures.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
-import { freePort } from '../support/server-child.js';
+import { freePort } from '../support/network/free-port.mjs';
 import { isTested } from '../support/servers.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
-import { entriesFail, lost, refuses } from '../support/sqs-faults.js';
-import type { SqsGateway } from '../support/sqs-gateway.js';
-import { newJob, openSqs, statuses } from '../support/sqs-queue.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
+import { entriesFail, lost, refuses } from '../support/sqs/faults.js';
+import type { SqsGateway } from '../support/sqs/gateway.js';
+import { newJob, openSqs, statuses } from '../support/sqs/queue.js';
 
 const SEND = ['SendMessageBatch'];
 

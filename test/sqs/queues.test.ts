@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ConnectionFailed, type QueueCounts, ServerRefused } from '../../lib/contract/index.js';
 import { isTested } from '../support/servers.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
-import { lost, refuses } from '../support/sqs-faults.js';
-import { idOf, newJob, newQueueName, openSqs } from '../support/sqs-queue.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
+import { lost, refuses } from '../support/sqs/faults.js';
+import { idOf, newJob, newQueueName, openSqs } from '../support/sqs/queue.js';
 
 describe.runIf(isTested('sqs'))('queues on SQS', () => {
   let emulator: SqsEmulator;

@@ -7,10 +7,10 @@ import {
 } from '../../lib/contract/index.js';
 import { eventually } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
-import { lost, refuses } from '../support/sqs-faults.js';
-import type { SqsGateway, SqsRule } from '../support/sqs-gateway.js';
-import { idOf, newJob, newQueueName, openSqs } from '../support/sqs-queue.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
+import { lost, refuses } from '../support/sqs/faults.js';
+import type { SqsGateway, SqsRule } from '../support/sqs/gateway.js';
+import { idOf, newJob, newQueueName, openSqs } from '../support/sqs/queue.js';
 
 const RECEIVE = ['ReceiveMessage'];
 const NEVER = new AbortController().signal;

@@ -2,8 +2,8 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ClearableQueue, QueueAdmin } from '../../lib/queue/index.js';
 import { Note } from '../../lib/testing/conformance/fixtures.js';
 import { isTested } from '../support/servers.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
-import { openSqs } from '../support/sqs-queue.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
+import { openSqs } from '../support/sqs/queue.js';
 
 function naming(code: string, fact: string): Error {
   return expect.objectContaining({ code, message: expect.stringContaining(fact) });

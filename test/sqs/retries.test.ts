@@ -2,10 +2,10 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { OutcomeUnknown, QueueServerException, type Settlement } from '../../lib/contract/index.js';
 import { MANUAL_TIMEOUT_MS, manualTimeouts } from '../support/manual-timeouts.js';
 import { isTested } from '../support/servers.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
-import { entriesFail, lost, refuses } from '../support/sqs-faults.js';
-import type { SqsRule } from '../support/sqs-gateway.js';
-import { newJob, openSqs, type OpenSqsOptions } from '../support/sqs-queue.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
+import { entriesFail, lost, refuses } from '../support/sqs/faults.js';
+import type { SqsRule } from '../support/sqs/gateway.js';
+import { newJob, openSqs, type OpenSqsOptions } from '../support/sqs/queue.js';
 
 const SEND = ['SendMessageBatch'];
 const RECEIVE = ['ReceiveMessage'];

@@ -3,17 +3,17 @@ import type { ReservedItem, Settlement } from '../../lib/contract/index.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { manualTimeouts } from '../support/manual-timeouts.js';
 import { isTested } from '../support/servers.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
-import { entriesFail, lost, refuses } from '../support/sqs-faults.js';
-import type { SqsGateway } from '../support/sqs-gateway.js';
-import { idOf, newJob, openSqs, type SqsBench, statuses } from '../support/sqs-queue.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
+import { entriesFail, lost, refuses } from '../support/sqs/faults.js';
+import type { SqsGateway } from '../support/sqs/gateway.js';
+import { idOf, newJob, openSqs, type SqsFixture, statuses } from '../support/sqs/queue.js';
 
 const DELETE = ['DeleteMessageBatch'];
 const HIDE = ['ChangeMessageVisibilityBatch'];
 const TWELVE_HOURS = 43_200;
 
 /** Returns this many deliveries, in the order in which they arrived. */
-async function deliveries({ backend, queue }: SqsBench, count: number): Promise<readonly ReservedItem[]> {
+async function deliveries({ backend, queue }: SqsFixture, count: number): Promise<readonly ReservedItem[]> {
   await backend.store(Array.from({ length: count }, () => newJob({ queue })));
   const items: ReservedItem[] = [];
   await waitFor(`${count} deliveries`, async () => {
@@ -23,7 +23,7 @@ async function deliveries({ backend, queue }: SqsBench, count: number): Promise<
   return items;
 }
 
-async function delivery(bench: SqsBench): Promise<ReservedItem> {
+async function delivery(bench: SqsFixture): Promise<ReservedItem> {
   return (await deliveries(bench, 1))[0] as ReservedItem;
 }
 
@@ -39,7 +39,7 @@ function extend({ receipt }: ReservedItem, seconds: number): Settlement {
   return { operation: 'extend', receipt, seconds };
 }
 
-async function statusOf({ backend }: SqsBench, settlement: Settlement): Promise<string | undefined> {
+async function statusOf({ backend }: SqsFixture, settlement: Settlement): Promise<string | undefined> {
   return (await backend.settle([settlement]))[0]?.status;
 }
 
@@ -48,7 +48,7 @@ function sizesOf(gateway: SqsGateway, name: string): readonly number[] {
 }
 
 /** Returns the latest visibility timeouts, in seconds. */
-function hiddenFor({ gateway }: SqsBench): readonly unknown[] {
+function hiddenFor({ gateway }: SqsFixture): readonly unknown[] {
   const entries = gateway.callsOf('ChangeMessageVisibilityBatch').at(-1)?.input.Entries ?? [];
   return entries.map(({ VisibilityTimeout }) => VisibilityTimeout);
 }

@@ -3,11 +3,11 @@ import { LeaseLostException } from '../../lib/contract/index.js';
 import type { QueueWorker, WorkerOptions } from '../../lib/worker/index.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { isTested } from '../support/servers.js';
-import { SqsEmulator } from '../support/sqs-emulator.js';
-import { refuses } from '../support/sqs-faults.js';
-import type { SqsGateway, SqsRule } from '../support/sqs-gateway.js';
-import { newQueueName, openSqs, type OpenSqsOptions, type SqsBench } from '../support/sqs-queue.js';
-import { LabelledJob, WorkerBench } from '../support/worker-bench.js';
+import { SqsEmulator } from '../support/sqs/emulator.js';
+import { refuses } from '../support/sqs/faults.js';
+import type { SqsGateway, SqsRule } from '../support/sqs/gateway.js';
+import { newQueueName, openSqs, type OpenSqsOptions, type SqsFixture } from '../support/sqs/queue.js';
+import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
 /** Keeps the first long poll at the gateway until `release()`. It then returns what is in the queue, without waiting. */
 function holdLongPoll(gateway: SqsGateway): { readonly begun: Promise<void>; release(): void } {
@@ -34,9 +34,11 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
   async function openWorker(
     options: OpenSqsOptions = {},
     workerOptions: Partial<WorkerOptions> = {},
-  ): Promise<SqsBench & { readonly bench: WorkerBench<SqsBench['backend']>; readonly worker: QueueWorker }> {
+  ): Promise<
+    SqsFixture & { readonly bench: WorkerFixture<SqsFixture['backend']>; readonly worker: QueueWorker }
+  > {
     const sqs = await openSqs(emulator, options);
-    const bench = new WorkerBench(sqs.backend);
+    const bench = new WorkerFixture(sqs.backend);
     const worker = bench.worker({ queues: [sqs.queue], ...workerOptions });
     onTestFinished(() => worker.forceStop());
     return { ...sqs, bench, worker };

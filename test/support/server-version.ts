@@ -4,11 +4,11 @@ import { delimiter, join } from 'node:path';
 import { MikroORM } from '@mikro-orm/postgresql';
 import { connect } from 'amqplib';
 import { installProgram } from '../../scripts/conda.mjs';
-import { newPrivatePostgres } from './private-postgres.js';
-import { PrivateRedis } from './private-redis.js';
-import { started } from './private-server.js';
-import { rabbitmqTestUrl } from './rabbitmq-servers.js';
-import { plainClient } from './redis-servers.js';
+import { newPrivatePostgres } from './sql/private-postgres.js';
+import { PrivateRedis } from './redis/private-server.js';
+import { started } from './processes/private-server.js';
+import { rabbitmqTestUrl } from './rabbitmq/servers.js';
+import { plainClient } from './redis/servers.js';
 
 interface Product {
   /** Starts a server from the programs in `bin`, and sets the variables that lead the tests to it. */
@@ -41,7 +41,7 @@ const rabbitmq: Product = {
   async start(bin) {
     env['KINETIS_TEST_RABBITMQ_BIN'] = bin;
     // This module reads the variable when it is loaded.
-    const { newPrivateRabbitmq } = await import('./private-rabbitmq.js');
+    const { newPrivateRabbitmq } = await import('./rabbitmq/private-server.js');
     const server = await started(await newPrivateRabbitmq());
     Object.assign(env, server.environment, {
       KINETIS_TEST_RABBITMQ_URL: server.url.href,

@@ -4,8 +4,8 @@ import { DeferJobException, FailJobException } from '../../lib/contract/index.js
 import { Job, type JobMiddleware } from '../../lib/jobs/index.js';
 import { QueueWorker } from '../../lib/worker/index.js';
 import { deferred, eventually } from '../support/eventually.js';
-import { type ScriptedAnswer, ScriptedBackend } from '../support/scripted-backend.js';
-import { DEFAULTS, type Handler, LabelledJob, WorkerBench } from '../support/worker-bench.js';
+import { type ScriptedAnswer, ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { DEFAULTS, type Handler, LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 import { TelemetryBench } from './support/telemetry-bench.js';
 import { traceLines } from './support/trace-lines.js';
 
@@ -34,11 +34,11 @@ class Slow {
 Job({ args: ['label'], timeoutSeconds: 0.01 })(Slow);
 
 let telemetry: TelemetryBench;
-let bench: WorkerBench;
+let bench: WorkerFixture;
 
 beforeEach(() => {
   telemetry = new TelemetryBench();
-  bench = new WorkerBench();
+  bench = new WorkerFixture();
   bench.telemetry = telemetry.telemetry();
 });
 
@@ -144,7 +144,7 @@ test.each([
 ] as const)(
   'the span of a follow-up, stored with the ack (%s) that is %s, says what became of it',
   async (atomicFollowUps, answer, pushed, processed) => {
-    bench = new WorkerBench(new FollowUpsBackend(atomicFollowUps), [LabelledJob], telemetry.telemetry());
+    bench = new WorkerFixture(new FollowUpsBackend(atomicFollowUps), [LabelledJob], telemetry.telemetry());
     bench.backend.nextSettlements.push(answer);
     await bench.queue.chain([new LabelledJob('a'), new LabelledJob('b')]);
     await bench
@@ -214,7 +214,7 @@ test('a job that a forced stop requeued during its middleware does not begin, an
 
 test('a handler that does not end in time leaves no span open', async () => {
   const end = deferred();
-  bench = new WorkerBench(new ScriptedBackend(), [Slow]);
+  bench = new WorkerFixture(new ScriptedBackend(), [Slow]);
   bench.telemetry = telemetry.telemetry();
   bench.handler = () => end.promise;
   await bench.queue.push(new Slow('a'));

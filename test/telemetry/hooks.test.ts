@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { memory, PushManyException, type QueueTelemetry } from '../../lib/index.js';
-import { queuesOver, StoringBackend } from '../support/fake-backend.js';
-import { WorkerBench, LabelledJob } from '../support/worker-bench.js';
+import { queuesOver, StoringBackend } from '../support/backends/fake-backend.js';
+import { WorkerFixture, LabelledJob } from '../support/worker/worker-fixture.js';
 import { startApplication } from './support/start-application.js';
 
 const broken = (): never => {
@@ -68,7 +68,7 @@ test('a push of many stands with a telemetry that breaks, or has nothing to say,
 
 test('a worker runs with a telemetry that cannot follow it, or stop to', async () => {
   for (const startWorker of [broken, () => broken, () => 'nothing' as never]) {
-    const bench = new WorkerBench();
+    const bench = new WorkerFixture();
     bench.telemetry = { startWorker };
     await bench.push('a');
     expect(await bench.worker({ maxJobs: 1 }).run()).toMatchObject({ exitCode: 0 });

@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { memory } from '../../lib/index.js';
-import { bareContext } from '../support/bare-context.js';
-import { newJob } from '../support/new-job.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { testBackendContext } from '../../lib/testing/conformance/harness.js';
+import { newJob } from '../support/backends/jobs.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 import { tracedBackends } from './support/backends.js';
 import { TelemetryBench } from './support/telemetry-bench.js';
 
@@ -12,9 +12,9 @@ test.each(tracedBackends)(
   'an item that is no job is counted, by what became of it, on $name',
   async ({ name, open }) => {
     const telemetry = new TelemetryBench();
-    const backend = await (await open())(bareContext());
+    const backend = await (await open())(testBackendContext());
     onTestFinished(() => backend.close());
-    const bench = new WorkerBench(backend);
+    const bench = new WorkerFixture(backend);
     bench.telemetry = telemetry.telemetry();
     await backend.store([{ ...newJob({ queue: 'default' }), body: 'no job' }]);
     await bench.worker({ maxJobs: 1 }).run();
@@ -33,8 +33,8 @@ test.each(tracedBackends)(
 );
 
 test('a worker goes on with a telemetry that cannot count it', async () => {
-  const backend = await memory()(bareContext());
-  const bench = new WorkerBench(backend);
+  const backend = await memory()(testBackendContext());
+  const bench = new WorkerFixture(backend);
   bench.telemetry = {
     malformed() {
       throw new Error('an observer broke');

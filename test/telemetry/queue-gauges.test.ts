@@ -1,11 +1,17 @@
 import { diag, type DiagLogger } from '@opentelemetry/api';
 import { AggregationTemporality } from '@opentelemetry/sdk-metrics';
 import { afterEach, expect, test } from 'vitest';
-import type { ObservedConnection, QueueCounts } from '../../lib/index.js';
-import { Job, memory, provideJobs, Queue } from '../../lib/index.js';
+import {
+  Job,
+  memory,
+  type ObservedConnection,
+  provideJobs,
+  Queue,
+  type QueueCounts,
+} from '../../lib/index.js';
 import { createInstruments } from '../../lib/telemetry/instruments.js';
 import { QueueGauges } from '../../lib/telemetry/queue-gauges.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 import { mentions } from '../support/mentions.js';
 import { Notify } from './support/order.jobs.js';
 import { startApplication } from './support/start-application.js';
@@ -46,7 +52,7 @@ test('queues that are named are measured, until their application closes', async
 test('queues that a worker watches are measured while it runs, unless that is turned off', async () => {
   for (const measureWatchedQueues of [true, false]) {
     const telemetry = new TelemetryBench(AggregationTemporality.DELTA);
-    const bench = new WorkerBench();
+    const bench = new WorkerFixture();
     bench.telemetry = telemetry.telemetry({ measureWatchedQueues });
     const worker = bench.worker({ queues: ['mail', 'bulk'] });
     expect(await byQueue(telemetry, WAITING)).toEqual({});

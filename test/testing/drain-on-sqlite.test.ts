@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { memory } from '../../lib/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { drain } from '../../lib/testing.js';
-import { temporaryFolder } from '../support/sqlite-queue.js';
+import { temporaryFolder } from '../support/sql/sqlite-queue.js';
 import { Archive, Charge, Journal, mail, Shop, shopWith } from './shop.js';
 
 test('drain() works what a database holds, delayed jobs and retries by their times', async () => {

@@ -3,14 +3,14 @@ import { expect, test } from 'vitest';
 import { JobSucceeded } from '../../lib/events/index.js';
 import { Job } from '../../lib/jobs/index.js';
 import { deferred } from '../support/eventually.js';
-import { ScriptedBackend } from '../support/scripted-backend.js';
-import { LabelledJob, WorkerBench } from '../support/worker-bench.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const tenant = new AsyncLocalStorage<string>();
 
 // This test comes first, because it needs a process in which no store has been set yet.
 test('the first store of a process does not reach the jobs that are already running', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const seen: unknown[] = [];
   const bothRun = deferred();
   let running = 0;
@@ -29,7 +29,7 @@ test('the first store of a process does not reach the jobs that are already runn
 test.each([1, 5])(
   'a job starts without the store of an earlier job, at concurrency %d',
   async (concurrency) => {
-    const bench = new WorkerBench();
+    const bench = new WorkerFixture();
     const seen = [];
     bench.handler = (_delivery, { label }) => {
       seen.push(tenant.getStore());
@@ -42,7 +42,7 @@ test.each([1, 5])(
 );
 
 test('a job neither sees nor changes the store of the code that runs the worker', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const seen = [];
   bench.handler = () => {
     seen.push(tenant.getStore());
@@ -61,7 +61,7 @@ class Timed extends LabelledJob {}
 Job({ args: ['label', 'secret'], timeoutSeconds: 0.05 })(Timed);
 
 test("an abort listener does not run with another job's store", async () => {
-  const bench = new WorkerBench(new ScriptedBackend(), [LabelledJob, Timed]);
+  const bench = new WorkerFixture(new ScriptedBackend(), [LabelledJob, Timed]);
   const aborted = deferred();
   bench.handler = async (delivery, { label }) => {
     tenant.enterWith(label);

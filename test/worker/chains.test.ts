@@ -6,12 +6,12 @@ import {
   JobSettlementUnknown,
   JobSucceeded,
 } from '../../lib/events/index.js';
-import { LabelledJob, WorkerBench } from '../support/worker-bench.js';
+import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const OUTCOMES = [JobSucceeded, JobFailedPermanently, JobSettlementLost, JobSettlementUnknown];
 
 async function chained(...labels: string[]) {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const ids = await bench.queue.chain(labels.map((label) => new LabelledJob(label)));
   const worker = bench.worker({}, OUTCOMES);
   const drain = async (): Promise<void> => {
@@ -54,7 +54,7 @@ test('nothing follows a final failure, until the job is retried and succeeds', a
 });
 
 test('a release does not advance a chain', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   let throws = 1;
   bench.handler = () => {
     if (throws-- > 0) throw new Error('again');

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { InvalidQueueArgumentException } from '../../lib/contract/index.js';
 import { deferred, eventually } from '../support/eventually.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 test('a batch of one reserve is spread over the free slots', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const gate = deferred();
   bench.handler = () => gate.promise;
   for (let index = 0; index < 6; index += 1) await bench.push(`${index}`);
@@ -17,7 +17,7 @@ test('a batch of one reserve is spread over the free slots', async () => {
 });
 
 test('never more is reserved than there are free slots, whatever jobs and reserves take', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const concurrency = 5;
   let running = 0;
   let most = 0;
@@ -47,14 +47,14 @@ test('never more is reserved than there are free slots, whatever jobs and reserv
 });
 
 test('slots that free together are filled by one reserve', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   for (let index = 0; index < 30; index += 1) await bench.push(`${index}`);
   await bench.worker({ concurrency: 10, maxJobs: 30 }).run();
   expect(bench.backend.reserveLimits).toEqual([10, 10, 10]);
 });
 
 test('with all slots taken nothing is reserved until one is free', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const gates = new Map([
     ['a', deferred()],
     ['b', deferred()],
@@ -75,7 +75,7 @@ test('with all slots taken nothing is reserved until one is free', async () => {
 });
 
 test('timers, signals and sockets have their turn while a backlog of instant jobs is worked off', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const worker = bench.worker();
   const fromOutside = setTimeout(() => worker.stop(), 20);
   bench.handler = () => bench.push('and on');
@@ -86,12 +86,12 @@ test('timers, signals and sockets have their turn while a backlog of instant job
 
 test('run() refuses an empty list of queues and one with a repeated name', async () => {
   for (const queues of [[], ['a', 'a'], ['no name']]) {
-    await expect(new WorkerBench().worker({ queues }).run()).rejects.toThrow(InvalidQueueArgumentException);
+    await expect(new WorkerFixture().worker({ queues }).run()).rejects.toThrow(InvalidQueueArgumentException);
   }
 });
 
 test('processNext takes other queues than those of the worker, and refuses a negative timeout', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const worker = bench.worker();
   await bench.push('a', { queue: 'other' });
   expect(await worker.processNext(0.01)).toBe(false);
@@ -100,7 +100,7 @@ test('processNext takes other queues than those of the worker, and refuses a neg
 });
 
 test('queues are served in the order of the list', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   await bench.push('low', { queue: 'low' });
   await bench.push('high', { queue: 'high' });
   await bench.push('low again', { queue: 'low' });

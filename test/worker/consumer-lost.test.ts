@@ -7,9 +7,9 @@ import {
 } from '../../lib/contract/index.js';
 import { JobSettlementLost, JobStarted, JobSucceeded } from '../../lib/events/index.js';
 import { deferred, eventually } from '../support/eventually.js';
-import { SendingBackend } from '../support/sending-backend.js';
-import { useVirtualTime } from '../support/virtual-time.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { SendingBackend } from '../support/backends/sending-backend.js';
+import { useVirtualTime } from '../support/time.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 useVirtualTime();
 
@@ -18,7 +18,7 @@ const down = new ConnectionFailed('refused by 10.0.0.1');
 
 function sending() {
   const backend = new SendingBackend();
-  return { backend, bench: new WorkerBench(backend) };
+  return { backend, bench: new WorkerFixture(backend) };
 }
 
 test('a consumer that is cut off is an outage, and the worker consumes again', async () => {

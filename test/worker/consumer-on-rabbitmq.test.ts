@@ -2,10 +2,10 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import type { RabbitMqBackend } from '../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import { JobDeferred, JobSucceeded } from '../../lib/events/index.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
-import { openRabbitMq } from '../support/rabbitmq-queue.js';
-import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq-servers.js';
+import { openRabbitMq } from '../support/rabbitmq/queue.js';
+import { newVhost, rabbitmqctl, type TestVhost } from '../support/rabbitmq/servers.js';
 import { isTested } from '../support/servers.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const EVENTS = [JobSucceeded, JobDeferred];
 const QUEUE = 'default';
@@ -13,7 +13,7 @@ const QUEUE = 'default';
 describe.runIf(isTested('rabbitmq'))('a worker of one queue of RabbitMQ', () => {
   let vhost: TestVhost;
   let backend: RabbitMqBackend;
-  let bench: WorkerBench;
+  let bench: WorkerFixture;
 
   beforeAll(async () => {
     vhost = await newVhost();
@@ -23,7 +23,7 @@ describe.runIf(isTested('rabbitmq'))('a worker of one queue of RabbitMQ', () => 
     backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-' });
     await backend.clear(QUEUE);
     // Nothing is prescribed here: any backend serves.
-    bench = new WorkerBench(backend as never);
+    bench = new WorkerFixture(backend as never);
   });
 
   const pushAll = (jobs: number): Promise<unknown> =>

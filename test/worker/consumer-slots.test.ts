@@ -3,9 +3,9 @@ import { JobDeferred, JobReleased, JobSettlementLost, JobSucceeded } from '../..
 import { Job } from '../../lib/jobs/index.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
 import { deferred, eventually } from '../support/eventually.js';
-import { SendingBackend } from '../support/sending-backend.js';
-import { useVirtualTime } from '../support/virtual-time.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { SendingBackend } from '../support/backends/sending-backend.js';
+import { useVirtualTime } from '../support/time.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 useVirtualTime();
 
@@ -28,7 +28,7 @@ class Unlimited {
 /** A worker whose first job ignores that its time is over, and of which the server sends ahead what it has a prefetch for. */
 async function deaf(options: Partial<WorkerOptions>, others: readonly string[]) {
   const backend = new SendingBackend();
-  const bench = new WorkerBench(backend, [Limited, Unlimited]);
+  const bench = new WorkerFixture(backend, [Limited, Unlimited]);
   const gates = new Map(['deaf', ...others].map((label) => [label, deferred()]));
   const alive = new Set<string>();
   let most = 0;
@@ -127,7 +127,7 @@ test('what waits and is lost with its channel is dropped, and no other handler i
 
 test('a worker whose only slot is abandoned ends with 1, when what came for it is back', async () => {
   const backend = new SendingBackend();
-  const bench = new WorkerBench(backend, [Limited, Unlimited]);
+  const bench = new WorkerFixture(backend, [Limited, Unlimited]);
   bench.handler = () => new Promise(() => undefined);
   await bench.queue.push(new Limited('deaf'), { maxAttempts: 2 });
   await bench.queue.push(new Unlimited('next'));

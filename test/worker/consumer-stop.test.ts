@@ -4,9 +4,9 @@ import type { ReservedItem } from '../../lib/contract/index.js';
 import { JobDeferred, JobSettlementLost, JobSucceeded } from '../../lib/events/index.js';
 import type { QueueWorker } from '../../lib/worker/index.js';
 import { deferred, eventually } from '../support/eventually.js';
-import { SendingBackend } from '../support/sending-backend.js';
-import { msUntil, useVirtualTime } from '../support/virtual-time.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { SendingBackend } from '../support/backends/sending-backend.js';
+import { msUntil, useVirtualTime } from '../support/time.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 useVirtualTime();
 
@@ -14,7 +14,7 @@ const OUTCOMES = [JobSucceeded, JobDeferred, JobSettlementLost];
 
 async function benchWith(jobs: number) {
   const backend = new SendingBackend();
-  const bench = new WorkerBench(backend);
+  const bench = new WorkerFixture(backend);
   for (let index = 0; index < jobs; index += 1) await bench.push(`${index}`);
   return { backend, bench, ready: async () => (await backend.inner.count('default')).ready };
 }
@@ -96,7 +96,7 @@ test('what was on its way at a stop runs where there is a slot, and goes back at
   stopped.resolve();
   expect(await run).toMatchObject({ exitCode: 0 });
   expect(backend.applied).toEqual(['release', 'ack', 'ack']);
-  const next = new WorkerBench(backend);
+  const next = new WorkerFixture(backend);
   await next.worker().processNext(1);
   expect(next.logged('job.succeeded')).toMatchObject([{ attempts: 1 }]);
 });

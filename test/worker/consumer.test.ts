@@ -2,16 +2,16 @@ import { expect, test } from 'vitest';
 import { DecodingDefectException } from '../../lib/contract/index.js';
 import { JobDeferred, JobMalformed } from '../../lib/events/index.js';
 import { deferred, eventually } from '../support/eventually.js';
-import { ScriptedBackend } from '../support/scripted-backend.js';
-import { SendingBackend } from '../support/sending-backend.js';
-import { useVirtualTime } from '../support/virtual-time.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { SendingBackend } from '../support/backends/sending-backend.js';
+import { useVirtualTime } from '../support/time.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 useVirtualTime();
 
 async function benchWith(jobs: number) {
   const backend = new SendingBackend();
-  const bench = new WorkerBench(backend);
+  const bench = new WorkerFixture(backend);
   for (let index = 0; index < jobs; index += 1) await bench.push(`${index}`);
   return { backend, bench };
 }
@@ -41,7 +41,7 @@ test('several queues are swept in their order, and processNext asks for its one 
 });
 
 test('a backend that has to be asked is asked, also for one queue', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   await bench.push('a');
   await bench.worker({ maxJobs: 1 }).run();
   expect(bench.backend.reserveLimits).toEqual([1]);
@@ -155,7 +155,7 @@ test('maxMemoryMb ends the run after a job; the next, sent by then, goes back wi
   expect(bench.begun).toEqual(['0']);
   expect(backend.applied).toEqual(['ack', 'release']);
   expect(bench.told).toEqual(['JobDeferred']);
-  const next = new WorkerBench(backend);
+  const next = new WorkerFixture(backend);
   await next.worker().processNext(1);
   expect(next.logged('job.succeeded')).toMatchObject([{ attempts: 1 }]);
 });

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { MaxAttemptsExceededException } from '../../lib/contract/index.js';
 import { JobFailedPermanently, JobReleased, JobStarted, JobSucceeded } from '../../lib/events/index.js';
-import { Attempted } from '../support/attempted-backend.js';
-import { ScriptedBackend } from '../support/scripted-backend.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { Attempted } from '../support/backends/recording-backend.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const OUTCOMES = [JobStarted, JobSucceeded, JobReleased, JobFailedPermanently];
 
@@ -21,7 +21,7 @@ test.each([
 ])(
   'with a cap of %i and an allowance of %d a job that ended %i workers runs again: %s',
   async (maxAttempts, crashAllowance, attempts, runs) => {
-    const bench = new WorkerBench(new Attempted(attempts));
+    const bench = new WorkerFixture(new Attempted(attempts));
     await bench.push('a', { maxAttempts });
     await bench.worker({ crashAllowance }, OUTCOMES).processNext(1);
     expect(bench.begun).toEqual(runs ? ['a'] : []);
@@ -31,7 +31,7 @@ test.each([
 );
 
 test('a job beyond the allowance fails with its own cause, in event, log and failed store, and its scope is disposed', async () => {
-  const bench = new WorkerBench(new Attempted(4));
+  const bench = new WorkerFixture(new Attempted(4));
   await bench.push('a');
   await bench.worker({}, OUTCOMES).processNext(1);
   expect(bench.events).toMatchObject([
@@ -50,7 +50,7 @@ test('a job beyond the allowance fails with its own cause, in event, log and fai
 });
 
 test('where crashes are not counted, no number of attempts keeps a job from running', async () => {
-  const bench = new WorkerBench(new Attempted(99, false));
+  const bench = new WorkerFixture(new Attempted(99, false));
   await bench.push('a');
   await bench.worker().processNext(1);
   expect(bench.begun).toEqual(['a']);
@@ -58,7 +58,7 @@ test('where crashes are not counted, no number of attempts keeps a job from runn
 
 test('a job whose leases ran out in worker after worker is given up on', async () => {
   const clock = { ms: 0 };
-  const bench = new WorkerBench(new ScriptedBackend(90, { now: () => clock.ms }));
+  const bench = new WorkerFixture(new ScriptedBackend(90, { now: () => clock.ms }));
   await bench.push('a');
   for (let crash = 0; crash < 4; crash += 1) {
     await bench.backend.reserve(['default'], 1);

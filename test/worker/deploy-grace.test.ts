@@ -8,8 +8,8 @@ import {
   JobSucceeded,
 } from '../../lib/events/index.js';
 import { Job, jobDefinition } from '../../lib/jobs/index.js';
-import { ScriptedBackend } from '../support/scripted-backend.js';
-import { LabelledJob, WorkerBench } from '../support/worker-bench.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const OUTCOMES = [JobStarted, JobSucceeded, JobReleased, JobFailedPermanently, JobDeferred];
 
@@ -17,7 +17,7 @@ const OUTCOMES = [JobStarted, JobSucceeded, JobReleased, JobFailedPermanently, J
 function benchWithClock() {
   const clock = { ms: Date.now() };
   const backend = new ScriptedBackend(90, { now: () => clock.ms });
-  return { bench: new WorkerBench(backend, []), pass: (seconds: number) => (clock.ms += seconds * 1_000) };
+  return { bench: new WorkerFixture(backend, []), pass: (seconds: number) => (clock.ms += seconds * 1_000) };
 }
 
 test("a job that today's code does not know comes back after 30 s without spending an attempt, told as deferred", async () => {
@@ -111,7 +111,7 @@ test.each([
 });
 
 test('the same exception from the handler itself has no grace', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.handler = () => {
     throw new JobReconstructionException('unknown-class', 'from within');
   };
@@ -136,13 +136,13 @@ class NoFreeDeferral extends ScriptedBackend {
 }
 
 test('where nothing is given back for free, each delivery is a round, and the delay is what the backend keeps', async () => {
-  const bench = new WorkerBench(new NoFreeDeferral(), []);
+  const bench = new WorkerFixture(new NoFreeDeferral(), []);
   await bench.push('a');
   await bench.worker({ schemaGraceSeconds: 30 }, OUTCOMES).processNext(0.001);
   expect(bench.backend.settlements).toMatchObject([
     { operation: 'release', settlement: { delaySeconds: 10 } },
   ]);
-  const counted = new WorkerBench(new NoFreeDeferral(1), []);
+  const counted = new WorkerFixture(new NoFreeDeferral(1), []);
   await counted.push('a');
   await counted.worker({ schemaGraceSeconds: 30 }, OUTCOMES).processNext(0.001);
   expect(counted.told.at(-1)).toBe('JobFailedPermanently');

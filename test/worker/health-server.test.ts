@@ -2,7 +2,7 @@ import { afterEach, expect, test } from 'vitest';
 import { ConnectionFailed } from '../../lib/contract/index.js';
 import { WorkerHealthServer, type WorkerStatus } from '../../lib/worker/index.js';
 import { deferred, eventually } from '../support/eventually.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const open: WorkerHealthServer[] = [];
 
@@ -24,7 +24,7 @@ async function statusOf(url: string): Promise<number> {
 }
 
 test('a worker is ready from when it has reached its backend until it is told to stop', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const connected = deferred();
   bench.backend.nextConnects.push(connected.promise);
   const worker = bench.worker();
@@ -42,7 +42,7 @@ test('a worker is ready from when it has reached its backend until it is told to
 });
 
 test('a worker is not ready while its server is lost, but live', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.serverDown = new ConnectionFailed('redis://user:s3cret@host refused');
   const worker = bench.worker();
   const url = await serve(worker);
@@ -72,7 +72,7 @@ test('a loop that has not turned within a lease is not live', async () => {
 });
 
 test('a reserve that is never answered makes the loop late, a job that takes long does not', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const hung = deferred();
   bench.backend.holdReserve = hung.promise;
   const worker = bench.worker();
@@ -90,7 +90,7 @@ test('a reserve that is never answered makes the loop late, a job that takes lon
 });
 
 test('other paths are 404, other methods 405, a query does not matter', async () => {
-  const url = await serve(new WorkerBench().worker());
+  const url = await serve(new WorkerFixture().worker());
   expect(await statusOf(`${url}/`)).toBe(404);
   expect(await statusOf(`${url}/live?probe=1`)).toBe(200);
   const posted = await fetch(`${url}/live`, { method: 'POST' });
@@ -98,9 +98,9 @@ test('other paths are 404, other methods 405, a query does not matter', async ()
 });
 
 test('a port that is taken rejects, and closing ends kept connections and can be done twice', async () => {
-  const first = new WorkerHealthServer(new WorkerBench().worker(), { port: 0, leaseSeconds: 90 });
+  const first = new WorkerHealthServer(new WorkerFixture().worker(), { port: 0, leaseSeconds: 90 });
   const port = await first.listen();
-  const second = new WorkerHealthServer(new WorkerBench().worker(), { port, leaseSeconds: 90 });
+  const second = new WorkerHealthServer(new WorkerFixture().worker(), { port, leaseSeconds: 90 });
   await expect(second.listen()).rejects.toMatchObject({ code: 'EADDRINUSE' });
   await second.close();
   await fetch(`http://127.0.0.1:${port}/live`, { headers: { connection: 'keep-alive' } });

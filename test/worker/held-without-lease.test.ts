@@ -6,18 +6,18 @@ import {
   UnserializableJobException,
 } from '../../lib/contract/index.js';
 import type { OpenedStore } from '../../lib/testing.js';
-import { rabbitmqHarness } from '../support/crippled/crippled-harness.js';
+import { rabbitmqHarness } from '../support/limited/limited-harness.js';
 import { eventually } from '../support/eventually.js';
-import { msUntil, useVirtualTime } from '../support/virtual-time.js';
-import { LabelledJob, WorkerBench } from '../support/worker-bench.js';
+import { msUntil, useVirtualTime } from '../support/time.js';
+import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
 useVirtualTime();
 
 /** A store where nothing but its channel ends a delivery, and that stores follow-ups before the ack. */
-async function open(): Promise<{ store: OpenedStore; bench: WorkerBench<OpenedStore['backend']> }> {
+async function open(): Promise<{ store: OpenedStore; bench: WorkerFixture<OpenedStore['backend']> }> {
   const store = await rabbitmqHarness().open({ leaseSeconds: 600 });
   onTestFinished(() => store.close());
-  return { store, bench: new WorkerBench(store.backend) };
+  return { store, bench: new WorkerFixture(store.backend) };
 }
 
 test('a job whose follow-up could not be stored comes again, although its worker stays connected', async () => {

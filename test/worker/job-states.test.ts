@@ -3,8 +3,8 @@ import { DeferJobException, encodeBody } from '../../lib/contract/index.js';
 import { ClearableQueue } from '../../lib/queue/index.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
 import { waitFor } from '../support/eventually.js';
-import { newJob } from '../support/new-job.js';
-import { PatientJob, StateBench, type Step } from '../support/state-bench.js';
+import { newJob } from '../support/backends/jobs.js';
+import { PatientJob, StateFixture, type Step } from '../support/worker/state-fixture.js';
 
 interface Transition {
   readonly cause: string;
@@ -14,16 +14,16 @@ interface Transition {
   readonly events?: string[];
   /** The walk also takes other steps that are reported. */
   readonly reportsMore?: boolean;
-  readonly walk: (states: StateBench) => Promise<unknown>;
+  readonly walk: (states: StateFixture) => Promise<unknown>;
 }
 
 /** Has a worker handle one delivery. */
-async function work(states: StateBench, options: Partial<WorkerOptions> = {}): Promise<void> {
-  await states.bench.worker(options, StateBench.eventClasses).processNext(1);
+async function work(states: StateFixture, options: Partial<WorkerOptions> = {}): Promise<void> {
+  await states.bench.worker(options, StateFixture.eventClasses).processNext(1);
 }
 
 async function throwing(
-  states: StateBench,
+  states: StateFixture,
   error: Error,
   options: Partial<WorkerOptions> = {},
 ): Promise<void> {
@@ -34,14 +34,14 @@ async function throwing(
   await work(states, options);
 }
 
-async function failed(states: StateBench): Promise<string> {
+async function failed(states: StateFixture): Promise<string> {
   await throwing(states, new Error('again'));
   const { jobs } = await states.admin.failed.list({ queue: 'default' });
   return jobs[0]?.id ?? '';
 }
 
 /** A job that another version of its class pushed. */
-async function pushOther(states: StateBench): Promise<void> {
+async function pushOther(states: StateFixture): Promise<void> {
   const job = newJob({ queue: 'default' });
   const body = { id: job.id, pushedAt: '2026-01-01T00:00:00.000Z', class: 'LabelledJob', args: {} };
   await states.bench.backend.store([
@@ -153,7 +153,7 @@ const TRANSITIONS: readonly Transition[] = [
       states.bench.handler = ({ signal }) =>
         new Promise((_, reject) => signal.addEventListener('abort', reject));
       await states.bench.push('a');
-      const worker = states.bench.worker({}, StateBench.eventClasses);
+      const worker = states.bench.worker({}, StateFixture.eventClasses);
       const running = worker.run();
       await waitFor('the handler', () => states.bench.begun.length > 0);
       await worker.forceStop();
@@ -252,7 +252,7 @@ const TRANSITIONS: readonly Transition[] = [
 
 test.each(TRANSITIONS)('$cause moves a job from $step.from to $step.to', async (transition) => {
   const { walk, step, lines = [], events = [], reportsMore = false } = transition;
-  const states = await StateBench.open();
+  const states = await StateFixture.open();
   await walk(states);
   expect(states.steps).toContainEqual(step);
   const logged = states.bench.lines.map(({ event }) => event).filter((event) => event.startsWith('job.'));

@@ -9,8 +9,8 @@ import {
 import { JobSettlementLost, JobSucceeded } from '../../lib/events/index.js';
 import { Job, type JobDelivery } from '../../lib/jobs/index.js';
 import { deferred } from '../support/eventually.js';
-import { ScriptedBackend } from '../support/scripted-backend.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const LEASE = 90;
 
@@ -28,7 +28,7 @@ const pass = (seconds: number): Promise<unknown> => vi.advanceTimersByTimeAsync(
 /** A worker whose job runs until `end()`. */
 async function running(options: { renewLeases?: boolean; backend?: ScriptedBackend } = {}) {
   const { backend = new ScriptedBackend(LEASE), ...workerOptions } = options;
-  const bench = new WorkerBench(backend);
+  const bench = new WorkerFixture(backend);
   const handler = deferred();
   let delivery: JobDelivery | null = null;
   bench.handler = (given) => {
@@ -77,7 +77,7 @@ class ShortLease {
 }
 
 test("a job's own lease length is the one that is renewed", async () => {
-  const bench = new WorkerBench(new ScriptedBackend(LEASE), [ShortLease]);
+  const bench = new WorkerFixture(new ScriptedBackend(LEASE), [ShortLease]);
   const handler = deferred();
   bench.handler = () => handler.promise;
   await bench.queue.push(new ShortLease('short', ''));
@@ -180,7 +180,7 @@ test('a renewal whose reply waited behind a blocked event loop keeps the lease',
 });
 
 test('a handler that obeys its signal after a lost lease is treated like a crash', async () => {
-  const bench = new WorkerBench(new ScriptedBackend(LEASE));
+  const bench = new WorkerFixture(new ScriptedBackend(LEASE));
   bench.handler = ({ signal }) => once(signal, 'abort').then(() => Promise.reject(new Error('aborted')));
   await bench.push('slow', { maxAttempts: 1 });
   const worker = bench.worker({ renewLeases: false, crashAllowance: 2 });
@@ -275,7 +275,7 @@ test('an extend by no positive number of seconds is refused and changes nothing'
 });
 
 test('short jobs come and go without setting a timer each', async () => {
-  const bench = new WorkerBench(new ScriptedBackend(LEASE));
+  const bench = new WorkerFixture(new ScriptedBackend(LEASE));
   const worker = bench.worker();
   const set = vi.spyOn(globalThis, 'setTimeout');
   for (let index = 0; index < 50; index += 1) {
@@ -286,7 +286,7 @@ test('short jobs come and go without setting a timer each', async () => {
 });
 
 test('all that runs is renewed by one timer', async () => {
-  const bench = new WorkerBench(new ScriptedBackend(LEASE));
+  const bench = new WorkerFixture(new ScriptedBackend(LEASE));
   const handler = deferred();
   bench.handler = () => handler.promise;
   for (let index = 0; index < 100; index += 1) await bench.push(`job ${index}`);
@@ -302,7 +302,7 @@ test('all that runs is renewed by one timer', async () => {
 });
 
 test('a job that blocks the event loop for more than a third of a lease is named in a warning, once', async () => {
-  const bench = new WorkerBench(new ScriptedBackend(LEASE));
+  const bench = new WorkerFixture(new ScriptedBackend(LEASE));
   let blockedMs = 0;
   bench.handler = () => {
     vi.setSystemTime(Date.now() + blockedMs);

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
 import { deferred, eventually } from '../support/eventually.js';
-import { msUntil, useVirtualTime } from '../support/virtual-time.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { msUntil, useVirtualTime } from '../support/time.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 useVirtualTime();
 
-async function benchWith(jobs: number): Promise<WorkerBench> {
-  const bench = new WorkerBench();
+async function benchWith(jobs: number): Promise<WorkerFixture> {
+  const bench = new WorkerFixture();
   for (let index = 0; index < jobs; index += 1) await bench.push(`${index}`);
   return bench;
 }
@@ -20,7 +20,7 @@ test('maxJobs bounds the deliveries, and no more are reserved', async () => {
 });
 
 test('maxTimeSeconds ends a look for work', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const run = bench.worker({ maxTimeSeconds: 0.02, pollTimeoutSeconds: 3_600 }).run();
   expect(await msUntil(run)).toBeLessThan(100);
   expect(await run).toMatchObject({ exitCode: 0, reason: expect.stringContaining('maxTimeSeconds') });
@@ -49,7 +49,7 @@ test('once handles one delivery, and none where there is none', async () => {
   const bench = await benchWith(2);
   expect(await bench.worker({ once: true, concurrency: 5 }).run()).toMatchObject({ exitCode: 0 });
   expect(bench.begun).toHaveLength(1);
-  const idle = new WorkerBench();
+  const idle = new WorkerFixture();
   expect(await idle.worker({ once: true, pollTimeoutSeconds: 0.01 }).run()).toEqual({
     exitCode: 0,
     reason: expect.stringContaining('once'),

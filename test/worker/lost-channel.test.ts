@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest';
 import { encodeBody, LeaseLostException, newHeader } from '../../lib/contract/index.js';
 import { JobSettlementLost, JobStarted, JobSucceeded } from '../../lib/events/index.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const EVENTS = [JobStarted, JobSucceeded, JobSettlementLost];
 
 /** A bench whose next reserve hands out one delivery that came by a channel. */
-function deliveredBy(channel: AbortSignal): WorkerBench {
-  const bench = new WorkerBench();
+function deliveredBy(channel: AbortSignal): WorkerFixture {
+  const bench = new WorkerFixture();
   bench.backend.extraItems.push({
     queue: 'default',
     receipt: { entry: { state: 'gone' }, serial: 1 },

@@ -6,15 +6,15 @@ import {
   ServerRefused,
 } from '../../lib/contract/index.js';
 import { eventually } from '../support/eventually.js';
-import { msUntil, useVirtualTime } from '../support/virtual-time.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { msUntil, useVirtualTime } from '../support/time.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 useVirtualTime();
 
 const down = new ConnectionFailed('refused by 10.0.0.1');
 
 test('a server that is lost while the worker looks for work is waited for, and the worker goes on', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const worker = bench.worker({ maxJobs: 2 });
   await bench.push('before');
   const run = worker.run();
@@ -30,7 +30,7 @@ test('a server that is lost while the worker looks for work is waited for, and t
 });
 
 test('an outage is one error line, and its end another line', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.serverDown = down;
   await bench.push('a');
   const run = bench.worker({ maxJobs: 1 }).run();
@@ -46,14 +46,14 @@ test('an outage is one error line, and its end another line', async () => {
 });
 
 test('a server that refuses to hand out work is one that is lost', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.serverDown = new ServerRefused('loading');
   const result = await bench.worker({ maxConnectionFailures: 2 }).run();
   expect(result).toMatchObject({ exitCode: 69 });
 });
 
 test('a stop ends the pause between two tries at once', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.serverDown = down;
   const worker = bench.worker();
   const run = worker.run();
@@ -64,7 +64,7 @@ test('a stop ends the pause between two tries at once', async () => {
 });
 
 test('maxConnectionFailures bounds the tries in a row, at start too, and ends with 69', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.nextConnects.push(down, down, down);
   const result = await bench.worker({ maxConnectionFailures: 2 }).run();
   expect(result).toMatchObject({ exitCode: 69, error: down });
@@ -73,7 +73,7 @@ test('maxConnectionFailures bounds the tries in a row, at start too, and ends wi
 });
 
 test('a worker that gives up on its server lets its running jobs end', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   let end = (): void => undefined;
   bench.handler = () => new Promise<void>((resolve) => (end = resolve));
   await bench.push('a');
@@ -89,7 +89,7 @@ test('a worker that gives up on its server lets its running jobs end', async () 
 });
 
 test('failures that do not follow one another are not added up', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.nextConnects.push(down);
   await bench.push('a');
   const worker = bench.worker({ maxConnectionFailures: 2, maxJobs: 2 });
@@ -109,24 +109,24 @@ test('an older schema ends with 64, and what is no trouble of the server with 70
     [new QueueConfigurationException('there is no MikroORM'), 64],
     [new TypeError('a defect'), 70],
   ] as const) {
-    const bench = new WorkerBench();
+    const bench = new WorkerFixture();
     bench.backend.nextConnects.push(error);
     expect(await bench.worker().run()).toMatchObject({ exitCode, error });
-    const looking = new WorkerBench();
+    const looking = new WorkerFixture();
     looking.backend.serverDown = error;
     expect(await looking.worker().run()).toMatchObject({ exitCode, error });
   }
 });
 
 test('once does not wait for a lost server longer than for work', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.serverDown = down;
   const result = await bench.worker({ once: true, pollTimeoutSeconds: 0.05 }).run();
   expect(result).toMatchObject({ exitCode: 69, error: down });
 });
 
 test('an error of the backend propagates out of processNext', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.serverDown = down;
   await expect(bench.worker().processNext(1)).rejects.toBe(down);
 });

@@ -9,8 +9,8 @@ import {
 import { openRedisHarness } from '../support/conformance/redis-harness.js';
 import { openSqlServerHarness } from '../support/conformance/sql-server-harness.js';
 import { isTested } from '../support/servers.js';
-import { driverNamed } from '../support/sql-servers.js';
-import { LabelledJob, WorkerBench } from '../support/worker-bench.js';
+import { driverNamed } from '../support/sql/servers.js';
+import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const OUTCOMES = [JobSucceeded, JobReleased, JobFailedPermanently, JobSettlementLost, JobSettlementUnknown];
 
@@ -36,7 +36,7 @@ describe.each(Object.keys(HARNESSES).filter(isTested))('a worker on %s', async (
       async ({ event, maxAttempts, counts }) => {
         const store = await harness.open({ leaseSeconds: 600 });
         onTestFinished(() => store.close());
-        const bench = new WorkerBench(store.backend);
+        const bench = new WorkerFixture(store.backend);
         const queue = `${lost}-${event}`;
         await bench.queue.chain([new LabelledJob('first'), new LabelledJob('next')], { queue, maxAttempts });
         bench.handler = async () => {

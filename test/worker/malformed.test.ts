@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest';
 import { DecodingDefectException } from '../../lib/contract/index.js';
 import { JobMalformed, JobSucceeded } from '../../lib/events/index.js';
-import { ScriptedBackend } from '../support/scripted-backend.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const { malformedItem, defectItem } = ScriptedBackend;
 
 test('a malformed item is a warning and an event, and counts as one processed item', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.extraItems.push(malformedItem());
   expect(await bench.worker({}, [JobMalformed]).processNext(1)).toBe(true);
   expect(bench.logged('job.malformed')).toMatchObject([
@@ -19,7 +19,7 @@ test('a malformed item is a warning and an event, and counts as one processed it
 });
 
 test('malformed items strand nothing that stands before or behind them in a batch', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.extraItems.push(malformedItem(), malformedItem());
   await bench.push('a');
   await bench.push('b');
@@ -31,7 +31,7 @@ test('malformed items strand nothing that stands before or behind them in a batc
 });
 
 test('malformed items count towards maxJobs and once', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.extraItems.push(malformedItem());
   await bench.push('a');
   expect(await bench.worker({ once: true }).run()).toMatchObject({ exitCode: 0 });
@@ -42,7 +42,7 @@ test('malformed items count towards maxJobs and once', async () => {
 });
 
 test('a malformed item that another process took first is a warning only', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.extraItems.push(malformedItem());
   bench.backend.nextSettlements.push('stale');
   expect(await bench.worker().processNext(1)).toBe(true);
@@ -50,7 +50,7 @@ test('a malformed item that another process took first is a warning only', async
 });
 
 test('a malformed item whose removal has no answer is an error line, and the worker goes on', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.extraItems.push(malformedItem());
   bench.backend.nextSettlements.push('unknown');
   await bench.push('a');
@@ -60,7 +60,7 @@ test('a malformed item whose removal has no answer is an error line, and the wor
 });
 
 test('a listener that breaks on a malformed item changes nothing', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.extraItems.push(malformedItem());
   bench.listener = () => {
     throw new Error('an observer broke');
@@ -74,7 +74,7 @@ test('a listener that breaks on a malformed item changes nothing', async () => {
 });
 
 test('after a defect of the decoder the rest of the batch runs, then the worker stops with 70', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.extraItems.push(defectItem(), malformedItem());
   await bench.push('a');
   await bench.push('later');
@@ -85,7 +85,7 @@ test('after a defect of the decoder the rest of the batch runs, then the worker 
 });
 
 test('a defect of the decoder propagates out of processNext', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.extraItems.push(defectItem());
   await expect(bench.worker().processNext(1)).rejects.toThrow(DecodingDefectException);
   expect(bench.backend.settlements).toEqual([]);

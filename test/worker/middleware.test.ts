@@ -4,7 +4,7 @@ import { JobDeferred, JobFailedPermanently, JobStarted, JobSucceeded } from '../
 import { Job, jobDefinition, type JobMiddleware, type ProviderRef } from '../../lib/jobs/index.js';
 import { QueueWorker } from '../../lib/worker/index.js';
 import { deferred, eventually } from '../support/eventually.js';
-import { DEFAULTS, LabelledJob, WorkerBench } from '../support/worker-bench.js';
+import { DEFAULTS, LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const OUTCOMES = [JobStarted, JobSucceeded, JobFailedPermanently, JobDeferred];
 
@@ -12,7 +12,7 @@ type Use = JobMiddleware['use'];
 
 /** A bench whose worker has these middleware, the first outermost. */
 function benchWith(...uses: Use[]) {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const middleware: readonly ProviderRef[] = uses.map((use, index) => ({
     name: `Middleware${index}`,
     wrapper: { use },

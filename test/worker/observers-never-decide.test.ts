@@ -8,8 +8,8 @@ import {
   JobSucceeded,
 } from '../../lib/events/index.js';
 import { JobRegistry } from '../../lib/jobs/index.js';
-import type { ScriptedAnswer } from '../support/scripted-backend.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import type { ScriptedAnswer } from '../support/backends/scripted-backend.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const EVENTS = [
   JobStarted,
@@ -45,7 +45,7 @@ const broken = (): never => {
 };
 
 /** Each breaks one observer of the bench. */
-const OBSERVERS: Readonly<Record<string, (bench: WorkerBench) => void>> = {
+const OBSERVERS: Readonly<Record<string, (bench: WorkerFixture) => void>> = {
   'a listener that throws': (bench) => void (bench.listener = broken),
   'a listener that rejects': (bench) => void (bench.listener = () => Promise.reject(new Error('late'))),
   'a logger that throws': (bench) =>
@@ -89,7 +89,7 @@ const OBSERVERS: Readonly<Record<string, (bench: WorkerBench) => void>> = {
 
 describe.each(OUTCOMES)('$outcome', ({ throws, maxAttempts, answer, settlement, event }) => {
   test.each(Object.keys(OBSERVERS))('stands with %s, settled once, and the worker goes on', async (name) => {
-    const bench = new WorkerBench();
+    const bench = new WorkerFixture();
     OBSERVERS[name]?.(bench);
     bench.handler = (_delivery, { label }) => {
       if (label === 'first' && throws) throw new Error('no');
@@ -111,7 +111,7 @@ describe.each(OUTCOMES)('$outcome', ({ throws, maxAttempts, answer, settlement, 
 });
 
 test('a failing observer is reported by the logger, and named', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.listener = broken;
   bench.telemetry = { startJob: () => ({ run: (work) => work(), end: broken }) };
   await bench.push('a');
@@ -123,7 +123,7 @@ test('a failing observer is reported by the logger, and named', async () => {
 });
 
 test('a failing redaction shows every argument as redacted, without a report of its own', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   breakRedaction(bench.registry);
   bench.handler = broken;
   await bench.push('a');
@@ -135,7 +135,7 @@ test('a failing redaction shows every argument as redacted, without a report of 
 });
 
 test('a disposal failure is logged with class, queue and attempt', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.hooks.dispose = broken;
   await bench.push('a');
   await bench.worker().processNext(1);

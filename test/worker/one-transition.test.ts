@@ -13,12 +13,12 @@ import {
   JobSucceeded,
 } from '../../lib/events/index.js';
 import { Job } from '../../lib/jobs/index.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const OUTCOMES = [JobStarted, JobSucceeded, JobReleased, JobFailedPermanently, JobDeferred];
 
-function throwing(error: unknown): WorkerBench {
-  const bench = new WorkerBench();
+function throwing(error: unknown): WorkerFixture {
+  const bench = new WorkerFixture();
   bench.handler = () => {
     throw error;
   };
@@ -32,12 +32,12 @@ function unreadable(): object {
   return proxy;
 }
 
-function lastSettlement(bench: WorkerBench): Settlement | undefined {
+function lastSettlement(bench: WorkerFixture): Settlement | undefined {
   return bench.backend.settlements.at(-1)?.settlement;
 }
 
 test('a job that returns is acked, told as succeeded, and its scope disposed after that', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const disposedAtEvent: number[] = [];
   bench.listener = () => disposedAtEvent.push(bench.disposed);
   await bench.push('a');
@@ -52,7 +52,7 @@ test('a job that returns is acked, told as succeeded, and its scope disposed aft
 });
 
 test('the order of a delivery is scope, telemetry, handler, settlement, report, disposal', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const steps: string[] = [];
   bench.hooks.open = () => steps.push('open');
   bench.hooks.dispose = () => void steps.push('dispose');
@@ -74,7 +74,7 @@ test('the order of a delivery is scope, telemetry, handler, settlement, report, 
 });
 
 test('processNext answers false when there is nothing, and handles one job where there are two', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const worker = bench.worker();
   expect(await worker.processNext(0.01)).toBe(false);
   await bench.push('a');
@@ -109,7 +109,7 @@ test.each([
 });
 
 test("a handler sees the cap that holds for its delivery and whether the attempt is its job's last", async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const seen: unknown[] = [];
   bench.handler = (delivery) => {
     seen.push([delivery.attempts, delivery.maxAttempts, delivery.lastAttempt]);
@@ -163,7 +163,7 @@ test.each([
 ])(
   'without a grace for deploys a job of an unlisted class is a failure: with a cap of %i it is %s',
   async (maxAttempts, expected) => {
-    const bench = new WorkerBench();
+    const bench = new WorkerFixture();
     await bench.queue.push(new Unlisted());
     await bench.worker({ maxAttempts, schemaGraceSeconds: 0 }, OUTCOMES).processNext(1);
     expect(bench.backend.applied).toEqual([expected]);
@@ -178,9 +178,9 @@ test.each([
 );
 
 test('a job of an unlisted class that is given up on has the cause unknown-class, and no argument is shown', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   await bench.push('a');
-  const other = new WorkerBench(bench.backend, []);
+  const other = new WorkerFixture(bench.backend, []);
   await other.worker({ schemaGraceSeconds: 0 }, OUTCOMES).processNext(1);
   expect(other.events.at(-1)).toMatchObject({
     cause: 'unknown-class',
@@ -196,7 +196,7 @@ test('an exception of the rebuild vocabulary that the handler itself throws is n
 });
 
 test('a scope that cannot be opened is the failure of its job, and is told to static listeners', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.hooks.open = () => {
     throw new Error('no tenant');
   };
@@ -239,7 +239,7 @@ test.each([[undefined], [null], ['text'], [Symbol('s')], [Object.create(null)]])
 );
 
 test('extend reaches the backend for the delivery, and keeps it settleable', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.handler = (delivery) => delivery.extend({ seconds: 120 });
   await bench.push('a');
   await bench.worker().processNext(1);

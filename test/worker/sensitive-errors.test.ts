@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { Job, jobDefinition, secretsOf, Sensitive } from '../../lib/jobs/index.js';
 import { failureOf } from '../../lib/queue/index.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 @Job({ args: ['open', 'token', 'nested'] })
 class Guarded {
@@ -67,7 +67,7 @@ test('an error that cannot be read is no trouble', () => {
 });
 
 test('what the failed store and the log keep of an error shows no sensitive argument', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.handler = (_, job) => {
     throw new Error(`refused: ${String(Reflect.get(job, 'secret'))} of ${job.label}`);
   };

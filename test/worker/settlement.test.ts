@@ -12,9 +12,9 @@ import {
   JobSucceeded,
 } from '../../lib/events/index.js';
 import { eventually } from '../support/eventually.js';
-import { ScriptedBackend } from '../support/scripted-backend.js';
-import { msUntil, useVirtualTime } from '../support/virtual-time.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { msUntil, useVirtualTime } from '../support/time.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 useVirtualTime();
 
@@ -28,8 +28,11 @@ const PATHS = [
   { operation: 'fail', event: 'JobFailedPermanently', maxAttempts: 0, error: new Error('no') },
 ] as const;
 
-async function benchFor(path: (typeof PATHS)[number], backend = new ScriptedBackend()): Promise<WorkerBench> {
-  const bench = new WorkerBench(backend);
+async function benchFor(
+  path: (typeof PATHS)[number],
+  backend = new ScriptedBackend(),
+): Promise<WorkerFixture> {
+  const bench = new WorkerFixture(backend);
   bench.handler = () => {
     if (path.error !== null) throw path.error;
   };
@@ -180,7 +183,7 @@ test('a settlement error wins over a disposal that fails beside it, which is log
 });
 
 test('run() stops with 70 after an error that is no trouble of the server, once its other jobs have ended', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const defect = new TypeError('a defect of the backend');
   let endSlow = (): void => undefined;
   const slow = new Promise<void>((resolve) => (endSlow = resolve));
@@ -199,14 +202,14 @@ test('run() stops with 70 after an error that is no trouble of the server, once 
 });
 
 test('run() stops with 64 where a settlement meets tables that are not there', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.nextSettlements.push(new SchemaOutdatedException('run the migrations'));
   await bench.push('a');
   expect(await bench.worker().run()).toMatchObject({ exitCode: 64, reason: 'run the migrations' });
 });
 
 test('run() goes on after a stale and after an unknown settlement', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.nextSettlements.push('stale', 'unknown');
   for (const label of ['a', 'b', 'c']) await bench.push(label);
   expect(await bench.worker({ maxJobs: 3 }, OUTCOMES).run()).toMatchObject({ exitCode: 0 });

@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest';
 import { ConnectionFailed, FailJobException } from '../../lib/contract/index.js';
 import { deferred, eventually } from '../support/eventually.js';
-import { useVirtualTime } from '../support/virtual-time.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { useVirtualTime } from '../support/time.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 useVirtualTime();
 
 /** A worker with one slot, whose first settlement is not answered before the gate opens. */
 async function benchWith(settlesBeforeReserve: boolean, queues = ['default']) {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const gate = deferred();
   bench.backend.settlesBeforeReserve = settlesBeforeReserve;
   bench.backend.nextSettlements.push(gate.promise);
@@ -18,14 +18,14 @@ async function benchWith(settlesBeforeReserve: boolean, queues = ['default']) {
 }
 
 /** A worker's bench on a backend that settles before it reserves, with so many jobs. */
-async function filledBench(jobs: number): Promise<WorkerBench> {
-  const bench = new WorkerBench();
+async function filledBench(jobs: number): Promise<WorkerFixture> {
+  const bench = new WorkerFixture();
   bench.backend.settlesBeforeReserve = true;
   for (let n = 0; n < jobs; n += 1) await bench.push(String(n));
   return bench;
 }
 
-const untilIdle = ({ backend }: WorkerBench) =>
+const untilIdle = ({ backend }: WorkerFixture) =>
   eventually('all to be acknowledged', () => backend.applied.length === 3);
 
 test('a job is taken while the ack of the one before it is on its way, where the backend keeps that order', async () => {
@@ -195,7 +195,7 @@ test('where acks are not answered and reserves are, each slot takes one more job
 });
 
 test('a settlement that was refused holds its slot until it is sent again', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.settlesBeforeReserve = true;
   bench.backend.nextSettlements.push('refused', 'refused', 'refused');
   for (const label of ['a', 'b', 'c']) await bench.push(label);

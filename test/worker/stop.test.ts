@@ -4,15 +4,15 @@ import { FailJobException } from '../../lib/contract/index.js';
 import { JobDeferred, JobFailedPermanently, JobReleased, JobSucceeded } from '../../lib/events/index.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { mentions } from '../support/mentions.js';
-import { msUntil, useVirtualTime } from '../support/virtual-time.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { msUntil, useVirtualTime } from '../support/time.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 useVirtualTime();
 
 const OUTCOMES = [JobSucceeded, JobReleased, JobFailedPermanently, JobDeferred];
 
 test('a stop ends the wait for work at once', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const worker = bench.worker({ pollTimeoutSeconds: 3_600 });
   const run = worker.run();
   await eventually('the worker to look for work', () => bench.backend.reserveLimits.length > 0);
@@ -23,7 +23,7 @@ test('a stop ends the wait for work at once', async () => {
 });
 
 test('a stop lets what runs finish and settle, and takes nothing new', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const gate = deferred();
   bench.handler = () => gate.promise;
   await bench.push('a');
@@ -42,7 +42,7 @@ test('a stop lets what runs finish and settle, and takes nothing new', async () 
 });
 
 test('a stop does not end the run before what runs has ended', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const gate = deferred();
   bench.handler = () => gate.promise;
   await bench.push('a');
@@ -60,7 +60,7 @@ test('a stop does not end the run before what runs has ended', async () => {
 });
 
 test('what a reserve in flight brings after a stop still runs', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const reply = deferred();
   bench.backend.holdReserve = reply.promise;
   await bench.push('a');
@@ -75,7 +75,7 @@ test('what a reserve in flight brings after a stop still runs', async () => {
 });
 
 test('a stop does not wait for a server that does not answer a connect', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.backend.nextConnects.push(new Promise(() => undefined));
   const worker = bench.worker();
   const run = worker.run();
@@ -85,7 +85,7 @@ test('a stop does not wait for a server that does not answer a connect', async (
 });
 
 test('a worker that was stopped before it ran ends at once, and processNext takes nothing', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   await bench.push('a');
   const worker = bench.worker();
   worker.stop();
@@ -95,7 +95,7 @@ test('a worker that was stopped before it ran ends at once, and processNext take
 });
 
 test('a forced stop aborts the signal, gives the job back with its attempt unspent, and ends with 1', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const gate = deferred();
   let signal: AbortSignal | undefined;
   bench.handler = (delivery) => {
@@ -118,13 +118,13 @@ test('a forced stop aborts the signal, gives the job back with its attempt unspe
   gate.resolve();
   await eventually('the scope to be disposed', () => bench.disposed === 1);
   expect(bench.backend.settlements).toHaveLength(1);
-  const next = new WorkerBench(bench.backend);
+  const next = new WorkerFixture(bench.backend);
   await next.worker().processNext(1);
   expect(next.logged('job.succeeded')).toMatchObject([{ attempts: 1 }]);
 });
 
 test('a handler that ends by its signal within the grace is given back too, even on its last attempt', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.handler = (delivery) =>
     new Promise((_resolve, reject) => {
       delivery.signal.addEventListener('abort', () => reject(delivery.signal.reason));
@@ -144,7 +144,7 @@ test('a handler that returns, or fails for good, within the grace has its way', 
     [() => undefined, 'ack'],
     [() => Promise.reject(new FailJobException('no use')), 'fail'],
   ] as const) {
-    const bench = new WorkerBench();
+    const bench = new WorkerFixture();
     bench.handler = (delivery) =>
       new Promise((resolve) => {
         delivery.signal.addEventListener('abort', () => resolve(end()));
@@ -160,7 +160,7 @@ test('a handler that returns, or fails for good, within the grace has its way', 
 });
 
 test('a stop is forced when running jobs take longer than the shutdown timeout', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.handler = () => new Promise(() => undefined);
   await bench.push('a');
   const worker = bench.worker({ shutdownTimeoutSeconds: 0.01 });
@@ -173,7 +173,7 @@ test('a stop is forced when running jobs take longer than the shutdown timeout',
 });
 
 test('a delivery whose settlement is under way at a forced stop is not settled a second time', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const answer = deferred();
   bench.backend.nextSettlements.push(answer.promise);
   await bench.push('a');
@@ -188,7 +188,7 @@ test('a delivery whose settlement is under way at a forced stop is not settled a
 });
 
 test('what a reserve brings after a forced stop is given back without being run', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const reply = deferred();
   bench.backend.holdReserve = reply.promise;
   await bench.push('a');
@@ -204,7 +204,7 @@ test('what a reserve brings after a forced stop is given back without being run'
 });
 
 test('a server that takes nothing back does not hold up a forced stop', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   bench.handler = () => new Promise(() => undefined);
   bench.backend.nextSettlements.push(new Promise(() => undefined));
   await bench.push('a');
@@ -216,11 +216,11 @@ test('a server that takes nothing back does not hold up a forced stop', async ()
 });
 
 test('a forced stop of an idle worker ends with 1, before it ran as well', async () => {
-  const idle = new WorkerBench().worker();
+  const idle = new WorkerFixture().worker();
   const run = idle.run();
   await idle.forceStop();
   expect(await run).toMatchObject({ exitCode: 1 });
-  const unborn = new WorkerBench().worker();
+  const unborn = new WorkerFixture().worker();
   await unborn.forceStop();
   expect(await unborn.run()).toMatchObject({ exitCode: 1 });
 });

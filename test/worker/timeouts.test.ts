@@ -4,8 +4,8 @@ import { JobFailedPermanently, JobReleased, JobSucceeded } from '../../lib/event
 import { Job } from '../../lib/jobs/index.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
 import { deferred } from '../support/eventually.js';
-import { ScriptedBackend } from '../support/scripted-backend.js';
-import { WorkerBench } from '../support/worker-bench.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const LEASE = 9;
 const TIMEOUT = 20;
@@ -49,7 +49,7 @@ async function turns(): Promise<void> {
 }
 
 const OUTCOMES = [JobSucceeded, JobReleased, JobFailedPermanently];
-const bench = (): WorkerBench => new WorkerBench(new ScriptedBackend(LEASE), [Limited, Unlimited]);
+const bench = (): WorkerFixture => new WorkerFixture(new ScriptedBackend(LEASE), [Limited, Unlimited]);
 
 /** One step of a worker with a handler that runs until it is told to end. */
 async function limited(options: Partial<WorkerOptions> = {}, maxAttempts = 1) {

@@ -2,22 +2,22 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { ConnectionFailed, type PausingBackend, ServerRefused } from '../../lib/contract/index.js';
 import { Job } from '../../lib/jobs/index.js';
 import { WorkerHealthServer } from '../../lib/worker/index.js';
-import { Attempted } from '../support/attempted-backend.js';
+import { Attempted } from '../support/backends/recording-backend.js';
 import { deferred, eventually } from '../support/eventually.js';
-import { ScriptedBackend } from '../support/scripted-backend.js';
-import { LabelledJob, WorkerBench } from '../support/worker-bench.js';
+import { ScriptedBackend } from '../support/backends/scripted-backend.js';
+import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const LEASE = 90;
 
 @Job({ args: ['label', 'secret'], timeoutSeconds: 100_000 })
 class Bounded extends LabelledJob {}
 
-function pausing(bench: WorkerBench): PausingBackend {
+function pausing(bench: WorkerFixture): PausingBackend {
   return bench.backend.inner as PausingBackend;
 }
 
 test('a job that begins is a debug line', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   await bench.push('a');
   await bench.worker().processNext(1);
   expect(bench.logged('job.started')).toMatchObject([
@@ -38,7 +38,7 @@ test.each([
 ])(
   'with a cap of %i a delivery after %i attempts (crashes counted: %s) says how many are left: %j',
   async (maxAttempts, attempts, counts, left) => {
-    const bench = new WorkerBench(new Attempted(attempts, counts));
+    const bench = new WorkerFixture(new Attempted(attempts, counts));
     await bench.push('a', { maxAttempts });
     await bench.worker({ crashAllowance: 3 }).processNext(1);
     expect(bench.logged('job.reclaimed').map(({ attemptsLeft }) => attemptsLeft)).toEqual(left);
@@ -48,7 +48,7 @@ test.each([
 
 test('a lease that ended with its worker is told by the next delivery', async () => {
   const clock = { ms: 0 };
-  const bench = new WorkerBench(new ScriptedBackend(LEASE, { now: () => clock.ms }));
+  const bench = new WorkerFixture(new ScriptedBackend(LEASE, { now: () => clock.ms }));
   const id = await bench.push('a');
   await bench.backend.reserve(['default'], 1);
   clock.ms += LEASE * 1_000;
@@ -57,7 +57,7 @@ test('a lease that ended with its worker is told by the next delivery', async ()
 });
 
 test('what runs is listed on /ready and in the line of a stop, longest first, without arguments', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const gate = deferred();
   bench.handler = () => gate.promise;
   const ids = [await bench.push('first'), await bench.push('second')];
@@ -107,7 +107,7 @@ test('no more than a hundred running jobs are listed on /ready, and all are coun
 });
 
 test('a watched queue that is paused is named when the worker starts, and once only', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   await pausing(bench).pauseQueue('mail');
   const worker = bench.worker({ queues: ['mail', 'default'] });
   const run = worker.run();
@@ -119,7 +119,7 @@ test('a watched queue that is paused is named when the worker starts, and once o
 });
 
 test('a worker whose queues are not paused says nothing of it, and one that cannot find out goes on', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   let asked = 0;
   bench.backend.count = () => {
     asked += 1;
@@ -133,7 +133,7 @@ test('a worker whose queues are not paused says nothing of it, and one that cann
 });
 
 test('the line of an outage tells a server that refuses from one that is gone', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   for (const error of [new ConnectionFailed('refused'), new ServerRefused('locked')]) {
     bench.backend.serverDown = error;
     await bench.worker({ maxConnectionFailures: 1 }).run();
@@ -144,7 +144,7 @@ test('the line of an outage tells a server that refuses from one that is gone', 
 });
 
 test('a handler that was given up on is a line that says what that means', async () => {
-  const bench = new WorkerBench(new ScriptedBackend(LEASE), [Brief]);
+  const bench = new WorkerFixture(new ScriptedBackend(LEASE), [Brief]);
   const gate = deferred();
   bench.handler = () => gate.promise;
   await bench.queue.push(new Brief('deaf'));
@@ -161,7 +161,7 @@ test('a handler that was given up on is a line that says what that means', async
 class Brief extends LabelledJob {}
 
 test('a worker whose slots are all abandoned says what to do', async () => {
-  const bench = new WorkerBench(new ScriptedBackend(LEASE), [Brief]);
+  const bench = new WorkerFixture(new ScriptedBackend(LEASE), [Brief]);
   const gate = deferred();
   bench.handler = () => gate.promise;
   await bench.queue.push(new Brief('deaf'));
@@ -181,7 +181,7 @@ for (const [target, hasLeases] of [
     vi.useFakeTimers();
     const backend = new ScriptedBackend(LEASE);
     vi.spyOn(backend, 'capabilities', 'get').mockReturnValue({ ...backend.capabilities, extend: hasLeases });
-    const bench = new WorkerBench(backend, [target]);
+    const bench = new WorkerFixture(backend, [target]);
     const gate = deferred();
     bench.handler = () => gate.promise;
     await bench.queue.push(new target('slow'));
@@ -197,7 +197,7 @@ for (const [target, hasLeases] of [
 }
 
 test('every log entry has a message for pino and for winston, without a secret or a long error', async () => {
-  const bench = new WorkerBench();
+  const bench = new WorkerFixture();
   const entries = [];
   const write = (entry) => entries.push(entry);
   bench.logger = { debug: write, log: write, warn: write, error: write };

@@ -19,4 +19,4 @@ const libraries = {
 };
 
 export const titleOf = (backend) => titles[backend];
-export const libraryName = (contestant) => libraries[contestant] ?? contestant;
+export const libraryName = (library) => libraries[library] ?? library;

@@ -2,7 +2,7 @@
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { posix } from 'node:path';
 import { format, resolveConfig } from 'prettier';
-import { comparisons } from '../contestants.mjs';
+import { comparisons } from '../libraries.mjs';
 import { mergeRecords } from '../record.mjs';
 import { chartOf } from './chart.mjs';
 import { pageOf } from './page.mjs';

@@ -2,19 +2,19 @@
 import { fill, fillAndDrain } from '../backlog.mjs';
 import { median } from '../figures.mjs';
 import { monotonicMs } from '../monotonic-ms.mjs';
-import { ContestantProcess } from '../process.mjs';
+import { LibraryProcess } from '../process.mjs';
 
 const CONCURRENCY = 100;
 const LONGEST_MS = 20_000;
 const TOLD_EVERY = 100_000;
 
 /** Jobs a second of several processes that work off one backlog, between the same two moments. */
-async function drainTogether({ place, contestant, effort }, processes, jobs) {
-  const where = await place.fresh(contestant);
-  const start = () => ContestantProcess.start(contestant, where);
+async function drainTogether({ testbed, library, effort }, processes, jobs) {
+  const where = await testbed.fresh(library);
+  const start = () => LibraryProcess.start(library, where);
   const workers = await Promise.all(Array.from({ length: processes }, start));
   try {
-    await fill({ place, contestant, where }, { count: jobs, bytes: effort.bytes });
+    await fill({ testbed, library, where }, { count: jobs, bytes: effort.bytes });
     await Promise.all(workers.map((worker) => worker.ask('work', { concurrency: CONCURRENCY })));
     const from = monotonicMs() + effort.warmMs;
     const to = from + effort.ms;
@@ -29,31 +29,31 @@ async function drainTogether({ place, contestant, effort }, processes, jobs) {
 }
 
 /** Fills the large backlog; answers the seconds that it took. */
-async function fillLarge({ place, contestant, where, effort, tell }, { large, fill: how }) {
+async function fillLarge({ testbed, library, where, effort, tell }, { large, fill: how }) {
   let pushed = 0;
   const startedAt = Date.now();
   const onPushed = (count) => {
     pushed += count;
     if (pushed % TOLD_EVERY < count) tell(`  ${pushed.toLocaleString('en')} jobs filled`);
   };
-  await fill({ place, contestant, where }, { ...how, count: large, bytes: effort.bytes, onPushed });
+  await fill({ testbed, library, where }, { ...how, count: large, bytes: effort.bytes, onPushed });
   return (Date.now() - startedAt) / 1_000;
 }
 
 /** The first jobs of a small backlog and of a large one, several times each. */
 async function drainBacklogs(run, plan) {
-  const { place, contestant, effort } = run;
+  const { testbed, library, effort } = run;
   const { small, large, drained, warmJobs, repeats } = plan;
   const drain = { concurrency: CONCURRENCY, warmMs: LONGEST_MS, warmJobs, ms: LONGEST_MS };
   const rates = { small: [], large: [] };
   for (let n = 0; n < repeats; n += 1) {
     const options = { ...drain, count: small, bytes: effort.bytes };
-    rates.small.push((await fillAndDrain(place, contestant, options)).perSecond);
+    rates.small.push((await fillAndDrain(testbed, library, options)).perSecond);
   }
-  const where = await place.fresh(contestant);
+  const where = await testbed.fresh(library);
   const fillSeconds = await fillLarge({ ...run, where }, plan);
   for (let n = 0; n < repeats; n += 1) {
-    const worker = await ContestantProcess.start(contestant, where);
+    const worker = await LibraryProcess.start(library, where);
     try {
       rates.large.push((await worker.ask('drain', { ...drain, count: drained })).perSecond);
     } finally {
@@ -69,12 +69,12 @@ async function drainBacklogs(run, plan) {
 
 /** Figures by the name of the measurement. `withBacklog`: false where filling the large one again would take too long. */
 export async function measureScales(run, plan, withBacklog = true) {
-  const { place, contestant, effort, measure } = run;
+  const { testbed, library, effort, measure } = run;
   const figures = {};
   for (const { bytes, jobs } of plan.payload) {
     const drain = { concurrency: CONCURRENCY, count: jobs, bytes, ms: effort.ms };
     const drained = await measure(`scales.payload.${bytes}`, () =>
-      fillAndDrain(place, contestant, { ...drain, warmMs: effort.warmMs, warmJobs: jobs / 4 }),
+      fillAndDrain(testbed, library, { ...drain, warmMs: effort.warmMs, warmJobs: jobs / 4 }),
     );
     figures[`payload.${bytes}`] = drained?.perSecond;
   }

@@ -1,21 +1,11 @@
-import { once } from 'node:events';
-import { createServer } from 'node:net';
 import { join } from 'node:path';
+import { freePort } from '../../../test/support/network/free-port.mjs';
 import { missingLine } from './printed.mjs';
 import { addMembers, compiles, keysOf, copyBetterSqlite, writePageFile } from './project.mjs';
 import { Terminal } from './terminal.mjs';
 
 /** Variables that are not passed on: those that npm sets, and those that would override the guide's .env. */
 const foreign = /^(npm_(?!config_)|npm_config_local_prefix$|INIT_CWD$|(QUEUE|DB|REDIS)_)/;
-
-async function freePort() {
-  const server = createServer().listen(0);
-  await once(server, 'listening');
-  const { port } = server.address();
-  server.close();
-  await once(server, 'close');
-  return String(port);
-}
 
 /** Runs the steps of the guide, and compares their output with what the guide shows. */
 export class Walk {
@@ -37,7 +27,7 @@ export class Walk {
 
   /** Runs the steps whose conditions are all in `holding`. `overrides` replaces values in the guide's .env. */
   async follow(steps, holding, overrides = {}) {
-    this.#port ??= await freePort();
+    this.#port ??= String(await freePort());
     this.#overrides = overrides;
     for (const step of steps) {
       if (!step.conditions.every((condition) => holding.includes(condition))) continue;

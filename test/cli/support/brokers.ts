@@ -1,9 +1,9 @@
 import { onTestFinished, vi } from 'vitest';
 import { rabbitmq } from '../../../lib/rabbitmq.js';
 import { sqs } from '../../../lib/sqs.js';
-import { bareContext } from '../../support/bare-context.js';
-import { newVhost } from '../../support/rabbitmq-servers.js';
-import { SqsEmulator } from '../../support/sqs-emulator.js';
+import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
+import { newVhost } from '../../support/rabbitmq/servers.js';
+import { SqsEmulator } from '../../support/sqs/emulator.js';
 import { isTested } from '../../support/servers.js';
 import type { Store } from './sqlite-store.js';
 
@@ -11,7 +11,7 @@ import type { Store } from './sqlite-store.js';
 async function rabbitmqStore(): Promise<Store> {
   const vhost = await newVhost();
   onTestFinished(() => vhost.remove());
-  const backend = await rabbitmq({ url: vhost.url.href })(bareContext());
+  const backend = await rabbitmq({ url: vhost.url.href })(testBackendContext());
   onTestFinished(() => backend.close());
   return { env: { QUEUE_CONNECTION: 'rabbitmq', QUEUE_RABBITMQ_URL: vhost.url.href }, backend };
 }
@@ -26,7 +26,7 @@ async function sqsStore(...queues: readonly string[]): Promise<Store> {
   vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'test');
   onTestFinished(() => void vi.unstubAllEnvs());
   const endpoint = `http://127.0.0.1:${emulator.port}`;
-  const backend = await sqs({ endpoint, region: 'us-east-1', queuePrefix: 'test_' })(bareContext());
+  const backend = await sqs({ endpoint, region: 'us-east-1', queuePrefix: 'test_' })(testBackendContext());
   onTestFinished(() => backend.close());
   const env = {
     QUEUE_CONNECTION: 'sqs',

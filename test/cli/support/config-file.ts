@@ -29,7 +29,7 @@ export function sqliteFactory({ env }: Store, name = 'DB_DATABASE'): string {
 }
 
 /** A folder whose config.mjs has a store that cannot do all that SQLite can. */
-export async function crippledFolder(store: Store, capabilities: Partial<Capabilities>): Promise<string> {
+export async function limitedFolder(store: Store, capabilities: Partial<Capabilities>): Promise<string> {
   return folderWith({
     'config.mjs': `
       const open = ${sqliteFactory(store)};
@@ -37,7 +37,7 @@ export async function crippledFolder(store: Store, capabilities: Partial<Capabil
         default: async (context) => {
           const backend = await open(context);
           const capabilities = { ...backend.capabilities, ...${JSON.stringify(capabilities)} };
-          return ${OVERRIDE}(backend, { driver: 'crippled', capabilities });
+          return ${OVERRIDE}(backend, { driver: 'limited', capabilities });
         },
       };`,
   });

@@ -1,5 +1,5 @@
 import { failJob } from './fail-job.js';
-import { newJob } from '../../support/new-job.js';
+import { newJob } from '../../support/backends/jobs.js';
 import type { QueueBackend } from '../../../lib/contract/index.js';
 
 /**

@@ -1,8 +1,8 @@
 import { onTestFinished } from 'vitest';
 import type { QueueBackend } from '../../../lib/contract/index.js';
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
-import { bareContext } from '../../support/bare-context.js';
-import { temporaryFile } from '../../support/sql-files.js';
+import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
+import { temporaryFile } from '../../support/sql/files.js';
 
 /** An empty store of a test's own: how the environment describes it, and a backend on it, as an application has it. */
 export interface Store {
@@ -11,7 +11,7 @@ export interface Store {
 }
 
 export async function opened(env: Store['env'], factory: ReturnType<typeof sql>): Promise<Store> {
-  const backend = await factory(bareContext());
+  const backend = await factory(testBackendContext());
   onTestFinished(() => backend.close());
   return { env, backend };
 }

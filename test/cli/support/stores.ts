@@ -1,9 +1,9 @@
 import { redis } from '../../../lib/redis.js';
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
-import { newPrefix } from '../../support/redis-queue.js';
-import { redisTestUrl } from '../../support/redis-servers.js';
+import { newPrefix } from '../../support/redis/queue.js';
+import { redisTestUrl } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
-import { connectionTo, driverNamed, newDatabase } from '../../support/sql-servers.js';
+import { connectionTo, driverNamed, newDatabase } from '../../support/sql/servers.js';
 import { named, opened, sqliteStore, type Store, tablePrefix } from './sqlite-store.js';
 
 export async function serverStore(name: 'postgresql' | 'mariadb', connection = 'default'): Promise<Store> {

@@ -1,4 +1,4 @@
-import { faultLedger } from './fault-environment.js';
+import { faultHistory } from './fault-environment.js';
 
 /**
  * Loaded before a worker: of three workers one sees a time of day an hour ahead, one an hour behind, one the right one.
@@ -7,8 +7,8 @@ import { faultLedger } from './fault-environment.js';
 const HOURS = [0, 1, -1] as const;
 const HOUR_MS = 3_600_000;
 
-const ledger = faultLedger();
-const hours = HOURS[Number(ledger.name.split('-')[1]) % HOURS.length] ?? 0;
+const history = faultHistory();
+const hours = HOURS[Number(history.name.split('-')[1]) % HOURS.length] ?? 0;
 
 if (hours !== 0) {
   const now = Date.now.bind(Date);
@@ -20,5 +20,5 @@ if (hours !== 0) {
     get: (target, key, receiver) =>
       key === 'now' ? shifted : (Reflect.get(target, key, receiver) as unknown),
   });
-  ledger.write({ kind: 'fault', fault: 'clock-shifted', of: ledger.name, number: 1, detail: `${hours} h` });
+  history.write({ kind: 'fault', fault: 'clock-shifted', of: history.name, number: 1, detail: `${hours} h` });
 }

@@ -7,20 +7,20 @@ import {
   type SettleOutcome,
   type StoreOutcome,
 } from '@kinetis/nestjs-queue';
-import type { LedgerWriter } from '../ledger/ledger-writer.js';
-import { Random } from '../random.js';
+import type { HistoryWriter } from '../history/history-writer.js';
+import { Random } from '../../support/random.js';
 import { withMethods } from './with-methods.js';
 
 /** How a call is made to fail: refused, or never sent, or carried out without an answer. */
 type Way = 'refused' | 'not-sent' | 'not-answered';
 
 /** A backend of which FAULT_FAILING of all calls fail, as FAULT_SEED decides; without that variable the backend as it is. */
-export function withFailingCalls(factory: BackendFactory, ledger: LedgerWriter): BackendFactory {
+export function withFailingCalls(factory: BackendFactory, history: HistoryWriter): BackendFactory {
   const share = Number(process.env['FAULT_FAILING'] ?? '0');
   if (share === 0) return factory;
   return async (context) => {
     const backend = await factory(context);
-    const calls = new FailingCalls(backend, ledger, share);
+    const calls = new FailingCalls(backend, history, share);
     return withMethods(backend, {
       store: calls.answering('store'),
       settle: calls.answering('settle'),
@@ -35,13 +35,13 @@ class FailingCalls {
 
   constructor(
     private readonly backend: QueueBackend,
-    private readonly ledger: LedgerWriter,
+    private readonly history: HistoryWriter,
     private readonly share: number,
   ) {
     this.#random = new Random(
       Number(process.env['FAULT_SEED'] ?? '0') +
-        ledger.name.length +
-        ledger.name.charCodeAt(ledger.name.length - 1),
+        history.name.length +
+        history.name.charCodeAt(history.name.length - 1),
     );
   }
 
@@ -85,10 +85,10 @@ class FailingCalls {
   #tell(way: Way, operation: string): void {
     this.#number += 1;
     const detail = `${operation} ${way}`;
-    this.ledger.write({
+    this.history.write({
       kind: 'fault',
       fault: 'injected',
-      of: this.ledger.name,
+      of: this.history.name,
       number: this.#number,
       detail,
     });

@@ -1,5 +1,5 @@
 import { Injectable } from '@nestjs/common';
-import { LedgerWriter } from '../ledger/ledger-writer.js';
+import { HistoryWriter } from '../history/history-writer.js';
 import { faultVariable } from './fault-environment.js';
 import { firstTimes } from './once.js';
 
@@ -12,7 +12,7 @@ export class FaultActs {
   readonly #blockMs = Number(faultVariable('FAULT_BLOCK_MS'));
   #number = 0;
 
-  constructor(private readonly ledger: LedgerWriter) {}
+  constructor(private readonly history: HistoryWriter) {}
 
   die(job: number): void {
     if (!firstTimes(this.#folder, `dies-${job}`, 1)) return;
@@ -30,12 +30,12 @@ export class FaultActs {
     if (!firstTimes(this.#folder, `blocks-${job}`, 1)) return;
     const number = this.#fault('blocked');
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, this.#blockMs);
-    this.ledger.write({ kind: 'healed', number });
+    this.history.write({ kind: 'healed', number });
   }
 
   #fault(fault: 'killed' | 'exited' | 'blocked'): number {
     this.#number += 1;
-    this.ledger.write({ kind: 'fault', fault, of: this.ledger.name, number: this.#number });
+    this.history.write({ kind: 'fault', fault, of: this.history.name, number: this.#number });
     return this.#number;
   }
 }

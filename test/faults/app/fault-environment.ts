@@ -5,9 +5,9 @@ import { rabbitmq, type RabbitMqOptions } from '@kinetis/nestjs-queue/rabbitmq';
 import { redis, type RedisOptions } from '@kinetis/nestjs-queue/redis';
 import { sql, type SqlOptions } from '@kinetis/nestjs-queue/sql';
 import { sqs, type SqsOptions } from '@kinetis/nestjs-queue/sqs';
-import { LedgerWriter } from '../ledger/ledger-writer.js';
+import { HistoryWriter } from '../history/history-writer.js';
 import { PLAN_FILE, type PushPlan } from './job-plan.js';
-import { lent } from './lent.backend.js';
+import { remote } from './remote.backend.js';
 
 /** How a target names its backend to a process: FAULT_CONNECTION, as JSON. */
 export type FaultConnection =
@@ -15,11 +15,11 @@ export type FaultConnection =
   | { readonly driver: 'redis'; readonly options: RedisOptions }
   | { readonly driver: 'rabbitmq'; readonly options: RabbitMqOptions }
   | { readonly driver: 'sqs'; readonly options: SqsOptions }
-  | { readonly driver: 'lent'; readonly options: { readonly path: string } };
+  | { readonly driver: 'remote'; readonly options: { readonly path: string } };
 
 export function faultVariable(name: string): string {
   const value = process.env[name];
-  if (value === undefined) throw new Error(`Expected the variable ${name}, came none: a trial sets it.`);
+  if (value === undefined) throw new Error(`Expected the variable ${name}, came none: a run sets it.`);
   return value;
 }
 
@@ -33,8 +33,8 @@ export function backendOf(connection: FaultConnection): BackendFactory {
       return rabbitmq(connection.options);
     case 'sqs':
       return sqs(connection.options);
-    case 'lent':
-      return lent(connection.options);
+    case 'remote':
+      return remote(connection.options);
   }
 }
 
@@ -42,14 +42,14 @@ export function faultConnection(): BackendFactory {
   return backendOf(JSON.parse(faultVariable('FAULT_CONNECTION')) as FaultConnection);
 }
 
-export function faultLedger(): LedgerWriter {
-  return new LedgerWriter(faultVariable('FAULT_FOLDER'), faultVariable('FAULT_PROCESS'));
+export function faultHistory(): HistoryWriter {
+  return new HistoryWriter(faultVariable('FAULT_FOLDER'), faultVariable('FAULT_PROCESS'));
 }
 
-/** How many faults the trial has begun. */
+/** How many faults the run has begun. */
 export function faultsBegun(): number {
   return (
-    readFileSync(join(faultVariable('FAULT_FOLDER'), 'trial.ledger'), 'utf8').split('"kind":"fault"').length -
+    readFileSync(join(faultVariable('FAULT_FOLDER'), 'run.history'), 'utf8').split('"kind":"fault"').length -
     1
   );
 }

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DeferJobException, Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
-import { LedgerWriter } from '../ledger/ledger-writer.js';
+import { HistoryWriter } from '../history/history-writer.js';
 import { FaultActs } from './fault-acts.js';
 import { payloadOf } from './job-plan.js';
 
@@ -18,25 +18,28 @@ export class FaultJob {
   ) {}
 
   @Handle()
-  async handle(ledger: LedgerWriter, acts: FaultActs, delivery: JobDelivery): Promise<void> {
+  async handle(history: HistoryWriter, acts: FaultActs, delivery: JobDelivery): Promise<void> {
     const line = { job: this.job, id: delivery.id, attempt: delivery.attempts };
-    ledger.write({ kind: 'start', ...line });
+    history.write({ kind: 'start', ...line });
     if (this.payload !== payloadOf(this.job, this.payload.length)) {
-      ledger.write({ kind: 'defect', text: `the payload of job ${this.job} is not the one that was pushed` });
+      history.write({
+        kind: 'defect',
+        text: `the payload of job ${this.job} is not the one that was pushed`,
+      });
     }
     if (this.kind === 'exits') acts.exit(this.job);
     if (this.kind === 'blocks') acts.block(this.job);
     await sleep(this.kind === 'slow-once' && delivery.attempts > 1 ? SHORT_MS : this.durationMs);
     const isFirst = delivery.attempts === 1 && delivery.deferrals === 0;
     if (this.kind === 'throws' || (this.kind === 'throws-once' && isFirst)) {
-      ledger.write({ kind: 'threw', ...line });
+      history.write({ kind: 'threw', ...line });
       throw new Error('as planned');
     }
     if (this.kind === 'defers-once' && isFirst) {
-      ledger.write({ kind: 'threw', ...line });
+      history.write({ kind: 'threw', ...line });
       throw new DeferJobException(0, 'as planned');
     }
-    ledger.write({ kind: 'end', ...line });
+    history.write({ kind: 'end', ...line });
     if (this.kind === 'dies-after-effect') acts.die(this.job);
   }
 }

@@ -28,7 +28,7 @@ export interface JobPlan {
   readonly payloadBytes: number;
 }
 
-/** The file in the trial's folder that holds the plans of all jobs. */
+/** The file in the run's folder that holds the plans of all jobs. */
 export const PLAN_FILE = 'plan.json';
 
 /** What the pusher is to do. */
@@ -46,7 +46,7 @@ const KEPT_FOR_A_FAULT = 25;
 
 /**
  * How many jobs may be pushed when so many faults have begun. All pushes take half a second: without some that wait for it,
- * the fault of a trial that was kept from running would come after the last.
+ * the fault of a run that was kept from running would come after the last.
  */
 export function pushesAllowed({ jobs, pushFaults }: PushPlan, faults: number): number {
   return jobs.length - KEPT_FOR_A_FAULT * Math.max(0, pushFaults - faults);

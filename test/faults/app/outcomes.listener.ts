@@ -9,15 +9,15 @@ import {
   JobSucceeded,
   OnJobEvent,
 } from '@kinetis/nestjs-queue';
-import type { SettledOperation, SettleEntry } from '../ledger/entries.js';
-import { LedgerWriter } from '../ledger/ledger-writer.js';
+import type { SettledOperation, SettleEntry } from '../history/entries.js';
+import { HistoryWriter } from '../history/history-writer.js';
 import { SentSettlements } from './sent-settlements.js';
 
 /** Writes what the worker was told about each settlement. */
 @Injectable()
 export class OutcomesListener {
   constructor(
-    private readonly ledger: LedgerWriter,
+    private readonly history: HistoryWriter,
     private readonly sent: SentSettlements,
   ) {}
 
@@ -53,10 +53,10 @@ export class OutcomesListener {
 
   @OnJobEvent(JobMalformed)
   malformed(): void {
-    this.ledger.write({ kind: 'malformed' });
+    this.history.write({ kind: 'malformed' });
   }
 
   #settled(line: Omit<SettleEntry, 'atUs' | 'process'>): void {
-    this.ledger.write({ ...line, sentUs: this.sent.takeSentUs(line.id) });
+    this.history.write({ ...line, sentUs: this.sent.takeSentUs(line.id) });
   }
 }

@@ -10,29 +10,29 @@ import {
   ServerRefused,
 } from '@kinetis/nestjs-queue';
 import { withFailingCalls } from './failing-calls.js';
-import { faultConnection, faultLedger, faultsBegun, pushPlan } from './fault-environment.js';
+import { faultConnection, faultHistory, faultsBegun, pushPlan } from './fault-environment.js';
 import { FaultJob } from './fault.job.js';
 import { type JobPlan, payloadOf, pushesAllowed } from './job-plan.js';
 import { watchLoopLag } from './loop-lag.js';
-import { StrangerJob } from './stranger.job.js';
+import { UnregisteredJob } from './unregistered.job.js';
 
 const RETRY_MS = 50;
 
-const ledger = faultLedger();
+const history = faultHistory();
 const pushes = pushPlan();
 const { jobs, lanes, pauseMs } = pushes;
 
 @Module({
   imports: [
-    KinetisQueueModule.forRoot({ connections: { default: withFailingCalls(faultConnection(), ledger) } }),
+    KinetisQueueModule.forRoot({ connections: { default: withFailingCalls(faultConnection(), history) } }),
   ],
 })
 class PusherModule {}
 
 const app = await NestFactory.createApplicationContext(PusherModule, { logger: ['error', 'warn'] });
 const queue = app.get(Queue);
-watchLoopLag(ledger);
-ledger.write({ kind: 'up', of: ledger.name });
+watchLoopLag(history);
+history.write({ kind: 'up', of: history.name });
 
 const waiting = [...jobs];
 await Promise.all(Array.from({ length: lanes }, () => pushInTurn()));
@@ -49,23 +49,23 @@ async function pushInTurn(): Promise<void> {
 /** A push that was not accepted is made again, whatever became of it. */
 async function isPushed(plan: JobPlan): Promise<boolean> {
   const { job } = plan;
-  ledger.write({ kind: 'push-try', job });
+  history.write({ kind: 'push-try', job });
   try {
-    ledger.write({ kind: 'push-ok', job, id: await push(plan) });
+    history.write({ kind: 'push-ok', job, id: await push(plan) });
     return true;
   } catch (error) {
     if (!(error instanceof QueueServerException)) {
-      ledger.write({ kind: 'defect', text: `push(): ${String(error)}` });
+      history.write({ kind: 'defect', text: `push(): ${String(error)}` });
       return true;
     }
     const isRefused = error instanceof ConnectionFailed || error instanceof ServerRefused;
-    ledger.write({ kind: isRefused ? 'push-refused' : 'push-unknown', job, error: error.code });
+    history.write({ kind: isRefused ? 'push-refused' : 'push-unknown', job, error: error.code });
     return false;
   }
 }
 
 function push({ job, kind, durationMs, payloadBytes }: JobPlan): Promise<string> {
-  if (kind === 'unknown-class') return queue.push(new StrangerJob(job));
+  if (kind === 'unknown-class') return queue.push(new UnregisteredJob(job));
   const options = { throws: { maxAttempts: 2 }, exits: { maxAttempts: 1 } }[kind as string] ?? {};
   return queue.push(new FaultJob(job, kind, durationMs, payloadOf(job, payloadBytes)), options);
 }

@@ -7,7 +7,7 @@ import type {
   Settlement,
   WaitOptions,
 } from '@kinetis/nestjs-queue';
-import { nowUs } from '../ledger/ledger-writer.js';
+import { nowUs } from '../history/history-writer.js';
 import { withMethods } from './with-methods.js';
 
 /**
@@ -51,7 +51,7 @@ export class SentSettlements {
   }
 
   readonly #noted = (item: ReservedItem): ReservedItem => {
-    // Not parsed: some trials store bytes that are no job.
+    // Not parsed: some runs store bytes that are no job.
     const id = /"id":"([0-9a-f]{32})"/.exec(Buffer.from(item.body).toString())?.[1];
     if (id !== undefined) this.#idOfReceipt.set(item.receipt, id);
     return item;

@@ -1,28 +1,28 @@
 import { Injectable, Module, type OnApplicationBootstrap } from '@nestjs/common';
 import { KinetisQueueModule, provideJobs } from '@kinetis/nestjs-queue';
-import { LedgerWriter } from '../ledger/ledger-writer.js';
+import { HistoryWriter } from '../history/history-writer.js';
 import { FaultActs } from './fault-acts.js';
-import { faultConnection, faultLedger } from './fault-environment.js';
+import { faultConnection, faultHistory } from './fault-environment.js';
 import { FaultJob } from './fault.job.js';
 import { withFailingCalls } from './failing-calls.js';
 import { watchLoopLag } from './loop-lag.js';
 import { OutcomesListener } from './outcomes.listener.js';
 import { SentSettlements } from './sent-settlements.js';
 
-const ledger = faultLedger();
+const history = faultHistory();
 const sent = new SentSettlements();
 
 @Injectable()
 class Up implements OnApplicationBootstrap {
   onApplicationBootstrap(): void {
-    watchLoopLag(ledger);
-    ledger.write({ kind: 'up', of: ledger.name });
+    watchLoopLag(history);
+    history.write({ kind: 'up', of: history.name });
   }
 }
 
 @Module({
   providers: [
-    { provide: LedgerWriter, useValue: ledger },
+    { provide: HistoryWriter, useValue: history },
     { provide: SentSettlements, useValue: sent },
     FaultActs,
     OutcomesListener,
@@ -36,7 +36,7 @@ class FaultModule {}
   imports: [
     FaultModule,
     KinetisQueueModule.forRoot({
-      connections: { default: sent.watching(withFailingCalls(faultConnection(), ledger)) },
+      connections: { default: sent.watching(withFailingCalls(faultConnection(), history)) },
     }),
   ],
 })

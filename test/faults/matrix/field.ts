@@ -1,32 +1,29 @@
-import type { FaultCell } from '../cell.js';
+import type { Scenario } from '../scenario.js';
 import type { TargetKind } from '../target.js';
-import type { TrialResult } from '../trial.js';
+import type { RunResult } from '../run/execute.js';
 
-/** One cell on one target: the trials that it had, or why it has none. */
+/** One scenario on one target: the runs that it had, or why it has none. */
 export interface Field {
-  readonly cell: FaultCell;
+  readonly scenario: Scenario;
   readonly target: TargetKind;
   /** Why it makes no sense, or what was missing; null where it was run. */
   readonly reason: string | null;
-  readonly results: TrialResult[];
-  /** What kept a trial from being held at all. */
+  readonly results: RunResult[];
+  /** What kept a run from being held at all. */
   readonly errors: string[];
 }
 
-/** The trial was held, its fault did what it should, and nothing was broken. */
-export function isClean({ verdict }: TrialResult): boolean {
+/** The run was held, its fault did what it should, and nothing was broken. */
+export function isClean({ verdict }: RunResult): boolean {
   return verdict.violations.length === 0;
 }
 
-export function sumOf(
-  results: readonly TrialResult[],
-  count: keyof TrialResult['verdict']['counts'],
-): number {
+export function sumOf(results: readonly RunResult[], count: keyof RunResult['verdict']['counts']): number {
   return results.reduce((sum, { verdict }) => sum + verdict.counts[count], 0);
 }
 
-/** How many second deliveries, or copies of a repeated push, had a cause that the ledgers show. */
-export function explainedOf(results: readonly TrialResult[]): number {
+/** How many second deliveries, or copies of a repeated push, had a cause that the histories show. */
+export function explainedOf(results: readonly RunResult[]): number {
   return results
     .flatMap(({ verdict }) => Object.values(verdict.causes))
     .reduce((sum, count) => sum + count, 0);

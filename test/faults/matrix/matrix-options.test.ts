@@ -1,28 +1,28 @@
 import { describe, expect, it } from 'vitest';
 import { TARGET_NAMES } from '../target.js';
-import { CELLS } from './cells.js';
+import { SCENARIOS } from '../scenarios/index.js';
 import { matrixOptions, USAGE } from './matrix-options.js';
 
 describe('the options of a run of the matrix', () => {
-  it('are every cell on every target, once, when nothing is said', () => {
+  it('are every scenario on every target, once, when nothing is said', () => {
     const options = matrixOptions([]);
-    expect(options).toMatchObject({ targets: TARGET_NAMES, trials: 1, json: null, writesDocs: false });
-    expect(options?.cells).toEqual(CELLS.map(({ name }) => name));
+    expect(options).toMatchObject({ targets: TARGET_NAMES, runs: 1, json: null, writesDocs: false });
+    expect(options?.scenarios).toEqual(SCENARIOS.map(({ name }) => name));
   });
 
-  it('narrow cells and targets by one list', () => {
+  it('narrow scenarios and targets by one list', () => {
     const options = matrixOptions(['--only=worker-killed,redis', '--only=sqs', '--seed=7', '--trials=3']);
     expect(options).toMatchObject({
-      cells: ['worker-killed'],
+      scenarios: ['worker-killed'],
       targets: ['redis', 'sqs'],
       seed: 7,
-      trials: 3,
+      runs: 3,
     });
   });
 
-  it('hold more trials for a release', () => {
-    expect(matrixOptions(['--release'])?.trials).toBeGreaterThan(1);
-    expect(matrixOptions(['--release', '--trials=2'])?.trials).toBe(2);
+  it('hold more runs for a release', () => {
+    expect(matrixOptions(['--release'])?.runs).toBeGreaterThan(1);
+    expect(matrixOptions(['--release', '--trials=2'])?.runs).toBe(2);
   });
 
   it('have no limit of time unless one is given', () => {
@@ -37,13 +37,13 @@ describe('the options of a run of the matrix', () => {
     expect(() => matrixOptions(['--nosuch'])).toThrow(/nosuch/);
   });
 
-  it('are all in the usage, with every cell and target', () => {
+  it('are all in the usage, with every scenario and target', () => {
     expect(matrixOptions(['--help'])).toBeNull();
-    for (const { name } of CELLS) expect(USAGE).toContain(name);
+    for (const { name } of SCENARIOS) expect(USAGE).toContain(name);
     for (const name of TARGET_NAMES) expect(USAGE).toContain(name);
   });
 
-  it('take no two cells by one name', () => {
-    expect(new Set(CELLS.map(({ name }) => name)).size).toBe(CELLS.length);
+  it('take no two scenarios by one name', () => {
+    expect(new Set(SCENARIOS.map(({ name }) => name)).size).toBe(SCENARIOS.length);
   });
 });

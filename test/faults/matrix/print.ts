@@ -1,16 +1,16 @@
-import type { TrialResult } from '../trial.js';
+import type { RunResult } from '../run/execute.js';
 import { explainedOf, type Field, isClean, sumOf } from './field.js';
 
 const SHOWN_LINES = 12;
 const SHOWN_VIOLATIONS = 5;
 
-/** A line a trial, and below it what was broken, with the lines that show it and how to see it again. */
-export function printTrial(result: TrialResult): void {
-  const { cell, target, seed, verdict, durationMs, folder } = result;
+/** A line a run, and below it what was broken, with the lines that show it and how to see it again. */
+export function printRun(result: RunResult): void {
+  const { scenario, target, seed, verdict, durationMs, folder } = result;
   const { accepted, lost, duplicated, recovered } = verdict.counts;
   const seconds = (durationMs / 1_000).toFixed(1);
   console.log(
-    `${isClean(result) ? 'ok    ' : 'FAILED'} ${cell} on ${target}, seed ${seed}: ${accepted} accepted, ${lost} lost, ` +
+    `${isClean(result) ? 'ok    ' : 'FAILED'} ${scenario} on ${target}, seed ${seed}: ${accepted} accepted, ${lost} lost, ` +
       `${duplicated} duplicated (${causesOf(result)}), ${recovered} recovered, ${seconds} s`,
   );
   for (const { promise, rule, text, lines } of verdict.violations.slice(0, SHOWN_VIOLATIONS)) {
@@ -21,12 +21,12 @@ export function printTrial(result: TrialResult): void {
   if (more > 0) console.log(`       and ${more} more`);
   if (folder !== null) {
     console.log(
-      `       again: npm run test:faults -- --only=${cell},${target} --seed=${seed}; its ledgers: ${folder}`,
+      `       again: npm run test:faults -- --only=${scenario},${target} --seed=${seed}; its histories: ${folder}`,
     );
   }
 }
 
-function causesOf({ verdict }: TrialResult): string {
+function causesOf({ verdict }: RunResult): string {
   const causes = Object.entries(verdict.causes).map(([cause, count]) => `${cause} ${count}`);
   return causes.length === 0 ? 'no causes' : causes.join(', ');
 }
@@ -45,33 +45,35 @@ export function fieldText({ reason, results, errors }: Field): string {
   return `${clean}/${held}: ${counts.join(' ')}`;
 }
 
-/** The table: rows cells, columns targets, and below it why a field is empty. */
+/** The table: rows scenarios, columns targets, and below it why a field is empty. */
 export function printTable(fields: readonly Field[]): void {
   const targets = [...new Set(fields.map(({ target }) => target.name))];
-  const rows = [...new Set(fields.map(({ cell }) => cell))].map((cell) => [
-    cell.title,
+  const rows = [...new Set(fields.map(({ scenario }) => scenario))].map((scenario) => [
+    scenario.title,
     ...targets.map((name) => {
-      const field = fields.find((candidate) => candidate.cell === cell && candidate.target.name === name);
+      const field = fields.find(
+        (candidate) => candidate.scenario === scenario && candidate.target.name === name,
+      );
       return field === undefined ? '' : fieldText(field);
     }),
   ]);
   console.log(
-    '\nclean/held trials: jobs accepted, lost, duplicated (second deliveries with a cause), recovered\n',
+    '\nclean/held runs: jobs accepted, lost, duplicated (second deliveries with a cause), recovered\n',
   );
   for (const row of [['', ...targets], ...rows]) console.log(row.join(' | '));
   console.log('\n–: does not apply');
   const reasons = new Map<string, string[]>();
-  for (const { cell, target, reason } of fields) {
+  for (const { scenario, target, reason } of fields) {
     if (reason !== null)
-      reasons.set(reason, [...(reasons.get(reason) ?? []), `${cell.name} on ${target.name}`]);
+      reasons.set(reason, [...(reasons.get(reason) ?? []), `${scenario.name} on ${target.name}`]);
   }
   for (const [reason, where] of reasons) console.log(`  ${reason}: ${where.join(', ')}`);
 }
 
 /** What failed, once more: of a long log the end is what is read. */
 export function printFailures(fields: readonly Field[]): void {
-  for (const { cell, target, results, errors } of fields) {
-    for (const result of results) if (!isClean(result)) printTrial(result);
-    for (const error of errors) console.log(`FAILED ${cell.name} on ${target.name}: ${error}`);
+  for (const { scenario, target, results, errors } of fields) {
+    for (const result of results) if (!isClean(result)) printRun(result);
+    for (const error of errors) console.log(`FAILED ${scenario.name} on ${target.name}: ${error}`);
   }
 }

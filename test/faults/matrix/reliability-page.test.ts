@@ -1,16 +1,16 @@
 import { format, resolveConfig } from 'prettier';
 import { describe, expect, it } from 'vitest';
-import type { Violation } from '../judge/verdict.js';
+import type { Violation } from '../checker/verdict.js';
 import { memoryTarget } from '../targets/memory.target.js';
-import type { TrialResult } from '../trial.js';
-import { CELLS } from './cells.js';
+import type { RunResult } from '../run/execute.js';
+import { SCENARIOS } from '../scenarios/index.js';
 import type { Field } from './field.js';
 import { matrixOptions, type MatrixOptions } from './matrix-options.js';
 import { reliabilityPage } from './reliability-page.js';
 
 const options = matrixOptions(['--seed=5', '--trials=100']) as MatrixOptions;
 
-function result(seed: number, violations: readonly Violation[] = []): TrialResult {
+function result(seed: number, violations: readonly Violation[] = []): RunResult {
   const counts = {
     attempted: 200,
     accepted: 200,
@@ -21,13 +21,13 @@ function result(seed: number, violations: readonly Violation[] = []): TrialResul
     recovered: 1,
   };
   const verdict = { counts, causes: { returned: 2 }, violations };
-  return { cell: 'c', target: 'memory', seed, verdict, durationMs: 1, folder: null };
+  return { scenario: 'c', target: 'memory', seed, verdict, durationMs: 1, folder: null };
 }
 
-function fieldOf(results: TrialResult[], reason: string | null = null, errors: string[] = []): Field {
-  const [cell] = CELLS;
-  if (cell === undefined) throw new Error('Expected a cell.');
-  return { cell, target: memoryTarget, reason, results, errors };
+function fieldOf(results: RunResult[], reason: string | null = null, errors: string[] = []): Field {
+  const [scenario] = SCENARIOS;
+  if (scenario === undefined) throw new Error('Expected a scenario.');
+  return { scenario, target: memoryTarget, reason, results, errors };
 }
 
 const clean = Array.from({ length: 100 }, (_, round) => result(5 + round));

@@ -10,7 +10,7 @@ export function reliabilityPage(fields: readonly Field[], options: MatrixOptions
   const errors = held.reduce((sum, field) => sum + field.errors.length, 0);
   return `# Fault testing
 
-This page is the report of \`npm run test:faults -- --seed=${options.seed} --trials=${options.trials} --write-docs\`, on
+This page is the report of \`npm run test:faults -- --seed=${options.seed} --trials=${options.runs} --write-docs\`, on
 Node ${process.versions.node} and ${cpus().length} cores (${cpus()[0]?.model.trim()}).
 
 <!-- prettier-ignore-start -->
@@ -51,11 +51,11 @@ function boundText(count: number, clean: number): string {
 
 function tableOf(fields: readonly Field[]): string {
   const targets = [...new Set(fields.map(({ target }) => target.name))];
-  const rows = [...new Set(fields.map(({ cell }) => cell))].map((cell) => {
+  const rows = [...new Set(fields.map(({ scenario }) => scenario))].map((scenario) => {
     const own = targets.map((name) =>
-      fields.find((field) => field.cell === cell && field.target.name === name),
+      fields.find((field) => field.scenario === scenario && field.target.name === name),
     );
-    return `| ${[cell.title, ...own.map((field) => (field === undefined ? '' : shortText(field)))].join(' | ')} |`;
+    return `| ${[scenario.title, ...own.map((field) => (field === undefined ? '' : shortText(field)))].join(' | ')} |`;
   });
   return [`| | ${targets.join(' | ')} |`, `| --- | ${targets.map(() => '---').join(' | ')} |`, ...rows].join(
     '\n',
@@ -80,14 +80,14 @@ function reasonsOf(fields: readonly Field[]): string {
 }
 
 function failuresOf(fields: readonly Field[]): string {
-  const lines = fields.flatMap(({ cell, target, results, errors }) => [
+  const lines = fields.flatMap(({ scenario, target, results, errors }) => [
     ...results.flatMap(({ seed, verdict }) =>
       verdict.violations.map(
         ({ promise, rule, text }) =>
-          `- ${cell.title}, ${target.name}, seed ${seed}: ${promise} ${rule}: ${text}.`,
+          `- ${scenario.title}, ${target.name}, seed ${seed}: ${promise} ${rule}: ${text}.`,
       ),
     ),
-    ...errors.map((error) => `- ${cell.title}, ${target.name}: the run could not start: ${error}`),
+    ...errors.map((error) => `- ${scenario.title}, ${target.name}: the run could not start: ${error}`),
   ]);
   return lines.length === 0 ? '' : ['', '## Failures', '', ...lines, ''].join('\n');
 }

@@ -2,9 +2,8 @@ import { type ChildProcess, fork, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Finding, findingOf } from './finding.js';
-import type { CaughtByJudge, CaughtByTests } from './mutant.js';
-import type { StoreName } from './stores.js';
+import { type Finding, findingOf } from './verdict.js';
+import type { CaughtByChecker, CaughtByTests, StoreName } from './mutant.js';
 
 const VITEST = 'node_modules/vitest/vitest.mjs';
 
@@ -55,16 +54,16 @@ export function askCases(
 }
 
 /**
- * What the judge finds in a trial with processes of a copy of the library, which `good`, the other, runs. Without rules
- * the trial has to be clean.
+ * What the checker finds in a run with processes of a copy of the library, which `good`, the other, runs. Without rules
+ * the run has to be clean.
  */
-export async function askJudge(
+export async function askChecker(
   good: string,
   copy: string,
-  { cell, target, seed, rules }: Omit<CaughtByJudge, 'rules'> & { readonly rules: readonly string[] },
+  { scenario, target, seed, rules }: Omit<CaughtByChecker, 'rules'> & { readonly rules: readonly string[] },
 ): Promise<readonly Finding[]> {
-  const module = join(good, 'test/faults/mutants/run-trial.js');
-  return sentBy(module, [cell, target, String(seed), ...rules], copy);
+  const module = join(good, 'test/faults/mutants/run-scenario.js');
+  return sentBy(module, [scenario, target, String(seed), ...rules], copy);
 }
 
 interface TestReport {

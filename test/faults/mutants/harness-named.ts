@@ -1,6 +1,6 @@
 import type { ConformanceHarness } from '../../../lib/testing.js';
 import { memoryHarness } from '../../support/conformance/memory-harness.js';
-import type { StoreName } from './stores.js';
+import type { StoreName } from './mutant.js';
 
 interface OpenedHarness {
   readonly harness: ConformanceHarness;
@@ -9,7 +9,7 @@ interface OpenedHarness {
 
 async function openSql(name: 'postgresql' | 'mariadb'): Promise<OpenedHarness> {
   const { openSqlServerHarness } = await import('../../support/conformance/sql-server-harness.js');
-  const { driverNamed } = await import('../../support/sql-servers.js');
+  const { driverNamed } = await import('../../support/sql/servers.js');
   return openSqlServerHarness(driverNamed(name));
 }
 

@@ -4,8 +4,7 @@ import { dirname, join, relative } from 'node:path';
 import { promisify } from 'node:util';
 import typescript from 'typescript';
 import { transformWithOxc } from 'vite';
-import type { SourcePatch } from './mutant.js';
-import { patched } from './source-patch.js';
+import { patched, type SourcePatch } from './mutant.js';
 
 /** What every copy holds of the project. */
 const FOLDERS = ['lib', 'migrations', 'test/support', 'test/faults'];
@@ -100,7 +99,7 @@ export async function compileGoodCopy(
   await embedSources(copy);
 }
 
-/** The processes of fault trials are looked for where the project builds them. */
+/** The processes of fault runs are looked for where the project builds them. */
 async function linkFaultApp(copy: string): Promise<void> {
   await mkdir(join(copy, 'build'), { recursive: true });
   await symlink('../test/faults', join(copy, 'build/faults'));

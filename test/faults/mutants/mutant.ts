@@ -1,5 +1,18 @@
 import type { TargetName } from '../target.js';
-import type { StoreName } from './stores.js';
+
+/** Stores that the suite is run on, and the backend, by its name in KINETIS_TEST_BACKENDS, that each needs. */
+export const stores = {
+  memory: 'memory',
+  sqlite: 'sqlite',
+  postgresql: 'postgres',
+  mariadb: 'mariadb',
+  redis: 'redis',
+  'rabbitmq, ladder': 'rabbitmq',
+  'rabbitmq, hold': 'rabbitmq',
+  sqs: 'sqs',
+} as const;
+
+export type StoreName = keyof typeof stores;
 
 /** A place in the sources of the library, and what stands there instead. */
 export interface SourcePatch {
@@ -26,25 +39,41 @@ export interface CaughtByTests {
   readonly backend?: string;
 }
 
-/** A fault trial whose processes run the broken library, and rules of the judge that it has to break. */
-export interface CaughtByJudge {
-  /** The file of the cell, from test/faults/cells/ on: `process/worker-killed`. */
-  readonly cell: string;
+/** A fault run whose processes run the broken library, and rules of the checker that it has to break. */
+export interface CaughtByChecker {
+  /** The name of the scenario, such as `worker-killed`. */
+  readonly scenario: string;
   readonly target: TargetName;
   readonly seed: number;
   readonly rules: readonly [string, ...string[]];
 }
 
-export type CaughtBy = CaughtByCases | CaughtByTests | CaughtByJudge;
+export type CaughtBy = CaughtByCases | CaughtByTests | CaughtByChecker;
 
 /** The library, broken in one way: all of the patches together. */
 export interface SourceMutant {
   readonly patches: readonly [SourcePatch, ...SourcePatch[]];
   /** Each case and each test that is named has to fail, each rule to be broken. */
   readonly caughtBy: CaughtBy;
-  /** The judge of fault trials has to notice as well. */
-  readonly judged?: CaughtByJudge;
+  /** The checker of fault runs has to notice as well. */
+  readonly alsoCaughtBy?: CaughtByChecker;
 }
 
 /** Mutants by what they do wrong. */
 export type SourceMutants = { readonly [what: string]: SourceMutant };
+
+/**
+ * The text of a source with a patch applied. Throws where the text to replace does not stand in it exactly once: the
+ * source has moved on, and the mutant has to follow it.
+ */
+export function patched(source: string, { file, find, replace }: SourcePatch): string {
+  const pieces = source.split(find);
+  if (pieces.length !== 2) {
+    throw new Error(
+      `${file}: expected the text of a mutant to stand in it exactly once, came ${pieces.length - 1} times; follow the ` +
+        `source with the mutant:\n${find}`,
+    );
+  }
+  if (find === replace) throw new Error(`${file}: expected a mutant to change the text, came the same.`);
+  return pieces.join(replace);
+}

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { sourceMutants } from './index.js';
-import { patched } from './source-patch.js';
+import { patched } from './mutant.js';
 
 // Only the release tier runs the mutants. This notices much sooner that one no longer fits the source.
 test.each(Object.entries(sourceMutants))('the mutant "%s" still applies', (_, { patches, caughtBy }) => {

@@ -44,7 +44,7 @@ export const rabbitMqMutants: SourceMutants = {
       ),
     ],
     caughtBy: caughtBy('consume: a consumer that was cut off is told, and what it held comes again'),
-    judged: { cell: 'process/worker-killed', target: 'rabbitmq', seed: 1, rules: ['lost'] },
+    alsoCaughtBy: { scenario: 'worker-killed', target: 'rabbitmq', seed: 1, rules: ['lost'] },
   },
   'rabbitmq takes a queue that just starts for trouble': {
     patches: [code('connection', '!== INTERNAL_ERROR) throw error;', '=== INTERNAL_ERROR) throw error;')],

@@ -2,9 +2,9 @@
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type ConformanceCase, type ConformanceHarness, planConformance } from '../../../lib/testing.js';
-import { type Finding, findingOf } from './finding.js';
+import { type Finding, findingOf } from './verdict.js';
 import { openHarness } from './harness-named.js';
-import type { StoreName } from './stores.js';
+import type { StoreName } from './mutant.js';
 
 /** A case that hangs has not caught the mutant. */
 const LONGEST_CASE_MS = 90_000;

@@ -21,7 +21,7 @@ export const workerMutants: SourceMutants = {
       'one-transition',
       'the order of a delivery is scope, telemetry, handler, settlement, report, disposal',
     ),
-    judged: { cell: 'process/worker-killed', target: 'redis', seed: 1, rules: ['lost'] },
+    alsoCaughtBy: { scenario: 'worker-killed', target: 'redis', seed: 1, rules: ['lost'] },
   },
   'a worker settles twice': {
     patches: [

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { privateServer, started } from '../../support/private-server.js';
+import { privateServer, started } from '../../support/processes/private-server.js';
 
 test('a server that does not come up leaves no process and no files', async () => {
   vi.useFakeTimers({ toFake: ['Date'] });

@@ -3,7 +3,7 @@ import {
   type AnswerReader,
   type RequestPurpose,
   TcpProxy,
-} from '../../support/tcp-proxy.js';
+} from '../../support/network/tcp-proxy.js';
 import type { FaultProxy, Role } from '../target.js';
 
 /** Where a server takes connections. */

@@ -7,7 +7,7 @@ import { mariadbTarget, postgresTarget } from './sql-server.target.js';
 import { sqliteTarget } from './sqlite.target.js';
 import { sqsTarget } from './sqs.target.js';
 
-/** Every backend that trials run on. */
+/** Every backend that runs run on. */
 export const TARGETS: Readonly<Record<TargetName, TargetKind>> = {
   memory: memoryTarget,
   sqlite: sqliteTarget,

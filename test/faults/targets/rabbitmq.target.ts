@@ -4,11 +4,11 @@ import { deadQueueName, workQueueName, workTopology } from '../../../lib/backend
 import { ladderQueues, ladderTopology } from '../../../lib/backends/rabbitmq/delays.js';
 import { type TopologyOptions, rabbitMqSettings } from '../../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { rabbitmq, type RabbitMqOptions } from '../../../lib/rabbitmq.js';
-import { amqpConfirmations, amqpRequests } from '../../support/amqp-requests.js';
-import { newPrivateRabbitmq } from '../../support/private-rabbitmq.js';
-import { started } from '../../support/private-server.js';
-import { declare } from '../../support/rabbitmq-declare.js';
-import { rabbitmqTestUrl } from '../../support/rabbitmq-servers.js';
+import { amqpConfirmations, amqpRequests } from '../../support/rabbitmq/amqp-frames.js';
+import { newPrivateRabbitmq } from '../../support/rabbitmq/private-server.js';
+import { started } from '../../support/processes/private-server.js';
+import { declare } from '../../support/rabbitmq/queue.js';
+import { rabbitmqTestUrl } from '../../support/rabbitmq/servers.js';
 import { type DeliveryRules, FAULT_QUEUE, type OpenTargetOptions, type TargetKind } from '../target.js';
 import { FENCED_LEASES } from './delivery-rules.js';
 import { faultEnvironment } from './fault-environment.js';
@@ -23,7 +23,7 @@ const PROTOCOL: Protocol = {
   answers: amqpConfirmations,
   answersSettlements: false,
 };
-/** A silent broker is given up on soon, and so is a silent worker, so that a trial ends in seconds. */
+/** A silent broker is given up on soon, and so is a silent worker, so that a run ends in seconds. */
 const HEARTBEAT_SECONDS = 1;
 const TIMEOUT_MS = 1_500;
 const DIRECTORY_WRITTEN_MS = 1_500;
@@ -93,7 +93,7 @@ async function declareLongAgo(url: URL, topology: TopologyOptions): Promise<void
   const channel = await connection.createChannel();
   const settings = rabbitMqSettings(topology);
   await declare(channel, workTopology(settings, FAULT_QUEUE));
-  // Where a job of a trial waits when it is released.
+  // Where a job of a run waits when it is released.
   await declare(
     channel,
     ladderTopology(workQueueName(settings.queuePrefix, FAULT_QUEUE), settings.queueType, 0),

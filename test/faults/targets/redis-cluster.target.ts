@@ -1,8 +1,8 @@
 import { queueKey } from '../../../lib/backends/redis/keyspace.js';
 import { redis, type RedisOptions } from '../../../lib/redis.js';
 import { waitFor } from '../../support/eventually.js';
-import { type PrivateRedisCluster, startRedisCluster } from '../../support/private-redis-cluster.js';
-import type { PrivateRedis } from '../../support/private-redis.js';
+import { type PrivateRedisCluster, startRedisCluster } from '../../support/redis/private-cluster.js';
+import type { PrivateRedis } from '../../support/redis/private-server.js';
 import { FAULT_QUEUE, type FaultServer, type TargetKind } from '../target.js';
 import { FENCED_LEASES } from './delivery-rules.js';
 import { faultEnvironment } from './fault-environment.js';

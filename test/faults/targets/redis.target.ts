@@ -1,7 +1,7 @@
 import { redis, type RedisOptions } from '../../../lib/redis.js';
-import { PrivateRedis } from '../../support/private-redis.js';
-import { redisAnswers, redisRequests } from '../../support/redis-requests.js';
-import { deleteKeys, plainClient, redisTestUrl } from '../../support/redis-servers.js';
+import { PrivateRedis } from '../../support/redis/private-server.js';
+import { redisAnswers, redisRequests } from '../../support/redis/requests.js';
+import { deleteKeys, plainClient, redisTestUrl } from '../../support/redis/servers.js';
 import type { TargetKind } from '../target.js';
 import { FENCED_LEASES } from './delivery-rules.js';
 import { faultEnvironment } from './fault-environment.js';
@@ -18,7 +18,7 @@ export const REDIS_PROTOCOL: Protocol = {
 };
 /** What is answered is on disk. */
 export const DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always'];
-/** A silent server is given up on soon, so that a trial ends in seconds. */
+/** A silent server is given up on soon, so that a run ends in seconds. */
 export const COMMAND_TIMEOUT_MS = 1_500;
 
 export const redisTarget: TargetKind = {

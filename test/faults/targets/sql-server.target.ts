@@ -1,9 +1,9 @@
 import { migrateSqlQueue, sql, type SqlOptions } from '../../../lib/sql.js';
-import { newPrivateMariadb } from '../../support/private-mariadb.js';
-import { newPrivatePostgres } from '../../support/private-postgres.js';
-import { type PrivateServer, started } from '../../support/private-server.js';
-import { sqlRequests } from '../../support/sql-requests.js';
-import { driverNamed, type ServerAddress, type ServerDriver } from '../../support/sql-servers.js';
+import { newPrivateMariadb } from '../../support/sql/private-mariadb.js';
+import { newPrivatePostgres } from '../../support/sql/private-postgres.js';
+import { type PrivateServer, started } from '../../support/processes/private-server.js';
+import { sqlRequests } from '../../support/sql/requests.js';
+import { driverNamed, type ServerAddress, type ServerDriver } from '../../support/sql/servers.js';
 import type { OpenTargetOptions, Role, TargetKind } from '../target.js';
 import { FENCED_LEASES } from './delivery-rules.js';
 import { faultEnvironment } from './fault-environment.js';
@@ -14,9 +14,9 @@ import { newTestName } from './test-name.js';
 import { onlyAddress, openWays } from './ways.js';
 
 const PROTOCOL: Protocol = { requests: sqlRequests, answersSettlements: true };
-/** A silent server is given up on soon, so that a trial ends in seconds. */
+/** A silent server is given up on soon, so that a run ends in seconds. */
 const COMMAND_TIMEOUT_MS = 1_500;
-/** A worker that is frozen within a transaction keeps its rows for so long, and a trial waits for them. */
+/** A worker that is frozen within a transaction keeps its rows for so long, and a run waits for them. */
 const FROZEN_TIMEOUT_MS = 10_000;
 
 interface SqlServer {
@@ -52,7 +52,7 @@ function targetOf(server: SqlServer): TargetKind {
   return { ...kind, open: (options) => open(server, kind, options) };
 }
 
-/** A database of the trial's own, on a server of its own where that is to be killed. */
+/** A database of the run's own, on a server of its own where that is to be killed. */
 async function open(
   { driver, first, newServer, drop }: SqlServer,
   kind: Pick<TargetKind, 'name' | 'rules'>,

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { migrateSqlQueue, sql, type SqlOptions } from '../../../lib/sql.js';
-import { temporaryFolder } from '../../support/sqlite-queue.js';
+import { temporaryFolder } from '../../support/sql/sqlite-queue.js';
 import type { TargetKind } from '../target.js';
 import { FENCED_LEASES } from './delivery-rules.js';
 import { faultEnvironment } from './fault-environment.js';

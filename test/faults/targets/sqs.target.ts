@@ -1,8 +1,8 @@
 import { fileURLToPath } from 'node:url';
 import { sqs, type SqsOptions } from '../../../lib/sqs.js';
-import { privateServer, started } from '../../support/private-server.js';
-import { freePort } from '../../support/server-child.js';
-import { sqsRequests } from '../../support/sqs-requests.js';
+import { privateServer, started } from '../../support/processes/private-server.js';
+import { freePort } from '../../support/network/free-port.mjs';
+import { sqsRequests } from '../../support/sqs/requests.js';
 import { FAULT_QUEUE, type FaultServer, type Leftovers, type TargetKind } from '../target.js';
 import { FENCED_LEASES } from './delivery-rules.js';
 import { faultEnvironment } from './fault-environment.js';
@@ -12,7 +12,7 @@ import { storedTarget } from './stored-target.js';
 import { onlyAddress, openWays } from './ways.js';
 
 const PROTOCOL: Protocol = { requests: sqsRequests, answersSettlements: true };
-const EMULATOR = fileURLToPath(new URL('../../support/sqs-emulator-process.mjs', import.meta.url));
+const EMULATOR = fileURLToPath(new URL('../../support/sqs/emulator-process.mjs', import.meta.url));
 const REQUEST_TIMEOUT_MS = 1_500;
 
 /** The emulator keeps its queues in memory: it can be stopped, and not killed. */

@@ -1,7 +1,6 @@
 import type { BackendFactory } from '../../../lib/contract/index.js';
 import type { DirectQueue, FaultTarget, Role, TargetKind } from '../target.js';
-import { openDirectQueue } from '../direct-queue.js';
-import { leftoversOf } from '../leftovers.js';
+import { leftoversOf, openDirectQueue } from '../direct-queue.js';
 
 /** What the targets whose jobs outlive a process differ in. */
 export interface StoredTargetParts extends Pick<FaultTarget, 'server' | 'proxies' | 'leaseSeconds'> {
@@ -11,7 +10,7 @@ export interface StoredTargetParts extends Pick<FaultTarget, 'server' | 'proxies
   readonly direct: BackendFactory;
   /** Other counts than the backend's own. */
   readonly leftovers?: FaultTarget['leftovers'];
-  /** Removes what was made for the trial, when every connection to it is closed. */
+  /** Removes what was made for the run, when every connection to it is closed. */
   remove(): Promise<void>;
 }
 

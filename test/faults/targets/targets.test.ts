@@ -4,7 +4,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import type { QueueBackend } from '../../../lib/contract/index.js';
 import { testBackendContext } from '../../../lib/testing.js';
 import { waitFor } from '../../support/eventually.js';
-import { newJob } from '../../support/sql-files.js';
+import { newJob } from '../../support/sql/files.js';
 import { isTested } from '../../support/servers.js';
 import { backendOf, type FaultConnection } from '../app/fault-environment.js';
 import { FAULT_QUEUE, type FaultTarget, type Role, type TargetNeeds } from '../target.js';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { waitFor } from '../../support/eventually.js';
-import { TcpProxy, type TcpProxyOptions } from '../../support/tcp-proxy.js';
+import { TcpProxy, type TcpProxyOptions } from '../../support/network/tcp-proxy.js';
 
 /** A server that answers each chunk with its text in capitals, and remembers what it heard. */
 class Shouter {

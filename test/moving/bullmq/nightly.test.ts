@@ -1,9 +1,9 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { newPrefix } from '../../support/redis-queue.js';
-import { redisTestUrl } from '../../support/redis-servers.js';
+import { newPrefix } from '../../support/redis/queue.js';
+import { redisTestUrl } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
 import { redis } from '../../../lib/redis.js';
-import { bareContext } from '../../support/bare-context.js';
+import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
 
 test.runIf(isTested('redis'))('the nightly script pushes one job a day, however often it runs', async () => {
   const { prefix } = newPrefix();
@@ -17,7 +17,7 @@ test.runIf(isTested('redis'))('the nightly script pushes one job a day, however 
     vi.resetModules();
     await import('./nightly.js');
   }
-  const backend = await redis({ url, prefix })(bareContext());
+  const backend = await redis({ url, prefix })(testBackendContext());
   onTestFinished(() => backend.close());
   expect(await backend.count('articles')).toMatchObject({ ready: 1, delayed: 0 });
 });

@@ -3,7 +3,7 @@ import { Queue } from '@kinetis/nestjs-queue';
 import { drain, recordQueues } from '@kinetis/nestjs-queue/testing';
 import { migrateSqlQueue } from '@kinetis/nestjs-queue/sql';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { driverNamed, newDatabase, urlOf } from '../../support/sql-servers.js';
+import { driverNamed, newDatabase, urlOf } from '../../support/sql/servers.js';
 import { isTested } from '../../support/servers.js';
 import { drainOrders, type OldBoss, type OldJob } from './drain-orders.js';
 import { ImportOrders, Orders } from './import-orders.job.js';

@@ -18,8 +18,8 @@ import {
 } from '../../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { DEFERRED_RANK, newHeader } from '../../../lib/contract/index.js';
 import { waitFor } from '../../support/eventually.js';
-import { declare } from '../../support/rabbitmq-declare.js';
-import { newVhost, type TestVhost } from '../../support/rabbitmq-servers.js';
+import { declare } from '../../support/rabbitmq/queue.js';
+import { newVhost, type TestVhost } from '../../support/rabbitmq/servers.js';
 import { isTested } from '../../support/servers.js';
 
 const id = '0123456789abcdef0123456789abcdef';

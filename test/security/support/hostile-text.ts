@@ -1,3 +1,5 @@
+import { Random } from '../../support/random.js';
+
 /** Pieces of text that escaping, quoting, or a protocol could stumble over. */
 const PIECES: readonly string[] = [
   "'",
@@ -76,13 +78,8 @@ const PIECES: readonly string[] = [
 
 /** A generator of numbers from 0 to 1 that a seed repeats. */
 export function seeded(seed: number): () => number {
-  let state = seed >>> 0;
-  return () => {
-    state = (state + 0x6d2b79f5) >>> 0;
-    let mixed = Math.imul(state ^ (state >>> 15), 1 | state);
-    mixed = (mixed + Math.imul(mixed ^ (mixed >>> 7), 61 | mixed)) ^ mixed;
-    return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32;
-  };
+  const random = new Random(seed);
+  return () => random.next();
 }
 
 /** `count` different texts of up to `most` pieces, each piece by itself first. */

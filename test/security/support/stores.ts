@@ -6,7 +6,7 @@ import { openSqlServerHarness } from '../../support/conformance/sql-server-harne
 import { openSqliteHarness } from '../../support/conformance/sqlite-harness.js';
 import { openSqsHarness } from '../../support/conformance/sqs-harness.js';
 import { isTested } from '../../support/servers.js';
-import { driverNamed } from '../../support/sql-servers.js';
+import { driverNamed } from '../../support/sql/servers.js';
 
 /** A store of one backend, and what removes it. */
 export interface TestStore {

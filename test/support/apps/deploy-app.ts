@@ -12,18 +12,18 @@ import {
   provideJobs,
   runWorker,
 } from '@kinetis/nestjs-queue';
-import { fixtureConnection, fixtureLedger } from './fixture-environment.js';
-import { Ledger } from './ledger.js';
+import { fixtureConnection, fixtureHistory } from './fixture-environment.js';
+import { History } from './history.js';
 
 /** Writes down what comes back, with the reason that today's code gave. */
 @Injectable()
 class DeployOutcomes {
-  constructor(private readonly ledger: Ledger) {}
+  constructor(private readonly history: History) {}
 
   @OnJobEvent(JobDeferred, JobReleased, JobFailedPermanently)
   record(event: JobEvent): void {
     const error: unknown = 'error' in event ? event.error : null;
-    this.ledger.write(event.constructor.name, {
+    this.history.write(event.constructor.name, {
       id: event.id,
       attempt: event.attempts,
       reason: error instanceof JobReconstructionException ? error.reason : null,
@@ -33,7 +33,7 @@ class DeployOutcomes {
 
 /** The worker of one version of an application: the same but for its jobs. */
 export async function runDeployedWorker(jobs: readonly JobClass[]): Promise<void> {
-  @Module({ providers: [fixtureLedger, DeployOutcomes, ...provideJobs(...jobs)] })
+  @Module({ providers: [fixtureHistory, DeployOutcomes, ...provideJobs(...jobs)] })
   class JobsModule {}
 
   @Module({

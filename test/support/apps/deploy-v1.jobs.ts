@@ -1,6 +1,6 @@
 import { Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
 import { DeployJob } from './deploy-job.js';
-import { Ledger } from './ledger.js';
+import { History } from './history.js';
 
 /** Version 2 adds an argument that has no default. */
 @Job({ name: 'Invoice', queue: 'deploy' })
@@ -10,8 +10,8 @@ export class Invoice extends DeployJob {
   }
 
   @Handle()
-  handle(ledger: Ledger, delivery: JobDelivery): void {
-    this.done(ledger, delivery, this.n, []);
+  handle(history: History, delivery: JobDelivery): void {
+    this.done(history, delivery, this.n, []);
   }
 }
 
@@ -23,8 +23,8 @@ export class Receipt extends DeployJob {
   }
 
   @Handle()
-  handle(ledger: Ledger, delivery: JobDelivery): void {
-    this.done(ledger, delivery, this.n, []);
+  handle(history: History, delivery: JobDelivery): void {
+    this.done(history, delivery, this.n, []);
   }
 }
 
@@ -39,8 +39,8 @@ export class Letter extends DeployJob {
   }
 
   @Handle()
-  handle(ledger: Ledger, delivery: JobDelivery): void {
-    this.done(ledger, delivery, this.n, [this.colour]);
+  handle(history: History, delivery: JobDelivery): void {
+    this.done(history, delivery, this.n, [this.colour]);
   }
 }
 
@@ -52,8 +52,8 @@ export class Notify extends DeployJob {
   }
 
   @Handle()
-  handle(ledger: Ledger, delivery: JobDelivery): void {
-    this.done(ledger, delivery, this.n, []);
+  handle(history: History, delivery: JobDelivery): void {
+    this.done(history, delivery, this.n, []);
   }
 }
 
@@ -65,8 +65,8 @@ export class Purge extends DeployJob {
   }
 
   @Handle()
-  handle(ledger: Ledger, delivery: JobDelivery): void {
-    this.done(ledger, delivery, this.n, []);
+  handle(history: History, delivery: JobDelivery): void {
+    this.done(history, delivery, this.n, []);
   }
 }
 

@@ -1,6 +1,6 @@
 import { Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
 import { DeployJob } from './deploy-job.js';
-import { Ledger } from './ledger.js';
+import { History } from './history.js';
 
 /** Version 1 knows no currency. */
 @Job({ name: 'Invoice', queue: 'deploy' })
@@ -13,8 +13,8 @@ export class Invoice extends DeployJob {
   }
 
   @Handle()
-  handle(ledger: Ledger, delivery: JobDelivery): void {
-    this.done(ledger, delivery, this.n, [this.currency]);
+  handle(history: History, delivery: JobDelivery): void {
+    this.done(history, delivery, this.n, [this.currency]);
   }
 }
 
@@ -29,8 +29,8 @@ export class Receipt extends DeployJob {
   }
 
   @Handle()
-  handle(ledger: Ledger, delivery: JobDelivery): void {
-    this.done(ledger, delivery, this.n, [this.copies]);
+  handle(history: History, delivery: JobDelivery): void {
+    this.done(history, delivery, this.n, [this.copies]);
   }
 }
 
@@ -42,8 +42,8 @@ export class Letter extends DeployJob {
   }
 
   @Handle()
-  handle(ledger: Ledger, delivery: JobDelivery): void {
-    this.done(ledger, delivery, this.n, []);
+  handle(history: History, delivery: JobDelivery): void {
+    this.done(history, delivery, this.n, []);
   }
 }
 
@@ -55,8 +55,8 @@ export class Notice extends DeployJob {
   }
 
   @Handle()
-  handle(ledger: Ledger, delivery: JobDelivery): void {
-    this.done(ledger, delivery, this.n, []);
+  handle(history: History, delivery: JobDelivery): void {
+    this.done(history, delivery, this.n, []);
   }
 }
 
@@ -68,8 +68,8 @@ export class Sweep extends DeployJob {
   }
 
   @Handle()
-  handle(ledger: Ledger, delivery: JobDelivery): void {
-    this.done(ledger, delivery, this.n, []);
+  handle(history: History, delivery: JobDelivery): void {
+    this.done(history, delivery, this.n, []);
   }
 }
 

@@ -8,23 +8,23 @@ import {
   provideJobs,
 } from '@kinetis/nestjs-queue';
 import { Deaf, Exit, killAfterAck, Step } from './failing.jobs.js';
-import { Ledger } from './ledger.js';
-import { fixtureConnection, fixtureLedger } from './fixture-environment.js';
+import { History } from './history.js';
+import { fixtureConnection, fixtureHistory } from './fixture-environment.js';
 
-/** Writes each outcome to the ledger, and ends the process where a job asked for that. */
+/** Writes each outcome to the history, and ends the process where a job asked for that. */
 @Injectable()
 class FailingOutcomes {
-  constructor(private readonly ledger: Ledger) {}
+  constructor(private readonly history: History) {}
 
   @OnJobEvent(JobSucceeded, JobReleased, JobFailedPermanently)
   record(event: JobSucceeded | JobReleased | JobFailedPermanently): void {
     const cause = event instanceof JobFailedPermanently ? event.cause : null;
-    this.ledger.write(event.constructor.name, { id: event.id, attempt: event.attempts, cause });
+    this.history.write(event.constructor.name, { id: event.id, attempt: event.attempts, cause });
     if (event instanceof JobSucceeded && killAfterAck.has(event.id)) process.kill(process.pid, 'SIGKILL');
   }
 }
 
-@Module({ providers: [fixtureLedger, FailingOutcomes, ...provideJobs(Step, Exit, Deaf)] })
+@Module({ providers: [fixtureHistory, FailingOutcomes, ...provideJobs(Step, Exit, Deaf)] })
 class FailingModule {}
 
 @Module({

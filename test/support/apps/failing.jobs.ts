@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
-import { Ledger } from './ledger.js';
+import { History } from './history.js';
 
 /** Where in a delivery its worker is killed. */
 export const KILL_POINTS = ['before the work', 'after the work', 'after the ack'] as const;
@@ -16,12 +16,12 @@ export class Step {
   ) {}
 
   @Handle()
-  handle(ledger: Ledger, delivery: JobDelivery): void {
+  handle(history: History, delivery: JobDelivery): void {
     const { chain, step } = this;
-    ledger.write('start', { id: delivery.id, chain, step, attempt: delivery.attempts });
+    history.write('start', { id: delivery.id, chain, step, attempt: delivery.attempts });
     if (delivery.attempts > 1) return;
     if (this.killPoint === 'before the work') process.kill(process.pid, 'SIGKILL');
-    ledger.write('worked', { id: delivery.id, chain, step });
+    history.write('worked', { id: delivery.id, chain, step });
     if (this.killPoint === 'after the work') process.kill(process.pid, 'SIGKILL');
     if (this.killPoint === 'after the ack') killAfterAck.add(delivery.id);
   }
@@ -34,8 +34,8 @@ export const killAfterAck = new Set<string>();
 @Job({ queue: 'exits' })
 export class Exit {
   @Handle()
-  handle(ledger: Ledger, delivery: JobDelivery): void {
-    ledger.write('start', { id: delivery.id, attempt: delivery.attempts });
+  handle(history: History, delivery: JobDelivery): void {
+    history.write('start', { id: delivery.id, attempt: delivery.attempts });
     process.exit(1);
   }
 }
@@ -44,9 +44,9 @@ export class Exit {
 @Job({ queue: 'deaf', timeoutSeconds: 0.2 })
 export class Deaf {
   @Handle()
-  async handle(ledger: Ledger, delivery: JobDelivery): Promise<void> {
-    ledger.write('start', { id: delivery.id, attempt: delivery.attempts });
-    delivery.signal.addEventListener('abort', () => ledger.write('aborted', { id: delivery.id }));
+  async handle(history: History, delivery: JobDelivery): Promise<void> {
+    history.write('start', { id: delivery.id, attempt: delivery.attempts });
+    delivery.signal.addEventListener('abort', () => history.write('aborted', { id: delivery.id }));
     for (;;) await sleep(60_000);
   }
 }

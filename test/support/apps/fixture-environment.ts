@@ -2,7 +2,7 @@ import type { BackendFactory } from '@kinetis/nestjs-queue';
 import { redis, type RedisOptions } from '@kinetis/nestjs-queue/redis';
 import { sqs, type SqsOptions } from '@kinetis/nestjs-queue/sqs';
 import { sql, type SqlConnectionOptions } from '@kinetis/nestjs-queue/sql';
-import { Ledger } from './ledger.js';
+import { History } from './history.js';
 
 /** How a test names a Redis to its processes. */
 export interface RedisConnection extends RedisOptions {
@@ -43,7 +43,7 @@ export function fixtureConnection(): BackendFactory {
   return sql({ connection, leaseSeconds });
 }
 
-export const fixtureLedger = {
-  provide: Ledger,
-  useFactory: () => new Ledger(fixtureVariable('LEDGER_FILE')),
+export const fixtureHistory = {
+  provide: History,
+  useFactory: () => new History(fixtureVariable('HISTORY_FILE')),
 };

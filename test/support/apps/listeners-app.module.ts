@@ -2,8 +2,8 @@ import { Injectable, Module, Scope } from '@nestjs/common';
 import { EventEmitterModule } from '@nestjs/event-emitter';
 import { Arg, KinetisQueueModule } from '@kinetis/nestjs-queue';
 import { KinetisQueueListenersModule, OnQueuedEvent, QueuedEvent } from '@kinetis/nestjs-queue/event-emitter';
-import { fixtureConnection, fixtureLedger } from './fixture-environment.js';
-import { Ledger } from './ledger.js';
+import { fixtureConnection, fixtureHistory } from './fixture-environment.js';
+import { History } from './history.js';
 import { OutcomesListener } from './outcomes.listener.js';
 
 export class OrderPaid {
@@ -17,22 +17,22 @@ export class OrderPaid {
   }
 }
 
-/** Writes to the ledger when it is made and when it is called. */
+/** Writes to the history when it is made and when it is called. */
 @Injectable({ scope: Scope.REQUEST })
 export class Receipts {
-  constructor(private readonly ledger: Ledger) {
-    ledger.write('made');
+  constructor(private readonly history: History) {
+    history.write('made');
   }
 
   @OnQueuedEvent('order.*', { queue: 'receipts', maxAttempts: 2 })
   send(event: OrderPaid, { name, delivery }: QueuedEvent): void {
     const attempt = delivery?.attempts ?? 0;
-    this.ledger.write('heard', { n: event.order, attempt, name, rebuilt: event.isOfThisMillennium() });
+    this.history.write('heard', { n: event.order, attempt, name, rebuilt: event.isOfThisMillennium() });
     if (event.order === 0 && attempt === 1) throw new Error('the printer is off');
   }
 }
 
-@Module({ providers: [fixtureLedger, OutcomesListener, Receipts] })
+@Module({ providers: [fixtureHistory, OutcomesListener, Receipts] })
 class ReceiptsModule {}
 
 /** A worker needs no emitter. */

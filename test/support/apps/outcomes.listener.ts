@@ -8,15 +8,15 @@ import {
   JobSucceeded,
   OnJobEvent,
 } from '@kinetis/nestjs-queue';
-import { Ledger } from './ledger.js';
+import { History } from './history.js';
 
-/** Writes each outcome to the ledger. */
+/** Writes each outcome to the history. */
 @Injectable()
 export class OutcomesListener {
-  constructor(private readonly ledger: Ledger) {}
+  constructor(private readonly history: History) {}
 
   @OnJobEvent(JobSucceeded, JobReleased, JobFailedPermanently, JobSettlementLost, JobSettlementUnknown)
   record(event: JobEvent): void {
-    this.ledger.write(event.constructor.name, { id: event.id, attempt: event.attempts });
+    this.history.write(event.constructor.name, { id: event.id, attempt: event.attempts });
   }
 }

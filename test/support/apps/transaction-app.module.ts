@@ -1,10 +1,10 @@
 import { Module } from '@nestjs/common';
 import { KinetisQueueModule, provideJobs } from '@kinetis/nestjs-queue';
-import { fixtureConnection, fixtureLedger } from './fixture-environment.js';
+import { fixtureConnection, fixtureHistory } from './fixture-environment.js';
 import { OutcomesListener } from './outcomes.listener.js';
 import { Order } from './transaction-order.job.js';
 
-@Module({ providers: [fixtureLedger, OutcomesListener, ...provideJobs(Order)] })
+@Module({ providers: [fixtureHistory, OutcomesListener, ...provideJobs(Order)] })
 class OrdersModule {}
 
 @Module({

@@ -1,6 +1,6 @@
 import { Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
 import { fileExists } from './transaction-hold.js';
-import { Ledger } from './ledger.js';
+import { History } from './history.js';
 
 /** Work for a row of the application's own table, pushed in the transaction that writes the row. */
 @Job({ queue: 'orders' })
@@ -12,10 +12,10 @@ export class Order {
   ) {}
 
   @Handle()
-  async handle(ledger: Ledger, delivery: JobDelivery): Promise<void> {
+  async handle(history: History, delivery: JobDelivery): Promise<void> {
     const line = { id: delivery.id, n: this.n, attempt: delivery.attempts };
-    ledger.write('start', line);
+    history.write('start', line);
     if (this.holdFile !== '') await fileExists(this.holdFile);
-    ledger.write('end', line);
+    history.write('end', line);
   }
 }

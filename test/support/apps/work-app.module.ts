@@ -1,7 +1,7 @@
 import { Module } from '@nestjs/common';
 import { KinetisQueueModule, provideJobs } from '@kinetis/nestjs-queue';
 import { Database } from './database.js';
-import { fixtureConnection, fixtureLedger } from './fixture-environment.js';
+import { fixtureConnection, fixtureHistory } from './fixture-environment.js';
 import { OutcomesListener } from './outcomes.listener.js';
 import { Work } from './work.job.js';
 
@@ -10,7 +10,7 @@ class DatabaseModule {}
 
 @Module({
   imports: [DatabaseModule],
-  providers: [fixtureLedger, OutcomesListener, ...provideJobs(Work)],
+  providers: [fixtureHistory, OutcomesListener, ...provideJobs(Work)],
 })
 class WorkModule {}
 

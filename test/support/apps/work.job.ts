@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
 import { Database } from './database.js';
-import { Ledger } from './ledger.js';
+import { History } from './history.js';
 
 /**
  * - `quick`: returns at once.
@@ -12,7 +12,7 @@ import { Ledger } from './ledger.js';
  */
 export type WorkKind = 'quick' | 'hold' | 'outlive';
 
-/** Writes to the ledger when it starts and when it ends. */
+/** Writes to the history when it starts and when it ends. */
 @Job({ queue: 'work', maxAttempts: 3 })
 export class Work {
   constructor(
@@ -21,17 +21,17 @@ export class Work {
   ) {}
 
   @Handle()
-  async handle(ledger: Ledger, database: Database, delivery: JobDelivery): Promise<void> {
+  async handle(history: History, database: Database, delivery: JobDelivery): Promise<void> {
     const line = { id: delivery.id, n: this.n, attempt: delivery.attempts };
-    ledger.write('start', line);
+    history.write('start', line);
     const startedAt = performance.now();
     delivery.signal.addEventListener('abort', () => {
-      ledger.write('aborted', { ...line, afterMs: performance.now() - startedAt });
+      history.write('aborted', { ...line, afterMs: performance.now() - startedAt });
     });
     if (this.kind === 'hold') await fileExists(process.env['HOLD_FILE'] ?? '');
     if (this.kind === 'outlive')
       await outlive(delivery.attempts, Number(process.env['LEASE_SECONDS']) * 1_000);
-    ledger.write('end', { ...line, databaseOpen: database.open });
+    history.write('end', { ...line, databaseOpen: database.open });
   }
 }
 

@@ -18,9 +18,9 @@ import {
   testBackendContext,
 } from '../../../lib/testing.js';
 import { DEADLINE_MS } from '../eventually.js';
-import { AmqpProxy } from '../amqp-proxy.js';
-import { declare } from '../rabbitmq-declare.js';
-import { newVhost } from '../rabbitmq-servers.js';
+import { AmqpProxy } from '../rabbitmq/amqp-proxy.js';
+import { declare } from '../rabbitmq/queue.js';
+import { newVhost } from '../rabbitmq/servers.js';
 
 export interface RabbitMqHarnesses {
   readonly ladder: ConformanceHarness;

@@ -6,10 +6,10 @@ import type { JobHeader, QueueBackend } from '../../../lib/contract/index.js';
 import { redis, type RedisOptions } from '../../../lib/redis.js';
 import { type ConformanceHarness, type RawItem, testBackendContext } from '../../../lib/testing.js';
 import { DEADLINE_MS } from '../eventually.js';
-import { startRedisCluster } from '../private-redis-cluster.js';
-import { redisRequests } from '../redis-requests.js';
-import { deleteKeys, plainClient, redisTestUrl } from '../redis-servers.js';
-import { TcpProxy } from '../tcp-proxy.js';
+import { startRedisCluster } from '../redis/private-cluster.js';
+import { redisRequests } from '../redis/requests.js';
+import { deleteKeys, plainClient, redisTestUrl } from '../redis/servers.js';
+import { TcpProxy } from '../network/tcp-proxy.js';
 import { passTime } from './redis-time.js';
 
 export interface RedisHarness {

@@ -1,5 +1,5 @@
 import type { Cluster, Redis } from 'ioredis';
-import { keysOf } from '../redis-servers.js';
+import { keysOf } from '../redis/servers.js';
 
 /**
  * Moves the times of a queue's place by ARGV[1] ms: scores, and for a ready job the time in its member that counts() reads.

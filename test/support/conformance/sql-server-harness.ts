@@ -11,10 +11,10 @@ import {
 } from '../../../lib/testing.js';
 import { DEADLINE_MS } from '../eventually.js';
 import { THROUGH_ORM } from '../servers.js';
-import { sqlRequests } from '../sql-requests.js';
-import { administer, type ServerDriver, type ServerOrm, urlOf } from '../sql-servers.js';
+import { sqlRequests } from '../sql/requests.js';
+import { administer, type ServerDriver, type ServerOrm, urlOf } from '../sql/servers.js';
 import { headerColumns } from './header-columns.js';
-import { TcpProxy } from '../tcp-proxy.js';
+import { TcpProxy } from '../network/tcp-proxy.js';
 
 /** What typed columns cannot hold: no header at all, and counters that are missing, null, or no whole number. */
 function isRefusedByTable(kind: string): boolean {

@@ -10,9 +10,9 @@ import {
   testBackendContext,
 } from '../../../lib/testing.js';
 import { DEADLINE_MS } from '../eventually.js';
-import { SqsEmulator } from '../sqs-emulator.js';
-import { entriesFail, lost } from '../sqs-faults.js';
-import { CHANGES, SqsGateway } from '../sqs-gateway.js';
+import { SqsEmulator } from '../sqs/emulator.js';
+import { entriesFail, lost } from '../sqs/faults.js';
+import { CHANGES, SqsGateway } from '../sqs/gateway.js';
 
 export interface SqsHarness {
   readonly harness: ConformanceHarness;

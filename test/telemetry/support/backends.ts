@@ -5,16 +5,16 @@ import { redis } from '../../../lib/redis.js';
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
 import { sqs } from '../../../lib/sqs.js';
 import { optionsOf } from '../../support/conformance/sqs-harness.js';
-import { startRedisCluster } from '../../support/private-redis-cluster.js';
-import { newVhost } from '../../support/rabbitmq-servers.js';
-import { newPrefix } from '../../support/redis-queue.js';
-import { redisTestUrl } from '../../support/redis-servers.js';
-import { newQueueDatabase } from '../../support/server-queue.js';
+import { startRedisCluster } from '../../support/redis/private-cluster.js';
+import { newVhost } from '../../support/rabbitmq/servers.js';
+import { newPrefix } from '../../support/redis/queue.js';
+import { redisTestUrl } from '../../support/redis/servers.js';
+import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { isTested } from '../../support/servers.js';
-import { driverNamed } from '../../support/sql-servers.js';
-import { SqsEmulator } from '../../support/sqs-emulator.js';
-import { SqsGateway } from '../../support/sqs-gateway.js';
-import { temporaryFolder } from '../../support/sqlite-queue.js';
+import { driverNamed } from '../../support/sql/servers.js';
+import { SqsEmulator } from '../../support/sqs/emulator.js';
+import { SqsGateway } from '../../support/sqs/gateway.js';
+import { temporaryFolder } from '../../support/sql/sqlite-queue.js';
 
 /** A backend that a trace goes through. */
 export interface TracedBackend {

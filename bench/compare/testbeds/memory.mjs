@@ -1,0 +1,9 @@
+// No server: each process is its own store.
+export async function openTestbed() {
+  return {
+    settings: 'in one process',
+    inProcess: true,
+    fresh: async () => ({ ours: { name: 'memory', options: {} } }),
+    close: async () => {},
+  };
+}

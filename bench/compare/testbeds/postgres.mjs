@@ -1,0 +1,109 @@
+// A PostgreSQL server of the measurement's own, as it comes: settings of initdb, autovacuum on. A database of its own for each
+// measurement. Another server, by KINETIS_BENCH_POSTGRES_URL, is taken as it is.
+import { execFileSync } from 'node:child_process';
+import { chmodSync, readdirSync } from 'node:fs';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { startServer } from '../child-server.mjs';
+import { peer } from '../peers.mjs';
+
+const { Client } = peer('pg');
+const INSTALLED = '/usr/lib/postgresql';
+
+/** PostgreSQL refuses to run as root. */
+const asPostgres = (command) =>
+  process.getuid() === 0
+    ? ['setpriv', '--reuid=postgres', '--regid=postgres', '--init-groups', ...command]
+    : command;
+
+async function ownServer() {
+  const [version] = readdirSync(INSTALLED)
+    .map(Number)
+    .toSorted((a, b) => b - a);
+  const program = (name) => join(INSTALLED, String(version), 'bin', name);
+  const folder = await mkdtemp(join(tmpdir(), 'kinetis-queue-bench-'));
+  chmodSync(folder, 0o777);
+  const data = join(folder, 'data');
+  const [file, ...args] = asPostgres([
+    program('initdb'),
+    '-U',
+    'postgres',
+    '-A',
+    'trust',
+    '-E',
+    'UTF8',
+    '-D',
+    data,
+  ]);
+  execFileSync(file, args, { stdio: 'ignore', cwd: folder });
+  const [command, ...given] = asPostgres([program('postgres'), '-D', data, '-k', folder, '-h', '127.0.0.1']);
+  const { port, end } = await startServer(command, (own) => [...given, '-p', String(own)], 'SIGINT');
+  return {
+    url: `postgresql://postgres@127.0.0.1:${port}/postgres`,
+    async end() {
+      await end();
+      await rm(folder, { recursive: true, force: true });
+    },
+  };
+}
+
+async function connected(connectionString) {
+  for (let attempt = 1; ; attempt += 1) {
+    const client = new Client({ connectionString });
+    try {
+      await client.connect();
+      return client;
+    } catch (error) {
+      // 57P03: it listens, and is still starting.
+      if (error.code !== '57P03' || attempt === 50) throw error;
+      await pause(100);
+    }
+  }
+}
+
+const SETTINGS = `
+  select name, current_setting(name)
+  from unnest(array['server_version', 'fsync', 'synchronous_commit', 'autovacuum', 'shared_buffers']) as name`;
+
+export async function openTestbed() {
+  const { migrateSqlQueue } = await import('../../../dist/lib/sql.js');
+  const given = process.env.KINETIS_BENCH_POSTGRES_URL;
+  const { url, end } = given === undefined ? await ownServer() : { url: given, end: async () => {} };
+  const admin = await connected(url).catch(async (error) => {
+    await end();
+    throw error;
+  });
+  const { rows } = await admin.query({ text: SETTINGS, rowMode: 'array' });
+  const [version, ...values] = rows.map(([name, value]) => `${name} ${value}`);
+  const settings = [version.replace('server_version', 'PostgreSQL'), ...values].join(', ');
+  let database = null;
+  const drop = async () => {
+    if (database !== null) await admin.query(`drop database ${database} with (force)`);
+  };
+  let measurements = 0;
+  return {
+    settings: `${settings}; each backlog is analyzed before it is drained`,
+    async fresh({ kind }) {
+      await drop();
+      measurements += 1;
+      database = `kinetis_test_bench_${process.pid}_${measurements}`;
+      await admin.query(`create database ${database}`);
+      const address = Object.assign(new URL(url), { pathname: `/${database}` }).href;
+      const connection = { driver: 'postgresql', url: address, database };
+      if (kind === 'ours' || kind === 'scoped') await migrateSqlQueue(connection);
+      return { url: address, ours: { name: 'sql', options: { connection } } };
+    },
+    // Else chance decides whether autovacuum has looked yet, and with that which plan a library's reserve gets.
+    async filled(where) {
+      const client = await connected(where.url);
+      await client.query('analyze').finally(() => client.end());
+    },
+    async close() {
+      await drop();
+      await admin.end();
+      await end();
+    },
+  };
+}

@@ -1,0 +1,43 @@
+// The queue of each measurement is deleted before the next, on the broker of KINETIS_TEST_RABBITMQ_URL or of this machine.
+import { peer } from '../peers.mjs';
+
+const amqp = peer('amqplib');
+const url = process.env.KINETIS_TEST_RABBITMQ_URL ?? 'amqp://guest:guest@127.0.0.1:5672';
+
+export async function openTestbed() {
+  const connection = await amqp.connect(url);
+  const { version } = connection.connection.serverProperties;
+  const prefix = `kinetis-test-bench-${process.pid}`;
+  let measurements = 0;
+  const removeLast = async () => {
+    const channel = await connection.createChannel();
+    channel.on('error', () => {});
+    // What our backend declares for a queue, and the queue of the others.
+    for (const name of [
+      `${prefix}-${measurements}`,
+      `${prefix}-${measurements}default`,
+      `${prefix}-${measurements}default.dead`,
+    ]) {
+      await channel.deleteQueue(name).catch(() => {});
+    }
+    await channel.close().catch(() => {});
+  };
+  return {
+    settings: `RabbitMQ ${version}, classic durable queues, persistent messages, confirmed, no levels of priority`,
+    async fresh() {
+      await removeLast();
+      measurements += 1;
+      const name = `${prefix}-${measurements}`;
+      // No levels of priority, as the others have none: RabbitMQ's queues with levels take longer for each message.
+      return {
+        url,
+        queue: name,
+        ours: { name: 'rabbitmq', options: { url, queuePrefix: name, maxPriority: 0 } },
+      };
+    },
+    async close() {
+      await removeLast();
+      await connection.close();
+    },
+  };
+}

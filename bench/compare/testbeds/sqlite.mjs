@@ -1,0 +1,22 @@
+// A file of its own for each measurement.
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+
+export async function openTestbed() {
+  const { migrateSqlQueue } = await import('../../../dist/lib/sql.js');
+  const folder = await mkdtemp(join(tmpdir(), 'kinetis-queue-bench-'));
+  let measurements = 0;
+  return {
+    settings: 'SQLite files, WAL, synchronous = normal',
+    async fresh({ kind }) {
+      await rm(join(folder, `${measurements}.sqlite`), { force: true });
+      measurements += 1;
+      const file = join(folder, `${measurements}.sqlite`);
+      const connection = { driver: 'sqlite', file };
+      if (kind === 'ours' || kind === 'scoped') await migrateSqlQueue(connection);
+      return { file, ours: { name: 'sql', options: { connection } } };
+    },
+    close: () => rm(folder, { recursive: true, force: true }),
+  };
+}

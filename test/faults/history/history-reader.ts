@@ -1,0 +1,52 @@
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { waitFor } from '../../support/eventually.js';
+import { GrowingFile } from '../../support/processes/growing-file.js';
+import type { EntryKind, HistoryEntry } from './entries.js';
+
+const SUFFIX = '.history';
+
+/** An entry of that kind. */
+export type EntryOf<Kind extends EntryKind, Entry = HistoryEntry> = Entry extends HistoryEntry
+  ? Kind extends Entry['kind']
+    ? Entry & { readonly kind: Kind }
+    : never
+  : never;
+
+/** The histories of a run's folder, read on as they grow. */
+export class HistoryReader {
+  readonly #files = new Map<string, GrowingFile>();
+  #entries: HistoryEntry[] = [];
+
+  constructor(readonly folder: string) {}
+
+  /** Every whole line of every history so far, in the order of the clock that all processes share. */
+  entries(): readonly HistoryEntry[] {
+    const news: HistoryEntry[] = [];
+    for (const name of readdirSync(this.folder)) {
+      if (!name.endsWith(SUFFIX)) continue;
+      const file = this.#files.get(name) ?? new GrowingFile(join(this.folder, name));
+      this.#files.set(name, file);
+      for (const line of file.newLines()) news.push(JSON.parse(line) as HistoryEntry);
+    }
+    if (news.length > 0) this.#entries = [...this.#entries, ...news].sort((a, b) => a.atUs - b.atUs);
+    return this.#entries;
+  }
+
+  of<Kind extends EntryKind>(kind: Kind, process?: string): readonly EntryOf<Kind>[] {
+    return this.entries().filter(
+      (entry) => entry.kind === kind && (process === undefined || entry.process === process),
+    ) as unknown as readonly EntryOf<Kind>[];
+  }
+
+  /** Waits until there are so many entries of a kind, of one process or of all. */
+  async seen(
+    kind: EntryKind,
+    count: number,
+    options: { readonly process?: string; readonly deadlineMs?: number } = {},
+  ): Promise<void> {
+    const { process, deadlineMs = 60_000 } = options;
+    const whose = process === undefined ? '' : ` of ${process}`;
+    await waitFor(`${count} × ${kind}${whose}`, () => this.of(kind, process).length >= count, deadlineMs);
+  }
+}

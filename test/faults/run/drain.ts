@@ -1,0 +1,63 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { collectEvidence, type RunFacts } from '../checker/evidence.js';
+import { lostIds } from '../checker/rules/lost.js';
+import type { Leftovers } from '../target.js';
+import { unsettled } from './in-flight.js';
+import type { FaultRun } from './fault-run.js';
+
+const WORKERS = 3;
+const LOOK_EVERY_MS = 100;
+/** How often in a row the queue must look empty. */
+const LOOKS = 2;
+const STOP_DEADLINE_MS = 20_000;
+
+/** Lets workers run until nothing is left, or until the deadline: the checker then says what is. */
+export async function drain(run: FaultRun, facts: RunFacts, deadlineMs: number): Promise<void> {
+  while (run.workers.length < WORKERS) run.startWorker();
+  const end = performance.now() + deadlineMs;
+  let empty = 0;
+  while (performance.now() < end && empty < LOOKS) {
+    await sleep(LOOK_EVERY_MS);
+    const isEmpty = run.pusher?.hasEnded !== false && isDone(run, facts) && hasNone(await look(run));
+    empty = isEmpty ? empty + 1 : 0;
+  }
+}
+
+function isDone(run: FaultRun, facts: RunFacts): boolean {
+  const entries = run.history.entries();
+  if (run.workers.some(({ name }) => unsettled(entries, name) > 0)) return false;
+  return lostIds(collectEvidence(entries, facts)).length === 0;
+}
+
+/** Null when the backend did not answer. */
+export async function look(run: FaultRun): Promise<Leftovers | null> {
+  try {
+    return await run.target.leftovers();
+  } catch {
+    return null;
+  }
+}
+
+export async function holdsJobs(run: FaultRun): Promise<boolean> {
+  return !hasNone(await look(run));
+}
+
+function hasNone(left: Leftovers | null): boolean {
+  return left !== null && left.ready + left.delayed + left.reserved === 0;
+}
+
+/** Ends every process in order; one that does not end is killed, which the checker hears of. */
+export async function stopAll(run: FaultRun): Promise<void> {
+  run.isStopping = true;
+  for (const worker of run.workers) run.requestStop(worker);
+  await Promise.all(
+    run.processes.map(async (process) => {
+      const timer = setTimeout(() => {
+        run.writer.write({ kind: 'defect', text: `${process.name} did not end when it was told to stop` });
+        process.signal('SIGKILL');
+      }, STOP_DEADLINE_MS);
+      await process.exited();
+      clearTimeout(timer);
+    }),
+  );
+}

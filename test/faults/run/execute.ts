@@ -1,0 +1,144 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Random } from '../../support/random.js';
+import type { JobKind, JobPlan, PushPlan } from '../app/job-plan.js';
+import { checkHistory } from '../checker/checker.js';
+import type { RunFacts } from '../checker/evidence.js';
+import type { Verdict } from '../checker/verdict.js';
+import type { Scenario } from '../scenario.js';
+import type { TargetKind } from '../target.js';
+import { drain, holdsJobs, look, stopAll } from './drain.js';
+import { FaultRun } from './fault-run.js';
+
+export const LANES = 4;
+const PAUSE_MS = 24;
+
+/** Mostly quick work, some of it slow enough to be hit, some with what every queue has: a throw, a deferral. */
+function ordinary(random: Random, job: number): JobPlan {
+  const share = random.next();
+  const kind: JobKind = share < 0.03 ? 'throws-once' : share < 0.05 ? 'defers-once' : 'work';
+  const durationMs = random.chance(0.08) ? random.integer(250, 600) : random.integer(2, 30);
+  const payloadBytes = random.chance(0.05) ? random.integer(2_500, 8_000) : random.integer(1, 300);
+  return { job, kind, durationMs, payloadBytes };
+}
+
+/** The jobs of a run, as its seed makes them. */
+export function planJobs(scenario: Scenario, random: Random, count: number): PushPlan {
+  const jobs = Array.from({ length: count }, (_, job) => ({
+    ...ordinary(random, job),
+    ...scenario.plan?.(random, job),
+  }));
+  return { jobs, lanes: LANES, pauseMs: PAUSE_MS, pushFaults: scenario.pushFaults ?? 0 };
+}
+
+export interface ExecuteOptions {
+  readonly scenario: Scenario;
+  readonly target: TargetKind;
+  readonly seed: number;
+  /** Default 200. */
+  readonly jobs?: number;
+  /** Default 2. */
+  readonly leaseSeconds?: number;
+  /** Longest wait for an empty queue at the end. Default 45,000. */
+  readonly drainDeadlineMs?: number;
+  /** Only violations of these rules count. Defaults to all rules. */
+  readonly rules?: readonly string[];
+  /** Modules that workers and pusher load first, by path: one that puts a broken library in place of the built one. */
+  readonly preload?: readonly string[];
+}
+
+export interface RunResult {
+  readonly scenario: string;
+  readonly target: string;
+  readonly seed: number;
+  readonly verdict: Verdict;
+  readonly durationMs: number;
+  /** The histories, and what the processes printed; null of a clean run. */
+  readonly folder: string | null;
+}
+
+const WORKERS = 3;
+const SLOW_MS = 250;
+const MOST_DRAINS = 4;
+
+/** Runs one run from an empty backend to its verdict. Rejects only when the target could not be made ready. */
+export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
+  const {
+    scenario,
+    target: kind,
+    seed,
+    jobs = 200,
+    leaseSeconds = 2,
+    drainDeadlineMs = 45_000,
+    preload = [],
+  } = options;
+  const startedAt = performance.now();
+  const random = new Random(seed);
+  const folder = mkdtempSync(join(tmpdir(), 'kinetis-queue-test-run-'));
+  const target = await kind.open({ needs: scenario.needs, leaseSeconds });
+  const { workers = {}, pusherEnvironment = {} } = scenario;
+  const run = new FaultRun({ target, random, jobs, folder, workers, pusherEnvironment, preload });
+  const facts: RunFacts = {
+    jobs,
+    leaseSeconds,
+    rules: kind.rules,
+    expectedHits: scenario.expectedHits,
+    leftovers: null,
+  };
+  try {
+    if (scenario.inProcess === true) await told(run, () => scenario.inject(run));
+    else await withProcesses(run, scenario, facts, drainDeadlineMs);
+    const found = checkHistory(run.history.entries(), { ...facts, leftovers: await look(run) });
+    const violations = found.violations.filter(({ rule }) => options.rules?.includes(rule) ?? true);
+    const verdict = { ...found, violations };
+    return {
+      scenario: scenario.name,
+      target: kind.name,
+      seed,
+      verdict,
+      durationMs: performance.now() - startedAt,
+      folder: verdict.violations.length === 0 ? null : keep(run),
+    };
+  } finally {
+    for (const process of run.processes) process.signal('SIGKILL');
+    await target.close();
+    if (!run.isKept) rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+async function withProcesses(
+  run: FaultRun,
+  scenario: Scenario,
+  facts: RunFacts,
+  deadlineMs: number,
+): Promise<void> {
+  const plan = planJobs(scenario, run.random, run.jobs);
+  run.slowJobs = new Set(plan.jobs.filter(({ durationMs }) => durationMs >= SLOW_MS).map(({ job }) => job));
+  for (let count = 0; count < WORKERS; count += 1) run.startWorker();
+  run.startPusher(plan);
+  await told(run, () => scenario.inject(run));
+  await drain(run, facts, deadlineMs);
+  await stopAll(run);
+  // Where nothing expires, what a worker holds and could neither settle nor give back comes back when it ends.
+  for (let round = 1; round < MOST_DRAINS && !facts.rules.leases && (await holdsJobs(run)); round += 1) {
+    run.isStopping = false;
+    await drain(run, facts, deadlineMs);
+    await stopAll(run);
+  }
+}
+
+/** What goes wrong with the fault itself is no verdict on the backend, and no clean run either. */
+async function told(run: FaultRun, work: () => Promise<void>): Promise<void> {
+  try {
+    await work();
+  } catch (error) {
+    run.writer.write({ kind: 'defect', text: `the fault could not be made: ${String(error)}` });
+  }
+}
+
+function keep(run: FaultRun): string {
+  run.isKept = true;
+  for (const { name, output } of run.processes) writeFileSync(join(run.folder, `${name}.log`), output);
+  return run.folder;
+}

@@ -1,0 +1,49 @@
+import type { Scenario } from '../../scenario.js';
+import { allBegun, delivering, pushing, steadyLoad, wireOf, withoutWire } from './helpers.js';
+
+const LOSSES = 4;
+
+/** A push is carried out, and whoever pushed hears nothing of it and pushes again. */
+export const pushReplyLost: Scenario = {
+  name: 'push-reply-lost',
+  title: 'lost reply of a push',
+  needs: { server: false, proxy: true },
+  expectedHits: [{ fault: 'reply-dropped', while: 'push', times: LOSSES }],
+  pushFaults: LOSSES,
+  reason: withoutWire,
+  plan: steadyLoad,
+  async inject(run) {
+    for (let loss = 1; loss <= LOSSES; loss += 1) {
+      await pushing(run, run.random.integer(3, 25));
+      const number = run.fault('reply-dropped', 'pusher');
+      await wireOf(run, 'pusher').dropReply();
+      run.healed(number);
+      await run.history.seen('push-unknown', loss);
+    }
+  },
+};
+
+/** Fewer than LOSSES: an ack that gets no reply is recorded as sent just before it is, so a loss can miss it. */
+const SETTLEMENT_HITS = 2;
+
+/**
+ * A settlement is carried out and its worker hears nothing of it. Where an ack is not answered (RabbitMQ) the ack itself is
+ * lost, with its connection.
+ */
+export const settlementReplyLost: Scenario = {
+  name: 'settlement-reply-lost',
+  title: 'lost reply of a settlement',
+  needs: { server: false, proxy: true },
+  expectedHits: [{ fault: 'reply-dropped', while: 'settlement', times: SETTLEMENT_HITS }],
+  reason: withoutWire,
+  plan: steadyLoad,
+  async inject(run) {
+    for (let loss = 1; loss <= LOSSES; loss += 1) {
+      await delivering(run, run.random.integer(3, 25));
+      if (allBegun(run)) return;
+      const number = run.fault('reply-dropped', 'workers');
+      await wireOf(run, 'workers').dropReply();
+      run.healed(number);
+    }
+  },
+};

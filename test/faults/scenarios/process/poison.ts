@@ -1,0 +1,128 @@
+import { newHeader } from '../../../../lib/contract/index.js';
+import { waitFor } from '../../../support/eventually.js';
+import type { FaultRun } from '../../run/fault-run.js';
+import { everywhere, type Scenario, NEEDS_NOTHING } from '../../scenario.js';
+import { FAULT_QUEUE } from '../../target.js';
+
+/** Waits until workers have given those jobs up, for that cause, and writes each as a fault that was there. */
+async function waitForPermanentFailure(run: FaultRun, jobs: readonly number[], cause: string): Promise<void> {
+  for (const job of jobs) {
+    const id = await idOf(run, job);
+    run.fault('poisoned', 'queue', { id, detail: cause });
+    await waitFor(
+      `job ${job} to be given up (${cause})`,
+      () =>
+        run.history
+          .entries()
+          .some((entry) => entry.kind === 'settle-ok' && entry.id === id && entry.cause === cause),
+      60_000,
+    );
+  }
+}
+
+function idOf({ history }: FaultRun, job: number): Promise<string> {
+  return waitFor(
+    `the push of job ${job}`,
+    () => {
+      const found = history.entries().find((entry) => entry.kind === 'push-ok' && entry.job === job);
+      return found?.kind === 'push-ok' ? found.id : undefined;
+    },
+    60_000,
+  );
+}
+
+const THROWING_JOBS: readonly number[] = [20, 70, 120, 170];
+
+/** Jobs that throw at every attempt end in the failed store, and hold nobody up. */
+export const poisonThrows: Scenario = {
+  name: 'poison-throws',
+  title: 'poison: throws always',
+  needs: NEEDS_NOTHING,
+  expectedHits: [{ fault: 'poisoned', while: 'anything', times: THROWING_JOBS.length }],
+  reason: everywhere,
+  plan: (_random, job) => (THROWING_JOBS.includes(job) ? { kind: 'throws' } : {}),
+  async inject(run) {
+    await waitForPermanentFailure(run, THROWING_JOBS, 'exhausted');
+  },
+};
+
+const EXITING_JOB = 60;
+const EXITS = 2;
+
+/** A job that ends each process that runs it is given up on where deaths are counted, and what ran beside it is not. */
+export const poisonExits: Scenario = {
+  name: 'poison-exits',
+  title: 'poison: exits the process',
+  needs: NEEDS_NOTHING,
+  expectedHits: [{ fault: 'exited', while: 'delivery', times: EXITS }],
+  workers: { environment: { QUEUE_CRASH_ALLOWANCE: '1' } },
+  reason: everywhere,
+  plan: (_random, job) => (job === EXITING_JOB ? { kind: 'exits' } : {}),
+  async inject(run) {
+    const exits = (): number => run.history.of('fault').filter(({ fault }) => fault === 'exited').length;
+    await waitFor(`${EXITS} workers to end`, () => exits() >= EXITS, 60_000);
+    if (run.target.rules.countsCrashes) await waitForPermanentFailure(run, [EXITING_JOB], 'crash-limit');
+  },
+};
+
+const BLOCKING_JOBS: readonly number[] = [50, 130];
+
+/** Jobs that keep the event loop for longer than a lease, with whatever else their worker has in hand. */
+export const poisonBlocks: Scenario = {
+  name: 'poison-blocks',
+  title: 'poison: blocks the loop past the lease',
+  needs: NEEDS_NOTHING,
+  expectedHits: [{ fault: 'blocked', while: 'delivery', times: BLOCKING_JOBS.length }],
+  reason: everywhere,
+  plan: (_random, job) => (BLOCKING_JOBS.includes(job) ? { kind: 'blocks' } : {}),
+  async inject({ history }) {
+    await waitFor(
+      'the blocked loops to turn again',
+      () => history.of('healed').length >= BLOCKING_JOBS.length,
+      60_000,
+    );
+  },
+};
+
+const BODIES = ['', 'no JSON', '{"id":1', '[]'];
+
+/** Bytes that no push would store are taken out and told, and hold nobody up. */
+export const poisonMalformed: Scenario = {
+  name: 'poison-malformed',
+  title: 'poison: malformed bytes',
+  needs: NEEDS_NOTHING,
+  expectedHits: [{ fault: 'poisoned', while: 'anything', times: BODIES.length - 1 }],
+  reason: everywhere,
+  async inject(run) {
+    const { backend, close } = await run.target.open();
+    let stored = 0;
+    for (const body of BODIES) {
+      await run.started(run.random.integer(1, 30) * (stored + 1));
+      const id = Array.from({ length: 32 }, () => run.random.integer(0, 15).toString(16)).join('');
+      const header = newHeader({ leaseSeconds: null, priority: 0, uniqueKey: null });
+      const [outcome] = await backend.store([{ id, queue: FAULT_QUEUE, header, body, delaySeconds: 0 }]);
+      // Not every server takes an empty text.
+      if (outcome?.status !== 'applied') continue;
+      stored += 1;
+      run.fault('poisoned', 'queue', { detail: 'malformed' });
+    }
+    await close();
+    await run.history.seen('malformed', stored);
+  },
+};
+
+const UNKNOWN_CLASS_JOBS: readonly number[] = [25, 100, 175];
+
+/** Jobs whose class no worker lists are given up on, here without the grace of a deploy. */
+export const poisonUnknownClass: Scenario = {
+  name: 'poison-unknown-class',
+  title: 'poison: unknown class',
+  needs: NEEDS_NOTHING,
+  expectedHits: [{ fault: 'poisoned', while: 'anything', times: UNKNOWN_CLASS_JOBS.length }],
+  workers: { environment: { QUEUE_SCHEMA_GRACE: '0' } },
+  reason: everywhere,
+  plan: (_random, job) => (UNKNOWN_CLASS_JOBS.includes(job) ? { kind: 'unknown-class' } : {}),
+  async inject(run) {
+    await waitForPermanentFailure(run, UNKNOWN_CLASS_JOBS, 'unknown-class');
+  },
+};

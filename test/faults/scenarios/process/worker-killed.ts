@@ -1,0 +1,57 @@
+import { waitFor } from '../../../support/eventually.js';
+import { everywhere, type Scenario, NEEDS_NOTHING } from '../../scenario.js';
+
+const KILLS = 2;
+
+/** Workers die by SIGKILL while they run jobs, one after the other, each replaced. */
+export const workerKilled: Scenario = {
+  name: 'worker-killed',
+  title: 'worker SIGKILL in mid-job',
+  needs: NEEDS_NOTHING,
+  expectedHits: [{ fault: 'killed', while: 'delivery', times: KILLS }],
+  reason: everywhere,
+  async inject(run) {
+    for (let kill = 0; kill < KILLS; kill += 1) {
+      await run.started(run.random.integer(10, 50) * (kill + 1));
+      const { worker } = await run.busy();
+      await run.kill(worker);
+      run.startWorker();
+    }
+  },
+};
+
+const FATAL_JOBS: readonly number[] = [45, 120];
+
+/** Jobs whose worker dies between their effect and their ack: each runs again, and its effect is made twice. */
+export const killedBeforeAck: Scenario = {
+  name: 'killed-before-ack',
+  title: 'SIGKILL between effect and ack',
+  needs: NEEDS_NOTHING,
+  expectedHits: [{ fault: 'killed', while: 'settlement', times: FATAL_JOBS.length }],
+  reason: everywhere,
+  plan: (_random, job) => (FATAL_JOBS.includes(job) ? { kind: 'dies-after-effect' } : {}),
+  async inject(run) {
+    await waitFor('the deaths of workers', () => run.history.of('fault').length >= FATAL_JOBS.length, 60_000);
+  },
+};
+
+const ROUNDS = 5;
+
+/** Workers come and go while jobs run, some told to stop before they have begun. */
+export const storm: Scenario = {
+  name: 'storm',
+  title: 'start and stop storm',
+  needs: NEEDS_NOTHING,
+  expectedHits: [{ fault: 'sigterm', while: 'delivery', times: ROUNDS - 2 }],
+  reason: everywhere,
+  async inject(run) {
+    for (let round = 0; round < ROUNDS; round += 1) {
+      await run.started(run.random.integer(4, 12) * (round + 1));
+      const { worker } = await run.busy();
+      const newcomer = run.startWorker();
+      run.requestStop(worker);
+      if (run.random.chance(0.3)) run.requestStop(newcomer);
+      if (run.workers.length < 2) run.startWorker();
+    }
+  },
+};

@@ -1,1 +1,0 @@
-export { testBackendContext as bareContext } from '../../lib/testing/conformance/harness.js';

@@ -1,0 +1,86 @@
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readdirSync, readFileSync } from 'node:fs';
+import { promisify } from 'node:util';
+
+/** PostgreSQL refuses to run as root: there it runs as the user `user`. */
+export function asUser(user: string, command: readonly string[]): readonly [string, ...string[]] {
+  if (process.getuid?.() !== 0) return command as [string, ...string[]];
+  return ['setpriv', `--reuid=${user}`, `--regid=${user}`, '--clear-groups', '--', ...command];
+}
+
+/** Runs a command to its end, while other trials of this process go on; an error of it holds what it printed. */
+export async function runToEnd([command, ...args]: readonly [string, ...string[]]): Promise<void> {
+  await promisify(execFile)(command, args, { cwd: '/' });
+}
+
+/** A server's process with all that it starts. */
+export class ServerChild {
+  readonly child: ChildProcess;
+  output = '';
+  readonly #exited: Promise<unknown>;
+
+  constructor([command, ...args]: readonly [string, ...string[]]) {
+    this.child = spawn(command, args, { cwd: '/', stdio: ['ignore', 'pipe', 'pipe'] });
+    for (const stream of [this.child.stdout, this.child.stderr]) {
+      stream
+        ?.setEncoding('utf8')
+        .on('data', (text: string) => (this.output = (this.output + text).slice(-8_000)));
+    }
+    this.#exited = once(this.child, 'exit');
+  }
+
+  get ended(): boolean {
+    return this.child.exitCode !== null || this.child.signalCode !== null;
+  }
+
+  /** Kills the process, and those that it started, which may have process groups of their own. */
+  async kill(): Promise<void> {
+    if (this.ended || this.child.pid === undefined) return;
+    // Once it stands still it starts no more of them: one that is left over would keep the next server out.
+    this.child.kill('SIGSTOP');
+    const started = childrenOf(this.child.pid);
+    this.child.kill('SIGKILL');
+    for (const pid of started) signalIfThere(pid, 'SIGKILL');
+    await this.#exited;
+  }
+
+  /** Stops the process, and then those that it started, until `resume()`. */
+  freeze(): void {
+    this.#signalAll('SIGSTOP');
+  }
+
+  /** Lets everything go on that `freeze()` stopped. */
+  resume(): void {
+    this.#signalAll('SIGCONT');
+  }
+
+  #signalAll(signal: NodeJS.Signals): void {
+    if (this.ended || this.child.pid === undefined) return;
+    this.child.kill(signal);
+    for (const pid of childrenOf(this.child.pid)) signalIfThere(pid, signal);
+  }
+}
+
+function signalIfThere(pid: number, signal: NodeJS.Signals): void {
+  try {
+    process.kill(pid, signal);
+  } catch {
+    // It ended by itself.
+  }
+}
+
+/** From /proc: the process ids whose parent is that process. */
+function childrenOf(parent: number): readonly number[] {
+  const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
+  return pids.map(Number).filter((pid) => parentOf(pid) === parent);
+}
+
+function parentOf(pid: number): number | null {
+  try {
+    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
+    return Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[1]);
+  } catch {
+    return null;
+  }
+}

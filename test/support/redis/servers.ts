@@ -1,0 +1,40 @@
+import { readFileSync } from 'node:fs';
+import { Cluster, Redis } from 'ioredis';
+
+/** Where the shared server of the tests is. */
+export function redisTestUrl(): URL {
+  return new URL(process.env['KINETIS_TEST_REDIS_URL'] || 'redis://127.0.0.1:6379');
+}
+
+/** A plain client, for a test that looks past the queue. */
+export function plainClient(url: URL = redisTestUrl()): Redis {
+  return new Redis(url.href);
+}
+
+/** Every key that begins with a prefix, on each node. */
+export async function keysOf(client: Redis | Cluster, prefix: string): Promise<string[]> {
+  const keys: string[] = [];
+  for (const node of client instanceof Cluster ? client.nodes('master') : [client]) {
+    for await (const page of node.scanStream({ match: `${prefix}:*`, count: 1_000 })) keys.push(...page);
+  }
+  return keys;
+}
+
+/** Deletes what stands under a prefix, which must be one of a test. */
+export async function deleteKeys(client: Redis | Cluster, prefix: string): Promise<void> {
+  if (!prefix.includes('test')) throw new Error(`Expected a prefix that contains "test", came "${prefix}".`);
+  const keys = await keysOf(client, prefix);
+  await Promise.all(keys.map((key) => client.unlink(key)));
+}
+
+/** The rights that docs/redis.md gives a user of the queue, as words of ACL SETUSER, and those that a cluster adds. */
+export function documentedPermissions(): {
+  readonly rules: readonly string[];
+  readonly onCluster: readonly string[];
+} {
+  const page = readFileSync('docs/redis.md', 'utf8');
+  const [, rules = ''] = /```text\nACL SETUSER queue ([^]*?)```/.exec(page) ?? [];
+  const [, more = ''] = /On a cluster also `([^`]*)`/.exec(page) ?? [];
+  const own = rules.split(/\s+/).filter((rule) => rule !== '');
+  return { rules: own, onCluster: [...own, ...more.split(' ')] };
+}
