@@ -73,7 +73,7 @@ export function listenToPostgres(options: ListenerOptions): { close(): Promise<v
     await connection.destroy();
     if (isStopped) return;
     failures += 1;
-    const timer = setTimeout(() => (running = keepListening()), backoffMs(failures, RECONNECT)).unref();
+    const timer = setTimeout(() => void (running = keepListening()), backoffMs(failures, RECONNECT)).unref();
     interrupt = () => clearTimeout(timer);
   }
 
