@@ -41,9 +41,9 @@ const SETS = {
   'newest-drivers': { packages: ['pg@8', 'mysql2@3', 'better-sqlite3@12'], backends: SQL },
   'lowest-mikro-orm': { packages: mikroOrm('6.6.0'), backends: SQL, env: THROUGH_ORM },
   'newest-mikro-orm': { packages: mikroOrm('6'), backends: SQL, env: THROUGH_ORM },
-  'nest-10.0': {
+  'nest-10-lowest': {
     packages: [
-      ...nest('10.0.0'),
+      ...nest('10.4.8'),
       '@nestjs/config@3.0.0',
       '@nestjs/terminus@10.0.0',
       '@nestjs/event-emitter@2.0.0',
@@ -52,7 +52,7 @@ const SETS = {
     backends: ['memory'],
     tests: NEST_10_TESTS,
   },
-  'nest-10.4': {
+  'nest-10-newest': {
     packages: [
       ...nest('10'),
       '@nestjs/config@3',

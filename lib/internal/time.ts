@@ -1,4 +1,5 @@
-import timers from 'node:timers/promises';
+// Not a default import, which is undefined when ts-jest compiles this file without esModuleInterop.
+import * as timers from 'node:timers/promises';
 import { LONGEST_TIMER_MS } from './deadline.js';
 
 /** Waits for `ms`. Returns false as soon as the signal aborts, and never rejects. */

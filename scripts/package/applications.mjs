@@ -48,7 +48,10 @@ export async function runApplication(name, cwd) {
   const names = backends.map((backend) => (backend === 'sql' ? 'postgres' : backend));
   await withServers(names, async (servers) => {
     const env = Object.assign({}, process.env, ...servers.map((server) => server.env));
-    await mustRun(commandIn(cwd), ['migrate'], { cwd, env: { ...env, QUEUE_CONNECTION: 'sql' } });
+    await mustRun(commandIn(cwd), ['migrate'], {
+      cwd,
+      env: { ...env, QUEUE_CONNECTION: 'sql', QUEUE_PREFIX: undefined },
+    });
     for (const backend of backends) {
       const output = await mustRun(process.execPath, ['out/main.js', backend], { cwd, env });
       if (!output.includes(GREETING))

@@ -1,3 +1,4 @@
+import { syncBuiltinESMExports } from 'node:module';
 import timers, { setImmediate as nextIteration } from 'node:timers/promises';
 import { beforeEach, onTestFinished, vi } from 'vitest';
 
@@ -14,6 +15,7 @@ export function useVirtualTime(): void {
     });
     // Vitest does not fake the promise timers, which `sleep()` uses.
     const promiseTimer = vi.spyOn(timers, 'setTimeout').mockImplementation(fakePromiseTimer);
+    syncBuiltinESMExports();
     const finished = new AbortController();
     const clock = runClock(finished.signal);
     return async () => {
@@ -21,6 +23,7 @@ export function useVirtualTime(): void {
       await clock;
       promiseTimer.mockRestore();
       vi.useRealTimers();
+      syncBuiltinESMExports();
     };
   });
 }

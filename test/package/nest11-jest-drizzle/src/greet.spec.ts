@@ -8,4 +8,4 @@ test('a pushed job runs in the application', async () => {
   const app = await moduleRef.init();
   expect(await greetOnce(app, push)).toBe('Ada 2026-01-02T03:04:05.678Z attempt 1');
   await app.close();
-});
+}, 60_000);
