@@ -5,6 +5,7 @@ import {
   InvalidQueueArgumentException,
   JobDeclarationException,
   MAX_BODY_BYTES,
+  MAX_DELAY_SECONDS,
   METADATA,
   type NewJob,
   parseArgument,
@@ -80,7 +81,7 @@ export function checkPush(
     id: newId(),
     pushedAt: now().iso,
     queue: options.queue ?? definition.queue,
-    delaySeconds: options.delaySeconds ?? 0,
+    delaySeconds: options.runAt === undefined ? (options.delaySeconds ?? 0) : secondsUntil(options.runAt),
     maxAttempts: options.maxAttempts === undefined ? definition.maxAttempts : options.maxAttempts,
     priority: options.priority ?? definition.priority,
     uniqueKey: key === null ? null : hashUniqueKey(key),
@@ -98,6 +99,10 @@ function trackingOf(options: PushOptions, job: JobDefinition, backend: QueueBack
   return { ...(typeof job.track === 'object' ? job.track : {}), ...(track === true ? {} : track) };
 }
 
+function secondsUntil(time: Date): number {
+  return Math.min(Math.max(0, time.getTime() - Date.now()) / 1_000, MAX_DELAY_SECONDS);
+}
+
 function assertSupported(push: CheckedPush, { driver, capabilities, whyNot }: QueueBackend): void {
   const unsupported = (option: string, reason?: string): Error =>
     new InvalidQueueArgumentException(
@@ -109,8 +114,9 @@ function assertSupported(push: CheckedPush, { driver, capabilities, whyNot }: Qu
   // A backend that runs the job inside the push has nothing to delay, to order or to deduplicate.
   if (!capabilities.delivers) return;
   if (push.delaySeconds > capabilities.maxPushDelaySeconds) {
+    const option = push.options.runAt === undefined ? 'delaySeconds' : 'the seconds until runAt';
     throw new InvalidQueueArgumentException(
-      `${push.call}: delaySeconds must be at most ${capabilities.maxPushDelaySeconds} on the backend "${driver}", ` +
+      `${push.call}: ${option} must be at most ${capabilities.maxPushDelaySeconds} on the backend "${driver}", ` +
         `but got ${push.delaySeconds}.`,
     );
   }

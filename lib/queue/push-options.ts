@@ -1,3 +1,4 @@
+import { isDate } from 'node:util/types';
 import * as v from 'valibot';
 import {
   DELAY_SECONDS,
@@ -13,7 +14,7 @@ import {
 } from '../contract/index.js';
 import { describe } from '../internal/describe.js';
 import { didYouMean } from '../internal/near-miss.js';
-import type { EntriesOf } from '../internal/options.js';
+import { type EntriesOf, must } from '../internal/options.js';
 import type { JobInstance } from '../jobs/index.js';
 
 /**
@@ -26,6 +27,8 @@ export interface PushOptions {
   readonly queue?: string;
   /** How many seconds to wait before the job may run. It is rounded up to the backend's precision. Defaults to 0. */
   readonly delaySeconds?: number;
+  /** The earliest time at which the job may run, by the producer's clock. A past time means now. It excludes `delaySeconds`. */
+  readonly runAt?: Date;
   /** 0 and 1 both mean no retries. Null selects the worker's default, even if the job sets its own. */
   readonly maxAttempts?: number | null;
   /** An integer from −100 to 100. Higher priorities run first. Defaults to the job's priority. */
@@ -66,6 +69,13 @@ export type PushResult<J, O> = J extends { uniqueKey(): string }
 const PUSH_OPTIONS = v.object({
   queue: v.optional(NAME),
   delaySeconds: v.optional(DELAY_SECONDS),
+  // `instanceof` would reject a date from another realm, as in Jest.
+  runAt: v.optional(
+    must(
+      'a valid Date',
+      v.custom<Date>((value) => isDate(value) && !Number.isNaN(value.getTime())),
+    ),
+  ),
   maxAttempts: v.optional(MAX_ATTEMPTS),
   priority: v.optional(PRIORITY),
   uniqueKey: v.optional(UNIQUE_KEY),
@@ -105,7 +115,11 @@ export function parsePushOptions(call: string, options: PushOptions, otherKey?: 
         `The options are ${OPTION_NAMES.join(', ')}.`,
     );
   }
-  return parseArgument(call, PUSH_OPTIONS, options) as PushOptions;
+  const parsed = parseArgument(call, PUSH_OPTIONS, options) as PushOptions;
+  if (parsed.runAt === undefined || parsed.delaySeconds === undefined) return parsed;
+  throw new InvalidQueueArgumentException(
+    `${call}: runAt and delaySeconds are both set. Remove one of them.`,
+  );
 }
 
 /** Validates the second argument of `pushMany` or `chain`. */
@@ -122,6 +136,9 @@ export function parseDefaults(call: string, options: PushManyOptions): PushOptio
 export function parseEntryOptions(call: string, entry: JobEntry, defaults: PushOptions): PushOptions {
   const own = parsePushOptions(call, entry, 'job');
   const options: Record<string, unknown> = { ...defaults };
+  // Either option replaces the other's default.
+  if (own.runAt !== undefined) delete options['delaySeconds'];
+  if (own.delaySeconds !== undefined) delete options['runAt'];
   for (const [key, value] of Object.entries(own)) if (value !== undefined) options[key] = value;
   if (own.metadata !== undefined && defaults.metadata !== undefined) {
     options['metadata'] = parseArgument(`${call}: metadata`, METADATA, {
