@@ -1,10 +1,12 @@
 // What every application uses.
 export { Arg, Handle, Job, JobDelivery, OnJobFailed, Sensitive } from './jobs/index.js';
 export { provideJobs } from './module/provide-jobs.js';
+export { provideSchedules } from './module/provide-schedules.js';
 export { KinetisQueueModule } from './module/kinetis-queue.module.js';
 export { getQueueToken, InjectQueue } from './module/queue-token.js';
 export { runWorker } from './module/worker/run-worker.js';
 export { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from './queue/index.js';
+export { QueueSchedules } from './schedules/index.js';
 export { memory } from './backends/memory/memory.js';
 export { sync } from './backends/sync/sync.js';
 
@@ -62,6 +64,15 @@ export type {
   TrackedJobState,
   WatchOptions,
 } from './queue/index.js';
+export type {
+  MissedPolicy,
+  OverlapPolicy,
+  Schedule,
+  ScheduleDeclaration,
+  ScheduleListOptions,
+  ScheduleOptions,
+  SchedulePage,
+} from './schedules/index.js';
 export type { MemoryClock } from './backends/memory/memory-backend.js';
 export type { MemoryOptions } from './backends/memory/memory.js';
 export type { AnyJobEvent, JobEvent, JobEventClass } from './events/index.js';

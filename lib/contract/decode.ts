@@ -103,6 +103,7 @@ function decodeBody(body: Fields): JobBody {
     metadata: strings(body['metadata'], 'body.metadata'),
     chain: list(body['chain'], 'body.chain').map((step, index) => decodeStep(step, `body.chain[${index}]`)),
     ...decodeTracking(body, 'body'),
+    ...decodeSchedule(body),
   };
   return withFeatures(decoded, body, 'body');
 }
@@ -129,6 +130,14 @@ function decodeTracking(fields: Fields, at: string): { readonly track: Tracking 
   const track = record(fields['track'], `${at}.track`);
   if (track['retentionSeconds'] === undefined) return { track: {} };
   return { track: { retentionSeconds: positive(track, 'retentionSeconds', `${at}.track`) } };
+}
+
+/** Every scheduled job is tracked. Another producer may use a field of this name on a plain job. */
+function decodeSchedule(body: Fields): Pick<JobBody, 'schedule'> | undefined {
+  if (body['track'] === undefined || body['schedule'] === undefined) return undefined;
+  const at = 'body.schedule';
+  const fields = record(body['schedule'], at);
+  return { schedule: { name: nonEmpty(fields, 'name', at), at: integer(fields, 'at', 0, 8e15, at) } };
 }
 
 function decodeStep(value: unknown, at: string): ChainStep {

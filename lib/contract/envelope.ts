@@ -129,6 +129,8 @@ export interface JobBody extends StoredArguments {
   readonly maxAttempts: number | null;
   readonly metadata: { readonly [key: string]: string };
   readonly chain: readonly ChainStep[];
+  /** The schedule that pushed the job, and the due time in milliseconds since 1970. It is absent on other jobs. */
+  readonly schedule?: { readonly name: string; readonly at: number } | undefined;
   /** It is absent unless the job is tracked. */
   readonly track?: Tracking | undefined;
 }

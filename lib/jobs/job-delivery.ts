@@ -53,6 +53,17 @@ export class JobDelivery {
     return (this.#pushedAt ??= this.#fields.job.pushedAt);
   }
 
+  /** The name of the schedule that pushed the job, or null. */
+  get schedule(): string | null {
+    return this.#fields.job.body.schedule?.name ?? null;
+  }
+
+  /** The due time for which a schedule pushed the job, even if the job runs late. It is null for other jobs. */
+  get scheduledAt(): Date | null {
+    const { schedule } = this.#fields.job.body;
+    return schedule === undefined ? null : new Date(schedule.at);
+  }
+
   /** Aborts when the job loses its lease, times out or is cancelled, or when the worker is forced to stop. */
   get signal(): AbortSignal {
     // The worker creates a signal only when a handler reads it.

@@ -24,12 +24,14 @@ import {
   QueueConnection,
   type QueueReporter,
 } from '../queue/index.js';
+import { type DeclaredSchedule, schedulerOf } from '../schedules/index.js';
 import { InlineRunner, type JobEventListener } from '../worker/index.js';
 import { assertBackend, assertConnectionNames, assertFactories, quoted } from './connections.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
 import { applicationReader } from './environment-connections.js';
 import { discoverListeners, findMiddleware } from './discovery.js';
 import { type DeliveryContext, mikroOrmContext } from './mikro-orm-context.js';
+import { discoverSchedules } from './provide-schedules.js';
 import { assertKnownConnections } from './queue-token.js';
 import type { InAppWorkerOptions } from './queue-module-options.js';
 
@@ -61,6 +63,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
   readonly #modules: ModulesContainer;
   readonly #logger = new Logger('KinetisQueue');
   readonly #inlineRunners = new Map<string, InlineRunner>();
+  readonly #schedules: readonly DeclaredSchedule[];
   #jobs: ApplicationJobs | null = null;
   readonly #stopObserving: StopObserving[] = [];
 
@@ -72,6 +75,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
     this.#assertSingle();
     assertConnectionNames(settings.connections);
     assertKnownConnections(this.#modules, settings.connections);
+    this.#schedules = discoverSchedules(this.#modules, settings.connections);
   }
 
   /** Read this only after all providers exist, because handlers depend on them. */
@@ -84,6 +88,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
     await checkNest(this.#modules, this.#moduleRef);
     this.#jobs ??= this.#discover();
     this.#assertStateStores();
+    for (const schedule of this.#schedules) await schedule.check(this.connections.get(schedule.connection));
     this.#logEnvironment();
   }
 
@@ -117,6 +122,8 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
 
   addConnection(connection: QueueConnection): void {
     this.connections.add(connection);
+    for (const schedule of this.#schedules)
+      if (schedule.connection === connection.name) schedulerOf(connection).declare(schedule);
     this.#stopObserving.push(connection.telemetry.openConnection(connection));
   }
 

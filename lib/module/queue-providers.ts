@@ -9,6 +9,7 @@ import {
   QueueAdmin,
   QueueConsumer,
 } from '../queue/index.js';
+import { QueueSchedules } from '../schedules/index.js';
 import { QueueApplication, type QueueApplicationSettings } from './queue-application.js';
 import { getQueueToken } from './queue-token.js';
 
@@ -64,7 +65,9 @@ function facadesOf(connection: string): Provider[] {
   const queue = getQueueToken(connection);
   // A view is transient, so that a backend that lacks it fails only where it is injected. It wraps the provider of Queue,
   // so that overriding Queue in a test overrides the view too.
-  const view = (facade: typeof ClearableQueue | typeof QueueAdmin | typeof QueueConsumer): Provider => ({
+  const view = (
+    facade: typeof ClearableQueue | typeof QueueAdmin | typeof QueueConsumer | typeof QueueSchedules,
+  ): Provider => ({
     provide: getQueueToken(connection, facade),
     scope: Scope.TRANSIENT,
     inject: [queue],
@@ -79,5 +82,6 @@ function facadesOf(connection: string): Provider[] {
     view(ClearableQueue),
     view(QueueAdmin),
     view(QueueConsumer),
+    view(QueueSchedules),
   ];
 }

@@ -2,10 +2,14 @@ import { Inject, type Provider, Scope } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { QueueConfigurationException } from '../contract/index.js';
 import { ClearableQueue, DEFAULT_CONNECTION, Queue, QueueAdmin, QueueConsumer } from '../queue/index.js';
+import type { QueueSchedules } from '../schedules/index.js';
 import { quoted } from './connections.js';
 
 /** What can be injected for a connection. */
 export type QueueFacade = typeof Queue | typeof ClearableQueue | typeof QueueAdmin | typeof QueueConsumer;
+
+/** `QueueSchedules` is not a member of `QueueFacade`, because programs may switch over that union. */
+type AnyFacade = QueueFacade | typeof QueueSchedules;
 
 /** The token of a provider: the class for `default`, and a string for any other connection. */
 export type QueueToken = QueueFacade | string;
@@ -22,10 +26,14 @@ const connectionsByToken = new Map<unknown, string>();
  *
  * @publicApi
  */
+export function getQueueToken(connection?: string, facade?: QueueFacade): QueueToken;
+export function getQueueToken(connection: string, facade: AnyFacade): AnyFacade | string;
+// The last signature is the one that `ReturnType` and `Parameters` see.
+export function getQueueToken(connection?: string, facade?: QueueFacade): QueueToken;
 export function getQueueToken(
-  connection: string = DEFAULT_CONNECTION,
-  facade: QueueFacade = Queue,
-): QueueToken {
+  connection = DEFAULT_CONNECTION,
+  facade: AnyFacade = Queue,
+): AnyFacade | string {
   if (connection === DEFAULT_CONNECTION) return facade;
   const token = `${facade.name}(${connection})`;
   connectionsByToken.set(token, connection);
@@ -40,7 +48,7 @@ export function getQueueToken(
  */
 export function InjectQueue(
   connection: string,
-  facade: QueueFacade = Queue,
+  facade: AnyFacade = Queue,
 ): PropertyDecorator & ParameterDecorator {
   return Inject(getQueueToken(connection, facade));
 }

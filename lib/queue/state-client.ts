@@ -56,12 +56,13 @@ export class StateClient {
   async update(
     kind: string,
     name: string,
-    change: (view: StateView) => StateChange,
+    change: (view: StateView) => StateChange | Promise<StateChange>,
     known?: StateView,
   ): Promise<StateView> {
     let view = known ?? (await this.read(kind, name));
     for (;;) {
-      const content = change(view);
+      const changed = change(view);
+      const content = changed instanceof Promise ? await changed : changed;
       if (content === undefined || (content === null && view.record === null)) return view;
       const put = content && { ...content, version: randomText(9, 'base64url') };
       const outcome = await this.write({ kind, name, ifVersion: view.record?.version ?? null, put });

@@ -22,6 +22,7 @@ import { SettlementSender } from './delivery/settlement.js';
 import { Watchdog } from './delivery/watchdog.js';
 import { crashLimit } from './features/crash-limit.js';
 import { failedJobHook } from './features/failed-job-hook.js';
+import { fireSchedules } from './features/fire-schedules.js';
 import { pausedQueuesNotice } from './features/paused-queues.js';
 import { FetchLoop, resultOfError } from './fetch/fetch-loop.js';
 import { type FetchContext, QueueOrder } from './fetch/poller.js';
@@ -99,6 +100,7 @@ export class QueueWorker {
         ...connection.features,
         crashLimit(options.crashAllowance, backend.capabilities, log),
         failedJobHook(log),
+        fireSchedules(connection, log),
         pausedQueuesNotice(backend, options.queues, log),
       ],
       telemetry: new TelemetryGuard(telemetry, connection.name, (...args) => log.observerFailed(...args)),

@@ -1,6 +1,7 @@
 import { hostname } from 'node:os';
 import { QueueConfigurationException } from '../../contract/index.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
+import { schedulerOf } from '../../schedules/index.js';
 import {
   QueueWorker,
   watchedQueues,
@@ -39,7 +40,12 @@ export function planWorker(application: QueueApplication, given: GivenWorkerOpti
     );
   }
   const connection = application.connections.get(name);
-  const listed = watchedQueues(application.jobs.registry, name, DEFAULT_CONNECTION);
+  const { registry } = application.jobs;
+  // A schedule may push a registered job to a queue that no job class names.
+  const scheduled = [...schedulerOf(connection).declared.values()]
+    .filter(({ definition }) => registry.definitions().includes(definition))
+    .map(({ queue }) => queue);
+  const listed = [...new Set([...watchedQueues(registry, name, DEFAULT_CONNECTION), ...scheduled])];
   const queues = given.queues ?? listed;
   if (queues.length === 0) {
     throw new QueueConfigurationException(

@@ -32,6 +32,9 @@ const JOB_MESSAGES = {
 
 const WORKER_MESSAGES = {
   'job.malformed': 'A message could not be decoded',
+  'schedule.fired': 'A schedule pushed its job',
+  'schedule.skipped': 'A schedule skipped a due time',
+  'schedule.failed': 'A schedule could not push its job',
   'worker.environment': 'The worker read its environment variables',
   'worker.health': 'The health port is open',
   'worker.started': 'The worker started',

@@ -1,0 +1,10 @@
+export { DeclaredSchedule } from './declared-schedule.js';
+export type { ScheduleReport } from './firing.js';
+export * from './queue-schedules.js';
+export type {
+  MissedPolicy,
+  OverlapPolicy,
+  ScheduleDeclaration,
+  ScheduleOptions,
+} from './schedule-options.js';
+export * from './scheduler.js';
