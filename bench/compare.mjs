@@ -1,5 +1,4 @@
-// Measures this package against the libraries that one would take instead, on the same server, in one run:
-// npm run bench -- <backend>
+// Compares this package with other libraries on the same server, in one run: npm run bench -- <backend>
 import { existsSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { comparisons, node24 } from './compare/libraries.mjs';

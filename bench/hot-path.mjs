@@ -21,7 +21,7 @@ const { values: flags } = parseArgs({
   },
 });
 
-/** The first deliveries warm up; at both ends of what is measured a whole batch of 100 has just begun. */
+/** The first deliveries are a warm-up. The measurement starts and ends just after a full batch of 100 has started. */
 const CONCURRENCY = 100;
 const WARM_UP = 20 * CONCURRENCY;
 const MEASURED = 100 * CONCURRENCY;
@@ -47,7 +47,7 @@ async function measure(makeProbe) {
       if (handled === WARM_UP) probe.start();
       if (handled === WARM_UP + MEASURED) finish(probe.stop());
     } catch (error) {
-      // Thrown on, it would be the job's failure, and this program would wait for ever.
+      // Rethrowing would only fail the job, and this program would wait forever.
       refuse(error);
     }
   };
@@ -71,7 +71,7 @@ function withResolvers() {
   return made;
 }
 
-/** Each probe has a process of its own, so that none counts what another does. */
+/** Each probe runs in its own process, so that probes do not count each other. */
 function report() {
   const counts = { ...probed('calls'), ...probed('resources'), ...probed('bytes') };
   if (flags.json) return console.log(JSON.stringify(counts, null, 2));
@@ -92,7 +92,8 @@ function probed(probe) {
     encoding: 'utf8',
     timeout: 120_000,
   });
-  if (status !== 0) throw new Error(`Expected the probe "${probe}" to end with 0, came ${status}: ${stderr}`);
+  if (status !== 0)
+    throw new Error(`Expected the probe "${probe}" to exit with code 0, but got ${status}: ${stderr}`);
   return JSON.parse(stdout);
 }
 

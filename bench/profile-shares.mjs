@@ -1,4 +1,4 @@
-// Where the time of CPU profiles went, by package and by room of this one: npm run bench -- profile-shares <file or folder>
+// Shows the share of CPU time for each package and library layer: npm run bench -- profile-shares <file or folder>
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { columns } from './compare/report.mjs';
@@ -12,7 +12,7 @@ const args = process.argv.slice(2);
 const [path] = args.filter((arg) => !arg.startsWith('--'));
 const byFunction = args.includes('--functions');
 
-/** The package, the room of our library, or what of Node a function belongs to. */
+/** The package, library layer or part of Node that a function belongs to. */
 function ownerOf({ functionName, url }) {
   if (functionName.startsWith('(')) return functionName;
   const dependency = /.*node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(url);
@@ -23,7 +23,7 @@ function ownerOf({ functionName, url }) {
   return 'the measurement';
 }
 
-/** What is built in has no file: it belongs to whoever called it. */
+/** A built-in function has no file, so it counts for its caller. */
 function ownersOf(nodes) {
   const owners = new Map();
   const name = (node, caller) => {

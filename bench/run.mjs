@@ -8,7 +8,7 @@ const folder = fileURLToPath(new URL('.', import.meta.url));
 const names = readdirSync(folder)
   .filter((file) => file.endsWith('.mjs') && !['run.mjs', 'compare.mjs'].includes(file))
   .map((file) => file.replace('.mjs', ''));
-// The name of a backend compares it with what one would take instead.
+// A backend name runs the comparison with other libraries.
 const backends = Object.keys(comparisons);
 const usage = `Usage: npm run bench -- <${[...backends, ...names].join(' | ')}> [options]; --help after a name shows its options.`;
 
@@ -16,15 +16,17 @@ const [name, ...args] = process.argv.slice(2);
 if (name === '--help') {
   console.log(usage);
 } else if (![...backends, ...names].includes(name)) {
-  refuse(`Expected the name of a measurement, came ${name === undefined ? 'none' : `"${name}"`}. ${usage}`);
+  refuse(
+    `Expected the name of a measurement, but got ${name === undefined ? 'none' : `"${name}"`}. ${usage}`,
+  );
 } else if (!existsSync(new URL('../dist/lib/index.js', import.meta.url))) {
-  refuse('Expected the library in dist/lib, came none: run `npm run build:lib` first.');
+  refuse('The library is not built. Run `npm run build:lib` first.');
 } else {
   const [script, ...backend] = backends.includes(name) ? ['compare.mjs', name] : [`${name}.mjs`];
   const child = spawn(process.execPath, [`${folder}${script}`, ...backend, ...args], {
     stdio: 'inherit',
   });
-  // The measurement ends in order, and with it this process.
+  // Let the measurement clean up. This process exits when it does.
   for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => child.kill(signal));
   child.on('exit', (code) => (process.exitCode = code ?? 1));
 }

@@ -6,7 +6,7 @@ import { HELP, settingsOf } from './soak/settings.mjs';
 const settings = settingsOrExit();
 if (settings === null) console.log(HELP);
 else if (!existsSync(new URL('../dist/lib/index.js', import.meta.url))) {
-  refuse('Expected the library in dist/lib, came none: run `npm run build:lib` first.');
+  refuse('The library is not built. Run `npm run build:lib` first.');
 } else await main(settings).catch(broken);
 
 function settingsOrExit() {
@@ -22,7 +22,7 @@ function refuse(message) {
   return process.exit(64);
 }
 
-/** Not what a run found, but why there is none: a server that is not there, a worker that ended. */
+/** The soak itself could not run, for example because a server is down or the worker exited. */
 function broken(error) {
   console.error(error);
   process.exit(1);
@@ -40,6 +40,6 @@ async function main({ backends, json, ...run }) {
   }
   const text = textOf(results);
   console.log(json ? JSON.stringify({ results, text }, null, 2) : text);
-  // What is left open by a run that failed must not keep the verdict back.
+  // Handles left open by a failed run must not keep the process alive.
   process.exit(codeOf(results));
 }

@@ -49,7 +49,7 @@ function settingsOf() {
   });
   if (flags.help) return null;
   if (!DATABASES.includes(flags.database)) {
-    throw new Error(`--database: expected one of ${DATABASES.join(', ')}, came "${flags.database}".`);
+    throw new Error(`--database: expected one of ${DATABASES.join(', ')}, but got "${flags.database}".`);
   }
   const counts = (name) => flags[name].split(',').map((text) => count(name, text));
   return {
@@ -63,11 +63,11 @@ function settingsOf() {
 
 function count(name, text) {
   if (/^[1-9]\d{0,8}$/.test(text)) return Number(text);
-  throw new Error(`--${name}: expected a whole number of 1 or more, came "${text}".`);
+  throw new Error(`--${name}: expected a whole number of 1 or more, but got "${text}".`);
 }
 
 async function main({ database, depths, batches, rounds, json }) {
-  // Interrupted, it still drops what it made.
+  // An interrupted run still drops its databases.
   let interrupted = false;
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => (interrupted = true));
   const progress = (text) => {
@@ -100,7 +100,7 @@ async function measure({ backends, batches, rounds, isOver }) {
   const warmUp = Math.ceil(rounds / 10);
   for (let round = -warmUp; round < rounds && !isOver(); round += 1) {
     const queues = [...QUEUES.slice(round % 5), ...QUEUES.slice(0, round % 5)];
-    // Another one begins each time, so that none always follows the same neighbour.
+    // Rotate the order, so that no case always follows the same one.
     for (let index = 0; index < cases.length; index += 1) {
       const one = cases[(index + round + warmUp) % cases.length];
       const took = await reserveOnce(one, queues);
@@ -119,12 +119,12 @@ async function reserveOnce({ backend, batch }, queues) {
   const items = await backend.reserve(queues, batch);
   const took = performance.now() - startedAt;
   if (items.length !== batch)
-    throw new Error(`Expected ${batch} jobs of a reservation, came ${items.length}.`);
+    throw new Error(`Expected ${batch} jobs of a reservation, but got ${items.length}.`);
   const outcomes = await backend.settle(
     items.map(({ receipt }) => ({ operation: 'release', receipt, changes: {}, delaySeconds: 0 })),
   );
   if (outcomes.some(({ status }) => status !== 'applied')) {
-    throw new Error('Expected each job to be given back, came another outcome.');
+    throw new Error('A job could not be requeued.');
   }
   return took;
 }

@@ -45,7 +45,7 @@ async function measure() {
   await once(worker, 'message');
   const { app, queue } = await applicationOver(await backendOf(server.backend));
   const millis = [];
-  // The first connect, prepare their statements and begin to listen.
+  // The first pushes are a warm-up, which connects, prepares statements and starts listening.
   for (let push = -10; push < Number(flags.pushes); push += 1) {
     await pause(50 + Math.random() * 100);
     if (flags.deaf) await server.deafen();

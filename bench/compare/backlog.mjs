@@ -1,9 +1,9 @@
-// Jobs that wait before a measurement.
+// Fills the queue before a measurement.
 import { LibraryProcess } from './process.mjs';
 
 /**
- * Pushes `count` jobs by processes of their own, or, for a store that is its process, by the worker; `onPushed` is called
- * with how many each call pushed.
+ * Pushes `count` jobs from separate processes, or from the worker if the backend is in memory. `onPushed` receives the
+ * size of each batch.
  */
 export async function fill({ testbed, library, where, worker }, { count, bytes, ...more }) {
   const { processes = 1, inFlight = 1, onPushed = () => {} } = more;
@@ -22,7 +22,7 @@ export async function fill({ testbed, library, where, worker }, { count, bytes, 
   return testbed.filled?.(where);
 }
 
-/** The figures of a drain of `count` jobs by a worker of its own. */
+/** Fills the queue with `count` jobs and measures how fast a new worker drains it. */
 export async function fillAndDrain(testbed, library, { count, bytes, ...drain }) {
   const where = await testbed.fresh(library);
   const worker = await LibraryProcess.start(library, where);
@@ -30,7 +30,7 @@ export async function fillAndDrain(testbed, library, { count, bytes, ...drain })
     await fill({ testbed, library, where, worker }, { count, bytes });
     return await worker.ask('drain', { count, ...drain });
   } finally {
-    // What is left of the backlog is thrown away with the testbed.
+    // The rest of the backlog is discarded with the testbed.
     await worker.end({ kill: true });
   }
 }

@@ -1,4 +1,4 @@
-// Servers that a measurement starts for itself.
+// Private servers for measurements.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { connect } from 'node:net';
@@ -23,7 +23,7 @@ async function answers(port, withinMs) {
   return false;
 }
 
-/** Starts a server that listens on a port of its own; answers the port and how to end it, by `signal`. */
+/** Starts a server on a free port. Returns the port and a function that stops the server with `signal`. */
 export async function startServer(command, argsOf, signal = 'SIGKILL') {
   const port = await freePort();
   const child = spawn(command, argsOf(port), { stdio: 'ignore' });
@@ -35,7 +35,7 @@ export async function startServer(command, argsOf, signal = 'SIGKILL') {
   return {
     port,
     async end() {
-      // An interrupt in a terminal reaches the server as well.
+      // Ctrl-C in a terminal may have stopped the server already.
       if (child.exitCode !== null || child.signalCode !== null) return;
       child.kill(signal);
       await once(child, 'exit');

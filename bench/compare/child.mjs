@@ -1,4 +1,4 @@
-// A process of one library: it opens its driver, does what the parent asks, and answers with what it measured.
+// The child process of one library. It opens the driver, runs the parent's commands and returns the measurements.
 import { measurements } from './measurements.mjs';
 
 const { driver, where, options } = JSON.parse(process.argv[2]);

@@ -1,4 +1,4 @@
-// From the figures of each round to medians, spreads and ratios.
+// Computes medians, spreads and ratios from the figures of each round.
 const sorted = (values) => values.toSorted((a, b) => a - b);
 const quantile = (values, share) =>
   sorted(values)[Math.min(values.length - 1, Math.floor(share * values.length))];
@@ -8,14 +8,14 @@ export const median = (values) => {
   return all.length % 2 === 1 ? all[half] : (all[half - 1] + all[half]) / 2;
 };
 
-/** Median, smallest and largest of what was measured; null where nothing was. */
+/** The median, minimum and maximum, or null if nothing was measured. */
 export function figureOf(values) {
   const measured = values.filter((value) => value !== undefined);
   if (measured.length === 0) return null;
   return { median: median(measured), min: Math.min(...measured), max: Math.max(...measured) };
 }
 
-/** Of the rounds in which both of `pairOf(round)` were measured. */
+/** Uses only the rounds in which both values of `pairOf(round)` were measured. */
 const ofPairs = (rounds, pairOf, join) =>
   figureOf(
     rounds

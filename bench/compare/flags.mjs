@@ -1,4 +1,4 @@
-// What the command line asks of compare.mjs; what it cannot ask for ends the process with 64.
+// Parses the command line of compare.mjs. Invalid input exits with code 64.
 import { parseArgs } from 'node:util';
 import { comparisons } from './libraries.mjs';
 
@@ -41,12 +41,13 @@ export function refuse(message) {
   process.exit(64);
 }
 
-/** What is kept of a backend is its whole comparison, or all its scales. */
+/** Only a whole comparison or a whole set of scaling results can be saved. */
 function refuseParts(only, peers) {
-  if (peers !== undefined) refuse('Expected no --peers beside --write-docs: the page shows all of them.');
+  if (peers !== undefined)
+    refuse('--peers cannot be used with --write-docs, because the page shows all peers.');
   const whole = ['enqueue,drain,latency', 'scales', 'enqueue,drain,latency,scales'];
   if (!whole.includes(only)) {
-    refuse(`Expected --only beside --write-docs to be one of ${whole.join(' | ')}, came "${only}".`);
+    refuse(`With --write-docs, --only must be one of ${whole.join(' | ')}, but got "${only}".`);
   }
 }
 
@@ -65,20 +66,20 @@ export function readFlags() {
     console.log(USAGE);
     process.exit(0);
   }
-  if (!names.includes(backend)) refuse(`Expected a backend, came ${backend ?? 'none'}.`);
+  if (!names.includes(backend)) refuse(`Expected a backend, but got ${backend ?? 'none'}.`);
   for (const name of ['rounds', 'warm', 'seconds', 'samples', 'bytes']) {
     if (!(Number(flags[name]) > 0))
-      refuse(`Expected --${name} to be a number above 0, came "${flags[name]}".`);
+      refuse(`Expected --${name} to be a number above 0, but got "${flags[name]}".`);
   }
   for (const part of flags.only.split(',')) {
-    if (!MEASUREMENT.test(part)) refuse(`Expected --only to name measurements, came "${part}".`);
+    if (!MEASUREMENT.test(part)) refuse(`Expected --only to name measurements, but got "${part}".`);
   }
   if (flags['write-docs']) refuseParts(flags.only, flags.peers);
   const wanted = flags.peers?.split(',').filter((name) => name !== 'none');
   const known = comparisons[backend].libraries.filter(({ kind }) => kind === 'peer').map(({ name }) => name);
   for (const name of wanted ?? []) {
     if (!known.includes(name))
-      refuse(`Expected --peers to be of ${known.join(', ') || 'none'}, came "${name}".`);
+      refuse(`Expected --peers to be of ${known.join(', ') || 'none'}, but got "${name}".`);
   }
   return {
     backend,

@@ -1,4 +1,4 @@
-// Who is measured on which backend, and how. The first two are this package; `bare` is the client library alone.
+// The libraries to measure on each backend. The first two are this package, and `bare` is the plain client library.
 import { fileURLToPath } from 'node:url';
 
 const at = (path) => new URL(`drivers/${path}.mjs`, import.meta.url).href;
@@ -6,7 +6,7 @@ const ours = [
   { name: 'ours', kind: 'ours', driver: at('ours') },
   { name: 'ours, request-scoped', kind: 'scoped', driver: at('ours'), options: { scoped: true } },
 ];
-/** `package`: what is installed for a peer that has another name here. */
+/** `package` is the npm name, if it differs from `name`. */
 const peer = (backend, name, more = {}) => ({
   name,
   kind: 'peer',
@@ -21,10 +21,10 @@ const bare = (backend, library = null) => ({
   package: library,
 });
 
-/** Node 24, for peers that do not run on an older one; what they are compared with runs on it too. */
+/** Some peers need Node 24. The libraries that they are compared with then run on it too. */
 export const node24 = fileURLToPath(new URL('../runtime/node_modules/node/bin/node', import.meta.url));
 
-/** `backlog`: jobs that wait before a drain at concurrency 1, 10 and 100. */
+/** `backlog` is the number of waiting jobs before a drain at concurrency 1, 10 and 100. */
 export const comparisons = {
   redis: {
     libraries: [...ours, peer('redis', 'bullmq'), peer('redis', 'bee-queue'), bare('redis', 'ioredis')],

@@ -1,7 +1,7 @@
-// One measurement after the other: told on standard error, and named where it fails.
+// Runs single measurements. It reports progress on stderr, and names a measurement that fails.
 const MINUTE = 60_000;
 
-/** Tells lines with the minutes since the start. */
+/** Returns a function that prints a line with the elapsed minutes. */
 export function progress(quiet, startedAt = Date.now()) {
   return (line) => {
     if (quiet) return;
@@ -9,10 +9,10 @@ export function progress(quiet, startedAt = Date.now()) {
   };
 }
 
-/** `only`: what is wanted, or the part of its name before a dot. */
+/** `only` lists measurement names, or their part before a dot. */
 const wants = (only, name) => only.some((part) => `${name}.`.startsWith(`${part}.`));
 
-/** `measure(name, take)` of one library in one round, for what is wanted. */
+/** Returns `measure(name, take)` for one library in one round. It skips measurements that were not requested. */
 export function measureOf({ library, round, rounds, only, tell }) {
   return async (name, take) => {
     if (!wants(only, name)) return undefined;

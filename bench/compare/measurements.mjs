@@ -1,5 +1,5 @@
-// What a process of a library measures. A driver is { push(payload), pushMany(payloads), work(concurrency, onJob), close() };
-// onJob is what the handler of a job does, and gets its payload.
+// The measurements that a library's process can take. A driver is { push(payload), pushMany(payloads), work(concurrency,
+// onJob), close() }, where the job handler calls onJob with the payload.
 import { setTimeout as pause } from 'node:timers/promises';
 import { monotonicMs } from './monotonic-ms.mjs';
 import { payloadOf } from './payload.mjs';
@@ -14,7 +14,7 @@ const payloads = (from, count, bytes) =>
 let worked = null;
 let endProfile = null;
 
-/** Pushes by one loop for some time; `ms` begin when the first `warmMs` are over. */
+/** Pushes for `ms`, after a warm-up of `warmMs`. */
 async function pushFor({ push, loops, step, warmMs, ms }) {
   const stopProfile = await startProfile(`push-${loops}-by-${step}`);
   const start = now();
@@ -44,7 +44,10 @@ export const measurements = {
     return pushFor({ push: many, loops: 1, step: BULK, warmMs, ms });
   },
 
-  /** Pushes a backlog by `inFlight` loops, in calls of a thousand jobs or of some megabytes, and tells the parent of each. */
+  /**
+   * Pushes a backlog from `inFlight` loops, in batches of up to a thousand jobs or a few megabytes. Reports each batch
+   * to the parent.
+   */
   async fill(library, { count, bytes, inFlight = 1 }) {
     const step = Math.max(1, Math.min(BULK, Math.floor(BULK_BYTES / bytes)));
     let next = 0;
@@ -62,8 +65,8 @@ export const measurements = {
   },
 
   /**
-   * Drains a backlog of `count`: the rate from the moment when `warmMs` have gone since the first job, or `warmJobs` are
-   * done, half of the backlog if nothing is said, to the last job or the end of the time.
+   * Measures the drain rate of `count` jobs. It starts counting `warmMs` after the first job or after `warmJobs` jobs
+   * (by default half of the backlog), and stops at the last job or when the time is up.
    */
   async drain(library, { concurrency, count, warmMs, warmJobs = count / 2, ms }) {
     let done = 0;
@@ -96,7 +99,7 @@ export const measurements = {
     };
   },
 
-  /** Works on, for `countBetween`. */
+  /** Keeps working, so that `countBetween` can be called. */
   async work(library, { concurrency }) {
     worked = { from: Infinity, to: 0, jobs: 0, lastAt: 0 };
     await library.work(concurrency, () => {
@@ -108,7 +111,7 @@ export const measurements = {
     return null;
   },
 
-  /** Jobs between two moments of the machine's clock, which its processes share, and when the last of them was. */
+  /** Counts the jobs between two times of the shared monotonic clock, and returns the time of the last one. */
   async countBetween(_library, { from, to }) {
     if (monotonicMs() >= from) throw new Error('the time to count had begun when it was told');
     Object.assign(worked, { from, to });
@@ -116,7 +119,7 @@ export const measurements = {
     return { jobs: worked.jobs, lastAt: worked.lastAt };
   },
 
-  /** Works at concurrency 1 and tells the parent when each job starts. */
+  /** Works at concurrency 1 and notifies the parent when each job starts. */
   async listen(library) {
     await library.work(1, ({ invoice }) => process.send({ started: invoice, at: monotonicMs() }));
     return null;

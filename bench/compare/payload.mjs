@@ -1,4 +1,4 @@
-// What every library carries: the arguments of one job. `bytes` is the length of its text as JSON, about.
+// The payload that every library gets. `bytes` is its approximate length as JSON.
 const FRAME = 120;
 
 export function payloadOf(n, bytes = 200) {

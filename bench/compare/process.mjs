@@ -15,9 +15,9 @@ export class LibraryProcess {
   #calls = new Map();
   #next = 0;
   #ended = null;
-  /** Called with what a listening process tells of a job. */
+  /** Called when a listening process starts a job. */
   onStarted = () => {};
-  /** Called with how many jobs a filling process has pushed by one more call. */
+  /** Called with the size of each batch that a filling process pushes. */
   onPushed = () => {};
   /** Called when the process ends by itself. */
   onFailed = () => {};
@@ -58,7 +58,7 @@ export class LibraryProcess {
     return answer;
   }
 
-  /** Ends the process. One that measured a part of a backlog is not asked to finish it. */
+  /** Ends the process. `kill` skips the rest of a backlog. */
   async end({ kill = false } = {}) {
     if (!kill) await Promise.race([this.ask('close').catch(() => {}), pause(CLOSE_MS, null, { ref: false })]);
     const { pid, exitCode, signalCode } = this.#child;

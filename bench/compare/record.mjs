@@ -1,8 +1,10 @@
-// What a run found, as it is printed as JSON and kept.
+// The result of a run, as it is printed and saved.
 import { summarize } from './figures.mjs';
 import { summarizeScales } from './scales/summarize-scales.mjs';
 
-/** `ran`: what `runComparison` answers. Groups that were not measured are not there; `scales` is null then. */
+/**
+ * `ran` is the result of `runComparison`. Groups that were not measured are omitted, except `scales`, which is null.
+ */
 export function recordOf({ ran, backend, machine, libraries, plan, effort, versions, date }) {
   const hows = Object.fromEntries(
     libraries.filter(({ kind, how }) => kind !== 'scoped' && how).map(({ name, how }) => [name, how]),
@@ -27,7 +29,7 @@ export function recordOf({ ran, backend, machine, libraries, plan, effort, versi
 
 const parts = ['enqueue', 'drain', 'cpuMicrosPerJob', 'rssMb', 'latency'];
 
-/** A run of one part only, the comparison or the scales, leaves the other as it was kept. */
+/** A run of only the comparison or only the scaling measurements keeps the saved results of the other. */
 export function mergeRecords(kept, run) {
   if (kept === null) return run;
   if (run.scales === null) return { ...run, scales: kept.scales };

@@ -26,7 +26,7 @@ export function spread(value, digits) {
   return `${median} (${min}–${max})`;
 }
 
-/** Of each leaf: ours, request-scoped, each peer, bare, and ratios. The first row is the head. */
+/** A header, then a row for each measurement: ours, request-scoped, each peer, bare, and ratios. */
 export function rowsOf(run) {
   const leaves = Object.keys(GROUPS).flatMap((group) =>
     Object.entries(run[group] ?? {}).map(([key, leaf]) => ({ ...GROUPS[group], key, leaf })),
@@ -47,7 +47,7 @@ export function rowsOf(run) {
   ];
 }
 
-/** CPU µs that a job takes more than the client library alone; null where it was not measured. */
+/** Extra CPU µs per job compared with the plain client library, or null if it was not measured. */
 export function aboveBareText(run) {
   const above = run.cpuMicrosPerJob?.c100?.aboveBare;
   if ((above?.ours ?? null) === null) return null;

@@ -1,10 +1,10 @@
-// Measures every library in turn, round by round, so that what the machine does meanwhile meets all of them alike.
+// Measures the libraries in turn, round by round, so that background load affects all of them equally.
 import { setTimeout as pause } from 'node:timers/promises';
 import { fillAndDrain } from './backlog.mjs';
 import { LibraryProcess } from './process.mjs';
 
 const CONCURRENCIES = { c1: 1, c10: 10, c100: 100 };
-/** A worker that looks each second would take minutes for all samples: it gets fewer, never below a number. */
+/** A worker that polls once a second would need minutes for all samples, so it gets fewer, down to a minimum. */
 const ENOUGH_MS = 15_000;
 const FEWEST = 10;
 const MODES = ['one', 'inFlight100', 'bulk'];
@@ -33,12 +33,12 @@ function nextStart(listener) {
       reject(error);
     };
   });
-  // Whoever waits for the push meanwhile hears of the same end.
+  // The caller that awaits the push gets the same error.
   started.catch(() => {});
   return started;
 }
 
-/** From before the push to the start of the handler in an idle worker of another process, in milliseconds. */
+/** Milliseconds from the push to the start of the handler in an idle worker of another process. */
 async function latencies(testbed, library, { samples, bytes }) {
   const where = await testbed.fresh(library);
   const listener = await LibraryProcess.start(library, where);
@@ -81,15 +81,15 @@ async function drain(testbed, library, name, { comparison, effort }) {
 }
 
 /**
- * The figures of one round, by library and measurement. All take one measurement before any takes the next: what is
- * compared is seconds apart. `measuring(library)(name, take)` takes those that are wanted.
+ * The figures of one round, by library and measurement. Every library takes one measurement before any takes the next,
+ * so compared values are only seconds apart.
  */
 export async function measureAll({ testbed, libraries, comparison, effort, measuring }) {
   const figures = Object.fromEntries(libraries.map(({ name }) => [name, {}]));
   const inTurn = async (who, name, take) => {
     for (const one of who) Object.assign(figures[one.name], await measuring(one)(name, () => take(one)));
   };
-  // A push knows nothing of the scope in which its job will run.
+  // The scope of a job's providers does not affect pushing.
   const pushers = libraries.filter(({ kind }) => kind !== 'scoped');
   for (const mode of MODES) {
     const name = `enqueue.${mode}`;

@@ -1,4 +1,4 @@
-// All rounds on one testbed, which is closed in every case, as every process is ended.
+// Runs all rounds on one testbed, and always closes it and stops all processes.
 import { setTimeout as pause } from 'node:timers/promises';
 import { measureOf } from './measure.mjs';
 import { LibraryProcess } from './process.mjs';
@@ -9,7 +9,7 @@ const CLOSE_MS = 15_000;
 /** Longer than this, and the large backlog is filled in the first round only. */
 const LONG_FILL_SECONDS = 60;
 
-/** A signal ends the processes, and with them what is being measured. */
+/** A signal stops the processes, which aborts the current measurement. */
 function stopOnSignals() {
   let stopped = null;
   const stop = (signal) => {
@@ -23,7 +23,7 @@ function stopOnSignals() {
 async function measureRound(run, round) {
   const { testbed, comparison, libraries, plan, effort, rounds, only, tell } = run;
   const measuring = (library) => measureOf({ library, round, rounds, only, tell });
-  // Nobody is always the one who meets what another has left for the server to clear up.
+  // Alternate the order, so that the same library does not always run during the server's cleanup after another.
   const order = round % 2 === 0 ? libraries.toReversed() : libraries;
   const figures = await measureAll({ testbed, libraries: order, comparison, effort, measuring });
   const library = libraries.find(({ kind }) => kind === 'ours');
@@ -46,7 +46,7 @@ async function measureRounds(run) {
   return { rounds, scaleRounds };
 }
 
-/** A server that an interrupt ended as well may not answer any more; what failed before is worth more than that. */
+/** Ctrl-C may have stopped the server too. An error here must not hide the original one. */
 async function closeTestbed(testbed) {
   await LibraryProcess.stopAll();
   const late = new AbortController();
@@ -60,7 +60,7 @@ async function closeTestbed(testbed) {
   if (problem !== null) process.stderr.write(`the testbed was not closed: ${problem}\n`);
 }
 
-/** @returns the figures of each round, or `{ signal }` of a run that was told to stop. */
+/** @returns the figures of each round, or `{ signal }` if the run was interrupted. */
 export async function runComparison(backend, run) {
   const stop = stopOnSignals();
   const { openTestbed } = await import(`./testbeds/${backend}.mjs`);

@@ -1,5 +1,5 @@
-// What the figures of each backend have to reach. `value` and a bound that is no number are read from what a run recorded;
-// null or undefined: not measured.
+// The performance targets of each backend. `value`, and a bound that is a function, read the recorded run. They return
+// null or undefined if it was not measured.
 const leafOf = (run, name) => name.split('.').reduce((found, key) => found?.[key], run);
 
 const overBestPeer = (name, atLeast) => ({
@@ -92,14 +92,14 @@ const number = (value) =>
 /** `[{ what, met, verdict }]`, such as "met 2.3 ≥ 2"; `met` is null where nothing was measured. */
 export function checkTargets(targets, run) {
   return targets.map(({ what, value, atLeast, atMost }) => {
-    const came = value(run);
+    const actual = value(run);
     const bound = atLeast ?? atMost;
     const expected = typeof bound === 'function' ? bound(run) : bound;
-    if (came === null || came === undefined || expected === undefined) {
+    if (actual === null || actual === undefined || expected === undefined) {
       return { what, met: null, verdict: 'not measured' };
     }
-    const met = atLeast === undefined ? came <= expected : came >= expected;
+    const met = atLeast === undefined ? actual <= expected : actual >= expected;
     const sign = atLeast === undefined ? (met ? '≤' : '>') : met ? '≥' : '<';
-    return { what, met, verdict: `${met ? 'met' : 'missed'} ${number(came)} ${sign} ${number(expected)}` };
+    return { what, met, verdict: `${met ? 'met' : 'missed'} ${number(actual)} ${sign} ${number(expected)}` };
   });
 }

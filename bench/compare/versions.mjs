@@ -1,9 +1,9 @@
-// The version of what each library runs on, from its installed package.
+// Reads the installed version of each library.
 import { readFileSync } from 'node:fs';
 
 const root = new URL('../../', import.meta.url);
 const read = (path) => JSON.parse(readFileSync(new URL(path, root)));
-/** Where peers are looked up; those that are dependencies of the development of this package stand in the second. */
+/** Where packages are looked up. The second folder has this package's own development dependencies. */
 const FOLDERS = ['bench/peers/node_modules', 'node_modules'];
 
 function installed(name) {

@@ -1,17 +1,17 @@
 import { checkSlope, meanOf, trendOf } from './trend.mjs';
 
-/** A retained object is this large at least: a heap that grows by less a job keeps none of each job. */
+/** The smallest size of a retained object. A heap that grows by less per job does not leak one per job. */
 const MOST_HEAP_BYTES_A_JOB = 16;
-/** Code that is compiled and connections that are opened take this much in the first minutes; a leak is more in the end. */
+/** Compiled code and new connections use this much in the first minutes. A real leak ends up larger. */
 const LEAST_LEAK_BYTES = 2_000_000;
 const MILLION_IN_MINUTES = 30;
-/** What may be stored beside the jobs that wait, more at the end than at the beginning: some keys and steps of chains. */
+/** How much the stored data may grow, apart from waiting jobs. This allows for some unique keys and chain steps. */
 const MOST_GROWTH_SHARE = 0.2;
 const LEAST_GROWTH = 100;
 
 const passes = (condition) => (condition ? 'holds' : 'fails');
 
-/** Checks of one run, each `holds`, `fails` or `cannot tell`, with what was found. */
+/** Checks one soak. Each result is `holds`, `fails` or `cannot tell`, with details. */
 export function checkSoak(run) {
   return [...checkJobs(run), ...checkGrowth(run)];
 }
@@ -87,7 +87,7 @@ function sockets(name, samples) {
   const half = Math.ceil(numbers.length / 2);
   const [before, after] = [numbers.slice(0, half), numbers.slice(half)];
   const range = (some) => `${Math.min(...some)} to ${Math.max(...some)}`;
-  // A pool opens and closes within its bounds; a socket that nobody closes raises the fewest.
+  // A pool grows and shrinks, so use the minimum, which only a leaked socket raises.
   return {
     check,
     verdict: passes(Math.min(...after) <= Math.min(...before)),
@@ -95,7 +95,7 @@ function sockets(name, samples) {
   };
 }
 
-/** Jobs that wait for a worker which has fallen behind are rows too; what must not grow is what is stored beside them. */
+/** Waiting jobs are rows too, so subtract them. Only the rest must not grow. */
 function stored(samples, unit) {
   const trend = trendOf(samples.map(({ minute, pending, stored: { items } }) => [minute, items - pending]));
   const span = (samples.at(-1)?.minute ?? 0) - (samples[0]?.minute ?? 0);

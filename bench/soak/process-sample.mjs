@@ -14,13 +14,13 @@ export function processSampler() {
     const [lagP99Ms, lagMaxMs] = [lag.percentile(99), lag.max].map((nanos) => nanos / 1e6);
     collectGarbage();
     const { heapUsed, rss } = process.memoryUsage();
-    // Not the pause that the collection has just made.
+    // Ignore the pause that the garbage collection just caused.
     lag.reset();
     return { heapBytes: heapUsed, rssBytes: rss, sockets: openSockets(), lagP99Ms, lagMaxMs };
   };
 }
 
-/** null where the operating system does not say. */
+/** Returns null if the operating system does not report them. */
 function openSockets() {
   const folder = '/proc/self/fd';
   try {
@@ -34,7 +34,7 @@ function isSocket(path) {
   try {
     return readlinkSync(path).startsWith('socket:');
   } catch {
-    // Closed by now, as the one that reads the folder is.
+    // Already closed, such as the descriptor that listed the folder.
     return false;
   }
 }

@@ -3,12 +3,12 @@ import { SoakJob } from './soak-job.mjs';
 
 const TICK_MS = 10;
 const MOST_IN_FLIGHT = 64;
-/** A worker that falls behind is waited for, so that what waits at the server stays within bounds. */
+/** Pushing pauses at this backlog, so that a slow worker cannot fill the server. */
 const MOST_PENDING = 10_000;
 const UNIQUE_KEYS = 50;
 const NOTE = 'x'.repeat(120);
 
-/** What the pushes of a hundred numbers are: how many numbers each takes, and how it is pushed. */
+/** The mix of pushes per hundred job numbers: how many numbers each kind uses, and how it pushes. */
 const KINDS = [
   { from: 0, numbers: 1, push: (queue, [n]) => pushOne(queue, jobOf(n, 'retry')) },
   { from: 4, numbers: 1, push: (queue, [n]) => pushOne(queue, jobOf(n), { delaySeconds: 1 + (n % 3) }) },
@@ -38,7 +38,7 @@ function kindOf(n) {
   return KINDS.findLast(({ from }) => from <= testbed);
 }
 
-/** Pushes at a steady rate until the signal aborts, and resolves when the last push was answered. */
+/** Pushes at a steady rate until the signal aborts, then waits for the pushes in flight. */
 export async function pushJobs({ queue, tally, rate, signal, onError }) {
   const startedAt = performance.now();
   const inFlight = new Set();

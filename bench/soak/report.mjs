@@ -3,7 +3,7 @@ import { trendOf } from './trend.mjs';
 
 const CODES = { holds: 0, fails: 1, 'cannot tell': 2 };
 
-/** The worst of all checks: a failure before what cannot be told. */
+/** The worst result of all checks. A failure is worse than an inconclusive check. */
 export function verdictOf(checks) {
   const verdicts = checks.map(({ verdict }) => verdict);
   if (verdicts.includes('fails')) return 'fails';
@@ -52,7 +52,7 @@ function processLine(name, { heapBytes, rssBytes, lagP99Ms, lagMaxMs }) {
   return `| ${name} | ${range(heapBytes)} | ${range(rssBytes)} | ${round(lagP99Ms, 1)} / ${round(lagMaxMs, 0)} ms |`;
 }
 
-/** What was sampled, in figures: the least and the most, the median p99, and the slope of the memory beside the heap. */
+/** Summarizes the samples: minimum, maximum, median p99, and the slope of off-heap memory. */
 export function figuresOf(samples) {
   return {
     samples: samples.length,

@@ -15,12 +15,12 @@ import { EventCounts, moduleOver } from './soak-module.mjs';
 import { startWorker } from './worker-process.mjs';
 
 const RETRY_EVERY_MS = 5_000;
-/** The jobs that are left when the pushes end are waited for as long as they become fewer within this time. */
+/** After the last push, waiting ends if the backlog does not shrink for this long. */
 const PATIENCE_MS = 60_000;
 
 const say = (line) => process.stderr.write(`${line}\n`);
 
-/** Runs one soak on one backend; answers what it found. */
+/** Runs one soak on one backend and returns its results. */
 export async function soak({ backend: name, minutes, rate, concurrency, signal }) {
   const testbed = await testbeds[name]();
   try {
@@ -102,7 +102,7 @@ function endAfter(minutes, signal) {
   return end.signal;
 }
 
-/** Puts what was given up on back, now and then; those jobs are done when they come for the second time. */
+/** Retries failed jobs periodically. They succeed on their second delivery. */
 function retryFailedJobs(admin) {
   const stop = new AbortController();
   const work = async () => {
@@ -129,6 +129,6 @@ async function drained(tally) {
     if (tally.pending < fewest) [fewest, since] = [tally.pending, performance.now()];
     await pause(100);
   }
-  // What would come twice comes within the time that the longest delay takes.
+  // Any duplicate would arrive within the longest delay.
   await pause(5_000);
 }

@@ -7,7 +7,7 @@ const MOST_SECONDS = 15;
 const WARM_UP_SHARE = 0.25;
 const LONGEST_WARM_UP_MINUTES = 5;
 
-/** Samples both processes and the server until the signal aborts; answers those after the warm-up. */
+/** Samples both processes and the server until the signal aborts. Returns the samples after the warm-up. */
 export async function startSampling({ tally, worker, testbed, minutes, sampleSelf, say, signal }) {
   const every = Math.min(MOST_SECONDS, Math.max(LEAST_SECONDS, (minutes * 60) / SAMPLES)) * 1_000;
   const warmUp = Math.min(LONGEST_WARM_UP_MINUTES, minutes * WARM_UP_SHARE);

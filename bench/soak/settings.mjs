@@ -21,7 +21,7 @@ Exit codes: 0 everything holds, 1 something does not, 2 the run was too short to
 The database or prefix is the program's own, on the server of KINETIS_TEST_REDIS_URL, KINETIS_TEST_POSTGRES_URL or
 KINETIS_TEST_MARIADB_URL, or of this machine; it is removed at the end.`;
 
-/** What the flags say; null for --help. Throws for what cannot be meant. */
+/** Parses the command line. Returns null for --help, and throws on invalid input. */
 export function settingsOf(argv) {
   const { values: flags } = parseArgs({
     args: argv,
@@ -37,7 +37,7 @@ export function settingsOf(argv) {
   if (flags.help) return null;
   for (const name of flags.backend) {
     if (BACKENDS.includes(name)) continue;
-    throw new Error(`--backend: expected one of ${BACKENDS.join(', ')}, came "${name}".`);
+    throw new Error(`--backend: expected one of ${BACKENDS.join(', ')}, but got "${name}".`);
   }
   return {
     backends: [...new Set(flags.backend)],
@@ -50,5 +50,5 @@ export function settingsOf(argv) {
 
 function positive(name, text, pattern, expected) {
   if (pattern.test(text) && Number(text) > 0) return Number(text);
-  throw new Error(`--${name}: expected ${expected}, came "${text}".`);
+  throw new Error(`--${name}: expected ${expected}, but got "${text}".`);
 }

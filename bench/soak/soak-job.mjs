@@ -1,10 +1,10 @@
 import { Scope } from '@nestjs/common';
 import { DeferJobException, FailJobException, Handle, Job, JobDelivery } from '../../dist/lib/index.js';
 
-/** Where a worker keeps what its jobs have done until it is told. */
+/** Collects the numbers of completed jobs until the worker reports them. */
 export class DoneJobs {
   #numbers = [];
-  /** Jobs that failed once and are to be done when they come back from the failed store. */
+  /** Jobs that failed once and will succeed when they are retried. */
   #failedOnce = new Set();
 
   done(n) {
@@ -26,7 +26,7 @@ export class DoneJobs {
   }
 }
 
-/** Made anew for each delivery, as providers of a request are. */
+/** A request-scoped provider, created for each delivery. */
 export class Visit {
   constructor(done) {
     this.done = done;
@@ -40,7 +40,7 @@ export const visitProvider = {
   useFactory: (done) => new Visit(done),
 };
 
-/** A job that is done at once, or after it was released, deferred or given up on for the first time. */
+/** A job that succeeds at once, or after one release, deferral or permanent failure. */
 export class SoakJob {
   constructor(n, behaviour, note, at) {
     this.n = n;

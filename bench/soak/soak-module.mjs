@@ -23,7 +23,7 @@ const EVENTS = {
   JobMalformed,
 };
 
-/** Counts what a worker tells. */
+/** Counts the worker's events. */
 export class EventCounts {
   counts = Object.fromEntries(Object.keys(EVENTS).map((name) => [name, 0]));
 

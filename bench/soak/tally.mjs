@@ -1,19 +1,22 @@
-/** More than a run of some hours pushes. */
+/** More than a soak of several hours pushes. */
 const MOST_JOBS = 64_000_000;
 
-/** Which numbers were pushed, and how often each was done. A byte a number, beside the heap that is measured. */
+/**
+ * Tracks which job numbers were pushed and how often each was completed. It uses byte arrays, which are outside the
+ * measured heap.
+ */
 export class Tally {
   #pushed = new Uint8Array(0);
   #done = new Uint8Array(0);
-  /** Numbers whose push was answered. */
+  /** Accepted pushes. */
   pushed = 0;
-  /** Numbers that were done once at least. */
+  /** Jobs that were completed at least once. */
   handled = 0;
   /** Runs beyond the first. */
   duplicates = 0;
-  /** Pushes that were refused as duplicates of a unique key that was held. */
+  /** Pushes that were rejected as duplicates of a unique key. */
   refused = 0;
-  /** Numbers whose push was rejected: nobody knows whether they are stored. */
+  /** Pushes that threw, so their jobs may or may not be stored. */
   unknown = 0;
 
   push(n) {
@@ -29,12 +32,12 @@ export class Tally {
     if (this.#done[n] < 255) this.#done[n] += 1;
   }
 
-  /** Pushed and not done, roughly: a job may be done before its push is answered. */
+  /** Approximate, because a job can complete before its push returns. */
   get pending() {
     return this.pushed - this.handled;
   }
 
-  /** Numbers that were pushed and never done, and those that were done without a push that was answered. */
+  /** Counts jobs that were pushed but never completed, and jobs that were completed without an accepted push. */
   get account() {
     let lost = 0;
     let unexpected = 0;

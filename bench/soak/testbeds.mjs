@@ -1,4 +1,4 @@
-// Where a soak keeps its jobs: a database or prefix of its own, how it counts what is stored there, and how it ends it.
+// The storage of a soak: a private database or prefix, with functions to measure its size and to remove it.
 import { randomBytes } from 'node:crypto';
 import { migrateSqlQueue } from '../../dist/lib/sql.js';
 
@@ -31,7 +31,7 @@ const ROWS =
 
 const VACUUM_EVERY_MS = 60_000;
 
-/** What a server does by itself, but for one that was set up for tests: without it dead rows are never taken out of its indexes. */
+/** Test servers may have autovacuum turned off. Without a vacuum, dead rows stay in the indexes. */
 async function vacuumWhereNeeded(orm, asked) {
   const [{ itself }] = await orm.em.getConnection().execute(asked);
   if (itself) return null;

@@ -2,16 +2,16 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 
-/** The first ones say what is wrong; all of them would be a heap that grows. */
+/** The first errors show the problem. Keeping all of them would grow the heap. */
 const MOST_ERRORS = 20;
 
-/** The worker process, and what it says. */
+/** The worker process and its messages. */
 class WorkerProcess {
   events = {};
   errors = [];
   #child;
   #exited;
-  /** Who waits for what it says next. One at a time: a race with its end would keep each loser as long as it lives. */
+  /** The one caller that waits for the next message. Racing against the exit promise would leak every race. */
   #waiting = null;
 
   constructor(child, tally) {
@@ -28,7 +28,7 @@ class WorkerProcess {
     return this.#next();
   }
 
-  /** What the process says of itself now. */
+  /** Requests a sample from the process. */
   sample() {
     const sample = this.#next();
     if (this.#child.connected) this.#child.send('sample');
@@ -36,7 +36,7 @@ class WorkerProcess {
     return sample;
   }
 
-  /** Lets it stop in order; answers its exit code. */
+  /** Stops it gracefully and returns its exit code. */
   stop() {
     this.#child.kill('SIGTERM');
     return this.#exited;
@@ -54,11 +54,11 @@ class WorkerProcess {
   }
 }
 
-/** Starts the worker process. `tally` is told which jobs are done. */
+/** Starts the worker process, which reports completed jobs to `tally`. */
 export async function startWorker({ backend, concurrency, tally }) {
   const program = fileURLToPath(new URL('./worker.mjs', import.meta.url));
   const child = fork(program, [JSON.stringify(backend), String(concurrency)], {
-    // A terminal sends its interrupt to both; the worker is stopped when the jobs that are left are done.
+    // Keep Ctrl-C from reaching the worker, which must first finish the remaining jobs.
     detached: true,
   });
   const worker = new WorkerProcess(child, tally);

@@ -1,4 +1,4 @@
-// The worker process: it tells its parent which jobs are done, and a sample of itself when it is asked.
+// The worker process. It reports completed jobs to its parent, and samples itself on request.
 import { runWorker } from '../../dist/lib/index.js';
 import { backendOf } from '../support/ping-backend.mjs';
 import { processSampler } from './process-sample.mjs';
@@ -19,7 +19,7 @@ function tellDone(then) {
   else then?.();
 }
 
-// A parent that is gone waits for nothing.
+// Stop when the parent is gone.
 process.on('disconnect', () => process.exit(1));
 setInterval(tellDone, TELL_EVERY_MS).unref();
 process.on('message', () => process.send({ sample: sample(), events: events.counts }));
@@ -29,7 +29,7 @@ const quiet = {
   warn() {},
   debug() {},
   verbose() {},
-  // Jobs that are given up on are meant to be; they are counted by their events.
+  // Some jobs fail on purpose. Their events are counted instead.
   error: (line) => line?.event !== 'job.failed' && process.send({ error: line }),
 };
 await runWorker(moduleOver(backend, { done, events }), {

@@ -2,7 +2,7 @@ import { Session } from 'node:inspector';
 import { PerformanceObserver } from 'node:perf_hooks';
 import { basename, dirname } from 'node:path';
 
-/** Bytes that were allocated, exact as long as the garbage collector does not run; it refuses to answer where it did. */
+/** Counts allocated bytes. The count is exact only if no garbage collection runs, so it throws if one did. */
 export function allocatedBytes() {
   let heapBefore = 0;
   let startedAt = Infinity;
@@ -24,13 +24,13 @@ export function allocatedBytes() {
       observer.disconnect();
       if (collections === 0) return { 'bytes allocated': bytes };
       throw new Error(
-        `Expected no collection of garbage while bytes are counted, came ${collections}. Measure fewer jobs.`,
+        `Expected no garbage collection while bytes are counted, but got ${collections}. Measure fewer jobs.`,
       );
     },
   };
 }
 
-/** The functions that allocate most, by a sample of every kilobyte; what was collected again is part of it. */
+/** The functions that allocate most, sampled every kilobyte. Collected objects are included. */
 export function allocationsByFunction() {
   const session = new Session();
   session.connect();

@@ -1,4 +1,4 @@
-/** Counts calls of built-in functions, from `start()` to `stop()`. To be made before anything is imported. */
+/** Counts calls of built-in functions between `start()` and `stop()`. Create it before importing the library. */
 export function countCalls() {
   const counts = {};
   let counting = false;

@@ -1,6 +1,6 @@
 import { createHook } from 'node:async_hooks';
 
-/** Counts what the event loop is asked for: promises (those that an `await` makes within V8 too), timers, turns. */
+/** Counts promises (including those that `await` creates), timers and event loop iterations. */
 export function countResources() {
   const counts = { promises: 0, timers: 0, 'turns of the event loop': 0, 'other asynchronous resources': 0 };
   const names = { PROMISE: 'promises', Timeout: 'timers', Immediate: 'turns of the event loop' };

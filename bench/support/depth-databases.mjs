@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { migrateSqlQueue } from '../../dist/lib/sql.js';
 
-/** Rows that one statement makes: enough to be fast, few enough to show that it goes on. */
+/** Rows per insert: enough to be fast, and few enough to show progress. */
 const CHUNK = 50_000;
 
 export const QUEUES = ['q0', 'q1', 'q2', 'q3', 'q4'];
@@ -22,7 +22,7 @@ const rowsOf = ({ now, text, id, rank, from }) => `
     seq % 3, 1, 0, 0, 0, 0, ${now}, '${BODY}', seq % 3
   from ${from}`;
 
-/** What a server needs: its driver of MikroORM, and the words of its SQL. */
+/** The MikroORM driver and the SQL fragments of each server. */
 const SERVERS = {
   postgres: {
     driver: 'postgresql',
@@ -78,8 +78,7 @@ const SERVERS = {
 export const DATABASES = Object.keys(SERVERS);
 
 /**
- * Databases of this program's own, each with `depth` waiting jobs. `progress` is told of each step.
- * `close()` drops them.
+ * Creates private databases with `depth` waiting jobs each, and reports each step to `progress`. `close()` drops them.
  */
 export async function openDepthDatabases({ database, depths, progress }) {
   const server = SERVERS[database];
@@ -138,7 +137,9 @@ async function placeOn({ driver, url, administrative, drop, version }) {
     },
     async drop(name) {
       if (!name.includes('test')) {
-        throw new Error(`Expected a database with "test" in its name, came "${name}": it is not dropped.`);
+        throw new Error(
+          `Expected a database with "test" in its name, but got "${name}", so it was not dropped.`,
+        );
       }
       if (folder === null) await execute(drop(name));
     },

@@ -1,4 +1,4 @@
-// An application with one job, which does nothing but say when it began.
+// An application with one job, which only reports when it started.
 import 'reflect-metadata';
 import { NestFactory } from '@nestjs/core';
 import { Handle, Job, KinetisQueueModule, provideJobs, Queue } from '../../dist/lib/index.js';

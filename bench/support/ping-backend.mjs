@@ -1,4 +1,4 @@
-// A backend by its description, which can be handed to another process.
+// Creates a backend from a description that can be passed to another process.
 export async function backendOf({ name, options }) {
   const { [name]: backend } = await import(`../../dist/lib/${name}.js`);
   return backend(options);

@@ -1,4 +1,4 @@
-// A worker process over the backend that its argument describes; it says over its channel when it starts.
+// A worker process for the backend described in its argument. It notifies its parent when it has started.
 import { runWorker } from '../../dist/lib/index.js';
 import { moduleOver } from './ping-application.mjs';
 import { backendOf } from './ping-backend.mjs';

@@ -2,7 +2,7 @@ import 'reflect-metadata';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 
-/** The worker makes its log lines; nobody prints them. */
+/** The worker builds its log lines, and this logger discards them. */
 const SILENT = { log() {}, warn() {}, error() {}, debug() {} };
 
 class Counter {

@@ -1,5 +1,4 @@
-// What wake-up.mjs needs of each server: the options of a backend that is this program's own, and a way to make a worker
-// deaf to hints, where one can be told from those of others.
+// For each server: the options of a private backend and, where possible, a way to block a worker's notifications.
 import { randomBytes } from 'node:crypto';
 
 const own = `kinetis_test_${randomBytes(6).toString('hex')}`;

@@ -8,7 +8,7 @@ import { ConnectionDirectory, Queue, QueueConnection, QueueConsumer } from '../.
 import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 import { type DirectQueue, FAULT_QUEUE, type Leftovers } from './target.js';
 
-/** The queue over a backend, as an application would inject it, without the application. */
+/** Creates a `Queue` on a backend without a Nest application. */
 export function directQueueOver(backend: QueueBackend): DirectQueue {
   const directory = new ConnectionDirectory();
   const reporter = { warn: () => undefined, error: () => undefined };
@@ -24,7 +24,7 @@ export async function openDirectQueue(factory: BackendFactory): Promise<DirectQu
 
 const MANY = 1_000;
 
-/** What a backend that counts exactly says of the run's queue. */
+/** Counts the remaining jobs on a backend whose counts are exact. */
 export async function leftoversOf(backend: QueueBackend): Promise<Leftovers> {
   const { ready, delayed, reserved, failed } = await backend.count(FAULT_QUEUE);
   const failedIds = keepsFailedJobs(backend) ? await failedIdsOf(backend) : null;

@@ -4,43 +4,43 @@ import type { ExpectedHit } from './checker/evidence.js';
 import type { StartWorkerOptions, FaultRun } from './run/fault-run.js';
 import type { TargetKind, TargetNeeds } from './target.js';
 
-/** A server of the shared ones will do, reached directly. */
+/** A direct connection to a shared server is enough. */
 export const NEEDS_NOTHING: TargetNeeds = { server: false, proxy: false };
 
 /**
- * A row of the matrix: one fault, as it is done to a run of any target. The run has its pusher and its workers running
- * when `inject` is called, and is drained, stopped and checked when that resolves.
+ * A row of the matrix: one kind of fault, for any target. The pusher and the workers are running when `inject` is
+ * called. When it resolves, the run is drained, stopped and checked.
  */
 export interface Scenario {
-  /** As `--only` takes it: the name of its file. */
+  /** The name for `--only`. */
   readonly name: string;
-  /** As the table shows it. */
+  /** The title in the table. */
   readonly title: string;
   readonly needs: TargetNeeds;
-  /** What must have been hit in every run, or the run shows nothing. */
+  /** What the faults must hit for a run to be valid. */
   readonly expectedHits: readonly ExpectedHit[];
-  /** How many of its faults, the first, are aimed at pushes: the pusher keeps jobs back for each. */
+  /** How many of the first faults target pushes. The pusher holds jobs back for each. */
   readonly pushFaults?: number;
-  /** Why it makes no sense on that target; null where it does. */
+  /** Returns why the scenario does not apply to a target, or null if it does. */
   reason(target: TargetKind): string | null;
-  /** What its workers are started with beside what all have. */
+  /** Extra settings for the workers. */
   readonly workers?: StartWorkerOptions;
-  /** Variables of the pusher. */
+  /** Environment variables of the pusher. */
   readonly pusherEnvironment?: Readonly<Record<string, string>>;
-  /** How a job of this scenario differs from those of every run. */
+  /** Overrides for the default plan of a job. */
   plan?(random: Random, job: number): Partial<JobPlan>;
   /**
-   * The scenario has no processes: `inject` pushes, reserves and settles by itself, through `run.target.open()`, and writes
-   * what it does to `run.writer`. What it leaves is drained by nobody.
+   * Starts no processes and does not drain. `inject` pushes, reserves and settles through `run.target.open()`, and
+   * records what it does with `run.writer`.
    */
   readonly inProcess?: boolean;
   inject(run: FaultRun): Promise<void>;
 }
 
-/** For what may befall a worker of any backend. */
+/** The `reason` of a scenario that applies to every backend. */
 export const everywhere = (): null => null;
 
-/** For faults of leases. */
+/** The `reason` of a scenario that needs leases. */
 export function needsLeases({ rules }: TargetKind): string | null {
   return rules.leases ? null : 'it has no leases';
 }

@@ -17,7 +17,7 @@ const RULES = [
   // Without these three, a run in which nothing happened would pass.
   'not-accepted',
   'not-drained',
-  'fault-did-not-bite',
+  'fault-missed',
 ];
 
 const runs = [

@@ -15,31 +15,31 @@ export const TARGET_NAMES = [
 ] as const;
 export type TargetName = (typeof TARGET_NAMES)[number];
 
-/** What a backend promises about its deliveries, for the checker, and for scenarios that ask whether they make sense. */
+/** The delivery guarantees of a backend. The checker uses them, and so do scenarios to decide whether they apply. */
 export interface DeliveryRules {
-  /** A settlement by a delivery that is no longer current is told stale and changes nothing. */
+  /** A settlement by an outdated delivery is reported as stale and changes nothing. */
   readonly fenced: boolean;
-  /** A delivery is a lease. Where false it is a worker's until its connection ends. */
+  /** Deliveries have leases. If false, a worker holds a job until its connection closes. */
   readonly leases: boolean;
-  /** After so long a silence of a client its server takes it for lost and delivers again; null: never. */
+  /** The server redelivers the jobs of a client that is silent for this long. Null means never. */
   readonly silenceSeconds: number | null;
-  /** An ack is answered. Where false one that was sent right before its connection was lost may not have arrived. */
-  readonly answersAcks: boolean;
-  /** The service itself may deliver again what was settled. */
+  /** The server responds to acks. If false, an ack sent just before a connection loss may not arrive. */
+  readonly confirmsAcks: boolean;
+  /** The service itself may redeliver a settled job. */
   readonly redelivers: boolean;
   readonly countsCrashes: boolean;
   /** Failed jobs can be listed. */
   readonly listsFailed: boolean;
 }
 
-/** Whose wire it is: each role has a proxy of its own. */
+/** Each role has its own proxy. */
 export type Role = 'pusher' | 'workers';
 
-/** A server of the run's own; what it has said yes to outlives a kill. */
+/** A private server for one run. Writes that it confirmed survive a kill. */
 export interface FaultServer {
   /** SIGKILL to all of its processes. Resolves when they are gone. */
   kill(): Promise<void>;
-  /** Starts it again on its port and its files, and resolves when it takes connections. */
+  /** Restarts it with the same port and files. Resolves when it accepts connections. */
   restart(): Promise<void>;
   /** SIGSTOP to all of its processes. */
   stop(): void;
@@ -47,37 +47,37 @@ export interface FaultServer {
   continue(): void;
 }
 
-/** What can be done to the wire between the processes of a role and the server. */
+/** Network faults between the processes of one role and the server. */
 export interface FaultProxy {
-  /** Ends every connection, in the middle of whatever it carries. New ones are let through. */
+  /** Closes every connection at once. New connections are accepted. */
   cut(): void;
-  /** No byte passes either way, and nobody is told. */
+  /** Silently blocks traffic in both directions. */
   stall(): void;
-  /** What the client sends goes nowhere and nothing comes back: its end stays open, the server's is gone. */
+  /** Closes the server's side of each connection and leaves the client's side open and silent. */
   halfOpen(): void;
-  /** Every chunk is late by so much, either way. */
+  /** Delays every chunk in both directions. */
   slow(options: { readonly delayMs: number }): void;
   /**
-   * Loses the answer to the next request that changes something: the server has made the change, the client is not told,
-   * and its connection is cut. Resolves when it has happened.
+   * Drops the response to the next write request, after the server has applied it, and closes that connection. Resolves
+   * when that has happened.
    */
   dropReply(): Promise<void>;
-  /** Everything passes again. */
+  /** Restores normal traffic. */
   heal(): void;
 }
 
-/** What is left after draining, as the backend itself counts it. */
+/** The backend's own counts after draining. */
 export interface Leftovers {
   readonly ready: number;
   readonly delayed: number;
   readonly reserved: number;
-  /** null where it cannot be known. */
+  /** Null if the backend cannot count them. */
   readonly failed: number | null;
   /** Ids of failed jobs; null where they cannot be listed. */
   readonly failedIds: readonly string[] | null;
 }
 
-/** The queue in the runner's own process, over a connection that no fault touches. */
+/** A queue in the runner's process, on a connection that no fault affects. */
 export interface DirectQueue {
   readonly backend: QueueBackend;
   readonly queue: Queue;
@@ -88,29 +88,28 @@ export interface DirectQueue {
 /** The queue that every run uses. */
 export const FAULT_QUEUE = 'faults';
 
-/** A backend made ready for one run, empty and with names of its own. */
+/** An empty, isolated backend for one run. */
 export interface FaultTarget {
   readonly name: TargetName;
   readonly rules: DeliveryRules;
   readonly leaseSeconds: number;
   /**
-   * What a process of that role reads to make its connection: FAULT_CONNECTION, the JSON of
-   * `{ driver: 'sql' | 'redis' | 'rabbitmq' | 'sqs', options }` with the options of that backend's function, the lease
-   * among them.
+   * The environment for a process of that role. FAULT_CONNECTION holds `{ driver, options }` as JSON, where `options`
+   * are passed to the backend's factory and include the lease.
    */
   environment(role: Role): Readonly<Record<string, string>>;
   /** null unless the scenario needs one. */
   readonly server: FaultServer | null;
   /** null unless the scenario needs one. */
   readonly proxies: Readonly<Record<Role, FaultProxy>> | null;
-  /** Opens the queue past every proxy. Each call a connection of its own; on memory always the same backend. */
+  /** Opens a new connection that bypasses the proxies. On memory, it always returns the same backend. */
   open(): Promise<DirectQueue>;
   leftovers(): Promise<Leftovers>;
-  /** Removes everything that it made, the server included. */
+  /** Removes everything that the target created, including its server. */
   close(): Promise<void>;
 }
 
-/** What a scenario needs of its target; what it does not need the target need not start. */
+/** What a scenario needs, so that the target starts nothing else. */
 export interface TargetNeeds {
   readonly server: boolean;
   readonly proxy: boolean;
@@ -121,10 +120,10 @@ export interface OpenTargetOptions {
   readonly leaseSeconds: number;
 }
 
-/** A backend as the matrix knows it: what holds of it, and how to make one ready. */
+/** A column of the matrix: the guarantees of a backend, and how to prepare it. */
 export interface TargetKind {
   readonly name: TargetName;
   readonly rules: DeliveryRules;
-  /** Creates what it needs (database, prefix, virtual host, queues, migrations), named so that it contains "test". */
+  /** Creates the database, prefix, virtual host or queues. Their names contain "test". */
   open(options: OpenTargetOptions): Promise<FaultTarget>;
 }

@@ -27,7 +27,7 @@ export class Random {
 
   pick<T>(items: readonly T[]): T {
     const item = items[this.integer(0, items.length - 1)];
-    if (item === undefined) throw new RangeError('Expected something to pick from, came an empty list.');
+    if (item === undefined) throw new RangeError('Expected something to pick from, but got an empty list.');
     return item;
   }
 

@@ -47,20 +47,20 @@ function jobOver(provider) {
   return SendInvoice;
 }
 
-/** A store in memory is its application's alone: there the one that pushes goes on, and lends it to the one that works. */
+/** A memory backend lives in one process, so the pushing application stays open and shares it with the worker. */
 async function connectionOf({ name, options }) {
   if (name !== 'memory') {
     const { [name]: backend } = await import(`../../../dist/lib/${name}.js`);
-    return { backend: backend(options), isLent: false };
+    return { backend: backend(options), isShared: false };
   }
   const store = lib.memory(options)();
-  return { backend: () => store, isLent: true };
+  return { backend: () => store, isShared: true };
 }
 
 export async function open(where, { scoped = false }) {
   const SendInvoice = jobOver(scoped ? Scoped : Static);
   const job = ({ invoice, address, at, note }) => new SendInvoice(invoice, address, at, note);
-  const { backend, isLent } = await connectionOf(where.ours);
+  const { backend, isShared } = await connectionOf(where.ours);
 
   async function application(worker) {
     class BenchModule {}
@@ -79,7 +79,7 @@ export async function open(where, { scoped = false }) {
     pushMany: (payloads) => queue.pushMany(payloads.map(job)),
     async work(concurrency, onJob) {
       handled = onJob;
-      if (!isLent) await app.close();
+      if (!isShared) await app.close();
       app = await application({ concurrency, queues: ['default'] });
     },
     close: () => app.close(),

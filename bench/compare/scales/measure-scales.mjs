@@ -8,7 +8,7 @@ const CONCURRENCY = 100;
 const LONGEST_MS = 20_000;
 const TOLD_EVERY = 100_000;
 
-/** Jobs a second of several processes that work off one backlog, between the same two moments. */
+/** Jobs per second of several processes that drain one backlog, counted over the same interval. */
 async function drainTogether({ testbed, library, effort }, processes, jobs) {
   const where = await testbed.fresh(library);
   const start = () => LibraryProcess.start(library, where);
@@ -21,14 +21,14 @@ async function drainTogether({ testbed, library, effort }, processes, jobs) {
     const counts = await Promise.all(workers.map((worker) => worker.ask('countBetween', { from, to })));
     const total = counts.reduce((sum, count) => sum + count.jobs, 0);
     if (total === 0) throw new Error(`the backlog of ${jobs} was drained before the time to count began`);
-    // Where the backlog ended first, the last job ends the time.
+    // If the backlog ran out first, the interval ends at the last job.
     return (total / (Math.max(...counts.map(({ lastAt }) => lastAt)) - from)) * 1_000;
   } finally {
     await Promise.all(workers.map((worker) => worker.end({ kill: true })));
   }
 }
 
-/** Fills the large backlog; answers the seconds that it took. */
+/** Fills the large backlog and returns the seconds that it took. */
 async function fillLarge({ testbed, library, where, effort, tell }, { large, fill: how }) {
   let pushed = 0;
   const startedAt = Date.now();
@@ -67,7 +67,7 @@ async function drainBacklogs(run, plan) {
   };
 }
 
-/** Figures by the name of the measurement. `withBacklog`: false where filling the large one again would take too long. */
+/** Figures by measurement name. Pass `withBacklog: false` if refilling the large backlog would take too long. */
 export async function measureScales(run, plan, withBacklog = true) {
   const { testbed, library, effort, measure } = run;
   const figures = {};

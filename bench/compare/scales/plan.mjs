@@ -1,14 +1,14 @@
-// What our own drain is measured by, beside the comparison: payload, worker processes, backlog.
+// The scaling measurements of our own drain: by payload size, worker processes and backlog.
 
 const PAYLOADS = [
   { bytes: 200, jobs: 60_000 },
   { bytes: 10_000, jobs: 10_000 },
   { bytes: 200_000, jobs: 1_000 },
 ];
-/** The emulator of SQS takes few jobs a second. */
+/** The SQS emulator is slow. */
 const FEW = { payloads: [2_000, 1_000, 200], processes: 30_000 };
 
-/** Where a backlog of a million can be filled in a minute or so; SQLite has one writer. */
+/** Backends that can fill a backlog of a million in about a minute. SQLite has only one writer. */
 const MILLION = { redis: { processes: 2, inFlight: 4 }, postgres: { processes: 2, inFlight: 4 }, sqlite: {} };
 
 export function planOf(backend, comparison) {
@@ -20,7 +20,7 @@ export function planOf(backend, comparison) {
       counts: backend === 'memory' ? [] : [1, 2, 4],
       jobs: sqs ? FEW.processes : comparison.backlog.c100,
     },
-    // As many jobs of both backlogs are drained, by new processes, so that these warm up alike.
+    // New processes drain the same number of jobs from both backlogs, so that they warm up equally.
     backlog:
       MILLION[backend] === undefined
         ? null

@@ -1,4 +1,4 @@
-// From the figures of each round to what is kept of the scales.
+// Summarizes the scaling figures of all rounds.
 import { figureOf, ratioOf } from '../figures.mjs';
 
 /** `{ payload: [{ bytes, jobs, perSecond }], processes: […], backlog }` of what was measured; null where nothing was. */

@@ -1,4 +1,4 @@
-// A database of its own for each measurement, on the MariaDB server of KINETIS_TEST_MARIADB_URL or of this machine.
+// Creates a database for each measurement, on KINETIS_TEST_MARIADB_URL or the local MariaDB server.
 import { createConnection } from 'mariadb';
 
 const url = process.env.KINETIS_TEST_MARIADB_URL ?? 'mariadb://root@127.0.0.1:3306';

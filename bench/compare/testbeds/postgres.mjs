@@ -1,5 +1,5 @@
-// A PostgreSQL server of the measurement's own, as it comes: settings of initdb, autovacuum on. A database of its own for each
-// measurement. Another server, by KINETIS_BENCH_POSTGRES_URL, is taken as it is.
+// Starts a private PostgreSQL server with default settings and autovacuum, or uses KINETIS_BENCH_POSTGRES_URL as it is.
+// Each measurement gets a new database.
 import { execFileSync } from 'node:child_process';
 import { chmodSync, readdirSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -95,7 +95,7 @@ export async function openTestbed() {
       if (kind === 'ours' || kind === 'scoped') await migrateSqlQueue(connection);
       return { url: address, ours: { name: 'sql', options: { connection } } };
     },
-    // Else chance decides whether autovacuum has looked yet, and with that which plan a library's reserve gets.
+    // Otherwise the query plan of a library's reserve would depend on whether autovacuum has run yet.
     async filled(where) {
       const client = await connected(where.url);
       await client.query('analyze').finally(() => client.end());

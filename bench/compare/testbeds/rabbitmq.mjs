@@ -12,7 +12,7 @@ export async function openTestbed() {
   const removeLast = async () => {
     const channel = await connection.createChannel();
     channel.on('error', () => {});
-    // What our backend declares for a queue, and the queue of the others.
+    // The queues that our backend declares, and the queue of the other libraries.
     for (const name of [
       `${prefix}-${measurements}`,
       `${prefix}-${measurements}default`,
@@ -28,7 +28,7 @@ export async function openTestbed() {
       await removeLast();
       measurements += 1;
       const name = `${prefix}-${measurements}`;
-      // No levels of priority, as the others have none: RabbitMQ's queues with levels take longer for each message.
+      // No priority levels, because they slow RabbitMQ down and the other libraries use none.
       return {
         url,
         queue: name,

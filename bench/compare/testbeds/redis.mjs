@@ -1,4 +1,4 @@
-// A Redis server of the measurement's own, which keeps nothing on disk; emptied before each measurement.
+// Starts a private Redis server without persistence, and empties it before each measurement.
 import { Redis } from 'ioredis';
 import { startServer } from '../child-server.mjs';
 

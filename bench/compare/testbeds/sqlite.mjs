@@ -1,4 +1,4 @@
-// A file of its own for each measurement.
+// Creates a file for each measurement.
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-// The SQS emulator in a process of its own; a queue of its own for each measurement.
+// Runs the SQS emulator in a child process, with a new queue for each measurement.
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
@@ -27,7 +27,7 @@ export async function openTestbed() {
     },
     async close() {
       sqs.destroy();
-      // An interrupt in a terminal reaches the emulator as well.
+      // Ctrl-C in a terminal may have stopped the emulator already.
       if (emulator.exitCode !== null || emulator.signalCode !== null) return;
       emulator.kill('SIGKILL');
       await once(emulator, 'exit');

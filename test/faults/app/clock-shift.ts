@@ -1,8 +1,8 @@
 import { faultHistory } from './fault-environment.js';
 
 /**
- * Loaded before a worker: of three workers one sees a time of day an hour ahead, one an hour behind, one the right one.
- * Timers and the monotonic clock go on as they are, as they do on a machine whose clock is wrong.
+ * Preloaded into workers. Of every three, one has a clock an hour ahead, one an hour behind, and one the correct time.
+ * Timers and the monotonic clock are unaffected, as on a machine whose clock is wrong.
  */
 const HOURS = [0, 1, -1] as const;
 const HOUR_MS = 3_600_000;

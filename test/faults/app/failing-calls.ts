@@ -11,10 +11,10 @@ import type { HistoryWriter } from '../history/history-writer.js';
 import { Random } from '../../support/random.js';
 import { withMethods } from './with-methods.js';
 
-/** How a call is made to fail: refused, or never sent, or carried out without an answer. */
+/** How a call fails: rejected, never sent, or applied without a response. */
 type Way = 'refused' | 'not-sent' | 'not-answered';
 
-/** A backend of which FAULT_FAILING of all calls fail, as FAULT_SEED decides; without that variable the backend as it is. */
+/** Makes the fraction FAULT_FAILING of backend calls fail, chosen by FAULT_SEED. Does nothing if it is unset. */
 export function withFailingCalls(factory: BackendFactory, history: HistoryWriter): BackendFactory {
   const share = Number(process.env['FAULT_FAILING'] ?? '0');
   if (share === 0) return factory;
@@ -45,7 +45,7 @@ class FailingCalls {
     );
   }
 
-  /** `store` and `settle` do not throw for their server, they answer entry by entry. */
+  /** `store` and `settle` return an outcome for each entry instead of throwing. */
   answering(method: 'store' | 'settle') {
     return async (
       entries: readonly { readonly operation?: string }[],
@@ -66,7 +66,7 @@ class FailingCalls {
     };
   }
 
-  /** Where a delivery is bound to its connection an unanswered reserve is a lost connection, which is another fault. */
+  /** Without leases, a reserve with no response means a lost connection, which other scenarios cover. */
   readonly reserve: QueueBackend['reserve'] = async (queues, limit) => {
     const hasLeases = this.backend.capabilities.extend;
     const way = this.#way(hasLeases ? ['refused', 'not-sent', 'not-answered'] : ['refused', 'not-sent']);

@@ -5,7 +5,7 @@ import { firstTimes } from './once.js';
 
 const EXITS = 2;
 
-/** What jobs do to the process that runs them. Each is written before it is done. */
+/** Faults that a job causes in its own process. Each is recorded before it happens. */
 @Injectable()
 export class FaultActs {
   readonly #folder = faultVariable('FAULT_FOLDER');

@@ -9,7 +9,7 @@ import { HistoryWriter } from '../history/history-writer.js';
 import { PLAN_FILE, type PushPlan } from './job-plan.js';
 import { remote } from './remote.backend.js';
 
-/** How a target names its backend to a process: FAULT_CONNECTION, as JSON. */
+/** The content of FAULT_CONNECTION, which a target passes to a process as JSON. */
 export type FaultConnection =
   | { readonly driver: 'sql'; readonly options: SqlOptions }
   | { readonly driver: 'redis'; readonly options: RedisOptions }
@@ -19,7 +19,7 @@ export type FaultConnection =
 
 export function faultVariable(name: string): string {
   const value = process.env[name];
-  if (value === undefined) throw new Error(`Expected the variable ${name}, came none: a run sets it.`);
+  if (value === undefined) throw new Error(`${name} is not set. Start this process through a fault run.`);
   return value;
 }
 
@@ -46,7 +46,7 @@ export function faultHistory(): HistoryWriter {
   return new HistoryWriter(faultVariable('FAULT_FOLDER'), faultVariable('FAULT_PROCESS'));
 }
 
-/** How many faults the run has begun. */
+/** The number of faults that the run has started. */
 export function faultsBegun(): number {
   return (
     readFileSync(join(faultVariable('FAULT_FOLDER'), 'run.history'), 'utf8').split('"kind":"fault"').length -

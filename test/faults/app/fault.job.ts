@@ -4,10 +4,10 @@ import { HistoryWriter } from '../history/history-writer.js';
 import { FaultActs } from './fault-acts.js';
 import { payloadOf } from './job-plan.js';
 
-/** Long enough for a settlement that is late to come while it runs. */
+/** Long enough for a late settlement to arrive while the job runs. */
 const SHORT_MS = 300;
 
-/** Writes when it starts and when its effect is made, and does between what its kind says. */
+/** Records its start and its side effect. Its kind decides what it does in between. */
 @Job({ queue: 'faults', maxAttempts: 5, backoff: 0.1 })
 export class FaultJob {
   constructor(

@@ -1,6 +1,6 @@
 import { Handle, Job } from '@kinetis/nestjs-queue';
 
-/** A job that no worker runs: the run reserves and settles it by hand. */
+/** A job that no worker runs. The scenario reserves and settles it directly. */
 @Job({ queue: 'faults', maxAttempts: 5 })
 export class ManualJob {
   constructor(readonly job: number) {}

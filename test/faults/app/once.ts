@@ -1,7 +1,7 @@
 import { openSync, closeSync } from 'node:fs';
 import { join } from 'node:path';
 
-/** True for the first `times` processes of a run that ask about a thing, whatever becomes of them. */
+/** Returns true for the first `times` calls with a name, across all processes of a run, even if they crash. */
 export function firstTimes(folder: string, thing: string, times: number): boolean {
   for (let time = 0; time < times; time += 1) {
     try {

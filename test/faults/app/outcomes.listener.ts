@@ -13,7 +13,7 @@ import type { SettledOperation, SettleEntry } from '../history/entries.js';
 import { HistoryWriter } from '../history/history-writer.js';
 import { SentSettlements } from './sent-settlements.js';
 
-/** Writes what the worker was told about each settlement. */
+/** Records the result of each settlement. */
 @Injectable()
 export class OutcomesListener {
   constructor(

@@ -46,7 +46,7 @@ async function pushInTurn(): Promise<void> {
   }
 }
 
-/** A push that was not accepted is made again, whatever became of it. */
+/** A push that was not accepted is repeated, even if its outcome is unknown. */
 async function isPushed(plan: JobPlan): Promise<boolean> {
   const { job } = plan;
   history.write({ kind: 'push-try', job });

@@ -11,10 +11,10 @@ import {
 } from '@kinetis/nestjs-queue';
 import { type RemoteResponse, type RemoteCalls, readFrames, writeFrame } from '../remote/protocol.js';
 
-/** How late a worker finds a job: its server tells nobody of what is pushed. */
+/** The poll interval. The serving process sends no new-job notifications. */
 const PAUSE_MS = 20;
 
-/** What goes over the wire of a remote backend: the work of pushers and workers, and nothing of its administration. */
+/** A remote backend supports pushing and working, but no admin operations. */
 const WITHOUT_ADMINISTRATION = {
   clear: false,
   failedJobs: 'no',
@@ -23,7 +23,7 @@ const WITHOUT_ADMINISTRATION = {
   listQueues: false,
 } satisfies Partial<Capabilities>;
 
-/** A backend of another process, which serves it at `path`. */
+/** A client for a backend that another process serves at `path`. */
 export function remote({ path }: { readonly path: string }): BackendFactory {
   return async () => {
     const wire = new RemoteWire(connect(path));

@@ -11,8 +11,8 @@ import { nowUs } from '../history/history-writer.js';
 import { withMethods } from './with-methods.js';
 
 /**
- * When settlements were handed to the backend. Events tell only when they were answered, and a job that was given back may
- * be done elsewhere by then.
+ * Records when settlements are passed to the backend. Events give only the time of the response, and another worker may
+ * have completed a requeued job by then.
  */
 export class SentSettlements {
   readonly #idOfReceipt = new Map<unknown, string>();
@@ -22,7 +22,7 @@ export class SentSettlements {
     return async (context) => this.#watched(await factory(context));
   }
 
-  /** Of the last settlement of a job, once: a later delivery may end without one. */
+  /** Returns and forgets the time of a job's last settlement, because a later delivery may end without one. */
   takeSentUs(id: string): number | undefined {
     const sentUs = this.#sentUsOfId.get(id);
     this.#sentUsOfId.delete(id);
@@ -51,7 +51,7 @@ export class SentSettlements {
   }
 
   readonly #noted = (item: ReservedItem): ReservedItem => {
-    // Not parsed: some runs store bytes that are no job.
+    // The body is not parsed, because some runs store malformed messages.
     const id = /"id":"([0-9a-f]{32})"/.exec(Buffer.from(item.body).toString())?.[1];
     if (id !== undefined) this.#idOfReceipt.set(item.receipt, id);
     return item;

@@ -1,6 +1,6 @@
 import { Handle, Job } from '@kinetis/nestjs-queue';
 
-/** A job whose class no worker lists. */
+/** A job whose class no worker registers. */
 @Job({ queue: 'faults' })
 export class UnregisteredJob {
   constructor(readonly job: number) {}

@@ -1,6 +1,6 @@
 import type { QueueBackend } from '@kinetis/nestjs-queue';
 
-/** The backend, with `methods` in place of those that it has by the same names. */
+/** Returns the backend with some methods replaced. */
 export function withMethods(backend: QueueBackend, methods: Record<PropertyKey, unknown>): QueueBackend {
   return new Proxy(backend, {
     get(target, key) {

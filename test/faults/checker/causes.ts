@@ -11,44 +11,48 @@ import {
 } from './fault-spans.js';
 import type { Cause } from './verdict.js';
 
-/** An ack that needs no answer may be under way for so long when its connection is lost. */
-const UNANSWERED_US = 2_000_000;
-/** A lease is renewed at a third of it, so that a freeze this long can end it. */
+/** How long an ack that gets no response can still be in flight when its connection is lost. */
+const UNCONFIRMED_ACK_US = 2_000_000;
+/** A lease is renewed after a third of its length, so a freeze of two thirds can let it expire. */
 const LOSABLE_PART = 2 / 3;
 
-/** Why `later` could be delivered although `earlier` was: the cause of P4 that the histories show, or null. */
-export function causeBetween(found: Evidence, earlier: Delivery, later: Delivery): Cause | null {
+/** Returns the P4 cause that explains why `later` was delivered after `earlier`, or null if the history shows none. */
+export function causeBetween(evidence: Evidence, earlier: Delivery, later: Delivery): Cause | null {
   if (isReturned(earlier)) return 'returned';
-  if (!isFinal(earlier)) return causeBeforeSettling(found, earlier, later);
-  const cause = wasOvertaken(found, earlier, later)
-    ? causeBeforeSettling(found, earlier, later)
-    : causeAfterSettling(found, earlier, later);
-  return cause ?? causeOfLateStart(found, earlier, later);
+  if (!isFinal(earlier)) return causeBeforeSettling(evidence, earlier, later);
+  const cause = wasOvertaken(evidence, earlier, later)
+    ? causeBeforeSettling(evidence, earlier, later)
+    : causeAfterSettling(evidence, earlier, later);
+  return cause ?? causeOfLateStart(evidence, earlier, later);
 }
 
-function causeBeforeSettling(found: Evidence, earlier: Delivery, later: Delivery): Cause | null {
+function causeBeforeSettling(evidence: Evidence, earlier: Delivery, later: Delivery): Cause | null {
   const early = Math.min(earlier.fromUs, later.fromUs) - LATE_US;
   const late = Math.max(earlier.fromUs, later.fromUs);
-  const hits = found.faults.filter((span) => touches(span, earlier.process) && overlaps(span, early, late));
+  const hits = evidence.faults.filter(
+    (span) => touches(span, earlier.process) && overlaps(span, early, late),
+  );
   const ofProcess = hits.filter(({ line: { of } }) => of === earlier.process);
-  if (ofProcess.some(({ line }) => line.fault === 'second-sigterm')) return 'given-back';
-  if (!found.facts.rules.leases) return causeWithoutLease(found, earlier, hits, early, late);
+  if (ofProcess.some(({ line }) => line.fault === 'second-sigterm')) return 'requeued';
+  if (!evidence.facts.rules.leases) return causeWithoutLease(evidence, earlier, hits, early, late);
   if (earlier.settled?.kind === 'settle-unknown') return 'settlement-unknown';
-  if (diedReturning(found, earlier, later)) return 'returned';
+  if (diedReturning(evidence, earlier, later)) return 'returned';
   if (hits.some(({ line }) => line.fault === 'lease-ended' && line.id === earlier.id)) return 'lease-ended';
-  // A lease that was left alone ends no sooner than it is long. One that was reserved earlier may be begun later.
+  // An untouched lease cannot expire early. The delivery that was reserved first may still start second.
   if (
     earlier.fromUs <= later.fromUs &&
-    later.fromUs < earlier.fromUs + leaseUs(found) - LATE_US - lagAround(found, earlier)
+    later.fromUs < earlier.fromUs + leaseUs(evidence) - LATE_US - lagAround(evidence, earlier)
   )
     return null;
   if (ofProcess.some(endsProcess)) return 'worker-died';
-  if (wasFrozen(found, earlier.process, early - leaseUs(found), late)) return 'lease-ended';
+  if (wasFrozen(evidence, earlier.process, early - leaseUs(evidence), late)) return 'lease-ended';
   if (hits.some((span) => reachesWire(span) || endsLease(span, earlier))) return 'lease-ended';
   return null;
 }
 
-/** It threw, and its worker died before it could write that the job went back, be it when that worker had it once more. */
+/**
+ * Whether the handler threw and its worker died before recording the release, even if it had received the job again.
+ */
 function diedReturning(
   { faults }: Evidence,
   { threw, settled, process }: Delivery,
@@ -64,71 +68,71 @@ function diedReturning(
   );
 }
 
-/** Without a fence a delivery that was lost before may still be told that it settled the job. */
+/** Without fencing, a delivery that was already lost can still settle successfully. */
 function wasOvertaken({ facts }: Evidence, { settled }: Delivery, later: Delivery): boolean {
   return !facts.rules.fenced && later.fromUs < (settled?.atUs ?? 0);
 }
 
-/** Without a fence nothing tells which of two deliveries is the older: a frozen worker may begin what it lost long ago. */
-function causeOfLateStart(found: Evidence, earlier: Delivery, later: Delivery): Cause | null {
-  const { fenced, leases } = found.facts.rules;
+/** Without fencing, deliveries cannot be ordered: a frozen worker may start a job that it lost long ago. */
+function causeOfLateStart(evidence: Evidence, earlier: Delivery, later: Delivery): Cause | null {
+  const { fenced, leases } = evidence.facts.rules;
   if (fenced) return null;
-  const fromUs = earlier.fromUs - leaseUs(found);
-  if (leases) return wasFrozen(found, later.process, fromUs, later.fromUs) ? 'lease-ended' : null;
-  return wasSilent(found, later.process, fromUs, later.fromUs) ? 'connection-lost' : null;
+  const fromUs = earlier.fromUs - leaseUs(evidence);
+  if (leases) return wasFrozen(evidence, later.process, fromUs, later.fromUs) ? 'lease-ended' : null;
+  return wasSilent(evidence, later.process, fromUs, later.fromUs) ? 'connection-lost' : null;
 }
 
-/** P3 has two exceptions, and a retry of a failed job is no redelivery. */
+/** Handles the two exceptions to P3. A manual retry of a failed job is not a redelivery. */
 function causeAfterSettling(
-  found: Evidence,
+  evidence: Evidence,
   { id, process, settled }: Delivery,
   later: Delivery,
 ): Cause | null {
-  const { faults, facts } = found;
+  const { faults, facts } = evidence;
   const settledUs = settled?.atUs ?? 0;
   const isRetried = faults.some(
     ({ line }) => line.fault === 'retried' && line.id === id && line.atUs < later.fromUs,
   );
   if (isRetried && settled?.operation === 'fail') return 'retried';
-  const { answersAcks, redelivers } = facts.rules;
+  const { confirmsAcks, redelivers } = facts.rules;
   if (redelivers) return 'service';
-  if (answersAcks) return null;
+  if (confirmsAcks) return null;
   const lost = faults.some(
     (span) =>
       touches(span, process) &&
       (reachesWire(span) || endsProcess(span)) &&
-      overlaps(span, settledUs - LATE_US, settledUs + UNANSWERED_US) &&
+      overlaps(span, settledUs - LATE_US, settledUs + UNCONFIRMED_ACK_US) &&
       span.fromUs < later.fromUs,
   );
-  // A process that stood still for too long acknowledges before it learns that its connection is gone; and what it wrote
-  // just before it stood still may not have left it.
+  // After a long freeze, a process acks before it notices that its connection is gone. An ack written just before the
+  // freeze may also never have been sent.
   const lostUnseen =
-    wasSilent(found, process, settledUs - UNANSWERED_US, settledUs) ||
-    fellSilent(found, process, settledUs, later.fromUs);
+    wasSilent(evidence, process, settledUs - UNCONFIRMED_ACK_US, settledUs) ||
+    fellSilent(evidence, process, settledUs, later.fromUs);
   return lost || lostUnseen ? 'connection-lost' : null;
 }
 
-/** Whether a process stood still from just after `sinceUs`, for so long that the server took it for gone by `byUs`. */
-function fellSilent(found: Evidence, process: string, sinceUs: number, byUs: number): boolean {
-  return found.faults.some(
+/** Whether a process froze just after `sinceUs`, for long enough that the server had disconnected it by `byUs`. */
+function fellSilent(evidence: Evidence, process: string, sinceUs: number, byUs: number): boolean {
+  return evidence.faults.some(
     (span) =>
       freezes(span) &&
       span.fromUs <= sinceUs + LATE_US &&
       overlaps(span, sinceUs, byUs) &&
-      wasSilent(found, process, span.fromUs, byUs),
+      wasSilent(evidence, process, span.fromUs, byUs),
   );
 }
 
-/** Whether a process stood still for so long that the server took it for gone; it may have been late to speak before. */
-function wasSilent(found: Evidence, process: string, fromUs: number, toUs: number): boolean {
-  const { silenceSeconds } = found.facts.rules;
+/** Whether a process froze for long enough to be disconnected. Its last heartbeat may already have been late. */
+function wasSilent(evidence: Evidence, process: string, fromUs: number, toUs: number): boolean {
+  const { silenceSeconds } = evidence.facts.rules;
   if (silenceSeconds === null) return false;
-  return longestFreezeUs(found, process, fromUs, toUs) >= silenceSeconds * 1_000_000 - LATE_US;
+  return longestFreezeUs(evidence, process, fromUs, toUs) >= silenceSeconds * 1_000_000 - LATE_US;
 }
 
-/** Nothing expires: the worker, its connection or the server has to be lost, or the worker silent for too long. */
+/** Without leases, a redelivery needs a lost worker, connection or server, or missed heartbeats. */
 function causeWithoutLease(
-  found: Evidence,
+  evidence: Evidence,
   earlier: Delivery,
   hits: readonly FaultSpan[],
   early: number,
@@ -136,19 +140,19 @@ function causeWithoutLease(
 ): Cause | null {
   if (hits.some((span) => span.line.of === earlier.process && endsProcess(span))) return 'worker-died';
   if (hits.some(reachesWire)) return 'connection-lost';
-  if (wasSilent(found, earlier.process, early, late)) return 'connection-lost';
+  if (wasSilent(evidence, earlier.process, early, late)) return 'connection-lost';
   return earlier.settled?.kind === 'settle-unknown' ? 'settlement-unknown' : null;
 }
 
-/** The run let this very lease end, or made renewals of the process fail. */
+/** Whether the run let this lease expire, or made the renewals of its process fail. */
 function endsLease({ line }: FaultSpan, { id }: Delivery): boolean {
   if (line.fault === 'lease-ended') return line.id === undefined || line.id === id;
   return line.fault === 'injected' && line.detail?.startsWith('extend') === true;
 }
 
-/** Whether a process stood still for long enough to lose a lease, by the run's doing or by its own account. */
-export function wasFrozen(found: Evidence, process: string, fromUs: number, toUs: number): boolean {
-  return longestFreezeUs(found, process, fromUs, toUs) >= LOSABLE_PART * leaseUs(found) - LATE_US;
+/** Whether a process froze for long enough to lose a lease, through an injected fault or its own event loop lag. */
+export function wasFrozen(evidence: Evidence, process: string, fromUs: number, toUs: number): boolean {
+  return longestFreezeUs(evidence, process, fromUs, toUs) >= LOSABLE_PART * leaseUs(evidence) - LATE_US;
 }
 
 function longestFreezeUs(
@@ -169,7 +173,7 @@ function longestFreezeUs(
   return Math.max(0, ...freezesUs);
 }
 
-/** By how much the line of a delivery may be later than its reservation, as far as its process says so. */
+/** The recorded event loop lag that can lie between the reservation of a delivery and its history entry. */
 function lagAround({ entries, facts }: Evidence, { process, fromUs }: Delivery): number {
   const leaseUs = facts.leaseSeconds * 1_000_000;
   let sum = 0;

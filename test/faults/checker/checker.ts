@@ -1,7 +1,7 @@
 import type { HistoryEntry } from '../history/entries.js';
 import { type Evidence, collectEvidence, type Rule, type RunFacts } from './evidence.js';
 import { duplicates, secondDeliveries } from './rules/duplicates.js';
-import { faultsBite } from './rules/faults-hit.js';
+import { faultsHit } from './rules/faults-hit.js';
 import { lateSettlements } from './rules/late-settlements.js';
 import { leftovers, malformed } from './rules/leftovers.js';
 import { lost, lostIds } from './rules/lost.js';
@@ -11,7 +11,7 @@ import type { Cause, Counts, Verdict } from './verdict.js';
 
 const RULES: readonly Rule[] = [
   pushed,
-  faultsBite,
+  faultsHit,
   processes,
   lost,
   leftovers,
@@ -23,22 +23,22 @@ const RULES: readonly Rule[] = [
   stops,
 ];
 
-/** Says of one run what its histories show. It trusts them, the backend's counts after draining, and nothing else. */
+/** Checks one fault run. The only inputs are its history and the backend's counts after draining. */
 export function checkHistory(entries: readonly HistoryEntry[], facts: RunFacts): Verdict {
-  const found = collectEvidence(
+  const evidence = collectEvidence(
     [...entries].sort((a, b) => a.atUs - b.atUs),
     facts,
   );
   const causes: Partial<Record<Cause, number>> = {};
-  for (const cause of [...secondDeliveries(found).causes, ...repeatedPushes(found)]) {
+  for (const cause of [...secondDeliveries(evidence).causes, ...repeatedPushes(evidence)]) {
     causes[cause] = (causes[cause] ?? 0) + 1;
   }
-  return { counts: countsOf(found), causes, violations: RULES.flatMap((rule) => rule(found)) };
+  return { counts: countsOf(evidence), causes, violations: RULES.flatMap((rule) => rule(evidence)) };
 }
 
-/** Each further id of a job is a push that was repeated because its outcome was unknown; `unexpected` holds that. */
-function repeatedPushes(found: Evidence): readonly Cause[] {
-  return [...startsByJob(found).values()].flatMap((starts) => {
+/** Each extra id of a job comes from a push repeated after an unknown outcome. The `unexpected` rule verifies that. */
+function repeatedPushes(evidence: Evidence): readonly Cause[] {
+  return [...startsByJob(evidence).values()].flatMap((starts) => {
     const ids = new Set(starts.map(({ id }) => id));
     return Array.from({ length: ids.size - 1 }, () => 'push-unknown' as const);
   });
@@ -57,12 +57,12 @@ function startsByJob({
   return starts;
 }
 
-function countsOf(found: Evidence): Counts {
-  const lostOnes = new Set(lostIds(found));
+function countsOf(evidence: Evidence): Counts {
+  const lostOnes = new Set(lostIds(evidence));
   const kinds = (kind: HistoryEntry['kind']): number =>
-    new Set(found.entries.flatMap((entry) => (entry.kind === kind && 'job' in entry ? [entry.job] : [])))
+    new Set(evidence.entries.flatMap((entry) => (entry.kind === kind && 'job' in entry ? [entry.job] : [])))
       .size;
-  const interrupted = [...found.byId].filter(
+  const interrupted = [...evidence.byId].filter(
     ([id, deliveries]) =>
       !lostOnes.has(id) && deliveries.some(({ settled }) => settled?.kind !== 'settle-ok'),
   );
@@ -71,8 +71,8 @@ function countsOf(found: Evidence): Counts {
     accepted: kinds('push-ok'),
     handled: kinds('end'),
     lost: lostOnes.size,
-    unexpected: unexpectedJobs(found).length,
-    duplicated: [...startsByJob(found).values()].filter((starts) => starts.length > 1).length,
+    unexpected: unexpectedJobs(evidence).length,
+    duplicated: [...startsByJob(evidence).values()].filter((starts) => starts.length > 1).length,
     recovered: interrupted.length,
   };
 }

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { ON_A_CHANNEL, twoDone, ScriptedRun } from './scripted-run.js';
 
-describe('the checker finds nothing in a run', () => {
+describe('the checker accepts a run', () => {
   it('in which each job ran once', () => {
     const verdict = twoDone().deliver('worker-1', 0).verdict();
     expect(verdict.violations).toEqual([]);
@@ -16,13 +16,13 @@ describe('the checker finds nothing in a run', () => {
     });
   });
 
-  it('in which a job was released and came again', () => {
+  it('in which a job was released and was redelivered', () => {
     const run = twoDone().start('worker-1', 0).threw('worker-1', 0);
     const verdict = run.settle('worker-1', 0, { operation: 'release' }).deliver('worker-2', 0, 2).verdict();
     expect(verdict).toMatchObject({ violations: [], causes: { returned: 1 }, counts: { duplicated: 1 } });
   });
 
-  it('in which a deferred job began again before its worker was told of the deferral', () => {
+  it('in which a deferred job started again before its worker got the response', () => {
     const run = twoDone().start('worker-1', 0).threw('worker-1', 0).start('worker-1', 0);
     const verdict = run
       .settle('worker-1', 0, { operation: 'defer' })
@@ -32,7 +32,7 @@ describe('the checker finds nothing in a run', () => {
     expect(verdict).toMatchObject({ violations: [], causes: { returned: 1 } });
   });
 
-  it('in which a worker was killed in mid-job and the job came when its lease was over', () => {
+  it('in which a worker was killed in mid-job and the job was redelivered after its lease expired', () => {
     const run = twoDone({ expectedHits: [{ fault: 'killed', while: 'delivery', times: 1 }] }).start(
       'worker-1',
       0,
@@ -46,18 +46,18 @@ describe('the checker finds nothing in a run', () => {
     expect(verdict).toMatchObject({ violations: [], causes: { 'worker-died': 1 }, counts: { recovered: 1 } });
   });
 
-  it('in which a worker ended a job between the line of its kill and the signal', () => {
+  it('in which a worker ended a job between the record of its kill and the signal', () => {
     const run = twoDone().start('worker-1', 0).fault('killed', 'worker-1').end('worker-1', 0);
     expect(run.exit('worker-1', null, 'SIGKILL').broken()).toEqual([]);
   });
 
-  it('in which a worker was killed with a job that it had deferred and got again, before it wrote of the deferral', () => {
+  it('in which a worker was killed with a job that it had deferred and got again, before it recorded the deferral', () => {
     const run = twoDone().start('worker-1', 0).threw('worker-1', 0).start('worker-1', 0);
     run.fault('killed', 'worker-1').exit('worker-1', null, 'SIGKILL').pass(2);
     expect(run.deliver('worker-2', 0, 2).broken()).toEqual([]);
   });
 
-  it('in which a job threw between the line of its kill and the signal, and went back', () => {
+  it('in which a job threw between the record of its kill and the signal, and was requeued', () => {
     const run = twoDone().start('worker-1', 0).fault('killed', 'worker-1').threw('worker-1', 0);
     expect(run.exit('worker-1', null, 'SIGKILL').deliver('worker-2', 0, 2).broken()).toEqual([]);
   });
@@ -66,18 +66,21 @@ describe('the checker finds nothing in a run', () => {
     ['goes on', false, false],
     ['ends before the answer', true, false],
     ['ends behind the answer', false, true],
-  ])('in which a forced stop hears late that it gave back a job whose handler %s', (_, before, behind) => {
-    const run = twoDone().start('worker-1', 0).fault('sigterm', 'worker-1');
-    const sentUs = run.fault('second-sigterm', 'worker-1').pass(1).nowUs;
-    run.start('worker-2', 0).pass(1);
-    if (before) run.end('worker-1', 0);
-    run.settle('worker-1', 0, { operation: 'defer', sentUs });
-    if (behind) run.end('worker-1', 0);
-    run.end('worker-2', 0).settle('worker-2', 0).exit('worker-1', 1);
-    expect(run.verdict()).toMatchObject({ violations: [], causes: { returned: 1 } });
-  });
+  ])(
+    'in which a forced stop gets a late response for requeuing a job whose handler %s',
+    (_, before, behind) => {
+      const run = twoDone().start('worker-1', 0).fault('sigterm', 'worker-1');
+      const sentUs = run.fault('second-sigterm', 'worker-1').pass(1).nowUs;
+      run.start('worker-2', 0).pass(1);
+      if (before) run.end('worker-1', 0);
+      run.settle('worker-1', 0, { operation: 'defer', sentUs });
+      if (behind) run.end('worker-1', 0);
+      run.end('worker-2', 0).settle('worker-2', 0).exit('worker-1', 1);
+      expect(run.verdict()).toMatchObject({ violations: [], causes: { returned: 1 } });
+    },
+  );
 
-  it('in which a job that never began where it was given back ran elsewhere before that was written down', () => {
+  it('in which a job that never started where it was requeued ran elsewhere before that was written down', () => {
     const run = twoDone().fault('sigterm', 'worker-1');
     const sentUs = run.nowUs;
     run.start('worker-2', 0).end('worker-2', 0).pass(0.1);
@@ -95,13 +98,13 @@ describe('the checker finds nothing in a run', () => {
     },
   );
 
-  it('in which a worker was killed when the job that threw had gone back', () => {
+  it('in which a worker was killed when the job that threw had been requeued', () => {
     const run = twoDone().start('worker-1', 0).threw('worker-1', 0).fault('killed', 'worker-1');
     const verdict = run.exit('worker-1', null, 'SIGKILL').deliver('worker-2', 0, 2).verdict();
     expect(verdict).toMatchObject({ violations: [], causes: { returned: 1 } });
   });
 
-  it('in which a worker was killed after the effect, and the ack had been carried out', () => {
+  it('in which a worker was killed after the effect, and the ack had been applied', () => {
     const run = twoDone().start('worker-1', 0).end('worker-1', 0).fault('killed', 'worker-1');
     expect(run.exit('worker-1', null, 'SIGKILL').broken()).toEqual([]);
   });
@@ -116,13 +119,13 @@ describe('the checker finds nothing in a run', () => {
     expect(verdict).toMatchObject({ violations: [], causes: { 'lease-ended': 1 } });
   });
 
-  it('in which a worker was frozen before its handler began, and began when the job was done', () => {
+  it('in which a worker was frozen before its handler started, and started when the job was done', () => {
     const run = twoDone().fault('stopped', 'worker-1').pass(2.1).deliver('worker-2', 0, 2).healed();
     run.start('worker-1', 0).end('worker-1', 0).settle('worker-1', 0, { kind: 'settle-stale' });
     expect(run.broken()).toEqual([]);
   });
 
-  it('in which a worker was frozen before its handler began, and began while the job ran elsewhere', () => {
+  it('in which a worker was frozen before its handler started, and started while the job ran elsewhere', () => {
     const run = twoDone().fault('stopped', 'worker-1').pass(2.1).start('worker-2', 0, 2).healed();
     run.start('worker-1', 0).end('worker-2', 0, 2).settle('worker-2', 0, { attempt: 2 });
     run.end('worker-1', 0).settle('worker-1', 0, { kind: 'settle-stale' });
@@ -144,7 +147,7 @@ describe('the checker finds nothing in a run', () => {
     });
   });
 
-  it('in which an unanswered settlement was not carried out, and the job came again', () => {
+  it('in which an unconfirmed settlement was not applied, and the job was redelivered', () => {
     const run = twoDone().start('worker-1', 0).end('worker-1', 0).fault('reply-dropped', 'workers');
     const verdict = run
       .settle('worker-1', 0, { kind: 'settle-unknown' })
@@ -154,7 +157,7 @@ describe('the checker finds nothing in a run', () => {
     expect(verdict).toMatchObject({ violations: [], causes: { 'settlement-unknown': 1 } });
   });
 
-  it('in which an ack that nobody answers was lost with its connection', () => {
+  it('in which an ack without a response was lost with its connection', () => {
     const run = twoDone({ rules: ON_A_CHANNEL }).deliver('worker-1', 0).fault('cut', 'workers');
     expect(run.deliver('worker-2', 0).verdict()).toMatchObject({
       violations: [],
@@ -192,7 +195,7 @@ describe('the checker finds nothing in a run', () => {
     expect(run.verdict()).toMatchObject({ violations: [], causes: { 'connection-lost': 1 } });
   });
 
-  it('in which a frozen worker that lost its connection began a job that was done, where nothing orders the two', () => {
+  it('in which a frozen worker that lost its connection started a job that was done, where nothing orders the two', () => {
     const run = twoDone({ rules: ON_A_CHANNEL })
       .fault('stopped', 'worker-1')
       .pass(2.1)
@@ -201,27 +204,27 @@ describe('the checker finds nothing in a run', () => {
     expect(run.verdict()).toMatchObject({ violations: [], causes: { 'connection-lost': 1 } });
   });
 
-  it('in which a frozen worker that lost its connection began a job that ran elsewhere', () => {
+  it('in which a frozen worker that lost its connection started a job that ran elsewhere', () => {
     const run = twoDone({ rules: ON_A_CHANNEL }).fault('stopped', 'worker-1').pass(2.1).start('worker-2', 0);
     run.healed().start('worker-1', 0).end('worker-2', 0).settle('worker-2', 0);
     run.end('worker-1', 0).settle('worker-1', 0, { kind: 'settle-stale' });
     expect(run.verdict()).toMatchObject({ violations: [], causes: { 'connection-lost': 1 } });
   });
 
-  it('in which a worker was killed between the publish of a job that went back and the ack of its original', () => {
+  it('in which a worker was killed between the publish of a job that was requeued and the ack of its original', () => {
     const run = twoDone({ rules: ON_A_CHANNEL }).start('worker-1', 0).threw('worker-1', 0);
     run.fault('killed', 'worker-1').exit('worker-1', null, 'SIGKILL');
     run.start('worker-2', 0).start('worker-3', 0).end('worker-2', 0).settle('worker-2', 0);
     expect(run.end('worker-3', 0).settle('worker-3', 0).verdict()).toMatchObject({ violations: [] });
   });
 
-  it('in which a second signal made a worker give its job back', () => {
+  it('in which a second signal made a worker requeue its job', () => {
     const run = twoDone().start('worker-1', 0).fault('sigterm', 'worker-1');
     run.fault('second-sigterm', 'worker-1').settle('worker-1', 0, { operation: 'defer' }).exit('worker-1', 1);
     expect(run.deliver('worker-2', 0).broken()).toEqual([]);
   });
 
-  it('in which a job was given up on and is among the failed jobs', () => {
+  it('in which a job failed permanently and is among the failed jobs', () => {
     const leftovers = { ready: 0, delayed: 0, reserved: 0, failed: 1, failedIds: ['id-0'] };
     const run = twoDone({ leftovers }).start('worker-1', 0).threw('worker-1', 0);
     expect(run.settle('worker-1', 0, { operation: 'fail' }).broken()).toEqual([]);

@@ -8,7 +8,7 @@ const ACK_UNKNOWN: Answer = { kind: 'settle-unknown' };
 const DEFERRED: Answer = { operation: 'defer' };
 const DEFER_UNKNOWN: Answer = { operation: 'defer', kind: 'settle-unknown' };
 
-/** One worker has run job 0 twice as attempt 1, and only then hears of the two settlements. */
+/** One worker runs job 0 twice as attempt 1, and gets both settlement responses only afterwards. */
 function brokenBy(first: 'end' | 'threw', answers: readonly Answer[]): readonly string[] {
   const run = twoDone({ rules: ON_A_CHANNEL }).fault('injected', 'worker-1').start('worker-1', 0);
   run[first]('worker-1', 0).start('worker-1', 0).end('worker-1', 0);
@@ -16,7 +16,7 @@ function brokenBy(first: 'end' | 'threw', answers: readonly Answer[]): readonly 
   return run.exit('worker-1').broken();
 }
 
-describe('answers to two deliveries of one attempt in one worker', () => {
+describe('responses to two deliveries of one attempt in one worker', () => {
   it.each([
     ['an unknown ack and an ack', 'end', [ACK_UNKNOWN, ACKED]],
     ['a deferral and an ack', 'threw', [DEFERRED, ACKED]],
@@ -28,7 +28,7 @@ describe('answers to two deliveries of one attempt in one worker', () => {
     expect(brokenBy(first, answers.toReversed())).toEqual([]);
   });
 
-  it('explain nothing where both are acks that were carried out', () => {
+  it('explain nothing where both are acks that were applied', () => {
     expect(brokenBy('end', [ACKED, ACKED])).toEqual(['unexplained-duplicate']);
   });
 });

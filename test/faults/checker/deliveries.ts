@@ -5,23 +5,23 @@ export interface Delivery {
   readonly id: string;
   readonly attempt: number;
   readonly process: string;
-  /** When its handler began; null where none was run (given up on before, or of an unknown class). */
+  /** When the handler started. Null if it never ran, because the job failed first or its class is unknown. */
   readonly start: HandleEntry | null;
-  /** Its effect was made. */
+  /** When the handler completed its side effect. */
   readonly end: HandleEntry | null;
   readonly threw: HandleEntry | null;
   readonly settled: SettleEntry | null;
-  /** What was answered to whoever settled it once more. */
+  /** The responses to any further settlements of this delivery. */
   readonly again: readonly SettleEntry[];
-  /** The first that is known of it: of one that never began, when its settlement was sent. */
+  /** The earliest known time of the delivery. If the handler never ran, this is when the settlement was sent. */
   readonly fromUs: number;
 }
 
 type Mutable<T> = { -readonly [Key in keyof T]: T[Key] };
 
 /**
- * Puts the lines of deliveries together. Lines of one process stand in the order in which it wrote them. A job that was
- * deferred may begin again, as the same attempt, before its worker was told that it is settled.
+ * Groups history entries into deliveries. The entries of one process are in the order written. A deferred job can start
+ * again, as the same attempt, before its worker gets the response to the deferral.
  */
 export function deliveriesOf(entries: readonly HistoryEntry[]): readonly Delivery[] {
   const deliveries: Delivery[] = [];
@@ -45,9 +45,9 @@ export function deliveriesOf(entries: readonly HistoryEntry[]): readonly Deliver
 }
 
 /**
- * Events do not say which delivery of an attempt they are about, and answers overtake each other: an ack of RabbitMQ waits
- * for nothing, the return before it for a confirmation. So an answer goes to a delivery that ended the way it says; and
- * an ack that was carried out to the last of those, which leaves the earlier ones to explain why there was another.
+ * Finds the delivery that an entry belongs to. Events name only the attempt, and responses can arrive out of order: on
+ * RabbitMQ an ack returns at once, while an earlier release waits for a confirm. So a response goes to a delivery whose
+ * result matches it. A successful ack goes to the last match, so that the earlier ones can explain the redelivery.
  */
 function ownerOf(entry: HandleEntry | SettleEntry, own: readonly Delivery[]): Delivery | undefined {
   const open = own.filter((candidate) => belongsTo(entry, candidate));
@@ -59,7 +59,7 @@ function ownerOf(entry: HandleEntry | SettleEntry, own: readonly Delivery[]): De
 
 function belongsTo(entry: HandleEntry | SettleEntry, { end, threw, settled }: Delivery): boolean {
   if (entry.kind === 'start') return false;
-  // A forced stop settles what still runs, and its handler may end at any time after that.
+  // A forced stop settles running jobs, whose handlers may finish at any time afterwards.
   const handled = end ?? threw;
   if (!isSettlement(entry)) return handled === null;
   if (settled !== null) return false;
@@ -101,17 +101,17 @@ function add(delivery: Mutable<Delivery>, entry: HandleEntry | SettleEntry): voi
   else if (isSettlement(entry)) delivery.settled = entry;
 }
 
-/** The settlement was answered, and takes the job out of its queue for good. */
+/** Whether the delivery was successfully acked or failed. */
 export function isFinal({ settled }: Delivery): boolean {
   return settled?.kind === 'settle-ok' && (settled.operation === 'ack' || settled.operation === 'fail');
 }
 
-/** The settlement was answered, and puts the job back. */
+/** Whether the delivery was successfully released or deferred. */
 export function isReturned({ settled }: Delivery): boolean {
   return settled?.kind === 'settle-ok' && (settled.operation === 'release' || settled.operation === 'defer');
 }
 
-/** The lines that a delivery is made of. */
+/** The history entries of a delivery. */
 export function linesOf({ start, end, threw, settled, again }: Delivery): readonly HistoryEntry[] {
   return [start, end, threw, settled, ...again].filter((line) => line !== null);
 }

@@ -4,36 +4,36 @@ import { deliveriesOf, type Delivery } from './deliveries.js';
 import { type FaultSpan, faultSpans } from './fault-spans.js';
 import type { Violation } from './verdict.js';
 
-/** What must be under way when a fault hits, for the fault to show anything. */
+/** What must be in flight when a fault hits, for the run to prove anything. */
 export type InFlight = 'delivery' | 'settlement' | 'push' | 'anything';
 
-/** A fault that must have hit, so often, while that was under way. */
+/** A fault that must hit at least `times` times while that operation is in flight. */
 export interface ExpectedHit {
   readonly fault: FaultName;
   readonly while: InFlight;
   readonly times: number;
 }
 
-/** What the checker knows of a run beside its histories. */
+/** What the checker knows about a run in addition to its history. */
 export interface RunFacts {
-  /** How many jobs were to be pushed, numbered from 0. */
+  /** The number of jobs to push. They are numbered from 0. */
   readonly jobs: number;
   readonly leaseSeconds: number;
   readonly rules: DeliveryRules;
   readonly expectedHits: readonly ExpectedHit[];
-  /** What the backend counted after draining; null when it could not be asked. */
+  /** The backend's counts after draining, or null if it did not respond. */
   readonly leftovers: Leftovers | null;
 }
 
-/** What all rules look at: the lines of a run, put together once. */
+/** The history of a run, indexed once for all rules. */
 export interface Evidence {
   readonly facts: RunFacts;
   readonly entries: readonly HistoryEntry[];
   readonly faults: readonly FaultSpan[];
   readonly deliveries: readonly Delivery[];
-  /** Deliveries by the job's id, each list in the order in which the backend made them. */
+  /** Deliveries by job id, in the order in which the backend delivered them. */
   readonly byId: ReadonlyMap<string, readonly Delivery[]>;
-  /** Our own number of a job by its id, as an answered push or a handler told it. */
+  /** The job number for each id, as recorded by an accepted push or a handler. */
   readonly jobOf: ReadonlyMap<string, number>;
   readonly pushes: ReadonlyMap<number, readonly PushEntry[]>;
 }
@@ -55,7 +55,7 @@ function isPush(entry: HistoryEntry): entry is PushEntry {
   return entry.kind.startsWith('push-');
 }
 
-/** Where the backend counts each delivery its number orders them; a frozen worker may begin an earlier one later. */
+/** Orders by attempt if the backend counts every delivery, because a frozen worker may start an older one later. */
 function inOrderOf({ rules }: RunFacts): (a: Delivery, b: Delivery) => number {
   return (a, b) => (rules.countsCrashes && rules.leases ? a.attempt - b.attempt : 0) || a.fromUs - b.fromUs;
 }
@@ -71,5 +71,5 @@ function grouped<Item, Key>(items: readonly Item[], keyOf: (item: Item) => Key):
   return groups;
 }
 
-/** One thing that must hold of every run; answers what shows that it did not. */
-export type Rule = (found: Evidence) => readonly Violation[];
+/** A property that every run must have. Returns its violations. */
+export type Rule = (evidence: Evidence) => readonly Violation[];

@@ -1,9 +1,9 @@
 import type { FaultEntry, FaultName, HistoryEntry } from '../history/entries.js';
 
-/** How late a line may be for what it says: between a server's answer and the write lies a busy process. */
+/** How long a busy process may take to record a server's response. */
 export const LATE_US = 500_000;
 
-/** A fault from its beginning to its end, which is the same instant for one that does not last. */
+/** A fault with its start and end. They are equal for an instantaneous fault. */
 export interface FaultSpan {
   readonly line: FaultEntry;
   readonly fromUs: number;
@@ -22,7 +22,7 @@ const REACHES_WIRE: ReadonlySet<FaultName> = new Set([
   'reply-dropped',
 ]);
 
-/** Goes on until it is healed, be it for ever. */
+/** Faults that last until they are healed, which may be never. */
 const LASTS: ReadonlySet<FaultName> = new Set([
   'stopped',
   'blocked',
@@ -47,7 +47,7 @@ export function faultSpans(entries: readonly HistoryEntry[]): readonly FaultSpan
     if (entry.kind === 'exit') exitUs.set(entry.of, entry.atUs);
   }
   const toUs = ({ process, number, fault, of, atUs }: FaultEntry): number => {
-    // The line is written before the signal is sent, and a process may go on writing until it reaches it.
+    // The entry is written before the signal is sent, so the process can still write until it exits.
     if (ENDS_PROCESS.has(fault)) return exitUs.get(of) ?? atUs;
     return healedUs.get(`${process} ${number}`) ?? (LASTS.has(fault) ? Infinity : atUs);
   };
@@ -56,7 +56,7 @@ export function faultSpans(entries: readonly HistoryEntry[]): readonly FaultSpan
     .map((line) => ({ line, fromUs: line.atUs, toUs: toUs(line) }));
 }
 
-/** Whether a fault is one of that process, or of the server or the wire that it uses. */
+/** Whether a fault affects that process, its connection or the server. */
 export function touches({ line: { of } }: FaultSpan, process: string): boolean {
   return of === process || of === 'server' || (of === 'workers' && process.startsWith('worker'));
 }

@@ -7,16 +7,16 @@ const ON_A_CHANNEL = {
   fenced: false,
   leases: false,
   silenceSeconds: 2,
-  answersAcks: false,
+  confirmsAcks: false,
 };
 const NOTHING_LEFT = { ready: 0, delayed: 0, reserved: 0, failed: 0, failedIds: [] };
 
-describe('the checker rejects, of P1,', () => {
+describe('the checker rejects, under P1,', () => {
   it('a job that was accepted and never ran', () => {
     expect(twoDone().broken()).toEqual(['lost']);
   });
 
-  it('a job that began, and whose worker died before its effect', () => {
+  it('a job that started, and whose worker died before its effect', () => {
     const run = twoDone().start('worker-1', 0).fault('killed', 'worker-1').exit('worker-1', null, 'SIGKILL');
     expect(run.broken()).toEqual(['lost']);
   });
@@ -26,7 +26,7 @@ describe('the checker rejects, of P1,', () => {
     expect(run.end('worker-1', 0).settle('worker-1', 0, { kind: 'settle-stale' }).broken()).toEqual(['lost']);
   });
 
-  it('a job that was released and never came again', () => {
+  it('a job that was released and never redelivered', () => {
     const run = twoDone().start('worker-1', 0).threw('worker-1', 0);
     expect(run.settle('worker-1', 0, { operation: 'release' }).broken()).toEqual(['lost']);
   });
@@ -36,17 +36,17 @@ describe('the checker rejects, of P1,', () => {
     expect(run.broken()).toEqual(['left-behind']);
   });
 
-  it('a run after which the backend could not be asked', () => {
+  it('a run after which the backend did not return its counts', () => {
     expect(twoDone({ leftovers: null }).deliver('worker-1', 0).broken()).toEqual(['not-drained']);
   });
 });
 
-describe('the checker rejects, of P2,', () => {
+describe('the checker rejects, under P2,', () => {
   it('a job that nobody pushed', () => {
     expect(twoDone().deliver('worker-1', 0).deliver('worker-1', 7).broken()).toEqual(['unexpected']);
   });
 
-  it('a refused push that was stored all the same', () => {
+  it('a rejected push that was stored anyway', () => {
     const run = new ScriptedRun({ jobs: 1 }).write('pusher', { kind: 'push-try', job: 0 });
     run.write('pusher', { kind: 'push-refused', job: 0 }).push(0).deliver('worker-1', 0);
     expect(run.deliver('worker-2', 0, 1, 'id-of-the-refused').broken()).toEqual(['unexpected']);
@@ -58,14 +58,14 @@ describe('the checker rejects, of P2,', () => {
   });
 });
 
-describe('the checker rejects, of P3,', () => {
-  it('a delivery after an answered ack', () => {
+describe('the checker rejects, under P3,', () => {
+  it('a delivery after a confirmed ack', () => {
     expect(twoDone().deliver('worker-1', 0).deliver('worker-2', 0, 2).broken()).toContain(
       'delivered-after-settlement',
     );
   });
 
-  it('a delivery after an answered ack whose worker was killed later', () => {
+  it('a delivery after a confirmed ack whose worker was killed later', () => {
     const run = twoDone()
       .deliver('worker-1', 0)
       .fault('killed', 'worker-1')
@@ -73,24 +73,24 @@ describe('the checker rejects, of P3,', () => {
     expect(run.pass(2).deliver('worker-2', 0, 2).broken()).toContain('delivered-after-settlement');
   });
 
-  it('a delivery after an unanswered ack whose connection was lost much later', () => {
+  it('a delivery after an unconfirmed ack whose connection was lost much later', () => {
     const run = twoDone({ rules: ON_A_CHANNEL }).deliver('worker-1', 0).pass(5).fault('cut', 'workers');
     expect(run.deliver('worker-2', 0).broken()).toEqual(['delivered-after-settlement']);
   });
 
-  it('a delivery after an unanswered ack of a worker that was frozen, and back in touch, before', () => {
+  it('a delivery after an unconfirmed ack of a worker that was frozen, and back in touch, before', () => {
     const run = twoDone({ rules: ON_A_CHANNEL }).fault('stopped', 'worker-1').pass(2.6).healed();
     expect(run.pass(5).deliver('worker-1', 0).deliver('worker-2', 0).broken()).toEqual([
       'delivered-after-settlement',
     ]);
   });
 
-  it('a delivery after an unanswered ack of a worker that was frozen when the ack had long left it', () => {
+  it('a delivery after an unconfirmed ack of a worker that was frozen when the ack had long left it', () => {
     const run = twoDone({ rules: ON_A_CHANNEL }).deliver('worker-1', 0).pass(1).fault('stopped', 'worker-1');
     expect(run.pass(2.6).deliver('worker-2', 0).healed().broken()).toEqual(['delivered-after-settlement']);
   });
 
-  it('a delivery after a job was given up on', () => {
+  it('a delivery after a job failed permanently', () => {
     const leftovers = { ...NOTHING_LEFT, failed: 1, failedIds: ['id-0'] };
     const run = twoDone({ leftovers }).start('worker-1', 0).threw('worker-1', 0);
     run.settle('worker-1', 0, { operation: 'fail' });
@@ -98,19 +98,19 @@ describe('the checker rejects, of P3,', () => {
   });
 });
 
-describe('the checker rejects, of P4,', () => {
-  it('a job that was given back, and had been done elsewhere by then', () => {
+describe('the checker rejects, under P4,', () => {
+  it('a job that was requeued, and had been done elsewhere by then', () => {
     const run = twoDone().deliver('worker-2', 0).pass(0.1).settle('worker-1', 0, { operation: 'defer' });
     expect(run.broken()).not.toEqual([]);
   });
 
-  it('a job that was given back when it had begun elsewhere', () => {
+  it('a job that was requeued when it had started elsewhere', () => {
     const run = twoDone({ rules: ON_A_CHANNEL }).start('worker-2', 0).pass(0.1);
     run.settle('worker-1', 0, { operation: 'defer', sentUs: run.nowUs });
     expect(run.end('worker-2', 0).settle('worker-2', 0).broken()).toEqual(['unexplained-duplicate']);
   });
 
-  it('a third copy of a job whose worker was killed while it went back', () => {
+  it('a third copy of a job whose worker was killed while it was requeued', () => {
     const run = twoDone({ rules: ON_A_CHANNEL }).start('worker-1', 0).threw('worker-1', 0);
     run.fault('killed', 'worker-1').exit('worker-1', null, 'SIGKILL');
     for (const worker of ['worker-2', 'worker-3', 'worker-4']) run.start(worker, 0);
@@ -162,19 +162,19 @@ describe('the checker rejects, of P4,', () => {
     expect(run.broken()).toEqual(['unexplained-duplicate']);
   });
 
-  it('a worker that stood still, where nothing expires while it is connected', () => {
+  it('a worker that froze, where nothing expires while it is connected', () => {
     const run = twoDone({ rules: ON_A_CHANNEL }).start('worker-1', 0).fault('stopped', 'worker-1').pass(1);
     run.healed().deliver('worker-2', 0).end('worker-1', 0).settle('worker-1', 0);
     expect(run.broken()).toEqual(['unexplained-duplicate']);
   });
 
-  it('an unanswered settlement that no fault had reached', () => {
+  it('an unconfirmed settlement that no fault had reached', () => {
     const run = twoDone().start('worker-1', 0).end('worker-1', 0);
     expect(run.settle('worker-1', 0, { kind: 'settle-unknown' }).broken()).toEqual(['unknown-without-fault']);
   });
 });
 
-describe('the checker rejects, of P5,', () => {
+describe('the checker rejects, under P5,', () => {
   it('a late ack that was applied', () => {
     const run = twoDone().start('worker-1', 0).fault('stopped', 'worker-1').pass(2.1).start('worker-2', 0, 2);
     run.healed().end('worker-1', 0).settle('worker-1', 0);
@@ -189,7 +189,7 @@ describe('the checker rejects, of P5,', () => {
     expect(run.broken()).toEqual(['late-settlement-applied']);
   });
 
-  it('a late give-back that was applied', () => {
+  it('a late requeue that was applied', () => {
     const run = twoDone().start('worker-1', 0).fault('stopped', 'worker-1').pass(2.1);
     run.start('worker-2', 0, 2).healed().fault('second-sigterm', 'worker-1');
     run.settle('worker-1', 0, { operation: 'defer', sentUs: run.nowUs }).exit('worker-1', 1);
@@ -207,7 +207,7 @@ describe('the checker rejects, of P5,', () => {
     expect(run.broken()).toContain('unexplained-duplicate');
   });
 
-  it('two workers that were both told to have settled the job', () => {
+  it('two workers that both successfully settled the job', () => {
     const run = twoDone()
       .start('worker-1', 0)
       .fault('stopped', 'worker-1')
@@ -228,7 +228,7 @@ describe('the checker rejects, of P5,', () => {
     expect(run.deliver('worker-1', 0, 2).broken()).toContain('settled-twice');
   });
 
-  it('a current delivery that was told to be stale', () => {
+  it('a current delivery that was reported as stale', () => {
     const run = twoDone()
       .start('worker-1', 0)
       .end('worker-1', 0)
@@ -237,19 +237,19 @@ describe('the checker rejects, of P5,', () => {
   });
 });
 
-describe('the checker rejects, of P6 and P7,', () => {
-  it('a worker that was told to stop and left what it ran', () => {
+describe('the checker rejects, under P6 and P7,', () => {
+  it('a worker that got SIGTERM and left its job unsettled', () => {
     const run = twoDone().start('worker-1', 0).fault('sigterm', 'worker-1').exit('worker-1');
-    expect(run.pass(2).deliver('worker-2', 0, 2).broken()).toContain('left-by-a-stop');
+    expect(run.pass(2).deliver('worker-2', 0, 2).broken()).toContain('unsettled-at-shutdown');
   });
 
-  it('a job that came back long after a forced stop', () => {
+  it('a job that was redelivered long after a forced stop', () => {
     const run = twoDone().start('worker-1', 0).fault('sigterm', 'worker-1');
     run.fault('second-sigterm', 'worker-1').exit('worker-1', 1).pass(30).deliver('worker-2', 0);
-    expect(run.broken()).toContain('left-by-a-stop');
+    expect(run.broken()).toContain('unsettled-at-shutdown');
   });
 
-  it('a job that was given up on and is in no failed store', () => {
+  it('a job that failed permanently and is not among the failed jobs', () => {
     const run = twoDone()
       .start('worker-1', 0)
       .threw('worker-1', 0)
@@ -257,18 +257,18 @@ describe('the checker rejects, of P6 and P7,', () => {
     expect(run.broken()).toEqual(['dropped-unseen']);
   });
 
-  it('a job in the failed store that no worker told of', () => {
+  it('a failed job that no worker reported', () => {
     const leftovers = { ...NOTHING_LEFT, failed: 1, failedIds: ['id-0'] };
     expect(twoDone({ leftovers }).deliver('worker-1', 0).broken()).toEqual(['failed-unseen']);
   });
 
-  it('malformed bytes that nobody told of', () => {
+  it('malformed bytes that nobody reported', () => {
     const run = twoDone().deliver('worker-1', 0).fault('poisoned', 'queue', { detail: 'malformed' });
     expect(run.broken()).toEqual(['malformed-unseen']);
   });
 });
 
-describe('the checker rejects a run that shows nothing:', () => {
+describe('the checker rejects a run that proves nothing:', () => {
   it('empty histories', () => {
     expect(new ScriptedRun().broken()).toEqual(['not-accepted']);
     expect(new ScriptedRun().verdict().violations).toHaveLength(3);
@@ -286,32 +286,32 @@ describe('the checker rejects a run that shows nothing:', () => {
       'worker-1',
       0,
     );
-    expect(run.broken()).toEqual(['fault-did-not-bite']);
+    expect(run.broken()).toEqual(['fault-missed']);
   });
 
-  it('a fault that hit a worker with nothing in hand', () => {
+  it('a fault that hit a worker that held no job', () => {
     const run = twoDone({ expectedHits: [{ fault: 'killed', while: 'delivery', times: 1 }] }).deliver(
       'worker-1',
       0,
     );
     expect(run.fault('killed', 'worker-1').exit('worker-1', null, 'SIGKILL').broken()).toEqual([
-      'fault-did-not-bite',
+      'fault-missed',
     ]);
   });
 
-  it('a fault of the wire when no push was under way', () => {
+  it('a fault of the network when no push was in flight', () => {
     const run = twoDone({ expectedHits: [{ fault: 'reply-dropped', while: 'push', times: 1 }] }).deliver(
       'worker-1',
       0,
     );
-    expect(run.fault('reply-dropped', 'pusher').broken()).toEqual(['fault-did-not-bite']);
+    expect(run.fault('reply-dropped', 'pusher').broken()).toEqual(['fault-missed']);
   });
 
   it('a worker that ended by itself', () => {
     expect(twoDone().deliver('worker-1', 0).exit('worker-1', 70).broken()).toEqual(['process-ended']);
   });
 
-  it('a payload that changed, or whatever else a process calls a defect', () => {
+  it('a payload that changed, or any other internal error', () => {
     const run = twoDone()
       .deliver('worker-1', 0)
       .write('worker-1', { kind: 'defect', text: 'another payload' });
@@ -319,10 +319,10 @@ describe('the checker rejects a run that shows nothing:', () => {
   });
 });
 
-describe('what the checker says of a violation', () => {
+describe('a violation', () => {
   it('names the job and shows the lines', () => {
     const [violation] = twoDone().start('worker-1', 0).verdict().violations;
-    expect(violation).toMatchObject({ promise: 'P1', text: 'job 0 was accepted and never done' });
+    expect(violation).toMatchObject({ promise: 'P1', text: 'job 0 was accepted but never completed' });
     expect(violation?.lines.map(({ kind }) => kind)).toEqual(['push-ok', 'start']);
   });
 });

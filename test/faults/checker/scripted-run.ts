@@ -12,10 +12,10 @@ export const ON_A_CHANNEL = {
   fenced: false,
   leases: false,
   silenceSeconds: 2,
-  answersAcks: false,
+  confirmsAcks: false,
 };
 
-/** A run of three jobs that a test writes line by line, each a millisecond after the one before it. */
+/** A hand-written history of three jobs. Its entries are one millisecond apart. */
 export class ScriptedRun {
   readonly entries: HistoryEntry[] = [];
   facts: RunFacts;
@@ -79,7 +79,7 @@ export class ScriptedRun {
     return this.write(process, { kind, id, attempt, operation, sentUs });
   }
 
-  /** Started, ended and acknowledged. */
+  /** Records the start, the end and the ack of a delivery. */
   deliver(process: string, job: number, attempt = 1, id = `id-${job}`): this {
     return this.start(process, job, attempt, id)
       .end(process, job, attempt, id)
@@ -107,13 +107,13 @@ export class ScriptedRun {
     return checkHistory(this.entries, this.facts);
   }
 
-  /** The names of the rules that were broken, each once. */
+  /** The distinct names of the violated rules. */
   broken(): readonly string[] {
     return [...new Set(this.verdict().violations.map(({ rule }) => rule))];
   }
 }
 
-/** Three jobs pushed, and two of them done: a test goes on with the third, number 0. */
+/** Pushes three jobs and completes two. The test continues with job 0. */
 export function twoDone(facts: Partial<RunFacts> = {}): ScriptedRun {
   return new ScriptedRun(facts).push(0).push(1).push(2).deliver('worker-1', 1).deliver('worker-2', 2);
 }

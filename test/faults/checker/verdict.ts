@@ -1,9 +1,9 @@
 import type { HistoryEntry } from '../history/entries.js';
 
-/** The delivery guarantees of docs/concepts.md, and what a run has to be for showing anything. */
+/** A delivery guarantee of docs/concepts.md, or `run` for a condition that makes the run itself valid. */
 export type Promised = 'P1' | 'P2' | 'P3' | 'P4' | 'P5' | 'P6' | 'P7' | 'run';
 
-/** Something that must not be, with the lines that show it. */
+/** A broken rule, with the history entries that show it. */
 export interface Violation {
   /** A short fixed name, such as `lost`. */
   readonly rule: string;
@@ -21,26 +21,26 @@ export type Cause =
   | 'push-unknown'
   | 'retried'
   | 'connection-lost'
-  | 'given-back'
+  | 'requeued'
   | 'service';
 
-/** Jobs, counted by what became of them. */
+/** Job counts by outcome. */
 export interface Counts {
   readonly attempted: number;
   readonly accepted: number;
   readonly handled: number;
   readonly lost: number;
   readonly unexpected: number;
-  /** Handled more than once, or begun more than once. */
+  /** Started more than once. */
   readonly duplicated: number;
-  /** A delivery of it was interrupted, and it came to its end all the same. */
+  /** Completed although a delivery was interrupted. */
   readonly recovered: number;
 }
 
-/** What the histories say. A run is clean when there are no violations. */
+/** The checker's result. A run is clean if it has no violations. */
 export interface Verdict {
   readonly counts: Counts;
-  /** How many second deliveries had which cause. */
+  /** The number of redeliveries for each cause. */
   readonly causes: Readonly<Partial<Record<Cause, number>>>;
   readonly violations: readonly Violation[];
 }

@@ -1,16 +1,18 @@
-/** What can end a delivery, as the history names it. A give-back is a `defer`: neither spends an attempt. */
+/** The operations that end a delivery. A requeue is recorded as `defer`, because neither uses an attempt. */
 export type SettledOperation = 'ack' | 'release' | 'defer' | 'fail';
 
 /**
- * What a run does to whom, or a job to its worker.
+ * The kinds of fault.
  * - `killed`, `exited`: the process is gone.
- * - `stopped`, `blocked`: the process stands still until it is healed.
- * - `told-to-stop`, `forced-to-stop`: the first and the second signal.
- * - `server-killed`, `server-stopped`, `cut`, `stalled`, `half-open`, `slow`, `reply-dropped`: the wire, or what is behind it.
- * - `injected`: a call of the backend was made to fail.
- * - `clock-shifted`: the process sees another time of day.
- * - `lease-ended`: a lease was left to end on purpose. `settled-again`, `settled-crossed`: a delivery was settled that was not current.
- * - `poisoned`: something was stored that cannot succeed. `retried`: a failed job was put back.
+ * - `stopped`, `blocked`: the process is frozen until the fault is healed.
+ * - `sigterm`, `second-sigterm`: a graceful shutdown, and a forced stop.
+ * - `server-killed`, `server-stopped`, `cut`, `stalled`, `half-open`, `slow`, `reply-dropped`: server and network faults.
+ * - `injected`: a backend call was made to fail.
+ * - `clock-shifted`: the process has a wrong wall clock.
+ * - `lease-ended`: a lease was allowed to expire.
+ * - `settled-again`, `settled-crossed`: an outdated delivery was settled.
+ * - `poisoned`: a job that cannot succeed was stored.
+ * - `retried`: a failed job was retried.
  */
 export type FaultName =
   | 'killed'
@@ -34,23 +36,23 @@ export type FaultName =
   | 'poisoned'
   | 'retried';
 
-/** What every entry says. `atUs` is the machine's monotonic clock, which all of its processes share and nobody can shift. */
+/** The fields of every entry. `atUs` is the monotonic clock, which all processes share and none can shift. */
 export interface EntryFields {
   readonly atUs: number;
-  /** Who wrote it: `run`, `pusher`, `worker-1`. */
+  /** The writer, such as `run`, `pusher` or `worker-1`. */
   readonly process: string;
 }
 
-/** A push: tried, and what its answer said. `job` is our own number, which stays when it is pushed again. */
+/** A push attempt or its result. `job` is the run's own job number, which stays the same when a push is repeated. */
 export interface PushEntry extends EntryFields {
   readonly kind: 'push-try' | 'push-ok' | 'push-unknown' | 'push-refused';
   readonly job: number;
-  /** What the queue calls it; only an accepted push knows. */
+  /** The job id. Only an accepted push has one. */
   readonly id?: string;
   readonly error?: string;
 }
 
-/** A handler began, came to its end (its effect is made), or is about to throw. */
+/** A handler started, completed its side effect, or is about to throw. */
 export interface HandleEntry extends EntryFields {
   readonly kind: 'start' | 'end' | 'threw';
   readonly job: number;
@@ -58,31 +60,31 @@ export interface HandleEntry extends EntryFields {
   readonly attempt: number;
 }
 
-/** What the worker was told about the settlement of a delivery. */
+/** The result of a settlement, as the worker saw it. */
 export interface SettleEntry extends EntryFields {
   readonly kind: 'settle-ok' | 'settle-stale' | 'settle-unknown';
   readonly id: string;
   readonly attempt: number;
   readonly operation: SettledOperation;
-  /** When it was handed to the backend, where it was. `atUs` is when the answer had come. */
+  /** When the settlement was passed to the backend, if it was. `atUs` is when the response arrived. */
   readonly sentUs?: number | undefined;
-  /** Of a fail: why it was given up on. */
+  /** For `fail`: why the job failed permanently. */
   readonly cause?: string;
 }
 
-/** Bytes that were no job came out of the queue. */
+/** A worker received a malformed message. */
 export interface MalformedEntry extends EntryFields {
   readonly kind: 'malformed';
 }
 
-/** A fault begins. It lasts until the `healed` entry with its number, and where there is none it is over at once. */
+/** The start of a fault. A lasting fault ends with the `healed` entry that has the same number. */
 export interface FaultEntry extends EntryFields {
   readonly kind: 'fault';
   readonly fault: FaultName;
-  /** Whom it touches: a process by name, `workers`, `pusher`, or `server` for everybody. */
+  /** What it affects: a process name, `workers`, `pusher`, or `server` for all processes. */
   readonly of: string;
   readonly number: number;
-  /** The delivery that it touches, where it is only one. */
+  /** The job id, if it affects only one delivery. */
   readonly id?: string;
   readonly attempt?: number;
   /** What was injected where, or how long. */
@@ -94,7 +96,7 @@ export interface HealedEntry extends EntryFields {
   readonly number: number;
 }
 
-/** A process began to work, or ended. */
+/** A process started working, or exited. */
 export interface ProcessEntry extends EntryFields {
   readonly kind: 'up' | 'exit';
   readonly of: string;
@@ -102,13 +104,13 @@ export interface ProcessEntry extends EntryFields {
   readonly signal?: string | null;
 }
 
-/** The event loop of the writer stood still for so long, until now. */
+/** The writer's event loop was blocked for `ms`, ending now. */
 export interface LagEntry extends EntryFields {
   readonly kind: 'lag';
   readonly ms: number;
 }
 
-/** Something that no run expects: a payload that changed, an error that is no trouble of the server. */
+/** An internal error, such as a corrupted payload or an error that is not transient. */
 export interface DefectEntry extends EntryFields {
   readonly kind: 'defect';
   readonly text: string;
@@ -130,5 +132,5 @@ export type EntryKind = HistoryEntry['kind'];
 
 type WithoutStamp<Entry> = Entry extends HistoryEntry ? Omit<Entry, 'atUs' | 'process'> : never;
 
-/** An entry before its writer put its name and the time on it. */
+/** An entry before the writer adds its name and the time. */
 export type NewEntry = WithoutStamp<HistoryEntry>;

@@ -13,14 +13,14 @@ export type EntryOf<Kind extends EntryKind, Entry = HistoryEntry> = Entry extend
     : never
   : never;
 
-/** The histories of a run's folder, read on as they grow. */
+/** Follows the history files in the folder of a run. */
 export class HistoryReader {
   readonly #files = new Map<string, GrowingFile>();
   #entries: HistoryEntry[] = [];
 
   constructor(readonly folder: string) {}
 
-  /** Every whole line of every history so far, in the order of the clock that all processes share. */
+  /** Returns all complete entries so far, ordered by the shared monotonic clock. */
   entries(): readonly HistoryEntry[] {
     const news: HistoryEntry[] = [];
     for (const name of readdirSync(this.folder)) {
@@ -39,7 +39,7 @@ export class HistoryReader {
     ) as unknown as readonly EntryOf<Kind>[];
   }
 
-  /** Waits until there are so many entries of a kind, of one process or of all. */
+  /** Waits for `count` entries of a kind, from one process or from all. */
   async seen(
     kind: EntryKind,
     count: number,

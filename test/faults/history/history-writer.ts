@@ -8,8 +8,8 @@ export function nowUs(): number {
 }
 
 /**
- * Appends what one process saw to a file of its own in the run's folder. Each entry is one write to the kernel, so that
- * what was written stands whatever becomes of the process.
+ * Appends the history of one process to its own file in the folder of the run. Each entry is one system call, so it
+ * survives a kill.
  */
 export class HistoryWriter {
   readonly #fd: number;

@@ -2,18 +2,18 @@ import type { Scenario } from '../scenario.js';
 import type { TargetKind } from '../target.js';
 import type { RunResult } from '../run/execute.js';
 
-/** One scenario on one target: the runs that it had, or why it has none. */
+/** One scenario on one target, with its runs or the reason why it has none. */
 export interface Field {
   readonly scenario: Scenario;
   readonly target: TargetKind;
-  /** Why it makes no sense, or what was missing; null where it was run. */
+  /** Why the scenario does not apply or could not run. Null if it ran. */
   readonly reason: string | null;
   readonly results: RunResult[];
-  /** What kept a run from being held at all. */
+  /** Errors that prevented a run from starting. */
   readonly errors: string[];
 }
 
-/** The run was held, its fault did what it should, and nothing was broken. */
+/** Whether the fault hit and no rule was violated. */
 export function isClean({ verdict }: RunResult): boolean {
   return verdict.violations.length === 0;
 }
@@ -22,7 +22,7 @@ export function sumOf(results: readonly RunResult[], count: keyof RunResult['ver
   return results.reduce((sum, { verdict }) => sum + verdict.counts[count], 0);
 }
 
-/** How many second deliveries, or copies of a repeated push, had a cause that the histories show. */
+/** The number of redeliveries and repeated pushes that have a cause in the history. */
 export function explainedOf(results: readonly RunResult[]): number {
   return results
     .flatMap(({ verdict }) => Object.values(verdict.causes))

@@ -2,16 +2,16 @@ import { parseArgs } from 'node:util';
 import { TARGET_NAMES, type TargetName } from '../target.js';
 import { SCENARIOS } from '../scenarios/index.js';
 
-/** What a run of the matrix is asked for. */
+/** The command line options of the fault matrix. */
 export interface MatrixOptions {
   readonly scenarios: readonly string[];
   readonly targets: readonly TargetName[];
-  /** The first run of a scenario has this seed, each further one the next. */
+  /** The seed of the first run of a scenario. Each further run adds 1. */
   readonly seed: number;
   readonly runs: number;
-  /** Runs at the same time: they mostly wait. */
+  /** The number of concurrent runs. They spend most of their time waiting. */
   readonly parallel: number;
-  /** No run begins later than this after the first; Infinity for no limit. */
+  /** No run starts after this many minutes. Infinity means no limit. */
   readonly minutes: number;
   readonly json: string | null;
   readonly writesDocs: boolean;
@@ -33,15 +33,15 @@ const RELEASE_RUNS = 8;
 
 export const USAGE = `npm run test:faults [-- options]
 
-Runs fault runs: each pushes 200 jobs, runs them in three worker processes, does its fault to them, drains, and lets a
-checker read the histories. Needs the servers that npm run test:servers needs.
+Each fault run pushes 200 jobs, handles them in three worker processes, injects a fault, drains the queue, and checks the
+recorded history. It needs the same servers as npm run test:servers.
 
-  --release          ${RELEASE_RUNS} runs of each scenario instead of one
-  --trials=<number>  so many runs of each scenario
-  --seed=<number>    the seed of the first run; without it one of the day's own, which is printed
+  --release          runs each scenario ${RELEASE_RUNS} times instead of once
+  --trials=<number>  runs each scenario this many times
+  --seed=<number>    the seed of the first run; defaults to the current time, and is printed
   --only=<names>     only these scenarios and targets, separated by commas; may be repeated
-  --parallel=<n>     runs at the same time (3)
-  --minutes=<n>      begins no run later than that: each round has one of every scenario, as far as the time goes
+  --parallel=<n>     the number of concurrent runs; defaults to 3
+  --minutes=<n>      starts no run after this time; each round runs every scenario once
   --json=<file>      writes every verdict to a file
   --write-docs       writes the report to docs/reliability.md instead of build/reliability.md
   --help             shows this
@@ -49,7 +49,7 @@ checker read the histories. Needs the servers that npm run test:servers needs.
 Scenarios: ${SCENARIOS.map(({ name }) => name).join(', ')}
 Targets: ${TARGET_NAMES.join(', ')}`;
 
-/** Null when only the usage is wanted. Throws with what was expected and what came. */
+/** Parses the command line. Returns null for `--help`, and throws on invalid input. */
 export function matrixOptions(argv: readonly string[]): MatrixOptions | null {
   const { values } = parseArgs({ args: [...argv], options: OPTIONS });
   if (values.help === true) return null;
@@ -57,7 +57,7 @@ export function matrixOptions(argv: readonly string[]): MatrixOptions | null {
   const scenarioNames = SCENARIOS.map(({ name }) => name);
   for (const name of only) {
     if (scenarioNames.includes(name) || isTarget(name)) continue;
-    throw new Error(`--only: expected names of scenarios or targets, came "${name}"; --help lists them.`);
+    throw new Error(`--only: expected names of scenarios or targets, but got "${name}"; --help lists them.`);
   }
   const scenarios = scenarioNames.filter((name) => only.includes(name));
   const targets = TARGET_NAMES.filter((name) => only.includes(name));
@@ -85,6 +85,6 @@ function isTarget(name: string): name is TargetName {
 function count(option: string, text: string): number {
   const value = Number(text);
   if (!Number.isSafeInteger(value) || value < 1)
-    throw new Error(`${option}: expected an integer of 1 or more, came "${text}".`);
+    throw new Error(`${option}: expected an integer of 1 or more, but got "${text}".`);
   return value;
 }

@@ -4,7 +4,7 @@ import { explainedOf, type Field, isClean, sumOf } from './field.js';
 const SHOWN_LINES = 12;
 const SHOWN_VIOLATIONS = 5;
 
-/** A line a run, and below it what was broken, with the lines that show it and how to see it again. */
+/** Prints one line for a run, then its violations and the command that repeats it. */
 export function printRun(result: RunResult): void {
   const { scenario, target, seed, verdict, durationMs, folder } = result;
   const { accepted, lost, duplicated, recovered } = verdict.counts;
@@ -21,7 +21,7 @@ export function printRun(result: RunResult): void {
   if (more > 0) console.log(`       and ${more} more`);
   if (folder !== null) {
     console.log(
-      `       again: npm run test:faults -- --only=${scenario},${target} --seed=${seed}; its histories: ${folder}`,
+      `       to repeat: npm run test:faults -- --only=${scenario},${target} --seed=${seed}; history: ${folder}`,
     );
   }
 }
@@ -35,17 +35,17 @@ function causesOf({ verdict }: RunResult): string {
 export function fieldText({ reason, results, errors }: Field): string {
   if (reason !== null) return '–';
   const clean = results.filter(isClean).length;
-  const held = results.length + errors.length;
+  const total = results.length + errors.length;
   const counts = [
     `${sumOf(results, 'accepted')} acc`,
     `${sumOf(results, 'lost')} lost`,
     `${sumOf(results, 'duplicated')} dup (${explainedOf(results)})`,
     `${sumOf(results, 'recovered')} rec`,
   ];
-  return `${clean}/${held}: ${counts.join(' ')}`;
+  return `${clean}/${total}: ${counts.join(' ')}`;
 }
 
-/** The table: rows scenarios, columns targets, and below it why a field is empty. */
+/** Prints a row per scenario and a column per target, then the reasons for empty fields. */
 export function printTable(fields: readonly Field[]): void {
   const targets = [...new Set(fields.map(({ target }) => target.name))];
   const rows = [...new Set(fields.map(({ scenario }) => scenario))].map((scenario) => [
@@ -57,9 +57,7 @@ export function printTable(fields: readonly Field[]): void {
       return field === undefined ? '' : fieldText(field);
     }),
   ]);
-  console.log(
-    '\nclean/held runs: jobs accepted, lost, duplicated (second deliveries with a cause), recovered\n',
-  );
+  console.log('\npassed/all runs: jobs accepted, lost, duplicated (redeliveries with a cause), recovered\n');
   for (const row of [['', ...targets], ...rows]) console.log(row.join(' | '));
   console.log('\n–: does not apply');
   const reasons = new Map<string, string[]>();
@@ -70,7 +68,7 @@ export function printTable(fields: readonly Field[]): void {
   for (const [reason, where] of reasons) console.log(`  ${reason}: ${where.join(', ')}`);
 }
 
-/** What failed, once more: of a long log the end is what is read. */
+/** Repeats the failures at the end, where the reader of a long log looks first. */
 export function printFailures(fields: readonly Field[]): void {
   for (const { scenario, target, results, errors } of fields) {
     for (const result of results) if (!isClean(result)) printRun(result);

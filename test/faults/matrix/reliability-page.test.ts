@@ -31,7 +31,12 @@ function fieldOf(results: RunResult[], reason: string | null = null, errors: str
 }
 
 const clean = Array.from({ length: 100 }, (_, round) => result(5 + round));
-const lost: Violation = { rule: 'lost', promise: 'P1', text: 'job 3 was accepted and never done', lines: [] };
+const lost: Violation = {
+  rule: 'lost',
+  promise: 'P1',
+  text: 'job 3 was accepted but never completed',
+  lines: [],
+};
 
 describe('the report of the fault matrix', () => {
   it('states the bound that so many passed runs allow', () => {

@@ -6,21 +6,21 @@ import type { Field } from './field.js';
 import type { MatrixOptions } from './matrix-options.js';
 import { printRun } from './print.js';
 
-/** Runs of one seed and field that may miss before the last counts. */
+/** How often a run is repeated when its fault hits nothing. */
 const MISSES = 2;
-/** From the seed of a run that missed to the next. */
+/** Added to the seed for such a repeat. */
 const OTHER_SEED = 1_000_003;
 
-/** One run to hold: which field, which of its runs. */
-interface Turn {
+/** One planned run. */
+interface PlannedRun {
   readonly field: Field;
   readonly seed: number;
 }
 
-/** Runs every run that was asked for, several at a time. */
+/** Executes all requested runs, several at a time. */
 export async function runMatrix(options: MatrixOptions): Promise<readonly Field[]> {
   const fields = fieldsOf(options);
-  const turns = turnsOf(fields, options);
+  const turns = planRuns(fields, options);
   console.log(`${turns.length} runs of 200 jobs, ${options.parallel} at a time, seeds from ${options.seed}`);
   const stop = (): void => {
     console.log(
@@ -46,14 +46,14 @@ function fieldsOf({ scenarios, targets }: MatrixOptions): readonly Field[] {
   );
 }
 
-/** Round by round, so that a run that is cut short has seen each field. */
-function turnsOf(fields: readonly Field[], { runs, seed }: MatrixOptions): Turn[] {
+/** Orders runs by round, so that every field is covered even if time runs out. */
+function planRuns(fields: readonly Field[], { runs, seed }: MatrixOptions): PlannedRun[] {
   return Array.from({ length: runs }, (_, round) =>
     fields.filter(({ reason }) => reason === null).map((field) => ({ field, seed: seed + round })),
   ).flat();
 }
 
-async function takeTurns(turns: Turn[], until: number): Promise<void> {
+async function takeTurns(turns: PlannedRun[], until: number): Promise<void> {
   while (performance.now() < until) {
     const turn = turns.shift();
     if (turn === undefined) return;
@@ -61,12 +61,12 @@ async function takeTurns(turns: Turn[], until: number): Promise<void> {
   }
 }
 
-async function hold({ field, seed }: Turn): Promise<void> {
+async function hold({ field, seed }: PlannedRun): Promise<void> {
   const { scenario, target, results, errors } = field;
   try {
     for (let next = seed; ; next += OTHER_SEED) {
       const result = await executeRun({ scenario, target, seed: next });
-      // A fault that hit nothing, on a busy machine, shows nothing either way: it is made again, at other moments.
+      // On a busy machine a fault can miss. That proves nothing, so repeat the run with different timing.
       const isLast = next >= seed + MISSES * OTHER_SEED;
       if (!missed(result) || isLast) {
         printRun(result);
@@ -84,7 +84,7 @@ async function hold({ field, seed }: Turn): Promise<void> {
 }
 
 function missed({ verdict: { violations } }: RunResult): boolean {
-  return violations.length > 0 && violations.every(({ rule }) => rule === 'fault-did-not-bite');
+  return violations.length > 0 && violations.every(({ rule }) => rule === 'fault-missed');
 }
 
 function summaryOf(fields: readonly Field[], { seed, runs }: MatrixOptions): object {

@@ -7,10 +7,10 @@ import type { CaughtByChecker, CaughtByTests, StoreName } from './mutant.js';
 
 const VITEST = 'node_modules/vitest/vitest.mjs';
 
-/** What a mutant keeps from ending is ended, with whatever it started: one may spin, or grow, for ever. */
+/** A mutant can loop or grow forever, so its process group is killed after this time. */
 const LONGEST_MS = 300_000;
 
-/** A child leads a group of its own, so that its own children can be ended with it. */
+/** Waits for a child that leads its own process group, then kills the group. */
 async function endOf(
   child: ChildProcess,
 ): Promise<{ readonly code: number | null; readonly output: string }> {
@@ -20,7 +20,7 @@ async function endOf(
     try {
       if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL');
     } catch {
-      // All of it has ended.
+      // The group has already exited.
     }
   };
   const timer = setTimeout(endGroup, LONGEST_MS);
@@ -32,7 +32,7 @@ async function endOf(
   return { code, output };
 }
 
-/** Starts a module of a copy, and answers what it sends. */
+/** Forks a module of a copy and returns the findings that it sends. */
 async function sentBy(module: string, args: readonly string[], cwd: string): Promise<readonly Finding[]> {
   const child = fork(module, args, { silent: true, cwd, detached: true });
   let findings: readonly Finding[] | null = null;
@@ -40,11 +40,11 @@ async function sentBy(module: string, args: readonly string[], cwd: string): Pro
   const { code, output } = await endOf(child);
   if (findings !== null) return findings;
   throw new Error(
-    `Expected what ${args.slice(0, 3).join(', ')} finds, came an end with ${code}:\n${output.slice(-2_000)}`,
+    `${args.slice(0, 3).join(', ')} exited with code ${code} and sent no findings:\n${output.slice(-2_000)}`,
   );
 }
 
-/** What cases of the suite find in a copy of the library; all cases that apply where none is named. */
+/** Runs conformance cases on a copy of the library. An empty list runs all cases that apply. */
 export function askCases(
   copy: string,
   suite: StoreName,
@@ -54,8 +54,8 @@ export function askCases(
 }
 
 /**
- * What the checker finds in a run with processes of a copy of the library, which `good`, the other, runs. Without rules
- * the run has to be clean.
+ * Executes a fault run whose processes use `copy`, while the runner and the checker use `good`. If no rules are given,
+ * the run must be clean.
  */
 export async function askChecker(
   good: string,
@@ -85,7 +85,7 @@ function environmentFor(backend: string | undefined): NodeJS.ProcessEnv {
   return backend === undefined ? process.env : { ...process.env, KINETIS_TEST_BACKENDS: backend };
 }
 
-/** What tests of one file find in a copy of the library. */
+/** Runs tests of one file on a copy of the library. */
 export async function askTests(
   copy: string,
   { file, tests, backend }: CaughtByTests,
@@ -106,7 +106,9 @@ export async function askTests(
   );
   const { code, output } = await endOf(child);
   const text = await readFile(report, 'utf8').catch(() => {
-    throw new Error(`Expected a report of ${file}, came an end with ${code}:\n${output.slice(-2_000)}`);
+    throw new Error(
+      `Vitest exited with code ${code} and wrote no report for ${file}:\n${output.slice(-2_000)}`,
+    );
   });
   return findingsOf(JSON.parse(text) as TestReport, file, tests);
 }
@@ -119,7 +121,7 @@ function findingsOf({ testResults }: TestReport, file: string, tests: readonly s
     const found = results.filter((result) => result.title === title && RAN.has(result.status));
     if (found.length === 0) {
       const why = testResults.map(({ message }) => message).join('\n');
-      throw new Error(`${file}: expected a test with this title, came none: ${title}\n${why}`);
+      throw new Error(`${file}: no test with this title ran: ${title}\n${why}`);
     }
     const failed = found.find(({ status }) => status === 'failed');
     if (failed === undefined) return { title, verdict: 'passes', message: '' };

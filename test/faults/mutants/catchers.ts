@@ -8,7 +8,7 @@ import {
   stores,
 } from './mutant.js';
 
-/** A mutant that fails this too is no mutant, but a library that does not work. */
+/** Every mutant must pass this case. Otherwise the library is simply broken, and catching it proves nothing. */
 const CONTROL = 'order: reserve() gives at most 1 when asked for 1';
 
 export function isBySuite(caughtBy: CaughtBy): caughtBy is CaughtByCases {
@@ -23,13 +23,13 @@ export function catchersOf({ caughtBy, alsoCaughtBy }: SourceMutant): readonly C
   return alsoCaughtBy === undefined ? [caughtBy] : [caughtBy, alsoCaughtBy];
 }
 
-/** The backend that has to be there, by its name in KINETIS_TEST_BACKENDS; undefined where none has to. */
+/** The required backend, by its name in KINETIS_TEST_BACKENDS. Undefined if none is required. */
 export function backendOf(caughtBy: CaughtBy): string | undefined {
   if (isBySuite(caughtBy)) return stores[caughtBy.suite];
   return isByChecker(caughtBy) ? caughtBy.target : caughtBy.backend;
 }
 
-/** Who is asked, for a report. */
+/** The name of a catcher in the report. */
 export function nameOf(caughtBy: CaughtBy): string {
   if (isBySuite(caughtBy)) return `the suite on ${caughtBy.suite}`;
   return isByChecker(caughtBy)
@@ -37,7 +37,7 @@ export function nameOf(caughtBy: CaughtBy): string {
     : caughtBy.file;
 }
 
-/** What catches a mutant says of a copy of the library. */
+/** Runs a catcher on a copy of the library. */
 export function ask(good: string, copy: string, caughtBy: CaughtBy): Promise<readonly Finding[]> {
   if (isBySuite(caughtBy)) {
     return askCases(copy, caughtBy.suite, [...controlsOf(caughtBy), ...caughtBy.cases]);
@@ -45,20 +45,20 @@ export function ask(good: string, copy: string, caughtBy: CaughtBy): Promise<rea
   return isByChecker(caughtBy) ? askChecker(good, copy, caughtBy) : askTests(copy, caughtBy);
 }
 
-/** The same of the good copy, of which it must have nothing to say. */
+/** Runs a catcher on the unchanged copy, where it must pass. */
 export function askOfGood(good: string, caughtBy: CaughtBy): Promise<readonly Finding[]> {
   return isByChecker(caughtBy)
     ? askChecker(good, good, { ...caughtBy, rules: [] })
     : ask(good, good, caughtBy);
 }
 
-/** What has to pass on a mutant too. */
+/** The checks that must pass on the mutant too. */
 export function controlsOf(caughtBy: CaughtBy): readonly string[] {
   if (isBySuite(caughtBy)) return [caughtBy.control ?? CONTROL];
   return isByChecker(caughtBy) ? [ruleTitle('run', caughtBy.scenario, caughtBy.target)] : [];
 }
 
-/** All that catches some mutant, put together where one process can be asked for it. */
+/** The catchers of all mutants, merged where one process can run several. */
 export function allCatchers(mutants: readonly SourceMutant[]): readonly CaughtBy[] {
   const together = new Map<string, CaughtBy>();
   for (const caughtBy of mutants.flatMap(catchersOf)) {
@@ -71,7 +71,7 @@ export function allCatchers(mutants: readonly SourceMutant[]): readonly CaughtBy
 
 type Titles = readonly [string, ...string[]];
 
-/** Both name the same store, or the same file. */
+/** Merges two catchers of the same store or file. */
 function joined(one: CaughtBy, other: CaughtBy): CaughtBy {
   const union = (a: Titles, b: readonly string[]): Titles => [a[0], ...new Set([...a, ...b].slice(1))];
   if (isBySuite(one)) return { ...one, cases: union(one.cases, isBySuite(other) ? other.cases : []) };

@@ -8,7 +8,7 @@ function caughtBy(backend: string): CaughtBy {
   };
 }
 
-/** Servers keep the time of all their clients: the clock of a process must count for nothing. */
+/** The server's clock is authoritative, so the clock of a client must have no effect. */
 export const clockMutants: SourceMutants = {
   'redis promotes by the clock of the process': {
     patches: [

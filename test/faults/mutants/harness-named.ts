@@ -30,7 +30,7 @@ const open: { readonly [Name in StoreName]: () => Promise<OpenedHarness> } = {
   sqs: async () => (await import('../../support/conformance/sqs-harness.js')).openSqsHarness(),
 };
 
-/** Opens a store of the library that this module stands in. */
+/** Opens a store from the copy of the library that contains this module. */
 export function openHarness(store: StoreName): Promise<OpenedHarness> {
   return open[store]();
 }

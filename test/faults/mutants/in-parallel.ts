@@ -1,4 +1,4 @@
-/** Runs tasks, so many at a time; answers what each gave, in order. */
+/** Runs `atOnce` tasks at a time and returns their results in order. */
 export async function inParallel<Task, Result>(
   tasks: readonly Task[],
   atOnce: number,

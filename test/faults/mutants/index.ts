@@ -11,7 +11,7 @@ import { sqliteMutants } from './sqlite.mutants.js';
 import { sqsMutants } from './sqs.mutants.js';
 import { workerMutants } from './worker.mutants.js';
 
-/** The library, broken on purpose, each time in one way that such a library may be broken. */
+/** Deliberate, realistic bugs in the library, one per mutant. */
 export const sourceMutants: SourceMutants = {
   ...memoryMutants,
   ...redisMutants,

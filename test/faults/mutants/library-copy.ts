@@ -6,7 +6,7 @@ import typescript from 'typescript';
 import { transformWithOxc } from 'vite';
 import { patched, type SourcePatch } from './mutant.js';
 
-/** What every copy holds of the project. */
+/** The folders in every copy. */
 const FOLDERS = ['lib', 'migrations', 'test/support', 'test/faults'];
 const EMBED = 'scripts/embed-sources.mjs';
 const GENERATED = /\.generated\.ts$/;
@@ -18,7 +18,7 @@ const withDecorators = {
   emitDecoratorMetadata: true,
 };
 
-/** What a copy has no use for. */
+/** Files that a copy does not need. */
 const LEFT_OUT = /\.d\.ts$|\.generated\.ts\.\d+$/;
 
 async function filesUnder(root: string, folder: string): Promise<string[]> {
@@ -29,7 +29,7 @@ async function filesUnder(root: string, folder: string): Promise<string[]> {
     .filter((file) => !LEFT_OUT.test(file));
 }
 
-/** Most sources take the fast way; for decorators its output needs helpers that only a bundler has. */
+/** Oxc is faster, but its output for decorators needs helpers that only a bundler provides. */
 async function toJavaScript(source: string, file: string): Promise<string> {
   if (/^\s*@\w+\(/m.test(source)) {
     return typescript.transpileModule(source, { compilerOptions: withDecorators, fileName: file }).outputText;
@@ -44,7 +44,7 @@ async function compile(source: string, file: string, target: string): Promise<vo
   await replaceFile(join(target, file.replace(/\.ts$/, '.js')), code);
 }
 
-/** A file of a copy may be one with that of the good library: it is never written into. */
+/** The file may be a hard link to the unchanged copy, so it must not be written in place. */
 async function replaceFile(file: string, text: string): Promise<void> {
   await rm(file, { force: true });
   await writeFile(file, text);
@@ -58,7 +58,7 @@ async function embedSources(copy: string): Promise<void> {
   }
 }
 
-/** By its own name a copy finds itself, as an installed package does. */
+/** Lets a copy import itself by package name, like an installed package. */
 async function manifestOf(project: string): Promise<string> {
   const { name, version, exports } = JSON.parse(await readFile(join(project, 'package.json'), 'utf8'));
   return JSON.stringify({ name, version, type: 'module', exports }).replaceAll('./dist/lib/', './lib/');
@@ -77,7 +77,7 @@ const TEST_CONFIGURATION = `export default {
 };
 `;
 
-/** Compiles the library, and the tests of some folders, as they are: broken copies are made from it and held against it. */
+/** Compiles the unchanged library and some test folders. Mutants are derived from this copy and compared with it. */
 export async function compileGoodCopy(
   project: string,
   copy: string,
@@ -99,13 +99,13 @@ export async function compileGoodCopy(
   await embedSources(copy);
 }
 
-/** The processes of fault runs are looked for where the project builds them. */
+/** Fault runs look for their application in build/faults. */
 async function linkFaultApp(copy: string): Promise<void> {
   await mkdir(join(copy, 'build'), { recursive: true });
   await symlink('../test/faults', join(copy, 'build/faults'));
 }
 
-/** A copy of the good one with patches applied, whose other files are one with those of the good one. */
+/** Creates a patched copy. Its other files are hard links to the unchanged copy. */
 export async function breakCopy(
   project: string,
   good: string,

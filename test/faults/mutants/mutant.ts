@@ -1,6 +1,6 @@
 import type { TargetName } from '../target.js';
 
-/** Stores that the suite is run on, and the backend, by its name in KINETIS_TEST_BACKENDS, that each needs. */
+/** The stores that the conformance suite runs on, each with its backend name in KINETIS_TEST_BACKENDS. */
 export const stores = {
   memory: 'memory',
   sqlite: 'sqlite',
@@ -14,9 +14,9 @@ export const stores = {
 
 export type StoreName = keyof typeof stores;
 
-/** A place in the sources of the library, and what stands there instead. */
+/** A text replacement in the library's source. */
 export interface SourcePatch {
-  /** From the project's folder on: a TypeScript, Lua or SQL source of lib/. */
+  /** A TypeScript, Lua or SQL file in lib/, relative to the project. */
   readonly file: string;
   /** Occurs in the file exactly once. */
   readonly find: string;
@@ -27,19 +27,19 @@ export interface SourcePatch {
 export interface CaughtByCases {
   readonly suite: StoreName;
   readonly cases: readonly [string, ...string[]];
-  /** Passes on the mutant too, instead of the case that does elsewhere. */
+  /** A case that must pass on the mutant, in place of the default control case. */
   readonly control?: string;
 }
 
-/** Tests of one file, run against the broken library. A title is a test's own, without those of its describes. */
+/** Tests of one file, run against the mutant. Titles do not include their `describe` blocks. */
 export interface CaughtByTests {
   readonly file: string;
   readonly tests: readonly [string, ...string[]];
-  /** The one backend, by its name in KINETIS_TEST_BACKENDS, that they are run on, where they are run on several. */
+  /** Limits the tests to one backend, by its name in KINETIS_TEST_BACKENDS. */
   readonly backend?: string;
 }
 
-/** A fault run whose processes run the broken library, and rules of the checker that it has to break. */
+/** A fault run on the mutant, and the checker rules that it must violate. */
 export interface CaughtByChecker {
   /** The name of the scenario, such as `worker-killed`. */
   readonly scenario: string;
@@ -50,30 +50,27 @@ export interface CaughtByChecker {
 
 export type CaughtBy = CaughtByCases | CaughtByTests | CaughtByChecker;
 
-/** The library, broken in one way: all of the patches together. */
+/** One bug, made by applying all of the patches. */
 export interface SourceMutant {
   readonly patches: readonly [SourcePatch, ...SourcePatch[]];
-  /** Each case and each test that is named has to fail, each rule to be broken. */
+  /** Every listed case and test must fail, and every listed rule must be violated. */
   readonly caughtBy: CaughtBy;
-  /** The checker of fault runs has to notice as well. */
+  /** A fault run that must catch the mutant too. */
   readonly alsoCaughtBy?: CaughtByChecker;
 }
 
-/** Mutants by what they do wrong. */
+/** Mutants by a description of their bug. */
 export type SourceMutants = { readonly [what: string]: SourceMutant };
 
-/**
- * The text of a source with a patch applied. Throws where the text to replace does not stand in it exactly once: the
- * source has moved on, and the mutant has to follow it.
- */
+/** Applies a patch. Throws unless the text occurs exactly once, which means that the mutant needs updating. */
 export function patched(source: string, { file, find, replace }: SourcePatch): string {
   const pieces = source.split(find);
   if (pieces.length !== 2) {
     throw new Error(
-      `${file}: expected the text of a mutant to stand in it exactly once, came ${pieces.length - 1} times; follow the ` +
-        `source with the mutant:\n${find}`,
+      `${file}: the mutant's text must occur exactly once, but occurs ${pieces.length - 1} times. Update the ` +
+        `mutant to match the source:\n${find}`,
     );
   }
-  if (find === replace) throw new Error(`${file}: expected a mutant to change the text, came the same.`);
+  if (find === replace) throw new Error(`${file}: the mutant does not change the text.`);
   return pieces.join(replace);
 }

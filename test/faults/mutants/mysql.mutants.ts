@@ -12,7 +12,7 @@ function caughtBy(title: string): SourceMutants[string]['caughtBy'] {
   return { suite: 'mariadb', cases: [title] };
 }
 
-/** Tests that hold a row in another session while the queue's step runs. */
+/** Tests that lock a row in another session while the queue's operation runs. */
 function caughtWhileHeld(...tests: [string, ...string[]]): SourceMutants[string]['caughtBy'] {
   return { file: 'test/sql/taken-meanwhile.test.ts', backend: 'mariadb', tests };
 }

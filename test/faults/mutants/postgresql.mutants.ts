@@ -4,14 +4,14 @@ function statement(name: string, find: string, replace: string): SourcePatch {
   return { file: `lib/backends/sql/dialects/postgresql/${name}.sql`, find, replace };
 }
 
-/** By the row alone: whoever holds it by now. */
+/** Matches the row without its token, whichever worker holds it now. */
 const withoutToken = (name: string): SourcePatch => statement(name, ' and jobs.token = given.token', '');
 
 function caughtBy(title: string): SourceMutants[string]['caughtBy'] {
   return { suite: 'postgresql', cases: [title] };
 }
 
-/** Tests that hold a row in another session while the queue's step runs. */
+/** Tests that lock a row in another session while the queue's operation runs. */
 function caughtWhileHeld(...tests: [string, ...string[]]): SourceMutants[string]['caughtBy'] {
   return { file: 'test/sql/taken-meanwhile.test.ts', backend: 'postgres', tests };
 }

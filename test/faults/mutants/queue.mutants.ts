@@ -4,7 +4,7 @@ function code(name: string, find: string, replace: string): SourcePatch {
   return { file: `lib/queue/${name}.ts`, find, replace };
 }
 
-/** What stands above every backend. */
+/** Bugs in the code that all backends share. */
 export const queueMutants: SourceMutants = {
   'a malformed item strands the rest of its batch': {
     patches: [

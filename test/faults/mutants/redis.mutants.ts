@@ -16,7 +16,7 @@ const ackedWithReserve = (test: string): CaughtBy => ({
   backend: 'redis',
 });
 
-/** What a script has done before it moves a job has to stay: most of these break its order, or leave half of it out. */
+/** Redis does not roll back a failed script. Most of these mutants reorder a script's writes or omit some. */
 export const redisMutants: SourceMutants = {
   'redis gives every delivery of a job the same token': {
     patches: [

@@ -1,4 +1,4 @@
-// A process of its own, started from a copy of the library: runs cases of the suite and sends what they found.
+// Runs as a child process in a copy of the library. Executes conformance cases and sends the findings.
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type ConformanceCase, type ConformanceHarness, planConformance } from '../../../lib/testing.js';
@@ -26,7 +26,7 @@ function casesOf(harness: ConformanceHarness, titles: readonly string[]): readon
   return titles.map((title) => {
     const found = applicable.find((candidate) => candidate.title === title);
     if (found !== undefined) return found;
-    throw new Error(`Expected a case of the suite that applies to ${harness.name}, came "${title}".`);
+    throw new Error(`Expected a case of the suite that applies to ${harness.name}, but got "${title}".`);
   });
 }
 

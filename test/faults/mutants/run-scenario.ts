@@ -1,5 +1,5 @@
-// A process of its own, started from the good copy of the library in the folder of a broken one: runs a fault run whose
-// workers and pusher are those of that folder, and sends what the checker found.
+// Runs as a child process from the unchanged copy, in the folder of a mutant. Executes a fault run whose workers and
+// pusher use the mutant, and sends the checker's findings.
 import 'reflect-metadata';
 import { SCENARIOS } from '../scenarios/index.js';
 import type { TargetName } from '../target.js';
@@ -13,7 +13,7 @@ if (scenario === undefined) throw new Error(`There is no scenario named "${scena
 const { verdict } = await executeRun({ scenario, target: TARGETS[target as TargetName], seed: Number(seed) });
 const { violations } = verdict;
 
-/** Rules that nothing may break where the library is the good one, else what a run has to be at all. */
+/** The unchanged library must violate no rule. On a mutant, the run itself must be valid. */
 function controls(): Finding[] {
   const bad = violations.filter(({ promise }) => rules.length === 0 || promise === 'run');
   const message = bad.map(({ rule, text }) => `${rule}: ${text}`).join('; ');

@@ -20,17 +20,17 @@ import { breakCopy, compileGoodCopy } from './library-copy.js';
 import type { CaughtBy, SourceMutant } from './mutant.js';
 import { type MutantVerdict, verdictOn } from './verdict.js';
 
-/** They wait for servers more than they work. */
+/** Mutants spend most of their time waiting for servers. */
 const AT_ONCE = 3;
 
 const project = process.cwd();
-/** Two runs at a time have their own. */
+/** Concurrent runs use separate folders. */
 const folder = join(project, 'build/mutants', String(process.pid));
 const good = join(folder, 'good');
 
 type Named = readonly [what: string, mutant: SourceMutant];
 
-/** Makes a copy of the library with a mutant's changes, for as long as `work` takes. */
+/** Creates a mutant's copy of the library, and removes it when `work` ends. */
 async function withCopy<T>([what, { patches }]: Named, work: (copy: string) => Promise<T>): Promise<T> {
   const copy = join(folder, what.toLowerCase().replaceAll(/[^a-z0-9]+/g, '-'));
   try {
@@ -45,7 +45,7 @@ function said(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** What catches mutants has to pass on the library as it is. */
+/** Every catcher must pass on the unchanged library. */
 async function checkGood(caughtBy: CaughtBy): Promise<MutantVerdict> {
   const checked = { mutant: `none, for ${nameOf(caughtBy)}`, where: 'nowhere' };
   try {
@@ -73,7 +73,7 @@ async function tryMutant(named: Named): Promise<MutantVerdict> {
   }
 }
 
-/** Runs the whole suite on mutants that it may catch, and says which cases do: for whoever writes one. */
+/** Lists the conformance cases that catch each mutant. This helps when writing a new one. */
 async function showCatchers(mutants: readonly Named[]): Promise<void> {
   for (const named of mutants) {
     const [what, { caughtBy }] = named;
@@ -92,7 +92,7 @@ async function told(verdict: Promise<MutantVerdict>): Promise<MutantVerdict> {
   return verdict;
 }
 
-// What was started is ended with this process, whatever ends it.
+// Exit handlers kill the child processes, so make signals trigger them.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1));
 
 const { values } = parseArgs({

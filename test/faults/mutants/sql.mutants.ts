@@ -1,6 +1,6 @@
 import type { SourceMutants } from './mutant.js';
 
-/** What the SQL dialects have in common. */
+/** Bugs in the code that all SQL dialects share. */
 export const sqlMutants: SourceMutants = {
   'sql lets one delivery be settled twice in a batch': {
     patches: [

@@ -1,45 +1,45 @@
-/** What one case or test said of a library. */
+/** The result of one case or test. */
 export interface Finding {
   readonly title: string;
   /**
-   * `objects`: it found a promise broken. `breaks`: it failed in a way that says nothing of a promise, such as by a
-   * syntax error: then it is the mutant that is no good.
+   * `objects` means that it found a broken guarantee. `breaks` means that it failed for another reason, such as a syntax
+   * error, so the mutant is invalid.
    */
   readonly verdict: 'passes' | 'objects' | 'breaks';
   readonly message: string;
 }
 
 /**
- * Errors by which the product, the suite or a test says that a promise was broken. Any other is an accident. A plain timeout
- * does not count, because it does not say what was missing.
+ * Errors that report a broken guarantee. Any other error is accidental. A plain timeout does not count, because it does
+ * not say what was missing.
  */
 const OBJECTIONS = new RegExp(
   '^(AssertionError|StaleJobHandleException|OutcomeUnknown|PublishNotConfirmedException|' +
     'Error: (Waited \\d|promise (resolved|rejected) ))',
 );
 
-/** Sorts what a case or a test failed with. */
+/** Classifies the failure of a case or a test. */
 export function findingOf(title: string, failure: string): Finding {
   const message = failure.split('\n')[0] ?? '';
   return { title, verdict: OBJECTIONS.test(message) ? 'objects' : 'breaks', message };
 }
 
-/** How a rule of the checker is called in a table: by the run that it checked. */
+/** The title of a checker rule in the report. */
 export function ruleTitle(rule: string, scenario: string, target: string): string {
   return `checker: ${rule} (${scenario} on ${target})`;
 }
 
-/** What became of one mutant. */
+/** The result for one mutant. */
 export interface MutantVerdict {
   readonly mutant: string;
-  /** Where the library was broken: its files, from lib/ on. */
+  /** The patched files, relative to lib/. */
   readonly where: string;
   readonly caught: boolean;
-  /** Who caught it; or what is wrong. */
+  /** What caught the mutant, or what went wrong. */
   readonly by: string;
 }
 
-/** A mutant is caught when all that were named object to it, and it works otherwise. */
+/** A mutant is caught if every listed check fails on it and the control checks pass. */
 export function verdictOn(
   mutant: string,
   where: string,

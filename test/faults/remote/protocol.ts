@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
 import type { NewJob, QueueBackend, ReservedItem, Settlement } from '@kinetis/nestjs-queue';
 
-/** What a process may ask of a backend that another process serves it. A receipt travels as a number. */
+/** The calls that a process can make to a backend served by another process. Receipts are serialized as numbers. */
 export interface RemoteCalls {
   about(): Pick<QueueBackend, 'capabilities' | 'leaseSeconds'>;
   store(jobs: readonly NewJob[]): ReturnType<QueueBackend['store']>;
@@ -32,7 +32,7 @@ export function writeFrame(socket: Socket, value: unknown): void {
   socket.write(Buffer.concat([length, bytes]));
 }
 
-/** Calls `take` with every value that comes, in order. */
+/** Calls `take` with each received value, in order. */
 export function readFrames(socket: Socket, take: (value: unknown) => void): void {
   let rest: Buffer = Buffer.alloc(0);
   socket.on('data', (chunk: Buffer) => {

@@ -6,15 +6,12 @@ import { newTestName } from '../targets/test-name.js';
 import { type RemoteCall, readFrames, writeFrame } from './protocol.js';
 
 export interface BackendServer {
-  /** Where its clients connect. */
+  /** The socket that clients connect to. */
   readonly path: string;
   close(): Promise<void>;
 }
 
-/**
- * Answers other processes in the name of a backend of this one, so that workers can be killed and frozen on a backend that
- * has no server.
- */
+/** Serves a backend to other processes, so that workers can be killed and frozen even on a backend without a server. */
 export async function serveBackend(backend: QueueBackend): Promise<BackendServer> {
   const path = join(tmpdir(), `${newTestName()}.sock`);
   const calls = new Calls(backend);

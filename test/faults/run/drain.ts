@@ -6,19 +6,20 @@ import { unsettled } from './in-flight.js';
 import type { FaultRun } from './fault-run.js';
 
 const WORKERS = 3;
-const LOOK_EVERY_MS = 100;
-/** How often in a row the queue must look empty. */
-const LOOKS = 2;
+const POLL_INTERVAL_MS = 100;
+/** How many consecutive polls must find the queue empty. */
+const EMPTY_POLLS = 2;
 const STOP_DEADLINE_MS = 20_000;
 
-/** Lets workers run until nothing is left, or until the deadline: the checker then says what is. */
+/** Lets workers run until the queue is empty or the deadline passes. The checker reports any remaining jobs. */
 export async function drain(run: FaultRun, facts: RunFacts, deadlineMs: number): Promise<void> {
   while (run.workers.length < WORKERS) run.startWorker();
   const end = performance.now() + deadlineMs;
   let empty = 0;
-  while (performance.now() < end && empty < LOOKS) {
-    await sleep(LOOK_EVERY_MS);
-    const isEmpty = run.pusher?.hasEnded !== false && isDone(run, facts) && hasNone(await look(run));
+  while (performance.now() < end && empty < EMPTY_POLLS) {
+    await sleep(POLL_INTERVAL_MS);
+    const isEmpty =
+      run.pusher?.hasEnded !== false && isDone(run, facts) && hasNone(await countLeftovers(run));
     empty = isEmpty ? empty + 1 : 0;
   }
 }
@@ -29,8 +30,8 @@ function isDone(run: FaultRun, facts: RunFacts): boolean {
   return lostIds(collectEvidence(entries, facts)).length === 0;
 }
 
-/** Null when the backend did not answer. */
-export async function look(run: FaultRun): Promise<Leftovers | null> {
+/** Returns the backend's counts, or null if it did not respond. */
+export async function countLeftovers(run: FaultRun): Promise<Leftovers | null> {
   try {
     return await run.target.leftovers();
   } catch {
@@ -39,21 +40,21 @@ export async function look(run: FaultRun): Promise<Leftovers | null> {
 }
 
 export async function holdsJobs(run: FaultRun): Promise<boolean> {
-  return !hasNone(await look(run));
+  return !hasNone(await countLeftovers(run));
 }
 
 function hasNone(left: Leftovers | null): boolean {
   return left !== null && left.ready + left.delayed + left.reserved === 0;
 }
 
-/** Ends every process in order; one that does not end is killed, which the checker hears of. */
+/** Stops every process gracefully. A process that does not exit is killed and reported to the checker. */
 export async function stopAll(run: FaultRun): Promise<void> {
   run.isStopping = true;
   for (const worker of run.workers) run.requestStop(worker);
   await Promise.all(
     run.processes.map(async (process) => {
       const timer = setTimeout(() => {
-        run.writer.write({ kind: 'defect', text: `${process.name} did not end when it was told to stop` });
+        run.writer.write({ kind: 'defect', text: `${process.name} did not exit after SIGTERM` });
         process.signal('SIGKILL');
       }, STOP_DEADLINE_MS);
       await process.exited();

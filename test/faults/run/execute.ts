@@ -8,13 +8,13 @@ import type { RunFacts } from '../checker/evidence.js';
 import type { Verdict } from '../checker/verdict.js';
 import type { Scenario } from '../scenario.js';
 import type { TargetKind } from '../target.js';
-import { drain, holdsJobs, look, stopAll } from './drain.js';
+import { drain, holdsJobs, countLeftovers, stopAll } from './drain.js';
 import { FaultRun } from './fault-run.js';
 
 export const LANES = 4;
 const PAUSE_MS = 24;
 
-/** Mostly quick work, some of it slow enough to be hit, some with what every queue has: a throw, a deferral. */
+/** Most jobs are quick. Some are slow enough for a fault to hit them, and a few throw or defer once. */
 function ordinary(random: Random, job: number): JobPlan {
   const share = random.next();
   const kind: JobKind = share < 0.03 ? 'throws-once' : share < 0.05 ? 'defers-once' : 'work';
@@ -23,7 +23,7 @@ function ordinary(random: Random, job: number): JobPlan {
   return { job, kind, durationMs, payloadBytes };
 }
 
-/** The jobs of a run, as its seed makes them. */
+/** Generates the jobs of a run from its seed. */
 export function planJobs(scenario: Scenario, random: Random, count: number): PushPlan {
   const jobs = Array.from({ length: count }, (_, job) => ({
     ...ordinary(random, job),
@@ -36,15 +36,15 @@ export interface ExecuteOptions {
   readonly scenario: Scenario;
   readonly target: TargetKind;
   readonly seed: number;
-  /** Default 200. */
+  /** Defaults to 200. */
   readonly jobs?: number;
-  /** Default 2. */
+  /** Defaults to 2. */
   readonly leaseSeconds?: number;
-  /** Longest wait for an empty queue at the end. Default 45,000. */
+  /** How long to wait for an empty queue at the end. Defaults to 45 seconds. */
   readonly drainDeadlineMs?: number;
   /** Only violations of these rules count. Defaults to all rules. */
   readonly rules?: readonly string[];
-  /** Modules that workers and pusher load first, by path: one that puts a broken library in place of the built one. */
+  /** Paths of modules that the workers and the pusher load first. */
   readonly preload?: readonly string[];
 }
 
@@ -54,15 +54,15 @@ export interface RunResult {
   readonly seed: number;
   readonly verdict: Verdict;
   readonly durationMs: number;
-  /** The histories, and what the processes printed; null of a clean run. */
+  /** The folder with the history and the output of each process. Null for a clean run. */
   readonly folder: string | null;
 }
 
 const WORKERS = 3;
 const SLOW_MS = 250;
-const MOST_DRAINS = 4;
+const MAX_DRAINS = 4;
 
-/** Runs one run from an empty backend to its verdict. Rejects only when the target could not be made ready. */
+/** Executes one fault run on an empty backend and checks it. Rejects only if the target cannot be prepared. */
 export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
   const {
     scenario,
@@ -87,9 +87,9 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
     leftovers: null,
   };
   try {
-    if (scenario.inProcess === true) await told(run, () => scenario.inject(run));
+    if (scenario.inProcess === true) await recordingErrors(run, () => scenario.inject(run));
     else await withProcesses(run, scenario, facts, drainDeadlineMs);
-    const found = checkHistory(run.history.entries(), { ...facts, leftovers: await look(run) });
+    const found = checkHistory(run.history.entries(), { ...facts, leftovers: await countLeftovers(run) });
     const violations = found.violations.filter(({ rule }) => options.rules?.includes(rule) ?? true);
     const verdict = { ...found, violations };
     return {
@@ -117,23 +117,23 @@ async function withProcesses(
   run.slowJobs = new Set(plan.jobs.filter(({ durationMs }) => durationMs >= SLOW_MS).map(({ job }) => job));
   for (let count = 0; count < WORKERS; count += 1) run.startWorker();
   run.startPusher(plan);
-  await told(run, () => scenario.inject(run));
+  await recordingErrors(run, () => scenario.inject(run));
   await drain(run, facts, deadlineMs);
   await stopAll(run);
-  // Where nothing expires, what a worker holds and could neither settle nor give back comes back when it ends.
-  for (let round = 1; round < MOST_DRAINS && !facts.rules.leases && (await holdsJobs(run)); round += 1) {
+  // Without leases, a job that a worker could neither settle nor requeue is redelivered only when the worker exits.
+  for (let round = 1; round < MAX_DRAINS && !facts.rules.leases && (await holdsJobs(run)); round += 1) {
     run.isStopping = false;
     await drain(run, facts, deadlineMs);
     await stopAll(run);
   }
 }
 
-/** What goes wrong with the fault itself is no verdict on the backend, and no clean run either. */
-async function told(run: FaultRun, work: () => Promise<void>): Promise<void> {
+/** A failure to inject the fault says nothing about the backend, but it makes the run invalid. */
+async function recordingErrors(run: FaultRun, work: () => Promise<void>): Promise<void> {
   try {
     await work();
   } catch (error) {
-    run.writer.write({ kind: 'defect', text: `the fault could not be made: ${String(error)}` });
+    run.writer.write({ kind: 'defect', text: `the fault could not be injected: ${String(error)}` });
   }
 }
 

@@ -10,7 +10,7 @@ import type { FaultTarget, Role } from '../target.js';
 import { deliveriesInFlight } from './in-flight.js';
 import { RunProcess } from './run-process.js';
 
-/** What one worker process is started with, beside what all have. */
+/** Extra settings for a worker process. */
 export interface StartWorkerOptions {
   readonly args?: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
@@ -23,25 +23,25 @@ export interface RunOptions {
   readonly random: Random;
   readonly jobs: number;
   readonly folder: string;
-  /** What every worker of this scenario is started with. */
+  /** The settings of every worker in this scenario. */
   readonly workers: StartWorkerOptions;
   readonly pusherEnvironment: Readonly<Record<string, string>>;
-  /** Modules that every process loads first, by path: a broken library, for instance. */
+  /** Paths of modules that every process loads first. */
   readonly preload: readonly string[];
 }
 
-/** A delivery that is under way, and who has it. */
+/** A delivery in flight, and its worker. */
 export interface Busy {
   readonly worker: RunProcess;
   readonly start: HandleEntry;
 }
 
-/** A worker that cannot live is not started for ever. */
-const MOST_WORKERS = 30;
-/** Jobs at a time in each worker. */
+/** Limits the restarts of a worker that keeps crashing. */
+const MAX_WORKERS = 30;
+/** Concurrent jobs per worker. */
 const CONCURRENCY = 4;
 
-/** A run as a scenario sees it: processes to start and to hurt, and the histories to see by when. */
+/** What a scenario controls: the processes, the faults, and the history that it uses to time them. */
 export class FaultRun {
   readonly target: FaultTarget;
   readonly random: Random;
@@ -51,11 +51,11 @@ export class FaultRun {
   readonly writer: HistoryWriter;
   readonly processes: RunProcess[] = [];
   pusher: RunProcess | null = null;
-  /** Its folder is left for whoever looks into it. */
+  /** Whether the folder is kept for debugging. */
   isKept = false;
-  /** Jobs that run for long enough to be hit for sure. */
+  /** Jobs that run long enough for a fault to hit them reliably. */
   slowJobs: ReadonlySet<number> = new Set();
-  /** No process is started any more. */
+  /** Whether workers that exit are no longer replaced. */
   isStopping = false;
   #pushes: PushPlan | null = null;
   #faults = 0;
@@ -71,7 +71,7 @@ export class FaultRun {
     this.writer = new HistoryWriter(folder, 'run');
   }
 
-  /** Workers that run, and that no fault has taken away. */
+  /** The workers that are running and have not been killed or asked to stop. */
   get workers(): readonly RunProcess[] {
     return this.processes.filter(
       (process) => process !== this.pusher && !process.isRetired && !process.hasEnded,
@@ -93,7 +93,7 @@ export class FaultRun {
     });
   }
 
-  /** The pusher has pushed all that it may before the next fault. */
+  /** Whether the pusher is holding its remaining jobs until the next fault. */
   get pusherWaits(): boolean {
     return (
       this.#pushes !== null && this.history.of('push-ok').length >= pushesAllowed(this.#pushes, this.#faults)
@@ -132,13 +132,13 @@ export class FaultRun {
     return process;
   }
 
-  /** As whoever looks after processes would: one that ends by itself is started again, up to a number. */
+  /** Restarts a worker that exited by itself, as a process supervisor would. */
   #replace(process: RunProcess): void {
     process.isRetired = true;
-    if (!this.isStopping && this.#workers < MOST_WORKERS) this.startWorker();
+    if (!this.isStopping && this.#workers < MAX_WORKERS) this.startWorker();
   }
 
-  /** Writes that a fault begins, before it is done. Answers its number, for `healed()`. */
+  /** Records a fault before it is injected. Returns its number, for `healed()`. */
   fault(
     fault: FaultName,
     of: string,
@@ -153,12 +153,12 @@ export class FaultRun {
     this.writer.write({ kind: 'healed', number });
   }
 
-  /** Waits until so many deliveries have begun, in all. */
+  /** Waits until `count` deliveries have started in total. */
   async started(count: number): Promise<void> {
     await this.history.seen('start', count);
   }
 
-  /** Deliveries that workers have under way, at this very moment. */
+  /** The deliveries in flight right now. */
   busyNow(): readonly Busy[] {
     return deliveriesInFlight(this.history.entries()).flatMap((start) => {
       const worker = this.workers.find(({ name }) => name === start.process);
@@ -166,10 +166,10 @@ export class FaultRun {
     });
   }
 
-  /** Waits until one of a slow job is. Which of several the seed decides. */
+  /** Waits until a slow job is in flight. If there are several, the seed picks one. */
   async busy(): Promise<Busy> {
     return waitFor(
-      'a delivery of a slow job under way',
+      'a delivery of a slow job in flight',
       () => {
         const busy = this.busyNow().filter(({ start }) => this.slowJobs.has(start.job));
         return busy.length > 0 && this.random.pick(busy);
@@ -178,7 +178,7 @@ export class FaultRun {
     );
   }
 
-  /** SIGKILL, and its end. */
+  /** Sends SIGKILL and waits for the exit. */
   async kill(process: RunProcess): Promise<void> {
     process.isRetired = true;
     this.fault('killed', process.name);
@@ -186,14 +186,14 @@ export class FaultRun {
     await process.exited();
   }
 
-  /** The first signal of an orderly stop. */
+  /** Sends the first SIGTERM, which starts a graceful shutdown. */
   requestStop(process: RunProcess): void {
     process.isRetired = true;
     this.fault('sigterm', process.name);
     process.signal('SIGTERM');
   }
 
-  /** The second signal, which does not wait. */
+  /** Sends the second SIGTERM, which stops the worker without waiting for its jobs. */
   forceStop(process: RunProcess): void {
     this.fault('second-sigterm', process.name);
     process.signal('SIGTERM');

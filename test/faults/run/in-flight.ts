@@ -1,7 +1,7 @@
 import { deliveriesOf } from '../checker/deliveries.js';
 import type { HandleEntry, HistoryEntry } from '../history/entries.js';
 
-/** Deliveries whose handler has begun and not come to its end. */
+/** Deliveries whose handler is still running. */
 export function deliveriesInFlight(entries: readonly HistoryEntry[]): readonly HandleEntry[] {
   const open = new Map<string, HandleEntry>();
   for (const entry of entries) {
@@ -11,7 +11,7 @@ export function deliveriesInFlight(entries: readonly HistoryEntry[]): readonly H
   return [...open.values()];
 }
 
-/** Deliveries that have begun and whose settlement nobody has told of, of one process. */
+/** Counts the deliveries of one process that have no recorded settlement. */
 export function unsettled(entries: readonly HistoryEntry[], process: string): number {
   const own = entries.filter((entry) => entry.process === process);
   return deliveriesOf(own).filter(({ settled }) => settled === null).length;

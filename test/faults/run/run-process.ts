@@ -13,13 +13,13 @@ export interface RunProcessOptions {
   readonly preload: readonly string[];
 }
 
-/** A worker or the pusher of a run, in a process of its own. */
+/** A worker process or the pusher process of a run. */
 export class RunProcess {
   readonly name: string;
   readonly child: ChildProcess;
-  /** The end of what it printed. */
+  /** The tail of its output. */
   output = '';
-  /** A fault was done to it from which it does not come back, or it was told to stop. */
+  /** Whether it was killed, asked to stop, or already replaced. */
   isRetired = false;
   readonly #exited: Promise<{ readonly code: number | null; readonly signal: NodeJS.Signals | null }>;
 

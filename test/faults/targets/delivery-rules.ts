@@ -1,11 +1,11 @@
 import type { DeliveryRules } from '../target.js';
 
-/** Leases, each with a token that a settlement has to show: memory, sql and redis. */
+/** The rules of memory, SQL and Redis: leases with a token that each settlement must present. */
 export const FENCED_LEASES: DeliveryRules = {
   fenced: true,
   leases: true,
   silenceSeconds: null,
-  answersAcks: true,
+  confirmsAcks: true,
   redelivers: false,
   countsCrashes: true,
   listsFailed: true,

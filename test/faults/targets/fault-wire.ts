@@ -6,26 +6,25 @@ import {
 } from '../../support/network/tcp-proxy.js';
 import type { FaultProxy, Role } from '../target.js';
 
-/** Where a server takes connections. */
 export interface Address {
   readonly host: string;
   readonly port: number;
 }
 
-/** How the bytes between a client and its server are to be read. */
+/** How to parse the traffic between a client and its server. */
 export interface Protocol {
   readonly requests: () => RequestReader;
   readonly answers?: () => AnswerReader;
-  /** Whether a settlement is answered. Where it is not, the settlement itself is what can be lost. */
-  readonly answersSettlements: boolean;
+  /** Whether the server responds to a settlement. If not, the proxy drops the settlement itself. */
+  readonly confirmsSettlements: boolean;
 }
 
-/** What each role does over its wire that changes something. */
+/** The write requests of each role. */
 const PURPOSES: Readonly<Record<Role, RequestPurpose>> = { pusher: 'push', workers: 'settlement' };
 const SLOW_BYTES_PER_SECOND = 100_000;
 const SLOW_PIECE_BYTES = 512;
 
-/** The wires of one role: one to each node of its server. */
+/** The proxies of one role, one per server node. */
 export class FaultWire implements FaultProxy {
   private constructor(
     private readonly proxies: readonly TcpProxy[],
@@ -41,7 +40,7 @@ export class FaultWire implements FaultProxy {
     return new FaultWire(proxies, role, protocol);
   }
 
-  /** Where the role connects to, one for each node. */
+  /** The proxy address for each node. */
   get addresses(): readonly Address[] {
     return this.proxies.map(({ port }) => ({ host: '127.0.0.1', port }));
   }
@@ -65,7 +64,7 @@ export class FaultWire implements FaultProxy {
 
   async dropReply(): Promise<void> {
     const purpose = PURPOSES[this.role];
-    const part = purpose === 'settlement' && !this.protocol.answersSettlements ? 'request' : 'answer';
+    const part = purpose === 'settlement' && !this.protocol.confirmsSettlements ? 'request' : 'answer';
     await Promise.race(this.proxies.map((proxy) => proxy.lose(part, { purpose })));
     for (const proxy of this.proxies) proxy.disarm();
   }

@@ -7,7 +7,7 @@ import { mariadbTarget, postgresTarget } from './sql-server.target.js';
 import { sqliteTarget } from './sqlite.target.js';
 import { sqsTarget } from './sqs.target.js';
 
-/** Every backend that runs run on. */
+/** Every backend in the fault matrix. */
 export const TARGETS: Readonly<Record<TargetName, TargetKind>> = {
   memory: memoryTarget,
   sqlite: sqliteTarget,

@@ -5,7 +5,7 @@ import type { TargetKind } from '../target.js';
 import { FENCED_LEASES } from './delivery-rules.js';
 import { faultEnvironment } from './fault-environment.js';
 
-/** The memory of the runner's own process, remote to the processes of a run: it has no server that could fail. */
+/** A memory backend in the runner's process, served to the other processes. It has no server that can fail. */
 export const memoryTarget: TargetKind = {
   name: 'memory',
   rules: FENCED_LEASES,

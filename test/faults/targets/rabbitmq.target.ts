@@ -16,14 +16,14 @@ import type { Address, Protocol } from './fault-wire.js';
 import { serverFaults } from './server-faults.js';
 import { storedTarget } from './stored-target.js';
 import { newTestName } from './test-name.js';
-import { onlyAddress, openWays } from './ways.js';
+import { onlyAddress, openRoutes } from './routes.js';
 
 const PROTOCOL: Protocol = {
   requests: amqpRequests,
   answers: amqpConfirmations,
-  answersSettlements: false,
+  confirmsSettlements: false,
 };
-/** A silent broker is given up on soon, and so is a silent worker, so that a run ends in seconds. */
+/** Short heartbeats detect a silent broker or worker quickly, so that a run takes seconds. */
 const HEARTBEAT_SECONDS = 1;
 const TIMEOUT_MS = 1_500;
 const DIRECTORY_WRITTEN_MS = 1_500;
@@ -32,9 +32,9 @@ const RULES: DeliveryRules = {
   ...FENCED_LEASES,
   fenced: false,
   leases: false,
-  // The broker closes a connection of which it has had nothing for two intervals, and a client speaks every half of one.
+  // The broker closes a connection after two silent intervals, and a client sends a heartbeat every half interval.
   silenceSeconds: 1.5 * HEARTBEAT_SECONDS,
-  answersAcks: false,
+  confirmsAcks: false,
   countsCrashes: false,
 };
 
@@ -67,17 +67,17 @@ async function open(
   });
   if (server !== null && queueType === 'quorum') await declareLongAgo(url, { queuePrefix, queueType });
   const address = { host: url.hostname, port: Number(url.port) || 5_672 };
-  const ways = await openWays([address], PROTOCOL, needs.proxy);
+  const routes = await openRoutes([address], PROTOCOL, needs.proxy);
   return storedTarget({
     kind,
     leaseSeconds,
     environment: (role) =>
-      faultEnvironment({ driver: 'rabbitmq', options: optionsAt(onlyAddress(ways.addresses[role])) }),
+      faultEnvironment({ driver: 'rabbitmq', options: optionsAt(onlyAddress(routes.addresses[role])) }),
     direct: rabbitmq(optionsAt(address)),
     server: server === null ? null : serverFaults(server),
-    proxies: ways.proxies,
+    proxies: routes.proxies,
     async remove() {
-      await ways.close();
+      await routes.close();
       if (server === null) await deleteQueues(url, workQueueName(queuePrefix, FAULT_QUEUE));
       else await server.remove();
     },
@@ -85,15 +85,15 @@ async function open(
 }
 
 /**
- * A broker that is killed in the first second of a quorum queue may never find that queue's log again, whatever it has
- * confirmed: it writes down late where the log is. No event tells when it has.
+ * A broker killed within a second of creating a quorum queue can lose that queue's log, even after confirms, because it
+ * records the log's location late. No event signals when it has done so.
  */
 async function declareLongAgo(url: URL, topology: TopologyOptions): Promise<void> {
   const connection = await connect(url.href);
   const channel = await connection.createChannel();
   const settings = rabbitMqSettings(topology);
   await declare(channel, workTopology(settings, FAULT_QUEUE));
-  // Where a job of a run waits when it is released.
+  // The delay queue for released jobs.
   await declare(
     channel,
     ladderTopology(workQueueName(settings.queuePrefix, FAULT_QUEUE), settings.queueType, 0),
@@ -102,7 +102,7 @@ async function declareLongAgo(url: URL, topology: TopologyOptions): Promise<void
   await sleep(DIRECTORY_WRITTEN_MS);
 }
 
-/** With what stands beside the queue of jobs. What is not there is deleted without complaint. */
+/** Also deletes the auxiliary queues. Deleting a missing queue is not an error. */
 async function deleteQueues(url: URL, workQueue: string): Promise<void> {
   const connection = await connect(url.href);
   const channel = await connection.createChannel();

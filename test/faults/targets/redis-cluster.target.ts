@@ -10,9 +10,9 @@ import type { Address } from './fault-wire.js';
 import { COMMAND_TIMEOUT_MS, DURABLE, REDIS_PROTOCOL } from './redis.target.js';
 import { storedTarget } from './stored-target.js';
 import { newTestName } from './test-name.js';
-import { openWays } from './ways.js';
+import { openRoutes } from './routes.js';
 
-/** Three masters without replicas: the server that is killed or stopped is the one that holds the queue. */
+/** Three masters without replicas. Server faults hit the node that holds the queue. */
 export const redisClusterTarget: TargetKind = {
   name: 'redis-cluster',
   rules: FENCED_LEASES,
@@ -25,23 +25,24 @@ export const redisClusterTarget: TargetKind = {
       leaseSeconds,
       ...(needs.server || needs.proxy ? { commandTimeoutMs: COMMAND_TIMEOUT_MS } : {}),
     });
-    const ways = await openWays(cluster.nodes, REDIS_PROTOCOL, needs.proxy);
+    const routes = await openRoutes(cluster.nodes, REDIS_PROTOCOL, needs.proxy);
     return storedTarget({
       kind: redisClusterTarget,
       leaseSeconds,
-      environment: (role) => faultEnvironment({ driver: 'redis', options: optionsAt(ways.addresses[role]) }),
+      environment: (role) =>
+        faultEnvironment({ driver: 'redis', options: optionsAt(routes.addresses[role]) }),
       direct: redis(optionsAt(cluster.nodes)),
       server: needs.server ? await holderFaults(cluster, queueKey(prefix, FAULT_QUEUE, 'pending')) : null,
-      proxies: ways.proxies,
+      proxies: routes.proxies,
       async remove() {
-        await ways.close();
+        await routes.close();
         await cluster.remove();
       },
     });
   },
 };
 
-/** Where a client finds each node, by the address that the nodes tell. */
+/** Maps the address that each node announces to the address that the client uses. */
 function natMapOf(
   nodes: readonly Address[],
   found: readonly Address[],
@@ -57,7 +58,7 @@ async function holderFaults(cluster: PrivateRedisCluster, key: string): Promise<
   const owner = await waitFor('the table of slots', () => cluster.client.slots[slot]?.[0]);
   const place = cluster.nodes.findIndex(({ host, port }) => `${host}:${port}` === owner);
   const server = cluster.servers[place] as PrivateRedis | undefined;
-  if (server === undefined) throw new Error(`Expected a node that holds slot ${slot}, came ${owner}.`);
+  if (server === undefined) throw new Error(`Expected a node that holds slot ${slot}, but got ${owner}.`);
   return {
     kill: () => server.kill(),
     restart: () => cluster.start(place),

@@ -9,16 +9,16 @@ import { type Address, type Protocol } from './fault-wire.js';
 import { serverFaults } from './server-faults.js';
 import { storedTarget } from './stored-target.js';
 import { newTestName } from './test-name.js';
-import { onlyAddress, openWays } from './ways.js';
+import { onlyAddress, openRoutes } from './routes.js';
 
 export const REDIS_PROTOCOL: Protocol = {
   requests: redisRequests,
   answers: redisAnswers,
-  answersSettlements: true,
+  confirmsSettlements: true,
 };
-/** What is answered is on disk. */
+/** Every confirmed write is on disk. */
 export const DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always'];
-/** A silent server is given up on soon, so that a run ends in seconds. */
+/** A short timeout, so that a run takes seconds. */
 export const COMMAND_TIMEOUT_MS = 1_500;
 
 export const redisTarget: TargetKind = {
@@ -35,17 +35,17 @@ export const redisTarget: TargetKind = {
       ...(needs.server || needs.proxy ? { commandTimeoutMs: COMMAND_TIMEOUT_MS } : {}),
     });
     const address = { host: url.hostname, port: Number(url.port) || 6_379 };
-    const ways = await openWays([address], REDIS_PROTOCOL, needs.proxy);
+    const routes = await openRoutes([address], REDIS_PROTOCOL, needs.proxy);
     return storedTarget({
       kind: redisTarget,
       leaseSeconds,
       environment: (role) =>
-        faultEnvironment({ driver: 'redis', options: optionsAt(onlyAddress(ways.addresses[role])) }),
+        faultEnvironment({ driver: 'redis', options: optionsAt(onlyAddress(routes.addresses[role])) }),
       direct: redis(optionsAt(address)),
       server: server === null ? null : serverFaults(server),
-      proxies: ways.proxies,
+      proxies: routes.proxies,
       async remove() {
-        await ways.close();
+        await routes.close();
         if (server === null) await deleteAll(url, prefix);
         else await server.remove();
       },

@@ -1,6 +1,6 @@
 import type { FaultServer } from '../target.js';
 
-/** A server of a run's own, be it one process or many. */
+/** A private server, which may have several processes. */
 interface OwnServer {
   kill(): Promise<void>;
   start(): Promise<void>;

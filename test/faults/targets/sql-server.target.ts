@@ -11,18 +11,18 @@ import type { Protocol } from './fault-wire.js';
 import { serverFaults } from './server-faults.js';
 import { storedTarget } from './stored-target.js';
 import { newTestName } from './test-name.js';
-import { onlyAddress, openWays } from './ways.js';
+import { onlyAddress, openRoutes } from './routes.js';
 
-const PROTOCOL: Protocol = { requests: sqlRequests, answersSettlements: true };
-/** A silent server is given up on soon, so that a run ends in seconds. */
+const PROTOCOL: Protocol = { requests: sqlRequests, confirmsSettlements: true };
+/** A short timeout, so that a run takes seconds. */
 const COMMAND_TIMEOUT_MS = 1_500;
-/** A worker that is frozen within a transaction keeps its rows for so long, and a run waits for them. */
+/** How long a worker that is frozen inside a transaction keeps its row locks. The run has to wait this long. */
 const FROZEN_TIMEOUT_MS = 10_000;
 
 interface SqlServer {
   readonly name: 'postgres' | 'mariadb';
   readonly driver: ServerDriver;
-  /** The database that is there from the start. */
+  /** The database that a new server already has. */
   readonly first: string;
   newServer(): Promise<PrivateServer>;
   drop(database: string): string;
@@ -52,7 +52,7 @@ function targetOf(server: SqlServer): TargetKind {
   return { ...kind, open: (options) => open(server, kind, options) };
 }
 
-/** A database of the run's own, on a server of its own where that is to be killed. */
+/** Creates a database for the run, on a private server if the scenario needs one. */
 async function open(
   { driver, first, newServer, drop }: SqlServer,
   kind: Pick<TargetKind, 'name' | 'rules'>,
@@ -71,17 +71,17 @@ async function open(
   });
   const direct = optionsAt(address);
   if (direct.connection !== undefined) await migrateSqlQueue(direct.connection);
-  const ways = await openWays([address], PROTOCOL, needs.proxy);
+  const routes = await openRoutes([address], PROTOCOL, needs.proxy);
   return storedTarget({
     kind,
     leaseSeconds,
     environment: (role: Role) =>
-      faultEnvironment({ driver: 'sql', options: optionsAt(onlyAddress(ways.addresses[role])) }),
+      faultEnvironment({ driver: 'sql', options: optionsAt(onlyAddress(routes.addresses[role])) }),
     direct: sql(direct),
     server: server === null ? null : serverFaults(server),
-    proxies: ways.proxies,
+    proxies: routes.proxies,
     async remove() {
-      await ways.close();
+      await routes.close();
       if (server === null) await administer(drop(database));
       else await server.remove();
     },

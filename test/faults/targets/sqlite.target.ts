@@ -6,7 +6,7 @@ import { FENCED_LEASES } from './delivery-rules.js';
 import { faultEnvironment } from './fault-environment.js';
 import { storedTarget } from './stored-target.js';
 
-/** A file: there is no server that could fall silent, and no wire to it. */
+/** SQLite has no server and no network connection that can fail. */
 export const sqliteTarget: TargetKind = {
   name: 'sqlite',
   rules: FENCED_LEASES,

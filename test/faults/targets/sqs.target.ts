@@ -9,13 +9,13 @@ import { faultEnvironment } from './fault-environment.js';
 import type { Address, Protocol } from './fault-wire.js';
 import { serverFaults } from './server-faults.js';
 import { storedTarget } from './stored-target.js';
-import { onlyAddress, openWays } from './ways.js';
+import { onlyAddress, openRoutes } from './routes.js';
 
-const PROTOCOL: Protocol = { requests: sqsRequests, answersSettlements: true };
+const PROTOCOL: Protocol = { requests: sqsRequests, confirmsSettlements: true };
 const EMULATOR = fileURLToPath(new URL('../../support/sqs/emulator-process.mjs', import.meta.url));
 const REQUEST_TIMEOUT_MS = 1_500;
 
-/** The emulator keeps its queues in memory: it can be stopped, and not killed. */
+/** The emulator keeps its queues in memory, so it can be frozen but not killed. */
 export const sqsTarget: TargetKind = {
   name: 'sqs',
   rules: { ...FENCED_LEASES, fenced: false, redelivers: true, countsCrashes: false, listsFailed: false },
@@ -39,18 +39,18 @@ export const sqsTarget: TargetKind = {
         waitTimeSeconds: 1,
         ...(needs.server || needs.proxy ? { requestTimeoutMs: REQUEST_TIMEOUT_MS } : {}),
       }) satisfies SqsOptions;
-    const ways = await openWays([address], PROTOCOL, needs.proxy);
+    const routes = await openRoutes([address], PROTOCOL, needs.proxy);
     return storedTarget({
       kind: sqsTarget,
       leaseSeconds,
       environment: (role) =>
-        faultEnvironment({ driver: 'sqs', options: optionsAt(onlyAddress(ways.addresses[role])) }),
+        faultEnvironment({ driver: 'sqs', options: optionsAt(onlyAddress(routes.addresses[role])) }),
       direct: sqs(optionsAt(address)),
       server: needs.server ? withoutKill(serverFaults(emulator)) : null,
-      proxies: ways.proxies,
+      proxies: routes.proxies,
       leftovers: () => leftoversIn(address),
       async remove() {
-        await ways.close();
+        await routes.close();
         await emulator.remove();
       },
     });
@@ -63,7 +63,7 @@ function withoutKill(server: FaultServer): FaultServer {
   return { ...server, kill: refuse, restart: refuse };
 }
 
-/** What the emulator itself holds: SQS' own counts are estimates. */
+/** Reads exact counts from the emulator, because the counts of the SQS API are estimates. */
 async function leftoversIn({ host, port }: Address): Promise<Leftovers> {
   const response = await fetch(`http://${host}:${port}/_fauxqs/queues/${FAULT_QUEUE}`);
   const { messages } = (await response.json()) as {

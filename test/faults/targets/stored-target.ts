@@ -2,19 +2,19 @@ import type { BackendFactory } from '../../../lib/contract/index.js';
 import type { DirectQueue, FaultTarget, Role, TargetKind } from '../target.js';
 import { leftoversOf, openDirectQueue } from '../direct-queue.js';
 
-/** What the targets whose jobs outlive a process differ in. */
+/** The parts that differ between persistent backends. */
 export interface StoredTargetParts extends Pick<FaultTarget, 'server' | 'proxies' | 'leaseSeconds'> {
   readonly kind: Pick<TargetKind, 'name' | 'rules'>;
   environment(role: Role): Readonly<Record<string, string>>;
-  /** The queue past every proxy. */
+  /** A connection that bypasses the proxies. */
   readonly direct: BackendFactory;
-  /** Other counts than the backend's own. */
+  /** Replaces the backend's own counts. */
   readonly leftovers?: FaultTarget['leftovers'];
-  /** Removes what was made for the run, when every connection to it is closed. */
+  /** Removes the run's resources after all connections are closed. */
   remove(): Promise<void>;
 }
 
-/** A target over them, which keeps one connection of its own for its counts. */
+/** Builds a target that keeps one connection of its own for counting. */
 export function storedTarget(parts: StoredTargetParts): FaultTarget {
   const opened: DirectQueue[] = [];
   const open = async (): Promise<DirectQueue> => {

@@ -14,7 +14,7 @@ const kinds = Object.values(TARGETS).filter(({ name }) => isTested(name));
 const remote = kinds.filter(({ name }) => name !== 'memory' && name !== 'sqlite');
 const killable = remote.filter(({ name }) => name !== 'sqs');
 
-/** A target made ready for one test, and what a process of a role would have of it. */
+/** Prepares a target for one test, with the connection that a process of that role would use. */
 async function opened(kind: (typeof kinds)[number], needs: Partial<TargetNeeds>) {
   const target = await kind.open({ needs: { server: false, proxy: false, ...needs }, leaseSeconds: 2 });
   onTestFinished(() => target.close());
@@ -70,12 +70,12 @@ describe('a target', () => {
     const { receipt } = await reserveOne(worker);
     const [outcome] = await worker.settle([{ operation: 'ack', receipt, followUps: [] }]);
     await lost;
-    if (kind.rules.answersAcks) {
+    if (kind.rules.confirmsAcks) {
       // The SQS backend repeats a delete by itself.
       expect(outcome?.status).toBe(kind.name === 'sqs' ? 'applied' : 'unknown');
       expect(await target.leftovers()).toMatchObject({ ready: 0, delayed: 0, reserved: 0 });
     } else {
-      // It is the ack that was lost, and the job comes again.
+      // The ack itself was lost, so the job is redelivered.
       await waitFor('the job to be ready again', async () => (await ready(target)) === 1);
     }
   });
@@ -99,7 +99,7 @@ describe('a target', () => {
     await target.server?.kill();
     expect(['unknown', 'refused']).toContain(await push(pusher));
     await target.server?.restart();
-    // A quorum queue counts nothing before it has its leader back.
+    // A quorum queue reports no counts until it has a leader again.
     await waitFor('what was stored', async () => (await ready(target).catch(() => 0)) === 1);
     await waitFor('the next push', async () => (await push(pusher)) === 'applied');
   });

@@ -4,8 +4,8 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { waitFor } from '../../support/eventually.js';
 import { TcpProxy, type TcpProxyOptions } from '../../support/network/tcp-proxy.js';
 
-/** A server that answers each chunk with its text in capitals, and remembers what it heard. */
-class Shouter {
+/** A server that echoes each chunk in upper case and records what it received. */
+class EchoServer {
   heard = '';
   readonly ends = new Set<Socket>();
   readonly #server = createServer((end) => {
@@ -29,7 +29,7 @@ class Shouter {
   }
 }
 
-/** A client, and what came back to it. */
+/** A client that records what it received. */
 class Caller {
   came = '';
   chunks = 0;
@@ -51,7 +51,7 @@ class Caller {
 }
 
 async function wired(options: Partial<TcpProxyOptions> = {}) {
-  const server = new Shouter();
+  const server = new EchoServer();
   const port = await server.listen();
   const wire = await TcpProxy.open({ host: '127.0.0.1', port, ...options });
   onTestFinished(async () => {
@@ -68,7 +68,7 @@ async function wired(options: Partial<TcpProxyOptions> = {}) {
     server,
     wire,
     call: () => callAt(wire.port, 'hello'),
-    /** Says something to the server itself. */
+    /** Sends text to the server, bypassing the proxy. */
     direct: (text: string) => callAt(port, text),
   };
 }

@@ -54,5 +54,5 @@ export class Server {
 }
 
 function unanswered(): Answer {
-  return { status: 'unknown', error: new OutcomeUnknown('No answer came.') };
+  return { status: 'unknown', error: new OutcomeUnknown('The server did not respond.') };
 }

@@ -89,13 +89,13 @@ export async function drainAll(
   count: number,
 ): Promise<Map<string, number>> {
   const times = new Map<string, number>();
-  let came = 0;
+  let received = 0;
   const look = async (): Promise<boolean> => {
     for (const [id, more] of await drain(backend, queue)) {
       times.set(id, (times.get(id) ?? 0) + more);
-      came += more;
+      received += more;
     }
-    return came >= count;
+    return received >= count;
   };
   await waitFor(`${count} items of ${queue}`, look);
   await look();
@@ -105,7 +105,7 @@ export async function drainAll(
 /** Settles one delivery. */
 export async function settleOne(backend: RabbitMqBackend, settlement: Settlement): Promise<SettleOutcome> {
   const [outcome] = await backend.settle([settlement]);
-  if (outcome === undefined) throw new Error('Expected an outcome of the settlement, came none.');
+  if (outcome === undefined) throw new Error('Expected an outcome of the settlement, but got none.');
   return outcome;
 }
 

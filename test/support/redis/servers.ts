@@ -22,7 +22,8 @@ export async function keysOf(client: Redis | Cluster, prefix: string): Promise<s
 
 /** Deletes what stands under a prefix, which must be one of a test. */
 export async function deleteKeys(client: Redis | Cluster, prefix: string): Promise<void> {
-  if (!prefix.includes('test')) throw new Error(`Expected a prefix that contains "test", came "${prefix}".`);
+  if (!prefix.includes('test'))
+    throw new Error(`Expected a prefix that contains "test", but got "${prefix}".`);
   const keys = await keysOf(client, prefix);
   await Promise.all(keys.map((key) => client.unlink(key)));
 }

@@ -125,7 +125,7 @@ export function describeWithEachDriver(title: string, suite: Suite): void {
 export function driverNamed(name: ServerDriver['name']): ServerDriver {
   const found = drivers.find((driver) => driver.name === name);
   if (found === undefined)
-    throw new Error(`Expected a driver of test/support/sql/servers.ts, came "${name}".`);
+    throw new Error(`Expected a driver of test/support/sql/servers.ts, but got "${name}".`);
   return found;
 }
 

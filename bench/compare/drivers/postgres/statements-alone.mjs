@@ -12,8 +12,8 @@ const header = newHeader({ leaseSeconds: null, priority: 0, uniqueKey: null });
 const COLUMNS = columnsOf({ id: '', queue: 'default', delaySeconds: 0, header, body: '' });
 
 /**
- * `narrow`: no body and no index of ids, which is less than any schema with a narrow row for the lease would write.
- * `limit`: jobs that each of two looks reserves, where that is not half of the slots.
+ * `narrow` stores no body and drops the id index, which is a lower bound for any schema with a narrow lease row. `limit`
+ * is the number of jobs for each of the two concurrent reserves, and defaults to half of the slots.
  */
 export async function open({ url }, { narrow = false, limit }) {
   const pool = new Pool({ connectionString: url }).on('error', () => {});

@@ -7,7 +7,9 @@ export const how = 'our scripts through ioredis, and nothing else of the package
 const keyOf = (key) => queueKey('kinetis_queue', 'default', key);
 const NEW = 'q1|1|0|0|0|0||0|0||';
 
-/** `parked`: an idle worker's reserve waits at the server behind a blocking command, where ours waits for a hint. */
+/**
+ * With `parked`, an idle worker's reserve waits on the server behind a blocking command instead of for a notification.
+ */
 export async function open({ redis }, { parked = false }) {
   const [client, listener] = [new Redis(redis), new Redis(redis)];
   async function load({ source, keys }) {

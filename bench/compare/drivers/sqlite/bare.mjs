@@ -33,7 +33,7 @@ export async function open({ file }) {
           for (const { payload } of rows) onJob(JSON.parse(payload));
           if (rows.length > 0) remove.run(JSON.stringify(rows.map(({ id }) => id)));
           else await pause(1);
-          // Others get their turn, as they would behind a client that answers by promises.
+          // Yield, as an asynchronous client would.
           await Promise.resolve();
         }
       };

@@ -1,4 +1,4 @@
-// Pushes by the SDK alone: one message a call, or ten, with ten calls in flight.
+// Pushes with the plain SDK: one or ten messages per call, with ten calls in flight.
 import { peer } from '../../peers.mjs';
 
 const { SQSClient, SendMessageBatchCommand, SendMessageCommand } = peer('@aws-sdk/client-sqs');

@@ -3,24 +3,24 @@ import { causeBetween } from '../causes.js';
 import { type Delivery, isFinal, linesOf } from '../deliveries.js';
 import type { Cause, Violation } from '../verdict.js';
 
-/** P3 and P4: each delivery after the first of a job has a cause, and each cause brings one. */
-export const duplicates: Rule = (found) => secondDeliveries(found).violations;
+/** P3 and P4: every redelivery has a cause, and one cause explains only one redelivery. */
+export const duplicates: Rule = (evidence) => secondDeliveries(evidence).violations;
 
 export interface SecondDeliveries {
   readonly causes: readonly Cause[];
   readonly violations: readonly Violation[];
 }
 
-export function secondDeliveries(found: Evidence): SecondDeliveries {
+export function secondDeliveries(evidence: Evidence): SecondDeliveries {
   const causes: Cause[] = [];
   const violations: Violation[] = [];
-  for (const deliveries of found.byId.values()) {
-    // How often an earlier delivery has been taken for the cause of a later one.
+  for (const deliveries of evidence.byId.values()) {
+    // How many redeliveries each earlier delivery already explains.
     const used = new Map<Delivery, number>();
     for (const [index, later] of deliveries.entries()) {
       if (index === 0) continue;
-      const cause = takeCause(found, deliveries.slice(0, index), later, used);
-      if (cause === null) violations.push(unexplained(found, deliveries, later));
+      const cause = takeCause(evidence, deliveries.slice(0, index), later, used);
+      if (cause === null) violations.push(unexplained(evidence, deliveries, later));
       else causes.push(cause);
     }
   }
@@ -28,15 +28,15 @@ export function secondDeliveries(found: Evidence): SecondDeliveries {
 }
 
 function takeCause(
-  found: Evidence,
+  evidence: Evidence,
   earlier: readonly Delivery[],
   later: Delivery,
   used: Map<Delivery, number>,
 ): Cause | null {
   for (const candidate of earlier.toReversed()) {
     const uses = used.get(candidate) ?? 0;
-    if (uses >= usesOf(found, candidate)) continue;
-    const cause = causeBetween(found, candidate, later);
+    if (uses >= usesOf(evidence, candidate)) continue;
+    const cause = causeBetween(evidence, candidate, later);
     if (cause === null) continue;
     used.set(candidate, uses + 1);
     return cause;
@@ -45,20 +45,20 @@ function takeCause(
 }
 
 /**
- * Without leases a job that goes back is published before its original is acknowledged: both may come when the connection,
- * or the worker, is lost between. Elsewhere a delivery gives way to one other.
+ * How many redeliveries one delivery can explain. Without leases, a requeued job is published before the original is
+ * acked, so both are delivered if the connection or the worker is lost in between.
  */
 function usesOf({ facts }: Evidence, { threw, settled }: Delivery): number {
   const goesBack = settled === null ? threw !== null : settled.operation !== 'ack';
   return !facts.rules.leases && goesBack ? 2 : 1;
 }
 
-function unexplained(found: Evidence, deliveries: readonly Delivery[], later: Delivery): Violation {
+function unexplained(evidence: Evidence, deliveries: readonly Delivery[], later: Delivery): Violation {
   const done = deliveries.find(
     (delivery) => isFinal(delivery) && (delivery.settled?.atUs ?? 0) < later.fromUs,
   );
   const lines = deliveries.flatMap(linesOf);
-  const job = String(found.jobOf.get(later.id));
+  const job = String(evidence.jobOf.get(later.id));
   return done === undefined
     ? {
         rule: 'unexplained-duplicate',
@@ -69,7 +69,7 @@ function unexplained(found: Evidence, deliveries: readonly Delivery[], later: De
     : {
         rule: 'delivered-after-settlement',
         promise: 'P3',
-        text: `job ${job} was delivered to ${later.process} after ${done.process} had been told that it is settled`,
+        text: `job ${job} was delivered to ${later.process} after ${done.process} had settled it`,
         lines,
       };
 }

@@ -1,35 +1,35 @@
 import type { ExpectedHit, Evidence, InFlight, Rule } from '../evidence.js';
 import { type FaultSpan, overlaps } from '../fault-spans.js';
 
-/** A run whose fault hit nothing shows nothing. */
-export const faultsBite: Rule = (found) =>
-  found.facts.expectedHits.flatMap((bite) => {
-    const spans = found.faults.filter(({ line }) => line.fault === bite.fault);
-    const bitten = spans.filter((span) => hits(found, span, bite.while)).length;
-    if (bitten >= bite.times) return [];
+/** A run proves nothing unless its fault hit an operation in flight. */
+export const faultsHit: Rule = (evidence) =>
+  evidence.facts.expectedHits.flatMap((expected) => {
+    const spans = evidence.faults.filter(({ line }) => line.fault === expected.fault);
+    const hitCount = spans.filter((span) => hits(evidence, span, expected.while)).length;
+    if (hitCount >= expected.times) return [];
     return [
       {
-        rule: 'fault-did-not-bite',
+        rule: 'fault-missed',
         promise: 'run',
-        text: textOf(bite, spans.length, bitten),
+        text: textOf(expected, spans.length, hitCount),
         lines: spans.map(({ line }) => line),
       },
     ];
   });
 
-function textOf({ fault, while: what, times }: ExpectedHit, count: number, bitten: number): string {
-  if (what === 'anything') return `expected ${times} × ${fault}, came ${count}`;
-  return `expected ${times} × ${fault} while a ${what} was in flight, came ${bitten} of ${count}`;
+function textOf({ fault, while: what, times }: ExpectedHit, count: number, hitCount: number): string {
+  if (what === 'anything') return `expected ${times} × ${fault}, but got ${count}`;
+  return `expected ${times} × ${fault} while a ${what} was in flight, but got ${hitCount} of ${count}`;
 }
 
-function hits(found: Evidence, span: FaultSpan, what: InFlight): boolean {
+function hits(evidence: Evidence, span: FaultSpan, what: InFlight): boolean {
   if (what === 'anything') return true;
-  return inFlight(found, what).some(
+  return inFlight(evidence, what).some(
     ({ process, fromUs, toUs }) => isNear(span, process) && overlaps(span, fromUs, toUs),
   );
 }
 
-/** A fault of the server or a wire meets everybody on it; one of a process only what that process has in hand. */
+/** A server or network fault affects all of its clients. A process fault affects only that process. */
 function isNear({ line: { of } }: FaultSpan, process: string): boolean {
   return of === process || of === 'server' || of === (process === 'pusher' ? 'pusher' : 'workers');
 }
@@ -40,9 +40,9 @@ interface Busy {
   readonly toUs: number;
 }
 
-function inFlight(found: Evidence, what: Exclude<InFlight, 'anything'>): readonly Busy[] {
-  if (what === 'push') return pushesInFlight(found);
-  return found.deliveries.flatMap(({ process, start, end, threw, settled }) => {
+function inFlight(evidence: Evidence, what: Exclude<InFlight, 'anything'>): readonly Busy[] {
+  if (what === 'push') return pushesInFlight(evidence);
+  return evidence.deliveries.flatMap(({ process, start, end, threw, settled }) => {
     const fromUs = what === 'delivery' ? start?.atUs : (end ?? threw)?.atUs;
     return fromUs === undefined ? [] : [{ process, fromUs, toUs: settled?.atUs ?? Infinity }];
   });

@@ -1,7 +1,7 @@
 import type { Evidence, Rule } from '../evidence.js';
 import { reachesWire, touches } from '../fault-spans.js';
 
-/** Every job was pushed until a push was accepted, and each try was answered before the next. */
+/** Every job was eventually accepted by a push. */
 export const pushed: Rule = ({ facts, pushes }) => {
   const numbers = Array.from({ length: facts.jobs }, (_, job) => job);
   return numbers
@@ -14,7 +14,7 @@ export const pushed: Rule = ({ facts, pushes }) => {
     }));
 };
 
-/** P2: what runs was pushed, and a refused push stored nothing: each id has an accepted or an unknown push of its own. */
+/** P2: only pushed jobs run, and a rejected push stores nothing. Each id needs its own accepted or unknown push. */
 export const unexpected: Rule = (found) =>
   unexpectedJobs(found).map(({ job, text }) => ({
     rule: 'unexpected',
@@ -39,14 +39,14 @@ export function unexpectedJobs({ entries, pushes }: Evidence): readonly { job: n
     const others = [...ids].filter((id) => !accepted.has(id)).length;
     if (own.length === 0) found.push({ job, text: `job ${job} ran and was never pushed` });
     else if (others > unknown) {
-      const text = `job ${job} ran under ${others} ids that no push was told, and ${unknown} pushes are of unknown outcome`;
+      const text = `job ${job} ran under ${others} ids that no push returned, but only ${unknown} pushes had an unknown outcome`;
       found.push({ job, text });
     }
   }
   return found;
 }
 
-/** An answer that did not come has a cause too: a fault of the wire, the server, the call or the process itself. */
+/** Every unknown outcome needs a cause: a fault of the network, the server, the call or the process. */
 export const unknownOutcomes: Rule = ({ entries, faults }) =>
   entries
     .filter(({ kind }) => kind === 'settle-unknown' || kind === 'push-unknown')
@@ -62,6 +62,6 @@ export const unknownOutcomes: Rule = ({ entries, faults }) =>
     .map((entry) => ({
       rule: 'unknown-without-fault',
       promise: 'P4',
-      text: `${entry.process} got no answer, and no fault had reached it`,
+      text: `${entry.process} got no response, and no fault explains it`,
       lines: [entry],
     }));

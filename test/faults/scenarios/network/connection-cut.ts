@@ -7,7 +7,7 @@ import { delivering, pushing, steadyLoad, wireOf, withoutWire } from './helpers.
 
 const CUTS = 3;
 
-/** Every connection of a role is cut, again and again, in the middle of whatever it carries. */
+/** Repeatedly closes every connection of a role while it is in use. */
 export const connectionCut: Scenario = {
   name: 'connection-cut',
   title: 'connection cut',
@@ -33,7 +33,7 @@ export const connectionCut: Scenario = {
   },
 };
 
-/** A push is too short for a cut to meet it for sure: these are held on the wire until it comes. */
+/** A push is too short to hit reliably, so the proxy stalls it until the cut. */
 async function cutPushes(run: FaultRun): Promise<void> {
   const wire = wireOf(run, 'pusher');
   wire.stall();

@@ -5,11 +5,11 @@ import type { Role } from '../../target.js';
 import type { FaultRun } from '../../run/fault-run.js';
 import { allBegun, delivering, pushing, steadyLoad, wireOf, withoutWire } from './helpers.js';
 
-/** So much of it can only come over a connection that was made later: more than all slots and lanes had in hand. */
+/** More than all slots and lanes can hold, so this much progress proves that the client reconnected. */
 const PROOF_OF_LIFE = 16;
 const DEADLINE_MS = 60_000;
 
-/** The server has lost every connection of a role, and nobody tells: who uses them has to find out, and to connect anew. */
+/** The server silently loses every connection of a role. The clients must notice and reconnect. */
 export const halfOpen: Scenario = {
   name: 'half-open',
   title: 'half-open connection',

@@ -3,7 +3,7 @@ import { allBegun, delivering, pushing, steadyLoad, wireOf, withoutWire } from '
 
 const LOSSES = 4;
 
-/** A push is carried out, and whoever pushed hears nothing of it and pushes again. */
+/** A push is applied but its response is lost, so the producer pushes again. */
 export const pushReplyLost: Scenario = {
   name: 'push-reply-lost',
   title: 'lost reply of a push',
@@ -27,8 +27,8 @@ export const pushReplyLost: Scenario = {
 const SETTLEMENT_HITS = 2;
 
 /**
- * A settlement is carried out and its worker hears nothing of it. Where an ack is not answered (RabbitMQ) the ack itself is
- * lost, with its connection.
+ * A settlement is applied but its response is lost. RabbitMQ does not respond to acks, so there the ack itself is lost
+ * with its connection.
  */
 export const settlementReplyLost: Scenario = {
   name: 'settlement-reply-lost',

@@ -2,7 +2,7 @@ import type { Scenario } from '../../scenario.js';
 import type { FaultRun } from '../../run/fault-run.js';
 import { delivering, pushing, serverOf, steadyLoad, withoutWire } from './helpers.js';
 
-/** The server dies under load, and comes back on its files: what it has said yes to is there. */
+/** The server is killed under load and restarted. Every confirmed write must survive. */
 export const serverKilled: Scenario = {
   name: 'server-killed',
   title: 'server SIGKILL and restart under load',

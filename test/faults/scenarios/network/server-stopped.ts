@@ -3,7 +3,7 @@ import type { Scenario } from '../../scenario.js';
 import type { FaultRun } from '../../run/fault-run.js';
 import { delivering, pushing, serverOf, steadyLoad, withoutWire } from './helpers.js';
 
-/** The server stands still, once for longer than anybody waits for it, and once for as long as the seed says. */
+/** The server freezes twice: once for longer than any timeout, and once for a random time. */
 export const serverStopped: Scenario = {
   name: 'server-stopped',
   title: 'server SIGSTOP, then SIGCONT',

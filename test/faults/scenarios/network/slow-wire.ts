@@ -3,7 +3,7 @@ import { delivering, pushing, steadyLoad, wireOf, withoutWire } from './helpers.
 
 const SLOW_STARTS = 60;
 
-/** Every byte is late, and messages come in pieces; nothing is lost. */
+/** Traffic is delayed and fragmented, but not lost. */
 export const slowWire: Scenario = {
   name: 'slow-wire',
   title: 'slow wire',

@@ -6,11 +6,13 @@ import type { SettledOperation } from '../../history/entries.js';
 import type { FaultRun } from '../../run/fault-run.js';
 import { ManualConsumer } from './manual-consumer.js';
 
-/** Few, so that a busy machine is done with them before their leases end. */
+/** Small, so that a busy machine finishes a batch before its leases expire. */
 const BATCH = 4;
 const OPERATIONS: readonly SettledOperation[] = ['ack', 'release', 'defer', 'fail'];
 
-/** Every fifth delivery is settled twice, every fifth first by a consumer that has lost it: what comes late changes nothing. */
+/**
+ * Some deliveries are settled twice, and some by a consumer that lost the lease. Late settlements must change nothing.
+ */
 export const crossedSettlement: Scenario = {
   name: 'crossed-settlement',
   title: 'double and crossed settlement',
@@ -41,7 +43,7 @@ export const crossedSettlement: Scenario = {
   },
 };
 
-/** Two consumers of one queue, of which one is at work and the other gets in its way. */
+/** Two consumers of one queue. One does the work and the other interferes. */
 class Pair {
   constructor(
     private readonly run: FaultRun,
@@ -53,7 +55,7 @@ class Pair {
     [this.worker, this.rival] = [this.rival, this.worker];
   }
 
-  /** False when nothing is left. */
+  /** Returns false when the queue is empty. */
   async takeTurn(): Promise<boolean> {
     const jobs = await this.worker.reserve(BATCH);
     for (const job of jobs) {
@@ -65,7 +67,7 @@ class Pair {
     return jobs.length > 0;
   }
 
-  /** A job that has come a few times is done at last. */
+  /** A job is acked after a few deliveries. */
   #operation({ attempts, deferrals }: QueuedJob): SettledOperation {
     return attempts + deferrals > 3 ? 'ack' : this.run.random.pick(OPERATIONS);
   }
@@ -81,7 +83,7 @@ class Pair {
     await this.worker.settle(job, this.run.random.pick(OPERATIONS));
   }
 
-  /** The rival gets the job when the lease is over; then both settle, the one that lost it first. */
+  /** The rival receives the job after the lease expires. Then both settle, the original consumer first. */
   async #cross(job: QueuedJob): Promise<void> {
     this.run.fault('lease-ended', this.worker.name, { id: job.id, attempt: job.attempts });
     if (!(await this.worker.shortenLease(job))) return this.#settle(job, this.#operation(job));

@@ -2,7 +2,7 @@ import { everywhere, type Scenario, NEEDS_NOTHING } from '../../scenario.js';
 
 const FAILING = { FAULT_FAILING: '0.05' };
 
-/** One call of the backend in twenty fails: refused, never sent, or carried out and not answered. */
+/** One backend call in twenty is rejected, never sent, or applied without a response. */
 export const failingCalls: Scenario = {
   name: 'failing-calls',
   title: 'errors injected into 5 % of calls',

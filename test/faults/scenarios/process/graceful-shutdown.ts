@@ -5,7 +5,7 @@ import type { Busy, FaultRun } from '../../run/fault-run.js';
 const LONG_JOBS: readonly number[] = [30, 60, 90];
 const LONG_MS = 4_000;
 
-/** One worker is told to stop in mid-job and finishes it; another gets a second signal, and gives its job back. */
+/** One worker gets SIGTERM during a job and finishes it. Another gets a second SIGTERM and requeues its job. */
 export const gracefulShutdown: Scenario = {
   name: 'graceful-shutdown',
   title: 'SIGTERM in mid-job, then a second',
@@ -23,18 +23,18 @@ export const gracefulShutdown: Scenario = {
     run.startWorker();
     const { worker: second } = await longJob(run);
     run.requestStop(second);
-    // Two signals at once are one to the kernel.
-    await waitFor('the worker to hear of the first', () => second.output.includes('worker.stopping'));
+    // The kernel merges two signals that arrive together.
+    await waitFor('the worker to receive the first signal', () => second.output.includes('worker.stopping'));
     run.forceStop(second);
     run.startWorker();
     const [{ code }] = await Promise.all([second.exited(), first.exited()]);
-    if (code !== 1) throw new Error(`Expected 1 of a worker that was forced to stop, came ${String(code)}.`);
+    if (code !== 1) throw new Error(`Expected exit code 1 after a forced stop, but got ${String(code)}.`);
   },
 };
 
 function longJob(run: FaultRun): Promise<Busy> {
   return waitFor(
-    'a long job under way',
+    'a long job in flight',
     () => run.busyNow().find(({ start }) => LONG_JOBS.includes(start.job)),
     30_000,
   );

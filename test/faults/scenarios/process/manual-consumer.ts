@@ -4,7 +4,7 @@ import { HistoryWriter } from '../../history/history-writer.js';
 import { type DirectQueue, FAULT_QUEUE } from '../../target.js';
 import type { FaultRun } from '../../run/fault-run.js';
 
-/** Takes deliveries by hand as one consumer would, and writes what it does and what it is told, as a worker does. */
+/** A consumer that the scenario drives directly. It records the same history as a worker. */
 export class ManualConsumer {
   readonly #history: HistoryWriter;
 
@@ -24,7 +24,7 @@ export class ManualConsumer {
     return jobs;
   }
 
-  /** The effect is made, or not, as the settlement wants it. */
+  /** Records the handler result that matches the operation, then settles. */
   finish(job: QueuedJob, operation: SettledOperation): void {
     this.#history.write({ kind: operation === 'ack' ? 'end' : 'threw', ...lineOf(job) });
   }
@@ -43,7 +43,7 @@ export class ManualConsumer {
     }
   }
 
-  /** Gives the lease up early, so that another consumer may have the job at once. False when it had ended already. */
+  /** Ends the lease early, so that another consumer can receive the job. Returns false if it had already expired. */
   async shortenLease(job: QueuedJob): Promise<boolean> {
     try {
       await this.direct.consumer.extend(job, { seconds: 0.05 });

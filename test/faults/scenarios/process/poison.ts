@@ -4,13 +4,13 @@ import type { FaultRun } from '../../run/fault-run.js';
 import { everywhere, type Scenario, NEEDS_NOTHING } from '../../scenario.js';
 import { FAULT_QUEUE } from '../../target.js';
 
-/** Waits until workers have given those jobs up, for that cause, and writes each as a fault that was there. */
+/** Records each job as poisoned, and waits until it has failed permanently with that cause. */
 async function waitForPermanentFailure(run: FaultRun, jobs: readonly number[], cause: string): Promise<void> {
   for (const job of jobs) {
     const id = await idOf(run, job);
     run.fault('poisoned', 'queue', { id, detail: cause });
     await waitFor(
-      `job ${job} to be given up (${cause})`,
+      `job ${job} to fail permanently (${cause})`,
       () =>
         run.history
           .entries()
@@ -33,7 +33,7 @@ function idOf({ history }: FaultRun, job: number): Promise<string> {
 
 const THROWING_JOBS: readonly number[] = [20, 70, 120, 170];
 
-/** Jobs that throw at every attempt end in the failed store, and hold nobody up. */
+/** Jobs that always throw fail permanently and do not block other jobs. */
 export const poisonThrows: Scenario = {
   name: 'poison-throws',
   title: 'poison: throws always',
@@ -49,7 +49,7 @@ export const poisonThrows: Scenario = {
 const EXITING_JOB = 60;
 const EXITS = 2;
 
-/** A job that ends each process that runs it is given up on where deaths are counted, and what ran beside it is not. */
+/** A job that always crashes its process fails permanently if the backend counts crashes. Its neighbours do not. */
 export const poisonExits: Scenario = {
   name: 'poison-exits',
   title: 'poison: exits the process',
@@ -67,7 +67,7 @@ export const poisonExits: Scenario = {
 
 const BLOCKING_JOBS: readonly number[] = [50, 130];
 
-/** Jobs that keep the event loop for longer than a lease, with whatever else their worker has in hand. */
+/** Jobs block the event loop for longer than a lease, which also stalls the other jobs of their worker. */
 export const poisonBlocks: Scenario = {
   name: 'poison-blocks',
   title: 'poison: blocks the loop past the lease',
@@ -77,7 +77,7 @@ export const poisonBlocks: Scenario = {
   plan: (_random, job) => (BLOCKING_JOBS.includes(job) ? { kind: 'blocks' } : {}),
   async inject({ history }) {
     await waitFor(
-      'the blocked loops to turn again',
+      'the blocked event loops to resume',
       () => history.of('healed').length >= BLOCKING_JOBS.length,
       60_000,
     );
@@ -86,7 +86,7 @@ export const poisonBlocks: Scenario = {
 
 const BODIES = ['', 'no JSON', '{"id":1', '[]'];
 
-/** Bytes that no push would store are taken out and told, and hold nobody up. */
+/** Malformed messages are removed and reported, and do not block other jobs. */
 export const poisonMalformed: Scenario = {
   name: 'poison-malformed',
   title: 'poison: malformed bytes',
@@ -101,7 +101,7 @@ export const poisonMalformed: Scenario = {
       const id = Array.from({ length: 32 }, () => run.random.integer(0, 15).toString(16)).join('');
       const header = newHeader({ leaseSeconds: null, priority: 0, uniqueKey: null });
       const [outcome] = await backend.store([{ id, queue: FAULT_QUEUE, header, body, delaySeconds: 0 }]);
-      // Not every server takes an empty text.
+      // Some servers reject an empty body.
       if (outcome?.status !== 'applied') continue;
       stored += 1;
       run.fault('poisoned', 'queue', { detail: 'malformed' });
@@ -113,7 +113,7 @@ export const poisonMalformed: Scenario = {
 
 const UNKNOWN_CLASS_JOBS: readonly number[] = [25, 100, 175];
 
-/** Jobs whose class no worker lists are given up on, here without the grace of a deploy. */
+/** Jobs of an unregistered class fail permanently. The grace period for deploys is turned off. */
 export const poisonUnknownClass: Scenario = {
   name: 'poison-unknown-class',
   title: 'poison: unknown class',

@@ -3,7 +3,7 @@ import { everywhere, type Scenario, NEEDS_NOTHING } from '../../scenario.js';
 
 const KILLS = 2;
 
-/** Workers die by SIGKILL while they run jobs, one after the other, each replaced. */
+/** Workers get SIGKILL one after another while they run jobs, and are replaced. */
 export const workerKilled: Scenario = {
   name: 'worker-killed',
   title: 'worker SIGKILL in mid-job',
@@ -22,7 +22,7 @@ export const workerKilled: Scenario = {
 
 const FATAL_JOBS: readonly number[] = [45, 120];
 
-/** Jobs whose worker dies between their effect and their ack: each runs again, and its effect is made twice. */
+/** A worker dies between a job's side effect and its ack, so the job runs twice. */
 export const killedBeforeAck: Scenario = {
   name: 'killed-before-ack',
   title: 'SIGKILL between effect and ack',
@@ -37,7 +37,7 @@ export const killedBeforeAck: Scenario = {
 
 const ROUNDS = 5;
 
-/** Workers come and go while jobs run, some told to stop before they have begun. */
+/** Workers start and stop while jobs run. Some get SIGTERM while they are still booting. */
 export const storm: Scenario = {
   name: 'storm',
   title: 'start and stop storm',

@@ -2,7 +2,7 @@ import { waitFor } from '../../../support/eventually.js';
 import type { FaultRun } from '../../run/fault-run.js';
 import { everywhere, type Scenario, NEEDS_NOTHING, needsLeases } from '../../scenario.js';
 
-/** A worker stands still for longer than its leases, as a virtual machine may, and comes back to jobs that are others'. */
+/** A worker freezes for longer than its leases, like a paused virtual machine, and other workers take over its jobs. */
 export const workerStopped: Scenario = {
   name: 'worker-stopped',
   title: 'SIGSTOP past the lease, then SIGCONT',
@@ -25,8 +25,8 @@ export const workerStopped: Scenario = {
 };
 
 /**
- * Until another worker has the job. It may never where nothing expires, or where the job ended before the signal came: then,
- * until two leases have passed.
+ * Waits until another worker has the job, for at most two leases. That may never happen without leases, or if the job
+ * finished before the signal arrived.
  */
 async function takenOver(run: FaultRun, id: string, from: string): Promise<void> {
   const { history, target } = run;
@@ -40,7 +40,7 @@ async function takenOver(run: FaultRun, id: string, from: string): Promise<void>
 
 const LEASE_MS = 2_000;
 
-/** Without renewal, jobs that end just before or just after their lease: settlement and reclaim meet. */
+/** Renewal is off and jobs finish close to the end of their lease, so settlement races with expiry. */
 export const leaseRace: Scenario = {
   name: 'lease-race',
   title: 'lease expiry race',

@@ -2,19 +2,19 @@ import type { FaultProxy, Role } from '../target.js';
 import { type Address, FaultWire, type Protocol } from './fault-wire.js';
 
 /** How the processes of each role reach the nodes of a server. */
-export interface Ways {
+export interface Routes {
   readonly addresses: Readonly<Record<Role, readonly Address[]>>;
-  /** null where they connect without a proxy. */
+  /** Null if they connect directly. */
   readonly proxies: Readonly<Record<Role, FaultProxy>> | null;
   close(): Promise<void>;
 }
 
-/** With proxies each role has wires of its own. */
-export async function openWays(
+/** With proxies, each role gets its own. */
+export async function openRoutes(
   nodes: readonly Address[],
   protocol: Protocol,
   hasProxies: boolean,
-): Promise<Ways> {
+): Promise<Routes> {
   if (!hasProxies) {
     return { addresses: { pusher: nodes, workers: nodes }, proxies: null, close: async () => undefined };
   }
@@ -31,8 +31,8 @@ export async function openWays(
   };
 }
 
-/** The only address of a server that is one node. */
+/** The address of a single-node server. */
 export function onlyAddress([address]: readonly Address[]): Address {
-  if (address === undefined) throw new Error('Expected the address of a server, came none.');
+  if (address === undefined) throw new Error('Expected the address of a server, but got none.');
   return address;
 }
