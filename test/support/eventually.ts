@@ -1,7 +1,10 @@
 /** Only a hang takes this long. It is below the test timeout, so that the failure says what was waited for. */
 export const DEADLINE_MS = 45_000;
 
-/** Waits until `found` answers something but undefined or false; fails, saying what was waited for, at the deadline. */
+/**
+ * Waits until `found` returns something other than undefined or false. At the deadline, it throws an error that names
+ * the condition.
+ */
 export async function waitFor<T>(
   what: string,
   found: () => T | undefined | false | Promise<T | undefined | false>,
@@ -25,7 +28,7 @@ export async function eventually(
   await waitFor(what, holds, deadlineMs);
 }
 
-/** A promise and the means to settle it. */
+/** A promise with its resolve and reject functions. */
 export function deferred<T = void>(): {
   readonly promise: Promise<T>;
   resolve(value: T): void;

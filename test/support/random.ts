@@ -1,4 +1,4 @@
-/** Numbers that one seed decides, the same on every machine. */
+/** A seeded random generator that gives the same numbers on every machine. */
 export class Random {
   #state: number;
 
@@ -31,7 +31,7 @@ export class Random {
     return item;
   }
 
-  /** `count` different items in an order of its own. */
+  /** Returns `count` different items in random order. */
   sample<T>(items: readonly T[], count: number): T[] {
     const rest = [...items];
     const taken: T[] = [];

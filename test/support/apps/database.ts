@@ -1,6 +1,6 @@
 import { Injectable, type OnModuleDestroy } from '@nestjs/common';
 
-/** Stands for a connection pool of the application: open until Nest destroys its module. */
+/** Simulates an application's connection pool, which is open until Nest destroys its module. */
 @Injectable()
 export class Database implements OnModuleDestroy {
   open = true;

@@ -15,7 +15,7 @@ import {
 import { fixtureConnection, fixtureHistory } from './fixture-environment.js';
 import { History } from './history.js';
 
-/** Writes down what comes back, with the reason that today's code gave. */
+/** Records each deferred job, with the reason that the deployed version gave. */
 @Injectable()
 class DeployOutcomes {
   constructor(private readonly history: History) {}
@@ -31,7 +31,7 @@ class DeployOutcomes {
   }
 }
 
-/** The worker of one version of an application: the same but for its jobs. */
+/** Runs the worker of one application version. The versions differ only in their jobs. */
 export async function runDeployedWorker(jobs: readonly JobClass[]): Promise<void> {
   @Module({ providers: [fixtureHistory, DeployOutcomes, ...provideJobs(...jobs)] })
   class JobsModule {}

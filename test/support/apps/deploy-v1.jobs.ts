@@ -28,7 +28,7 @@ export class Receipt extends DeployJob {
   }
 }
 
-/** Version 2 has no colour any more. */
+/** Version 2 removes the colour. */
 @Job({ name: 'Letter', queue: 'deploy' })
 export class Letter extends DeployJob {
   constructor(

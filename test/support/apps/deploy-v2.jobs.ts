@@ -18,7 +18,7 @@ export class Invoice extends DeployJob {
   }
 }
 
-/** Version 1 knows no copies, which are one where nothing is said. */
+/** Version 1 has no `copies`, which defaults to 1. */
 @Job({ name: 'Receipt', queue: 'deploy' })
 export class Receipt extends DeployJob {
   constructor(

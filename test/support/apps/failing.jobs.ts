@@ -40,7 +40,7 @@ export class Exit {
   }
 }
 
-/** Runs on for ever, whatever its signal says. */
+/** Runs forever and ignores its abort signal. */
 @Job({ queue: 'deaf', timeoutSeconds: 0.2 })
 export class Deaf {
   @Handle()

@@ -4,12 +4,12 @@ import { sqs, type SqsOptions } from '@kinetis/nestjs-queue/sqs';
 import { sql, type SqlConnectionOptions } from '@kinetis/nestjs-queue/sql';
 import { History } from './history.js';
 
-/** How a test names a Redis to its processes. */
+/** The Redis connection that a test passes to its processes. */
 export interface RedisConnection extends RedisOptions {
   readonly driver: 'redis';
 }
 
-/** How a test names an SQS to its processes. */
+/** The SQS connection that a test passes to its processes. */
 export interface SqsConnection extends SqsOptions {
   readonly driver: 'sqs';
 }

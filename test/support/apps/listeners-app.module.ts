@@ -17,7 +17,7 @@ export class OrderPaid {
   }
 }
 
-/** Writes to the history when it is made and when it is called. */
+/** Records when it is created and when it is called. */
 @Injectable({ scope: Scope.REQUEST })
 export class Receipts {
   constructor(private readonly history: History) {

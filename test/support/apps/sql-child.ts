@@ -1,5 +1,5 @@
-// A process of its own over a database, whose connection is its argument as JSON. It is told what to do line by line on
-// standard input and answers each line with one line of JSON.
+// A child process that gets its database connection as a JSON argument. It reads one command per line from stdin, and
+// responds to each with a line of JSON.
 import { createInterface } from 'node:readline';
 import { migrateSqlQueue, sql, type SqlConnectionOptions } from '@kinetis/nestjs-queue/sql';
 
@@ -14,7 +14,7 @@ const backend = await sql({ connection })({
   warn: () => undefined,
 });
 
-/** Reserves and acks one batch; answers the bodies of what it took. */
+/** Reserves and acks one batch, and returns the bodies. */
 async function takeBatch(limit: number): Promise<readonly unknown[]> {
   const items = await backend.reserve(['mail'], limit);
   const outcomes = await backend.settle(

@@ -7,24 +7,24 @@ const OUTCOMES = new Set([
   'JobSettlementLost',
   'JobSettlementUnknown',
 ]);
-/** Outcomes after which a job may come again. */
+/** Outcomes after which a job may be redelivered. */
 const COMES_AGAIN = new Set(['JobReleased', 'JobSettlementLost', 'JobSettlementUnknown']);
 
-/** What a history says of the deliveries in it; the lists hold what should not have been, an id and an attempt each. */
+/** A summary of the deliveries in a history. Each list holds violations, as a job id and an attempt. */
 export interface Deliveries {
   /** Jobs whose handler began. */
   readonly ids: ReadonlySet<string>;
-  /** Deliveries of jobs whose handler had begun before. */
+  /** The number of redeliveries. */
   readonly again: number;
-  /** Handlers that ended, and no outcome, or more than one, was told. */
+  /** Handlers that finished without exactly one reported outcome. */
   readonly unreported: readonly string[];
-  /** Deliveries that began after their job's success was told. */
+  /** Deliveries that started after the job was reported as successful. */
   readonly afterSuccess: readonly string[];
   /** Deliveries whose predecessor has no outcome that allows another. A worker that repeats a settlement reports it late. */
   readonly withoutCause: readonly string[];
 }
 
-/** Judges a history by what is promised of deliveries. Workers that were killed themselves have no place in it. */
+/** Checks a history against the delivery guarantees. It does not support histories with killed workers. */
 export function deliveriesOf(lines: readonly HistoryLine[]): Deliveries {
   const last = new Map<string, string>();
   const outcomes = new Map<string, string[]>();

@@ -13,7 +13,7 @@ import {
   type QueueConnectionOptions,
 } from '../../../lib/queue/index.js';
 
-/** A backend that only stores: it keeps what it was given and answers as it is told. Everything else is refused. */
+/** A backend that only records stored jobs and returns scripted outcomes. Every other method rejects. */
 export class StoringBackend implements QueueBackend {
   readonly driver = 'storing';
   readonly stored: NewJob[] = [];

@@ -33,7 +33,7 @@ export function newJob(shape: JobShape = {}): NewJob {
   return { id, queue, delaySeconds, body, header: newHeader({ leaseSeconds, priority, uniqueKey }) };
 }
 
-/** The id that stands in an item's body. */
+/** The job id in an item's body. */
 export function idOf({ body }: Pick<ReservedItem, 'body'>): string {
   return (JSON.parse(String(body)) as { readonly id: string }).id;
 }

@@ -1,7 +1,7 @@
 import type { NewJob } from '../../../lib/contract/index.js';
 import { ScriptedBackend } from './scripted-backend.js';
 
-/** Every job comes out as one that has had so many attempts. */
+/** Delivers every job with a fixed number of earlier attempts. */
 export class Attempted extends ScriptedBackend {
   constructor(
     readonly attempts: number,

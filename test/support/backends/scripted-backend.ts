@@ -22,17 +22,14 @@ import type { MemoryClock } from '../../../lib/backends/memory/memory-backend.js
 export type ScriptedAnswer =
   SettleOutcome['status'] | 'unreachable' | 'request lost' | 'reply lost' | Error | Promise<unknown>;
 
-/** A settlement that reached the backend, and what it answered. */
+/** A settlement that reached the backend, and its outcome. */
 export interface SeenSettlement {
   readonly operation: Settlement['operation'];
   readonly settlement: Settlement;
   readonly answer: string;
 }
 
-/**
- * The memory backend, with answers that a test prescribes in front of it. What is not prescribed goes through. Records
- * every settlement and every reserve.
- */
+/** The memory backend with scripted responses. Other calls pass through. It records every settlement and reserve. */
 export class ScriptedBackend implements QueueBackend {
   readonly driver = 'scripted';
   settlesBeforeReserve = false;
@@ -40,7 +37,7 @@ export class ScriptedBackend implements QueueBackend {
   /** `limit` of each reserve, in order. */
   readonly reserveLimits: number[] = [];
   connects = 0;
-  /** Answers for settlements to come, one each; then they go through. */
+  /** Responses for the next settlements, one each. Later settlements pass through. */
   readonly nextSettlements: ScriptedAnswer[] = [];
   /** Thrown by the next connects, one each. */
   readonly nextConnects: (Error | Promise<void>)[] = [];
@@ -50,7 +47,7 @@ export class ScriptedBackend implements QueueBackend {
   readonly extraItems: ReservedItem[] = [];
   /** A reserve resolves only after this. */
   holdReserve: Promise<void> | null = null;
-  /** What answers where nothing is prescribed. */
+  /** The backend that handles unscripted calls. */
   readonly inner: QueueBackend;
 
   constructor(leaseSeconds = 90, clock: MemoryClock = { now: () => Date.now() }) {

@@ -10,14 +10,14 @@ import { LimitedBackend } from '../limited/limited-backend.js';
 import { rabbitmqProfile } from '../limited/profiles.js';
 import { ScriptedBackend } from './scripted-backend.js';
 
-/** A consumer that was asked for, and what became of it. */
+/** A requested consumer and its state. */
 export interface SeenConsumer {
   readonly queue: string;
   readonly options: ConsumeOptions;
   open: boolean;
 }
 
-/** A backend that sends deliveries by itself, with answers that a test prescribes in front of it. */
+/** A push-based backend with scripted responses. */
 export class SendingBackend extends ScriptedBackend implements ConsumingBackend {
   override readonly inner = new LimitedBackend(
     new MemoryBackend(90, { now: () => Date.now() }, failedJobsRetention(undefined, 'sending')),
@@ -25,14 +25,14 @@ export class SendingBackend extends ScriptedBackend implements ConsumingBackend 
     rabbitmqProfile,
   );
   readonly consumers: SeenConsumer[] = [];
-  /** Thrown by the next openings, or waited for by them, one each. */
+  /** The next `consume()` calls throw or await these, one each. */
   readonly nextConsumes: (Error | Promise<void>)[] = [];
   /** How many consumers were opened, and how many items were sent to them. */
   opened = 0;
   sent = 0;
-  /** Called when an item was sent, before anybody has looked at it. */
+  /** Called when an item is sent, before the worker handles it. */
   whenSent: () => void = () => undefined;
-  /** The server hears of a stop only after this. */
+  /** A stop reaches the server only after this resolves. */
   delayStop: Promise<void> | null = null;
   /** A stop of a consumer resolves, or rejects, with this. */
   holdStop: Promise<void> | null = null;
@@ -63,14 +63,14 @@ export class SendingBackend extends ScriptedBackend implements ConsumingBackend 
     };
   }
 
-  /** The consumer that was asked for last. */
+  /** The most recent consumer. */
   get consumer(): SeenConsumer {
     const last = this.consumers.at(-1);
     if (last === undefined) throw new Error('No consumer was asked for.');
     return last;
   }
 
-  /** Sends the oldest job, or `item`, whatever the prefetch says: as what was on its way already. */
+  /** Sends the oldest job, or `item`, regardless of the prefetch, like a message that was already in flight. */
   async send(item?: ReservedItem): Promise<void> {
     const sent = item ?? (await this.inner.reserve([this.consumer.queue], 1))[0];
     if (sent === undefined) throw new Error('There is nothing to send.');

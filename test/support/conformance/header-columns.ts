@@ -1,6 +1,6 @@
 import type { JobHeader } from '../../../lib/contract/index.js';
 
-/** The columns of a stored header; each is an integer but for the last two, a real and a text. */
+/** The columns of a stored header. All are integers except the last two, which are a real and a string. */
 export const headerColumns: readonly (readonly [column: string, field: keyof JobHeader])[] = [
   ['rank', 'rank'],
   ['v', 'v'],

@@ -14,7 +14,7 @@ export interface OpenedMemory extends OpenedStore {
   readonly backend: QueueBackend;
 }
 
-/** The memory backend over a clock that only moves when it is told to. */
+/** The memory backend with a manual clock. */
 export async function openMemory(
   { leaseSeconds }: OpenOptions,
   options: MemoryOptions = {},
@@ -26,12 +26,12 @@ export async function openMemory(
     advance(seconds) {
       now += Math.round(seconds * 1_000);
     },
-    // It stores what it is handed, whatever that is: a foreign writer could only be this process itself.
+    // Memory stores any value as it is, so a foreign writer just calls `store()`.
     async storeRaw({ queue, header, body }) {
       const job = { id: randomBytes(16).toString('hex'), queue, header, body, delaySeconds: 0 };
       await backend.store([job as never]);
     },
-    // Its store is the process: another consumer has the same backend.
+    // The store is in this process, so a second consumer shares the backend.
     second: async () => backend,
     close: () => backend.close(),
   };
@@ -41,12 +41,12 @@ export const memoryHarness: ConformanceHarness = {
   name: 'memory',
   capabilities: MEMORY_CAPABILITIES,
   facilities: ['clock', 'storeRaw', 'second'],
-  // It numbers transitions itself: what stands in the serial of a header that it is handed is never read.
+  // Memory numbers transitions itself and never reads the serial of a header.
   cannotHold: malformedKinds.map(({ kind }) => kind).filter((kind) => kind.startsWith('header.serial:')),
   open: (options) => openMemory(options),
 };
 
-/** The same without a failed store: what is given up on is removed. */
+/** The same, but permanently failed jobs are removed. */
 export const forgetfulMemoryHarness: ConformanceHarness = {
   ...memoryHarness,
   name: 'memory, failedJobs: false',
@@ -54,7 +54,7 @@ export const forgetfulMemoryHarness: ConformanceHarness = {
   open: (options) => openMemory(options, { failedJobs: false }),
 };
 
-/** The same on the machine's clock, which nobody can move. */
+/** The same, with the real clock. */
 export const realTimeMemoryHarness: ConformanceHarness = {
   name: 'memory, in real time',
   capabilities: MEMORY_CAPABILITIES,

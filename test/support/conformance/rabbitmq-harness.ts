@@ -30,8 +30,8 @@ export interface RabbitMqHarnesses {
 }
 
 /**
- * A message always has headers, and one that is not there means that the job was never delivered. Rank and unique key
- * are no headers.
+ * A message always has headers, and a missing one means that the job was never delivered. Rank and unique key are not
+ * headers.
  */
 const CANNOT_HOLD = malformedKinds
   .map(({ kind }) => kind)
@@ -64,7 +64,7 @@ function harnessOn(url: URL, foreign: ChannelModel, topology: TopologyOptions): 
 }
 
 async function openStore(url: URL, foreign: ChannelModel, topology: TopologyOptions): Promise<OpenedStore> {
-  // Names like "select" are several cases'; each has them to itself.
+  // Several cases use names like "select", so each needs exclusive access.
   const options = { ...topology, queuePrefix: `test-${randomBytes(4).toString('hex')}-` };
   const wire = await AmqpProxy.open(url);
   const newBackend = async (by: string): Promise<QueueBackend> =>
@@ -93,14 +93,14 @@ async function openStore(url: URL, foreign: ChannelModel, topology: TopologyOpti
   };
 }
 
-/** Hundreds of cases would use up the handles that a broker has for its files. */
+/** Hundreds of cases would exhaust the broker's file handles. */
 async function deleteQueues(connection: ChannelModel, queues: readonly string[]): Promise<void> {
   const channel = await connection.createChannel();
   for (const queue of queues) await channel.deleteQueue(queue);
   await channel.close();
 }
 
-/** Publishes what no push would, as a foreign writer that knows how a queue is declared. */
+/** Publishes a raw message, like a foreign writer that knows the topology. */
 async function pushRaw(
   connection: ChannelModel,
   options: TopologyOptions,

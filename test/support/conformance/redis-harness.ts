@@ -18,24 +18,24 @@ export interface RedisHarness {
   close(): Promise<void>;
 }
 
-/** What a harness is made on: a way in for the backend, another for the test, and the wires between. */
+/** The connections of a harness: one for the backend, one for the test, and the proxies. */
 interface Store {
   readonly name: string;
   readonly prefix: string;
   readonly options: RedisOptions;
   readonly foreign: Redis | Cluster;
-  /** Loses the next request that stores or settles, or its answer; null where there is no wire to lose it on. */
+  /** Drops the next store or settle request, or its response. Null if there is no proxy. */
   readonly lose: ((part: 'request' | 'answer') => void) | null;
 }
 
-/** A number and its digits are one in a delimited header, and so are null and no text. */
+/** A delimited header cannot distinguish a number from its digits, or null from an empty string. */
 const CANNOT_HOLD = ['header.v: "1"', 'header.uniqueKey: ""'];
 
 function newPrefix(): string {
   return `kinetis_test_${randomBytes(6).toString('hex')}`;
 }
 
-/** The redis backend on the tests' server, under a prefix of its own, over a wire that can be cut. */
+/** The Redis backend on the shared server, with a new prefix and a proxy. */
 export async function openRedisHarness(): Promise<RedisHarness> {
   const prefix = newPrefix();
   const url = redisTestUrl();
@@ -66,7 +66,7 @@ export async function openRedisClusterHarness(): Promise<RedisHarness> {
   };
 }
 
-/** The same, each node behind a wire that can be cut. */
+/** The same, with a proxy for each node. */
 export async function openWiredRedisClusterHarness(): Promise<RedisHarness> {
   const cluster = await startRedisCluster();
   const losses = { armed: false };
@@ -83,7 +83,7 @@ export async function openWiredRedisClusterHarness(): Promise<RedisHarness> {
       prefix: newPrefix(),
       foreign: cluster.client,
       options: { cluster: { nodes: ports.map((port) => ({ host: '127.0.0.1', port })) } },
-      // Whichever wire has it first; the others then let everything through.
+      // The first proxy that sees the request drops it, and the others are disarmed.
       lose: (part) => {
         losses.armed = true;
         void Promise.race(wires.map((wire) => wire.lose(part))).then(() => (losses.armed = false));
@@ -144,7 +144,7 @@ const HEADER_FIELDS = [
   'uniqueKey',
 ] as const satisfies readonly (keyof JobHeader)[];
 
-/** Pushes what no push would, as a foreign writer that knows the places of a queue. */
+/** Stores a raw item, like a foreign writer that knows the key layout. */
 async function pushRaw(
   client: Redis | Cluster,
   prefix: string,

@@ -30,7 +30,7 @@ end
 
 const PLACES = /:(pending|prioritized|delayed|leased)$/;
 
-/** Time is the server's, so instead of it every stored time is moved, the other way. */
+/** The server's clock cannot be advanced, so this moves every stored time back instead. */
 export async function passTime(client: Redis | Cluster, prefix: string, seconds: number): Promise<void> {
   const keys = (await keysOf(client, prefix)).filter((key) => PLACES.test(key));
   await Promise.all(keys.map((key) => client.eval(MOVE, 1, key, seconds * 1_000)));

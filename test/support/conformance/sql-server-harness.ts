@@ -30,10 +30,7 @@ export interface SqlServerHarness {
   close(): Promise<void>;
 }
 
-/**
- * The sql backend on a database of its own on a server; each case gets a backend of its own on it, over a wire that can
- * be cut.
- */
+/** The SQL backend on a new database. Each case gets its own backend, behind a proxy. */
 export async function openSqlServerHarness(driver: ServerDriver): Promise<SqlServerHarness> {
   const database = `kinetis_test_${randomBytes(6).toString('hex')}`;
   await administer(driver, `create database ${database}`);
@@ -61,7 +58,7 @@ export async function openSqlServerHarness(driver: ServerDriver): Promise<SqlSer
         const backends = [await newBackend(leaseSeconds)];
         return {
           backend: backends[0] as QueueBackend,
-          // Time is the server's, so instead of it every stored time is moved, the other way.
+          // The server's clock cannot be advanced, so this moves every stored time back instead.
           async advance(seconds) {
             const ms = Math.round(seconds * 1_000);
             await execute('update kinetis_queue_jobs set due_at = due_at - ?, stored_at = stored_at - ?', [
@@ -97,7 +94,7 @@ export async function openSqlServerHarness(driver: ServerDriver): Promise<SqlSer
   };
 }
 
-/** Stores what no push would, through the application's MikroORM. Bytes stand as a foreign writer would leave them. */
+/** Stores a raw row through MikroORM, like a foreign writer. */
 async function insertRaw(orm: ServerOrm, { queue, header, body }: RawItem): Promise<void> {
   const names = headerColumns.map(([column]) => column);
   const values = headerColumns.map(([, field]) => header?.[field] ?? null);

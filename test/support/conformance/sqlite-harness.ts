@@ -50,7 +50,7 @@ function insertRaw(database: Database, { queue, header, body }: RawItem): void {
     );
 }
 
-/** Time on SQLite is the machine's, so instead of it every stored time is moved, the other way. */
+/** SQLite uses the machine's clock, so this moves every stored time back instead. */
 function advance(database: Database, seconds: number): void {
   const ms = Math.round(seconds * 1_000);
   database

@@ -20,10 +20,10 @@ export interface SqsHarness {
   close(): Promise<void>;
 }
 
-/** A body has one character at least, all of them text. */
+/** SQS requires a body of at least one character, and accepts only text. */
 const NO_TEXT = ['body: empty', 'body: not UTF-8', 'body: a NUL byte', 'body: UTF-8 cut within a character'];
 
-/** Only what an attribute says at the push can be damaged; the rest is SQS' own count, or constant. */
+/** Only message attributes can be corrupted. The other fields are counted by SQS or constant. */
 function cannotHold(kind: string): boolean {
   return (
     NO_TEXT.includes(kind) ||
@@ -81,7 +81,7 @@ export async function openSqsHarness(
   };
 }
 
-/** The way to a gateway, as any client of the SDK takes it. */
+/** The SDK options for connecting to a gateway. */
 export function optionsOf({ endpoint }: Pick<SqsGateway, 'endpoint'>) {
   return {
     endpoint,
@@ -90,7 +90,7 @@ export function optionsOf({ endpoint }: Pick<SqsGateway, 'endpoint'>) {
   } as const satisfies SqsOptions;
 }
 
-/** Sends what no push would, as a foreign writer that knows the attributes. */
+/** Sends a raw message, like a foreign writer that knows the attributes. */
 async function sendRaw(
   client: SQSClient,
   emulator: SqsEmulator,

@@ -1,6 +1,6 @@
 import type { Receipt, ReservedItem } from '../../../lib/contract/index.js';
 
-/** A receipt of the limited backend: the delivery as memory knows it, and the channel that it came by. */
+/** A receipt of the limited backend: the memory backend's receipt and the channel of the delivery. */
 export interface Delivery {
   readonly inner: Receipt;
   readonly id: string;
@@ -8,7 +8,7 @@ export interface Delivery {
   readonly channel: Channel;
 }
 
-/** What deliveries come by; they are lost with it. */
+/** Carries deliveries, which are lost when it closes. */
 export class Channel {
   readonly #lost = new AbortController();
   readonly #deliveries = new Set<Delivery>();
@@ -32,7 +32,7 @@ export class Channel {
     for (const listener of this.listeners) listener(delivery);
   }
 
-  /** Answers what was not settled. */
+  /** Returns the unsettled deliveries. */
   close(reason: Error): readonly Delivery[] {
     this.#lost.abort(reason);
     const lost = [...this.#deliveries];

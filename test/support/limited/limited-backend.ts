@@ -19,16 +19,13 @@ import { estimated } from './estimates.js';
 import { pushConsumption } from './push-consumption.js';
 import { shown, stored, storedChanges } from './stored-header.js';
 
-/** How far a long poll reaches. */
+/** The maximum wait of a long poll. */
 const LONG_POLL_MS = 5_000;
 /** Outlasts every case: a delivery without a lease ends only with its channel. */
 const NO_LEASE_SECONDS = 1e9;
 const APPLIED = { status: 'applied' } as const;
 
-/**
- * The memory backend with less than memory can do: whatever its capabilities deny it really cannot, so that a suite or
- * a queue that counts on it all the same fails.
- */
+/** The memory backend with reduced capabilities. It really lacks them, so code that relies on one anyway fails. */
 export class LimitedBackend extends LimitedStore implements ConsumingBackend {
   #channel = new Channel();
   readonly #receives = new Map<string, number>();
@@ -52,13 +49,13 @@ export class LimitedBackend extends LimitedStore implements ConsumingBackend {
     if (!this.options.longPoll) return this.inner.waitForWork(queues, options);
     const seconds = Math.ceil(Math.min(options.timeoutMs, LONG_POLL_MS) / 1_000);
     await this.inner.waitForWork(queues, { ...options, timeoutMs: seconds * 1_000 });
-    // What a poll has received when it is told to end is handed over, not lost.
+    // An aborted poll returns what it has already received.
     return this.reserve(queues.slice(0, 1), options.limit);
   }
 
   async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
     const outcomes: SettleOutcome[] = [];
-    // Where a return is a publish and a settlement, each is a request of its own.
+    // If a requeue is a publish plus a settlement, they are separate requests.
     const step = this.options.twoStep ? 1 : settlements.length;
     for (let from = 0; from < settlements.length; from += step) {
       const sent = settlements.slice(from, from + step);
@@ -80,7 +77,7 @@ export class LimitedBackend extends LimitedStore implements ConsumingBackend {
     return pushConsumption(this, this.#channel, queue, options);
   }
 
-  /** The server closes the channel: what came by it is given to the next that asks. */
+  /** The server closes the channel and redelivers its unsettled jobs. */
   async disconnect(): Promise<void> {
     const channel = this.#channel;
     this.#channel = new Channel();
@@ -89,13 +86,13 @@ export class LimitedBackend extends LimitedStore implements ConsumingBackend {
     await Promise.all(lost.map((delivery) => this.#requeue(delivery, this.capabilities.countsCrashes)));
   }
 
-  /** One request, but for returns that take two. */
+  /** One request, or two for a requeue that needs a publish. */
   protected async settleTogether(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
     const [only] = settlements;
     const { twoStep } = this.options;
     if (twoStep && only !== undefined && 'changes' in only) return [await this.returnInTwoSteps(only)];
     const outcomes = await this.server.send(settlements, (settlement) => this.#apply(settlement));
-    // Nobody can settle this delivery any more: the channel goes, so that the job comes again.
+    // This delivery can no longer be settled, so close the channel to get it redelivered.
     if (twoStep && outcomes.some(({ status }) => status === 'unknown')) await this.disconnect();
     return outcomes;
   }
@@ -113,7 +110,7 @@ export class LimitedBackend extends LimitedStore implements ConsumingBackend {
     return confirmed;
   }
 
-  /** The original of a replacement that was not confirmed comes again. */
+  /** If the replacement is not confirmed, the original is redelivered. */
   protected async returnOriginal(delivery: Delivery): Promise<void> {
     await this.#requeue(delivery, false);
     delivery.channel.settled(delivery);
@@ -171,7 +168,7 @@ export class LimitedBackend extends LimitedStore implements ConsumingBackend {
     return this.settleOne({ ...settlement, receipt: inner, changes, delaySeconds });
   }
 
-  /** The job goes to the back as another message, in one step. */
+  /** Atomically moves the job to the back of the queue as a new message. */
   async #replace(delivery: Delivery, settlement: ReturnSettlement): Promise<SettleOutcome> {
     const outcome = await this.settleOne({ operation: 'ack', receipt: delivery.inner, followUps: [] });
     if (outcome.status === 'applied') await this.#put(this.#copyOf(delivery, settlement));

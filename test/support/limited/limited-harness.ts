@@ -13,7 +13,7 @@ import { oneLess, type Profile, rabbitmqProfile, sqsProfile } from './profiles.j
 type RawHeader = RawItem['header'];
 
 interface LimitedHarnessOptions {
-  /** What the store makes of a header that a foreign writer left. */
+  /** How the store reads a header from a foreign writer. */
   readonly readHeader?: (header: RawHeader) => RawHeader;
   readonly cannotHold?: (kind: string) => boolean;
   readonly Backend?: typeof LimitedBackend;
@@ -26,7 +26,7 @@ function facilitiesOf({ capabilities, batchSize, twoStep }: Profile): readonly F
     'second',
     ...(capabilities.extend ? [] : (['disconnect'] as const)),
     ...(twoStep || batchSize < Infinity ? (['silence'] as const) : []),
-    // Where a return is two steps, an ack is one that nobody answers.
+    // If a requeue takes two steps, acks get no response.
     ...(!twoStep && batchSize < Infinity ? (['silenceAck'] as const) : []),
     ...(batchSize < Infinity ? (['refuse'] as const) : []),
   ];
@@ -86,7 +86,7 @@ export function rabbitmqHarness(Backend: typeof LimitedBackend = LimitedBackend)
   });
 }
 
-/** Only what an attribute says at the push can be damaged; the rest is the store's own count, or constant. */
+/** Only message attributes can be corrupted. The other fields are counted by the store or constant. */
 export function sqsHarness(Backend: typeof LimitedBackend = LimitedBackend): ConformanceHarness {
   return limitedHarness(sqsProfile, {
     Backend,
@@ -102,7 +102,7 @@ export function sqsHarness(Backend: typeof LimitedBackend = LimitedBackend): Con
   });
 }
 
-/** Memory with one thing less. */
+/** The memory backend without one capability. */
 export function lackingHarness(what: string): ConformanceHarness {
   const capabilities = { ...MEMORY_CAPABILITIES, ...oneLess[what] };
   const batchSize = capabilities.atomicPushMany ? Infinity : 10;

@@ -25,7 +25,7 @@ export interface LimitedOptions {
   readonly batchSize: number;
   /** Waiting and receiving are one operation. */
   readonly longPoll: boolean;
-  /** Returning a job, or giving it up, is a publish and then a settlement. */
+  /** Requeuing or failing a job is a publish followed by a settlement. */
   readonly twoStep: boolean;
 }
 
@@ -145,7 +145,7 @@ export class LimitedStore implements OptionalParts {
     return outcome as SettleOutcome;
   }
 
-  /** A job starts over: how often it was received is forgotten. */
+  /** A retried job starts with a receive count of zero. */
   protected forgotten(_id: string): void {}
 
   #requireFailed(queue: string | undefined): void {

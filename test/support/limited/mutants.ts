@@ -21,7 +21,7 @@ class LosesTheOriginal extends LimitedBackend {
   }
 }
 
-/** Takes an unconfirmed publish for a stored job. */
+/** Treats an unconfirmed publish as stored. */
 class TrustsThePublish extends LimitedBackend {
   override async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
     return (await super.store(jobs)).map((outcome) => (outcome.status === 'unknown' ? APPLIED : outcome));
@@ -36,7 +36,7 @@ class SettlesOnAnyChannel extends LimitedBackend {
   }
 }
 
-/** Never tells that a delivery was lost with its channel. */
+/** Never reports that a delivery was lost with its channel. */
 class KeepsQuietAboutLosses extends LimitedBackend {
   override async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
     const items = await super.reserve(queues, limit);
@@ -44,7 +44,7 @@ class KeepsQuietAboutLosses extends LimitedBackend {
   }
 }
 
-/** Sends ahead whatever there is. */
+/** Ignores the prefetch limit. */
 class IgnoresPrefetch extends LimitedBackend {
   override consume(queue: string, options: ConsumeOptions): Promise<Consumption> {
     return super.consume(queue, { ...options, prefetch: options.prefetch + 10 });
@@ -59,7 +59,7 @@ class ScansBackwards extends LimitedBackend {
   }
 }
 
-/** Answers a batch by its status as a whole: an entry that was refused in it is forgotten. */
+/** Uses the status of the whole batch and ignores a rejected entry. */
 class ForgetsRefusedEntries extends LimitedBackend {
   override async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
     return (await super.store(jobs)).map((outcome) => (outcome.status === 'refused' ? APPLIED : outcome));
@@ -71,7 +71,7 @@ class ForgetsRefusedEntries extends LimitedBackend {
   }
 }
 
-/** Answers in the order of answers, which names the good entries first. */
+/** Returns outcomes in the order of the response, which lists successful entries first. */
 class MixesUpEntries extends LimitedBackend {
   override async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
     return (await super.store(jobs)).toSorted((a, b) => a.status.localeCompare(b.status));

@@ -64,7 +64,7 @@ export const sqsProfile: Profile = {
   },
 };
 
-/** Memory with one thing less, by the name of what it lacks. */
+/** The memory backend without one capability, by the name of that capability. */
 export const oneLess: { readonly [what: string]: Partial<Capabilities> } = {
   fencedSettlement: { fencedSettlement: false },
   'priorityLevels: levels': { priorityLevels: 'levels' },

@@ -6,7 +6,7 @@ import type {
 } from '../../../lib/contract/index.js';
 import type { Channel, Delivery } from './channel.js';
 
-/** Sends what a queue has to a consumer, never more than the prefetch that is unsettled. */
+/** Sends a queue's jobs to a consumer, up to its prefetch limit. */
 export function pushConsumption(
   backend: QueueBackend,
   channel: Channel,

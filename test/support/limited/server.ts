@@ -1,9 +1,9 @@
 import { OutcomeUnknown, ServerRefused, type StoreOutcome } from '../../../lib/contract/index.js';
 
-/** What becomes of an entry whose request went wrong. */
+/** The outcome of an entry whose request failed. */
 export type Answer = Extract<StoreOutcome, { readonly error: Error }>;
 
-/** The way to a server that can be told to go wrong, once, at the next request. */
+/** A simulated server connection whose next request can be made to fail. */
 export class Server {
   readonly #batchSize: number;
   #silence: 'request' | 'answer' | null = null;
@@ -13,17 +13,17 @@ export class Server {
     this.#batchSize = batchSize;
   }
 
-  /** The next request is lost on its way, or its answer is. */
+  /** Drops the next request or its response. */
   silence(lost: 'request' | 'answer'): void {
     this.#silence = lost;
   }
 
-  /** The entry at this place of the next request is refused; the others are not. */
+  /** Rejects only the entry at this index of the next request. */
   refuse(entry: number): void {
     this.#refuses = entry;
   }
 
-  /** Sends entries in requests as large as the server takes, and answers for each of them. */
+  /** Sends entries in batches of the server's maximum size, and returns an outcome for each. */
   async send<T, A extends { readonly status: string }>(
     entries: readonly T[],
     apply: (entry: T) => Promise<A>,

@@ -6,9 +6,9 @@ import type {
   RawHeader,
 } from '../../../lib/contract/index.js';
 
-/** What rides in a stored header beside its fields, so that what memory does to them can be taken back. */
+/** Extra data in a stored header, used to undo the memory backend's changes to its fields. */
 export interface Notes {
-  /** Attempts without the deaths of workers. */
+  /** Attempts, not counting worker crashes. */
   readonly ownAttempts?: unknown;
   /** The serial of the message that this one replaced. */
   readonly serialBefore?: number;
@@ -21,7 +21,7 @@ function levelOf(rank: unknown): number {
   return rank > 100 ? 2 : rank > 33 ? 1 : rank < -33 ? -1 : 0;
 }
 
-/** Decides the place in a queue: as much of the rank as the store keeps, and chance where it keeps no order. */
+/** Decides the position in a queue: by the rank levels that the store supports, or randomly if it has no order. */
 function placeOf(header: JobHeader, { priorityLevels, keepsOrder }: Capabilities): number {
   const rank =
     priorityLevels === 'full' ? header.rank : priorityLevels === 'levels' ? levelOf(header.rank) : 0;
@@ -47,7 +47,7 @@ export function storedChanges(changes: HeaderChanges): HeaderChanges & Notes {
   return changes.attempts === undefined ? changes : { ...changes, ownAttempts: changes.attempts };
 }
 
-/** A header as this store gives it out again; `receives` is how often it gave it out, this time included. */
+/** The header as this store delivers it. `receives` includes this delivery. */
 export function shown(raw: RawHeader, capabilities: Capabilities, receives: number): RawHeader {
   if (raw === null) return null;
   const { ownAttempts, serialBefore = 0, ...header } = raw as StoredHeader;

@@ -2,23 +2,23 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { type Pace, ThrottledStream } from './throttled-stream.js';
 
-/** What is asked for: to store jobs, or to end or give back a delivery. */
+/** Whether a request stores jobs or settles a delivery. */
 export type RequestPurpose = 'push' | 'settlement';
 
-/** What a chunk on its way to the server is to those who want to lose it. */
+/** Classifies a chunk that a client sends, so that `lose()` can choose what to drop. */
 export interface RequestKind {
-  /** It asks for a change. */
+  /** It is a write. */
   readonly writes: boolean;
-  /** Its answer says that a change was made for good. */
+  /** Its response confirms a committed write. */
   readonly commits: boolean;
-  /** What the change is for; null where the reader does not tell. */
+  /** The purpose of the write, or null if the reader cannot tell. */
   readonly purpose?: RequestPurpose | null;
 }
 
 /** Reads the requests of one connection, chunk by chunk. */
 export type RequestReader = (chunk: Buffer) => RequestKind;
 
-/** Whether a chunk from the server answers to a change. */
+/** Whether a chunk from the server is the response to a write. */
 export type AnswerReader = (chunk: Buffer) => boolean;
 
 /** The two ends of one connection, for a relay to write to. */
@@ -29,7 +29,7 @@ export interface Wire {
   cut(): void;
 }
 
-/** Gets the chunks of one connection and passes on what it sees fit. */
+/** Receives the chunks of one connection and decides what to forward. */
 export interface Relay {
   fromClient(chunk: Buffer): void;
   fromServer(chunk: Buffer): void;
@@ -40,16 +40,16 @@ export interface TcpProxyOptions {
   readonly port: number;
   /** Makes a reader for each connection; needed by `lose()`. */
   readonly reader?: () => RequestReader;
-  /** Makes a reader of answers for each connection. Without one, the chunk that follows a request answers it. */
+  /** Creates a response reader for each connection. Without one, the chunk after a request counts as its response. */
   readonly answers?: () => AnswerReader;
   /** Makes a relay for each connection, which then passes on everything itself; `lose()` and `slow()` have no effect. */
   readonly relay?: (wire: Wire) => Relay;
 }
 
 export interface LossOptions {
-  /** Only a request for that. */
+  /** Matches only requests with this purpose. */
   readonly purpose?: RequestPurpose;
-  /** The connection stays, and carries requests but no answers from then on, until somebody gives it up. */
+  /** Keeps the connection open. It then carries requests but no responses, until one side closes it. */
   readonly silently?: boolean;
 }
 
@@ -63,17 +63,17 @@ interface Link {
   readonly server: Socket;
   readonly toClient: ThrottledStream;
   readonly toServer: ThrottledStream;
-  /** The next answer from the server is not passed on, if that loss has not happened elsewhere. */
+  /** Drops the next response, unless another connection has already had this loss. */
   loss: Loss | null;
   /** Nothing from the server is passed on. */
   isMute: boolean;
-  /** Nothing is passed on, and neither end hears of the other's. */
+  /** Nothing is forwarded, and neither side notices when the other closes. */
   isHalfOpen: boolean;
 }
 
 const IGNORED: RequestReader = () => ({ writes: false, commits: false });
 
-/** A wire to a server that can be cut, and worse. It listens on a free port of this machine. */
+/** A TCP proxy that injects network faults. It listens on a free local port. */
 export class TcpProxy {
   readonly #links = new Set<Link>();
   readonly #listener: Server;
@@ -98,17 +98,17 @@ export class TcpProxy {
     return (this.#listener.address() as AddressInfo).port;
   }
 
-  /** Connections that carry something either way. */
+  /** The number of working connections. */
   get connections(): number {
     return [...this.#links].filter(({ isHalfOpen }) => !isHalfOpen).length;
   }
 
-  /** Cuts every connection, in the middle of whatever it carries. New ones are let through. */
+  /** Closes every connection at once. New connections are accepted. */
   cut(): void {
     for (const link of this.#links) this.#end(link);
   }
 
-  /** Cuts, and lets nobody in until `up()`. */
+  /** Closes every connection and rejects new ones until `up()`. */
   down(): void {
     this.#down = true;
     this.cut();
@@ -118,7 +118,7 @@ export class TcpProxy {
     this.#down = false;
   }
 
-  /** Keeps what is sent either way until `resume()`; nobody is told. */
+  /** Silently buffers traffic in both directions until `resume()`. */
   stall(): void {
     this.#stalled = true;
     for (const { client, server } of this.#links) for (const end of [client, server]) end.pause();
@@ -130,8 +130,8 @@ export class TcpProxy {
   }
 
   /**
-   * From now on the connections that are there carry nothing, and their clients are not told; new ones work. The server's
-   * ends close at once, as when it was started again behind a network that forgets, or stay until `heal()`.
+   * Silently stops forwarding on existing connections. New ones work. The server's side either closes at once, as after
+   * a restart, or stays open until `heal()`.
    */
   halfOpen(serverEnds: 'close' | 'stay'): void {
     for (const link of this.#links) {
@@ -141,18 +141,18 @@ export class TcpProxy {
     }
   }
 
-  /** Carries everything at that pace until `heal()`. */
+  /** Throttles all traffic until `heal()`. */
   slow(pace: Pace): void {
     this.#pace = pace;
   }
 
-  /** Requests reach the server, and no answer comes back until `heal()`. */
+  /** Forwards requests but drops responses until `heal()`. */
   dropAnswers(): void {
     this.#mute = true;
     for (const link of this.#links) link.isMute = true;
   }
 
-  /** Ends every fault. A connection that bytes were kept from for good is cut. */
+  /** Ends every fault, and closes connections that have lost bytes. */
   heal(): void {
     this.#loss = null;
     this.#mute = false;
@@ -165,15 +165,12 @@ export class TcpProxy {
     }
   }
 
-  /**
-   * Loses the next request that changes something before the server has it, or the answer that says that the change was
-   * made, and cuts that connection. Resolves when it has happened.
-   */
+  /** Drops the next write request or its response, and closes that connection. Resolves when that has happened. */
   lose(part: 'request' | 'answer', options: LossOptions = {}): Promise<void> {
     return new Promise((happened) => (this.#loss = { part, happened, ...options }));
   }
 
-  /** Takes back what `lose()` asked for and has not happened. */
+  /** Cancels a pending `lose()`. */
   disarm(): void {
     this.#loss = null;
   }
@@ -209,7 +206,7 @@ export class TcpProxy {
     }
   }
 
-  /** Passes on everything, but for what `lose()` asked for. */
+  /** Forwards everything except what `lose()` asked to drop. */
   #losing(link: Link): Relay {
     const read = (this.options.reader ?? (() => IGNORED))();
     const answers = this.options.answers?.() ?? (() => true);
@@ -243,7 +240,7 @@ export class TcpProxy {
     this.#loss = null;
   }
 
-  /** The ends of a half-open connection hear nothing of each other. */
+  /** Neither side of a half-open connection notices when the other closes. */
   #ended(link: Link): void {
     if (link.isHalfOpen && !(link.client.destroyed && link.server.destroyed)) return;
     this.#end(link);

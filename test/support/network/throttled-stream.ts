@@ -1,11 +1,11 @@
 import type { Socket } from 'node:net';
 
-/** How a slow wire carries bytes. */
+/** The speed of a throttled connection. */
 export interface Pace {
-  /** How long each byte is under way at least. */
+  /** The minimum delay of each byte. */
   readonly delayMs: number;
   readonly bytesPerSecond: number;
-  /** The longest piece that arrives at a time, so that messages come in parts. */
+  /** The maximum chunk size, so that messages arrive in fragments. */
   readonly pieceBytes: number;
 }
 
@@ -14,7 +14,7 @@ interface Piece {
   readonly dueMs: number;
 }
 
-/** One direction of a connection. Bytes arrive in their order, whatever pace was set meanwhile. */
+/** One direction of a connection. Bytes stay in order even if the pace changes. */
 export class ThrottledStream {
   readonly #underWay: Piece[] = [];
   #timer: NodeJS.Timeout | null = null;
@@ -39,13 +39,13 @@ export class ThrottledStream {
     this.#timer ??= this.#next();
   }
 
-  /** Lets everything arrive that is under way. */
+  /** Delivers all buffered bytes now. */
   hurry(): void {
     this.#stopTimer();
     for (const { bytes } of this.#underWay.splice(0)) this.end.write(bytes);
   }
 
-  /** Loses everything that is under way. */
+  /** Drops all buffered bytes. */
   drop(): void {
     this.#stopTimer();
     this.#underWay.length = 0;

@@ -13,7 +13,7 @@ export function chromiumPath(env = process.env): string | null {
   return folders.flatMap((folder) => NAMES.map((name) => join(folder, name))).find(existsSync) ?? null;
 }
 
-/** A headless Chromium with a profile of its own, which asks nobody but the tests for anything. Closed with the test. */
+/** Starts a headless Chromium with a new profile and no background traffic. It is closed when the test ends. */
 export async function startChromium(executablePath: string): Promise<Browser> {
   const browser = await chromium.launch({
     executablePath,

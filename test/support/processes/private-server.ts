@@ -1,16 +1,16 @@
 import { waitFor } from '../eventually.js';
 import { ServerChild } from './server-process.js';
 
-/** A database server of a test's own, on a port of its own; its files stay when it is killed. */
+/** A private database server on a free port. Its files survive a kill. */
 export interface PrivateServer {
   readonly port: number;
-  /** Starts it, and resolves when it takes connections. */
+  /** Starts it, and resolves when it accepts connections. */
   start(): Promise<void>;
-  /** Ends all of its processes by SIGKILL, in the middle of whatever they do. */
+  /** Sends SIGKILL to all of its processes. */
   kill(): Promise<void>;
-  /** Stops all of its processes where they are; its connections stay open, and nobody answers. */
+  /** Freezes all of its processes. Connections stay open but get no response. */
   freeze(): void;
-  /** Lets them go on. */
+  /** Resumes the frozen processes. */
   resume(): void;
   /** The process that was started last, null before the first start. */
   readonly pid: number | null;
@@ -22,14 +22,14 @@ export interface PrivateServerOptions {
   readonly name: string;
   readonly port: number;
   readonly command: readonly [string, ...string[]];
-  /** What the server prints when it takes connections. */
+  /** What the server prints when it accepts connections. */
   readonly ready: RegExp;
   readonly removeFiles: () => void;
 }
 
 const START_DEADLINE_MS = 120_000;
 
-/** Starts a server that has no owner yet. One that does not come up is removed: its processes would keep this one alive. */
+/** Starts a server, and removes it if that fails, because its processes would keep this one alive. */
 export async function started<Server extends PrivateServer>(server: Server): Promise<Server> {
   try {
     await server.start();

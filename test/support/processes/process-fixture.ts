@@ -12,9 +12,9 @@ import { WorkerProcess } from './worker-process.js';
 export interface StartWorkerOptions {
   readonly leaseSeconds: number;
   readonly args?: readonly string[];
-  /** The file that lets this worker's jobs of kind "hold" go on. */
+  /** The file that releases this worker's jobs of kind "hold". */
   readonly holdFile?: string;
-  /** Variables of this fixture's own. */
+  /** Extra environment variables for this fixture. */
   readonly env?: Readonly<Record<string, string>>;
 }
 
@@ -30,7 +30,7 @@ async function connectTo(connection: SqlConnectionOptions): Promise<MikroORM> {
   return postgresql.MikroORM.init({ ...common, ...address, dbName: database });
 }
 
-/** A SQL database, a queue over it in the test's own process, and workers in processes of theirs. */
+/** A SQL database, a queue in the test's process, and workers in child processes. */
 export class ProcessFixture {
   readonly #folder = temporaryFolder();
   readonly workers: WorkerProcess[] = [];
@@ -87,7 +87,7 @@ export class ProcessFixture {
     return worker;
   }
 
-  /** Lets the jobs go on that wait for this file. */
+  /** Releases the jobs that wait for this file. */
   letGo(holdFile = 'hold'): void {
     writeFileSync(join(this.#folder.path, holdFile), '');
   }
@@ -100,7 +100,7 @@ export class ProcessFixture {
     return this.history().filter((line) => line.event === event && (pid === undefined || line.pid === pid));
   }
 
-  /** Waits for so many lines of an event; a worker that ended meanwhile is shown with what it printed. */
+  /** Waits for a number of entries of an event. If a worker exits first, the error includes its output. */
   async seen(event: string, count = 1, pid?: number): Promise<readonly HistoryLine[]> {
     try {
       return await waitFor(`${count} × ${event}`, () => {

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
 import { waitFor } from '../eventually.js';
 
-/** A folder of the test's own, and the environment that keeps everything the sample writes inside of it. */
+/** A temporary folder, and the environment that makes the sample write only there. */
 export async function sampleFolder(): Promise<{
   readonly env: Readonly<Record<string, string>>;
   read(file: 'outbox.log' | 'reports.log'): string;
@@ -26,7 +26,9 @@ export async function sampleFolder(): Promise<{
   };
 }
 
-/** A script of the repository as a process, with what it printed. Ended when the test ends, in order where it can be. */
+/**
+ * Runs a script of the repository and captures its output. It is stopped when the test ends, gracefully if possible.
+ */
 export class SampleProcess {
   readonly child: ChildProcess;
   output = '';
@@ -55,7 +57,7 @@ export class SampleProcess {
     return this.#exited;
   }
 
-  /** Waits until it printed something; answers the first group, or all of it. */
+  /** Waits for matching output, and returns the first group or the whole match. */
   async printed(pattern: RegExp): Promise<string> {
     try {
       const match = await waitFor(String(pattern), () => pattern.exec(this.output) ?? undefined, 60_000);
@@ -67,7 +69,7 @@ export class SampleProcess {
 
   async #end(): Promise<void> {
     if (this.child.exitCode !== null || this.child.signalCode !== null) return;
-    // In order first: scripts/start.mjs has children that a SIGKILL would leave behind.
+    // Try a graceful stop first, because SIGKILL would orphan the children of scripts/start.mjs.
     this.child.kill('SIGTERM');
     const timer = setTimeout(() => this.child.kill('SIGKILL'), 10_000);
     await this.#exited;

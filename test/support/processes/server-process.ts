@@ -9,12 +9,12 @@ export function asUser(user: string, command: readonly string[]): readonly [stri
   return ['setpriv', `--reuid=${user}`, `--regid=${user}`, '--clear-groups', '--', ...command];
 }
 
-/** Runs a command to its end, while other trials of this process go on; an error of it holds what it printed. */
+/** Runs a command asynchronously, so that other fault runs continue. An error includes the command's output. */
 export async function runToEnd([command, ...args]: readonly [string, ...string[]]): Promise<void> {
   await promisify(execFile)(command, args, { cwd: '/' });
 }
 
-/** A server's process with all that it starts. */
+/** A server process and its descendants. */
 export class ServerChild {
   readonly child: ChildProcess;
   output = '';
@@ -37,7 +37,7 @@ export class ServerChild {
   /** Kills the process, and those that it started, which may have process groups of their own. */
   async kill(): Promise<void> {
     if (this.ended || this.child.pid === undefined) return;
-    // Once it stands still it starts no more of them: one that is left over would keep the next server out.
+    // Freeze it first, so that it starts no more children. A leftover child would block the next server.
     this.child.kill('SIGSTOP');
     const started = childrenOf(this.child.pid);
     this.child.kill('SIGKILL');
@@ -66,7 +66,7 @@ function signalIfThere(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal);
   } catch {
-    // It ended by itself.
+    // It has already exited.
   }
 }
 

@@ -5,7 +5,7 @@ import { HistoryReader } from './history-reader.js';
 import { temporaryFolder } from '../sql/sqlite-queue.js';
 import { type LoggedLine, WorkerProcess } from './worker-process.js';
 
-/** Workers in processes of their own over a server, and the history that they write. */
+/** Worker processes on one server, and the history that they write. */
 export class ServerWorkers {
   readonly #folder = temporaryFolder();
   readonly #historyFile = join(this.#folder.path, 'history');
@@ -30,7 +30,7 @@ export class ServerWorkers {
     return worker;
   }
 
-  /** Tells every worker to stop, and answers their exit codes. */
+  /** Sends SIGTERM to every worker and returns the exit codes. */
   stop(): Promise<readonly (number | null)[]> {
     for (const worker of this.workers) worker.signal('SIGTERM');
     return Promise.all(this.workers.map((worker) => worker.exit()));
@@ -41,7 +41,7 @@ export class ServerWorkers {
     return this.workers.flatMap((worker) => worker.logged()).filter(({ level }) => levels.includes(level));
   }
 
-  /** What the workers printed that is no log line. */
+  /** The workers' output other than log lines. */
   printed(): readonly string[] {
     return this.workers.flatMap(({ output }) =>
       output.split('\n').filter((line) => line !== '' && !line.startsWith('{')),

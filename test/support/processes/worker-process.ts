@@ -15,7 +15,7 @@ export interface LoggedLine {
   readonly message: { readonly event?: string; readonly [field: string]: unknown };
 }
 
-/** A worker in a process of its own, with what it printed. */
+/** A worker process and its output. */
 export class WorkerProcess {
   readonly child: ChildProcess;
   output = '';
@@ -55,7 +55,7 @@ export class WorkerProcess {
     return this.#exited;
   }
 
-  /** For the end of a test: ends the process whatever it does. */
+  /** Kills the process at the end of a test. */
   async kill(): Promise<void> {
     if (this.child.exitCode === null && this.child.signalCode === null) this.child.kill('SIGKILL');
     await this.#exited;

@@ -26,15 +26,15 @@ const METHOD_FRAME = 1;
 const HEAD_BYTES = 7;
 const FRAME_END = 0xce;
 
-/** One frame as it travels, and what it asks for or answers. */
+/** One frame, with the method that it carries. */
 export interface AmqpFrame {
   readonly bytes: Buffer;
   readonly channel: number;
-  /** null for what is no method, and for methods that no test looks at. */
+  /** Null for other frame types and for methods that no test needs. */
   readonly method: AmqpMethod | null;
 }
 
-/** Cuts what one side sends into frames; gets the chunks in order. The greeting of a connection counts as a frame. */
+/** Splits the chunks from one side into frames. The protocol header counts as a frame. */
 export function frameReader(): (chunk: Buffer) => AmqpFrame[] {
   let rest = Buffer.alloc(0);
   return (chunk) => {
@@ -64,7 +64,7 @@ function frameOf(bytes: Buffer): AmqpFrame {
 export function namesIn({ bytes, method }: AmqpFrame): readonly string[] {
   const count = method === 'basic.publish' ? 2 : 1;
   const names: string[] = [];
-  // Class, method, and a short that means nothing any more.
+  // Skip the class, the method and a reserved short.
   let at = HEAD_BYTES + 6;
   while (names.length < count) {
     const length = bytes.readUInt8(at);
@@ -74,7 +74,7 @@ export function namesIn({ bytes, method }: AmqpFrame): readonly string[] {
   return names;
 }
 
-/** The frame by which a client ends its connection as it should. */
+/** The frame that closes a connection gracefully. */
 export function connectionClose(): Buffer {
   const payload = Buffer.alloc(11);
   payload.writeUInt16BE(10, 0);
@@ -87,8 +87,8 @@ export function connectionClose(): Buffer {
 }
 
 /**
- * Tells in the frames of AMQP what publishes and what acknowledges. A publish is answered by a confirmation; an
- * acknowledgement by nothing, so that only its request can be lost.
+ * Detects publishes and acks in AMQP frames. A publish gets a confirm. An ack gets no response, so only the request can
+ * be lost.
  */
 export function amqpRequests(): RequestReader {
   const read = frameReader();
@@ -104,7 +104,7 @@ export function amqpRequests(): RequestReader {
   };
 }
 
-/** Tells the confirmations among what a broker sends. */
+/** Detects confirms in the frames from a broker. */
 export function amqpConfirmations(): AnswerReader {
   const read = frameReader();
   return (chunk) => read(chunk).some(({ method }) => method === 'basic.ack' || method === 'basic.nack');

@@ -4,19 +4,16 @@ import { type Relay, TcpProxy, type Wire } from '../network/tcp-proxy.js';
 
 export type Side = 'client' | 'server';
 
-/** A frame that is waited for, and what becomes of it. */
+/** A frame to wait for, and what to do with it. */
 export interface Step {
   readonly from: Side;
   readonly method: AmqpMethod | readonly AmqpMethod[];
   readonly matches?: (frame: AmqpFrame) => boolean;
-  /**
-   * `pass`: it goes on its way. `cut`: it does not, and its connection ends. `hold`: it and all that follows, either way,
-   * waits for `release()`.
-   */
+  /** `pass` forwards it. `cut` drops it and closes the connection. `hold` buffers both directions until `release()`. */
   readonly fate: 'pass' | 'cut' | 'hold';
 }
 
-/** Writes a frame anew, in as many bytes; undefined leaves it as it is. */
+/** Returns a replacement frame of the same length, or undefined to keep the frame. */
 export type Rewrite = (frame: AmqpFrame) => Buffer | undefined;
 
 interface Script {
@@ -33,14 +30,14 @@ interface State {
   readonly declared: Set<string>;
 }
 
-/** What a connection is at the proxy. */
+/** The proxy's state for one connection. */
 interface Line {
   readonly wire: Wire;
-  /** The server has answered to the end of the connection; null while nobody has asked for it. */
+  /** Called when the server confirms the close. Null until a close is requested. */
   closed: (() => void) | null;
 }
 
-/** A wire to RabbitMQ that knows what it carries, frame by frame. */
+/** A proxy for RabbitMQ that parses AMQP frames. */
 export class AmqpProxy {
   readonly #tcp: TcpProxy;
   readonly #lines: Set<Line>;
@@ -62,14 +59,14 @@ export class AmqpProxy {
     return new AmqpProxy(await TcpProxy.open({ host, port, relay }), lines, state);
   }
 
-  /** The same URL, by way of this proxy. */
+  /** The same URL, through this proxy. */
   through(server: URL): string {
     const through = new URL(server);
     through.host = `127.0.0.1:${this.#tcp.port}`;
     return through.href;
   }
 
-  /** The queues that were declared by way of this proxy. */
+  /** The queues that were declared through this proxy. */
   get declared(): readonly string[] {
     return [...this.#state.declared];
   }
@@ -79,7 +76,7 @@ export class AmqpProxy {
     return this.#lines.size;
   }
 
-  /** Waits for these frames one after the other, on any connection; resolves when the last has come. One script a time. */
+  /** Waits for these frames in order, on any connection. Only one script can be active. */
   script(...steps: readonly Step[]): Promise<void> {
     return new Promise((happened) => (this.#state.script = { steps: [...steps], happened }));
   }
@@ -92,12 +89,12 @@ export class AmqpProxy {
     return this.script({ ...publish, fate: 'pass' }, { ...confirmation, fate: 'cut' });
   }
 
-  /** From now on the client's frames arrive as they are written anew. */
+  /** Rewrites the client's frames from now on. */
   rewrite(rewrite: Rewrite): void {
     this.#state.rewrite = rewrite;
   }
 
-  /** Lets go what a step has held. */
+  /** Forwards what a step has held. */
   release(): void {
     const held = this.#state.held ?? [];
     this.#state.held = null;
@@ -105,8 +102,8 @@ export class AmqpProxy {
   }
 
   /**
-   * Ends every connection in the client's name; the client sees it cut. Resolves when both have noticed: the server has
-   * closed the channels, so that all that was unacknowledged is back on its queue.
+   * Closes every connection on behalf of the client, which sees a cut. Resolves when both sides have noticed, so all
+   * unacked messages have been requeued.
    */
   async disconnect(): Promise<void> {
     await Promise.all(
@@ -170,7 +167,7 @@ function relayOf(wire: Wire, lines: Set<Line>, state: State): Relay {
   return { fromClient: reader('client'), fromServer: reader('server') };
 }
 
-/** What the script says of a frame; `pass` where it says nothing. */
+/** The script's action for a frame. Defaults to `pass`. */
 function met(state: State, side: Side, frame: AmqpFrame): Step['fate'] {
   const { script } = state;
   const step = script?.steps[0];

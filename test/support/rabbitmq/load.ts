@@ -10,12 +10,12 @@ import { LabelledJob, WorkerFixture } from '../worker/worker-fixture.js';
 const PUSHERS = 5;
 const PAUSE_MS = 5;
 
-/** Pushes over one backend and works over another, as two processes would, and keeps account of both. */
+/** Pushes through one backend and works through another, like two processes, and records the results. */
 export class RabbitMqLoad {
   readonly bench: WorkerFixture<RabbitMqBackend>;
   /** Ids of the jobs whose push resolved. */
   readonly accepted = new Set<string>();
-  /** Ids of the jobs whose success was told, and how often. */
+  /** How often each job id was reported as successful. */
   readonly done = new Map<string, number>();
   /** Pushes that rejected. */
   rejected = 0;
@@ -40,7 +40,7 @@ export class RabbitMqLoad {
     this.#result = worker.run();
   }
 
-  /** Pushes until `finish()`; what rejects is counted, whatever it is. */
+  /** Pushes until `finish()`, and counts every rejection. */
   push(options: PushOptions = {}): void {
     const queue = queueOver(this.pusher);
     const one = async (): Promise<void> => {
@@ -64,7 +64,7 @@ export class RabbitMqLoad {
     await waitFor(`${jobs} jobs more to be done`, () => this.done.size >= goal, deadlineMs);
   }
 
-  /** Ends the pushes, waits for the end of all that was accepted, and stops the worker. */
+  /** Stops pushing, waits for all accepted jobs, and stops the worker. */
   async finish(): Promise<WorkerResult> {
     this.#pushing.abort();
     await this.#pushers;

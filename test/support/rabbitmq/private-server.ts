@@ -9,7 +9,7 @@ import { ServerChild } from '../processes/server-process.js';
 import { temporaryFolder } from '../sql/sqlite-queue.js';
 import type { Control } from './servers.js';
 
-/** The scripts themselves: the commands on the PATH take root to another user, who has no way into the folder. */
+/** Use the scripts directly. The wrappers on the PATH switch from root to a user that cannot access the folder. */
 const BIN = process.env['KINETIS_TEST_RABBITMQ_BIN'] ?? '/usr/lib/rabbitmq/bin';
 
 export interface PrivateRabbitmq extends PrivateServer {
@@ -55,8 +55,7 @@ export async function startPrivateCluster(
 }
 
 /**
- * A RabbitMQ of a test's own: node, ports, port mapper, cookie and folder are its own. `settings` are lines of
- * rabbitmq.conf.
+ * A private RabbitMQ with its own node, ports, port mapper, cookie and folder. `settings` are lines of rabbitmq.conf.
  */
 export async function newPrivateRabbitmq(
   settings: readonly string[] = [],
@@ -114,7 +113,7 @@ function environmentOf(folder: string, { distribution, epmd }: Ports) {
     RABBITMQ_DIST_PORT: String(distribution),
     ERL_EPMD_PORT: String(epmd),
     ERL_EPMD_ADDRESS: '127.0.0.1',
-    // Else what this machine configures its own server with.
+    // Ignore the configuration of this machine's own server.
     RABBITMQ_CONF_ENV_FILE: '/dev/null',
     RABBITMQ_CONFIG_FILE: join(folder, 'rabbitmq.conf'),
     RABBITMQ_ENABLED_PLUGINS_FILE: join(folder, 'enabled_plugins'),
@@ -122,7 +121,7 @@ function environmentOf(folder: string, { distribution, epmd }: Ports) {
     RABBITMQ_LOG_BASE: join(folder, 'log'),
     RABBITMQ_LOGS: '-',
     RABBITMQ_PID_FILE: join(folder, 'pid'),
-    // So that the process that is started is the server itself, not a script around it; it must not read then.
+    // Makes the script exec the server instead of wrapping it. The server must then not read from stdin.
     RABBITMQ_ALLOW_INPUT: '1',
     RABBITMQ_SERVER_START_ARGS: '-noinput',
     ERL_FLAGS: '-kernel inet_dist_use_interface {127,0,0,1}',

@@ -24,7 +24,7 @@ export function useVhost(): TestVhost {
   return vhost as TestVhost;
 }
 
-/** A backend of its own, as another process would have it; closed when the test ends. */
+/** Opens a separate backend, which is closed when the test ends. */
 export async function openRabbitMq(
   url: URL | string | readonly string[],
   options: RabbitMqOptions = {},
@@ -38,14 +38,14 @@ export async function openRabbitMq(
   return backend;
 }
 
-/** A wire to a server, gone when the test ends. */
+/** Opens a proxy to a server, which is closed when the test ends. */
 export async function openWire(server: URL, whenFinished: WhenFinished = onTestFinished): Promise<AmqpProxy> {
   const wire = await AmqpProxy.open(server);
   whenFinished(() => wire.close());
   return wire;
 }
 
-/** A connection of the client library alone, for a test that looks past the queue. */
+/** A plain amqplib connection, for inspecting the broker directly. */
 export async function plainConnection(url: URL): Promise<ChannelModel> {
   const connection = await connect(url.href);
   connection.on('error', () => undefined);
@@ -58,7 +58,10 @@ export async function plainChannel(url: URL): Promise<Channel> {
   return (await plainConnection(url)).createChannel();
 }
 
-/** How many consumers a queue has, 0 where it is not there: by a channel of its own, which that would close. */
+/**
+ * Counts a queue's consumers, or returns 0 if it does not exist. It uses a new channel, because a missing queue closes
+ * it.
+ */
 export async function consumersOf(connection: ChannelModel, queue: string): Promise<number> {
   const channel = await connection.createChannel();
   channel.on('error', () => undefined);
@@ -71,7 +74,7 @@ export async function consumersOf(connection: ChannelModel, queue: string): Prom
   }
 }
 
-/** Acknowledges what is ready now, and answers how often each id came. */
+/** Acks all ready jobs and returns the number of deliveries per id. */
 export async function drain(backend: RabbitMqBackend, queue: string): Promise<Map<string, number>> {
   const times = new Map<string, number>();
   for (;;) {
@@ -82,7 +85,7 @@ export async function drain(backend: RabbitMqBackend, queue: string): Promise<Ma
   }
 }
 
-/** Acknowledges what comes until there were so many, and what is ready then; answers how often each id came. */
+/** Acks jobs until `count` have arrived and no more are ready. Returns the number of deliveries per id. */
 export async function drainAll(
   backend: RabbitMqBackend,
   queue: string,
@@ -114,7 +117,7 @@ export function nextItem(backend: RabbitMqBackend, queue: string): Promise<Reser
   return waitFor(`an item of ${queue}`, async () => (await backend.reserve([queue], 1))[0]);
 }
 
-/** Declares it as it stands, by the client library alone. */
+/** Declares a topology with plain amqplib. */
 export async function declare(channel: Channel, topology: Topology): Promise<void> {
   for (const step of topology) {
     if (step.kind === 'queue') {

@@ -8,7 +8,7 @@ export function rabbitmqTestUrl(): URL {
   return new URL(process.env['KINETIS_TEST_RABBITMQ_URL'] || 'amqp://guest:guest@127.0.0.1:5672');
 }
 
-/** Asks a server's own command; answers what it printed. */
+/** Runs rabbitmqctl and returns its output. */
 export type Control = (...args: readonly string[]) => Promise<string>;
 
 /**

@@ -6,12 +6,12 @@ import { PrivateRedis } from './private-server.js';
 const SLOTS = 16_384;
 const MASTERS = 3;
 
-/** A cluster of three masters of a test's own. */
+/** A private cluster of three masters. */
 export interface PrivateRedisCluster {
   readonly nodes: readonly { readonly host: string; readonly port: number }[];
-  /** A plain client, for a test that looks past the queue. */
+  /** A plain client, for inspecting the server directly. */
   readonly client: Cluster;
-  /** Lets the nodes tell everybody other ports than those that they listen on; resolves when all of them do. */
+  /** Makes the nodes announce other ports than they listen on, and resolves when all of them do. */
   announce(ports: readonly number[]): Promise<void>;
   /** Ends one of the nodes as a crash would. */
   kill(node: number): Promise<void>;

@@ -5,7 +5,7 @@ import { waitFor } from '../eventually.js';
 import { freePorts } from '../network/free-port.mjs';
 import { temporaryFolder } from '../sql/sqlite-queue.js';
 
-/** A Redis of a test's own, on a port and a folder of its own. It keeps its port when it is started again. */
+/** A private Redis with its own port and folder. It keeps its port across restarts. */
 export class PrivateRedis {
   private child: ChildProcess | null = null;
   private readonly folder = temporaryFolder();
@@ -72,12 +72,12 @@ export class PrivateRedis {
     await ended;
   }
 
-  /** Stops it where it is: its connections stay open, and nobody answers. */
+  /** Freezes it. Connections stay open but get no response. */
   freeze(): void {
     this.child?.kill('SIGSTOP');
   }
 
-  /** Lets it go on. */
+  /** Resumes it after `freeze()`. */
   resume(): void {
     this.child?.kill('SIGCONT');
   }

@@ -2,17 +2,17 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { Queue } from '../../../lib/queue/index.js';
 import { Work } from '../apps/work.job.js';
 
-/** Rejections that say: nothing was stored. */
+/** Error codes that guarantee that nothing was stored. */
 const NOT_STORED = ['QUEUE_CONNECTION_FAILED', 'QUEUE_SERVER_REFUSED'];
 const PAUSE_MS = 5;
 
-/** Pushes as long as it may, and keeps account of what was answered. */
+/** Pushes continuously and records the outcomes. */
 export class RedisPusher {
   /** Ids of the jobs whose push resolved. */
   readonly accepted = new Set<string>();
-  /** Numbers of the jobs of which the push said that they are not stored. */
+  /** Numbers of the jobs that were certainly not stored. */
   readonly refused = new Set<number>();
-  /** How many pushes did not know what became of them. */
+  /** The number of pushes with an unknown outcome. */
   unknown = 0;
   #n = 0;
 

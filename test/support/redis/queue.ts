@@ -9,7 +9,7 @@ import { deleteKeys, plainClient, redisTestUrl } from './servers.js';
 
 export { idOf, newJob } from '../backends/jobs.js';
 
-/** A prefix of a test's own on the tests' server; what stands under it is deleted when the test ends. */
+/** A new prefix on the shared server. Its keys are deleted when the test ends. */
 export function newPrefix(): { readonly prefix: string; readonly client: Redis } {
   const prefix = `kinetis_test_${randomBytes(6).toString('hex')}`;
   const client = plainClient();
@@ -23,7 +23,7 @@ export function newPrefix(): { readonly prefix: string; readonly client: Redis }
 /** Only a hang takes this long. The default of five seconds can pass on a busy machine. */
 export const LONG_TIMEOUT = { commandTimeoutMs: 40_000 } as const;
 
-/** A backend of its own, as another process would have it; closed when the test ends. */
+/** Opens a separate backend, which is closed when the test ends. */
 export async function openRedis(options: RedisOptions): Promise<RedisBackend> {
   const isSomewhere = options.url ?? options.options ?? options.cluster ?? options.client;
   const where = isSomewhere === undefined ? { url: redisTestUrl().href } : {};
@@ -34,7 +34,7 @@ export async function openRedis(options: RedisOptions): Promise<RedisBackend> {
   return backend;
 }
 
-/** A Redis of the test's own, gone when the test ends. */
+/** Starts a private Redis, which is removed when the test ends. */
 export async function privateRedis(options: readonly string[] = []): Promise<PrivateRedis> {
   const server = await PrivateRedis.start(options);
   onTestFinished(() => server.remove());

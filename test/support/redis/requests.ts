@@ -4,7 +4,7 @@ import type { AnswerReader, RequestReader } from '../network/tcp-proxy.js';
 /** The first byte of an error. */
 const ERROR = '-'.charCodeAt(0);
 
-/** Tells in the bytes of Redis' protocol what stores or settles a job; a script's one answer says that it is done. */
+/** Detects the Redis requests that store or settle a job. A script's response confirms its write. */
 export function redisRequests(): RequestReader {
   return (chunk) => {
     const bytes = chunk.toString('latin1');
@@ -16,7 +16,7 @@ export function redisRequests(): RequestReader {
   };
 }
 
-/** Tells what may be the answer to a change: an error, such as that of a script which the server does not know yet, is none. */
+/** Detects responses to writes. An error, such as NOSCRIPT, does not count. */
 export function redisAnswers(): AnswerReader {
   return (chunk) => chunk[0] !== ERROR;
 }

@@ -6,7 +6,7 @@ export function redisTestUrl(): URL {
   return new URL(process.env['KINETIS_TEST_REDIS_URL'] || 'redis://127.0.0.1:6379');
 }
 
-/** A plain client, for a test that looks past the queue. */
+/** A plain client, for inspecting the server directly. */
 export function plainClient(url: URL = redisTestUrl()): Redis {
   return new Redis(url.href);
 }
@@ -20,7 +20,7 @@ export async function keysOf(client: Redis | Cluster, prefix: string): Promise<s
   return keys;
 }
 
-/** Deletes what stands under a prefix, which must be one of a test. */
+/** Deletes every key with a prefix, which must contain "test". */
 export async function deleteKeys(client: Redis | Cluster, prefix: string): Promise<void> {
   if (!prefix.includes('test'))
     throw new Error(`Expected a prefix that contains "test", but got "${prefix}".`);
@@ -28,7 +28,7 @@ export async function deleteKeys(client: Redis | Cluster, prefix: string): Promi
   await Promise.all(keys.map((key) => client.unlink(key)));
 }
 
-/** The rights that docs/redis.md gives a user of the queue, as words of ACL SETUSER, and those that a cluster adds. */
+/** The ACL SETUSER rules that docs/redis.md lists for a queue user, and the extra ones for a cluster. */
 export function documentedPermissions(): {
   readonly rules: readonly string[];
   readonly onCluster: readonly string[];

@@ -6,7 +6,7 @@ import { onTestFinished } from 'vitest';
 import type { SqlConnectionOptions } from '../../../lib/sql.js';
 
 export interface SqlChild {
-  /** Sends a command and resolves with the answer. */
+  /** Sends a command and resolves with the response. */
   ask(command: string): Promise<unknown>;
   /** Lets the process end by itself and resolves with its exit code. */
   end(): Promise<number | null>;

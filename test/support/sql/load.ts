@@ -46,9 +46,9 @@ function settlementsOf(fate: Fate, receipt: unknown): readonly Settlement[] {
   }
 }
 
-/** Pushers, reservers and promoters that are in each other's way, and the account of what became of every job. */
+/** Concurrent pushers, reservers and promoters, with a record of every job's outcome. */
 export class ServerLoad {
-  /** Numbers of the jobs that were accepted, and how often each was ended for good. */
+  /** For each accepted job number, how often it was acked or failed. */
   readonly ended = new Map<number, number>();
   /** Errors that somebody saw. */
   readonly errors: unknown[] = [];
@@ -95,7 +95,7 @@ export class ServerLoad {
       await this.#try(async () => {
         const outcomes = await backend.store(numbers.map((n) => jobOf(n)));
         for (const [index, outcome] of outcomes.entries()) {
-          // A reserver may have ended it before its push was answered.
+          // A reserver may have finished the job before its push returned.
           const n = numbers[index] ?? 0;
           if (outcome.status === 'applied') this.ended.set(n, this.ended.get(n) ?? 0);
           else this.#notApplied(outcome);
@@ -114,7 +114,7 @@ export class ServerLoad {
     }
   }
 
-  /** Makes delayed jobs ready before their time, beside the reserves that bring back what is due. */
+  /** Promotes delayed jobs early, concurrently with the reserves that promote due jobs. */
   async promote(backend: BrowsingBackend): Promise<void> {
     while (!this.#idle) {
       await this.#try(async () => {
@@ -126,7 +126,7 @@ export class ServerLoad {
     }
   }
 
-  /** Settles what was reserved in one call, so that one step holds rows of every kind. */
+  /** Settles a whole reservation in one call, so that one transaction locks rows of every kind. */
   async #settle(backend: QueueBackend, items: readonly ReservedItem[]): Promise<void> {
     this.tally.deliveries += items.length;
     const planned = items.flatMap((item) => {

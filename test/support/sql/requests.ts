@@ -9,7 +9,7 @@ const JOB_WRITE = /\b(insert into|update|delete( from)?) \S*kinetis_queue_jobs\b
 /** Checks whether a write is allowed, and changes nothing. */
 const PROBE = /\bwhere (1 = 0|never = 1)\b/;
 const PUSH = /\binsert into \S*kinetis_queue_jobs\b/;
-/** What ends a delivery removes its row, and only what gives one back changes its deferrals. */
+/** An ack or a fail removes the row, and only a requeue changes the deferrals. */
 const SETTLEMENT = /\bdelete( from)? \S*kinetis_queue_jobs\b|\bdeferrals = coalesce\(given\b/;
 
 function purposeOf(texts: readonly string[]): RequestPurpose | null {
@@ -18,8 +18,7 @@ function purposeOf(texts: readonly string[]): RequestPurpose | null {
 }
 
 /**
- * Tells in the bytes of PostgreSQL's and MySQL's protocols what changes the queue's tables. A statement that was prepared
- * is known by its name from then on.
+ * Detects writes to the queue's tables in the PostgreSQL and MySQL protocols. It remembers prepared statements by name.
  */
 export function sqlRequests(): RequestReader {
   return readerOf(WRITE);

@@ -7,7 +7,7 @@ import { describe, onTestFinished } from 'vitest';
 import type { SqlServerConnectionOptions } from '../../../lib/sql.js';
 import { isTested } from '../servers.js';
 
-/** Where a server of the tests is, and who may make databases there. */
+/** The address of a test server, and a user who may create databases there. */
 export interface ServerAddress {
   readonly host: string;
   readonly port: number;
@@ -39,11 +39,11 @@ export interface ServerDriver {
   /** Whose dialect the server speaks. */
   readonly backend: 'postgres' | 'mariadb';
   readonly address: ServerAddress;
-  /** The number of the connection that asks. */
+  /** A query for the id of the current connection. */
   readonly ownId: string;
-  /** A statement that takes so long. */
+  /** A statement that sleeps. */
   sleep(seconds: number): string;
-  /** Ends the connection of that number. */
+  /** Kills the connection with that id. */
   kill(id: number): string;
   readonly open: (options: object) => Promise<ServerOrm>;
 }
@@ -62,7 +62,7 @@ const ofMysql = {
   kill: (id: number) => `kill ${id}`,
 } as const;
 
-/** MySQL itself, which refuses some of what MariaDB takes. */
+/** MySQL itself, which rejects some statements that MariaDB accepts. */
 export const mysqlServer: ServerDriver = {
   name: 'mysql',
   ...ofMysql,

@@ -1,4 +1,4 @@
-// An emulator of SQS in a process of its own, which can be stopped: `node sqs-emulator-process.mjs <port> <queue>…`
+// Runs the SQS emulator in a process that can be frozen: `node emulator-process.mjs <port> <queue>…`
 import { startFauxqs } from 'fauxqs';
 
 const [port, ...queues] = process.argv.slice(2);

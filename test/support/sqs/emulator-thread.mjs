@@ -1,4 +1,4 @@
-// An emulator of SQS in a thread of its own: it reads the time from `Date.now`, which can be moved here and nowhere else.
+// Runs the SQS emulator in a worker thread, so that its `Date.now` can be shifted without affecting the test.
 import { parentPort } from 'node:worker_threads';
 
 const now = Date.now;

@@ -1,6 +1,6 @@
 import type { SqsRule } from './gateway.js';
 
-/** The request never reaches SQS, or its answer never comes back. */
+/** Drops the request or its response. */
 export function lost(part: 'request' | 'answer'): SqsRule {
   return async (_call, pass) => {
     if (part === 'answer') await pass();
@@ -8,14 +8,14 @@ export function lost(part: 'request' | 'answer'): SqsRule {
   };
 }
 
-/** What an entry of a batch is answered when it alone fails. */
+/** The error for one failed entry of a batch. */
 export interface EntryFailure {
   readonly Code: string;
   readonly SenderFault: boolean;
   readonly Message?: string;
 }
 
-/** The entries at these places fail, and are not applied; the others are. */
+/** Fails the entries at these indexes, and applies the others. */
 export function entriesFail(places: readonly number[], failure: EntryFailure): SqsRule {
   return async ({ input }, pass) => {
     const { Entries = [] } = input;
@@ -27,7 +27,7 @@ export function entriesFail(places: readonly number[], failure: EntryFailure): S
   };
 }
 
-/** The service answers an error, and applies nothing. */
+/** Responds with an error and applies nothing. */
 export function refuses(status: number, code: string, message = 'No.'): SqsRule {
   return async () => ({ status, body: { __type: `com.amazonaws.sqs#${code}`, message } });
 }

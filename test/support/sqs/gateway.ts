@@ -31,7 +31,7 @@ export interface SqsAnswer {
   readonly body: { readonly [field: string]: unknown };
 }
 
-/** What becomes of a call: an answer, or `cut` for a connection that ends without one. */
+/** Returns the response to a call, or `cut` to close the connection without one. */
 export type SqsRule = (
   call: SqsCall,
   pass: (input?: SqsInput) => Promise<SqsAnswer>,
@@ -50,13 +50,13 @@ const DENIED: SqsRule = async () => ({ status: 403, body: { __type: 'com.amazona
 export const CHANGES = ['SendMessageBatch', 'DeleteMessageBatch', 'ChangeMessageVisibilityBatch'];
 
 /**
- * What stands between a client of SQS and the emulator: it remembers the calls, and makes what the emulator does not:
- * lost requests and answers, batches that fail in part, errors of the service.
+ * A proxy between an SQS client and the emulator. It records calls and injects faults: lost requests and responses,
+ * partly failed batches, and service errors.
  */
 export class SqsGateway {
-  /** In the order in which they came. */
+  /** In order of arrival. */
   readonly calls: SqsCall[] = [];
-  /** Whether a call is allowed; SQS answers the others that access is denied. */
+  /** Whether a call is allowed. Other calls get an access denied error. */
   guard: (call: SqsCall) => boolean = () => true;
   #armed: Armed[] = [];
   readonly #server: Server;
@@ -81,19 +81,19 @@ export class SqsGateway {
     return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
   }
 
-  /** The next call of one of these names goes by the rule. */
+  /** Applies the rule to the next call with one of these names. */
   next(names: readonly string[], rule: SqsRule): void {
     this.#armed.push({ names, rule });
   }
 
-  /** Every call of these names goes by the rule, until the returned function ends that. */
+  /** Applies the rule to every call with these names, until the returned function is called. */
   every(names: readonly string[], rule: SqsRule): () => void {
     const armed = { names, rule, stays: true };
     this.#armed.push(armed);
     return () => void (this.#armed = this.#armed.filter((other) => other !== armed));
   }
 
-  /** The next call of one of these names goes by the rule, and so do its retries. */
+  /** Applies the rule to the next call with one of these names, and to its retries. */
   nextWithRetries(names: readonly string[], rule: SqsRule): void {
     let first: string | undefined;
     const end = this.every(names, (call, pass) => {
@@ -109,7 +109,7 @@ export class SqsGateway {
     return promisify(this.#server.getConnections.bind(this.#server))();
   }
 
-  /** Names of the calls since then, for a look at what is asked and how often. */
+  /** The names of the calls from that index on. */
   namesSince(from = 0): readonly string[] {
     return this.calls.slice(from).map(({ name }) => name);
   }

@@ -9,18 +9,18 @@ import { SqsGateway } from './gateway.js';
 
 export { idOf, newJob } from '../backends/jobs.js';
 
-/** A backend of a test's own, behind a gateway of its own, with a queue. */
+/** A backend with its own gateway and queue. */
 export interface SqsFixture {
   readonly emulator: SqsEmulator;
   readonly gateway: SqsGateway;
   readonly backend: SqsBackend;
   readonly connection: QueueConnection;
   readonly api: Queue;
-  /** The name of a queue that is there and empty. */
+  /** The name of an existing, empty queue. */
   readonly queue: string;
   /** What the backend has warned of. */
   readonly warnings: readonly string[];
-  /** Moves the time of the emulator and that of the backend, whose clock otherwise stands still. */
+  /** Advances the clocks of the emulator and the backend. The backend's clock is otherwise frozen. */
   advance(seconds: number): Promise<void>;
 }
 

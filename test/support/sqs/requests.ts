@@ -6,7 +6,7 @@ const PURPOSES: Readonly<Record<string, RequestPurpose>> = {
 };
 const TARGET = /\r\nx-amz-target: ?amazonsqs\.(\w+)\r\n/i;
 
-/** Tells in the bytes of HTTP what stores or deletes a message. A request is alone on its connection till it is answered. */
+/** Detects the HTTP requests that store or delete a message. A connection carries one request at a time. */
 export function sqsRequests(): RequestReader {
   return (chunk) => {
     const action = TARGET.exec(chunk.toString('latin1'))?.[1] ?? '';

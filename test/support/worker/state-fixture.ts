@@ -19,11 +19,11 @@ const MOVING =
     ' ',
   );
 
-/** One that waits between its attempts. */
+/** A job with a backoff between attempts. */
 export class PatientJob extends LabelledJob {}
 Job({ args: ['label', 'secret'], backoff: 60 })(PatientJob);
 
-/** A worker over the memory backend with one job, each step of which is noted. */
+/** A worker on the memory backend with one job, whose every step is recorded. */
 export class StateFixture {
   readonly steps: Step[] = [];
   readonly bench: WorkerFixture<QueueBackend>;
@@ -46,7 +46,7 @@ export class StateFixture {
     return this.bench.events;
   }
 
-  /** Every event that there is. */
+  /** All event classes. */
   static readonly eventClasses = Object.entries(told)
     .filter(([name]) => name.startsWith('Job') && name !== 'JobEvent')
     .map(([, value]) => value as JobEventClass);
@@ -58,12 +58,12 @@ export class StateFixture {
     return state?.[0] ?? 'none';
   }
 
-  /** Lets time pass, which moves a job without being asked to. */
+  /** Advances the clock, which can change the job's state. */
   async pass(seconds: number): Promise<void> {
     await this.#note(null, async () => this.#opened.advance?.(seconds));
   }
 
-  /** Stores what no push would. */
+  /** Stores a raw item that no push would produce. */
   async storeRaw({ queue, header, body }: Pick<NewJob, 'queue' | 'header' | 'body'>): Promise<void> {
     await this.#opened.storeRaw?.({ queue, header: { ...header }, body });
   }

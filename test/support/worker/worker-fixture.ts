@@ -41,7 +41,7 @@ export interface ScopeHooks {
   dispose?: () => void | Promise<void>;
 }
 
-/** A worker over the scripted backend, or another, with everything that it tells recorded. */
+/** A worker whose events and logs are recorded. It uses the scripted backend by default. */
 export class WorkerFixture<B extends QueueBackend = ScriptedBackend> {
   readonly backend: B;
   readonly connection: QueueConnection;
@@ -50,7 +50,7 @@ export class WorkerFixture<B extends QueueBackend = ScriptedBackend> {
   readonly lines: LogLine[] = [];
   readonly events: AnyJobEvent[] = [];
   readonly hooks: ScopeHooks = {};
-  /** Labels of the jobs whose handler was begun, in order. */
+  /** Labels of the jobs whose handler started, in order. */
   readonly begun: string[] = [];
   opened = 0;
   disposed = 0;
@@ -106,7 +106,7 @@ export class WorkerFixture<B extends QueueBackend = ScriptedBackend> {
     return this.lines.filter((line) => line.event === event);
   }
 
-  /** Names of the events that were told, in order. */
+  /** Names of the emitted events, in order. */
   get told(): string[] {
     return this.events.map((event) => event.constructor.name);
   }

@@ -1,7 +1,7 @@
 import type { RetryOutcome, SettleOutcome, Settlement } from '../../../../lib/contract/index.js';
 import { ForwardingBackend } from './forwarding-backend.js';
 
-/** Removes a job that is given up on, though it says that it keeps failed jobs. */
+/** Removes a failed job although it claims to keep failed jobs. */
 export class DropsFailedJobs extends ForwardingBackend {
   override settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
     return super.settle(
@@ -14,7 +14,7 @@ export class DropsFailedJobs extends ForwardingBackend {
   }
 }
 
-/** Puts a failed job back and keeps it in the failed store too. */
+/** Retries a failed job but also keeps it among the failed jobs. */
 export class RetriesWithoutRemoving extends ForwardingBackend {
   override async retryFailed(id: string): Promise<RetryOutcome> {
     const failed = await super.findFailed(id);
@@ -38,7 +38,7 @@ export class RetriesWithoutRemoving extends ForwardingBackend {
   }
 }
 
-/** Takes a pause for a wish: what is there is handed out. */
+/** Delivers jobs from a paused queue. */
 export class ForgetsPauses extends ForwardingBackend {
   override async pauseQueue(): Promise<void> {}
 }

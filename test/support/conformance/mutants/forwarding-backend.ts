@@ -34,7 +34,7 @@ function hasEveryPart(backend: QueueBackend): backend is EveryPart {
   return [isClearing, canListQueues, canPause, keepsFailedJobs, canBrowse].every((has) => has(backend));
 }
 
-/** Hands every call on to a good backend; a mutant overrides the one that it breaks. */
+/** Forwards every call to a correct backend. A mutant overrides the method that it breaks. */
 export class ForwardingBackend
   implements ClearingBackend, ListingBackend, PausingBackend, FailedJobsBackend, BrowsingBackend
 {
@@ -133,12 +133,12 @@ export class ForwardingBackend
     return this.inner.close();
   }
 
-  /** Takes a delivery out of the good backend behind everyone's back. */
+  /** Silently removes a delivery from the correct backend. */
   protected async discard({ receipt }: ReservedItem): Promise<void> {
     await this.inner.settle([{ operation: 'ack', receipt, followUps: [] }]);
   }
 
-  /** Gives a delivery back to the good backend behind everyone's back. */
+  /** Silently requeues a delivery in the correct backend. */
   protected async giveBack({ receipt }: ReservedItem): Promise<void> {
     await this.inner.settle([{ operation: 'release', receipt, changes: {}, delaySeconds: 0 }]);
   }

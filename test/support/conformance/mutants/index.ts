@@ -134,7 +134,7 @@ export const mutants: { readonly [what: string]: Mutant } = {
   },
 };
 
-/** The memory backend, wrapped: in a mutant, or in nothing that changes it. */
+/** The memory backend, wrapped in a mutant or in a plain forwarder. */
 export function wrappedMemory(
   name: string,
   wrap: new (inner: QueueBackend) => QueueBackend = ForwardingBackend,
@@ -142,7 +142,7 @@ export function wrappedMemory(
   return {
     ...memoryHarness,
     name,
-    // On memory whatever is there is there at once.
+    // On memory, a stored job is visible immediately.
     patienceMs: 20,
     async open(options) {
       const store = await openMemory(options);

@@ -6,7 +6,7 @@ import {
 } from '../../../../lib/contract/index.js';
 import { ForwardingBackend } from './forwarding-backend.js';
 
-/** Brings an expired lease back on the attempt that it was lost on. */
+/** Redelivers after an expired lease without counting the attempt. */
 export class ReclaimsWithoutCounting extends ForwardingBackend {
   readonly #lost = new Map<string, number>();
   readonly #held = new Map<unknown, string>();
@@ -33,7 +33,7 @@ export class ReclaimsWithoutCounting extends ForwardingBackend {
   }
 }
 
-/** Gives the youngest job first. */
+/** Delivers the newest job first. */
 export class NewestFirst extends ForwardingBackend {
   override async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
     const all = await super.reserve(queues, 10_000);
@@ -59,7 +59,7 @@ export class IgnoresLimit extends ForwardingBackend {
   }
 }
 
-/** Looks first and leases later: whoever looks in between gets the same delivery. */
+/** Reads first and leases later, so a concurrent reserve gets the same delivery. */
 export class SharesDeliveries extends ForwardingBackend {
   #looking: Promise<readonly ReservedItem[]> | null = null;
 

@@ -1,12 +1,12 @@
 import type { ReservedItem, SettleOutcome, Settlement } from '../../../../lib/contract/index.js';
 import { ForwardingBackend } from './forwarding-backend.js';
 
-/** Tells one stored item from another: its body holds a random id and never changes. */
+/** Identifies a stored item by its body, which has a random id and never changes. */
 function bodyOf(item: ReservedItem): string {
   return String(item.body);
 }
 
-/** Acknowledges by the job alone: a worker that lost its lease removes the job from under the one that has it now. */
+/** Acks without a token, so a worker that lost its lease removes the job from the current holder. */
 export class IgnoresTokenOnAck extends ForwardingBackend {
   readonly #bodies = new Map<unknown, string>();
   readonly #current = new Map<string, unknown>();
@@ -31,7 +31,7 @@ export class IgnoresTokenOnAck extends ForwardingBackend {
   }
 }
 
-/** Answers that a job was released, and removes it. */
+/** Reports a release but removes the job. */
 export class LosesReleases extends ForwardingBackend {
   override settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
     return super.settle(
@@ -44,7 +44,7 @@ export class LosesReleases extends ForwardingBackend {
   }
 }
 
-/** Brings every released job back at once. */
+/** Ignores the delay of a release. */
 export class ForgetsReleaseDelays extends ForwardingBackend {
   override settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
     return super.settle(
@@ -55,7 +55,7 @@ export class ForgetsReleaseDelays extends ForwardingBackend {
   }
 }
 
-/** Takes an extension for a minimum: a lease is never shortened. */
+/** Never shortens a lease. */
 export class OnlyLengthensLeases extends ForwardingBackend {
   override settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
     return super.settle(
@@ -68,7 +68,7 @@ export class OnlyLengthensLeases extends ForwardingBackend {
   }
 }
 
-/** Answers a whole batch as stale when one entry of it was. */
+/** Reports a whole batch as stale if one entry is. */
 export class OneStaleSpoilsBatch extends ForwardingBackend {
   override async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
     const outcomes = await super.settle(settlements);

@@ -8,7 +8,7 @@ import {
 import type { Settlement, SettleOutcome } from '../../../../lib/contract/index.js';
 import { ForwardingBackend } from './forwarding-backend.js';
 
-/** Takes a job that falls due out of where it waits, and never puts it among the ready ones. */
+/** Removes a due job from the delayed jobs without making it ready. */
 export class DropsDueJobs extends ForwardingBackend {
   readonly #delayed = new Set<string>();
 
@@ -28,14 +28,14 @@ export class DropsDueJobs extends ForwardingBackend {
   }
 }
 
-/** Keeps time in whole seconds, and cuts what is left over. */
+/** Truncates times to whole seconds. */
 export class RoundsDelaysDown extends ForwardingBackend {
   override store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
     return super.store(jobs.map((job) => ({ ...job, delaySeconds: Math.floor(job.delaySeconds) })));
   }
 }
 
-/** Takes two jobs with the same class and arguments for one. */
+/** Treats two jobs with the same class and arguments as one. */
 export class MergesIdenticalJobs extends ForwardingBackend {
   readonly #seen = new Set<string>();
 
@@ -52,14 +52,14 @@ export class MergesIdenticalJobs extends ForwardingBackend {
   }
 }
 
-/** Stores a list from its end. */
+/** Stores a list in reverse order. */
 export class StoresListsBackwards extends ForwardingBackend {
   override async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
     return (await super.store(jobs.toReversed())).toReversed();
   }
 }
 
-/** Stores entry by entry until one is refused: what came before it stays. */
+/** Stores entries one by one, and keeps the earlier ones when one is rejected. */
 export class StoresUntilRefused extends ForwardingBackend {
   override async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
     const bad = jobs.findIndex(({ header }) => typeof header?.attempts !== 'number');
@@ -70,7 +70,7 @@ export class StoresUntilRefused extends ForwardingBackend {
   }
 }
 
-/** Refuses the entries of one queue, and stores those of the others. */
+/** Rejects the entries of one queue and stores the others. */
 export class StoresQueueByQueue extends ForwardingBackend {
   override async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
     const bad = new Set(
@@ -84,7 +84,7 @@ export class StoresQueueByQueue extends ForwardingBackend {
   }
 }
 
-/** Answers for a whole list what was true of its last entry only: the others are there. */
+/** Reports the last entry's outcome for the whole list, although the others were stored. */
 export class DeniesWhatItStored extends ForwardingBackend {
   override async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
     const good = jobs.filter(({ header }) => typeof header?.attempts === 'number');
@@ -171,7 +171,7 @@ export class ClearTakesReservations extends ForwardingBackend {
   }
 }
 
-/** Counts by what is stored: an expired reservation is a reserved job until somebody reclaims it. */
+/** Counts an expired lease as reserved until it is reclaimed. */
 export class CountsByStoredState extends ForwardingBackend {
   readonly #held = new Map<unknown, string>();
 

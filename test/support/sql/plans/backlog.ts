@@ -43,7 +43,7 @@ const FILL = {
     now: '(extract(epoch from statement_timestamp()) * 1000)::bigint',
     text: (prefix: string) => `'${prefix}' || numbers.seq`,
     queue: `'q' || numbers.seq % 5`,
-    // The server takes statistics by itself some time after a table was filled: here they are a part of the test.
+    // The server would collect statistics by itself after a while. These tests control when it does.
     first: ['alter table kinetis_queue_jobs set (autovacuum_enabled = off)'],
     last: ['kinetis_queue_jobs', 'kinetis_queue_failed_jobs'].map(
       (table) => `alter table ${table} alter column seq restart with ${BACKLOG + 1}`,

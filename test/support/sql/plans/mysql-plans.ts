@@ -57,7 +57,7 @@ interface TableNode {
   readonly r_loops?: number;
 }
 
-/** Runs a statement, undone, and says what of its plan grows with the backlog. */
+/** Runs a statement, rolls it back, and returns the parts of its plan that grow with the backlog. */
 export async function growsOnMariadb(backlog: Backlog, name: StatementName): Promise<string[]> {
   const [row] = await backlog.undone(() => backlog.all(`analyze format=json ${textOf(name)}`));
   return growing(JSON.parse((row as { ANALYZE: string }).ANALYZE));
@@ -108,7 +108,7 @@ function rowsRead(tables: readonly TableNode[]): number {
   return tables.reduce((sum, { r_rows, r_loops }) => sum + (r_rows ?? 0) * (r_loops ?? 0), 0);
 }
 
-/** All objects within the plan that are so. */
+/** All objects in the plan that match. */
 function found<T = object>(plan: unknown, isSo: (node: object) => boolean): T[] {
   if (typeof plan !== 'object' || plan === null) return [];
   const within = Object.values(plan).flatMap((part) => found<T>(part, isSo));

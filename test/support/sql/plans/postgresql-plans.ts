@@ -69,7 +69,10 @@ interface PlanNode {
 
 const INSERTS: readonly StatementName[] = ['insert', 'insertUniform'];
 
-/** Runs a prepared statement, undone, and says what of its plan grows with the backlog. `mode`: a plan_cache_mode. */
+/**
+ * Runs a prepared statement, rolls it back, and returns the parts of its plan that grow with the backlog. `mode` is a
+ * plan_cache_mode.
+ */
 export async function growsOnPostgresql(
   backlog: Backlog,
   name: StatementName,
@@ -94,7 +97,7 @@ export async function growsOnPostgresql(
   }
 }
 
-/** What the dialect gives its insert statement for a hundred jobs: how it packs them is its own affair. */
+/** The values that the dialect passes to its insert statement for a hundred jobs, however it packs them. */
 async function insertValues(name: StatementName): Promise<readonly PlanValue[]> {
   const given: (readonly SqlValue[])[] = [];
   const session = {
@@ -134,7 +137,7 @@ function growing(plan: PlanNode): string[] {
   ];
 }
 
-/** More rows than a batch has, read from a table: to sort the names of queues, or what a statement was given, is no harm. */
+/** Flags reading more table rows than a batch has. Sorting queue names or parameters is harmless. */
 function sortsMuch(node: PlanNode): boolean {
   const [sorted] = node.Plans ?? [];
   return (sorted?.['Actual Rows'] ?? 0) > HELD.length && nodesOf(node).some(isOfBacklog);
