@@ -5,8 +5,10 @@ import type {
   StaleJobHandleException,
 } from '../contract/index.js';
 
-/** The fields of every event about a delivery. */
-export interface JobEventFields {
+export type JobEventFields = Pick<JobEvent, keyof JobEvent>;
+
+/** The base class of all events about a delivery. */
+export abstract class JobEvent {
   readonly id: string;
   /** The name under which the job is stored. */
   readonly class: string;
@@ -15,16 +17,6 @@ export interface JobEventFields {
   /** The number of this attempt, starting at 1. */
   readonly attempts: number;
   /** The name of the worker. */
-  readonly worker: string;
-}
-
-/** The base class of all events about a delivery. */
-export abstract class JobEvent implements JobEventFields {
-  readonly id: string;
-  readonly class: string;
-  readonly queue: string;
-  readonly connection: string;
-  readonly attempts: number;
   readonly worker: string;
 
   constructor(fields: JobEventFields) {

@@ -16,8 +16,7 @@ import { carrierOf, type TelemetryGuard } from './telemetry.js';
 export async function pushChain(pusher: Pusher, requests: readonly PushRequest[]): Promise<string[]> {
   const pushes = pusher.check(requests);
   const [first, ...later] = pushes;
-  if (first === undefined)
-    throw new InvalidQueueArgumentException('chain(): the list must have at least one job.');
+  if (first === undefined) throw new InvalidQueueArgumentException('chain(): pass at least one job.');
   for (const { call, definition, uniqueKey, options } of pushes) {
     if (uniqueKey !== null) {
       throw new InvalidQueueArgumentException(
@@ -28,7 +27,7 @@ export async function pushChain(pusher: Pusher, requests: readonly PushRequest[]
     // The later steps are stored inside the first job, so they need not repeat its transaction.
     if (options.transaction !== undefined) assertSameTransaction(call, options, first.options.transaction);
   }
-  await pusher.storeOne([first, ...later], (span) => encodePush(first, span, later.map(encodeStep)));
+  await pusher.storeOne([first, ...later], (push, span) => encodePush(push, span, later.map(encodeStep)));
   return pushes.map(({ id }) => id);
 }
 

@@ -5,9 +5,7 @@ import {
   InvalidQueueArgumentException,
   JobDeclarationException,
   MAX_BODY_BYTES,
-  METADATA,
   type NewJob,
-  parseArgument,
   type PushSpan,
   type QueueBackend,
   UnserializableJobException,
@@ -20,7 +18,7 @@ import {
   type JobInstance,
   uniqueKeyOf,
 } from '../jobs/index.js';
-import type { PushOptions } from './push-options.js';
+import { mergeMetadata, type PushOptions } from './push-options.js';
 import { carrierOf } from './telemetry.js';
 
 type Metadata = Readonly<Record<string, string>>;
@@ -66,9 +64,6 @@ export function checkPush(
   backend: QueueBackend,
 ): CheckedPush {
   const key = options.uniqueKey ?? uniqueKeyOf(job);
-  const metadata = { ...captured, ...options.metadata };
-  // The `metadata` option has been validated, but not together with the captured keys.
-  if (captured !== undefined) parseArgument(`${call}: metadata`, METADATA, metadata);
   const push: CheckedPush = {
     job,
     definition,
@@ -80,7 +75,7 @@ export function checkPush(
     maxAttempts: options.maxAttempts === undefined ? definition.maxAttempts : options.maxAttempts,
     priority: options.priority ?? definition.priority,
     uniqueKey: key === null ? null : hashUniqueKey(key),
-    metadata,
+    metadata: mergeMetadata(call, captured, options.metadata),
   };
   assertSupported(push, backend);
   return push;
@@ -148,9 +143,14 @@ export function hashUniqueKey(key: string): string {
  * are neighbours in a database index, so inserts touch few pages however many jobs are waiting.
  */
 export function newId(): string {
-  return now().hex + randomText(10, 'hex');
+  if (randomDigits === '') randomDigits = randomText(500, 'hex');
+  const id = now().hex + randomDigits.slice(0, 20);
+  randomDigits = randomDigits.slice(20);
+  return id;
 }
 
+/** Encoding the random bytes of 50 ids takes as long as encoding those of one. */
+let randomDigits = '';
 let latest = { ms: NaN, iso: '', hex: '' };
 
 /** Formatting the time is a large part of a push, so pushes in the same millisecond share the result. */

@@ -88,9 +88,8 @@ export const NO_OPTIONS: PushOptions = Object.freeze({});
 export function parsePushOptions(call: string, options: PushOptions, otherKey?: string): PushOptions {
   if (options === NO_OPTIONS) return options;
   if (typeof options !== 'object' || options === null) {
-    throw new InvalidQueueArgumentException(
-      `${call}: options must be an object, but got ${describe(options)}.`,
-    );
+    const message = `${call}: options must be an object, but got ${describe(options)}.`;
+    throw new InvalidQueueArgumentException(message);
   }
   // `v.strictObject()` would also reject inherited keys.
   const unknown = Object.keys(options).find((key) => key !== otherKey && !OPTION_NAMES.includes(key));
@@ -118,14 +117,15 @@ export function parseEntryOptions(call: string, entry: JobEntry, defaults: PushO
   const own = parsePushOptions(call, entry, 'job');
   const options: Record<string, unknown> = { ...defaults };
   for (const [key, value] of Object.entries(own)) if (value !== undefined) options[key] = value;
-  if (own.metadata !== undefined && defaults.metadata !== undefined) {
-    options['metadata'] = parseArgument(`${call}: metadata`, METADATA, {
-      ...defaults.metadata,
-      ...own.metadata,
-    });
-  }
+  if (own.metadata !== undefined) options['metadata'] = mergeMetadata(call, defaults.metadata, own.metadata);
   if (defaults.transaction !== undefined) assertSameTransaction(call, options, defaults.transaction);
   return options;
+}
+
+/** The result is validated, because the parts may be too large only together. */
+export function mergeMetadata(call: string, base: PushOptions['metadata'], own: PushOptions['metadata']) {
+  if (base === undefined && own === undefined) return {};
+  return parseArgument(`${call}: metadata`, METADATA, { ...base, ...own });
 }
 
 /** One call is one write to the backend, so it cannot be inside a transaction for only some of its jobs. */

@@ -2,7 +2,6 @@ import {
   InvalidQueueArgumentException,
   type NewJob,
   PushManyException,
-  type PushSpan,
   type QueueBackend,
   type StoreOutcome,
 } from '../contract/index.js';
@@ -36,7 +35,7 @@ export class Pusher {
   ) {
     this.#backend = backend;
     this.#telemetry = telemetry;
-    this.#features = features;
+    this.#features = features.filter((feature) => feature.beforePush !== undefined);
     this.#captureMetadata = captureMetadata;
   }
 
@@ -46,23 +45,15 @@ export class Pusher {
   }
 
   push(request: PushRequest): Promise<string | null> {
-    const push = checkPush(request, this.#captureMetadata?.(), this.#backend);
-    return this.storeOne([push], (span) => encodePush(push, span));
+    return this.storeOne([checkPush(request, this.#captureMetadata?.(), this.#backend)], encodePush);
   }
 
   /** Stores the first of `pushes`. `encode` may put the others into its body. */
-  storeOne(
-    pushes: readonly [CheckedPush, ...CheckedPush[]],
-    encode: (span: PushSpan | null) => NewJob,
-  ): Promise<string | null> {
+  storeOne(pushes: [CheckedPush, ...CheckedPush[]], encode: typeof encodePush): Promise<string | null> {
     const [push] = pushes;
     const spans = this.#telemetry.startPush(push.id, push.definition.name, push.queue);
-    return this.#store(
-      pushes,
-      spans,
-      () => [encode(spans.shared)],
-      (outcomes) => idOf(push, outcomes[0]),
-    );
+    const jobs = (): NewJob[] => [encode(push, spans.shared)];
+    return this.#store(pushes, spans, jobs, (outcomes) => idOf(push, outcomes[0]));
   }
 
   async pushMany(requests: readonly PushRequest[]): Promise<(string | null)[]> {
@@ -70,11 +61,9 @@ export class Pusher {
     if (isAtomic) assertAtMost(MAX_ENTRIES, requests.length, 'jobs');
     const pushes = this.check(requests);
     if (pushes.length === 0) return [];
-    for (const { call, options } of pushes)
-      assertSameTransaction(call, options, pushes[0]?.options.transaction);
-    const spans = this.#telemetry.startPushMany(
-      pushes.map(({ id, definition, queue }) => ({ id, class: definition.name, queue })),
-    );
+    const transaction = pushes[0]?.options.transaction;
+    for (const { call, options } of pushes) assertSameTransaction(call, options, transaction);
+    const spans = this.#telemetry.startPushMany(pushes);
     const encode = (): NewJob[] => {
       const jobs = pushes.map((push, index) => encodePush(push, spans.of(index)));
       const bytes = jobs.reduce((sum, job) => sum + Buffer.byteLength(job.body), 0);
@@ -100,9 +89,7 @@ export class Pusher {
         const returned = feature.beforePush?.(pushes);
         if (returned instanceof Promise) await returned;
       }
-      outcomes = await (spans.shared === null
-        ? this.#backend.store(jobs, options)
-        : this.#telemetry.within(spans.shared, null, async () => this.#backend.store(jobs, options)));
+      outcomes = await this.#telemetry.within(spans.shared, null, () => this.#backend.store(jobs, options));
       const result = resultOf(outcomes);
       spans.end(undefined, outcomes);
       return result;
@@ -114,8 +101,7 @@ export class Pusher {
 }
 
 function idOf(push: CheckedPush, outcome: StoreOutcome | undefined): string | null {
-  if (outcome === undefined)
-    throw new TypeError("The backend's store() must return one outcome for each job.");
+  if (outcome === undefined) throw new TypeError("The backend's store() returned too few outcomes.");
   if (outcome.status === 'applied') return push.id;
   if (outcome.status === 'duplicate') return null;
   throw outcome.error;

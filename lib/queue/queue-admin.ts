@@ -81,9 +81,8 @@ export class ClearableQueue {
   constructor({ connection }: Queue) {
     const { backend } = connection;
     if (!isClearing(backend)) {
-      throw new QueueNotClearableException(
-        cannot('ClearableQueue', connection, 'clear queues', backend.whyNot?.clear),
-      );
+      const message = cannot('ClearableQueue', connection, 'clear queues', backend.whyNot?.clear);
+      throw new QueueNotClearableException(message);
     }
     this.#backend = backend;
   }

@@ -60,14 +60,8 @@ export class QueueConnection implements ObservedConnection {
   readonly settler: Settler;
   readonly #receiver: Receiver;
 
-  constructor({
-    name,
-    backend,
-    reporter,
-    captureMetadata,
-    telemetry,
-    features = [],
-  }: QueueConnectionOptions) {
+  constructor(options: QueueConnectionOptions) {
+    const { name, backend, reporter, captureMetadata, telemetry, features = [] } = options;
     this.name = name;
     this.backend = backend;
     this.telemetry = new TelemetryGuard(telemetry, name, (hook, error) =>

@@ -40,15 +40,20 @@ export class Queue {
   }
 
   /** Stores a job and returns its id. Returns null if another job in the queue has the same unique key. */
-  async push<J extends JobInstance, const O extends PushOptions = Record<never, never>>(
+  push<J extends JobInstance, const O extends PushOptions = Record<never, never>>(
     job: J,
     options?: O,
   ): Promise<PushResult<J, O>>;
-  async push(job: JobInstance, options: PushOptions = NO_OPTIONS): Promise<string | null> {
+  push(job: JobInstance, options: PushOptions = NO_OPTIONS): Promise<string | null> {
     const call = 'push()';
-    const definition = definitionOfPushed(job, call);
-    const request = { job, definition, options: parsePushOptions(call, options), call };
-    return this.#route(request).pusher.push(request);
+    // Not `async`, because a second async function would add a tenth to the cost of a push.
+    try {
+      const definition = definitionOfPushed(job, call);
+      const request = { job, definition, options: parsePushOptions(call, options), call };
+      return this.#route(request).pusher.push(request);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /**

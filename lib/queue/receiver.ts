@@ -4,7 +4,6 @@ import {
   type Decoded,
   decodeItem,
   type DecodingDefectException,
-  type MalformedDisposition,
   MalformedJobSettledException,
   type QueueBackend,
   type QueuedJob,
@@ -78,11 +77,8 @@ export class Receiver {
   }
 
   /** Opens a consumer. Items are passed on in the order of their arrival, even if one must be settled first. */
-  async consume(
-    backend: ConsumingBackend,
-    queue: string,
-    { prefetch, take, ended }: ConsumerOptions,
-  ): Promise<Consumption> {
+  async consume(backend: ConsumingBackend, queue: string, options: ConsumerOptions): Promise<Consumption> {
+    const { prefetch, take, ended } = options;
     let hasEnded = false;
     const end = (error: unknown): void => {
       if (hasEnded) return;
@@ -109,26 +105,25 @@ export class Receiver {
 
   /** Decodes reserved items, in order. A job from a newer version is requeued and left out. */
   async accept(items: readonly ReservedItem[]): Promise<ReserveAnswer[]> {
-    const entries = items.map((item) => {
-      const decoded = decodeItem(item);
-      return { queue: item.queue, decoded, settlement: this.#settlementOf(item, decoded) };
-    });
-    const settlements = entries.map(({ settlement }) => settlement).filter((each) => each !== null);
-    const outcomes = settlements.length === 0 ? [] : [...(await this.#backend.settle(settlements))];
     const answers: ReserveAnswer[] = [];
-    for (const { queue, decoded, settlement } of entries) {
-      const outcome = settlement === null ? undefined : outcomes.shift();
+    const all = items.map(decodeItem);
+    const outcomes = all.every(({ kind }) => kind === 'job') ? [] : await this.#settleInvalid(items, all);
+    all.forEach((decoded, index) => {
+      const { queue } = items[index] as ReservedItem;
       if (decoded.kind === 'job') answers.push(decoded.job);
       else if (decoded.kind === 'defect') answers.push(decoded.error);
       else if (decoded.kind === 'newer') this.#warn(newerVersionWarning(queue, decoded.version));
-      else {
-        const failure = outcome !== undefined && 'error' in outcome ? outcome.error : null;
-        answers.push(
-          new MalformedJobSettledException(queue, this.#dispositionOf(outcome), decoded.error, failure),
-        );
-      }
-    }
+      else answers.push(this.#malformed(queue, decoded.error, outcomes[index]));
+    });
     return answers;
+  }
+
+  /** Returns the outcomes at the indexes of their items. */
+  async #settleInvalid(items: readonly ReservedItem[], decoded: readonly Decoded[]) {
+    const byItem = items.map((item, index) => this.#settlementOf(item, decoded[index] as Decoded));
+    const settlements = byItem.filter((settlement) => settlement !== null);
+    const outcomes = settlements.length === 0 ? [] : [...(await this.#backend.settle(settlements))];
+    return byItem.map((settlement) => (settlement === null ? undefined : outcomes.shift()));
   }
 
   #settlementOf({ receipt }: ReservedItem, decoded: Decoded): Settlement | null {
@@ -142,21 +137,21 @@ export class Receiver {
         if (this.#backend.capabilities.extend) return null;
         return { operation: 'release', receipt, changes: {}, delaySeconds: 0 };
       case 'malformed': {
-        const { name, message } = decoded.error;
-        return {
-          operation: 'fail',
-          receipt,
-          failure: { cause: 'undecodable', error: name, message, stack: null },
-        };
+        const { name: error, message } = decoded.error;
+        return { operation: 'fail', receipt, failure: { cause: 'undecodable', error, message, stack: null } };
       }
     }
   }
 
-  #dispositionOf(outcome: SettleOutcome | undefined): MalformedDisposition {
-    if (outcome?.status === 'stale') return 'stale';
-    if (outcome?.status !== 'applied') return 'unsettled';
-    if (this.#backend.capabilities.failedJobs !== 'no') return 'failed-store';
-    return this.#backend.keepsFailedElsewhere === true ? 'dead-letter' : 'removed';
+  #malformed(queue: string, cause: MalformedJobSettledException['cause'], outcome?: SettleOutcome) {
+    if (outcome?.status === 'stale') return new MalformedJobSettledException(queue, 'stale', cause);
+    if (outcome?.status !== 'applied') {
+      return new MalformedJobSettledException(queue, 'unsettled', cause, outcome?.error);
+    }
+    const { capabilities, keepsFailedElsewhere } = this.#backend;
+    if (capabilities.failedJobs !== 'no')
+      return new MalformedJobSettledException(queue, 'failed-store', cause);
+    return new MalformedJobSettledException(queue, keepsFailedElsewhere ? 'dead-letter' : 'removed', cause);
   }
 }
 

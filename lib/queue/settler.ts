@@ -78,8 +78,7 @@ export class Settler {
     } catch (error) {
       return failedSettlement(error);
     }
-    if (outcome === undefined)
-      throw new TypeError("The backend's settle() must return one outcome for each entry.");
+    if (outcome === undefined) throw new TypeError("The backend's settle() returned no outcome.");
     return outcome;
   }
 

@@ -34,27 +34,24 @@ export type JobView = Pick<
   | 'metadata'
 >;
 
-/** A job that failed permanently. */
-export interface FailedJob {
+interface StoredJobView {
   readonly id: string;
   readonly queue: string;
   /** Null if the body cannot be decoded. */
   readonly job: JobView | null;
   /** The body as it is stored. Arguments are not redacted. */
   readonly body: string | Uint8Array;
+}
+
+/** A job that failed permanently. */
+export interface FailedJob extends StoredJobView {
   readonly failure: Failure;
   readonly failedAt: Date;
 }
 
 /** A ready, delayed or reserved job. */
-export interface BrowsedJob {
-  readonly id: string;
-  readonly queue: string;
+export interface BrowsedJob extends StoredJobView {
   readonly state: JobState;
-  /** Null if the body cannot be decoded. */
-  readonly job: JobView | null;
-  /** The body as it is stored. Arguments are not redacted. */
-  readonly body: string | Uint8Array;
   /** When a delayed job becomes ready, or when a lease expires. Null for a ready job. */
   readonly dueAt: Date | null;
 }
@@ -84,6 +81,8 @@ export interface BrowseOptions {
   readonly cursor?: string;
 }
 
+type Page<Job> = { readonly jobs: readonly Job[]; readonly cursor: string | null };
+
 const PAGE_SIZE = v.optional(LIMIT, 50);
 const ONE_JOB = v.object({ queue: NAME, id: JOB_ID });
 const BROWSE_QUERY = v.object({
@@ -105,17 +104,12 @@ export class FailedJobs {
   }
 
   /** Returns a page, newest first, or oldest first if the backend scans. `cursor` is null on the last page. */
-  async list(
-    options: FailedJobsListOptions = {},
-  ): Promise<{ readonly jobs: readonly FailedJob[]; readonly cursor: string | null }> {
+  async list(options: FailedJobsListOptions = {}): Promise<Page<FailedJob>> {
     const { queue, cursor } = options;
     const limit = parseArgument('failed.list(): limit', PAGE_SIZE, options.limit);
     this.#checkQueue('failed.list()', queue);
     if (this.#scans && (limit > MAX_FAILED_SCAN || cursor !== undefined)) {
-      const problem =
-        cursor === undefined
-          ? `limit must be at most ${MAX_FAILED_SCAN}, but got ${limit}`
-          : 'cursor is not supported';
+      const problem = cursor === undefined ? `limit must be at most ${MAX_FAILED_SCAN}` : 'omit cursor';
       throw new InvalidQueueArgumentException(
         `failed.list(): ${problem}. The backend "${this.#backend.driver}" can read only the oldest failed jobs. ` +
           'Retry or forget those to see the next ones.',
@@ -195,9 +189,7 @@ export class JobBrowser {
   }
 
   /** Returns a page of jobs in queue order. `cursor` is null on the last page. */
-  async list(
-    options: BrowseOptions,
-  ): Promise<{ readonly jobs: readonly BrowsedJob[]; readonly cursor: string | null }> {
+  async list(options: BrowseOptions): Promise<Page<BrowsedJob>> {
     const { queue, state, limit, cursor } = options;
     const query = parseArgument('browse.list()', BROWSE_QUERY, { queue, state, limit });
     const page = await this.#backend.listJobs(cursor === undefined ? query : { ...query, cursor });

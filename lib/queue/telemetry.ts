@@ -3,13 +3,13 @@ import type {
   JobSpan,
   MalformedJobSettledException,
   ObservedConnection,
-  PushDescription,
   PushSpan,
   QueuedJob,
   QueueTelemetry,
   StopObserving,
   StoreOutcome,
 } from '../contract/index.js';
+import type { JobDefinition } from '../jobs/index.js';
 
 const MAX_CARRIER_BYTES = 4_096;
 
@@ -44,13 +44,19 @@ export class TelemetryGuard {
     return this.#spansOf(this.#guard('telemetry.startPush', () => this.#hooks.startPush?.(push)));
   }
 
-  startPushMany(jobs: readonly Omit<PushDescription, 'connection'>[]): PushSpans {
+  startPushMany(pushes: readonly { id: string; definition: JobDefinition; queue: string }[]): PushSpans {
     if (this.#hooks.startPushMany !== undefined) {
-      const pushes = jobs.map((job) => ({ ...job, connection: this.#connection }));
-      return this.#spansOf(this.#guard('telemetry.startPushMany', () => this.#hooks.startPushMany?.(pushes)));
+      const connection = this.#connection;
+      const all = pushes.map(({ id, definition, queue }) => ({
+        id,
+        class: definition.name,
+        queue,
+        connection,
+      }));
+      return this.#spansOf(this.#guard('telemetry.startPushMany', () => this.#hooks.startPushMany?.(all)));
     }
     if (this.#hooks.startPush === undefined) return NO_SPANS;
-    const spans = jobs.map((job) => this.startPush(job.id, job.class, job.queue));
+    const spans = pushes.map(({ id, definition, queue }) => this.startPush(id, definition.name, queue));
     return {
       of: (index) => spans[index]?.shared ?? null,
       shared: null,
@@ -76,7 +82,10 @@ export class TelemetryGuard {
 
   /** Calls `work` exactly once, in the span's context if possible, whatever the span does. */
   within<T>(span: PushSpan | JobSpan | null, job: QueuedJob | null, work: () => T): T {
-    if (span?.run === undefined) return work();
+    return span?.run === undefined ? work() : this.#runIn(span, job, work);
+  }
+
+  #runIn<T>(span: PushSpan | JobSpan, job: QueuedJob | null, work: () => T): T {
     let done: { readonly result: T } | { readonly error: unknown } | undefined;
     const once = (): T => {
       try {

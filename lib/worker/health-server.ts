@@ -68,8 +68,7 @@ export class WorkerHealthServer {
       response.writeHead(code, { 'content-type': 'application/json', 'cache-control': 'no-store' });
       response.end(`${JSON.stringify({ status, ...details })}\n`);
     };
-    const probe = (isUp: boolean, details: object): void =>
-      send(isUp ? 200 : 503, isUp ? 'up' : 'down', details);
+    const probe = (isUp: boolean, details: object) => send(isUp ? 200 : 503, isUp ? 'up' : 'down', details);
     if (request.method !== 'GET' && request.method !== 'HEAD') {
       send(405, 'method not allowed');
     } else if (path === '/live') {

@@ -10,7 +10,7 @@ import { JobDelivery } from '../jobs/index.js';
 import { Chains, TelemetryGuard, type Verdict } from '../queue/index.js';
 import { throughMiddleware } from './delivery/middleware.js';
 import { APPLIED } from './delivery/settlement.js';
-import { rebuild, SUCCEED } from './delivery/verdict.js';
+import { fail, rebuild, SUCCEED } from './delivery/verdict.js';
 import type { WorkerDependencies } from './options.js';
 import { errorFields, WorkerLog } from './report/log.js';
 import { endSpan } from './report/reporter.js';
@@ -78,7 +78,7 @@ export class InlineRunner {
         return telemetry.within(span, job, () => scope.handle(instance));
       });
     } catch (error) {
-      end({ action: 'fail', error, cause: 'fatal' });
+      end(fail(error, 'fatal'));
       await scope.dispose().catch((failure: unknown) => {
         this.#log.job('error', 'job.disposal-failed', job, null, errorFields(failure));
       });
@@ -94,7 +94,5 @@ export class InlineRunner {
 function decode({ queue, header, body }: NewJob): QueuedJob {
   const decoded = decodeItem({ queue, receipt: null, header: { ...header }, body, leaseSeconds: null });
   if (decoded.kind === 'job') return decoded.job;
-  throw decoded.kind === 'newer'
-    ? new TypeError('The pushed job needs a newer version of this package.')
-    : decoded.error;
+  throw 'error' in decoded ? decoded.error : new TypeError('The job needs a newer version of this package.');
 }

@@ -4,37 +4,25 @@ import type { DeliveryScopes, JobRegistry, ProviderRef } from '../jobs/index.js'
 import type { QueueConnection } from '../queue/index.js';
 import type { WorkerLogger } from './report/log.js';
 
-/** The validated options of a worker. `lib/module/configuration` has their schemas and defaults. Infinity is no limit. */
+/** The validated options of a worker. `lib/module/configuration` has their schemas, defaults and descriptions. */
 export interface WorkerOptions {
-  /** At least one, in the order of their priority. */
+  readonly name: string;
   readonly queues: readonly string[];
   /** The user gave no list of queues, so their order is not a priority. */
   readonly queuesTakeTurns?: boolean;
   readonly concurrency: number;
-  /** For jobs that do not set their own. 0 and 1 both mean no retries. */
   readonly maxAttempts: number;
-  /** How long one poll waits for a job. */
   readonly pollTimeoutSeconds: number;
-  /** How long a stop waits for running jobs before it is forced. */
   readonly shutdownTimeoutSeconds: number;
-  /** The worker stops after this many consecutive failures to reach the server. */
   readonly maxConnectionFailures: number;
-  /** The worker stops after this many deliveries, this many seconds, or above this much resident memory. */
   readonly maxJobs: number;
   readonly maxTimeSeconds: number;
   readonly maxMemoryMb: number;
-  /** The worker stops after one delivery, or after one poll without any. */
   readonly once: boolean;
-  /** Without renewals, a job that outlasts its lease may run in another worker at the same time. */
   readonly renewLeases: boolean;
-  /** How long a handler may take to end after its timeout, before the worker settles the job without it. */
   readonly timeoutGraceSeconds: number;
-  /** How many attempts beyond its max attempts a job gets if its workers crash. */
   readonly crashAllowance: number;
-  /** How long a job that cannot be rebuilt waits for a deploy before that counts as a failure. */
   readonly schemaGraceSeconds: number;
-  /** Appears in logs and events. */
-  readonly name: string;
 }
 
 /** A provider's method with `@OnJobEvent()`. */

@@ -16,7 +16,7 @@ import { SettlementSender } from './delivery/settlement.js';
 import { Watchdog } from './delivery/watchdog.js';
 import { crashLimit } from './features/crash-limit.js';
 import { failedJobHook } from './features/failed-job-hook.js';
-import { pausedQueuesNotice } from './features/paused-queues.js';
+import { pausedQueues } from './features/paused-queues.js';
 import { FetchLoop, resultOfError } from './fetch/fetch-loop.js';
 import { type FetchContext, QueueOrder } from './fetch/poller.js';
 import { RunLimits } from './fetch/run-limits.js';
@@ -31,7 +31,6 @@ const FORCED_STOP_WAIT_MS = 1_000;
 const TASK_BACKOFF = { firstMs: 1_000, longestMs: 30_000, jitter: true };
 
 const FORCED_TO_STOP = 'The worker was forced to stop.';
-const SETTLEMENT_FAILED = 'a settlement had an internal error';
 const ALL_SLOTS_ABANDONED =
   'all slots are held by handlers that ignore their timeout. Restart the worker, and make those handlers pass ' +
   'delivery.signal to the calls that they await';
@@ -82,17 +81,15 @@ export class QueueWorker {
         ...connection.features,
         ...(backend.capabilities.countsCrashes ? [crashLimit(options.crashAllowance, log)] : []),
         failedJobHook(log),
-        pausedQueuesNotice(backend, options.queues, log),
+        pausedQueues(backend, options.queues, log),
       ],
       telemetry: new TelemetryGuard(telemetry, connection.name, (...args) => log.observerFailed(...args)),
       reporter: new Reporter(dependencies, options.name, log),
       sender: new SettlementSender(connection, log),
       watchdog: this.#watchdog,
       slots: this.#slots,
-      onAbandoned: (thrown) => {
-        if (thrown !== null) this.#fail(SETTLEMENT_FAILED, thrown.error);
-        this.#checkAbandoned();
-      },
+      onAbandoned: () => this.#checkAbandoned(),
+      onInternalError: (error) => this.#fail('a settlement had an internal error', error),
     };
   }
 
@@ -202,9 +199,8 @@ export class QueueWorker {
       },
     };
     this.#fetchLoop = new FetchLoop(context, this.#log);
-    const result = await this.#fetchLoop.run(() =>
-      features.forEach((feature) => void this.#runTask(feature)),
-    );
+    const startTasks = (): void => features.forEach((feature) => void this.#runTask(feature));
+    const result = await this.#fetchLoop.run(startTasks);
     this.#stopping.abort();
     // Handlers that ignored their timeout may never end.
     if (this.#slots.abandoned > 0) this.#startShutdownTimer();
@@ -230,7 +226,7 @@ export class QueueWorker {
   /** An internal error stops the worker, but the rest of its batch still runs. */
   #start(answer: ReserveAnswer, reservedAt: number): void {
     if (answer instanceof QueuedJob) {
-      this.#deliver(answer, reservedAt).catch((error: unknown) => this.#fail(SETTLEMENT_FAILED, error));
+      this.#deliver(answer, reservedAt).catch(this.#context.onInternalError);
     } else if (answer instanceof DecodingDefectException) {
       this.#fail('the decoder had an internal error', answer);
     } else {
@@ -309,10 +305,8 @@ export class QueueWorker {
     for (const delivery of this.#slots.all()) delivery.stop(error);
     await this.#requeueArrivals(() => this.#idle());
     const left = this.#slots.all();
-    await endsWithin(
-      FORCED_STOP_WAIT_MS,
-      Promise.all(left.map((each) => this.#requeue(each, FORCED_TO_STOP))),
-    );
+    const requeues = left.map((delivery) => this.#requeue(delivery, FORCED_TO_STOP));
+    await endsWithin(FORCED_STOP_WAIT_MS, Promise.all(requeues));
     const ignored = left.length === 0 ? '' : `, and ${left.length} of its handlers ignored the abort signal`;
     this.#endEarly(this.#failure ?? { exitCode: 1, reason: `it was forced to stop${ignored}` });
   }

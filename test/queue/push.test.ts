@@ -92,7 +92,7 @@ describe('push()', () => {
     ['a plain object', { handle: () => {} }, ['@Job()']],
     ['null', null, ['null']],
     ['undefined', undefined, ['undefined']],
-    ['a text', 'Send', ['Send']],
+    ['a string', 'Send', ['string']],
     ['an instance of a class that is no job', new Date(), ['Date', '@Job()']],
   ])('refuses %s in place of a job, and says what came', async (_title, job, facts) => {
     const backend = new StoringBackend();

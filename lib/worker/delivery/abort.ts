@@ -63,9 +63,7 @@ export class AbortState {
     const cause: unknown = this.#lost.reason;
     this.#lost = null;
     const detail = cause instanceof Error ? ` (${cause.message})` : '';
-    const message =
-      `${describeJob(this.#job)} lost its delivery${detail}. Another worker may run the job, so the handler ` +
-      'should stop.';
+    const message = `${describeJob(this.#job)} lost its delivery${detail}. Another worker may run it, so stop the handler.`;
     this.abort(new LeaseLostException(message, { cause }));
   };
 }

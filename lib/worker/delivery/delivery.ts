@@ -5,12 +5,7 @@ import {
   type QueuedJob,
   StaleJobHandleException,
 } from '../../contract/index.js';
-import {
-  type DeliveryScope,
-  type JobDefinition,
-  JobDelivery,
-  type JobDeliveryFields,
-} from '../../jobs/index.js';
+import { type DeliveryScope, type JobDefinition, JobDelivery } from '../../jobs/index.js';
 import type { Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
 import type { WorkerDependencies, WorkerOptions } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
@@ -19,7 +14,7 @@ import { AbortState, TimeLimit } from './abort.js';
 import { Lease } from './lease.js';
 import { throughMiddleware } from './middleware.js';
 import type { SettlementResult, SettlementSender } from './settlement.js';
-import { readable, rebuild, requeue, SUCCEED, verdictOnError } from './verdict.js';
+import { fail, readable, rebuild, requeue, SUCCEED, verdictOnError } from './verdict.js';
 
 /**
  * A delivery only moves down this list, and may skip states. It is settled by whichever comes first of its handler, its
@@ -48,12 +43,13 @@ export interface DeliveryContext extends Omit<WorkerDependencies, 'telemetry'> {
     settlementSent(delivery: Delivery, verdict: Verdict): void;
     settlementFailed(delivery: Delivery): void;
   };
-  /** A delivery was abandoned. `thrown` is an internal error of its settlement. */
-  onAbandoned(thrown: Thrown): void;
+  readonly onAbandoned: () => void;
+  /** For an abandoned delivery, whose `run()` cannot reject until its handler ends. */
+  readonly onInternalError: (error: unknown) => void;
 }
 
 /** The life of one delivery, from its reservation to the disposal of its scope. The methods are in that order. */
-export class Delivery implements HeldDelivery, JobDeliveryFields {
+export class Delivery implements HeldDelivery {
   readonly job: QueuedJob;
   readonly definition: JobDefinition | null;
   readonly maxAttempts: number;
@@ -93,34 +89,37 @@ export class Delivery implements HeldDelivery, JobDeliveryFields {
   /** Resolves when the handler has ended, whatever it did. Rejects only with an internal error. */
   async run(): Promise<void> {
     const { job } = this;
+    const { features, log } = this.#context;
     if (job.lost?.aborted === true) {
       // The server redelivers the job, so there is nothing to run or to settle.
       const error = new StaleJobHandleException('release', job.queue, job.id);
-      return this.#finish(requeue(null), { status: 'stale', error });
+      return this.#report(requeue(null), { status: 'stale', error });
     }
     const view = new JobDelivery(this);
     const scopeFailure = this.#openScope(view);
     try {
-      for (const feature of this.#context.features) {
-        const returned = feature.beforeRun?.(this);
+      // Hooks use index loops, because `for…of` around an `await` allocates for every job.
+      for (let index = 0; index < features.length; index += 1) {
+        const returned = features[index]?.beforeRun?.(this);
         const verdict = returned instanceof Promise ? await returned : returned;
         if (verdict !== undefined) return await this.#settle(verdict);
-        if (this.#abort.stopReason !== null) return await this.requeue(this.#abort.stopReason);
+        // While the hook waited, the lease may have been lost or the worker forced to stop.
+        if (this.#abort.interruption !== null) return await this.#settle(requeue(this.signal.reason));
       }
       this.#state = 'running';
       const timeLimit = this.#startTimeLimit();
-      const attempt =
-        this.#scope === null ? this.#failToStart(scopeFailure) : this.#attempt(this.#scope, view);
+      const attempt = this.#attempt(view, scopeFailure);
       if (timeLimit !== null && (await timeLimit.endsBefore(attempt))) await this.#abandon(attempt);
       else await this.#conclude(await attempt);
     } finally {
       this.#abort.stopListening();
       await this.#scope?.dispose().catch((error: unknown) => {
-        this.#context.log.job('error', 'job.disposal-failed', job, null, errorFields(error));
+        log.job('error', 'job.disposal-failed', job, null, errorFields(error));
       });
     }
   }
 
+  /** A scope that cannot be opened fails the attempt, as a handler that throws would. */
   #openScope(view: JobDelivery): Thrown {
     try {
       this.#scope = this.#context.scopes.open(this.definition, view);
@@ -138,17 +137,16 @@ export class Delivery implements HeldDelivery, JobDeliveryFields {
     return this.#timeLimit;
   }
 
-  /** A scope that cannot be opened fails the attempt, as a handler that throws would. */
-  async #failToStart(scopeFailure: Thrown): Promise<Thrown> {
-    await this.#reportStart();
-    return scopeFailure;
-  }
-
   /** Runs the middleware, and the handler inside it. Never rejects. */
-  async #attempt(scope: DeliveryScope, view: JobDelivery): Promise<Thrown> {
-    const start = (): Promise<unknown> =>
-      this.#reportStart()?.then(() => this.#handle(scope)) ?? this.#handle(scope);
+  async #attempt(view: JobDelivery, scopeFailure: Thrown): Promise<Thrown> {
+    const scope = this.#scope;
     try {
+      if (scope === null) {
+        await this.#reportStart();
+        return scopeFailure;
+      }
+      const handle = (): Promise<unknown> => this.#handle(scope);
+      const start = (): Promise<unknown> => this.#reportStart()?.then(handle) ?? handle();
       await throughMiddleware(this.#context.middleware ?? [], scope, view, start);
       return null;
     } catch (error) {
@@ -186,14 +184,9 @@ export class Delivery implements HeldDelivery, JobDeliveryFields {
         'The attempt has failed, but the handler keeps its slot until it ends. Pass delivery.signal to the calls that ' +
         'it awaits.',
     });
-    let thrown: Thrown = null;
-    try {
-      await this.#conclude(null);
-    } catch (error) {
-      thrown = { error };
-    }
+    await this.#conclude(null)?.catch(this.#context.onInternalError);
     this.#state = 'abandoned';
-    this.#context.onAbandoned(thrown);
+    this.#context.onAbandoned();
     await attempt;
     log.job('warn', 'job.abandoned-ended', this.job, this.durationMs);
   }
@@ -228,8 +221,8 @@ export class Delivery implements HeldDelivery, JobDeliveryFields {
 
   async #send(verdict: Verdict): Promise<void> {
     const { features, reporter, sender, slots } = this.#context;
-    for (const feature of features) {
-      const returned = feature.afterRun?.(this, verdict);
+    for (let index = 0; index < features.length; index += 1) {
+      const returned = features[index]?.afterRun?.(this, verdict);
       verdict = (returned instanceof Promise ? await returned : returned) ?? verdict;
     }
     reporter.decided(this, verdict);
@@ -240,25 +233,24 @@ export class Delivery implements HeldDelivery, JobDeliveryFields {
     slots.settlementSent(this, verdict);
     const result = await sending;
     // The follow-ups can never be stored. Failing this job keeps them for an operator.
-    if (result.status === 'rejected')
-      await this.#send({ action: 'fail', error: result.error, cause: 'fatal' });
-    else await this.#finish(verdict, result);
+    if (result.status === 'rejected') return this.#send(fail(result.error, 'fatal'));
+    const listeners = this.#report(verdict, result);
+    if (listeners !== undefined) await listeners;
+    if (result.status !== 'applied') return;
+    for (let index = 0; index < features.length; index += 1) {
+      const returned = features[index]?.afterSettle?.(this, verdict);
+      if (returned instanceof Promise) await returned;
+    }
   }
 
-  async #finish(verdict: Verdict, result: SettlementResult): Promise<void> {
-    const { telemetry, reporter, features } = this.#context;
+  #report(verdict: Verdict, result: SettlementResult): Promise<void> | undefined {
+    const { telemetry, reporter } = this.#context;
     this.#state = 'settled';
     // A delivery whose handler never started gets a span too.
     this.#span ??= telemetry.startJob(this.job);
     endSpan(telemetry, this.#span, this, verdict, result);
     if (result.status === 'internal-error') throw result.error;
-    const listeners = this.withinSpan(() => reporter.settled(this, verdict, result));
-    if (listeners !== undefined) await listeners;
-    if (result.status !== 'applied') return;
-    for (const feature of features) {
-      const returned = feature.afterSettle?.(this, verdict);
-      if (returned instanceof Promise) await returned;
-    }
+    return this.withinSpan(() => reporter.settled(this, verdict, result));
   }
 
   // The handler, the features and the worker use the members below at any point of the life above.

@@ -112,10 +112,9 @@ export class Lease {
     this.#inFlight = undefined;
     if (status === 'applied') {
       this.#endsAt = endsAt;
-      this.#renewAt = Math.max(
-        sentAt + extensionMs * RENEW_AFTER,
-        endsAt - this.lengthMs * (1 - RENEW_AFTER),
-      );
+      // A long extension is not renewed until a renewal would add to it.
+      const renewalAddsAt = endsAt - this.lengthMs * (1 - RENEW_AFTER);
+      this.#renewAt = Math.max(sentAt + extensionMs * RENEW_AFTER, renewalAddsAt);
     } else if (status === 'stale') {
       this.#endsAt = -Infinity;
       this.#renewAt = Infinity;

@@ -13,9 +13,8 @@ export function throughMiddleware(
 ): Promise<unknown> {
   const [outermost] = middleware;
   if (outermost === undefined) return work();
-  return use(outermost, scope, delivery, async () =>
-    throughMiddleware(middleware.slice(1), scope, delivery, work),
-  );
+  const inner = async (): Promise<unknown> => throughMiddleware(middleware.slice(1), scope, delivery, work);
+  return use(outermost, scope, delivery, inner);
 }
 
 async function use(

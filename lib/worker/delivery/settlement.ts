@@ -57,33 +57,17 @@ export class SettlementSender {
   }
 
   /** Never rejects. The first attempt starts synchronously, and `onRepeat` is called before each later one. */
-  async send(
+  send(
     delivery: LeasedDelivery,
     verdict: Verdict,
     onRepeat: () => void,
   ): Promise<SettlementResult | Rejected> {
-    const followUps = verdict.action === 'succeed' ? verdict.followUps : undefined;
-    let result: SettlementResult | Rejected;
-    try {
-      result = await this.#repeat(delivery, verdict, followUps, onRepeat);
-    } catch (error) {
-      const isInvalid =
-        error instanceof UnserializableJobException || error instanceof InvalidQueueArgumentException;
-      result = isInvalid && followUps ? { status: 'rejected', error } : { status: 'internal-error', error };
-    }
-    followUps?.end(
-      result.error,
-      result.status === 'stale' || result.status === 'rejected' ? 'refused' : 'unknown',
-    );
-    return result;
+    const sending = this.#repeat(delivery, verdict, onRepeat).catch(internalError);
+    const followUps = followUpsOf(verdict);
+    return followUps === undefined ? sending : sending.then((result) => endFollowUps(followUps, result));
   }
 
-  async #repeat(
-    delivery: LeasedDelivery,
-    verdict: Verdict,
-    followUps: FollowUps | undefined,
-    onRepeat: () => void,
-  ): Promise<SettlementResult> {
+  async #repeat(delivery: LeasedDelivery, verdict: Verdict, onRepeat: () => void): Promise<SettlementResult> {
     const { job, definition, lease } = delivery;
     const { settler, backend } = this.#connection;
     const secrets = verdict.action === 'fail' ? secretsOf(definition, job.args) : undefined;
@@ -93,16 +77,15 @@ export class SettlementSender {
     let unconfirmed: QueueServerException | null = null;
     let repeatUntil: number | undefined;
     for (let repeats = 0; ; repeats += 1) {
-      const outcome = await settler.attempt(job, settlement, followUps?.end);
+      const outcome = await settler.attempt(job, settlement, followUpsOf(verdict)?.end);
       if (outcome.status === 'applied') return APPLIED;
       if (outcome.status === 'stale') {
         if (unconfirmed === null) {
           return { status: 'stale', error: new StaleJobHandleException(operation, job.queue, job.id) };
         }
         // While the lease lasts, only our earlier attempt can have ended the delivery. Later, another worker can have.
-        return lease !== null && performance.now() < lease.endsAt
-          ? APPLIED
-          : { status: 'unknown', error: unconfirmed };
+        const isLeased = lease !== null && performance.now() < lease.endsAt;
+        return isLeased ? APPLIED : { status: 'unknown', error: unconfirmed };
       }
       const { error } = outcome;
       if (!(error instanceof QueueServerException)) throw error;
@@ -117,10 +100,8 @@ export class SettlementSender {
       if (!isSafe || !(isQuick || this.#mayWait(job, repeatUntil)))
         return this.#giveUp(job, unconfirmed ?? error);
       if (repeats === QUICK_REPEATS) {
-        this.#log.job('warn', 'job.settlement-delayed', job, delivery.durationMs, {
-          operation,
-          ...errorFields(error),
-        });
+        const fields = { operation, ...errorFields(error) };
+        this.#log.job('warn', 'job.settlement-delayed', job, delivery.durationMs, fields);
       }
       onRepeat();
       await sleep(backoffMs(repeats + 1, BACKOFF), isQuick ? undefined : this.#stopped.signal);
@@ -140,4 +121,20 @@ export class SettlementSender {
     }
     return { status: 'unknown', error };
   }
+}
+
+function internalError(error: unknown): SettlementResult {
+  return { status: 'internal-error', error };
+}
+
+function followUpsOf(verdict: Verdict): FollowUps | undefined {
+  return verdict.action === 'succeed' ? verdict.followUps : undefined;
+}
+
+function endFollowUps(followUps: FollowUps, result: SettlementResult): SettlementResult | Rejected {
+  const { status, error } = result;
+  const isInvalid =
+    error instanceof UnserializableJobException || error instanceof InvalidQueueArgumentException;
+  followUps.end(error, isInvalid || status === 'stale' ? 'refused' : 'unknown');
+  return isInvalid ? { status: 'rejected', error } : result;
 }

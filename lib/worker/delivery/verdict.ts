@@ -2,6 +2,7 @@ import {
   type Capabilities,
   DeferJobException,
   FailJobException,
+  type FailureCause,
   JobReconstructionException,
   MAX_DELAY_SECONDS,
   type QueuedJob,
@@ -34,6 +35,10 @@ interface FailedAttempt {
 
 export const SUCCEED: Verdict = { action: 'succeed' };
 
+export function fail(error: unknown, cause: FailureCause): Verdict {
+  return { action: 'fail', error, cause };
+}
+
 export function requeue(error: unknown): Verdict {
   return { action: 'requeue', error, delaySeconds: 0 };
 }
@@ -45,7 +50,7 @@ export function verdictOnError(
   { interruption, capabilities, schemaGraceSeconds }: Circumstances,
 ): Verdict {
   const longest = capabilities.maxReleaseDelaySeconds;
-  if (error instanceof FailJobException) return { action: 'fail', error, cause: 'fatal' };
+  if (error instanceof FailJobException) return fail(error, 'fatal');
   if (error instanceof DeferJobException) {
     return { action: 'defer', error, ...checkedDelay(error.seconds, longest, 'DeferJobException') };
   }
@@ -62,9 +67,8 @@ export function verdictOnError(
     const delaySeconds = Math.min(GRACE_ROUND_SECONDS, longest);
     return { action: 'postpone', error, delaySeconds, graceRounds: rounds + 1 };
   }
-  if (job.attempts >= maxAttempts) {
-    return { action: 'fail', error, cause: notRebuilt === 'unknown-class' ? 'unknown-class' : 'exhausted' };
-  }
+  if (job.attempts >= maxAttempts)
+    return fail(error, notRebuilt === 'unknown-class' ? notRebuilt : 'exhausted');
   const failed = { attempt: job.attempts, error, job: instance };
   return { action: 'retry', error, ...delayAfter(definition?.backoff ?? 0, failed, longest) };
 }
@@ -95,18 +99,12 @@ export function checkedDelay(seconds: unknown, longestSeconds: number, source: s
   // The result of an async backoff function is not awaited, so its rejection would be unhandled.
   if (seconds instanceof Promise) seconds.catch(() => undefined);
   if (typeof seconds !== 'number' || Number.isNaN(seconds) || seconds < 0) {
-    return {
-      delaySeconds: 0,
-      warning: `${source} must give a number of 0 or more seconds. The delay is 0 instead.`,
-    };
+    return { delaySeconds: 0, warning: `${source} must give 0 or more seconds. The delay is 0 instead.` };
   }
   // Even a backend without a limit cannot store an infinite delay.
   const longest = Math.min(longestSeconds, MAX_DELAY_SECONDS);
   if (seconds <= longest) return { delaySeconds: seconds, warning: null };
-  return {
-    delaySeconds: longest,
-    warning: `${source} exceeds the backend's limit. The delay is ${longest} s instead.`,
-  };
+  return { delaySeconds: longest, warning: `${source} was cut to the backend's limit of ${longest} s.` };
 }
 
 /** Creates the instance of a job. The `JobReconstructionException` that it may throw is what postpones a job. */

@@ -3,11 +3,7 @@ import type { Feature } from '../../queue/index.js';
 import type { WorkerLog } from '../report/log.js';
 
 /** Logs which queues are paused when the worker starts, because a paused queue looks like an empty one. */
-export function pausedQueuesNotice(
-  backend: QueueBackend,
-  queues: readonly string[],
-  log: WorkerLog,
-): Feature {
+export function pausedQueues(backend: QueueBackend, queues: readonly string[], log: WorkerLog): Feature {
   return {
     async periodicTask(signal) {
       if (!backend.capabilities.pause) return null;

@@ -45,9 +45,8 @@ export class Consumer {
 
   /** Polls fetch the rest of the run. */
   get isFinished(): boolean {
-    return (
-      this.#isNearLimit && this.#consumption === null && this.#failure === null && this.#arrivals.length === 0
-    );
+    const isIdle = this.#consumption === null && this.#failure === null && this.#arrivals.length === 0;
+    return isIdle && this.#isNearLimit;
   }
 
   /** Opens or stops the consumer as needed, starts waiting jobs, and waits until there is more to do. */

@@ -110,10 +110,7 @@ export class FetchLoop {
     if (this.#failures === 0) {
       this.#failingSince = performance.now();
       // A locked database does respond, and the operator should not look for a network problem.
-      const reason =
-        error instanceof ServerRefused
-          ? 'the server rejects requests for now'
-          : 'the server does not respond';
+      const reason = `the server ${error instanceof ServerRefused ? 'rejects requests' : 'does not respond'}`;
       this.#log.worker('error', 'worker.connection-lost', { reason, ...errorFields(error) });
     }
     this.#failures += 1;
@@ -136,7 +133,6 @@ export function resultOfError(error: unknown, reason = 'the backend had an inter
     error instanceof SchemaOutdatedException ||
     error instanceof QueueConfigurationException ||
     error instanceof QueueUnavailableException;
-  return isMisconfiguration
-    ? { exitCode: 64, reason: error.message, error }
-    : { exitCode: 70, reason, error };
+  if (isMisconfiguration) return { exitCode: 64, reason: error.message, error };
+  return { exitCode: 70, reason, error };
 }

@@ -51,6 +51,7 @@ const WORKER_MESSAGES = {
 const MAX_DETAIL_LENGTH = 200;
 
 type Level = 'debug' | 'log' | 'warn' | 'error';
+type JobLogEvent = keyof typeof JOB_MESSAGES;
 type Fields = Readonly<Record<string, unknown>>;
 
 /** The part of Nest's `LoggerService` that a worker uses. Its entries are objects. */
@@ -74,13 +75,7 @@ export class WorkerLog {
   }
 
   /** Logs about one delivery. `durationMs` is null if the job did not run. */
-  job(
-    level: Level,
-    event: keyof typeof JOB_MESSAGES,
-    job: QueuedJob,
-    durationMs: number | null,
-    fields?: Fields,
-  ): void {
+  job(level: Level, event: JobLogEvent, job: QueuedJob, durationMs: number | null, fields?: Fields): void {
     this.#write(level, {
       event,
       msg: `Job ${job.class} ${JOB_MESSAGES[event]}${detailOf(fields)}`,
@@ -129,10 +124,7 @@ function detailOf(fields: Fields | undefined): string {
 }
 
 /** Returns an error as strings without `secrets`, so that a JSON logger shows it. Never throws. */
-export function errorFields(
-  error: unknown,
-  secrets?: readonly string[],
-): { error: string; stack: string | null } {
+export function errorFields(error: unknown, secrets?: readonly string[]) {
   const failure = failureOf(error, 'fatal', secrets);
   return { error: `${failure.error}: ${failure.message}`, stack: failure.stack };
 }

@@ -1,9 +1,4 @@
-import type {
-  DeliveryOutcome,
-  JobSpan,
-  MalformedJobSettledException,
-  SettleOperation,
-} from '../../contract/index.js';
+import type { DeliveryOutcome, JobSpan, MalformedJobSettledException } from '../../contract/index.js';
 import {
   type AnyJobEvent,
   JobDeferred,
@@ -33,10 +28,9 @@ const PUBLIC_NAMES = {
   postpone: { operation: 'release', became: 'deferred', jobFailed: true },
   requeue: { operation: 'release', became: 'given-back', jobFailed: false },
   fail: { operation: 'fail', became: 'failed', jobFailed: true },
-} as const satisfies Record<
-  Verdict['action'],
-  { operation: SettleOperation } & Pick<DeliveryOutcome, 'became' | 'jobFailed'>
->;
+} as const satisfies Record<Verdict['action'], { operation: string } & Partial<DeliveryOutcome>>;
+
+type Settled = Exclude<SettlementResult, { status: 'internal-error' }>;
 
 /**
  * Writes the log entries of deliveries and emits their events. A method returns a promise only if there are listeners to
@@ -79,40 +73,28 @@ export class Reporter {
     if (verdict.action === 'fail') {
       const args = redactArguments(definition, job.args);
       this.#log.job('error', 'job.failed', job, durationMs, { cause: verdict.cause, error, stack, args });
-    } else if (verdict.action === 'retry') {
-      this.#log.job('warn', 'job.threw', job, durationMs, {
-        delaySeconds: verdict.delaySeconds,
-        error,
-        stack,
-      });
-    } else {
+    } else if (verdict.action === 'postpone') {
       const { delaySeconds, graceRounds } = verdict;
       this.#log.job('warn', 'job.not-rebuilt', job, durationMs, { delaySeconds, graceRounds, error });
+    } else {
+      const { delaySeconds } = verdict;
+      this.#log.job('warn', 'job.threw', job, durationMs, { delaySeconds, error, stack });
     }
   }
 
-  settled(
-    delivery: HeldDelivery,
-    verdict: Verdict,
-    result: Exclude<SettlementResult, { status: 'internal-error' }>,
-  ): Promise<void> | undefined {
+  settled(delivery: HeldDelivery, verdict: Verdict, result: Settled): Promise<void> | undefined {
     if (result.status === 'applied') return this.#emit(this.#applied(delivery, verdict), delivery);
     const { job, durationMs } = delivery;
     const { operation } = PUBLIC_NAMES[verdict.action];
     const fields = this.#fieldsOf(delivery);
     const jobError = verdict.action === 'succeed' ? null : verdict.error;
-    if (result.status === 'stale') {
-      this.#log.job('warn', 'job.settlement-lost', job, durationMs, {
-        operation,
-        error: result.error.message,
-      });
-      return this.#emit(new JobSettlementLost(fields, operation, result.error, jobError), delivery);
+    const { error, status } = result;
+    if (status === 'stale') {
+      this.#log.job('warn', 'job.settlement-lost', job, durationMs, { operation, error: error.message });
+      return this.#emit(new JobSettlementLost(fields, operation, error, jobError), delivery);
     }
-    this.#log.job('error', 'job.settlement-unknown', job, durationMs, {
-      operation,
-      ...errorFields(result.error),
-    });
-    return this.#emit(new JobSettlementUnknown(fields, operation, result.error, jobError), delivery);
+    this.#log.job('error', 'job.settlement-unknown', job, durationMs, { operation, ...errorFields(error) });
+    return this.#emit(new JobSettlementUnknown(fields, operation, error, jobError), delivery);
   }
 
   async malformed(error: MalformedJobSettledException): Promise<void> {
@@ -154,16 +136,11 @@ export class Reporter {
   }
 
   #emit(event: AnyJobEvent, delivery: HeldDelivery | null): Promise<void> | undefined {
-    const listeners = this.#listeners.get(event.constructor);
-    return listeners && this.#callInOrder(listeners, event, delivery);
+    return this.#listeners.has(event.constructor) ? this.#callListeners(event, delivery) : undefined;
   }
 
-  async #callInOrder(
-    listeners: readonly JobEventListener[],
-    event: AnyJobEvent,
-    delivery: HeldDelivery | null,
-  ): Promise<void> {
-    for (const { provider, method } of listeners) {
+  async #callListeners(event: AnyJobEvent, delivery: HeldDelivery | null): Promise<void> {
+    for (const { provider, method } of this.#listeners.get(event.constructor) ?? []) {
       try {
         const instance =
           this.#scopes.staticInstance?.(provider) ?? (await delivery?.scope?.resolve(provider));
@@ -173,7 +150,9 @@ export class Reporter {
               'in a provider of the default scope.',
           );
         }
-        await Reflect.apply(Reflect.get(instance, method), instance, [event]);
+        const returned: unknown = Reflect.apply(Reflect.get(instance, method), instance, [event]);
+        // Most listeners only count or log, and a needless await would be paid for every job.
+        if (returned !== undefined) await returned;
       } catch (error) {
         this.#log.observerFailed(`${provider.name}.${String(method)}`, error, delivery?.job ?? null);
       }

@@ -10,8 +10,8 @@ export const queueMutants: SourceMutants = {
     patches: [
       code(
         'receiver',
-        '      const outcome = settlement === null ? undefined : outcomes.shift();\n',
-        '      if (answers.at(-1) instanceof MalformedJobSettledException) break;\n      const outcome = settlement === null ? undefined : outcomes.shift();\n',
+        "if (decoded.kind === 'job') answers.push",
+        "if (answers.at(-1) instanceof Error) return;\n      if (decoded.kind === 'job') answers.push",
       ),
     ],
     caughtBy: {

@@ -176,7 +176,7 @@ export const workerMutants: SourceMutants = {
     caughtBy: caughtBy('crash-allowance', 'a job whose leases ran out in worker after worker is given up on'),
   },
   'a worker retries a job without end': {
-    patches: [code('delivery/verdict', 'if (job.attempts >= maxAttempts) {', 'if (false) {')],
+    patches: [code('delivery/verdict', 'if (job.attempts >= maxAttempts)', 'if (false)')],
     caughtBy: caughtBy(
       'one-transition',
       'a job that throws below its cap is released, and at its cap it fails as exhausted',
