@@ -52,7 +52,7 @@ test('answers come in the order in which the server sent, also behind one that t
   await consumption.stop();
 });
 
-test('a stop resolves when all that came was handed on, and nothing is told to have ended after it', async () => {
+test('a stop resolves when all that arrived was handed on, and no end is reported after it', async () => {
   const { backend, answers, ends, consumption } = await consuming(0);
   const settled = deferred();
   backend.nextSettlements.push(settled.promise);
@@ -68,7 +68,7 @@ test('a stop resolves when all that came was handed on, and nothing is told to h
   expect(ends).toEqual([]);
 });
 
-test('the end is told once, whatever ends it again', async () => {
+test('the end is reported once, whatever ends it again', async () => {
   const { backend, ends } = await consuming(0);
   const lost = new ConnectionFailed('reset');
   backend.consumer.options.onLost(lost);
@@ -76,7 +76,7 @@ test('the end is told once, whatever ends it again', async () => {
   expect(ends).toEqual([lost]);
 });
 
-test('a defect of a settlement ends it, and what came behind is handed on', async () => {
+test('an internal error of a settlement ends it, and what arrived behind is handed on', async () => {
   const { backend, bench, answers, ends, consumption } = await consuming(0);
   const defect = new TypeError('a defect of the backend');
   backend.nextSettlements.push(defect);
@@ -88,7 +88,7 @@ test('a defect of a settlement ends it, and what came behind is handed on', asyn
   await consumption.stop();
 });
 
-test('an error of the opening is its own, and nothing is told beside it', async () => {
+test('an error of the opening is its own, and nothing is reported alongside it', async () => {
   const bench = new WorkerFixture(new SendingBackend());
   const refused = new ConnectionFailed('refused');
   (bench.backend as SendingBackend).nextConsumes.push(refused);

@@ -16,7 +16,7 @@ test('what is kept of a bundle names the errors in it', () => {
   expect(messageOf(bundle)).toMatch(/^all failed.*first.*RangeError.*second/);
 });
 
-test('causes that go in a circle, or are no errors, are told once and by kind', () => {
+test('causes that go in a circle, or are no errors, are reported once and by kind', () => {
   const error = new Error('outer', { cause: { secret: 'hunter2' } });
   expect(messageOf(error)).toMatch(/^outer.*object/);
   expect(messageOf(error)).not.toContain('hunter2');

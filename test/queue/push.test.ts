@@ -71,7 +71,7 @@ const refusedOptions: readonly (readonly [string, unknown, string])[] = [
 
 describe('push()', () => {
   it.each(refusedOptions)(
-    'refuses %s before anything is serialized or sent',
+    'rejects %s before anything is serialized or sent',
     async (_title, options, place) => {
       const backend = new StoringBackend();
       let told = 0;
@@ -94,7 +94,7 @@ describe('push()', () => {
     ['undefined', undefined, ['undefined']],
     ['a string', 'Send', ['string']],
     ['an instance of a class that is no job', new Date(), ['Date', '@Job()']],
-  ])('refuses %s in place of a job, and says what came', async (_title, job, facts) => {
+  ])('rejects %s in place of a job, and says what it got', async (_title, job, facts) => {
     const backend = new StoringBackend();
     const pushed = queuesOver({ default: backend }).default.push(job as unknown as Send);
     await expect(pushed).rejects.toThrow(InvalidQueueArgumentException);
@@ -141,7 +141,7 @@ describe('push()', () => {
     expect(JSON.parse(second?.body ?? '')).toMatchObject({ maxAttempts: null });
   });
 
-  it('refuses an option that the backend lacks, naming the backend', async () => {
+  it('rejects an option that the backend lacks, naming the backend', async () => {
     const backend = new StoringBackend({
       ...MEMORY_CAPABILITIES,
       priorityLevels: 'none',
@@ -160,7 +160,7 @@ describe('push()', () => {
     expect(backend.stored).toEqual([]);
   });
 
-  it('answers null for a duplicate, and keeps only the digest of its key', async () => {
+  it('returns null for a duplicate, and keeps only the digest of its key', async () => {
     const backend = new StoringBackend();
     backend.answer = () => ({ status: 'duplicate' });
     const id = await queuesOver({ default: backend }).default.push(new Send('a'), {
@@ -245,7 +245,7 @@ describe('a job that names a connection', () => {
 });
 
 describe('pushMany()', () => {
-  it('answers ids in order and null for a duplicate', async () => {
+  it('returns ids in order and null for a duplicate', async () => {
     const backend = new StoringBackend();
     backend.answer = (_job, index) => ({ status: index === 1 ? 'duplicate' : 'applied' });
     const ids = await queuesOver({ default: backend }).default.pushMany([
@@ -268,7 +268,7 @@ describe('pushMany()', () => {
     expect(backend.stored).toEqual([]);
   });
 
-  it('refuses more than one step holds, and names the limit', async () => {
+  it('rejects more than one step holds, and names the limit', async () => {
     const { default: queue } = queuesOver({ default: new StoringBackend() });
     const job = new Send('x'.repeat(1_024 * 1_024));
     await expect(queue.pushMany(Array.from({ length: 10_001 }, () => new Send('a')))).rejects.toMatchObject(
@@ -279,14 +279,14 @@ describe('pushMany()', () => {
     );
   });
 
-  it('refuses jobs of two connections', async () => {
+  it('rejects jobs of two connections', async () => {
     const queues = queuesOver({ default: new StoringBackend(), ledger: new StoringBackend() });
     await expect(queues.default.pushMany([new Send('a'), new Book()])).rejects.toMatchObject(
       invalid('default', 'ledger'),
     );
   });
 
-  it('answers for each entry when some were not stored', async () => {
+  it('has an outcome for each entry when some were not stored', async () => {
     const backend = new StoringBackend({ ...MEMORY_CAPABILITIES, atomicPushMany: false });
     const error = new OutcomeUnknown('no answer');
     backend.answer = (_job, index) => (index === 1 ? { status: 'unknown', error } : { status: 'applied' });
@@ -299,7 +299,7 @@ describe('pushMany()', () => {
     });
   });
 
-  it.each([undefined, null, new Send('a'), 'text'])('refuses what is no list: %s', async (entries) => {
+  it.each([undefined, null, new Send('a'), 'text'])('rejects what is no list: %s', async (entries) => {
     const { default: queue } = queuesOver({ default: new StoringBackend() });
     await expect(queue.pushMany(entries as never)).rejects.toThrow(InvalidQueueArgumentException);
     await expect(queue.chain(entries as never)).rejects.toThrow(InvalidQueueArgumentException);

@@ -20,7 +20,7 @@ async function chained(...labels: string[]) {
   return { bench, ids, worker, drain };
 }
 
-test('each step runs after the one before it, under the id that the chain was told', async () => {
+test('each step runs after the one before it, under the id that chain() returned', async () => {
   const { bench, ids, drain } = await chained('a', 'b', 'c');
   await drain();
   expect(bench.begun).toEqual(['a', 'b', 'c']);

@@ -84,13 +84,13 @@ test('timers, signals and sockets have their turn while a backlog of instant job
   clearTimeout(fromOutside);
 });
 
-test('run() refuses an empty list of queues and one with a repeated name', async () => {
+test('run() rejects an empty list of queues and one with a repeated name', async () => {
   for (const queues of [[], ['a', 'a'], ['no name']]) {
     await expect(new WorkerFixture().worker({ queues }).run()).rejects.toThrow(InvalidQueueArgumentException);
   }
 });
 
-test('processNext takes other queues than those of the worker, and refuses a negative timeout', async () => {
+test('processNext takes other queues than those of the worker, and rejects a negative timeout', async () => {
   const bench = new WorkerFixture();
   const worker = bench.worker();
   await bench.push('a', { queue: 'other' });

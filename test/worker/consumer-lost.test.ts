@@ -43,7 +43,7 @@ test('a consumer that is cut off is an outage, and the worker consumes again', a
   expect(backend.reserveLimits).toEqual([]);
 });
 
-test('what runs when the channel is lost is told by its signal, its settlement is lost, and the loop goes on', async () => {
+test('what runs when the channel is lost learns it from its signal, its settlement is lost, and the loop goes on', async () => {
   const { backend, bench } = sending();
   const ended = deferred();
   let reason: unknown;
@@ -111,7 +111,7 @@ test('a consumer that its server cancels leaves its deliveries: they are settled
   ]);
 });
 
-test('what came by a cancelled consumer is run although no other can be opened', async () => {
+test('what arrived through a cancelled consumer is run although no other can be opened', async () => {
   const { backend, bench } = sending();
   const gate = deferred();
   bench.handler = () => gate.promise;
@@ -195,7 +195,7 @@ test('one that is lost in the moment in which it opens is opened again at once',
 test.each([
   [new TypeError('a defect'), 70],
   [new QueueConfigurationException('declared with other arguments'), 64],
-])('what is no trouble of the server ends the run (%s)', async (error, exitCode) => {
+])('what is not a server error ends the run (%s)', async (error, exitCode) => {
   const opening = sending();
   opening.backend.nextConsumes.push(error);
   expect(await opening.bench.worker().run()).toMatchObject({ exitCode, error });
@@ -207,7 +207,7 @@ test.each([
   expect(later.backend.consumer.open).toBe(false);
 });
 
-test('a defect that shows while the consumer is stopped ends the run with 70', async () => {
+test('an internal error that shows while the consumer is stopped ends the run with 70', async () => {
   const { backend, bench } = sending();
   const stopped = deferred();
   backend.holdStop = stopped.promise;

@@ -48,7 +48,7 @@ describe.runIf(isTested('rabbitmq'))('a worker of one queue of RabbitMQ', () => 
     },
   );
 
-  it('meets maxJobs, and takes nothing that it would have to give back', async () => {
+  it('meets maxJobs, and takes nothing that it would have to requeue', async () => {
     await pushAll(50);
     expect(await bench.worker({ concurrency: 4, maxJobs: 23 }, EVENTS).run()).toMatchObject({ exitCode: 0 });
     expect(bench.told).toEqual(Array.from({ length: 23 }, () => 'JobSucceeded'));

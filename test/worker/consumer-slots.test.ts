@@ -77,7 +77,7 @@ test('an abandoned handler keeps its slot: what the server sends beyond that wai
   expect(bench.told.filter((name) => name === 'JobSettlementLost')).toEqual([]);
 });
 
-test('a stop gives back what waits, and goes on to wait for what runs', async () => {
+test('a stop requeues what waits, and goes on to wait for what runs', async () => {
   const { backend, bench, worker, run, end, ready } = await deaf({ concurrency: 2 }, ['a', 'b']);
   await eventually(
     'one more than there are slots to come',
@@ -93,7 +93,7 @@ test('a stop gives back what waits, and goes on to wait for what runs', async ()
   expect(bench.told).toEqual(['JobReleased', 'JobDeferred', 'JobSucceeded']);
 });
 
-test('a forced stop gives back what waits and what runs', async () => {
+test('a forced stop requeues what waits and what runs', async () => {
   const { backend, bench, worker, run, ready } = await deaf({ concurrency: 2 }, ['a', 'b']);
   await eventually(
     'one more than there are slots to come',
@@ -105,7 +105,7 @@ test('a forced stop gives back what waits and what runs', async () => {
   expect(await ready()).toBe(2);
 });
 
-test('what waits and is lost with its channel is dropped, and no other handler is begun for it', async () => {
+test('what waits and is lost with its channel is dropped, and no other handler is started for it', async () => {
   const { backend, bench, worker, run, end, most } = await deaf({ concurrency: 2 }, ['a', 'b']);
   await eventually(
     'one more than there are slots to come',
@@ -125,7 +125,7 @@ test('what waits and is lost with its channel is dropped, and no other handler i
   expect(bench.told.filter((name) => name === 'JobSettlementLost')).toHaveLength(1);
 });
 
-test('a worker whose only slot is abandoned ends with 1, when what came for it is back', async () => {
+test('a worker whose only slot is abandoned ends with 1, when what arrived for it is back', async () => {
   const backend = new SendingBackend();
   const bench = new WorkerFixture(backend, [Limited, Unlimited]);
   bench.handler = () => new Promise(() => undefined);

@@ -49,7 +49,7 @@ test('a stop during a backlog of 100 with one job running: that one is acknowled
   expect(bench.told).toEqual(['JobSucceeded']);
 });
 
-test('the server is told to send no more before anything is settled that would make room', async () => {
+test('the server is asked to send no more before anything is settled that would make room', async () => {
   const { backend, bench } = await benchWith(1);
   const order: string[] = [];
   const settle = backend.settle.bind(backend);
@@ -113,7 +113,7 @@ async function heldBack() {
   return { backend, bench, worker, run, disposal, ready };
 }
 
-test('what came and waits for a slot goes back at a stop, without waiting for the slot', async () => {
+test('what arrived and waits for a slot goes back at a stop, without waiting for the slot', async () => {
   const { backend, bench, worker, run, disposal, ready } = await heldBack();
   worker.stop();
   await eventually('the second job to go back', () => backend.applied.length === 2);
@@ -124,7 +124,7 @@ test('what came and waits for a slot goes back at a stop, without waiting for th
   expect(bench.told).toEqual(['JobSucceeded', 'JobDeferred']);
 });
 
-test('a job that goes back leaves no listener on the channel that it came by', async () => {
+test('a job that goes back leaves no listener on the channel that it arrived through', async () => {
   const { backend, bench, worker, run, disposal } = await heldBack();
   const channel = new AbortController();
   await bench.push('c');
@@ -137,7 +137,7 @@ test('a job that goes back leaves no listener on the channel that it came by', a
   expect(getEventListeners(channel.signal, 'abort')).toEqual([]);
 });
 
-test('a forced stop gives back what came and was not begun', async () => {
+test('a forced stop requeues what arrived and was not started', async () => {
   const { backend, bench, worker, run, ready } = await heldBack();
   await worker.forceStop();
   expect(await run).toMatchObject({ exitCode: 1 });
@@ -145,7 +145,7 @@ test('a forced stop gives back what came and was not begun', async () => {
   expect([bench.begun, await ready()]).toEqual([['0'], 1]);
 });
 
-test('a forced stop gives it back too while the server does not answer that it sends no more', async () => {
+test('a forced stop requeues it too while the server does not confirm that it sends no more', async () => {
   const { backend, bench, worker, run, ready } = await heldBack();
   backend.holdStop = new Promise(() => undefined);
   await worker.forceStop();

@@ -160,7 +160,7 @@ test('maxMemoryMb ends the run after a job; the next, sent by then, goes back wi
   expect(next.logged('job.succeeded')).toMatchObject([{ attempts: 1 }]);
 });
 
-test('a job that comes when a limit is reached is not begun, although there is a slot', async () => {
+test('a job that comes when a limit is reached is not started, although there is a slot', async () => {
   const { backend, bench } = await benchWith(1);
   const worker = bench.worker({ maxMemoryMb: 1 });
   const run = worker.run();
@@ -201,7 +201,7 @@ test('a loop whose slots are all taken is alive too', async () => {
   await run;
 });
 
-test('an item that is no job is told, and the jobs behind it are run', async () => {
+test('an item that is not a job is reported, and the jobs behind it are run', async () => {
   const { backend, bench } = await benchWith(0);
   const worker = bench.worker({}, [JobMalformed]);
   const run = worker.run();
@@ -214,7 +214,7 @@ test('an item that is no job is told, and the jobs behind it are run', async () 
   expect(bench.told).toEqual(['JobMalformed']);
 });
 
-test('a defect of the decoder stops the worker with 70, after what runs has ended; what it met goes back', async () => {
+test('an internal error of the decoder stops the worker with 70, after what runs has ended; what it met goes back', async () => {
   const { backend, bench } = await benchWith(1);
   const gate = deferred();
   bench.handler = () => gate.promise;

@@ -19,7 +19,7 @@ test.each([
   [2, 0, 2, false],
   [0, Infinity, 1_000, true],
 ])(
-  'with a cap of %i and an allowance of %d a job that ended %i workers runs again: %s',
+  'with max attempts of %i and an allowance of %d a job that ended %i workers runs again: %s',
   async (maxAttempts, crashAllowance, attempts, runs) => {
     const bench = new WorkerFixture(new Attempted(attempts));
     await bench.push('a', { maxAttempts });
@@ -30,7 +30,7 @@ test.each([
   },
 );
 
-test('a job beyond the allowance fails with its own cause, in event, log and failed store, and its scope is disposed', async () => {
+test('a job beyond the allowance fails with its own cause, in event, log and failed jobs, and its scope is disposed', async () => {
   const bench = new WorkerFixture(new Attempted(4));
   await bench.push('a');
   await bench.worker({}, OUTCOMES).processNext(1);
@@ -56,7 +56,7 @@ test('where crashes are not counted, no number of attempts keeps a job from runn
   expect(bench.begun).toEqual(['a']);
 });
 
-test('a job whose leases ran out in worker after worker is given up on', async () => {
+test('a job whose leases ran out in worker after worker fails permanently', async () => {
   const clock = { ms: 0 };
   const bench = new WorkerFixture(new ScriptedBackend(90, { now: () => clock.ms }));
   await bench.push('a');

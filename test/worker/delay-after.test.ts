@@ -37,7 +37,7 @@ test.each([[Number.NaN], [-1], ['5'], [undefined]])(
   },
 );
 
-test("an async function means no delay, and its rejection is nobody else's trouble", async () => {
+test('an async function means no delay, and its rejection is handled', async () => {
   const rejecting: () => unknown = async () => {
     throw error;
   };

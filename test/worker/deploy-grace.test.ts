@@ -20,7 +20,7 @@ function benchWithClock() {
   return { bench: new WorkerFixture(backend, []), pass: (seconds: number) => (clock.ms += seconds * 1_000) };
 }
 
-test("a job that today's code does not know comes back after 30 s without spending an attempt, told as deferred", async () => {
+test('a job that the deployed version does not know is redelivered after 30 s without spending an attempt, reported as deferred', async () => {
   const { bench, pass } = benchWithClock();
   await bench.push('a');
   const worker = bench.worker({}, OUTCOMES);
@@ -61,7 +61,7 @@ test.each([
   expect(bench.events.at(-1)).toMatchObject({ cause: 'unknown-class', attempts: 1 });
 });
 
-test('after its grace a job has the attempts of its cap', async () => {
+test('after its grace a job has the attempts of its max attempts', async () => {
   const { bench, pass } = benchWithClock();
   await bench.push('a', { maxAttempts: 2 });
   const worker = bench.worker({ schemaGraceSeconds: 30 }, [JobDeferred, JobReleased, JobFailedPermanently]);
@@ -135,7 +135,7 @@ class NoFreeDeferral extends ScriptedBackend {
   }
 }
 
-test('where nothing is given back for free, each delivery is a round, and the delay is what the backend keeps', async () => {
+test('where nothing is requeued for free, each delivery is a round, and the delay is what the backend keeps', async () => {
   const bench = new WorkerFixture(new NoFreeDeferral(), []);
   await bench.push('a');
   await bench.worker({ schemaGraceSeconds: 30 }, OUTCOMES).processNext(0.001);

@@ -23,7 +23,7 @@ async function statusOf(url: string): Promise<number> {
   return response.status;
 }
 
-test('a worker is ready from when it has reached its backend until it is told to stop', async () => {
+test('a worker is ready from when it has reached its backend until it is asked to stop', async () => {
   const bench = new WorkerFixture();
   const connected = deferred();
   bench.backend.nextConnects.push(connected.promise);
@@ -71,7 +71,7 @@ test('a loop that has not turned within a lease is not live', async () => {
   expect(await statusOf(`${url}/live`)).toBe(200);
 });
 
-test('a reserve that is never answered makes the loop late, a job that takes long does not', async () => {
+test('a reserve that never returns makes the loop late, a job that takes long does not', async () => {
   const bench = new WorkerFixture();
   const hung = deferred();
   bench.backend.holdReserve = hung.promise;

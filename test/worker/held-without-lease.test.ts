@@ -72,7 +72,7 @@ test('a job that cannot be settled is held for a while before it is requeued', a
   expect(await bench.queue.size('default')).toBe(1);
 });
 
-test('an item that a defect of the decoder met is back, although its worker stays connected', async () => {
+test('an item that an internal error of the decoder met is back, although its worker stays connected', async () => {
   const { store, bench } = await open();
   await bench.push('a');
   const deliver = store.backend.reserve.bind(store.backend);

@@ -110,7 +110,7 @@ test('without renewal the signal still aborts when the lease is over', async () 
   await end();
 });
 
-test('no renewal is under way when the settlement is sent', async () => {
+test('no renewal is in flight when the settlement is sent', async () => {
   const { backend, extensions, handler, processed } = await running();
   const answer = deferred();
   backend.nextSettlements.push(answer.promise);
@@ -124,7 +124,7 @@ test('no renewal is under way when the settlement is sent', async () => {
   expect(extensions()).toHaveLength(1);
 });
 
-test('a renewal that is answered stale aborts the signal at once; the outcome still goes to the backend', async () => {
+test('a renewal that is stale aborts the signal at once; the outcome still goes to the backend', async () => {
   const { backend, bench, delivery, end, extensions } = await running();
   backend.nextSettlements.push('stale');
   await pass(LEASE / 3);
@@ -138,7 +138,7 @@ test('a renewal that is answered stale aborts the signal at once; the outcome st
   expect(bench.told).toEqual(['JobSettlementLost']);
 });
 
-test('a full lease without an answered renewal aborts the signal, counted from the last one that was sent', async () => {
+test('a full lease without a confirmed renewal aborts the signal, counted from the last one that was sent', async () => {
   const { backend, delivery, end } = await running();
   await pass(LEASE / 3);
   const never = deferred();
@@ -151,7 +151,7 @@ test('a full lease without an answered renewal aborts the signal, counted from t
   await end();
 });
 
-test('an answer that comes late moves the end of the lease only as far as its renewal was sent', async () => {
+test('a response that comes late moves the end of the lease only as far as its renewal was sent', async () => {
   const { backend, delivery, end } = await running();
   const late = deferred();
   const never = deferred();
@@ -245,7 +245,7 @@ test("a handler's shorter extend holds until a third of it has passed", async ()
   await end();
 });
 
-test("a handler's extend waits for a renewal that is under way, and is refused once the job is settled", async () => {
+test("a handler's extend waits for a renewal that is in flight, and is refused once the job is settled", async () => {
   const { backend, delivery, end, extensions } = await running();
   const answer = deferred();
   backend.nextSettlements.push(answer.promise);

@@ -19,7 +19,7 @@ test('maxJobs bounds the deliveries, and no more are reserved', async () => {
   expect(await bench.queue.size()).toBe(2);
 });
 
-test('maxTimeSeconds ends a look for work', async () => {
+test('maxTimeSeconds ends a poll', async () => {
   const bench = new WorkerFixture();
   const run = bench.worker({ maxTimeSeconds: 0.02, pollTimeoutSeconds: 3_600 }).run();
   expect(await msUntil(run)).toBeLessThan(100);

@@ -62,7 +62,7 @@ class Noted {
 })
 class NotedModule {}
 
-test('listeners of every scope are told in the delivery, one instance for all its events, disposed at its end', async () => {
+test('listeners of every scope are called in the delivery, one instance for all its events, disposed at its end', async () => {
   told.length = 0;
   deliveriesSeen = [];
   const app = await NestFactory.createApplicationContext(NotedModule, { logger: false });
@@ -82,7 +82,7 @@ test('listeners of every scope are told in the delivery, one instance for all it
   }
 });
 
-test('a malformed item is told to static listeners, and to no other', async () => {
+test('a malformed item is reported to static listeners, and to no other', async () => {
   told.length = 0;
   const app = await NestFactory.createApplicationContext(NotedModule, { logger: false });
   try {

@@ -27,7 +27,7 @@ function deliveredBy(channel: AbortSignal): WorkerFixture {
   return bench;
 }
 
-test('the signal of a delivery aborts when the channel that it came by is closed', async () => {
+test('the signal of a delivery aborts when the channel that it arrived through is closed', async () => {
   const channel = new AbortController();
   const bench = deliveredBy(channel.signal);
   let reason: unknown;
@@ -53,7 +53,7 @@ test('so does a signal that the handler took before', async () => {
   expect(reason).toBeInstanceOf(LeaseLostException);
 });
 
-test('a delivery that was lost before it began is not run, and is told as lost', async () => {
+test('a delivery that was lost before it began is not run, and is reported as lost', async () => {
   const channel = new AbortController();
   channel.abort(new Error('connection reset'));
   const bench = deliveredBy(channel.signal);

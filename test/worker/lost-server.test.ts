@@ -13,7 +13,7 @@ useVirtualTime();
 
 const down = new ConnectionFailed('refused by 10.0.0.1');
 
-test('a server that is lost while the worker looks for work is waited for, and the worker goes on', async () => {
+test('a server that is lost while the worker polls is waited for, and the worker goes on', async () => {
   const bench = new WorkerFixture();
   const worker = bench.worker({ maxJobs: 2 });
   await bench.push('before');
@@ -45,7 +45,7 @@ test('an outage is one error line, and its end another line', async () => {
   ]);
 });
 
-test('a server that refuses to hand out work is one that is lost', async () => {
+test('a server that rejects to hand out work is one that is lost', async () => {
   const bench = new WorkerFixture();
   bench.backend.serverDown = new ServerRefused('loading');
   const result = await bench.worker({ maxConnectionFailures: 2 }).run();
@@ -103,7 +103,7 @@ test('failures that do not follow one another are not added up', async () => {
   expect(bench.logged('worker.connection-lost')).toHaveLength(2);
 });
 
-test('an older schema ends with 64, and what is no trouble of the server with 70', async () => {
+test('an older schema ends with 64, and what is not a server error with 70', async () => {
   for (const [error, exitCode] of [
     [new SchemaOutdatedException('run the migrations'), 64],
     [new QueueConfigurationException('there is no MikroORM'), 64],

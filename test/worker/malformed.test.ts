@@ -49,7 +49,7 @@ test('a malformed item that another process took first is a warning only', async
   expect(bench.logged('job.malformed')).toMatchObject([{ level: 'warn', disposition: 'stale' }]);
 });
 
-test('a malformed item whose removal has no answer is an error line, and the worker goes on', async () => {
+test('a malformed item whose removal gets no response is an error line, and the worker goes on', async () => {
   const bench = new WorkerFixture();
   bench.backend.extraItems.push(malformedItem());
   bench.backend.nextSettlements.push('unknown');
@@ -73,7 +73,7 @@ test('a listener that breaks on a malformed item changes nothing', async () => {
   expect(bench.logged('worker.observer-failed')).toMatchObject([{ observer: 'Audit.on' }]);
 });
 
-test('after a defect of the decoder the rest of the batch runs, then the worker stops with 70', async () => {
+test('after an internal error of the decoder the rest of the batch runs, then the worker stops with 70', async () => {
   const bench = new WorkerFixture();
   bench.backend.extraItems.push(defectItem(), malformedItem());
   await bench.push('a');
@@ -84,7 +84,7 @@ test('after a defect of the decoder the rest of the batch runs, then the worker 
   expect(bench.backend.settlements.map(({ operation }) => operation)).toEqual(['fail', 'ack']);
 });
 
-test('a defect of the decoder propagates out of processNext', async () => {
+test('an internal error of the decoder propagates out of processNext', async () => {
   const bench = new WorkerFixture();
   bench.backend.extraItems.push(defectItem());
   await expect(bench.worker().processNext(1)).rejects.toThrow(DecodingDefectException);

@@ -156,7 +156,7 @@ test('the handler is waited for by one that gives up on it', async () => {
   expect(bench.events.at(-1)).toMatchObject({ error: impatient });
 });
 
-test('it can put a job off, which then was not begun', async () => {
+test('it can put a job off, which then was not started', async () => {
   const { bench, process } = benchWith(() => Promise.reject(new DeferJobException(7, 'maintenance')));
   await process();
   expect(bench.told).toEqual(['JobDeferred']);

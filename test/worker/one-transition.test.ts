@@ -36,7 +36,7 @@ function lastSettlement(bench: WorkerFixture): Settlement | undefined {
   return bench.backend.settlements.at(-1)?.settlement;
 }
 
-test('a job that returns is acked, told as succeeded, and its scope disposed after that', async () => {
+test('a job that returns is acked, reported as succeeded, and its scope disposed after that', async () => {
   const bench = new WorkerFixture();
   const disposedAtEvent: number[] = [];
   bench.listener = () => disposedAtEvent.push(bench.disposed);
@@ -73,7 +73,7 @@ test('the order of a delivery is scope, telemetry, handler, settlement, report, 
   expect(steps).toEqual(expected);
 });
 
-test('processNext answers false when there is nothing, and handles one job where there are two', async () => {
+test('processNext returns false when there is nothing, and handles one job where there are two', async () => {
   const bench = new WorkerFixture();
   const worker = bench.worker();
   expect(await worker.processNext(0.01)).toBe(false);
@@ -83,7 +83,7 @@ test('processNext answers false when there is nothing, and handles one job where
   expect(bench.begun).toEqual(['a']);
 });
 
-test('a job that throws below its cap is released, and at its cap it fails as exhausted', async () => {
+test('a job that throws below its max attempts is released, and at its max attempts it fails as exhausted', async () => {
   const bench = throwing(new Error('no'));
   await bench.push('a', { maxAttempts: 2 });
   const worker = bench.worker({}, OUTCOMES);
@@ -101,14 +101,17 @@ test.each([
   [0, 2, 'release'],
   [5, 0, 'fail'],
   [5, 1, 'fail'],
-])("a worker's cap of %i and a push's of %s make of a first throw: %s", async (worker, push, expected) => {
-  const bench = throwing(new Error('no'));
-  await bench.push('a', { maxAttempts: push });
-  await bench.worker({ maxAttempts: worker }).processNext(1);
-  expect(bench.backend.applied).toEqual([expected]);
-});
+])(
+  "a worker's max attempts of %i and a push's of %s make of a first throw: %s",
+  async (worker, push, expected) => {
+    const bench = throwing(new Error('no'));
+    await bench.push('a', { maxAttempts: push });
+    await bench.worker({ maxAttempts: worker }).processNext(1);
+    expect(bench.backend.applied).toEqual([expected]);
+  },
+);
 
-test("a handler sees the cap that holds for its delivery and whether the attempt is its job's last", async () => {
+test("a handler sees the max attempts that hold for its delivery and whether the attempt is its job's last", async () => {
   const bench = new WorkerFixture();
   const seen: unknown[] = [];
   bench.handler = (delivery) => {
@@ -161,7 +164,7 @@ test.each([
   [0, 'fail'],
   [2, 'release'],
 ])(
-  'without a grace for deploys a job of an unlisted class is a failure: with a cap of %i it is %s',
+  'without a grace for deploys a job of an unlisted class is a failure: with max attempts of %i it is %s',
   async (maxAttempts, expected) => {
     const bench = new WorkerFixture();
     await bench.queue.push(new Unlisted());
@@ -177,7 +180,7 @@ test.each([
   },
 );
 
-test('a job of an unlisted class that is given up on has the cause unknown-class, and no argument is shown', async () => {
+test('a job of an unlisted class that fails permanently has the cause unknown-class, and no argument is shown', async () => {
   const bench = new WorkerFixture();
   await bench.push('a');
   const other = new WorkerFixture(bench.backend, []);
@@ -195,7 +198,7 @@ test('an exception of the rebuild vocabulary that the handler itself throws is n
   expect(bench.events.at(-1)).toMatchObject({ cause: 'exhausted' });
 });
 
-test('a scope that cannot be opened is the failure of its job, and is told to static listeners', async () => {
+test('a scope that cannot be opened is the failure of its job, and is reported to static listeners', async () => {
   const bench = new WorkerFixture();
   bench.hooks.open = () => {
     throw new Error('no tenant');

@@ -28,7 +28,7 @@ test('secrets are the texts of sensitive arguments, however deep, of four charac
   expect([...secretsOf(null, { open: 'visible' })]).toEqual(['visible']);
 });
 
-test('a long list of secrets is no trouble', () => {
+test('a long list of secrets is handled', () => {
   const nested = Array.from({ length: 200_000 }, (_, index) => (index < 10 ? `secret ${index}` : index));
   expect(secretsOf(definition, { open: '', token: null, nested })).toHaveLength(10);
 });
@@ -56,7 +56,7 @@ test('a secret that is no well-formed text, or empty of meaning to a pattern, is
   expect(failure.message).toBe('a [redacted] b [redacted] [redacted] d');
 });
 
-test('an error that cannot be read is no trouble', () => {
+test('an error that cannot be read is handled', () => {
   const hostile = new Error('x');
   Object.defineProperty(hostile, 'stack', {
     get: () => {
@@ -66,7 +66,7 @@ test('an error that cannot be read is no trouble', () => {
   expect(failureOf(hostile, 'fatal', ['secret'])).toMatchObject({ message: 'x', stack: null });
 });
 
-test('what the failed store and the log keep of an error shows no sensitive argument', async () => {
+test('what the failed jobs and the log keep of an error shows no sensitive argument', async () => {
   const bench = new WorkerFixture();
   bench.handler = (_, job) => {
     throw new Error(`refused: ${String(Reflect.get(job, 'secret'))} of ${job.label}`);

@@ -40,7 +40,7 @@ async function benchFor(
   return bench;
 }
 
-test.each(PATHS)('a stale $operation is only told as lost, and the worker goes on', async (path) => {
+test.each(PATHS)('a stale $operation is only reported as lost, and the worker goes on', async (path) => {
   const bench = await benchFor(path);
   bench.backend.nextSettlements.push('stale');
   const worker = bench.worker({}, OUTCOMES);
@@ -61,20 +61,23 @@ test.each(PATHS)('a stale $operation is only told as lost, and the worker goes o
   expect(bench.told).toEqual(['JobSettlementLost', 'JobSucceeded']);
 });
 
-test.each(PATHS)('a $operation without an answer is told as unknown and sent once only', async (path) => {
-  const bench = await benchFor(path);
-  bench.backend.nextSettlements.push('unknown');
-  await bench.worker({}, OUTCOMES).processNext(1);
-  expect(bench.told).toEqual(['JobSettlementUnknown']);
-  expect(bench.events[0]).toMatchObject({
-    operation: path.operation,
-    failure: expect.any(OutcomeUnknown),
-    error: path.error,
-  });
-  expect(bench.backend.settlements.map(({ answer }) => answer)).toEqual(['unknown']);
-  expect(bench.logged('job.settlement-unknown')).toMatchObject([{ level: 'error' }]);
-  expect(bench.disposed).toBe(1);
-});
+test.each(PATHS)(
+  'a $operation without a response is reported as unknown and sent once only',
+  async (path) => {
+    const bench = await benchFor(path);
+    bench.backend.nextSettlements.push('unknown');
+    await bench.worker({}, OUTCOMES).processNext(1);
+    expect(bench.told).toEqual(['JobSettlementUnknown']);
+    expect(bench.events[0]).toMatchObject({
+      operation: path.operation,
+      failure: expect.any(OutcomeUnknown),
+      error: path.error,
+    });
+    expect(bench.backend.settlements.map(({ answer }) => answer)).toEqual(['unknown']);
+    expect(bench.logged('job.settlement-unknown')).toMatchObject([{ level: 'error' }]);
+    expect(bench.disposed).toBe(1);
+  },
+);
 
 test.each(PATHS)(
   'a $operation that the server refuses is sent again, the same, until it applies',
@@ -169,7 +172,7 @@ test.each(PATHS)('any other error of a $operation propagates, and the scope is d
   expect(bench.disposed).toBe(1);
 });
 
-test('a settlement error wins over a disposal that fails beside it, which is logged', async () => {
+test('a settlement error wins over a disposal that fails alongside it, which is logged', async () => {
   const bench = await benchFor(PATHS[0]);
   const defect = new TypeError('a defect of the backend');
   bench.backend.nextSettlements.push(defect);
@@ -182,7 +185,7 @@ test('a settlement error wins over a disposal that fails beside it, which is log
   ]);
 });
 
-test('run() stops with 70 after an error that is no trouble of the server, once its other jobs have ended', async () => {
+test('run() stops with 70 after an error that is not a server error, once its other jobs have ended', async () => {
   const bench = new WorkerFixture();
   const defect = new TypeError('a defect of the backend');
   let endSlow = (): void => undefined;

@@ -45,7 +45,7 @@ test('a job is taken while the ack of the one before it is on its way, where the
 test.each([
   ['the backend keeps no such order', false, ['default']],
   ['the worker watches several queues', true, ['default', 'mail']],
-])('no job is taken before the answer where %s', async (_, settlesBeforeReserve, queues) => {
+])('no job is taken before the response where %s', async (_, settlesBeforeReserve, queues) => {
   const { bench, gate, worker } = await benchWith(settlesBeforeReserve, queues);
   const run = worker.run();
   await eventually('a to run', () => bench.begun.includes('a'));
@@ -75,7 +75,7 @@ test('no more handlers run than there are slots', async () => {
   expect(most).toBe(3);
 });
 
-test('half of the slots are asked for, and the other half before what was found is begun', async () => {
+test('half of the slots are asked for, and the other half before what was found is started', async () => {
   const bench = await filledBench(4);
   const asked: number[] = [];
   bench.handler = () => void asked.push(bench.backend.reserveLimits.length);
@@ -88,7 +88,7 @@ test('half of the slots are asked for, and the other half before what was found 
   expect(asked[0]).toBe(2);
 });
 
-test('a second look is under way while the first is, and what it brings does not wait for that', async () => {
+test('a second poll is in flight while the first is, and what it brings does not wait for that', async () => {
   const bench = await filledBench(6);
   const worker = bench.worker({ concurrency: 4 });
   const { backend } = bench;
@@ -108,7 +108,7 @@ test('a second look is under way while the first is, and what it brings does not
   expect(Math.max(...backend.reserveLimits)).toBe(2);
 });
 
-test('what a look ahead brings after a stop still runs', async () => {
+test('what a poll ahead brings after a stop still runs', async () => {
   const bench = await filledBench(4);
   const worker = bench.worker({ concurrency: 4 });
   const answer = deferred();
@@ -125,7 +125,7 @@ test('what a look ahead brings after a stop still runs', async () => {
   expect(bench.backend.applied).toEqual(['ack', 'ack', 'ack', 'ack']);
 });
 
-test('a look ahead that fails ends nothing, and is looked for again', async () => {
+test('a poll ahead that fails ends nothing, and is repeated', async () => {
   const bench = await filledBench(4);
   const worker = bench.worker({ concurrency: 4 });
   const reserve = bench.backend.reserve.bind(bench.backend);
@@ -160,7 +160,7 @@ async function withTwoLooks(options: { readonly maxConnectionFailures?: number }
   return { bench, worker, run, looks };
 }
 
-test('two looks that fail together are one failure, and the next is made after one pause', async () => {
+test('two polls that fail together are one failure, and the next is made after one pause', async () => {
   const { bench, worker, run, looks } = await withTwoLooks({ maxConnectionFailures: 2 });
   for (const end of looks) end(new ConnectionFailed('no answer'));
   await eventually('all to be acknowledged', () => bench.backend.applied.length === 6 || worker.stopping);
@@ -168,7 +168,7 @@ test('two looks that fail together are one failure, and the next is made after o
   expect(await run).toMatchObject({ exitCode: 0 });
 });
 
-test('a stop waits for what one look brings where the other has failed', async () => {
+test('a stop waits for what one poll brings where the other has failed', async () => {
   const { bench, worker, run, looks } = await withTwoLooks();
   const settledAtEnd = run.then(() => bench.backend.applied.length);
   worker.stop();
@@ -178,7 +178,7 @@ test('a stop waits for what one look brings where the other has failed', async (
   expect(await settledAtEnd).toBe(4);
 });
 
-test('where acks are not answered and reserves are, each slot takes one more job and no other', async () => {
+test('where acks stall and reserves do not, each slot takes one more job and no other', async () => {
   const bench = await filledBench(20);
   const gate = deferred();
   bench.backend.nextSettlements.push(...Array.from({ length: 20 }, () => gate.promise));
@@ -220,7 +220,7 @@ test('a stop waits for settlements that are on their way', async () => {
   expect(await run).toMatchObject({ exitCode: 0 });
 });
 
-test('what takes more than one step is waited for: a job that is given up on', async () => {
+test('what takes more than one step is waited for: a job that fails permanently', async () => {
   const { bench, gate, worker } = await benchWith(true);
   bench.handler = () => {
     throw new FailJobException('no');

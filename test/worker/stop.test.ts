@@ -74,7 +74,7 @@ test('what a reserve in flight brings after a stop still runs', async () => {
   expect(bench.begun).toEqual(['a', 'b']);
 });
 
-test('a stop does not wait for a server that does not answer a connect', async () => {
+test('a stop does not wait for a server that does not respond to a connect', async () => {
   const bench = new WorkerFixture();
   bench.backend.nextConnects.push(new Promise(() => undefined));
   const worker = bench.worker();
@@ -94,7 +94,7 @@ test('a worker that was stopped before it ran ends at once, and processNext take
   expect(bench.begun).toEqual([]);
 });
 
-test('a forced stop aborts the signal, gives the job back with its attempt unspent, and ends with 1', async () => {
+test('a forced stop aborts the signal, requeues the job with its attempt unspent, and ends with 1', async () => {
   const bench = new WorkerFixture();
   const gate = deferred();
   let signal: AbortSignal | undefined;
@@ -123,7 +123,7 @@ test('a forced stop aborts the signal, gives the job back with its attempt unspe
   expect(next.logged('job.succeeded')).toMatchObject([{ attempts: 1 }]);
 });
 
-test('a handler that ends by its signal within the grace is given back too, even on its last attempt', async () => {
+test('a handler that ends by its signal within the grace is requeued too, even on its last attempt', async () => {
   const bench = new WorkerFixture();
   bench.handler = (delivery) =>
     new Promise((_resolve, reject) => {
@@ -172,7 +172,7 @@ test('a stop is forced when running jobs take longer than the shutdown timeout',
   expect(bench.backend.applied).toEqual(['release']);
 });
 
-test('a delivery whose settlement is under way at a forced stop is not settled a second time', async () => {
+test('a delivery whose settlement is in flight at a forced stop is not settled a second time', async () => {
   const bench = new WorkerFixture();
   const answer = deferred();
   bench.backend.nextSettlements.push(answer.promise);
@@ -187,7 +187,7 @@ test('a delivery whose settlement is under way at a forced stop is not settled a
   expect(bench.backend.settlements).toMatchObject([{ operation: 'ack' }]);
 });
 
-test('what a reserve brings after a forced stop is given back without being run', async () => {
+test('what a reserve brings after a forced stop is requeued without being run', async () => {
   const bench = new WorkerFixture();
   const reply = deferred();
   bench.backend.holdReserve = reply.promise;

@@ -94,7 +94,7 @@ test('the signal aborts when the time is over, and a handler that then ends in t
 });
 
 test.each([[new Error('aborted')], [new FailJobException('never again')]])(
-  'whatever a handler throws after its time, it is the timeout that fails the job below its cap (%s)',
+  'whatever a handler throws after its time, it is the timeout that fails the job below its max attempts (%s)',
   async (error) => {
     const run = await limited({}, 2);
     await pass(TIMEOUT);
@@ -143,7 +143,7 @@ test('a handler that ignores its signal is settled once when the grace ends, and
   expect([run.bench.disposed, run.worker.status.running]).toEqual([1, 0]);
 });
 
-test('the grace is an option of the worker; with 0 the handler is given up at once', async () => {
+test('the grace is an option of the worker; with 0 the handler is abandoned at once', async () => {
   const run = await limited({ concurrency: 2, timeoutGraceSeconds: 0 });
   await pass(TIMEOUT + 0.1);
   expect(run.settled()).toHaveLength(1);
@@ -182,7 +182,7 @@ test('an abandoned handler keeps its slot: there are never more handlers than sl
   expect(await run).toMatchObject({ exitCode: 0 });
 });
 
-test('a worker whose slots are all abandoned stops with 1, after every settlement was told', async () => {
+test('a worker whose slots are all abandoned stops with 1, after every settlement was reported', async () => {
   const { bench: held, run } = await stubborn(['a', 'b', 'waits'], { concurrency: 2 });
   await pass(TIMEOUT + GRACE + 1);
   expect(await run).toMatchObject({ exitCode: 1 });
@@ -228,7 +228,7 @@ test('a forced stop that has given a delivery back settles it no second time whe
   expect(held.told).toEqual([]);
 });
 
-test('a defect of the settlement of an abandoned handler stops the worker with 70', async () => {
+test('an internal error of the settlement of an abandoned handler stops the worker with 70', async () => {
   const { bench: held, run } = await stubborn(['deaf'], {
     concurrency: 2,
     renewLeases: false,

@@ -36,7 +36,7 @@ test.each([
   [0, 4, true, []],
   [0, 1, false, []],
 ])(
-  'with a cap of %i a delivery after %i attempts (crashes counted: %s) says how many are left: %j',
+  'with max attempts of %i a delivery after %i attempts (crashes counted: %s) says how many are left: %j',
   async (maxAttempts, attempts, counts, left) => {
     const bench = new WorkerFixture(new Attempted(attempts, counts));
     await bench.push('a', { maxAttempts });
@@ -46,7 +46,7 @@ test.each([
   },
 );
 
-test('a lease that ended with its worker is told by the next delivery', async () => {
+test('a lease that ended with its worker is reported by the next delivery', async () => {
   const clock = { ms: 0 };
   const bench = new WorkerFixture(new ScriptedBackend(LEASE, { now: () => clock.ms }));
   const id = await bench.push('a');
@@ -132,7 +132,7 @@ test('a worker whose queues are not paused says nothing of it, and one that cann
   expect(asked).toBe(1);
 });
 
-test('the line of an outage tells a server that refuses from one that is gone', async () => {
+test('the line of an outage distinguishes a server that rejects requests from one that is gone', async () => {
   const bench = new WorkerFixture();
   for (const error of [new ConnectionFailed('refused'), new ServerRefused('locked')]) {
     bench.backend.serverDown = error;
@@ -143,7 +143,7 @@ test('the line of an outage tells a server that refuses from one that is gone', 
   expect(reasons[0]).not.toBe(reasons[1]);
 });
 
-test('a handler that was given up on is a line that says what that means', async () => {
+test('a handler that was abandoned is logged with advice', async () => {
   const bench = new WorkerFixture(new ScriptedBackend(LEASE), [Brief]);
   const gate = deferred();
   bench.handler = () => gate.promise;

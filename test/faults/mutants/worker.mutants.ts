@@ -33,7 +33,7 @@ export const workerMutants: SourceMutants = {
     ],
     caughtBy: caughtBy(
       'one-transition',
-      'a job that returns is acked, told as succeeded, and its scope disposed after that',
+      'a job that returns is acked, reported as succeeded, and its scope disposed after that',
     ),
   },
   'a worker repeats an unfenced settlement whose reply was lost': {
@@ -49,11 +49,14 @@ export const workerMutants: SourceMutants = {
   },
   'a worker takes a settlement without an answer for applied': {
     patches: [code('delivery/settlement', "return { status: 'unknown', error };", 'return APPLIED;')],
-    caughtBy: caughtBy('settlement', "a 'release' without an answer is told as unknown and sent once only"),
+    caughtBy: caughtBy(
+      'settlement',
+      "a 'release' without a response is reported as unknown and sent once only",
+    ),
   },
   'a worker tells a stale settlement as a success': {
     patches: [code('delivery/settlement', 'if (unconfirmed === null) {', 'if (false) {')],
-    caughtBy: caughtBy('settlement', "a stale 'release' is only told as lost, and the worker goes on"),
+    caughtBy: caughtBy('settlement', "a stale 'release' is only reported as lost, and the worker goes on"),
   },
   'a worker spends an attempt on what it gives back': {
     patches: [
@@ -65,7 +68,7 @@ export const workerMutants: SourceMutants = {
     ],
     caughtBy: caughtBy(
       'stop',
-      'a forced stop aborts the signal, gives the job back with its attempt unspent, and ends with 1',
+      'a forced stop aborts the signal, requeues the job with its attempt unspent, and ends with 1',
     ),
   },
   'a worker does not wait for what runs when it stops': {
@@ -106,7 +109,7 @@ export const workerMutants: SourceMutants = {
   },
   'a worker settles while a renewal is under way': {
     patches: [code('delivery/delivery', '    if (renewal !== undefined) await renewal;\n', '')],
-    caughtBy: caughtBy('lease-renewal', 'no renewal is under way when the settlement is sent'),
+    caughtBy: caughtBy('lease-renewal', 'no renewal is in flight when the settlement is sent'),
   },
   'a worker renews no lease': {
     patches: [code('delivery/lease', 'if (now >= this.#nextRenewal) void this.#renew();', '')],
@@ -119,7 +122,7 @@ export const workerMutants: SourceMutants = {
     patches: [code('delivery/delivery', '        this.abort(reason);\n', '')],
     caughtBy: caughtBy(
       'lease-renewal',
-      'a renewal that is answered stale aborts the signal at once; the outcome still goes to the backend',
+      'a renewal that is stale aborts the signal at once; the outcome still goes to the backend',
     ),
   },
   'a worker counts a renewal from its answer': {
@@ -132,7 +135,7 @@ export const workerMutants: SourceMutants = {
     ],
     caughtBy: caughtBy(
       'lease-renewal',
-      'an answer that comes late moves the end of the lease only as far as its renewal was sent',
+      'a response that comes late moves the end of the lease only as far as its renewal was sent',
     ),
   },
   'a worker ends when its server is lost': {
@@ -141,7 +144,7 @@ export const workerMutants: SourceMutants = {
     ],
     caughtBy: caughtBy(
       'lost-server',
-      'a server that is lost while the worker looks for work is waited for, and the worker goes on',
+      'a server that is lost while the worker polls is waited for, and the worker goes on',
     ),
   },
   'a worker drops what was sent to it when its consumer is lost': {
@@ -161,7 +164,7 @@ export const workerMutants: SourceMutants = {
     patches: [code('delivery/delivery', 'if (job.lost?.aborted === true) {', 'if (false) {')],
     caughtBy: caughtBy(
       'lost-channel',
-      'a delivery that was lost before it began is not run, and is told as lost',
+      'a delivery that was lost before it began is not run, and is reported as lost',
     ),
   },
   'a worker runs more than it has slots for': {
@@ -173,13 +176,16 @@ export const workerMutants: SourceMutants = {
   },
   'a worker runs a job that crashes it for ever': {
     patches: [code('features/crash-limit', 'if (attemptsLeft < 0) {', 'if (false) {')],
-    caughtBy: caughtBy('crash-allowance', 'a job whose leases ran out in worker after worker is given up on'),
+    caughtBy: caughtBy(
+      'crash-allowance',
+      'a job whose leases ran out in worker after worker fails permanently',
+    ),
   },
   'a worker retries a job without end': {
     patches: [code('delivery/verdict', 'if (job.attempts >= maxAttempts)', 'if (false)')],
     caughtBy: caughtBy(
       'one-transition',
-      'a job that throws below its cap is released, and at its cap it fails as exhausted',
+      'a job that throws below its max attempts is released, and at its max attempts it fails as exhausted',
     ),
   },
   'a worker stores the next step of a chain after a failure': {

@@ -10,7 +10,13 @@ import {
   JobRegistry,
   Sensitive,
 } from '../../../lib/jobs/index.js';
-import { ConnectionDirectory, type PushOptions, Queue, QueueConnection } from '../../../lib/queue/index.js';
+import {
+  ConnectionDirectory,
+  type Feature,
+  type PushOptions,
+  Queue,
+  QueueConnection,
+} from '../../../lib/queue/index.js';
 import { QueueWorker, type WorkerLogger, type WorkerOptions } from '../../../lib/worker/index.js';
 import { ScriptedBackend } from '../backends/scripted-backend.js';
 
@@ -64,6 +70,7 @@ export class WorkerFixture<B extends QueueBackend = ScriptedBackend> {
     backend: B = new ScriptedBackend() as QueueBackend as B,
     jobs: readonly JobClass[] = [LabelledJob],
     telemetry: QueueTelemetry | null = null,
+    features: readonly Feature[] = [],
   ) {
     this.backend = backend;
     this.telemetry = telemetry;
@@ -73,6 +80,7 @@ export class WorkerFixture<B extends QueueBackend = ScriptedBackend> {
       backend,
       reporter,
       telemetry: telemetry ?? undefined,
+      features,
     });
     const directory = new ConnectionDirectory();
     directory.add(this.connection);
