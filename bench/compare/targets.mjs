@@ -90,8 +90,8 @@ const number = (value) =>
   value.toLocaleString('en', { maximumFractionDigits: value < 10 ? 3 : value < 1_000 ? 1 : 0 });
 
 /** `[{ what, met, verdict }]`, such as "met 2.3 ≥ 2"; `met` is null where nothing was measured. */
-export function checkTargets(targets, run) {
-  return targets.map(({ what, value, atLeast, atMost }) => {
+export function checkTargets(backendTargets, run) {
+  return backendTargets.map(({ what, value, atLeast, atMost }) => {
     const actual = value(run);
     const bound = atLeast ?? atMost;
     const expected = typeof bound === 'function' ? bound(run) : bound;

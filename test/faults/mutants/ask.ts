@@ -34,7 +34,8 @@ async function endOf(
 
 /** Forks a module of a copy and returns the findings that it sends. */
 async function sentBy(module: string, args: readonly string[], cwd: string): Promise<readonly Finding[]> {
-  const child = fork(module, args, { silent: true, cwd, detached: true });
+  // A copy is already compiled, so it must not inherit this process's TypeScript loader.
+  const child = fork(module, args, { silent: true, cwd, detached: true, execArgv: [] });
   let findings: readonly Finding[] | null = null;
   child.on('message', (message) => (findings = message as readonly Finding[]));
   const { code, output } = await endOf(child);
