@@ -24,9 +24,6 @@ export interface FailedJobsRetention {
   readonly maxCount: number;
 }
 
-/** The keys of `FailedJobsOption`, for `unknownOptionWarnings()`. */
-export const FAILED_JOBS_KEYS = { maxAgeSeconds: true, maxCount: true } as const;
-
 const RETENTION = v.object({
   maxAgeSeconds: v.optional(
     must('a positive number of seconds', v.pipe(v.number(), v.gtValue(0))),

@@ -18,7 +18,7 @@ import {
   type JobHeader,
   type RawHeader,
 } from '../../lib/contract/index.js';
-import { overTheWire } from '../rabbitmq/topology/over-the-wire.js';
+import { overTheWire } from '../backends/rabbitmq/topology/over-the-wire.js';
 import { LONG } from '../support/long.js';
 import { anyText, jobBody, jobHeader } from './arbitrary-envelope.js';
 

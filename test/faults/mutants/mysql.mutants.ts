@@ -14,7 +14,7 @@ function caughtBy(title: string): SourceMutants[string]['caughtBy'] {
 
 /** Tests that lock a row in another session while the queue's operation runs. */
 function caughtWhileHeld(...tests: [string, ...string[]]): SourceMutants[string]['caughtBy'] {
-  return { file: 'test/sql/taken-meanwhile.test.ts', backend: 'mariadb', tests };
+  return { file: 'test/backends/sql/taken-meanwhile.test.ts', backend: 'mariadb', tests };
 }
 
 export const mysqlMutants: SourceMutants = {

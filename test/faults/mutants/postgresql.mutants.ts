@@ -13,11 +13,11 @@ function caughtBy(title: string): SourceMutants[string]['caughtBy'] {
 
 /** Tests that lock a row in another session while the queue's operation runs. */
 function caughtWhileHeld(...tests: [string, ...string[]]): SourceMutants[string]['caughtBy'] {
-  return { file: 'test/sql/taken-meanwhile.test.ts', backend: 'postgres', tests };
+  return { file: 'test/backends/sql/taken-meanwhile.test.ts', backend: 'postgres', tests };
 }
 
 function ackedWithReserve(test: string): SourceMutants[string]['caughtBy'] {
-  return { file: 'test/sql/ack-with-reserve.test.ts', backend: 'postgres', tests: [test] };
+  return { file: 'test/backends/sql/ack-with-reserve.test.ts', backend: 'postgres', tests: [test] };
 }
 
 export const postgresqlMutants: SourceMutants = {
@@ -58,7 +58,7 @@ export const postgresqlMutants: SourceMutants = {
       },
     ],
     caughtBy: {
-      file: 'test/sql/plans-made-early.test.ts',
+      file: 'test/backends/sql/plans-made-early.test.ts',
       backend: 'postgres',
       tests: [
         'soon reads no table from end to end when there is a backlog of which the server has no statistics yet',

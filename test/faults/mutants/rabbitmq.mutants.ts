@@ -49,7 +49,7 @@ export const rabbitMqMutants: SourceMutants = {
   'rabbitmq takes a queue that just starts for trouble': {
     patches: [code('connection', '!== INTERNAL_ERROR) throw error;', '=== INTERNAL_ERROR) throw error;')],
     caughtBy: {
-      file: 'test/rabbitmq/starting-queue.test.ts',
+      file: 'test/backends/rabbitmq/starting-queue.test.ts',
       backend: 'rabbitmq',
       tests: ['is retried until it runs, by a reserve, a consumer, a clear and a push'],
     },
@@ -171,7 +171,7 @@ export const rabbitMqMutants: SourceMutants = {
       code('settle', 'return settlement.followUps.map((job) => messageOf(job, maxPriority));', 'return [];'),
     ],
     caughtBy: {
-      file: 'test/rabbitmq/follow-ups.test.ts',
+      file: 'test/backends/rabbitmq/follow-ups.test.ts',
       backend: 'rabbitmq',
       tests: [
         'stores each follow-up in its queue, and removes the acked job',

@@ -5,13 +5,13 @@ function script(name: string, find: string, replace: string): SourcePatch {
 }
 
 const LOST_MIDWAY: CaughtBy = {
-  file: 'test/redis/half-done.test.ts',
+  file: 'test/backends/redis/half-done.test.ts',
   tests: ['loses no job that it was leasing or recovering, and leaks no key'],
   backend: 'redis',
 };
 
 const ackedWithReserve = (test: string): CaughtBy => ({
-  file: 'test/redis/ack-with-reserve.test.ts',
+  file: 'test/backends/redis/ack-with-reserve.test.ts',
   tests: [test],
   backend: 'redis',
 });
@@ -99,7 +99,7 @@ export const redisMutants: SourceMutants = {
       ),
     ],
     caughtBy: {
-      file: 'test/redis/tokens.test.ts',
+      file: 'test/backends/redis/tokens.test.ts',
       tests: ['is never handed out while another delivery has it'],
       backend: 'redis',
     },
@@ -107,7 +107,7 @@ export const redisMutants: SourceMutants = {
   'redis loses a job whose token is gone': {
     patches: [script('reserve', 'if RUNNING_SIZE > LEASED_SIZE then', 'if false then')],
     caughtBy: {
-      file: 'test/redis/half-done.test.ts',
+      file: 'test/backends/redis/half-done.test.ts',
       tests: ['gets a new lease from a reserve, and is redelivered when that lease ends'],
       backend: 'redis',
     },
@@ -137,7 +137,7 @@ export const redisMutants: SourceMutants = {
       script('reserve', '  if member then reclaim(member,', '  if member ~= nil then reclaim(member,'),
     ],
     caughtBy: {
-      file: 'test/redis/half-done.test.ts',
+      file: 'test/backends/redis/half-done.test.ts',
       tests: ['is skipped by browsing, and removed by a reserve after its lease'],
       backend: 'redis',
     },

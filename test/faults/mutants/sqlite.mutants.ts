@@ -60,7 +60,7 @@ export const sqliteMutants: SourceMutants = {
       },
     ],
     caughtBy: {
-      file: 'test/sql/taken-meanwhile-sqlite.test.ts',
+      file: 'test/backends/sql/taken-meanwhile-sqlite.test.ts',
       tests: [
         'is left to it where a delay ended: the promoter does not bring it back again',
         'is left to it where a lease ended: the promoter does not bring it back again',

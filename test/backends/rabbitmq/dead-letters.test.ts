@@ -1,0 +1,269 @@
+import { readFileSync } from 'node:fs';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { DeliveryChannel } from '../../../lib/backends/rabbitmq/delivery-channel.js';
+import type { RabbitMqBackend } from '../../../lib/backends/rabbitmq/rabbitmq.backend.js';
+import type { RabbitMqOptions } from '../../../lib/rabbitmq.js';
+import { waitFor } from '../../support/eventually.js';
+import { idOf, newJob } from '../../support/backends/jobs.js';
+import {
+  drain,
+  nextItem,
+  openRabbitMq,
+  openWire,
+  plainChannel,
+  plainConnection,
+  settleOne,
+  useVhost,
+} from '../../support/rabbitmq/queue.js';
+import { isTested } from '../../support/servers.js';
+
+const FAILURE = { cause: 'exhausted', error: 'Error', message: 'no', stack: null } as const;
+const all = { queue: 'q', limit: 100 };
+
+describe.runIf(isTested('rabbitmq'))('dead letters', () => {
+  const vhost = useVhost();
+
+  const open = (options: RabbitMqOptions): Promise<RabbitMqBackend> => openRabbitMq(vhost.url, options);
+
+  /** Ids of jobs that failed, oldest first. */
+  async function failedJobs(backend: RabbitMqBackend, count: number): Promise<string[]> {
+    const jobs = Array.from({ length: count }, () => newJob({ queue: 'q' }));
+    await backend.store(jobs);
+    for (const { receipt } of await backend.reserve(['q'], count)) {
+      await settleOne(backend, { operation: 'fail', receipt, failure: FAILURE });
+    }
+    return jobs.map(({ id }) => id);
+  }
+
+  it.each(['classic', 'quorum'] as const)(
+    'of a %s queue keep their order, however often they are read',
+    async (queueType) => {
+      const backend = await open({ queuePrefix: `test-order-${queueType}-`, queueType });
+      const ids = await failedJobs(backend, 5);
+      const seen = await Promise.all([
+        backend.listFailed(all),
+        backend.findFailed(ids[3] as string, 'q'),
+        backend.listFailed({ ...all, limit: 2 }),
+        backend.listFailed(all),
+      ]);
+      const [whole, found, two, again] = seen;
+      expect(whole.jobs.map(({ id }) => id)).toEqual(ids);
+      expect(found?.id).toBe(ids[3]);
+      expect(two.jobs.map(({ id }) => id)).toEqual(ids.slice(0, 2));
+      expect(again.jobs.map(({ id }) => id)).toEqual(ids);
+      expect(await backend.count('q')).toMatchObject({ ready: 0, failed: 5 });
+    },
+  );
+
+  it('stop being retried by retryAll() even if each job fails again at once', async () => {
+    const backend = await open({ queuePrefix: 'test-again-' });
+    const worker = await open({ queuePrefix: 'test-again-' });
+    await failedJobs(backend, 20);
+    const consumption = await worker.consume('q', {
+      prefetch: 1,
+      onItem: ({ receipt }) => void settleOne(worker, { operation: 'fail', receipt, failure: FAILURE }),
+      onLost: () => undefined,
+    });
+    expect(await backend.retryAllFailed('q')).toEqual({ retried: 20, duplicates: 0 });
+    await waitFor('all to fail again', async () => (await backend.count('q')).failed === 20);
+    await consumption.stop();
+  });
+
+  it('include an expired job, which can be retried', async () => {
+    const backend = await open({ queuePrefix: 'test-ttl-', messageTtl: 50 });
+    const job = newJob({ queue: 'q' });
+    await backend.store([job]);
+    const expired = await waitFor('the dead letter', async () => (await backend.listFailed(all)).jobs[0]);
+    expect(expired).toMatchObject({ id: job.id, failure: { error: 'MessageExpired' } });
+    expect(Math.abs(Date.now() - expired.failedAt.getTime())).toBeLessThan(60_000);
+    const keeping = await open({ queuePrefix: 'test-ttl-', messageTtl: 50 });
+    expect(await keeping.retryFailed(job.id, 'q')).toBe('retried');
+    await waitFor('its second death', async () => (await backend.findFailed(job.id, 'q')) !== null);
+  });
+
+  it('keep the id of their push through a delay and a release', async () => {
+    const backend = await open({ queuePrefix: 'test-id-' });
+    const job = newJob({ queue: 'q', delaySeconds: 1 });
+    await backend.store([job]);
+    const { receipt } = await nextItem(backend, 'q');
+    await settleOne(backend, { operation: 'release', receipt, delaySeconds: 0, changes: {} });
+    const again = await nextItem(backend, 'q');
+    await settleOne(backend, { operation: 'fail', receipt: again.receipt, failure: FAILURE });
+    expect((await backend.listFailed(all)).jobs).toMatchObject([{ id: job.id }]);
+  });
+
+  it('from other programs get an id, and can be forgotten by it', async () => {
+    const backend = await open({ queuePrefix: 'test-stranger-' });
+    await failedJobs(backend, 1);
+    const channel = await plainChannel(vhost.url);
+    channel.sendToQueue('test-stranger-q.dead', Buffer.from([0xff, 0xfe]));
+    const { jobs } = await waitFor('both', async () => {
+      const page = await backend.listFailed(all);
+      return page.jobs.length === 2 && page;
+    });
+    const strange = jobs[1];
+    expect(strange).toMatchObject({ failure: { cause: 'fatal', error: 'Unknown' }, failedAt: new Date(0) });
+    expect(Buffer.from(strange?.body as Uint8Array)).toEqual(Buffer.from([0xff, 0xfe]));
+    expect(await backend.forgetFailed(strange?.id as string, 'q')).toBe(true);
+    expect((await backend.listFailed(all)).jobs.map(({ id }) => id)).toEqual([jobs[0]?.id]);
+  });
+
+  it('are not kept with failedJobs: false', async () => {
+    const backend = await open({ queuePrefix: 'test-none-', failedJobs: false });
+    expect(backend.capabilities.failedJobs).toBe('no');
+    await failedJobs(backend, 1);
+    expect(await backend.count('q')).toMatchObject({ ready: 0, failed: null });
+    const keeping = await open({ queuePrefix: 'test-none-' });
+    expect((await keeping.listFailed(all)).jobs).toEqual([]);
+  });
+
+  it('stay in place if their retry cannot be published', async () => {
+    const backend = await open({ queuePrefix: 'test-refused-' });
+    const [id] = await failedJobs(backend, 1);
+    const channel = await plainChannel(vhost.url);
+    await channel.deleteQueue('test-refused-q');
+    await channel.assertQueue('test-refused-q', { durable: true, arguments: { 'x-max-priority': 5 } });
+    const other = await open({ queuePrefix: 'test-refused-' });
+    const retrying = other.retryFailed(id as string, 'q');
+    await expect(retrying).rejects.toMatchObject({ code: 'QUEUE_CONFIGURATION' });
+    await expect(retrying).rejects.toThrow('test-refused-q');
+    expect((await other.findFailed(id as string, 'q'))?.id).toBe(id);
+    expect(await channel.checkQueue('test-refused-q')).toMatchObject({ messageCount: 0 });
+  });
+
+  it('are retried with their counters reset', async () => {
+    const backend = await open({ queuePrefix: 'test-fresh-' });
+    const ids = await failedJobs(backend, 3);
+    expect(await backend.retryFailed(ids[1] as string, 'q')).toBe('retried');
+    const [item] = await backend.reserve(['q'], 5);
+    expect(item === undefined ? null : idOf(item)).toBe(ids[1]);
+    expect(item?.header).toMatchObject({ attempts: 0, deferrals: 0 });
+    await settleOne(backend, { operation: 'ack', receipt: item?.receipt, followUps: [] });
+    expect(await drain(backend, 'q')).toEqual(new Map());
+    expect((await backend.listFailed(all)).jobs.map(({ id }) => id)).toEqual([ids[0], ids[2]]);
+  });
+
+  it('are found again although the broker requeues them only after it has confirmed the close', async () => {
+    const backend = await open({ queuePrefix: 'test-late-' });
+    const [id = ''] = await failedJobs(backend, 1);
+    const late = vi.spyOn(DeliveryChannel.prototype, 'close').mockImplementationOnce(async function (
+      this: DeliveryChannel,
+    ) {
+      setTimeout(() => void this.close(), 200);
+    });
+    onTestFinished(() => late.mockRestore());
+    expect(await backend.findFailed(id, 'q')).toMatchObject({ id });
+    expect(await backend.retryFailed(id, 'q')).toBe('retried');
+  });
+
+  it('are all retried oldest first, without waiting for each confirmation', async () => {
+    const ids = await failedJobs(await open({ queuePrefix: 'test-batch-' }), 3);
+    const wire = await openWire(vhost.url);
+    const backend = await openRabbitMq(wire.through(vhost.url), { queuePrefix: 'test-batch-' });
+    const sent: unknown[] = [];
+    wire.rewrite(
+      ({ method }) => void (method === 'basic.get' || method === 'basic.publish' ? sent.push(method) : null),
+    );
+    expect(await backend.retryAllFailed('q')).toEqual({ retried: 3, duplicates: 0 });
+    expect(sent.slice(-3)).toEqual(ids.map(() => 'basic.publish'));
+    expect([...(await drain(backend, 'q')).keys()]).toEqual(ids);
+  });
+
+  it('of a quorum queue are all removed when many are retried at once', async () => {
+    const options = { queuePrefix: 'test-many-', queueType: 'quorum' } as const;
+    const backend = await open(options);
+    const jobs = Array.from({ length: 150 }, () => newJob({ queue: 'q' }));
+    await backend.store(jobs);
+    const items = await backend.reserve(['q'], jobs.length);
+    await backend.settle(items.map(({ receipt }) => ({ operation: 'fail', receipt, failure: FAILURE })));
+    const wire = await openWire(vhost.url);
+    // All acks reach the broker in one burst, right before the request that follows them.
+    const acks: Buffer[] = [];
+    wire.rewrite(({ method, bytes }) => {
+      if (method === 'basic.get' || method === 'channel.close')
+        return Buffer.concat([...acks.splice(0), bytes]);
+      if (method !== 'basic.ack') return undefined;
+      acks.push(bytes);
+      return Buffer.alloc(0);
+    });
+    const retrying = await openRabbitMq(wire.through(vhost.url), options);
+    expect(await retrying.retryAllFailed('q')).toEqual({ retried: jobs.length, duplicates: 0 });
+    await retrying.close();
+    expect([...(await drain(backend, 'q')).keys()]).toEqual(jobs.map(({ id }) => id));
+    expect(await backend.retryAllFailed('q')).toEqual({ retried: 0, duplicates: 0 });
+  });
+
+  it('of a quorum queue are read from the replicated and the classic queue, oldest first', async () => {
+    const backend = await open({ queuePrefix: 'test-both-', queueType: 'quorum' });
+    const channel = await plainChannel(vhost.url);
+    const failLikeAReleasedWorker = async (failedAt: string): Promise<string> => {
+      const { id, body } = newJob();
+      const { failed } = await backend.count('q');
+      channel.sendToQueue('test-both-q.dead', Buffer.from(body), {
+        headers: { id, deathReason: 'fatal', failedAt },
+      });
+      await waitFor('the failed job', async () => (await backend.count('q')).failed === Number(failed) + 1);
+      return id;
+    };
+    const replicated = await failedJobs(backend, 2);
+    expect(await channel.checkQueue('test-both-q.quorum.dead')).toMatchObject({ messageCount: 2 });
+    const ids = [
+      await failLikeAReleasedWorker('2001-01-01'),
+      ...replicated,
+      await failLikeAReleasedWorker('2999-01-01'),
+    ];
+    expect((await backend.listFailed(all)).jobs.map(({ id }) => id)).toEqual(ids);
+    expect(await backend.retryAllFailed('q')).toEqual({ retried: 4, duplicates: 0 });
+    expect([...(await drain(backend, 'q')).keys()]).toEqual(ids);
+    await failedJobs(backend, 1);
+    await failLikeAReleasedWorker('2001-01-01');
+    expect(await backend.flushFailed('q')).toBe(2);
+  });
+
+  it('include what the documented policy dead-letters, and survive being read under its delivery limit', async () => {
+    const [, documented = ''] =
+      /set_policy .* '(\{[^']+)'/.exec(readFileSync('docs/rabbitmq.md', 'utf8')) ?? [];
+    // The pattern also matches the dead-letter queues, as a careless one would.
+    await vhost.setPolicy('^shop-mail(.quorum.dead)?$', { ...JSON.parse(documented), 'delivery-limit': 1 });
+    const options = { queuePrefix: 'shop-', queueType: 'quorum' } as const;
+    const backend = await open(options);
+    await backend.reserve(['mail'], 1);
+    const connection = await plainConnection(vhost.url);
+    await waitFor('the fetch to declare the dead-letter queues', async () => {
+      const channel = (await connection.createChannel()).on('error', () => undefined);
+      const checks = ['shop-mail.dead', 'shop-mail.quorum.dead'].map((name) => channel.checkQueue(name));
+      return Promise.all(checks).then(Boolean, () => false);
+    });
+    const job = newJob({ queue: 'mail' });
+    await backend.store([job]);
+    for (const _ of [1, 2]) {
+      const crashing = await open(options);
+      await nextItem(crashing, 'mail');
+      await crashing.close();
+    }
+    await waitFor('the failed job', async () => (await backend.count('mail')).failed === 1);
+    for (const _ of [1, 2, 3]) {
+      expect((await backend.listFailed({ queue: 'mail', limit: 10 })).jobs).toMatchObject([
+        { id: job.id, failure: { cause: 'crash-limit', error: 'DeliveryLimitExceeded' } },
+      ]);
+    }
+    expect(await backend.retryFailed(job.id, 'mail')).toBe('retried');
+    expect(await nextItem(backend, 'mail')).toMatchObject({ body: job.body, header: { attempts: 0 } });
+  });
+
+  it('include a job that overflowed into them', async () => {
+    const backend = await open({ queuePrefix: 'test-overflow-' });
+    await failedJobs(backend, 1);
+    await backend.flushFailed('q');
+    const policy = {
+      'max-length': 1,
+      'dead-letter-exchange': '',
+      'dead-letter-routing-key': 'test-overflow-q.dead',
+    };
+    await vhost.setPolicy('^test-overflow-q$', policy);
+    const dropped = newJob({ queue: 'q' });
+    await backend.store([dropped, newJob({ queue: 'q' })]);
+    const listed = await waitFor('the failed job', async () => (await backend.listFailed(all)).jobs[0]);
+    expect(listed).toMatchObject({ id: dropped.id, failure: { error: 'QueueOverflow' } });
+  });
+});

@@ -1,0 +1,145 @@
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { redisSettings } from '../../../lib/backends/redis/redis.options.js';
+import { QueueConfigurationException } from '../../../lib/contract/index.js';
+import { redis, type RedisOptions } from '../../../lib/redis.js';
+import { expectLazyConnection, expectNeedsPackage } from '../../support/backends/factory.js';
+import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
+import { newJob } from '../../support/backends/jobs.js';
+import { clientOf, privateRedis } from '../../support/redis/queue.js';
+import { isTested } from '../../support/servers.js';
+
+const INVALID: readonly [why: string, options: { readonly [option: string]: unknown }, names: RegExp][] = [
+  ['a URL of another protocol', { url: 'http://user:hunter2@host' }, /\burl\b/],
+  ['an unencoded password', { url: 'redis://:hunter2/#@host' }, /encodeURIComponent/],
+  ['a node that is not a URL', { cluster: { nodes: ['hunter2'] } }, /\bcluster\.nodes\b/],
+  ['a cluster that is not an object', { cluster: null }, /\bcluster must\b/],
+  ['a URL that is not a string', { url: 7 }, /\burl\b/],
+  ['a URL as the host', { host: 'redis://user:hunter2@host' }, /\bhost\b/],
+  ['a port that is not a number', { port: 'tcp://host:6379' }, /\bport\b/],
+  ['a negative database', { db: -1 }, /\bdb\b/],
+  ['a TLS option that is unclear', { tls: 'yes' }, /\btls\b/],
+  ['both a URL and a cluster', { url: 'redis://host', cluster: { nodes: [{}] } }, /url.*cluster/],
+  ['a cluster without nodes', { cluster: { nodes: [] } }, /\bcluster\.nodes\b/],
+  ['options alongside a cluster', { cluster: { nodes: [{}] }, options: {} }, /\boptions\b/],
+  ['options that are not an object', { options: 'tls' }, /\boptions\b/],
+  ['a client of another library', { client: { get: () => null } }, /\bclient\b/],
+  ['a prefix that moves the hash tag', { prefix: 'app:{a}' }, /\bprefix\b/],
+  ['no lease', { leaseSeconds: 0 }, /\bleaseSeconds\b/],
+  ['an infinite timeout', { commandTimeoutMs: Infinity }, /\bcommandTimeoutMs\b/],
+  ['a timeout that no timer can hold', { commandTimeoutMs: 3e9 }, /commandTimeoutMs.*2,?147,?483,?647/],
+  ['a retention that keeps nothing', { failedJobs: { maxCount: 0 } }, /failedJobs\.maxCount/],
+];
+
+describe('redis()', () => {
+  it.each(INVALID)('rejects %s', (_why, options, names) => {
+    const call = (): unknown => redis(options as RedisOptions);
+    expect(call).toThrow(QueueConfigurationException);
+    expect(call).toThrow(names);
+    expect(call).not.toThrow(/hunter2/);
+  });
+
+  it('accepts null for an option with a default, and options that a class provides', async () => {
+    const defaults = { prefix: null, leaseSeconds: null, commandTimeoutMs: null };
+    expect((await openWith(defaults)).backend.leaseSeconds).toBe(90);
+    class Options {
+      readonly #seconds = 7;
+      get leaseSeconds(): number {
+        return this.#seconds;
+      }
+    }
+    expect((await redis(new Options())(testBackendContext())).leaseSeconds).toBe(7);
+  });
+
+  it('names ioredis if it cannot be loaded', () => expectNeedsPackage('ioredis', redis()));
+
+  it('makes no connection before the first use', () =>
+    expectLazyConnection((host) => redis({ url: `redis://:hunter2@${host}`, commandTimeoutMs: 40_000 })));
+});
+
+/** Opens a backend with exactly these options. */
+async function openWith(options: object) {
+  const warnings: string[] = [];
+  const context = testBackendContext('default', (message) => warnings.push(message));
+  const backend = await redis({ commandTimeoutMs: 40_000, ...options })(context);
+  onTestFinished(() => backend.close());
+  return { backend, warnings };
+}
+
+describe('an option of redis() that has no effect', () => {
+  it.each([
+    [{ keyPrefix: 'app' }, /"keyPrefix".*"prefix"/],
+    [{ failedJobs: { maxAge: 1 } }, /"failedJobs.maxAgeSeconds"/],
+    [{ url: 'redis://127.0.0.1', db: 2 }, /"db".*"url"/],
+    [{ cluster: { nodes: [{}] }, password: 'hunter2' }, /"password".*"cluster"/],
+    [{ options: { host: '127.0.0.1' }, port: 'anything' }, /"port".*"options.host"/],
+    [{ port: Number.NaN }, /"port"/],
+  ])('is named in a warning: %j', async (options, names) => {
+    const { warnings } = await openWith(options);
+    expect(warnings).toEqual([expect.stringMatching(names)]);
+    expect(warnings[0]).not.toContain('hunter2');
+  });
+
+  it.each([
+    [{ url: 'redis://127.0.0.1?ssl=true&ssl_cert_reqs=hunter2' }, ['ssl', 'ssl_cert_reqs']],
+    [{ url: 'redis://127.0.0.1?keyPrefix=a&maxRetriesPerRequest=3' }, ['keyPrefix', 'maxRetriesPerRequest']],
+    [{ url: 'redis://:a@127.0.0.1/1?db=2&password=hunter2' }, ['db', 'password']],
+    [{ url: 'redis://127.0.0.1?tls=false' }, ['tls']],
+    [{ url: 'redis://127.0.0.1?db=2&family=0&password=hunter2&connectionName=a' }, []],
+    [{ cluster: { nodes: ['redis://127.0.0.1:1?db=1', 'redis://127.0.0.1:2?db=1&family=4'] } }, ['db']],
+  ])('is named in a warning if it is a URL parameter: %j', async (options, names) => {
+    const { warnings } = await openWith(options);
+    expect(warnings).toEqual(names.map((name) => expect.stringContaining(`"${name}"`)));
+    expect(warnings.join()).not.toContain('hunter2');
+  });
+
+  it('is not named if it may be the rest of an unencoded password', async () => {
+    const { warnings } = await openWith({ url: 'redis://app:1?hunter2=a@127.0.0.1' });
+    expect(warnings).toEqual([expect.stringContaining('encodeURIComponent')]);
+    expect(warnings.join()).not.toContain('hunter2');
+  });
+
+  it('is not warned about if it comes from a variable that is not set', async () => {
+    const { warnings } = await openWith({
+      url: 'redis://127.0.0.1',
+      host: undefined,
+      password: '',
+      db: null,
+    });
+    expect(warnings).toEqual([]);
+  });
+});
+
+describe.runIf(isTested('redis'))('the keys that BullMQ users write', () => {
+  it('name the server, the user and the database, also as strings', async () => {
+    const server = await privateRedis();
+    const client = clientOf(server);
+    await client.acl('SETUSER', 'app', 'on', '>hunter2', '~*', '&*', '+@all');
+    const login = { username: 'app', password: 'hunter2' };
+    const { backend, warnings } = await openWith({
+      host: '127.0.0.1',
+      port: `${server.port}`,
+      db: '3',
+      tls: false,
+      ...login,
+    });
+    expect(await backend.store([newJob()])).toEqual([{ status: 'applied' }]);
+    expect(await client.client('LIST')).toMatch(/db=3 .*user=app/);
+    expect(warnings).toEqual([]);
+  });
+
+  it('work as URL parameters too, which cannot make the client resend a command', async () => {
+    const server = await privateRedis();
+    const url = `redis://127.0.0.1:${server.port}?db=3&autoResendUnfulfilledCommands=false`;
+    const { backend } = await openWith({ url });
+    expect(await backend.store([newJob()])).toEqual([{ status: 'applied' }]);
+    expect(await clientOf(server).client('LIST')).toMatch(/db=3 /);
+    expect(redisSettings({ url }).source).toMatchObject({ url: `redis://127.0.0.1:${server.port}?db=3` });
+  });
+
+  it('do not move the jobs of a program that also has a URL', async () => {
+    const server = await privateRedis();
+    const { backend } = await openWith({ url: server.url, db: 3, tls: {} });
+    await backend.store([newJob()]);
+    expect(await clientOf(server).dbsize()).toBeGreaterThan(0);
+  });
+});

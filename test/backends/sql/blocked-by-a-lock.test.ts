@@ -1,0 +1,217 @@
+import { IsolationLevel } from '@mikro-orm/core';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { asSqlReceipt } from '../../../lib/backends/sql/job-row.js';
+import { ServerRefused } from '../../../lib/contract/index.js';
+import type { SqlOptions } from '../../../lib/sql.js';
+import { newQueueDatabase } from '../../support/sql/server-queue.js';
+import { SETTLEMENTS } from '../../support/backends/jobs.js';
+import { newJob, openBackend } from '../../support/sql/files.js';
+import { isLockAwaited } from '../../support/sql/lock-waits.js';
+import { describeOnEachServer, openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
+
+const applied = { status: 'applied' };
+const duplicate = { status: 'duplicate' };
+const refused = { status: 'refused', error: expect.any(ServerRefused) };
+
+const keyed = (n: number, queue = 'mail') => newJob({ queue, uniqueKey: String(n).padStart(64, '0') });
+
+/** A backend with a single connection, which one waiting statement would use up, and the application's transactions. */
+async function open(driver: ServerDriver, options: SqlOptions = {}) {
+  const connection = await newQueueDatabase(driver);
+  const orm = await openServerOrm(driver, connection.database ?? '');
+  const backend = await openBackend({ connection, poolSize: 1, ...options });
+  await backend.connect();
+  async function begin(isolationLevel = IsolationLevel.READ_COMMITTED) {
+    const em = orm.em.fork();
+    await em.begin({ isolationLevel });
+    onTestFinished(async () => {
+      if (em.isInTransaction()) await em.rollback();
+    });
+    const execute = (sql: string) => em.getConnection().execute(sql, [], 'all', em.getTransactionContext());
+    return { em, execute };
+  }
+  return { backend, begin, orm };
+}
+
+/** Sets the clock back until the returned function is called. Setting it forward would affect later tests. */
+function turnClockBack(ms: number): () => void {
+  const now = performance.now.bind(performance);
+  const spy = vi.spyOn(performance, 'now').mockImplementation(() => now() - ms);
+  const restore = (): void => spy.mockRestore();
+  onTestFinished(restore);
+  return restore;
+}
+
+describeOnEachServer('a push whose unique key is held by an open transaction', (driver) => {
+  it.each([
+    ['commit', duplicate],
+    ['rollback', applied],
+  ] as const)('delays no other push or settlement, and ends with the %s', async (end, outcome) => {
+    const { backend, begin } = await open(driver);
+    const { em } = await begin();
+    const keys = Array.from({ length: 12 }, (_, n) => n * 2);
+    await backend.store(
+      keys.map((n) => keyed(n)),
+      { transaction: em },
+    );
+
+    const sameBatch = [backend.store([newJob()]), backend.store([keyed(1)])];
+    const blocked = keys.map((n) => backend.store([keyed(n)]));
+    sameBatch.push(backend.store([keyed(3)]), backend.store([keyed(0, 'other')]));
+    expect((await Promise.all(sameBatch)).flat()).toEqual([applied, applied, applied, applied]);
+    expect(await backend.store([newJob(), keyed(5)])).toEqual([applied, applied]);
+    const items = await backend.reserve(['mail'], 2);
+    expect(await backend.settle(items.map(({ receipt }) => SETTLEMENTS.ack(receipt)))).toEqual([
+      applied,
+      applied,
+    ]);
+
+    await em[end]();
+    expect((await Promise.all(blocked)).flat()).toEqual(keys.map(() => outcome));
+  });
+
+  it('is refused after commandTimeoutMs, with the rest of its call', async () => {
+    const { backend, begin } = await open(driver, { commandTimeoutMs: 3_600_000 });
+    const { em } = await begin();
+    await backend.store([keyed(1)], { transaction: em });
+    const advance = turnClockBack(3_600_000);
+    const blocked = backend.store([newJob(), keyed(1)]);
+    await backend.store([newJob({ queue: 'other' })]);
+    advance();
+    expect(await blocked).toEqual([refused, refused]);
+    await em.rollback();
+    expect(await backend.count('mail')).toMatchObject({ ready: 0 });
+  });
+
+  it('is refused when the backend closes', async () => {
+    const { backend, begin } = await open(driver, { commandTimeoutMs: 3_600_000 });
+    const { em } = await begin();
+    await backend.store([keyed(1)], { transaction: em });
+    const blocked = backend.store([keyed(1)]);
+    await backend.store([newJob()]);
+    await backend.close();
+    expect(await blocked).toMatchObject([{ status: 'refused' }]);
+  });
+
+  // Release tier: the other statements must beat a real timeout of one second.
+  it.runIf(driver.backend === 'postgres')(
+    'has a deadline in a transaction too, and keeps its lock_timeout',
+    { tags: ['release'] },
+    async () => {
+      const { backend, begin } = await open(driver, { commandTimeoutMs: 1_000 });
+      const [first, second] = [await begin(), await begin()];
+      await first.execute("set local lock_timeout = '7min'");
+      await backend.store([keyed(1)], { transaction: first.em });
+      expect(await backend.store([keyed(1)], { transaction: first.em })).toEqual([duplicate]);
+      expect(await backend.store([keyed(1)], { transaction: second.em })).toEqual([refused]);
+      expect(await first.execute('show lock_timeout')).toEqual([{ lock_timeout: '7min' }]);
+      expect(await second.execute('show lock_timeout')).toEqual([{ lock_timeout: '0' }]);
+    },
+  );
+});
+
+describeOnEachServer('an open transaction that has pushed a duplicate', (driver) => {
+  it.each([IsolationLevel.READ_COMMITTED, IsolationLevel.REPEATABLE_READ])(
+    'delays no other push, and not the job that has the key: %s',
+    async (level) => {
+      const { backend, begin } = await open(driver);
+      await backend.store([keyed(2)]);
+      const { em } = await begin(level);
+      const push = (...keys: number[]) =>
+        backend.store(
+          keys.map((n) => keyed(n)),
+          { transaction: em },
+        );
+      expect(await push(2, 4, 4)).toEqual([duplicate, applied, duplicate]);
+      expect(await push(4)).toEqual([duplicate]);
+
+      const others = [newJob(), newJob({ queue: 'other' }), keyed(1), keyed(3), keyed(2)];
+      expect(await backend.store(others)).toEqual([applied, applied, applied, applied, duplicate]);
+      const [{ receipt, id }] = await backend.reserve(['mail'], 1);
+      expect(others.map((job) => job.id)).not.toContain(id);
+      expect(await backend.settle([SETTLEMENTS.ack(receipt)])).toEqual([applied]);
+    },
+  );
+
+  it('can push the key again after its job has finished, or after a rollback to a savepoint', async () => {
+    const { backend, begin } = await open(driver);
+    await backend.store([keyed(1)]);
+    const [{ receipt }] = await backend.reserve(['mail'], 1);
+    // On MySQL and MariaDB, this transaction still sees the job after it has finished.
+    const { em, execute } = await begin(
+      driver.backend === 'mariadb' ? IsolationLevel.REPEATABLE_READ : undefined,
+    );
+    await execute('savepoint first');
+    expect(await backend.store([keyed(1), keyed(2)], { transaction: em })).toEqual([duplicate, applied]);
+    await execute('rollback to savepoint first');
+    await backend.settle([SETTLEMENTS.ack(receipt)]);
+    expect(await backend.store([keyed(1), keyed(2)], { transaction: em })).toEqual([applied, applied]);
+    await em.commit();
+    expect(await backend.count('mail')).toMatchObject({ ready: 2 });
+  });
+});
+
+describeOnEachServer('a push that loses a deadlock', (driver) => {
+  it.runIf(driver.backend === 'mariadb')('says that the whole transaction was rolled back', async () => {
+    const { backend, begin, orm } = await open(driver);
+    const [light, heavy] = [await begin(), await begin()];
+    await backend.store([keyed(1)], { transaction: light.em });
+    // InnoDB rolls back the transaction that has changed fewer rows.
+    await backend.store([keyed(2), ...Array.from({ length: 50 }, () => newJob())], { transaction: heavy.em });
+    const winner = backend.store([keyed(1)], { transaction: heavy.em });
+    await expect.poll(() => isLockAwaited(orm, driver), { timeout: 30_000 }).toBe(true);
+    expect(await backend.store([keyed(2)], { transaction: light.em })).toMatchObject([
+      { status: 'refused', error: { message: expect.stringMatching(/rolled back/) } },
+    ]);
+    expect(await winner).toEqual([applied]);
+  });
+});
+
+describeOnEachServer('a settlement whose row is locked by an open transaction', (driver) => {
+  async function withLockedJob(options?: SqlOptions) {
+    const { backend, begin } = await open(driver, options);
+    await backend.store([keyed(1), newJob(), newJob(), newJob()]);
+    const [locked, other] = (await backend.reserve(['mail'], 2)).map(({ receipt }) => receipt);
+    const { em, execute } = await begin();
+    await execute(`select seq from kinetis_queue_jobs where seq = ${asSqlReceipt(locked).seq} for update`);
+    return { backend, em, locked, other };
+  }
+
+  it.each(['ack', 'release', 'fail', 'extend'] as const)(
+    'delays no other settlement or reserve: %s',
+    async (name) => {
+      const { backend, em, locked, other } = await withLockedJob();
+      const blocked = backend.settle([SETTLEMENTS[name](locked)]);
+      const settled = backend.settle([SETTLEMENTS.ack(other)]);
+      expect(await backend.reserve(['mail'], 1)).toHaveLength(1);
+      expect(await settled).toEqual([applied]);
+      await em.commit();
+      expect(await blocked).toEqual([applied]);
+    },
+  );
+
+  it.runIf(driver.server === 'mysql')('does not wait on the server when it is sent alone', async () => {
+    const { backend, locked } = await withLockedJob({ leaseSeconds: 3 });
+    expect(await backend.settle([SETTLEMENTS.ack(locked)])).toMatchObject([
+      { status: 'refused', error: { cause: { code: 'ER_LOCK_NOWAIT' } } },
+    ]);
+  });
+
+  it('is not overtaken by a later settlement of its delivery', async () => {
+    const { backend, em, locked, other } = await withLockedJob();
+    const extended = backend.settle([SETTLEMENTS.extend(locked)]);
+    await backend.settle([SETTLEMENTS.ack(other)]);
+    const acked = backend.settle([SETTLEMENTS.ack(locked)]);
+    await em.commit();
+    expect([await extended, await acked]).toEqual([[applied], [applied]]);
+  });
+
+  it('is refused in time for the lease', async () => {
+    const { backend, locked, other } = await withLockedJob();
+    const advance = turnClockBack(5_000);
+    const blocked = backend.settle([SETTLEMENTS.extend(locked)]);
+    await backend.settle([SETTLEMENTS.ack(other)]);
+    advance();
+    expect(await blocked).toEqual([refused]);
+  });
+});

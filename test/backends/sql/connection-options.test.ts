@@ -1,0 +1,66 @@
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { QueueConfigurationException } from '../../../lib/contract/index.js';
+import { migrateSqlQueue, sql, type SqlConnectionOptions } from '../../../lib/sql.js';
+import { mentions } from '../../support/mentions.js';
+import { backendContext, openBackend } from '../../support/sql/files.js';
+
+const secret = 'pass-word';
+
+const refused: readonly (readonly [options: object, option: string])[] = [
+  [{ driver: 'oracle' }, 'driver'],
+  [{ driver: 'sqlite', file: '' }, 'file'],
+  [{ driver: 'sqlite', file: `postgresql://a:${secret}@h/d` }, 'file'],
+  [{ driver: 'postgresql' }, 'database'],
+  [{ driver: 'postgresql', url: `postgres://a:${secret}@h` }, 'database'],
+  [{ driver: 'postgresql', url: secret }, 'url'],
+  [{ driver: 'postgresql', url: `mysql://a:${secret}@h/d` }, 'url'],
+  [{ driver: 'mysql', url: `${secret}:a@h/d` }, 'url'],
+  [{ driver: 'mariadb', database: 'd', password: [secret] }, 'password'],
+  [{ driver: 'mariadb', database: 'd', port: 0 }, 'port'],
+  [{ driver: 'mariadb', database: 'd', ssl: 'yes' }, 'ssl'],
+];
+
+describe('a connection of the sql backend', () => {
+  it.each(refused)('%j is refused for its %s, and no secret is shown', (connection, option) => {
+    const make = () => sql({ connection: connection as SqlConnectionOptions });
+    expect(make).toThrow(QueueConfigurationException);
+    expect(make).toThrow(`connection.${option}`);
+    expect(make).not.toThrow(secret);
+  });
+
+  it.each<SqlConnectionOptions>([
+    { driver: 'postgresql', url: 'postgres://h/d' },
+    { driver: 'postgresql', url: 'postgresql://h', database: 'd' },
+    { driver: 'mariadb', url: 'mysql://h/d' },
+    { driver: 'mariadb', url: 'mariadb://h/d', ssl: true },
+    { driver: 'mysql', host: 'h', port: 3307, user: 'u', password: 'p', database: 'd', ssl: { ca: 'x' } },
+  ])('%j is taken', (connection) => {
+    expect(sql({ connection })).toBeTypeOf('function');
+  });
+});
+
+describe('an unknown option', () => {
+  const memory = { driver: 'sqlite', file: ':memory:' } as const;
+
+  it.each<[object, string[]]>([
+    [{ connection: memory, prefix: 'a_' }, ['prefix', 'tablePrefix']],
+    [{ connection: memory, failedJobs: { maxAge: 1 } }, ['failedJobs.maxAge', 'maxAgeSeconds']],
+    [{ connection: { ...memory, password: secret } }, ['connection.password']],
+    [
+      { connection: { driver: 'mysql', database: 'd', username: secret, ssl: { ca: 'x' } } },
+      ['connection.username'],
+    ],
+  ])('of sql(%j) causes one warning without its value', async (options, facts) => {
+    const warnings: string[] = [];
+    await openBackend(options, backendContext(new Map(), warnings));
+    expect(warnings).toEqual([expect.stringMatching(mentions(...facts))]);
+    expect(warnings.join()).not.toContain(secret);
+  });
+
+  it('of migrateSqlQueue() causes a process warning, unless sql() knows it', async () => {
+    const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+    onTestFinished(() => warn.mockRestore());
+    await migrateSqlQueue(memory, { prefix: 'a_', leaseSeconds: 5 } as object);
+    expect(warn.mock.calls).toEqual([[expect.stringMatching(mentions('prefix', 'tablePrefix'))]]);
+  });
+});

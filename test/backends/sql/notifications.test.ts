@@ -1,0 +1,153 @@
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
+import { migrateSqlQueue } from '../../../lib/sql.js';
+import { waitFor } from '../../support/eventually.js';
+import { newQueueDatabase } from '../../support/sql/server-queue.js';
+import { isTested } from '../../support/servers.js';
+import { newJob, openBackend, openDatabase } from '../../support/sql/files.js';
+import { stopTimers, withTimersStopped } from '../../support/time.js';
+import {
+  administer,
+  driverNamed,
+  mysqlServer,
+  newDatabase,
+  openServerOrm,
+  type ServerOrm,
+} from '../../support/sql/servers.js';
+
+const WAIT = { timeoutMs: 20_000, signal: new AbortController().signal, limit: 1 };
+
+const driver = driverNamed('postgresql');
+
+interface Two {
+  readonly database: string;
+  readonly orm: ServerOrm;
+  readonly pusher: SqlBackend;
+  readonly worker: SqlBackend;
+}
+
+/** Two backends on one database, as two processes would have them; the worker listens. */
+async function twoBackends(options: object = {}): Promise<Two> {
+  const database = await newDatabase(driver);
+  const orm = await openServerOrm(driver, database);
+  await migrateSqlQueue(orm);
+  const [pusher, worker] = await Promise.all([openBackend({ orm }), openBackend({ orm, ...options })]);
+  return { database, orm, pusher, worker };
+}
+
+function listeners(orm: ServerOrm): Promise<{ pid: number }[]> {
+  return orm.em
+    .getConnection()
+    .execute("select pid from pg_stat_activity where datname = current_database() and query like 'listen %'");
+}
+
+/** Ends the worker's first wait, during which it begins to listen. Only a notification can end a wait while timers stand. */
+async function untilListening({ worker }: Two): Promise<void> {
+  stopTimers();
+  await worker.reserve(['mail'], 1);
+  await worker.waitForWork(['mail'], WAIT);
+  await worker.reserve(['mail'], 1);
+}
+
+describe.runIf(isTested('postgres'))('notifications between processes on PostgreSQL', () => {
+  it('end the wait of a worker of another process', async () => {
+    const two = await twoBackends();
+    await untilListening(two);
+    const waiting = two.worker.waitForWork(['mail'], WAIT);
+    await two.pusher.store([newJob()]);
+    await waiting;
+    expect(await two.worker.reserve(['mail'], 10)).toHaveLength(1);
+  });
+
+  it('of a push in a transaction come with its commit', async () => {
+    const two = await twoBackends();
+    await untilListening(two);
+    const woken = vi.fn<() => void>();
+    const waiting = two.worker.waitForWork(['mail'], WAIT).then(woken);
+    await two.orm.em.transactional(async (em) => {
+      await two.pusher.store([newJob()], { transaction: em });
+      await two.worker.count('mail');
+      expect(woken).not.toHaveBeenCalled();
+    });
+    await waiting;
+    expect(await two.worker.reserve(['mail'], 10)).toHaveLength(1);
+  });
+
+  it('are received again after the listening connection was lost', async () => {
+    const two = await twoBackends();
+    await untilListening(two);
+    vi.useRealTimers();
+    const [lost] = await listeners(two.orm);
+    await administer(driver, `select pg_terminate_backend(${lost?.pid})`);
+    await waitFor('another listening connection', async () => {
+      const [found] = await listeners(two.orm);
+      return found !== undefined && found.pid !== lost?.pid;
+    });
+    await two.worker.reserve(['mail'], 1);
+    stopTimers();
+    const waiting = two.worker.waitForWork(['mail'], WAIT);
+    await two.pusher.store([newJob()]);
+    await waiting;
+    expect(await two.worker.reserve(['mail'], 10)).toHaveLength(1);
+  });
+
+  it('of one queue are few, however many jobs are pushed, and none is sent for a delayed job', async () => {
+    const two = await twoBackends();
+    const heard: string[] = [];
+    const { listen } = await listening(two);
+    const handle = listen((queue) => heard.push(queue));
+    onTestFinished(() => handle.close());
+    await handle.ready;
+    await two.pusher.store([newJob({ queue: 'later', delaySeconds: 60 })]);
+    await withTimersStopped(async () => {
+      for (let count = 0; count < 100; count += 1) await two.pusher.store([newJob()]);
+    });
+    await two.pusher.store([newJob({ queue: 'last' })]);
+    await waitFor('the last hint', () => heard.includes('last'));
+    expect(heard).toEqual(['mail', 'last']);
+  });
+
+  it('are neither sent nor received with notify: false, and a poll finds the job', async () => {
+    const two = await twoBackends({ notify: false });
+    await two.worker.reserve(['mail'], 1);
+    const waiting = two.worker.waitForWork(['mail'], WAIT);
+    await two.pusher.store([newJob()]);
+    await waiting;
+    expect(await listeners(two.orm)).toEqual([]);
+    expect(await two.worker.reserve(['mail'], 10)).toHaveLength(1);
+  });
+});
+
+describe.each([driverNamed('mariadb'), mysqlServer])('$server, which has no notifications,', (other) => {
+  it.runIf(isTested(other.server))(
+    'ends a wait for work after 100 ms, so that the worker polls',
+    async () => {
+      const backend = await openBackend({ connection: await newQueueDatabase(other) });
+      await backend.reserve(['mail'], 1);
+      stopTimers();
+      const woken = vi.fn<() => void>();
+      void backend.waitForWork(['mail'], WAIT).then(woken);
+      await vi.advanceTimersByTimeAsync(99);
+      expect(woken).not.toHaveBeenCalled();
+      await vi.advanceTimersByTimeAsync(1);
+      expect(woken).toHaveBeenCalled();
+    },
+  );
+});
+
+/** Listens over a separate connection. */
+async function listening({ orm }: Two) {
+  const database = await openDatabase({ orm });
+  return {
+    listen(onMessage: (queue: string) => void) {
+      let isReady = (): void => undefined;
+      const ready = new Promise<void>((resolve) => (isReady = resolve));
+      const handle = database.listen?.(
+        (queue) => (queue === null ? isReady() : onMessage(queue)),
+        () => undefined,
+      );
+      if (handle === undefined) throw new Error('expected PostgreSQL to listen');
+      return { ready, close: () => handle.close() };
+    },
+  };
+}

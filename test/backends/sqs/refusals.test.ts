@@ -1,0 +1,39 @@
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { ClearableQueue, QueueAdmin } from '../../../lib/queue/index.js';
+import { Note } from '../../../lib/testing/conformance/fixtures.js';
+import { isTested } from '../../support/servers.js';
+import { SqsEmulator } from '../../support/sqs/emulator.js';
+import { openSqs } from '../../support/sqs/queue.js';
+
+function naming(code: string, fact: string): Error {
+  return expect.objectContaining({ code, message: expect.stringContaining(fact) });
+}
+
+describe.runIf(isTested('sqs'))('what SQS cannot do', () => {
+  let emulator: SqsEmulator;
+  beforeAll(async () => {
+    emulator = await SqsEmulator.start();
+  });
+  afterAll(() => emulator.stop());
+
+  it('clearing is rejected, and the error says why', async () => {
+    const { api, gateway } = await openSqs(emulator);
+    expect(() => new ClearableQueue(api)).toThrow(naming('QUEUE_NOT_CLEARABLE', 'PurgeQueue'));
+    expect(gateway.calls).toEqual([]);
+  });
+
+  it('managing failed jobs is rejected, and the error says where they are', async () => {
+    const { api } = await openSqs(emulator, { deadLetterQueue: 'dead' });
+    expect(() => new QueueAdmin(api)).toThrow(naming('QUEUE_NOT_ADMINISTRABLE', 'deadLetterQueue'));
+  });
+
+  it.each([
+    ['a priority', { priority: 1 }, /priority/],
+    ['a unique key', { uniqueKey: 'k' }, /uniqueKey/],
+    ['a transaction', { transaction: {} }, /transaction/],
+  ])('%s is rejected before anything is sent', async (_what, options, message) => {
+    const { api, queue, gateway } = await openSqs(emulator);
+    await expect(api.push(new Note('a'), { queue, ...options })).rejects.toThrow(message);
+    expect(gateway.calls).toEqual([]);
+  });
+});
