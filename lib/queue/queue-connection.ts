@@ -70,14 +70,8 @@ export class QueueConnection implements ObservedConnection {
   readonly #receiver: Receiver;
   #state: StateClient | null = null;
 
-  constructor({
-    name,
-    backend,
-    reporter,
-    captureMetadata,
-    telemetry,
-    features = [],
-  }: QueueConnectionOptions) {
+  constructor(options: QueueConnectionOptions) {
+    const { name, backend, reporter, captureMetadata, telemetry, features = [] } = options;
     this.name = name;
     this.backend = backend;
     this.settings = parseOptions(

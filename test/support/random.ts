@@ -1,4 +1,4 @@
-/** Numbers that one seed decides, the same on every machine. */
+/** A seeded random generator that gives the same numbers on every machine. */
 export class Random {
   #state: number;
 
@@ -27,11 +27,11 @@ export class Random {
 
   pick<T>(items: readonly T[]): T {
     const item = items[this.integer(0, items.length - 1)];
-    if (item === undefined) throw new RangeError('Expected something to pick from, came an empty list.');
+    if (item === undefined) throw new RangeError('Expected something to pick from, but got an empty list.');
     return item;
   }
 
-  /** `count` different items in an order of its own. */
+  /** Returns `count` different items in random order. */
   sample<T>(items: readonly T[], count: number): T[] {
     const rest = [...items];
     const taken: T[] = [];

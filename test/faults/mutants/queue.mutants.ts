@@ -4,14 +4,14 @@ function code(name: string, find: string, replace: string): SourcePatch {
   return { file: `lib/queue/${name}.ts`, find, replace };
 }
 
-/** What stands above every backend. */
+/** Bugs in the code that all backends share. */
 export const queueMutants: SourceMutants = {
   'a malformed item strands the rest of its batch': {
     patches: [
       code(
         'receiver',
-        '      const outcome = settlement === null ? undefined : outcomes.shift();\n',
-        '      if (answers.at(-1) instanceof MalformedJobSettledException) break;\n      const outcome = settlement === null ? undefined : outcomes.shift();\n',
+        "if (decoded.kind === 'job') answers.push",
+        "if (answers.at(-1) instanceof Error) return;\n      if (decoded.kind === 'job') answers.push",
       ),
     ],
     caughtBy: {

@@ -10,7 +10,13 @@ import {
   JobRegistry,
   Sensitive,
 } from '../../../lib/jobs/index.js';
-import { ConnectionDirectory, type PushOptions, Queue, QueueConnection } from '../../../lib/queue/index.js';
+import {
+  ConnectionDirectory,
+  type Feature,
+  type PushOptions,
+  Queue,
+  QueueConnection,
+} from '../../../lib/queue/index.js';
 import { QueueWorker, type WorkerLogger, type WorkerOptions } from '../../../lib/worker/index.js';
 import { ScriptedBackend } from '../backends/scripted-backend.js';
 
@@ -41,7 +47,7 @@ export interface ScopeHooks {
   dispose?: () => void | Promise<void>;
 }
 
-/** A worker over the scripted backend, or another, with everything that it tells recorded. */
+/** A worker whose events and logs are recorded. It uses the scripted backend by default. */
 export class WorkerFixture<B extends QueueBackend = ScriptedBackend> {
   readonly backend: B;
   readonly connection: QueueConnection;
@@ -50,7 +56,7 @@ export class WorkerFixture<B extends QueueBackend = ScriptedBackend> {
   readonly lines: LogLine[] = [];
   readonly events: AnyJobEvent[] = [];
   readonly hooks: ScopeHooks = {};
-  /** Labels of the jobs whose handler was begun, in order. */
+  /** Labels of the jobs whose handler started, in order. */
   readonly begun: string[] = [];
   opened = 0;
   disposed = 0;
@@ -64,6 +70,7 @@ export class WorkerFixture<B extends QueueBackend = ScriptedBackend> {
     backend: B = new ScriptedBackend() as QueueBackend as B,
     jobs: readonly JobClass[] = [LabelledJob],
     telemetry: QueueTelemetry | null = null,
+    features: readonly Feature[] = [],
   ) {
     this.backend = backend;
     this.telemetry = telemetry;
@@ -73,6 +80,7 @@ export class WorkerFixture<B extends QueueBackend = ScriptedBackend> {
       backend,
       reporter,
       telemetry: telemetry ?? undefined,
+      features,
     });
     const directory = new ConnectionDirectory();
     directory.add(this.connection);
@@ -106,7 +114,7 @@ export class WorkerFixture<B extends QueueBackend = ScriptedBackend> {
     return this.lines.filter((line) => line.event === event);
   }
 
-  /** Names of the events that were told, in order. */
+  /** Names of the emitted events, in order. */
   get told(): string[] {
     return this.events.map((event) => event.constructor.name);
   }
