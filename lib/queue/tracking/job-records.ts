@@ -1,4 +1,3 @@
-import { setMaxListeners } from 'node:events';
 import {
   ConnectionFailed,
   type FeatureSettings,
@@ -42,22 +41,15 @@ export class JobRecords {
   readonly history: FeatureSettings['history'];
   readonly poll = new RecordPoll((id) => this.read(id));
   readonly #connection: string;
-  readonly #closed = new AbortController();
 
   constructor(client: StateClient, connection: string, history: FeatureSettings['history']) {
     this.client = client;
     this.history = history;
     this.#connection = connection;
-    setMaxListeners(0, this.#closed.signal);
-  }
-
-  /** Aborts when the application shuts down. */
-  get closed(): AbortSignal {
-    return this.#closed.signal;
   }
 
   close(): void {
-    this.#closed.abort(
+    this.poll.close(
       new ConnectionFailed(
         `The connection "${this.#connection}" was closed while a caller waited for a job. The job is not affected.`,
       ),

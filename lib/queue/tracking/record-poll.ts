@@ -6,7 +6,8 @@ export const POLL_MS = 250;
 export interface RecordWatcher {
   /** Called after every poll, even if the record has not changed, and after each write of this process. */
   onView(view: StateView): void;
-  onError?(error: unknown): void;
+  /** `isClosed` is true if the connection was closed, and false if a read failed. */
+  onError?(error: unknown, isClosed: boolean): void;
 }
 
 interface Watched {
@@ -21,6 +22,7 @@ export class RecordPoll {
   readonly #watched = new Map<string, Watched>();
   #timer: NodeJS.Timeout | undefined;
   #isPolling = false;
+  #closedWith: Error | null = null;
 
   /** `read` must combine the calls of one tick into batches. */
   constructor(read: (id: string) => Promise<StateView>) {
@@ -31,7 +33,8 @@ export class RecordPoll {
     const watched = this.#watched.get(id);
     if (watched === undefined) this.#watched.set(id, { watchers: [watcher], views: 0 });
     else watched.watchers.push(watcher);
-    this.#schedule();
+    if (this.#closedWith === null) this.#schedule();
+    else watcher.onError?.(this.#closedWith, true);
   }
 
   remove(id: string, watcher: RecordWatcher): void {
@@ -61,12 +64,18 @@ export class RecordPoll {
       const view = await this.#read(id);
       if (this.#watched.get(id) === watched && watched.views === views) this.publish(id, view);
     } catch (error) {
-      for (const watcher of watched.watchers.slice()) watcher.onError?.(error);
+      for (const watcher of watched.watchers.slice()) watcher.onError?.(error, false);
     }
   }
 
+  close(reason: Error): void {
+    this.#closedWith = reason;
+    for (const watcher of [...this.#watched.values()].flatMap(({ watchers }) => watchers))
+      watcher.onError?.(reason, true);
+  }
+
   #schedule(): void {
-    if (this.#isPolling || this.#watched.size === 0) return;
+    if (this.#isPolling || this.#closedWith !== null || this.#watched.size === 0) return;
     this.#timer ??= setTimeout(() => void this.#poll(), POLL_MS);
   }
 

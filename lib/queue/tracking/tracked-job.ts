@@ -138,32 +138,31 @@ export class TrackedJob<Result = unknown> {
     accepts: (view: StateView) => boolean,
     wait: { signal: AbortSignal | undefined; readsNow: boolean; timeoutSeconds?: number },
   ): Promise<StateView> {
-    const { poll, closed } = this.#records;
-    const { timeoutSeconds = 0 } = wait;
-    const signals = wait.signal === undefined ? [closed] : [wait.signal, closed];
+    const { poll } = this.#records;
+    const { signal, timeoutSeconds = 0 } = wait;
     return new Promise((resolve, reject) => {
-      for (const signal of signals) signal.throwIfAborted();
+      signal?.throwIfAborted();
       let outage: unknown;
       const end = (settle: () => void): void => {
         poll.remove(this.id, watcher);
-        for (const signal of signals) signal.removeEventListener('abort', onAbort);
+        signal?.removeEventListener('abort', onAbort);
         cancelDeadline?.();
         settle();
       };
-      const onAbort = (): void => end(() => reject(signals.find(({ aborted }) => aborted)?.reason));
+      const onAbort = (): void => end(() => reject(signal?.reason));
       const onTimeout = (): void => end(() => reject(timedOut(timeoutSeconds, outage)));
       const watcher: RecordWatcher = {
         onView(view) {
           outage = undefined;
           if (accepts(view)) end(() => resolve(view));
         },
-        onError(error) {
-          if (error instanceof QueueServerException) outage = error;
+        onError(error, isClosed) {
+          if (error instanceof QueueServerException && !isClosed) outage = error;
           else end(() => reject(error));
         },
       };
       const cancelDeadline = timeoutSeconds === 0 ? null : setDeadline(timeoutSeconds * 1_000, onTimeout);
-      for (const signal of signals) signal.addEventListener('abort', onAbort);
+      signal?.addEventListener('abort', onAbort);
       poll.add(this.id, watcher);
       if (wait.readsNow) void poll.refresh(this.id);
     });

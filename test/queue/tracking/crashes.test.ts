@@ -1,0 +1,129 @@
+import { describe, expect, it } from 'vitest';
+import { FailJobException } from '../../../lib/contract/index.js';
+import { forEachCrashPoint } from '../../support/crash-points.js';
+import { waitFor } from '../../support/eventually.js';
+import { FeatureBench, memoryServers, type Servers } from '../../support/feature-bench.js';
+import { useVirtualTime } from '../../support/virtual-time.js';
+import { type Handler, LabelledJob } from '../../support/worker-bench.js';
+
+useVirtualTime();
+
+const CHAIN = [new LabelledJob('first'), new LabelledJob('second')];
+
+/** A broker stores the next job of a chain before the ack, with a separate call. */
+async function open(atomicFollowUps: boolean) {
+  const servers = await memoryServers({ leaseSeconds: 1 });
+  Object.assign(servers.jobs, { capabilities: { ...servers.jobs.capabilities, atomicFollowUps } });
+  const bench = new FeatureBench(servers, { track: true });
+  const states = (ids: readonly string[]) => Promise.all(ids.map((id) => bench.queue.job(id).status()));
+  return { servers, bench, states };
+}
+
+async function isEmpty({ jobs }: Servers): Promise<boolean> {
+  const { ready, delayed, reserved } = await jobs.count('default');
+  return ready === 0 && delayed === 0 && reserved === 0;
+}
+
+/** Runs a worker until the queue has no job left. */
+async function drain(servers: Servers, bench: FeatureBench): Promise<void> {
+  bench.start();
+  await waitFor('an empty queue', () => isEmpty(servers));
+}
+
+describe.for([true, false])('a crash between any two calls (atomic follow-ups: %s)', (isAtomic) => {
+  /** Returns the statuses of a chain after its worker crashed and another one finished it. */
+  const survive = (handler: (bench: FeatureBench) => Handler, check: (statuses: unknown) => void) =>
+    forEachCrashPoint(async ({ intercept, run }) => {
+      const { servers, bench, states } = await open(isAtomic);
+      const ids = await bench.queue.chain(CHAIN, { maxAttempts: 2 });
+      const doomed = Object.assign(new FeatureBench(servers, { intercept }), { handler: handler(bench) });
+      await run(() => drain(servers, doomed));
+      const before = await states(ids);
+      bench.handler = handler(bench);
+      await drain(servers, bench);
+      check(await states(ids));
+      for (const [index, { label }] of CHAIN.entries()) {
+        const isPermanent = before[index]?.state === 'succeeded' || before[index]?.state === 'cancelled';
+        if (isPermanent) expect(bench.begun).not.toContain(label);
+      }
+      await Promise.all([bench.stop(), doomed.stop()]);
+    });
+
+  it('of a worker leaves a chain that succeeds, with its results and progress', async () => {
+    const handler: Handler = async (delivery, { label }) => {
+      await delivery.progress(1);
+      await delivery.progress(2);
+      if (delivery.attempts === 1 && label === 'first') throw new Error('Not yet.');
+      return label;
+    };
+    const expected = CHAIN.map(({ label }) => ({ state: 'succeeded', result: label, progress: 2 }));
+    const crashes = await survive(
+      () => handler,
+      (statuses) => expect(statuses).toMatchObject(expected),
+    );
+    expect(crashes).toBeGreaterThan(20);
+  });
+
+  it('of a worker leaves a failure recorded', async () => {
+    await survive(
+      () => () => Promise.reject(new FailJobException('No.')),
+      (statuses) => expect(statuses).toMatchObject([{ state: 'failed' }, { state: 'waiting' }]),
+    );
+  });
+
+  it('of a worker ends the chain of a job that is cancelled while it runs', async () => {
+    await survive(
+      (bench) => (delivery) => bench.queue.job(delivery.id).cancel(),
+      (statuses) => expect(statuses).toMatchObject([{ state: 'cancelled' }, { state: 'cancelled' }]),
+    );
+  });
+});
+
+describe('a crash between any two calls', () => {
+  it('of a push leaves no job without a status', async () => {
+    await forEachCrashPoint(async ({ intercept, run }) => {
+      const { servers, bench, states } = await open(true);
+      await run(() => new FeatureBench(servers, { intercept, track: true }).queue.chain(CHAIN));
+      const { jobs } = await bench.admin.browse.list({ queue: 'default' });
+      expect(await states(jobs.map(({ id }) => id))).not.toContain(null);
+      await drain(servers, bench);
+      expect((await bench.admin.history.counts('default')).succeeded).toBe(jobs.length * CHAIN.length);
+      await bench.stop();
+    });
+  });
+
+  it.for<[string, (bench: FeatureBench, id: string) => Promise<unknown>]>([
+    ['cancel()', ({ queue }, id) => queue.job(id).cancel()],
+    ['remove()', ({ admin }, id) => admin.browse.remove('default', id)],
+  ])('of %s leaves a chain that either runs or is cancelled', async ([, end]) => {
+    await forEachCrashPoint(async ({ intercept, run }) => {
+      const { servers, bench, states } = await open(true);
+      const ids = await bench.queue.chain(CHAIN);
+      await run(() => end(new FeatureBench(servers, { intercept }), ids[0] as string));
+      await drain(servers, bench);
+      const state = bench.begun.length === 0 ? 'cancelled' : 'succeeded';
+      expect(await states(ids)).toMatchObject([{ state }, { state }]);
+      await bench.stop();
+    });
+  });
+
+  it.for(['retry', 'forget'] as const)('of %s() leaves no job waiting for nothing', async (operation) => {
+    await forEachCrashPoint(async ({ intercept, run }) => {
+      const { servers, bench, states } = await open(true);
+      const ids = await bench.queue.chain(CHAIN);
+      bench.handler = () => Promise.reject(new Error('No.'));
+      await bench.worker().processNext(1);
+      await run<unknown>(() =>
+        new FeatureBench(servers, { intercept }).admin.failed[operation](ids[0] as string),
+      );
+      const isStillFailed = (await bench.queue.counts()).failed === 1;
+      bench.handler = () => undefined;
+      await drain(servers, bench);
+      const found = (await states(ids)).map((status) => status?.state);
+      if (isStillFailed) expect(found[0]).toBe('failed');
+      else
+        expect(found).toEqual(operation === 'retry' ? ['succeeded', 'succeeded'] : ['failed', 'cancelled']);
+      await bench.stop();
+    });
+  });
+});

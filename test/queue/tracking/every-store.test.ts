@@ -1,0 +1,283 @@
+import { once } from 'node:events';
+import { randomBytes } from 'node:crypto';
+import { expect, it, type TestContext } from 'vitest';
+import { FailJobException, type NewJob } from '../../../lib/contract/index.js';
+import { Job } from '../../../lib/jobs/index.js';
+import type { PushOptions } from '../../../lib/queue/index.js';
+import { deferred, eventually, waitFor } from '../../support/eventually.js';
+import { FeatureBench, type FeatureBenchOptions } from '../../support/feature-bench.js';
+import { describeOnEachSite } from '../../support/feature-sites.js';
+import { type Handler, LabelledJob } from '../../support/worker-bench.js';
+
+class ShortLeaseJob extends LabelledJob {}
+Job({ args: ['label', 'secret'], leaseSeconds: 1 })(ShortLeaseJob);
+
+describeOnEachSite('tracked jobs', (servers, backend) => {
+  const isBroker = backend === 'rabbitmq' || backend === 'sqs';
+
+  /** A producer and a queue of the test's own. Each `worker()` stands for another process. */
+  function open({ onTestFinished }: TestContext, options: FeatureBenchOptions = {}) {
+    const name = `q${randomBytes(6).toString('hex')}`;
+    const stored: NewJob[] = [];
+    const process = (more: FeatureBenchOptions = {}): FeatureBench => {
+      const bench = new FeatureBench(servers, { track: true, ...options, ...more });
+      onTestFinished(() => bench.stop());
+      return bench;
+    };
+    const producer = process({
+      intercept: (method, call, [jobs]) => {
+        if (method === 'store') stored.push(...(jobs as NewJob[]));
+        return call();
+      },
+    });
+    const { queue, admin } = producer;
+    return {
+      name,
+      queue,
+      admin,
+      push: async (label: string, more: PushOptions = {}, Class = LabelledJob) =>
+        queue.job((await queue.push(new Class(label), { queue: name, ...more })) as string),
+      /** Stores a second message for the first job, as a repeated push does. */
+      duplicate: () => servers.jobs.store(stored.slice(0, 1)),
+      worker(
+        handler: Handler,
+        { concurrency = 10, ...more }: FeatureBenchOptions & { concurrency?: number } = {},
+      ) {
+        const bench = Object.assign(process(more), { handler });
+        bench.start({ queues: [name], concurrency });
+        return bench;
+      },
+    };
+  }
+
+  it.concurrent('show each state, and return the result during and after the run', async (context) => {
+    const { name, push, worker, admin } = open(context);
+    const job = await push('export');
+    const waiting = await job.status();
+    expect(waiting).toMatchObject({
+      id: job.id,
+      name: 'LabelledJob',
+      queue: name,
+      state: 'waiting',
+      attempts: 0,
+    });
+    const [early, seen, states] = [job.result(), deferred(), [] as string[]];
+    for await (const { state, progress } of job.watch()) {
+      states.push(state);
+      if (progress === 40) seen.resolve();
+      if (state !== 'waiting') continue;
+      worker(async (delivery) => {
+        await delivery.progress(40);
+        await seen.promise;
+        for (let percent = 41; percent <= 100; percent += 1) await delivery.progress(percent);
+        return { url: '/export/ü😀\0.csv' };
+      });
+    }
+    expect([...new Set(states)]).toEqual(['waiting', 'running', 'succeeded']);
+    expect([await early, await job.result()]).toEqual(Array(2).fill({ url: '/export/ü😀\0.csv' }));
+    const status = await job.status();
+    expect(status).toMatchObject({ attempts: 1, progress: 100, error: null, pushedAt: waiting?.pushedAt });
+    expect(status?.finishedAt?.getTime()).toBeGreaterThanOrEqual(status?.startedAt?.getTime() as number);
+    expect(await admin.history.list({ queue: name })).toEqual({ jobs: [status], cursor: null });
+    expect(await admin.history.counts(name)).toEqual({ succeeded: 1, failed: 0, cancelled: 0 });
+  });
+
+  it.concurrent(
+    'become unknown after their own retention, which leaves other jobs alone',
+    async (context) => {
+      const { push, worker } = open(context);
+      const [kept, brief] = [await push('kept'), await push('brief', { track: { retentionSeconds: 0.05 } })];
+      worker((_, { label }) => label);
+      await kept.result();
+      await waitFor('the end of the retention', async () => (await brief.status()) === null);
+      await expect(brief.result({ timeoutSeconds: 0 })).rejects.toMatchObject({ code: 'UNKNOWN_JOB' });
+      expect(await kept.result()).toBe('kept');
+    },
+  );
+
+  it.concurrent('are removed from the history of an idle queue, by age and by count', async (context) => {
+    const { name, push, worker, admin } = open(context);
+    const busy = worker(() => undefined);
+    const jobs = [await push('a'), await push('b'), await push('c')];
+    await Promise.all(jobs.map((job) => job.result()));
+    await push('brief', { track: { retentionSeconds: 0.001 } });
+    await eventually('the last job', () => busy.logged('job.succeeded').length === 4);
+    const newest = (await admin.history.list({ queue: name })).jobs.filter(({ id }) =>
+      jobs.some((job) => job.id === id),
+    );
+    await busy.stop();
+    await waitFor('the expiry', async () => (await admin.history.list({ queue: name })).jobs.length === 3);
+    worker(() => undefined, { history: { maxCount: 2 } });
+    await waitFor('the sweep', async () => (await admin.history.counts(name)).succeeded === 2);
+    expect((await admin.history.list({ queue: name })).jobs).toEqual(newest.slice(0, 2));
+  });
+
+  it.concurrent('never run once they are cancelled, and wake their waiters', async (context) => {
+    const { name, queue, worker, admin } = open(context);
+    const ids = await queue.chain([new LabelledJob('first'), new LabelledJob('second')], { queue: name });
+    const results = Promise.allSettled(ids.map((id) => queue.job(id).result()));
+    const first = queue.job(ids[0] as string);
+    expect([await first.cancel(), await first.cancel()]).toEqual([true, false]);
+    const { begun } = worker(() => undefined);
+    expect(await results).toMatchObject(Array(2).fill({ reason: { code: 'JOB_CANCELLED' } }));
+    await waitFor('the history', async () => (await admin.history.counts(name)).cancelled === 2);
+    expect(begun).toEqual([]);
+  });
+
+  if (!isBroker)
+    it.concurrent('wake their waiters when they are removed by id', async (context) => {
+      const { name, push, admin, queue } = open(context);
+      const job = await push('later', { delaySeconds: 60 });
+      const result = job.result().catch((error: unknown) => error);
+      expect(await new FeatureBench(servers).admin.browse.remove(name, job.id)).toBe(true);
+      expect(await result).toMatchObject({ code: 'JOB_CANCELLED' });
+      expect([await queue.size(name), (await admin.history.counts(name)).cancelled]).toEqual([0, 1]);
+    });
+
+  it.concurrent('abort when another process cancels them, and are not retried', async (context) => {
+    const { name, push, worker, admin } = open(context);
+    const job = await push('long', { maxAttempts: 5 });
+    let reason: unknown;
+    const bench = worker(async ({ signal }) => {
+      if (!signal.aborted) await once(signal, 'abort');
+      throw (reason = signal.reason);
+    });
+    await eventually('the start', () => bench.begun.length === 1);
+    expect(await job.cancel()).toBe(true);
+    await waitFor('the history', async () => (await admin.history.counts(name)).cancelled === 1);
+    expect(reason).toMatchObject({ code: 'JOB_CANCELLED' });
+    expect(bench.lines.map(({ event }) => event)).toEqual(['worker.started', 'job.started', 'job.cancelled']);
+    expect(await job.status()).toMatchObject({ state: 'cancelled', attempts: 1 });
+  });
+
+  it.concurrent('end in exactly one final state when a cancellation races with success', async (context) => {
+    const { name, push, worker, queue, admin } = open(context);
+    const jobs = await Promise.all(Array.from({ length: 20 }, (_, n) => push(String(n))));
+    const cancels = new Map<string, Promise<boolean>>();
+    const bench = worker(async ({ id }, { label }) => {
+      cancels.set(id, queue.job(id).cancel());
+      // The cancellation needs a read first, so some handlers wait for about as long.
+      for (let n = Number(label) % 3; n > 0; n -= 1) await queue.job(id).status();
+      return 'done';
+    });
+    const ended = () => bench.logged('job.succeeded').length + bench.logged('job.cancelled').length;
+    await eventually('every job', () => ended() === jobs.length);
+    for (const job of jobs) {
+      const [state, result] = (await cancels.get(job.id)) ? ['cancelled', undefined] : ['succeeded', 'done'];
+      expect(await job.status()).toMatchObject({ state, result });
+      expect(bench.logged(`job.${state}`).map(({ id }) => id)).toContain(job.id);
+    }
+    await waitFor('the history', async () => {
+      const { succeeded, cancelled } = await admin.history.counts(name);
+      return succeeded + cancelled === jobs.length;
+    });
+  });
+
+  it.concurrent('do not run again when they are redelivered after their success', async (context) => {
+    const { push, worker, duplicate } = open(context);
+    const job = await push('once');
+    const bench = worker(() => 'first');
+    await job.result();
+    await duplicate();
+    await eventually('the second ack', () => bench.logged('job.succeeded').length === 2);
+    expect([bench.begun, bench.logged('job.skipped').length, await job.result()]).toEqual([
+      ['once'],
+      1,
+      'first',
+    ]);
+  });
+
+  it.concurrent('keep the progress and result of the newer run when a zombie wakes up', async (context) => {
+    const { push, worker, duplicate } = open(context, { jobs: [ShortLeaseJob] });
+    const job = await push('contested', {}, ShortLeaseJob);
+    const [frozen, thawed, finish] = [deferred(), deferred(), deferred()];
+    let isFrozen = false;
+    const zombie = worker(
+      async (delivery) => {
+        isFrozen = true;
+        frozen.resolve();
+        await thawed.promise;
+        await delivery.progress('old');
+        return 'old';
+      },
+      { intercept: (_, call) => (isFrozen ? thawed.promise.then(call) : call()), concurrency: 1 },
+    );
+    await frozen.promise;
+    // On RabbitMQ the first message stays with the zombie for as long as it is connected.
+    if (backend === 'rabbitmq') await duplicate();
+    worker(async (delivery) => {
+      await delivery.progress('new');
+      thawed.resolve();
+      await finish.promise;
+      return 'new';
+    });
+    await eventually('the end of the zombie', () => zombie.disposed > 0);
+    expect(await job.status()).toMatchObject({ state: 'running', progress: 'new' });
+    finish.resolve();
+    expect(await job.result()).toBe('new');
+    expect(await job.status()).toMatchObject({ progress: 'new' });
+  });
+
+  it.concurrent(
+    'hold their claim for longer than a lease, so that a duplicate waits',
+    { tags: ['release'] },
+    async (context) => {
+      const { push, worker, duplicate } = open(context, { jobs: [ShortLeaseJob] });
+      const job = await push('long', {}, ShortLeaseJob);
+      const finish = deferred();
+      const bench = worker(() => finish.promise);
+      await eventually('the start', () => bench.begun.length === 1);
+      await duplicate();
+      await eventually('a lease and more', () => bench.logged('job.given-back').length === 2);
+      finish.resolve();
+      await job.result();
+      expect(bench.begun).toEqual(['long']);
+    },
+  );
+
+  it.concurrent(
+    'fail without showing a sensitive value, and run after an operator retries them',
+    async (context) => {
+      const { name, push, worker, admin, duplicate } = open(context);
+      const job = await push('flaky');
+      const bench = worker(async (delivery) => {
+        await delivery.progress({ s3cret: ['using s3cret'] });
+        if (bench.begun.length === 1) throw new FailJobException('s3cret is wrong');
+        return { token: 's3cret' };
+      });
+      await expect(job.result()).rejects.toMatchObject({ code: 'JOB_FAILED' });
+      const error = { name: 'FailJobException', message: '[redacted] is wrong' };
+      const progress = { '[redacted]': ['using [redacted]'] };
+      expect((await admin.history.list({ queue: name, state: 'failed' })).jobs).toMatchObject([
+        { error, progress },
+      ]);
+      await eventually('the settlement', () => bench.disposed === 1);
+      if (backend === 'sqs') {
+        // SQS keeps no failed jobs, so an operator sends the message again.
+        await duplicate();
+        await eventually('the second run', () => bench.disposed === 2);
+      } else {
+        await waitFor(
+          'the retry',
+          async () => (await admin.failed.retry(job.id, { queue: name })) === 'retried',
+        );
+      }
+      expect(await job.result()).toEqual({ token: '[redacted]' });
+      expect(await job.status()).toMatchObject({ attempts: 1, error: null });
+      expect(await admin.history.counts(name)).toEqual({ succeeded: 1, failed: 0, cancelled: 0 });
+    },
+  );
+
+  it.concurrent('succeed once if their result is too large or not serializable', async (context) => {
+    const { push, worker } = open(context);
+    const results = { large: 'x'.repeat(256 * 1_024), map: new Map(), largest: 'x'.repeat(256 * 1_024 - 2) };
+    const bench = worker((_, { label }) => results[label as keyof typeof results]);
+    for (const job of [await push('large', { maxAttempts: 3 }), await push('map', { maxAttempts: 3 })]) {
+      await expect(job.result()).rejects.toMatchObject({ code: 'UNSERIALIZABLE_RESULT' });
+      expect(await job.status()).toMatchObject({ state: 'succeeded', result: undefined });
+    }
+    expect(await (await push('largest')).result()).toBe(results.largest);
+    await eventually('the acks', () => bench.logged('job.succeeded').length === 3);
+    expect([bench.begun.length, bench.logged('job.result-dropped').length]).toEqual([3, 2]);
+  });
+});

@@ -1,0 +1,70 @@
+import { memory, type MemoryOptions } from '../../lib/backends/memory/memory.js';
+import { type FeatureOptions, hasStateStore, type QueueBackend } from '../../lib/contract/index.js';
+import type { JobClass } from '../../lib/jobs/index.js';
+import { QueueAdmin, QueueConnection } from '../../lib/queue/index.js';
+import type { WorkerOptions } from '../../lib/worker/index.js';
+import { bareContext } from './bare-context.js';
+import { WorkerBench } from './worker-bench.js';
+
+/** A backend for the jobs, and the one that is their state store. They may be the same. */
+export interface Servers {
+  readonly jobs: QueueBackend;
+  readonly state: QueueBackend;
+}
+
+/** Runs in place of a call to a server. `name` is the method, such as "settle" or "state.write". */
+export type Interceptor = (name: string, call: () => Promise<unknown>, args: unknown[]) => Promise<unknown>;
+
+/** Returns `target` with other values for some members, and with its methods passed through `intercept`. */
+function wrap<T extends object>(target: T, members: object, intercept?: Interceptor, prefix = ''): T {
+  return new Proxy(target, {
+    get(_, name) {
+      if (Object.hasOwn(members, name)) return Reflect.get(members, name);
+      const value: unknown = Reflect.get(target, name, target);
+      if (typeof value !== 'function') return value;
+      if (intercept === undefined) return value.bind(target);
+      return (...args: unknown[]) => intercept(prefix + String(name), () => value.apply(target, args), args);
+    },
+  });
+}
+
+export interface FeatureBenchOptions extends Omit<FeatureOptions, 'stateStore'> {
+  readonly jobs?: readonly JobClass[];
+  readonly intercept?: Interceptor;
+}
+
+/** Stands for one process with a state store. Benches over the same servers share nothing else. */
+export class FeatureBench extends WorkerBench<QueueBackend> {
+  readonly #stops: (() => Promise<unknown>)[] = [];
+
+  constructor({ jobs, state }: Servers, { intercept, jobs: classes, ...options }: FeatureBenchOptions = {}) {
+    if (!hasStateStore(state)) throw new Error(`The backend "${state.driver}" cannot hold state.`);
+    const featureOptions = { ...options, stateStore: jobs === state ? true : 'state' };
+    super(wrap(jobs, { featureOptions }, intercept), classes);
+    const backend = wrap(state, { stateStore: () => wrap(state.stateStore(), {}, intercept, 'state.') });
+    const reporter = { warn: () => undefined, error: () => undefined };
+    this.connection.useStateStore(new QueueConnection({ name: 'state', backend, reporter }));
+  }
+
+  get admin(): QueueAdmin {
+    return new QueueAdmin(this.queue);
+  }
+
+  /** Starts a worker that runs until `stop()`. */
+  start(options: Partial<WorkerOptions> = {}): void {
+    const worker = this.worker(options);
+    const result = worker.run();
+    this.#stops.push(() => worker.forceStop().then(() => result));
+  }
+
+  async stop(): Promise<void> {
+    this.connection.tracker.close();
+    await Promise.all(this.#stops.splice(0).map((stop) => stop()));
+  }
+}
+
+/** One memory backend that holds both the jobs and their state. */
+export async function memoryServers(options: MemoryOptions = {}): Promise<Servers> {
+  const backend = await memory(options)(bareContext());
+  return { jobs: backend, state: backend };
+}
