@@ -10,16 +10,16 @@ import { sqs } from '../../lib/sqs.js';
 import { bareContext } from './bare-context.js';
 import { optionsOf } from './conformance/sqs-harness.js';
 import type { Servers } from './feature-bench.js';
-import { startRedisCluster } from './private-redis-cluster.js';
-import { LONG_TIMEOUTS } from './rabbitmq-queue.js';
-import { newVhost } from './rabbitmq-servers.js';
-import { LONG_TIMEOUT } from './redis-queue.js';
-import { deleteKeys, plainClient, redisTestUrl } from './redis-servers.js';
+import { startRedisCluster } from './redis/private-cluster.js';
+import { LONG_TIMEOUTS } from './rabbitmq/queue.js';
+import { newVhost } from './rabbitmq/servers.js';
+import { LONG_TIMEOUT } from './redis/queue.js';
+import { deleteKeys, plainClient, redisTestUrl } from './redis/servers.js';
 import { isTested } from './servers.js';
-import { administer, connectionTo, driverNamed, mysqlServer, type ServerDriver } from './sql-servers.js';
-import { temporaryFolder } from './sqlite-queue.js';
-import { SqsEmulator } from './sqs-emulator.js';
-import { SqsGateway } from './sqs-gateway.js';
+import { administer, connectionTo, driverNamed, mysqlServer, type ServerDriver } from './sql/servers.js';
+import { temporaryFolder } from './sql/sqlite-queue.js';
+import { SqsEmulator } from './sqs/emulator.js';
+import { SqsGateway } from './sqs/gateway.js';
 
 /** Prepares an empty place on a server. `later` takes what must be undone, in the reverse order. */
 type Prepare = (later: (undo: () => unknown) => void) => Promise<BackendFactory>;

@@ -15,7 +15,7 @@ import {
   sync,
 } from '../../../lib/index.js';
 import { FeatureBench, memoryServers } from '../../support/feature-bench.js';
-import { LabelledJob } from '../../support/worker-bench.js';
+import { LabelledJob } from '../../support/worker/worker-fixture.js';
 
 @Job({ track: true })
 class Double {

@@ -3,8 +3,8 @@ import { FailJobException } from '../../../lib/contract/index.js';
 import { forEachCrashPoint } from '../../support/crash-points.js';
 import { waitFor } from '../../support/eventually.js';
 import { FeatureBench, memoryServers, type Servers } from '../../support/feature-bench.js';
-import { useVirtualTime } from '../../support/virtual-time.js';
-import { type Handler, LabelledJob } from '../../support/worker-bench.js';
+import { useVirtualTime } from '../../support/time.js';
+import { type Handler, LabelledJob } from '../../support/worker/worker-fixture.js';
 
 useVirtualTime();
 

@@ -7,7 +7,7 @@ import type { PushOptions } from '../../../lib/queue/index.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import { FeatureBench, type FeatureBenchOptions } from '../../support/feature-bench.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
-import { type Handler, LabelledJob } from '../../support/worker-bench.js';
+import { type Handler, LabelledJob } from '../../support/worker/worker-fixture.js';
 
 class ShortLeaseJob extends LabelledJob {}
 Job({ args: ['label', 'secret'], leaseSeconds: 1 })(ShortLeaseJob);

@@ -17,8 +17,9 @@ import {
   memoryServers,
 } from '../../support/feature-bench.js';
 import { StateBench } from '../../support/state-bench.js';
-import { msUntil, useVirtualTime } from '../../support/virtual-time.js';
-import { LabelledJob, WorkerBench } from '../../support/worker-bench.js';
+import { msUntil, useVirtualTime } from '../../support/time.js';
+import { LabelledJob } from '../../support/worker/worker-fixture.js';
+import { WorkerBench } from '../../support/worker-bench.js';
 
 useVirtualTime();
 
