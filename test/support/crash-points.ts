@@ -1,9 +1,9 @@
 import { deferred } from './eventually.js';
-import type { Interceptor } from './feature-bench.js';
+import type { Interceptor } from './feature-fixture.js';
 
 /** A process that is killed at one call to a server. From then on, none of its calls is sent or returns. */
 export interface CrashPoint {
-  /** Pass this to the `FeatureBench` of the process. */
+  /** Pass this to the `FeatureFixture` of the process. */
   readonly intercept: Interceptor;
   /** Returns what `work` returns, or undefined as soon as the process is killed. */
   run<T>(work: () => Promise<T>): Promise<T | undefined>;

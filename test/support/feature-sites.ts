@@ -7,9 +7,9 @@ import { rabbitmq } from '../../lib/rabbitmq.js';
 import { redis } from '../../lib/redis.js';
 import { migrateSqlQueue, sql, type SqlConnectionOptions } from '../../lib/sql.js';
 import { sqs } from '../../lib/sqs.js';
-import { bareContext } from './bare-context.js';
+import { testBackendContext } from '../../lib/testing.js';
 import { optionsOf } from './conformance/sqs-harness.js';
-import type { Servers } from './feature-bench.js';
+import type { Servers } from './feature-fixture.js';
 import { startRedisCluster } from './redis/private-cluster.js';
 import { LONG_TIMEOUTS } from './rabbitmq/queue.js';
 import { newVhost } from './rabbitmq/servers.js';
@@ -100,7 +100,7 @@ export function describeOnEachSite(title: string, suite: (servers: Servers, back
       const servers: Partial<Servers> = {};
       const undos: (() => unknown)[] = [];
       const open = async (name: Name): Promise<QueueBackend> => {
-        const backend = await (await BACKENDS[name]((undo) => undos.unshift(undo)))(bareContext());
+        const backend = await (await BACKENDS[name]((undo) => undos.unshift(undo)))(testBackendContext());
         undos.unshift(() => backend.close());
         return backend;
       };

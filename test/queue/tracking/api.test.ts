@@ -14,7 +14,7 @@ import {
   type QueueModuleOptions,
   sync,
 } from '../../../lib/index.js';
-import { FeatureBench, memoryServers } from '../../support/feature-bench.js';
+import { FeatureFixture, memoryServers } from '../../support/feature-fixture.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 
 @Job({ track: true })
@@ -42,11 +42,17 @@ async function boot(options: QueueModuleOptions, providers: Provider[]): Promise
 
 async function open(track = true) {
   let now = Date.now();
-  const bench = new FeatureBench(await memoryServers({ clock: { now: () => now } }), { track });
+  const fixture = new FeatureFixture(await memoryServers({ clock: { now: () => now } }), { track });
   const states = (ids: readonly (string | null)[]) =>
-    Promise.all(ids.map(async (id) => (await bench.queue.job(id as string).status())?.state));
-  const next = () => bench.worker().processNext(1);
-  return { bench, queue: bench.queue, states, next, advance: (seconds: number) => (now += seconds * 1_000) };
+    Promise.all(ids.map(async (id) => (await fixture.queue.job(id as string).status())?.state));
+  const next = () => fixture.worker().processNext(1);
+  return {
+    fixture,
+    queue: fixture.queue,
+    states,
+    next,
+    advance: (seconds: number) => (now += seconds * 1_000),
+  };
 }
 
 const job = (label = 'a') => new LabelledJob(label);
@@ -123,9 +129,9 @@ describe('the option track', () => {
   });
 
   it('applies to each step of a chain, and marks the whole chain for newer workers', async () => {
-    const { bench, queue, states, next } = await open(false);
+    const { fixture, queue, states, next } = await open(false);
     const ids = await queue.chain([job(), { job: job(), track: true }]);
-    const [stored] = (await bench.admin.browse.list({ queue: 'default' })).jobs;
+    const [stored] = (await fixture.admin.browse.list({ queue: 'default' })).jobs;
     expect(JSON.parse(stored?.body as string).requires).toEqual(['track']);
     expect(await states(ids)).toEqual([undefined, 'waiting']);
     await next();
@@ -136,7 +142,7 @@ describe('the option track', () => {
   it('leaves no record for a duplicate', async () => {
     const servers = await memoryServers();
     const ids: string[] = [];
-    const { queue } = new FeatureBench(servers, {
+    const { queue } = new FeatureFixture(servers, {
       track: true,
       intercept(name, call, [jobs]) {
         if (name === 'store') ids.push(...(jobs as { id: string }[]).map(({ id }) => id));
@@ -199,9 +205,9 @@ describe('an operator', () => {
   async function withFailedChain() {
     const opened = await open();
     const ids = await opened.queue.chain([job(), job()]);
-    opened.bench.handler = () => Promise.reject(new Error('No.'));
+    opened.fixture.handler = () => Promise.reject(new Error('No.'));
     await opened.next();
-    return { ...opened, ids, failed: opened.bench.admin.failed };
+    return { ...opened, ids, failed: opened.fixture.admin.failed };
   }
 
   it('who retries all failed jobs makes them wait, even after their retention, unless they are duplicates', async () => {
@@ -221,16 +227,16 @@ describe('an operator', () => {
   });
 
   it('who removes a plain job cancels the tracked rest of its chain', async () => {
-    const { bench, queue, states } = await open();
+    const { fixture, queue, states } = await open();
     const ids = await queue.chain([{ job: job(), track: false }, job()]);
-    expect(await bench.admin.browse.remove('default', ids[0] as string)).toBe(true);
+    expect(await fixture.admin.browse.remove('default', ids[0] as string)).toBe(true);
     expect(await states(ids)).toEqual([undefined, 'cancelled']);
   });
 
   it('cannot remove a running job', async () => {
-    const { bench, queue, next } = await open();
+    const { fixture, queue, next } = await open();
     const id = await queue.push(job());
-    bench.handler = () => bench.admin.browse.remove('default', id);
+    fixture.handler = () => fixture.admin.browse.remove('default', id);
     await next();
     expect(await queue.job(id).result()).toBe(false);
   });
@@ -246,15 +252,15 @@ describe('an operator', () => {
   });
 
   it('pages through the history, newest first', async () => {
-    const { bench, queue, next } = await open();
+    const { fixture, queue, next } = await open();
     const ids = [];
     for (let n = 0; n < 3; n += 1) {
       ids.unshift(await queue.push(job()));
       await next();
       for (const finishedAt = Date.now(); Date.now() === finishedAt;);
     }
-    const first = await bench.admin.history.list({ queue: 'default', limit: 2 });
-    const second = await bench.admin.history.list({ queue: 'default', cursor: first.cursor as string });
+    const first = await fixture.admin.history.list({ queue: 'default', limit: 2 });
+    const second = await fixture.admin.history.list({ queue: 'default', cursor: first.cursor as string });
     expect([...first.jobs, ...second.jobs].map(({ id }) => id)).toEqual(ids);
     expect(second.cursor).toBeNull();
   });

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { FailJobException } from '../../../lib/contract/index.js';
 import { forEachCrashPoint } from '../../support/crash-points.js';
 import { waitFor } from '../../support/eventually.js';
-import { FeatureBench, memoryServers, type Servers } from '../../support/feature-bench.js';
+import { FeatureFixture, memoryServers, type Servers } from '../../support/feature-fixture.js';
 import { useVirtualTime } from '../../support/time.js';
 import { type Handler, LabelledJob } from '../../support/worker/worker-fixture.js';
 
@@ -14,9 +14,9 @@ const CHAIN = [new LabelledJob('first'), new LabelledJob('second')];
 async function open(atomicFollowUps: boolean) {
   const servers = await memoryServers({ leaseSeconds: 1 });
   Object.assign(servers.jobs, { capabilities: { ...servers.jobs.capabilities, atomicFollowUps } });
-  const bench = new FeatureBench(servers, { track: true });
-  const states = (ids: readonly string[]) => Promise.all(ids.map((id) => bench.queue.job(id).status()));
-  return { servers, bench, states };
+  const fixture = new FeatureFixture(servers, { track: true });
+  const states = (ids: readonly string[]) => Promise.all(ids.map((id) => fixture.queue.job(id).status()));
+  return { servers, fixture, states };
 }
 
 async function isEmpty({ jobs }: Servers): Promise<boolean> {
@@ -25,28 +25,28 @@ async function isEmpty({ jobs }: Servers): Promise<boolean> {
 }
 
 /** Runs a worker until the queue has no job left. */
-async function drain(servers: Servers, bench: FeatureBench): Promise<void> {
-  bench.start();
+async function drain(servers: Servers, fixture: FeatureFixture): Promise<void> {
+  fixture.start();
   await waitFor('an empty queue', () => isEmpty(servers));
 }
 
 describe.for([true, false])('a crash between any two calls (atomic follow-ups: %s)', (isAtomic) => {
   /** Returns the statuses of a chain after its worker crashed and another one finished it. */
-  const survive = (handler: (bench: FeatureBench) => Handler, check: (statuses: unknown) => void) =>
+  const survive = (handler: (fixture: FeatureFixture) => Handler, check: (statuses: unknown) => void) =>
     forEachCrashPoint(async ({ intercept, run }) => {
-      const { servers, bench, states } = await open(isAtomic);
-      const ids = await bench.queue.chain(CHAIN, { maxAttempts: 2 });
-      const doomed = Object.assign(new FeatureBench(servers, { intercept }), { handler: handler(bench) });
+      const { servers, fixture, states } = await open(isAtomic);
+      const ids = await fixture.queue.chain(CHAIN, { maxAttempts: 2 });
+      const doomed = Object.assign(new FeatureFixture(servers, { intercept }), { handler: handler(fixture) });
       await run(() => drain(servers, doomed));
       const before = await states(ids);
-      bench.handler = handler(bench);
-      await drain(servers, bench);
+      fixture.handler = handler(fixture);
+      await drain(servers, fixture);
       check(await states(ids));
       for (const [index, { label }] of CHAIN.entries()) {
         const isPermanent = before[index]?.state === 'succeeded' || before[index]?.state === 'cancelled';
-        if (isPermanent) expect(bench.begun).not.toContain(label);
+        if (isPermanent) expect(fixture.begun).not.toContain(label);
       }
-      await Promise.all([bench.stop(), doomed.stop()]);
+      await Promise.all([fixture.stop(), doomed.stop()]);
     });
 
   it('of a worker leaves a chain that succeeds, with its results and progress', async () => {
@@ -73,7 +73,7 @@ describe.for([true, false])('a crash between any two calls (atomic follow-ups: %
 
   it('of a worker ends the chain of a job that is cancelled while it runs', async () => {
     await survive(
-      (bench) => (delivery) => bench.queue.job(delivery.id).cancel(),
+      (fixture) => (delivery) => fixture.queue.job(delivery.id).cancel(),
       (statuses) => expect(statuses).toMatchObject([{ state: 'cancelled' }, { state: 'cancelled' }]),
     );
   });
@@ -82,48 +82,48 @@ describe.for([true, false])('a crash between any two calls (atomic follow-ups: %
 describe('a crash between any two calls', () => {
   it('of a push leaves no job without a status', async () => {
     await forEachCrashPoint(async ({ intercept, run }) => {
-      const { servers, bench, states } = await open(true);
-      await run(() => new FeatureBench(servers, { intercept, track: true }).queue.chain(CHAIN));
-      const { jobs } = await bench.admin.browse.list({ queue: 'default' });
+      const { servers, fixture, states } = await open(true);
+      await run(() => new FeatureFixture(servers, { intercept, track: true }).queue.chain(CHAIN));
+      const { jobs } = await fixture.admin.browse.list({ queue: 'default' });
       expect(await states(jobs.map(({ id }) => id))).not.toContain(null);
-      await drain(servers, bench);
-      expect((await bench.admin.history.counts('default')).succeeded).toBe(jobs.length * CHAIN.length);
-      await bench.stop();
+      await drain(servers, fixture);
+      expect((await fixture.admin.history.counts('default')).succeeded).toBe(jobs.length * CHAIN.length);
+      await fixture.stop();
     });
   });
 
-  it.for<[string, (bench: FeatureBench, id: string) => Promise<unknown>]>([
+  it.for<[string, (fixture: FeatureFixture, id: string) => Promise<unknown>]>([
     ['cancel()', ({ queue }, id) => queue.job(id).cancel()],
     ['remove()', ({ admin }, id) => admin.browse.remove('default', id)],
   ])('of %s leaves a chain that either runs or is cancelled', async ([, end]) => {
     await forEachCrashPoint(async ({ intercept, run }) => {
-      const { servers, bench, states } = await open(true);
-      const ids = await bench.queue.chain(CHAIN);
-      await run(() => end(new FeatureBench(servers, { intercept }), ids[0] as string));
-      await drain(servers, bench);
-      const state = bench.begun.length === 0 ? 'cancelled' : 'succeeded';
+      const { servers, fixture, states } = await open(true);
+      const ids = await fixture.queue.chain(CHAIN);
+      await run(() => end(new FeatureFixture(servers, { intercept }), ids[0] as string));
+      await drain(servers, fixture);
+      const state = fixture.begun.length === 0 ? 'cancelled' : 'succeeded';
       expect(await states(ids)).toMatchObject([{ state }, { state }]);
-      await bench.stop();
+      await fixture.stop();
     });
   });
 
   it.for(['retry', 'forget'] as const)('of %s() leaves no job waiting for nothing', async (operation) => {
     await forEachCrashPoint(async ({ intercept, run }) => {
-      const { servers, bench, states } = await open(true);
-      const ids = await bench.queue.chain(CHAIN);
-      bench.handler = () => Promise.reject(new Error('No.'));
-      await bench.worker().processNext(1);
+      const { servers, fixture, states } = await open(true);
+      const ids = await fixture.queue.chain(CHAIN);
+      fixture.handler = () => Promise.reject(new Error('No.'));
+      await fixture.worker().processNext(1);
       await run<unknown>(() =>
-        new FeatureBench(servers, { intercept }).admin.failed[operation](ids[0] as string),
+        new FeatureFixture(servers, { intercept }).admin.failed[operation](ids[0] as string),
       );
-      const isStillFailed = (await bench.queue.counts()).failed === 1;
-      bench.handler = () => undefined;
-      await drain(servers, bench);
+      const isStillFailed = (await fixture.queue.counts()).failed === 1;
+      fixture.handler = () => undefined;
+      await drain(servers, fixture);
       const found = (await states(ids)).map((status) => status?.state);
       if (isStillFailed) expect(found[0]).toBe('failed');
       else
         expect(found).toEqual(operation === 'retry' ? ['succeeded', 'succeeded'] : ['failed', 'cancelled']);
-      await bench.stop();
+      await fixture.stop();
     });
   });
 });

@@ -5,7 +5,7 @@ import { FailJobException, type NewJob } from '../../../lib/contract/index.js';
 import { Job } from '../../../lib/jobs/index.js';
 import type { PushOptions } from '../../../lib/queue/index.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
-import { FeatureBench, type FeatureBenchOptions } from '../../support/feature-bench.js';
+import { FeatureFixture, type FeatureFixtureOptions } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
 import { type Handler, LabelledJob } from '../../support/worker/worker-fixture.js';
 
@@ -16,13 +16,13 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
   const isBroker = backend === 'rabbitmq' || backend === 'sqs';
 
   /** A producer and a queue of the test's own. Each `worker()` stands for another process. */
-  function open({ onTestFinished }: TestContext, options: FeatureBenchOptions = {}) {
+  function open({ onTestFinished }: TestContext, options: FeatureFixtureOptions = {}) {
     const name = `q${randomBytes(6).toString('hex')}`;
     const stored: NewJob[] = [];
-    const process = (more: FeatureBenchOptions = {}): FeatureBench => {
-      const bench = new FeatureBench(servers, { track: true, ...options, ...more });
-      onTestFinished(() => bench.stop());
-      return bench;
+    const process = (more: FeatureFixtureOptions = {}): FeatureFixture => {
+      const fixture = new FeatureFixture(servers, { track: true, ...options, ...more });
+      onTestFinished(() => fixture.stop());
+      return fixture;
     };
     const producer = process({
       intercept: (method, call, [jobs]) => {
@@ -41,11 +41,11 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
       duplicate: () => servers.jobs.store(stored.slice(0, 1)),
       worker(
         handler: Handler,
-        { concurrency = 10, ...more }: FeatureBenchOptions & { concurrency?: number } = {},
+        { concurrency = 10, ...more }: FeatureFixtureOptions & { concurrency?: number } = {},
       ) {
-        const bench = Object.assign(process(more), { handler });
-        bench.start({ queues: [name], concurrency });
-        return bench;
+        const fixture = Object.assign(process(more), { handler });
+        fixture.start({ queues: [name], concurrency });
+        return fixture;
       },
     };
   }
@@ -129,7 +129,7 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
       const { name, push, admin, queue } = open(context);
       const job = await push('later', { delaySeconds: 60 });
       const result = job.result().catch((error: unknown) => error);
-      expect(await new FeatureBench(servers).admin.browse.remove(name, job.id)).toBe(true);
+      expect(await new FeatureFixture(servers).admin.browse.remove(name, job.id)).toBe(true);
       expect(await result).toMatchObject({ code: 'JOB_CANCELLED' });
       expect([await queue.size(name), (await admin.history.counts(name)).cancelled]).toEqual([0, 1]);
     });
@@ -138,15 +138,19 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
     const { name, push, worker, admin } = open(context);
     const job = await push('long', { maxAttempts: 5 });
     let reason: unknown;
-    const bench = worker(async ({ signal }) => {
+    const fixture = worker(async ({ signal }) => {
       if (!signal.aborted) await once(signal, 'abort');
       throw (reason = signal.reason);
     });
-    await eventually('the start', () => bench.begun.length === 1);
+    await eventually('the start', () => fixture.begun.length === 1);
     expect(await job.cancel()).toBe(true);
     await waitFor('the history', async () => (await admin.history.counts(name)).cancelled === 1);
     expect(reason).toMatchObject({ code: 'JOB_CANCELLED' });
-    expect(bench.lines.map(({ event }) => event)).toEqual(['worker.started', 'job.started', 'job.cancelled']);
+    expect(fixture.lines.map(({ event }) => event)).toEqual([
+      'worker.started',
+      'job.started',
+      'job.cancelled',
+    ]);
     expect(await job.status()).toMatchObject({ state: 'cancelled', attempts: 1 });
   });
 
@@ -154,18 +158,18 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
     const { name, push, worker, queue, admin } = open(context);
     const jobs = await Promise.all(Array.from({ length: 20 }, (_, n) => push(String(n))));
     const cancels = new Map<string, Promise<boolean>>();
-    const bench = worker(async ({ id }, { label }) => {
+    const fixture = worker(async ({ id }, { label }) => {
       cancels.set(id, queue.job(id).cancel());
       // The cancellation needs a read first, so some handlers wait for about as long.
       for (let n = Number(label) % 3; n > 0; n -= 1) await queue.job(id).status();
       return 'done';
     });
-    const ended = () => bench.logged('job.succeeded').length + bench.logged('job.cancelled').length;
+    const ended = () => fixture.logged('job.succeeded').length + fixture.logged('job.cancelled').length;
     await eventually('every job', () => ended() === jobs.length);
     for (const job of jobs) {
       const [state, result] = (await cancels.get(job.id)) ? ['cancelled', undefined] : ['succeeded', 'done'];
       expect(await job.status()).toMatchObject({ state, result });
-      expect(bench.logged(`job.${state}`).map(({ id }) => id)).toContain(job.id);
+      expect(fixture.logged(`job.${state}`).map(({ id }) => id)).toContain(job.id);
     }
     await waitFor('the history', async () => {
       const { succeeded, cancelled } = await admin.history.counts(name);
@@ -176,11 +180,11 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
   it.concurrent('do not run again when they are redelivered after their success', async (context) => {
     const { push, worker, duplicate } = open(context);
     const job = await push('once');
-    const bench = worker(() => 'first');
+    const fixture = worker(() => 'first');
     await job.result();
     await duplicate();
-    await eventually('the second ack', () => bench.logged('job.succeeded').length === 2);
-    expect([bench.begun, bench.logged('job.skipped').length, await job.result()]).toEqual([
+    await eventually('the second ack', () => fixture.logged('job.succeeded').length === 2);
+    expect([fixture.begun, fixture.logged('job.skipped').length, await job.result()]).toEqual([
       ['once'],
       1,
       'first',
@@ -225,13 +229,13 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
       const { push, worker, duplicate } = open(context, { jobs: [ShortLeaseJob] });
       const job = await push('long', {}, ShortLeaseJob);
       const finish = deferred();
-      const bench = worker(() => finish.promise);
-      await eventually('the start', () => bench.begun.length === 1);
+      const fixture = worker(() => finish.promise);
+      await eventually('the start', () => fixture.begun.length === 1);
       await duplicate();
-      await eventually('a lease and more', () => bench.logged('job.given-back').length === 2);
+      await eventually('a lease and more', () => fixture.logged('job.given-back').length === 2);
       finish.resolve();
       await job.result();
-      expect(bench.begun).toEqual(['long']);
+      expect(fixture.begun).toEqual(['long']);
     },
   );
 
@@ -240,9 +244,9 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
     async (context) => {
       const { name, push, worker, admin, duplicate } = open(context);
       const job = await push('flaky');
-      const bench = worker(async (delivery) => {
+      const fixture = worker(async (delivery) => {
         await delivery.progress({ s3cret: ['using s3cret'] });
-        if (bench.begun.length === 1) throw new FailJobException('s3cret is wrong');
+        if (fixture.begun.length === 1) throw new FailJobException('s3cret is wrong');
         return { token: 's3cret' };
       });
       await expect(job.result()).rejects.toMatchObject({ code: 'JOB_FAILED' });
@@ -251,11 +255,11 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
       expect((await admin.history.list({ queue: name, state: 'failed' })).jobs).toMatchObject([
         { error, progress },
       ]);
-      await eventually('the settlement', () => bench.disposed === 1);
+      await eventually('the settlement', () => fixture.disposed === 1);
       if (backend === 'sqs') {
         // SQS keeps no failed jobs, so an operator sends the message again.
         await duplicate();
-        await eventually('the second run', () => bench.disposed === 2);
+        await eventually('the second run', () => fixture.disposed === 2);
       } else {
         await waitFor(
           'the retry',
@@ -271,13 +275,13 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
   it.concurrent('succeed once if their result is too large or not serializable', async (context) => {
     const { push, worker } = open(context);
     const results = { large: 'x'.repeat(256 * 1_024), map: new Map(), largest: 'x'.repeat(256 * 1_024 - 2) };
-    const bench = worker((_, { label }) => results[label as keyof typeof results]);
+    const fixture = worker((_, { label }) => results[label as keyof typeof results]);
     for (const job of [await push('large', { maxAttempts: 3 }), await push('map', { maxAttempts: 3 })]) {
       await expect(job.result()).rejects.toMatchObject({ code: 'UNSERIALIZABLE_RESULT' });
       expect(await job.status()).toMatchObject({ state: 'succeeded', result: undefined });
     }
     expect(await (await push('largest')).result()).toBe(results.largest);
-    await eventually('the acks', () => bench.logged('job.succeeded').length === 3);
-    expect([bench.begun.length, bench.logged('job.result-dropped').length]).toEqual([3, 2]);
+    await eventually('the acks', () => fixture.logged('job.succeeded').length === 3);
+    expect([fixture.begun.length, fixture.logged('job.result-dropped').length]).toEqual([3, 2]);
   });
 });

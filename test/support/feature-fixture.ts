@@ -3,8 +3,8 @@ import { type FeatureOptions, hasStateStore, type QueueBackend } from '../../lib
 import type { JobClass } from '../../lib/jobs/index.js';
 import { QueueAdmin, QueueConnection } from '../../lib/queue/index.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
-import { bareContext } from './bare-context.js';
-import { WorkerBench } from './worker-bench.js';
+import { testBackendContext } from '../../lib/testing.js';
+import { WorkerFixture } from './worker/worker-fixture.js';
 
 /** A backend for the jobs, and the one that is their state store. They may be the same. */
 export interface Servers {
@@ -28,16 +28,19 @@ function wrap<T extends object>(target: T, members: object, intercept?: Intercep
   });
 }
 
-export interface FeatureBenchOptions extends Omit<FeatureOptions, 'stateStore'> {
+export interface FeatureFixtureOptions extends Omit<FeatureOptions, 'stateStore'> {
   readonly jobs?: readonly JobClass[];
   readonly intercept?: Interceptor;
 }
 
-/** Stands for one process with a state store. Benches over the same servers share nothing else. */
-export class FeatureBench extends WorkerBench<QueueBackend> {
+/** Stands for one process with a state store. Fixtures over the same servers share nothing else. */
+export class FeatureFixture extends WorkerFixture<QueueBackend> {
   readonly #stops: (() => Promise<unknown>)[] = [];
 
-  constructor({ jobs, state }: Servers, { intercept, jobs: classes, ...options }: FeatureBenchOptions = {}) {
+  constructor(
+    { jobs, state }: Servers,
+    { intercept, jobs: classes, ...options }: FeatureFixtureOptions = {},
+  ) {
     if (!hasStateStore(state)) throw new Error(`The backend "${state.driver}" cannot hold state.`);
     const featureOptions = { ...options, stateStore: jobs === state ? true : 'state' };
     super(wrap(jobs, { featureOptions }, intercept), classes);
@@ -65,6 +68,6 @@ export class FeatureBench extends WorkerBench<QueueBackend> {
 
 /** One memory backend that holds both the jobs and their state. */
 export async function memoryServers(options: MemoryOptions = {}): Promise<Servers> {
-  const backend = await memory(options)(bareContext());
+  const backend = await memory(options)(testBackendContext());
   return { jobs: backend, state: backend };
 }
