@@ -21,10 +21,12 @@ const bare = (backend, library = null) => ({
   package: library,
 });
 
+const tracked = { ...ours[0], options: { tracked: true } };
+
 /** Some peers need Node 24. The libraries that they are compared with then run on it too. */
 export const node24 = fileURLToPath(new URL('../runtime/node_modules/node/bin/node', import.meta.url));
 
-/** `backlog` is the number of waiting jobs before a drain at concurrency 1, 10 and 100. */
+/** `backlog` is the number of waiting jobs before a drain at concurrency 1, 10 and 100. `testbed` defaults to the key. */
 export const comparisons = {
   redis: {
     libraries: [...ours, peer('redis', 'bullmq'), peer('redis', 'bee-queue'), bare('redis', 'ioredis')],
@@ -40,6 +42,17 @@ export const comparisons = {
       bare('postgres', 'pg'),
     ],
     backlog: { c1: 20_000, c10: 40_000, c100: 100_000 },
+  },
+  'redis-tracked': {
+    testbed: 'redis',
+    libraries: [tracked, peer('redis', 'bullmq', { options: { keepsJobs: true } })],
+    backlog: { c1: 30_000, c10: 80_000, c100: 150_000 },
+  },
+  'postgres-tracked': {
+    testbed: 'postgres',
+    needsNode24: true,
+    libraries: [tracked, peer('postgres', 'pg-boss')],
+    backlog: { c1: 10_000, c10: 30_000, c100: 80_000 },
   },
   mariadb: {
     libraries: [...ours, bare('mariadb', 'mariadb')],

@@ -63,7 +63,7 @@ async function closeTestbed(testbed) {
 /** @returns the figures of each round, or `{ signal }` if the run was interrupted. */
 export async function runComparison(backend, run) {
   const stop = stopOnSignals();
-  const { openTestbed } = await import(`./testbeds/${backend}.mjs`);
+  const { openTestbed } = await import(`./testbeds/${run.comparison.testbed ?? backend}.mjs`);
   const testbed = await openTestbed();
   try {
     const measured = await measureRounds({ ...run, testbed });

@@ -51,6 +51,8 @@ export const targets = {
     backlogWithinAQuarter,
     ...cpuAboveBare,
   ],
+  'redis-tracked': [overPeer('drain.c100', 'bullmq', 1)],
+  'postgres-tracked': [overPeer('drain.c100', 'pg-boss', 1)],
   mariadb: cpuAboveBare,
   sqlite: [
     {

@@ -59,6 +59,11 @@ class Program<Message> {
     if (this.child.exitCode !== 0) throw this.#failure();
   }
 
+  /** Waits until the program has exited, whatever it has logged. */
+  async untilExit(): Promise<void> {
+    await this.#closed;
+  }
+
   async kill(): Promise<void> {
     this.child.kill('SIGKILL');
     await this.#closed;

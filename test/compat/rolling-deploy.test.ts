@@ -66,3 +66,26 @@ test.for(BACKENDS)(
     ]);
   },
 );
+
+// RabbitMQ is left out, because it needs a second server for the status and cannot promote the requeued job.
+test.for(BACKENDS.filter((backend) => backend !== 'rabbitmq'))(
+  'a released worker requeues a tracked job and keeps running plain jobs on %s',
+  async (backend) => {
+    const env = await newStore(backend);
+    const withStore = { ...env, QUEUE_STATE_STORE: 'true' };
+    await migrate(current, withStore);
+    const producer = await Client.start(current, withStore);
+    const tracked = (await producer.call('pushTracked', 'shared', 'tracked')) as string;
+    const plain = await producer.call('push', 'shared', 'plain');
+    const oldWorker = new Worker(released, env, '--queue=shared', '--max-jobs=1');
+    await oldWorker.untilRequeued(1);
+    await oldWorker.untilExit();
+    expect(oldWorker.ids()).toEqual([plain]);
+    expect(await producer.call('status', tracked)).toMatchObject({ state: 'waiting', attempts: 0 });
+    expect(await producer.call('counts', 'shared')).toMatchObject({ delayed: 1, reserved: 0, failed: 0 });
+
+    await producer.call('promote', 'shared', tracked);
+    await new Worker(current, withStore, '--queue=shared', '--max-jobs=1').exit();
+    expect(await producer.call('status', tracked)).toMatchObject({ state: 'succeeded', attempts: 1 });
+  },
+);

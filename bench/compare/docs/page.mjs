@@ -23,7 +23,7 @@ function table([head, ...rows]) {
 
 function comparison(run) {
   if (run.drain === undefined) return [];
-  const { ours, oursRequestScoped } = run.drain.c100;
+  const { ours, oursRequestScoped, bare } = run.drain.c100;
   // No other library compares with the memory backend, and its baseline is a plain array.
   if (run.backend === 'memory') {
     return [`Drain 100 is ${figure(ours)}, or ${figure(oursRequestScoped)} with a request-scoped provider.`];
@@ -44,9 +44,9 @@ function comparison(run) {
       ['Library', ...COLUMNS.map(([heading]) => heading)],
       row(`**${libraryName('ours')}**`, (leaf) => leaf.ours),
       ...Object.keys(run.drain.c100.peers).map(peerRow),
-      row(libraryName('bare'), (leaf) => leaf.bare),
+      ...(bare ? [row(libraryName('bare'), (leaf) => leaf.bare)] : []),
     ]),
-    `With a request-scoped provider, Drain 100 is ${figure(oursRequestScoped)}.`,
+    oursRequestScoped ? `With a request-scoped provider, Drain 100 is ${figure(oursRequestScoped)}.` : '',
   ];
 }
 

@@ -2,6 +2,8 @@
 const titles = {
   redis: 'Redis',
   postgres: 'PostgreSQL',
+  'redis-tracked': 'Redis, tracked jobs',
+  'postgres-tracked': 'PostgreSQL, tracked jobs',
   mariadb: 'MariaDB',
   sqlite: 'SQLite',
   rabbitmq: 'RabbitMQ',

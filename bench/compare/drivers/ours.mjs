@@ -9,6 +9,8 @@ export const how =
 
 const { Job, Handle, JobSucceeded, KinetisQueueModule, OnJobEvent, provideJobs, Queue } = lib;
 const SILENT = { log() {}, warn: console.warn, error: console.error, fatal: console.error };
+/** The peers keep every finished job, so the history has no lower limit than the backlog. */
+const TRACKED = { stateStore: true, track: true, history: { maxCount: 10_000_000 } };
 
 let handled = () => {};
 class Static {
@@ -48,19 +50,19 @@ function jobOver(provider) {
 }
 
 /** A memory backend lives in one process, so the pushing application stays open and shares it with the worker. */
-async function connectionOf({ name, options }) {
+async function connectionOf({ name, options }, features) {
   if (name !== 'memory') {
     const { [name]: backend } = await import(`../../../dist/lib/${name}.js`);
-    return { backend: backend(options), isShared: false };
+    return { backend: backend({ ...options, ...features }), isShared: false };
   }
   const store = lib.memory(options)();
   return { backend: () => store, isShared: true };
 }
 
-export async function open(where, { scoped = false }) {
+export async function open(where, { scoped = false, tracked = false }) {
   const SendInvoice = jobOver(scoped ? Scoped : Static);
   const job = ({ invoice, address, at, note }) => new SendInvoice(invoice, address, at, note);
-  const { backend, isShared } = await connectionOf(where.ours);
+  const { backend, isShared } = await connectionOf(where.ours, tracked ? TRACKED : {});
 
   async function application(worker) {
     class BenchModule {}

@@ -10,6 +10,10 @@ const queues = app.get(Queue);
 const admin = await app.resolve(QueueAdmin);
 const consumer = await app.resolve(QueueConsumer);
 
+interface Tracking {
+  job(id: string): { status(): Promise<unknown> };
+}
+
 function entry(queue: string, label: string, behaviour: Behaviour = 'succeed') {
   return { job: new Report(label, behaviour, PAYLOAD.date, PAYLOAD.data), queue, metadata: PAYLOAD.metadata };
 }
@@ -31,6 +35,12 @@ const operations = {
     const [first] = await queues.chain([entry(queue, 'step 1'), omitting('step 2')]);
     return [id, first as string];
   },
+  async pushTracked(queue: string, label: string) {
+    const { job, ...common } = entry(queue, label);
+    return queues.push(job, { ...common, track: true } as PushOptions);
+  },
+  // The released version compiles this file too, and has no job().
+  status: (id: string) => (queues as unknown as Tracking).job(id).status(),
   /** Reserves a job and never settles it. */
   async reserve(queue: string, leaseSeconds?: number) {
     const job = await consumer.pop(300, [queue]);

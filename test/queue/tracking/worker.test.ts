@@ -82,7 +82,8 @@ describe('the cost of tracking', () => {
     await expect(fixture.queue.job(ids[0] as string).result({ timeoutSeconds: 0.9 })).rejects.toMatchObject({
       code: 'RESULT_TIMEOUT',
     });
-    expect(calls).toEqual(Array(4).fill('state.read'));
+    // The first reads make two batches, and three polls follow.
+    expect(calls).toEqual(Array(5).fill('state.read'));
     await Promise.all(ids.map((id) => fixture.queue.job(id as string).cancel()));
     await results;
     expect(vi.getTimerCount()).toBe(0);

@@ -3,11 +3,11 @@ import { peer } from '../../peers.mjs';
 const { Queue, Worker } = peer('bullmq');
 
 export const how =
-  'jobs are removed when they are done, as its documentation advises; concurrency is its own option';
+  'jobs are removed when they are done, as its documentation advises, unless they are compared with tracked jobs; concurrency is its own option';
 
-export async function open({ redis: { host, port } }) {
+export async function open({ redis: { host, port } }, { keepsJobs = false }) {
   const connection = { host, port };
-  const defaultJobOptions = { removeOnComplete: true, removeOnFail: true };
+  const defaultJobOptions = { removeOnComplete: !keepsJobs, removeOnFail: !keepsJobs };
   const queue = new Queue('bench', { connection, defaultJobOptions });
   await queue.waitUntilReady();
   let worker = null;

@@ -1,0 +1,38 @@
+import 'reflect-metadata';
+import { once } from 'node:events';
+import { Module } from '@nestjs/common';
+import { Handle, Job, JobDelivery, KinetisQueueModule, provideJobs, runWorker } from '@kinetis/nestjs-queue';
+import { sql, type SqlConnectionOptions } from '@kinetis/nestjs-queue/sql';
+import { fixtureVariable } from './fixture-environment.js';
+
+/** Reports its process. Its first attempt then runs until it is aborted. */
+@Job({ name: 'LabelledJob', track: true })
+class Tracked {
+  constructor(
+    readonly label: string,
+    readonly secret: string,
+  ) {}
+
+  @Handle()
+  async handle(delivery: JobDelivery): Promise<number> {
+    const { attempts, signal } = delivery;
+    await delivery.progress(process.pid);
+    if (attempts === 1 && !signal.aborted) await once(signal, 'abort');
+    return process.pid;
+  }
+}
+
+const connection = JSON.parse(fixtureVariable('DATABASE_CONNECTION')) as SqlConnectionOptions;
+const leaseSeconds = Number(fixtureVariable('LEASE_SECONDS'));
+
+@Module({
+  imports: [
+    KinetisQueueModule.forRoot({
+      connections: { default: sql({ connection, leaseSeconds, stateStore: true }) },
+    }),
+  ],
+  providers: provideJobs(Tracked),
+})
+class TrackedModule {}
+
+await runWorker(TrackedModule);
