@@ -158,11 +158,14 @@ function compileLua(folder, file) {
 }
 
 function embedLua() {
-  const folder = join(redisTarget, 'scripts');
-  const scripts = {};
-  for (const file of filesOf(folder, '.lua'))
-    scripts[camelCase(basename(file, '.lua'))] = compileLua(folder, file);
-  const source = `export const SCRIPTS = ${JSON.stringify(scripts, null, 2)} as const;\n`;
+  let source = '';
+  for (const [name, path] of Object.entries({ SCRIPTS: 'scripts', STATE_SCRIPTS: 'scripts/state' })) {
+    const folder = join(redisTarget, path);
+    const scripts = {};
+    for (const file of filesOf(folder, '.lua'))
+      scripts[camelCase(basename(file, '.lua'))] = compileLua(folder, file);
+    source += `export const ${name} = ${JSON.stringify(scripts, null, 2)} as const;\n`;
+  }
   writeModule('scripts.generated.ts', source, 'lib/backends/redis/scripts/', redisTarget);
 }
 

@@ -17,7 +17,7 @@ export interface StateRecord {
 
 /** The new content of a record. It replaces all of the old one. */
 export interface StatePut {
-  /** 1 to 32 ASCII characters that the writer chooses. A random one shows the writer whether a lost write was applied. */
+  /** 1 to 32 printable ASCII characters that the writer chooses. A random one shows the writer whether a lost write was applied. */
   readonly version: string;
   /** Well-formed text without NUL characters, of at most `MAX_STATE_BYTES`. */
   readonly value: string;

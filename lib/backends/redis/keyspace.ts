@@ -21,6 +21,22 @@ export function notificationChannel(prefix: string): string {
   return `${prefix}:hints`;
 }
 
+/** Sends a script by its digest. A server that does not know the digest has run nothing, and gets the source. */
+export async function runScript<Reply>(
+  connection: RedisConnection,
+  { sha, source }: { readonly sha: string; readonly source: string },
+  keys: readonly string[],
+  args: readonly Argument[],
+): Promise<Reply> {
+  const rest = [keys.length, ...keys, ...args];
+  try {
+    return (await connection.send('evalsha', [sha, ...rest])) as Reply;
+  } catch (error) {
+    if (replyCodeOf(error) !== 'NOSCRIPT') throw error;
+    return (await connection.send('eval', [source, ...rest])) as Reply;
+  }
+}
+
 /** A queue is registered again after this long, in case the server was emptied. */
 const REGISTER_EVERY_MS = 60_000;
 
@@ -38,16 +54,11 @@ export class Keyspace {
     this.#prefix = prefix;
   }
 
-  /** Runs a script of `scripts/` on the keys of one queue. A server that does not know the digest has run nothing. */
-  async run<Reply>(name: ScriptName, queue: string, args: readonly Argument[] = []): Promise<Reply> {
-    const { sha, source, keys } = SCRIPTS[name];
-    const rest = [keys.length, ...keys.map((key) => queueKey(this.#prefix, queue, key)), ...args];
-    try {
-      return (await this.#connection.send('evalsha', [sha, ...rest])) as Reply;
-    } catch (error) {
-      if (replyCodeOf(error) !== 'NOSCRIPT') throw error;
-      return (await this.#connection.send('eval', [source, ...rest])) as Reply;
-    }
+  /** Runs a script of `scripts/` on the keys of one queue. */
+  run<Reply>(name: ScriptName, queue: string, args: readonly Argument[] = []): Promise<Reply> {
+    const script = SCRIPTS[name];
+    const keys = script.keys.map((key) => queueKey(this.#prefix, queue, key));
+    return runScript(this.#connection, script, keys, args);
   }
 
   /** Adds queues to the registry. Call it before anything is written to them. */

@@ -20,6 +20,8 @@ import {
   type RetryOutcome,
   type Settlement,
   type SettleOutcome,
+  type StateStore,
+  type StateStoreBackend,
   type StoredFailedJob,
   type StoredJob,
   type StoreOptions,
@@ -40,6 +42,8 @@ import { type RedisOptions, type RedisSettings, redisSettings } from './redis.op
 import { isFromReplica, translated } from './server-errors.js';
 import { Deliveries, receiptOf } from './deliveries.js';
 import { SizeLimit } from './size-limit.js';
+import { RedisStateStore } from './state/redis-state-store.js';
+import { Shards } from './state/shards.js';
 import { StoreBatches } from './store-batches.js';
 
 /**
@@ -85,6 +89,7 @@ export const REDIS_CAPABILITIES: Capabilities = {
   atomicFollowUps: 'same-queue',
   atomicPushMany: 'same-queue',
   pushDelivery: false,
+  stateStore: true,
 };
 
 /** The most jobs that one script of `clear()` deletes. The server does nothing else while it runs. */
@@ -98,7 +103,8 @@ export class RedisBackend
     PausingBackend,
     FailedJobsBackend,
     BrowsingBackend,
-    DiagnosingBackend
+    DiagnosingBackend,
+    StateStoreBackend
 {
   readonly driver = 'redis';
   readonly settlesBeforeReserve = true;
@@ -113,6 +119,7 @@ export class RedisBackend
   readonly #stores: StoreBatches;
   readonly #deliveries: Deliveries;
   readonly #failed: FailedJobs;
+  readonly #state: RedisStateStore;
 
   constructor(settings: RedisSettings, warn: (message: string) => void) {
     this.leaseSeconds = settings.leaseSeconds;
@@ -131,6 +138,7 @@ export class RedisBackend
     this.#stores = new StoreBatches(this.#keyspace, this.#notifications, sizeLimit);
     this.#deliveries = new Deliveries(this.#keyspace, settings, sizeLimit, this.#retention);
     this.#failed = new FailedJobs(this.#keyspace, (queue) => this.#notifications.notify(queue));
+    this.#state = new RedisStateStore(new Shards(this.#connection, settings));
   }
 
   async connect(): Promise<void> {
@@ -247,6 +255,10 @@ export class RedisBackend
     const promoted = await translated('promote()', this.#keyspace.run('promoteJob', queue, [found.member]));
     if (promoted === 1) this.#notifications.notify(queue);
     return promoted === 1;
+  }
+
+  stateStore(): StateStore {
+    return this.#state;
   }
 
   diagnose(): Promise<readonly Finding[]> {

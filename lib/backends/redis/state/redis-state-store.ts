@@ -1,0 +1,200 @@
+import { failedStore } from '../../../contract/failed-outcomes.js';
+import {
+  type DueRecords,
+  placeOfStateCursor,
+  ServerRefused,
+  stateCursorOf,
+  type StateOutcome,
+  type StatePage,
+  type StateRecord,
+  type StateSnapshot,
+  type StateStore,
+  type StateWrite,
+} from '../../../contract/index.js';
+import { isReply, translated, translateError } from '../server-errors.js';
+import {
+  argumentsOfWrites,
+  fieldOf,
+  nameIn,
+  placeIn,
+  placeText,
+  recordOf,
+  storedPlaceIn,
+} from './record-text.js';
+import { byShard, shardOf, type ShardReply, type Shards } from './shards.js';
+
+const ACTION = 'state store';
+
+/** A due time or null, and then whatever the script found. */
+type DueReply = readonly [next: Buffer | null, ...found: Buffer[]];
+
+/**
+ * Keeps records in a few shards, each with a hash and three indexes. An operation with a limit first asks all shards what
+ * they have, and then divides the limit among them. While there is nothing to do, the first step is the only one.
+ */
+export class RedisStateStore implements StateStore {
+  readonly #shards: Shards;
+
+  constructor(shards: Shards) {
+    this.#shards = shards;
+  }
+
+  async connect(): Promise<void> {
+    const replies = await translated(ACTION, this.#shards.onAll<Buffer[]>('refusedCommands'));
+    const missing = new Set(
+      replies.flatMap(({ reply }) => reply.map((name) => `+${String(name).toLowerCase()}`)),
+    );
+    if (missing.size === 0) return;
+    throw new ServerRefused(
+      `${ACTION}: the Redis user lacks ${[...missing].join(' ')}. Grant the permissions that docs/redis.md lists.`,
+    );
+  }
+
+  read(kind: string, names: readonly string[]): Promise<StateSnapshot<StateRecord | null>> {
+    return this.#read(kind, names);
+  }
+
+  async write(writes: readonly StateWrite[]): Promise<readonly StateOutcome[]> {
+    const groups = byShard(writes, ({ name }) => shardOf(name));
+    const replies = this.#shards.onEach<unknown[]>('write', mapValues(groups, argumentsOfWrites));
+    const outcomes = new Map<StateWrite, StateOutcome>();
+    await Promise.all(
+      [...groups.values()].map(async (group, index) => {
+        const own = await outcomesOf(group, replies[index] as Promise<ShardReply<unknown[]>>);
+        for (const [at, write] of group.entries()) outcomes.set(write, own[at] as StateOutcome);
+      }),
+    );
+    return writes.map((write) => outcomes.get(write) as StateOutcome);
+  }
+
+  async claimDue(kind: string, { limit, leaseMs }: { limit: number; leaseMs: number }): Promise<DueRecords> {
+    const found = await translated(ACTION, this.#shards.onAll<DueReply>('findDue', [kind, limit]));
+    const earliest = found
+      .flatMap(({ shard, reply: [, ...times] }) => times.map((time) => ({ shard, time: Number(time) })))
+      .sort((a, b) => a.time - b.time)
+      .slice(0, limit);
+    const shares = mapValues(
+      byShard(earliest, ({ shard }) => shard),
+      ({ length }) => [kind, length, leaseMs],
+    );
+    const claimed = await translated(ACTION, this.#shards.on<DueReply>('claimDue', shares));
+    const records = claimed.flatMap(({ now, reply: [, ...pairs] }) =>
+      pairs.flatMap(
+        (field, at) => (at % 2 === 0 && recordOf(nameIn(String(field)), pairs[at + 1], now)) || [],
+      ),
+    );
+    const latest = [...found.filter(({ shard }) => !shares.has(shard)), ...claimed];
+    const times = latest.flatMap(({ reply: [next] }) => (next === null ? [] : Number(next)));
+    return { now: timeOf(latest), records, nextDueAt: times.length === 0 ? null : Math.min(...times) };
+  }
+
+  async list(
+    kind: string,
+    group: string,
+    { limit, cursor }: { limit: number; cursor?: string },
+  ): Promise<StatePage> {
+    const after = cursor === undefined ? '' : placeText(placeOfStateCursor(cursor));
+    const args = [fieldOf(kind, group), after, limit + 1];
+    const replies = await translated(ACTION, this.#shards.onAll<Buffer[]>('list', args));
+    const members = replies.flatMap(({ reply }) => reply.map(String)).sort();
+    const page = members.slice(0, limit);
+    const last = page.at(-1);
+    if (last === undefined) return { now: timeOf(replies), records: [], cursor: null };
+    const { now, records } = await this.#read(kind, page.map(nameIn), page.map(storedPlaceIn));
+    return {
+      now,
+      records: records.filter((record) => record !== null),
+      cursor: members.length > limit ? stateCursorOf(placeIn(last)) : null,
+    };
+  }
+
+  async count(kind: string, group: string): Promise<number> {
+    return (await this.#endOf(kind, group, 0)).count;
+  }
+
+  async trim(kind: string, group: string, { keep, limit }: { keep: number; limit: number }): Promise<number> {
+    const expected = Math.min((await this.count(kind, group)) - keep, limit);
+    if (expected <= 0) return 0;
+    // Another process may have trimmed meanwhile, so only the count that comes with the members says what may go.
+    const { count, members } = await this.#endOf(kind, group, expected);
+    const excess = members.slice(0, Math.max(0, Math.min(count - keep, expected)));
+    const shares = byShard(excess, (member) => shardOf(nameIn(member)));
+    return sumOf(await translated(ACTION, this.#shards.on<number>('trim', shares)));
+  }
+
+  async removeExpired(limit: number): Promise<number> {
+    const shares = new Map<number, number[]>();
+    let left = limit;
+    for (const { shard, reply } of await translated(ACTION, this.#shards.onAll<number>('countExpired'))) {
+      const share = Math.min(reply, left);
+      if (share > 0) shares.set(shard, [share]);
+      left -= share;
+    }
+    return sumOf(await translated(ACTION, this.#shards.on<number>('removeExpired', shares)));
+  }
+
+  /** With `places`, a record that is no longer at its place counts as absent. */
+  async #read(
+    kind: string,
+    names: readonly string[],
+    places: readonly string[] = [],
+  ): Promise<StateSnapshot<StateRecord | null>> {
+    const groups = byShard([...names.entries()], ([, name]) => shardOf(name));
+    // Any shard can tell the time.
+    if (names.length === 0) groups.set(0, []);
+    const fields = mapValues(groups, (group) => group.map(([, name]) => fieldOf(kind, name)));
+    const replies = await translated(ACTION, this.#shards.on<unknown[]>('read', fields));
+    const records: (StateRecord | null)[] = names.map(() => null);
+    for (const { shard, now, reply } of replies) {
+      for (const [at, [index, name]] of (groups.get(shard) ?? []).entries()) {
+        records[index] = recordOf(name, reply[at], now, places[index]);
+      }
+    }
+    return { now: timeOf(replies), records };
+  }
+
+  /** Counts a group, and returns at least its last `limit` members, last first. */
+  async #endOf(kind: string, group: string, limit: number): Promise<{ count: number; members: string[] }> {
+    const args = [fieldOf(kind, group), limit];
+    const replies = await translated(ACTION, this.#shards.onAll<[number, Buffer[]]>('count', args));
+    const members = replies.flatMap(({ reply: [, last] }) => last.map(String));
+    return {
+      count: replies.reduce((sum, { reply: [count] }) => sum + count, 0),
+      members: members.sort().reverse(),
+    };
+  }
+}
+
+/** Turns the result of scripts/state/write.lua for one shard into the outcomes of its writes. */
+async function outcomesOf(
+  writes: readonly StateWrite[],
+  result: Promise<ShardReply<unknown[]>>,
+): Promise<StateOutcome[]> {
+  try {
+    const { now, reply } = await result;
+    const outcomes: StateOutcome[] = writes.map(() => ({ status: 'applied', now }));
+    for (let at = 0; at < reply.length; at += 2) {
+      const [index, found] = [Number(reply[at]), reply[at + 1]];
+      outcomes[index] = isReply(found)
+        ? failedStore(translateError(found, ACTION))
+        : { status: 'conflict', now, current: recordOf((writes[index] as StateWrite).name, found, now) };
+    }
+    return outcomes;
+  } catch (error) {
+    const outcome = failedStore(translateError(error, ACTION));
+    return writes.map(() => outcome);
+  }
+}
+
+function mapValues<From, To>(map: ReadonlyMap<number, From>, change: (value: From) => To): Map<number, To> {
+  return new Map([...map].map(([shard, value]) => [shard, change(value)]));
+}
+
+/** The nodes of a cluster each have a clock. With the latest time, no record seems to come from the future. */
+function timeOf(replies: readonly ShardReply<unknown>[]): number {
+  return Math.max(...replies.map(({ now }) => now));
+}
+
+function sumOf(replies: readonly ShardReply<number>[]): number {
+  return replies.reduce((sum, { reply }) => sum + reply, 0);
+}
