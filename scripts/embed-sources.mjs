@@ -87,13 +87,10 @@ function embedMigrations() {
   writeModule('migrations.generated.ts', source, 'migrations/');
 }
 
-/** Embeds a dialect's own statements, and those in `common` that all dialects share. */
-function embedStatements(dialect) {
+/** Compiles a dialect's own statements, and those in `common` for which it has none. */
+function compileStatements(parent, dialect) {
   const files = ['common', dialect].flatMap((folder) =>
-    sqlFilesOf(join(target, 'dialects', folder)).map((file) => [
-      file,
-      join(target, 'dialects', folder, file),
-    ]),
+    sqlFilesOf(join(target, parent, folder)).map((file) => [file, join(target, parent, folder, file)]),
   );
   const statements = {};
   for (const [file, path] of files.toSorted(([one], [other]) => (one < other ? -1 : 1))) {
@@ -103,6 +100,17 @@ function embedStatements(dialect) {
     }
     statements[camelCase(basename(file, '.sql'))] = compile(dialect, found[0]);
   }
+  return statements;
+}
+
+function embedStateStatements() {
+  const entries = Object.keys(clocks).map((dialect) => [dialect, compileStatements('state', dialect)]);
+  const source = `export const STATE_STATEMENTS = ${JSON.stringify(Object.fromEntries(entries), null, 2)} as const;\n`;
+  writeModule('statements.generated.ts', source, 'lib/backends/sql/state/', join(target, 'state'));
+}
+
+function embedStatements(dialect) {
+  const statements = compileStatements('dialects', dialect);
   const source = `export const ${dialect.toUpperCase()}_STATEMENTS = ${JSON.stringify(statements, null, 2)} as const;\n`;
   writeModule(`${dialect}-statements.generated.ts`, source, `lib/backends/sql/dialects/{common,${dialect}}/`);
 }
@@ -170,5 +178,6 @@ function embedLua() {
 }
 
 embedMigrations();
+embedStateStatements();
 embedLua();
 for (const dialect of Object.keys(clocks)) embedStatements(dialect);

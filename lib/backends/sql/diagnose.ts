@@ -20,9 +20,13 @@ const PERMISSIONS = [
 ] as const;
 
 /** Checks the tables, the user's permissions, the server's settings and its clock. */
-export async function diagnoseSql(client: SqlClient, settings: SqlSettings): Promise<readonly Finding[]> {
+export async function diagnoseSql(
+  client: SqlClient,
+  settings: SqlSettings,
+  needed: number,
+): Promise<readonly Finding[]> {
   try {
-    const { present, needed } = await schemaState(client, settings);
+    const { present } = await schemaState(client, settings, needed);
     const found = present === 0 ? 'the tables do not exist' : `the tables have version ${present}`;
     const message = `${found}; this package needs version ${needed}`;
     if (present < needed)

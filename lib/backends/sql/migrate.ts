@@ -90,8 +90,11 @@ export async function migrateTables(settings: SqlSettings, context: SourceContex
 }
 
 /** Returns the version of the tables, and the statements that would bring them up to date. */
-export async function schemaState(client: SqlClient, settings: SqlSettings): Promise<SchemaState> {
-  const needed = SCHEMA_VERSION;
+export async function schemaState(
+  client: SqlClient,
+  settings: SqlSettings,
+  needed: number,
+): Promise<SchemaState> {
   try {
     const { dialect, tables } = await client.database();
     const present = await client.session((session) => dialect.presentVersion(session));

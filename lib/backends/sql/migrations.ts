@@ -13,14 +13,19 @@ export interface SqlMigration {
   readonly statements: readonly string[];
 }
 
-/** The version of the tables that this code needs. */
+/** The version of the tables that jobs need, and the version that the state store needs. */
+export const JOBS_SCHEMA_VERSION = 1;
+export const STATE_SCHEMA_VERSION = 2;
+
+/** The version of the newest migration. */
 export const SCHEMA_VERSION = Math.max(...MIGRATIONS.sqlite.map(({ version }) => version));
 
-/** Throws if the tables are older than this code needs. Newer ones are fine. */
-export function assertSchema(version: number): void {
-  if (version >= SCHEMA_VERSION) return;
+/** Throws if the tables are older than needed. Newer ones are fine. */
+export function assertSchema(version: number, needed: number): void {
+  if (version >= needed) return;
+  const reason = needed === STATE_SCHEMA_VERSION ? ' for the state store' : '';
   throw new SchemaOutdatedException(
-    `The queue's tables have version ${version}, but version ${SCHEMA_VERSION} is needed. ${MIGRATE_HINT}`,
+    `The queue's tables have version ${version}, but version ${needed} is needed${reason}. ${MIGRATE_HINT}`,
   );
 }
 

@@ -23,6 +23,8 @@ import {
   type SchemaState,
   type Settlement,
   type SettleOutcome,
+  type StateStore,
+  type StateStoreBackend,
   type StoredFailedJob,
   type StoredJob,
   type StoreOptions,
@@ -44,12 +46,13 @@ import {
   storedJobOf,
 } from './job-row.js';
 import { migrateTables, schemaState } from './migrate.js';
-import { assertSchema } from './migrations.js';
+import { assertSchema, JOBS_SCHEMA_VERSION, STATE_SCHEMA_VERSION } from './migrations.js';
 import { Notifications } from './notifications.js';
 import { translateError } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
 import type { SqlClient, Work } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
+import { SqlStateStore } from './state/sql-state-store.js';
 import { StoreBatches } from './store-batches.js';
 import { storeInTransaction } from './transactions/join-transaction.js';
 
@@ -77,6 +80,7 @@ export const SQL_CAPABILITIES: Capabilities = {
   atomicFollowUps: true,
   atomicPushMany: true,
   pushDelivery: false,
+  stateStore: true,
 };
 
 /** How often an idle worker polls, in case it missed a notification. */
@@ -99,7 +103,8 @@ export class SqlBackend
     FailedJobsBackend,
     BrowsingBackend,
     MigratingBackend,
-    DiagnosingBackend
+    DiagnosingBackend,
+    StateStoreBackend
 {
   readonly driver = 'sql';
   readonly capabilities: Capabilities;
@@ -111,6 +116,7 @@ export class SqlBackend
   readonly #stores: StoreBatches;
   readonly #settlements: SettleBatches;
   readonly #pruner: FailedJobsPruner | null;
+  #stateStore: SqlStateStore | undefined;
 
   constructor(client: SqlClient, settings: SqlSettings, context: BackendContext) {
     const warn = (message: string): void => context.warn(message);
@@ -141,7 +147,7 @@ export class SqlBackend
       version: await dialect.schemaVersion(session),
       advice: await dialect.checkSettings?.(session),
     }));
-    assertSchema(found.version);
+    assertSchema(found.version, this.#neededVersion);
     if (found.advice) this.#context.warn(`sql(): ${found.advice.message}. To fix it, ${found.advice.mend}.`);
   }
 
@@ -304,8 +310,12 @@ export class SqlBackend
     return promoted;
   }
 
+  stateStore(): StateStore {
+    return (this.#stateStore ??= new SqlStateStore(this.#client, this.#settings));
+  }
+
   schemaState(): Promise<SchemaState> {
-    return schemaState(this.#client, this.#settings);
+    return schemaState(this.#client, this.#settings, this.#neededVersion);
   }
 
   migrate(): Promise<number> {
@@ -313,16 +323,22 @@ export class SqlBackend
   }
 
   diagnose(): Promise<readonly Finding[]> {
-    return diagnoseSql(this.#client, this.#settings);
+    return diagnoseSql(this.#client, this.#settings, this.#neededVersion);
   }
 
   async close(): Promise<void> {
     this.#notifications.local.close();
     this.#stores.close();
     this.#settlements.close();
+    this.#stateStore?.close();
     await this.#pruner?.close();
     await this.#notifications.close();
     await this.#client.close();
+  }
+
+  /** The store is requested at boot by each connection that uses it, which need not be this one. */
+  get #neededVersion(): number {
+    return this.#stateStore === undefined ? JOBS_SCHEMA_VERSION : STATE_SCHEMA_VERSION;
   }
 
   get #ackAndReserve(): AckAndReserve | null {

@@ -8,8 +8,11 @@ export interface TableNames {
   readonly schema: string | null;
 }
 
+/** The names of the tables after their prefix. */
+export const TABLES = ['jobs', 'failed_jobs', 'paused_queues', 'schema', 'state_records'];
+
 /** Matches the names in the SQL sources. An index name continues after its table's name, and takes no schema. */
-const NAMES = new RegExp(`\\b${DEFAULT_TABLE_PREFIX}(?:(jobs|failed_jobs|paused_queues|schema)\\b)?`, 'g');
+const NAMES = new RegExp(`\\b${DEFAULT_TABLE_PREFIX}(?:(${TABLES.join('|')})\\b)?`, 'g');
 
 /** Applies a prefix and a schema to a statement. It takes one pass, because the schema may contain the default prefix. */
 export function withTableNames(sql: string, { prefix, schema }: TableNames): string {

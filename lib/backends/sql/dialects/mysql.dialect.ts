@@ -2,7 +2,7 @@ import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/ind
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { queuesOf, seqsOf } from '../job-row.js';
 import { MYSQL_STATEMENTS } from '../mysql-statements.generated.js';
-import { quotedSchema, type TableNames } from '../tables.js';
+import { quotedSchema, type TableNames, TABLES } from '../tables.js';
 import { classifyMysql, isDuplicateKey } from './driver-errors.js';
 import { publicGrantFindings } from './findings.js';
 import { MysqlInserter } from './mysql-insert.js';
@@ -32,8 +32,8 @@ const MIGRATION_WAIT_SECONDS = 30;
 export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   readonly name = 'mysql';
   readonly classify = classifyMysql;
-  readonly #server = new MysqlServer(this.sql);
-  readonly #inserter = new MysqlInserter(this.#server);
+  readonly server = new MysqlServer(this.sql);
+  readonly #inserter = new MysqlInserter(this.server);
   readonly #full = new FullQueues();
   readonly #tables: TableNames;
   readonly #keepsFailed: boolean;
@@ -49,7 +49,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   }
 
   settle(session: SqlSession, entries: readonly FencedSettlement[]): Promise<readonly boolean[]> {
-    return settleOnMysql(session, this.#server, entries, this.#keepsFailed);
+    return settleOnMysql(session, this.server, entries, this.#keepsFailed);
   }
 
   async reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
@@ -179,7 +179,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
 
   override async hazards(session: SqlSession): Promise<readonly Finding[]> {
     const { schema, prefix } = this.#tables;
-    const tables = ['jobs', 'failed_jobs', 'paused_queues', 'schema'].map((name) => prefix + name);
+    const tables = TABLES.map((name) => prefix + name);
     return publicGrantFindings(await all(session, this.sql.publicGrants, { schema, tables }));
   }
 }

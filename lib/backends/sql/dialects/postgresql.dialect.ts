@@ -1,15 +1,7 @@
 import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import { areUniform } from '../../../contract/store.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import {
-  columnsOf,
-  delayMsOf,
-  encodeStoredBody,
-  type JobColumns,
-  printable,
-  queuesOf,
-  returnOf,
-} from '../job-row.js';
+import { columnsOf, delayMsOf, encodeStoredBody, printable, queuesOf, returnOf } from '../job-row.js';
 import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
 import { quotedSchema, type TableNames } from '../tables.js';
 import { classifyPostgresql } from './driver-errors.js';
@@ -24,7 +16,7 @@ import {
   type ReserveRequest,
   SqlDialect,
 } from './sql-dialect.js';
-import { all, first, isTrue, run, statementsOn, type Values } from './statement.js';
+import { all, first, isTrue, listsOf, run, statementsOn } from './statement.js';
 
 /** The most due jobs of a queue that one reserve makes ready. */
 const PROMOTION_BATCH_SIZE = 500;
@@ -43,8 +35,6 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   readonly #qualifiedPrefix: string;
   readonly #keepsFailed: boolean;
   readonly #full = new FullQueues();
-  /** Set if the database's encoding lacks most characters. Bodies that are not ASCII are then stored as base64. */
-  #asciiOnly = false;
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
     super(statementsOn(POSTGRESQL_STATEMENTS, quotedSchema(tables, '"')));
@@ -59,7 +49,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     options: InsertOptions = {},
   ): Promise<boolean[]> {
     const { notify = [], lockWaitMs = LOCK_WAIT_MS } = options;
-    const encoding = { asciiOnly: this.#asciiOnly, without: SEPARATOR };
+    const encoding = { asciiOnly: this.asciiOnly, without: SEPARATOR };
     const body = ['', ...jobs.map((job) => encodeStoredBody(job.body, encoding))].join(SEPARATOR);
     const shared = { body, notify: [...notify], channel: this.notificationChannel, lockWaitMs };
     if (areUniform(jobs)) {
@@ -111,7 +101,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   async settle(session: SqlSession, entries: readonly FencedSettlement[]): Promise<readonly boolean[]> {
     const { removals, failures, returns, extensions } = groupsOf(entries, this.#keepsFailed);
     const text = (value: string | null): string | null =>
-      value === null ? null : printable(value, this.#asciiOnly);
+      value === null ? null : printable(value, this.asciiOnly);
     const failureRows = failures.map(({ settlement: { failure } }) => ({
       cause: failure.cause,
       error: text(failure.error),
@@ -169,7 +159,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   override preparation(): (session: SqlSession) => Promise<void> {
     return async (session) => {
       const found = await first(session, this.sql.serverEncoding);
-      this.#asciiOnly = !['UTF8', 'SQL_ASCII'].includes(String(found?.['encoding']));
+      this.asciiOnly = !['UTF8', 'SQL_ASCII'].includes(String(found?.['encoding']));
     };
   }
 
@@ -183,12 +173,6 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
       ...publicGrantFindings(await all(session, this.sql.publicGrants)),
     ];
   }
-}
-
-/** Returns one array for each column, as `unnest()` takes them. */
-function listsOf(rows: readonly JobColumns[]): Values {
-  const names = Object.keys(rows[0] ?? {});
-  return Object.fromEntries(names.map((name) => [name, rows.map((row) => row[name] ?? null)]));
 }
 
 function receiptsOf(group: readonly FencedSettlement[]): { seq: number[]; token: string[] } {

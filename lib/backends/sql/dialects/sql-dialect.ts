@@ -70,6 +70,8 @@ export abstract class SqlDialect<Name extends string = never> {
   readonly notificationChannel: string | null = null;
   /** Null if acks and reserves stay separate (ADR 0026). */
   readonly ackAndReserve: AckAndReserve | null = null;
+  /** Set if the database's encoding lacks most characters. Text that is not ASCII is then stored as base64. */
+  asciiOnly = false;
 
   constructor(readonly sql: NamedStatements<CommonName | Name>) {}
 

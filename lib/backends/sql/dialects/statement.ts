@@ -49,6 +49,12 @@ export function seqList(seqs: readonly number[]): Values {
   return { seqs, given: JSON.stringify(seqs) };
 }
 
+/** Returns one array for each column, as `unnest()` takes them. */
+export function listsOf(rows: readonly { readonly [name: string]: string | number | null }[]): Values {
+  const names = Object.keys(rows[0] ?? {});
+  return Object.fromEntries(names.map((name) => [name, rows.map((row) => row[name] ?? null)]));
+}
+
 /** A database without booleans returns 1, and some drivers return large integers as strings. */
 export function isTrue(value: unknown): boolean {
   return Number(value) === 1;

@@ -76,7 +76,7 @@ export async function storeInTransaction(
 }
 
 /** The caller must not continue after such an error, because each later statement would commit by itself. */
-function asRollback(error: unknown): ServerRefused | null {
+export function asRollback(error: unknown): ServerRefused | null {
   const cause = error instanceof StatementFailed ? error.cause : null;
   if (!(cause instanceof Error && 'errno' in cause && ROLLS_BACK_ALL.includes(cause.errno))) return null;
   return new ServerRefused(
@@ -90,7 +90,7 @@ function asRollback(error: unknown): ServerRefused | null {
  * Runs work inside a transaction of the application, after checking that it is open and on the queue's database. The work
  * runs in a savepoint: if it fails, only its own changes are undone, and the application can still commit.
  */
-function joinTransaction<T>(
+export function joinTransaction<T>(
   client: SqlClient,
   tablePrefix: string,
   transaction: AdaptedTransaction,

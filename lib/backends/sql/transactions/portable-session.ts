@@ -1,7 +1,7 @@
 import type { SqlDialect } from '../dialects/sql-dialect.js';
 import type { SqlSession, SqlValue } from '../executor/sql-executor.js';
 import { type Statements, withSavepoints } from '../executor/transaction.js';
-import type { TableNames } from '../tables.js';
+import { type TableNames, TABLES } from '../tables.js';
 import { type AdaptedTransaction, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
 
 /**
@@ -32,7 +32,7 @@ export function portableSession(
 /** Adds the quoted schema to table names that have none, because the application may use another search_path. */
 function qualified(sql: string, { prefix, schema }: TableNames): string {
   if (schema === null) return sql;
-  const names = new RegExp(`(?<![\\w."])${prefix}(jobs|failed_jobs|paused_queues|schema)\\b`, 'g');
+  const names = new RegExp(`(?<![\\w."])${prefix}(${TABLES.join('|')})\\b`, 'g');
   return sql.replace(names, (table) => `${schema}.${table}`);
 }
 

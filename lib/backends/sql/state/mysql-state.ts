@@ -1,0 +1,200 @@
+import { UnserializableJobException } from '../../../contract/index.js';
+import { isDuplicateKey } from '../dialects/driver-errors.js';
+import type { MysqlServer, Packing } from '../dialects/mysql-server.js';
+import type { MysqlDialect } from '../dialects/mysql.dialect.js';
+import { all, run, type Statement, statementsOn } from '../dialects/statement.js';
+import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import { quotedSchema, type TableNames } from '../tables.js';
+import {
+  type GroupEnd,
+  type LeaseRequest,
+  StateDialect,
+  type StateStatements,
+  type WriteColumns,
+  type WriteTimes,
+} from './state-dialect.js';
+import { STATE_STATEMENTS } from './statements.generated.js';
+
+/** Anything that has the kind and the name of a record, such as a write or a row. */
+type Keyed = { readonly kind?: unknown; readonly name?: unknown };
+
+const KEYS: Packing<string> = { textOf: (text) => text, fixedBytes: 1 };
+
+const ROWS: Packing<WriteColumns> = {
+  textOf: ({ value }) => value ?? '',
+  fixedBytes: 1_300,
+  oversized(_write, limitBytes) {
+    throw new UnserializableJobException(
+      `A record of the state store, such as a job's result, does not fit into the server's max_allowed_packet of ` +
+        `${limitBytes} bytes. It was not stored. Raise max_allowed_packet to 4 MB or more.`,
+    );
+  },
+};
+
+/** MySQL has no RETURNING, so rows are first locked and read, and then changed. Both use only the primary key (ADR 0026). */
+export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
+  readonly #server: MysqlServer;
+
+  constructor(tables: TableNames, queue: MysqlDialect) {
+    super(statementsOn(STATE_STATEMENTS.mysql, quotedSchema(tables, '`')), queue);
+    this.#server = queue.server;
+  }
+
+  async read(session: SqlSession, kind: string, names: readonly string[]): Promise<readonly SqlRow[]> {
+    const keys = names.map((name) => ({ kind, name }));
+    return (await this.#withKeys(session, keys, (given) => all(session, this.sql.read, { given }))).flat();
+  }
+
+  async write(
+    session: SqlSession,
+    writes: readonly WriteColumns[],
+    wasBlocked: boolean,
+  ): Promise<WriteTimes> {
+    // These locks end with the statement. They only show at once whether the writes would wait again.
+    if (wasBlocked) await this.#lock(session, writes, ' nowait');
+    if (writes.every(isCreate)) {
+      try {
+        const now = await this.insert(session, writes);
+        return writes.map(() => now);
+      } catch (error) {
+        if (!isDuplicateKey(error)) throw error;
+      }
+    }
+    return session.atomically(() => this.#compareAndWrite(session, writes));
+  }
+
+  async insert(session: SqlSession, writes: readonly WriteColumns[]): Promise<number> {
+    const now = await this.now(session);
+    await this.#runForAll(session, this.sql.insert, writes, now);
+    return now;
+  }
+
+  override async lease(
+    session: SqlSession,
+    { kind, limit, leaseMs }: LeaseRequest,
+  ): Promise<readonly SqlRow[]> {
+    return this.#changeFree(
+      session,
+      await all(session, this.sql.findDue, { kind, limit }),
+      (row, found) => isUnchanged(row, found) && hasPassed(row, 'due_at'),
+      (given) => run(session, this.sql.lease, { given, leaseMs }),
+    );
+  }
+
+  async trim(session: SqlSession, end: GroupEnd): Promise<number> {
+    const found = await all(session, this.sql.findExcess, end);
+    return (await this.#changeFree(session, found, isUnchanged, this.#remover(session))).length;
+  }
+
+  async removeExpired(session: SqlSession, limit: number): Promise<number> {
+    const found = await all(session, this.sql.findExpired, { limit });
+    return (await this.#changeFree(session, found, isExpired, this.#remover(session))).length;
+  }
+
+  async #compareAndWrite(session: SqlSession, writes: readonly WriteColumns[]): Promise<WriteTimes> {
+    // An absent row cannot be locked, and inserting it later would break the order of the locks.
+    if (writes.some(isCreate)) await this.#runForAll(session, this.sql.occupy, writes, 0);
+    const rows = await this.#lock(session, writes, '');
+    const now = Number(rows.at(-1)?.['now']);
+    const puts: WriteColumns[] = [];
+    const removals: WriteColumns[] = [];
+    const times = writes.map((write, index) => {
+      const row = rows[index] ?? {};
+      const matches = write.ifVersion === (isExpired(row) ? null : versionOf(row));
+      if (matches && write.version !== null) puts.push(write);
+      else if (matches || isExpired(row)) removals.push(write);
+      return matches ? now : null;
+    });
+    await this.#runForAll(session, this.sql.replace, puts, now);
+    await this.#withKeys(session, removals, this.#remover(session));
+    return times;
+  }
+
+  /** Changes those of the rows that no one has locked and that still qualify, and returns them. */
+  async #changeFree(
+    session: SqlSession,
+    found: readonly SqlRow[],
+    qualifies: (locked: SqlRow, found: SqlRow) => boolean,
+    change: (given: string) => Promise<unknown>,
+  ): Promise<readonly SqlRow[]> {
+    if (found.length === 0) return found;
+    return session.atomically(async () => {
+      const locked = await this.#lock(session, found, ' skip locked');
+      const picked = found.filter((row, index) => qualifies(locked[index] ?? {}, row));
+      await this.#withKeys(session, picked, change);
+      return picked;
+    });
+  }
+
+  /** Returns a row for each key, in order. */
+  async #lock(
+    session: SqlSession,
+    keys: readonly Keyed[],
+    mode: '' | ' nowait' | ' skip locked',
+  ): Promise<readonly SqlRow[]> {
+    const statement = { ...this.sql.lock, sql: this.sql.lock.sql + mode };
+    const lists = await this.#withKeys(session, keys, (given) => all(session, statement, { given }));
+    return lists.flatMap((rows) => rows.toSorted((a, b) => Number(a['place']) - Number(b['place'])));
+  }
+
+  #remover(session: SqlSession): (given: string) => Promise<number> {
+    return (given) => run(session, this.sql.remove, { given });
+  }
+
+  /** Calls `send` with JSON lists of the keys, each of which fits into a statement. */
+  async #withKeys<T>(
+    session: SqlSession,
+    keys: readonly Keyed[],
+    send: (given: string) => Promise<T>,
+  ): Promise<T[]> {
+    if (keys.length === 0) return [];
+    const texts = keys.map(({ kind, name }) => JSON.stringify([String(kind), String(name)]));
+    const results: T[] = [];
+    for (const list of await this.#server.split(session, texts, KEYS)) {
+      results.push(await send(`[${list.join(',')}]`));
+    }
+    return results;
+  }
+
+  /** Runs an insert atomically, with its list of values repeated for each write. */
+  async #runForAll(
+    session: SqlSession,
+    { sql, names }: Statement,
+    writes: readonly WriteColumns[],
+    now: number,
+  ): Promise<void> {
+    if (writes.length === 0) return;
+    const [, head, row, tail = ''] = /^(.*?\nvalues )(.*?)(\non duplicate .*)?$/s.exec(sql) ?? [];
+    const chunks = await this.#server.split(session, writes, ROWS);
+    const valuesOf = (write: WriteColumns) =>
+      names.map((name) => (name === 'now' ? now : write[name as keyof WriteColumns]));
+    const runChunks = async (): Promise<void> => {
+      for (const chunk of chunks) {
+        await session.run(`${head}${chunk.map(() => row).join(', ')}${tail}`, chunk.flatMap(valuesOf));
+      }
+    };
+    await this.#server.writing(chunks.length === 1 ? runChunks() : session.atomically(runChunks));
+  }
+}
+
+function isCreate({ ifVersion }: WriteColumns): boolean {
+  return ifVersion === null;
+}
+
+function versionOf({ version = null }: SqlRow): string | null {
+  return version === null ? null : String(version);
+}
+
+function hasPassed(row: SqlRow, column: 'due_at' | 'expires_at'): boolean {
+  return Number(row[column] ?? Infinity) <= Number(row['now']);
+}
+
+function isExpired(row: SqlRow): boolean {
+  return hasPassed(row, 'expires_at');
+}
+
+function isUnchanged(locked: SqlRow, found: SqlRow): boolean {
+  return (
+    versionOf(locked) === versionOf(found) && String(locked['updated_at']) === String(found['updated_at'])
+  );
+}

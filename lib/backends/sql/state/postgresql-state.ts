@@ -1,0 +1,50 @@
+import type { SqlDialect } from '../dialects/sql-dialect.js';
+import { all, first, listsOf, run, statementsOn } from '../dialects/statement.js';
+import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import { quotedSchema, type TableNames } from '../tables.js';
+import {
+  type GroupEnd,
+  StateDialect,
+  type StateStatements,
+  type WriteColumns,
+  type WriteTimes,
+} from './state-dialect.js';
+import { STATE_STATEMENTS } from './statements.generated.js';
+
+/** Long enough for a competing batch to commit. */
+const LOCK_WAIT_MS = 250;
+
+/** Each operation is one statement, which takes a batch as one array per column. */
+export class PostgresqlState extends StateDialect<StateStatements<'postgresql'>> {
+  constructor(tables: TableNames, queue: SqlDialect) {
+    super(statementsOn(STATE_STATEMENTS.postgresql, quotedSchema(tables, '"')), queue);
+  }
+
+  read(session: SqlSession, kind: string, names: readonly string[]): Promise<readonly SqlRow[]> {
+    return all(session, this.sql.read, { kind, names });
+  }
+
+  async write(
+    session: SqlSession,
+    writes: readonly WriteColumns[],
+    wasBlocked: boolean,
+  ): Promise<WriteTimes> {
+    const lockWaitMs = wasBlocked ? 1 : LOCK_WAIT_MS;
+    const result = await first(session, this.sql.write, { ...listsOf(writes), lockWaitMs });
+    const conflicts = new Set(String(result?.['conflicts']).split(','));
+    const now = Number(result?.['now']);
+    return writes.map((_, index) => (conflicts.has(`${index + 1}`) ? null : now));
+  }
+
+  async insert(session: SqlSession, writes: readonly WriteColumns[]): Promise<number> {
+    return Number((await first(session, this.sql.insert, listsOf(writes)))?.['now']);
+  }
+
+  trim(session: SqlSession, end: GroupEnd): Promise<number> {
+    return run(session, this.sql.trim, end);
+  }
+
+  removeExpired(session: SqlSession, limit: number): Promise<number> {
+    return run(session, this.sql.removeExpired, { limit });
+  }
+}

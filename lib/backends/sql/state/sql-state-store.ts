@@ -1,0 +1,238 @@
+import { failedStore } from '../../../contract/failed-outcomes.js';
+import {
+  type DueRecords,
+  placeOfStateCursor,
+  stateCursorOf,
+  type StateOutcome,
+  type StatePage,
+  type StatePlace,
+  type StateRecord,
+  type StateSnapshot,
+  type StateStore,
+  type StateWrite,
+  type StoreOptions,
+  UnserializableJobException,
+} from '../../../contract/index.js';
+import { MysqlDialect } from '../dialects/mysql.dialect.js';
+import { all, first } from '../dialects/statement.js';
+import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import { assertSchema, STATE_SCHEMA_VERSION } from '../migrations.js';
+import type { SqlDatabase } from '../open-database.js';
+import { StatementFailed, translateError } from '../server-errors.js';
+import { SqlBatcher } from '../sql-batcher.js';
+import type { SqlClient } from '../sql-client.js';
+import type { SqlSettings } from '../sql.options.js';
+import { adaptTransaction } from '../transactions/orm-adapters.js';
+import { asRollback, joinTransaction } from '../transactions/join-transaction.js';
+import { MysqlState } from './mysql-state.js';
+import { PostgresqlState } from './postgresql-state.js';
+import { SqliteState } from './sqlite-state.js';
+import { columnsOf, placeOf, recordOf, type StateDialect, type WriteTimes } from './state-dialect.js';
+
+const MAX_BATCH_COUNT = 1_000;
+const MAX_BATCH_CHARACTERS = 4_000_000;
+
+/** Precedes every record of a group. */
+const START: StatePlace = [Number.MIN_SAFE_INTEGER, ''];
+
+/** Begins the error messages. */
+const ACTION = 'state store';
+
+type StateWork<T> = (session: SqlSession, dialect: StateDialect) => Promise<T>;
+
+/** Keeps each record as a row of one table (ADR 0040). */
+export class SqlStateStore implements StateStore {
+  readonly #client: SqlClient;
+  readonly #tablePrefix: string;
+  /** One batch runs at a time, so writes use one connection of the pool. A write of a locked row waits alone. */
+  readonly #writes: SqlBatcher<StateWrite, number | null>;
+  #dialect: StateDialect | undefined;
+
+  constructor(client: SqlClient, settings: SqlSettings) {
+    this.#client = client;
+    this.#tablePrefix = settings.tables.prefix;
+    this.#writes = new SqlBatcher({
+      maxCount: MAX_BATCH_COUNT,
+      maxSize: MAX_BATCH_CHARACTERS,
+      sizeOf: ({ put }) => put?.value.length ?? 0,
+      keyOf,
+      acquireTimeoutMs: settings.acquireTimeoutMs,
+      longestLockWaitMs: () => client.longestLockWaitMs,
+      run: (writes, timeoutMs, wasBlocked) => this.#writeBatch(writes, timeoutMs, wasBlocked),
+    });
+  }
+
+  async connect(): Promise<void> {
+    await this.#run((session, dialect) => dialect.probe(session, 'select'));
+  }
+
+  read(kind: string, names: readonly string[]): Promise<StateSnapshot<StateRecord | null>> {
+    return this.#run(async (session, dialect) => {
+      const rows = await dialect.read(session, kind, [...new Set(names)]);
+      const { now, records } = await snapshotOf(session, dialect, rows);
+      const byName = new Map(records.map((record) => [record.name, record]));
+      return { now, records: names.map((name) => byName.get(name) ?? null) };
+    });
+  }
+
+  async write(
+    writes: readonly StateWrite[],
+    { transaction }: Pick<StoreOptions, 'transaction'> = {},
+  ): Promise<readonly StateOutcome[]> {
+    if (transaction !== undefined) return this.#createInTransaction(writes, transaction);
+    const results = await Promise.allSettled(writes.map((write) => this.#writes.add(write)));
+    const outcomes = new Map<StateWrite, StateOutcome>();
+    const failures = new Map<unknown, StateOutcome>();
+    const conflicts = new Map<string, StateWrite[]>();
+    for (const [index, result] of results.entries()) {
+      const write = writes[index] as StateWrite;
+      if (result.status === 'rejected') {
+        const failure = failures.get(result.reason) ?? notWritten(await this.#translate(result.reason));
+        failures.set(result.reason, failure);
+        outcomes.set(write, failure);
+      } else if (result.value !== null) outcomes.set(write, { status: 'applied', now: result.value });
+      else if (conflicts.has(write.kind)) conflicts.get(write.kind)?.push(write);
+      else conflicts.set(write.kind, [write]);
+    }
+    for (const [kind, ofKind] of conflicts) {
+      const found = await this.#conflictsOf(kind, ofKind);
+      for (const [index, write] of ofKind.entries()) outcomes.set(write, found[index] as StateOutcome);
+    }
+    return writes.map((write) => outcomes.get(write) as StateOutcome);
+  }
+
+  claimDue(kind: string, { limit, leaseMs }: { limit: number; leaseMs: number }): Promise<DueRecords> {
+    return this.#run(async (session, dialect) => {
+      const before = await dialect.nextDue(session, kind);
+      if ((before.nextDueAt ?? Infinity) > before.now) return { ...before, records: [] };
+      const records = (await dialect.lease(session, { kind, limit, leaseMs })).map(recordOf);
+      // The records are leased, so they must be returned even if this fails.
+      return { ...(await dialect.nextDue(session, kind).catch(() => before)), records };
+    });
+  }
+
+  async list(
+    kind: string,
+    group: string,
+    { limit, cursor }: { limit: number; cursor?: string },
+  ): Promise<StatePage> {
+    const [position, name] = cursor === undefined ? START : placeOfStateCursor(cursor);
+    return this.#run(async (session, dialect) => {
+      const rows = await all(session, dialect.sql.list, { kind, group, position, name, limit: limit + 1 });
+      const last = rows.length > limit ? rows[limit - 1] : undefined;
+      const page = await snapshotOf(session, dialect, rows.slice(0, limit));
+      return { ...page, cursor: last === undefined ? null : stateCursorOf(placeOf(last)) };
+    });
+  }
+
+  async count(kind: string, group: string): Promise<number> {
+    const row = await this.#run((session, { sql }) => first(session, sql.count, { kind, group }));
+    return Number(row?.['records']);
+  }
+
+  trim(kind: string, group: string, { keep, limit }: { keep: number; limit: number }): Promise<number> {
+    return this.#run(async (session, dialect) => {
+      const excess = await first(session, dialect.sql.firstExcess, { kind, group, keep });
+      if (excess === null) return 0;
+      const [position, name] = placeOf(excess);
+      return dialect.trim(session, { kind, group, position, name, limit });
+    });
+  }
+
+  removeExpired(limit: number): Promise<number> {
+    return this.#run((session, dialect) => dialect.removeExpired(session, limit));
+  }
+
+  /** Rejects the writes that wait for a lock. */
+  close(): void {
+    this.#writes.close();
+  }
+
+  /** Every process locks rows in the same order, so batches do not deadlock. */
+  async #writeBatch(writes: StateWrite[], timeoutMs: number, wasBlocked: boolean): Promise<WriteTimes> {
+    const dialect = await this.#open();
+    const sorted = writes
+      .map((write, index) => ({ key: keyOf(write), index, write }))
+      .sort((a, b) => (a.key < b.key ? -1 : 1));
+    const columns = sorted.map(({ write }) => columnsOf(write, dialect.queue.asciiOnly));
+    const times = await this.#client.sessionUnlessBlocked(
+      (session) => dialect.write(session, columns, wasBlocked),
+      timeoutMs,
+    );
+    const inOrder: (number | null)[] = writes.map(() => null);
+    for (const [place, { index }] of sorted.entries()) inOrder[index] = times[place] ?? null;
+    return inOrder;
+  }
+
+  /** Conflicts are rare, so a write does not return the records, which may be large. */
+  async #conflictsOf(kind: string, writes: readonly StateWrite[]): Promise<readonly StateOutcome[]> {
+    try {
+      const names = writes.map(({ name }) => name);
+      const { now, records } = await this.read(kind, names);
+      return records.map((current) => ({ status: 'conflict', now, current }));
+    } catch (error) {
+      return writes.map(() => ({ ...failedStore(error), status: 'refused' }));
+    }
+  }
+
+  async #createInTransaction(writes: readonly StateWrite[], given: unknown): Promise<StateOutcome[]> {
+    if (writes.length === 0) return [];
+    const transaction = await adaptTransaction(given);
+    try {
+      const dialect = await this.#open();
+      const columns = writes.map((write) => columnsOf(write, dialect.queue.asciiOnly));
+      const now = await joinTransaction(this.#client, this.#tablePrefix, transaction, (session) =>
+        dialect.insert(session, columns),
+      );
+      return writes.map(() => ({ status: 'applied', now }));
+    } catch (cause) {
+      const outcome = notWritten(asRollback(cause) ?? (await this.#translate(cause)));
+      return writes.map(() => outcome);
+    }
+  }
+
+  async #run<T>(work: StateWork<T>): Promise<T> {
+    try {
+      const dialect = await this.#open();
+      return await this.#client.session((session) => work(session, dialect));
+    } catch (error) {
+      throw await this.#translate(error);
+    }
+  }
+
+  async #open(): Promise<StateDialect> {
+    const database = await this.#client.database();
+    return (this.#dialect ??= stateDialectOf(database));
+  }
+
+  /** MySQL reports a missing table as a missing permission to a user whose grants name single tables. */
+  async #translate(error: unknown): Promise<unknown> {
+    if (error instanceof StatementFailed && error.kind === 'forbidden') {
+      const version = this.#client.session((session, dialect) => dialect.schemaVersion(session));
+      assertSchema(await version.catch(() => Infinity), STATE_SCHEMA_VERSION);
+    }
+    return translateError(error, ACTION);
+  }
+}
+
+export function stateDialectOf({ dialect, tables }: SqlDatabase): StateDialect {
+  if (dialect instanceof MysqlDialect) return new MysqlState(tables, dialect);
+  return new (dialect.name === 'sqlite' ? SqliteState : PostgresqlState)(tables, dialect);
+}
+
+function keyOf({ kind, name }: StateWrite): string {
+  return `${kind}\n${name}`;
+}
+
+/** Each row has the time, so only an empty result needs a second statement. */
+async function snapshotOf(
+  session: SqlSession,
+  dialect: StateDialect,
+  rows: readonly SqlRow[],
+): Promise<StateSnapshot<StateRecord>> {
+  return { now: Number(rows.at(-1)?.['now'] ?? (await dialect.now(session))), records: rows.map(recordOf) };
+}
+
+function notWritten(error: unknown): StateOutcome {
+  return error instanceof UnserializableJobException ? { status: 'refused', error } : failedStore(error);
+}
