@@ -12,6 +12,8 @@ export const ERROR_TYPE = 'error.type';
 // The conventions have no names for these.
 export const JOB_NAME = 'kinetis_queue.job.name';
 export const JOB_ATTEMPT = 'kinetis_queue.job.attempt';
+export const SCHEDULE_NAME = 'kinetis_queue.schedule.name';
+export const SCHEDULED_AT = 'kinetis_queue.schedule.due_time';
 export const OUTCOME = 'kinetis_queue.outcome';
 export const FAILURE_CAUSE = 'kinetis_queue.failure.cause';
 export const DISPOSITION = 'kinetis_queue.disposition';

@@ -1,4 +1,5 @@
 import {
+  type Attributes,
   context,
   propagation,
   type Span,
@@ -19,6 +20,8 @@ import {
   MESSAGE_ID,
   operationAttributes,
   OUTCOME,
+  SCHEDULE_NAME,
+  SCHEDULED_AT,
 } from './attributes.js';
 import type { Instruments } from './instruments.js';
 import type { TelemetrySettings } from './open-telemetry.options.js';
@@ -39,7 +42,7 @@ export function startJobSpan(
   const common = { ...operationAttributes('process', connection, job.queue), [JOB_NAME]: job.class };
   const options = {
     kind: SpanKind.CONSUMER,
-    attributes: { ...common, [MESSAGE_ID]: job.id, [JOB_ATTEMPT]: job.attempts },
+    attributes: { ...common, [MESSAGE_ID]: job.id, [JOB_ATTEMPT]: job.attempts, ...scheduleAttributes(job) },
     links: pushSpan === undefined ? [] : [{ context: pushSpan }],
   };
   const span = tracer.startSpan(
@@ -72,6 +75,12 @@ export function startJobSpan(
   };
 }
 
+/** Only spans have these, because an application may create a schedule for each of its users. */
+function scheduleAttributes({ body: { schedule } }: QueuedJob): Attributes {
+  if (schedule === undefined) return {};
+  return { [SCHEDULE_NAME]: schedule.name, [SCHEDULED_AT]: new Date(schedule.at).toISOString() };
+}
+
 function recordException(span: Span, error: unknown, secrets: readonly string[]): void {
   const { message, stack } = failureOf(error, 'fatal', secrets);
   span.recordException({ name: errorTypeOf(error), message, ...(stack === null ? {} : { stack }) });
@@ -79,7 +88,8 @@ function recordException(span: Span, error: unknown, secrets: readonly string[])
 }
 
 /** The worker's decision counts only if the backend applied it. */
-function outcomeName({ became, settlement }: DeliveryOutcome): string {
+function outcomeName({ became, settlement, cancelled }: DeliveryOutcome): string {
+  if (settlement === 'applied' && cancelled) return 'cancelled';
   if (settlement === 'applied') return became === 'given-back' ? 'given_back' : became;
   return settlement === 'stale' ? 'lost' : 'unknown';
 }
