@@ -1,5 +1,5 @@
 import { usageError } from '../module/configuration/flags.js';
-import { type OptionTable, SWITCH, TEXT } from '../module/configuration/option.js';
+import { listOf, type OptionTable, SWITCH, TEXT } from '../module/configuration/option.js';
 import { WORKER_OPTIONS } from '../module/configuration/worker-options.js';
 
 /** The flags of every command. */
@@ -23,6 +23,22 @@ export const COMMON_OPTIONS = {
 export const CONNECTION = { ...WORKER_OPTIONS.connection, summary: 'The connection to use.' };
 
 export const FORCE = { ...SWITCH, flag: 'force', summary: 'Confirm the deletion, which cannot be undone.' };
+
+export const IDS = {
+  ...listOf(/^[\w.:-]{1,255}$/, 'job ids'),
+  flag: 'id',
+  takes: 'ids',
+  summary: 'Comma-separated job ids. Can be repeated.',
+  repeatable: true,
+};
+
+export const CURSOR = {
+  ...TEXT,
+  flag: 'cursor',
+  takes: 'cursor',
+  summary: 'Continue from the cursor printed with the previous page.',
+  defaultText: 'the first page',
+};
 
 export const REQUIRED = 'none (required)';
 

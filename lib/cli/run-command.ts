@@ -17,9 +17,17 @@ import { type Command, type ExitCode, exitCodeOf } from './command.js';
 import { doctorCommand } from './commands/doctor.js';
 import { failedListCommand, failedShowCommand } from './commands/failed-inspect.js';
 import { failedFlushCommand, failedForgetCommand, failedRetryCommand } from './commands/failed-manage.js';
+import { jobCancelCommand, jobShowCommand } from './commands/jobs.js';
 import { migrateCommand } from './commands/migrate.js';
 import { moveCommand } from './commands/move.js';
 import { clearCommand, pauseCommand, resumeCommand } from './commands/queues.js';
+import {
+  schedulesListCommand,
+  schedulesPauseCommand,
+  schedulesRemoveCommand,
+  schedulesResumeCommand,
+  schedulesRunCommand,
+} from './commands/schedules.js';
 import { statsCommand } from './commands/stats.js';
 import { Connections } from './connections.js';
 import { COMMON_OPTIONS } from './options.js';
@@ -32,6 +40,13 @@ export const COMMANDS: readonly Command[] = [
   failedRetryCommand,
   failedForgetCommand,
   failedFlushCommand,
+  jobShowCommand,
+  jobCancelCommand,
+  schedulesListCommand,
+  schedulesPauseCommand,
+  schedulesResumeCommand,
+  schedulesRunCommand,
+  schedulesRemoveCommand,
   pauseCommand,
   resumeCommand,
   clearCommand,

@@ -78,3 +78,16 @@ export function formatTable(rows: readonly (readonly string[])[], numeric: reado
   };
   return rows.map((cells) => cells.map(pad).join('  ').trimEnd()).join('\n');
 }
+
+/** Prints one field per line, with the values aligned. */
+export function formatFields(fields: object): string {
+  const width = Math.max(...Object.keys(fields).map((name) => name.length)) + 2;
+  const lines = Object.entries(fields).map(([name, field]) => {
+    const value: unknown = field instanceof Date ? field.toISOString() : field;
+    const text = typeof value === 'string' ? value : JSON.stringify(value, null, 2);
+    return (
+      `${name}:`.padEnd(width) + (value === null ? UNKNOWN : text).replaceAll('\n', `\n${' '.repeat(width)}`)
+    );
+  });
+  return lines.join('\n');
+}

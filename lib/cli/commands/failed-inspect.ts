@@ -1,10 +1,10 @@
 import { NAME, QueueConfigurationException } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
-import { COUNT, listOf, SWITCH, TEXT } from '../../module/configuration/option.js';
+import { COUNT, SWITCH } from '../../module/configuration/option.js';
 import { type FailedJob, type Queue, QueueAdmin } from '../../queue/index.js';
 import { command } from '../command.js';
-import { CONNECTION, queuesOption, required } from '../options.js';
-import { formatCount, formatTable, UNKNOWN } from '../terminal.js';
+import { CONNECTION, CURSOR, IDS, queuesOption, required } from '../options.js';
+import { formatCount, formatFields, formatTable, UNKNOWN } from '../terminal.js';
 
 const MAX_ERROR_WIDTH = 60;
 
@@ -18,13 +18,7 @@ export const BY_ID_OPTIONS = {
     summary: 'The queue that the jobs belong to. Required on RabbitMQ.',
     defaultText: 'all queues',
   },
-  ids: {
-    ...listOf(/^[\w.:-]{1,255}$/, 'job ids'),
-    flag: 'id',
-    takes: 'ids',
-    summary: 'Comma-separated job ids. Can be repeated.',
-    repeatable: true,
-  },
+  ids: IDS,
 };
 
 /** Rejects a command without `--queue` if the backend can read the failed jobs of only one queue at a time. */
@@ -54,13 +48,7 @@ export const failedListCommand = command({
       summary: 'The maximum number of jobs to list, per queue if --queue is set.',
       default: 50,
     },
-    start: {
-      ...TEXT,
-      flag: 'cursor',
-      takes: 'cursor',
-      summary: 'Continue from the cursor printed with the previous page.',
-      defaultText: 'the first page',
-    },
+    start: CURSOR,
   },
   async run({ queues, limit, start }, { terminal, connections }) {
     const hasSeveralQueues = queues !== undefined && queues.length > 1;
@@ -151,15 +139,4 @@ function reportOf({ id, queue, job, body, failure, failedAt }: FailedJob) {
 function payloadOf({ job, body }: FailedJob): object {
   if (job !== null) return { args: job.args };
   return typeof body === 'string' ? { body } : { bodyBase64: Buffer.from(body).toString('base64') };
-}
-
-function formatFields(fields: object): string {
-  const width = Math.max(...Object.keys(fields).map((name) => name.length)) + 2;
-  const lines = Object.entries(fields).map(([name, value]) => {
-    const text = typeof value === 'string' ? value : JSON.stringify(value, null, 2);
-    return (
-      `${name}:`.padEnd(width) + (value === null ? UNKNOWN : text).replaceAll('\n', `\n${' '.repeat(width)}`)
-    );
-  });
-  return lines.join('\n');
 }

@@ -1,0 +1,121 @@
+import { COUNT, TEXT } from '../../module/configuration/option.js';
+import { QueueSchedules, type Schedule } from '../../schedules/index.js';
+import { type Command, command, type CommandContext, CommandRefusedException } from '../command.js';
+import { CONNECTION, CURSOR, FORCE, REQUIRED, required } from '../options.js';
+import { formatTable, UNKNOWN } from '../terminal.js';
+
+const options = {
+  connection: CONNECTION,
+  name: { ...TEXT, flag: 'name', takes: 'name', summary: 'The name of the schedule.', defaultText: REQUIRED },
+};
+
+export const schedulesListCommand = command({
+  name: 'schedules list',
+  summary: 'Lists schedules with their next run times.',
+  details: ['A schedule from code is listed once a worker that declares it has started. Times are in UTC.'],
+  options: {
+    connection: CONNECTION,
+    limit: { ...COUNT, flag: 'limit', summary: 'The maximum number of schedules to list.', default: 50 },
+    start: CURSOR,
+  },
+  async run({ limit, start }, context) {
+    const { terminal } = context;
+    const { connection, schedules } = await open(context);
+    const page = await schedules.list({ limit, ...(start !== undefined && { cursor: start }) });
+    terminal.printJson({ connection, ...page });
+    const titles = ['name', 'job', 'queue', 'timing', 'source', 'next run', 'last run'];
+    const rows = page.schedules.map(rowOf);
+    terminal.print(rows.length === 0 ? 'no schedules' : formatTable([titles, ...rows]));
+    if (terminal.isJson) return 0;
+    for (const { name, error } of page.schedules) if (error !== null) terminal.note(`"${name}": ${error}`);
+    if (page.cursor !== null) terminal.note(`For the next page, add --cursor=${page.cursor}`);
+    return 0;
+  },
+});
+
+function rowOf(schedule: Schedule): string[] {
+  const { name, job, queue, cron, timeZone, everySeconds, source, paused, nextRunAt, lastRunAt } = schedule;
+  const timing = cron === null ? everySeconds && `every ${everySeconds} s` : `${cron} (${timeZone})`;
+  const next = paused ? 'paused' : nextRunAt?.toISOString();
+  return [name, job, queue, timing, source, next, lastRunAt?.toISOString()].map((cell) => cell || UNKNOWN);
+}
+
+export const schedulesPauseCommand = switchCommand('pause', 'Stops a schedule from firing in all workers.');
+export const schedulesResumeCommand = switchCommand('resume', 'Resumes a schedule at its next due time.');
+
+function switchCommand(action: 'pause' | 'resume', summary: string): Command {
+  const state = action === 'pause' ? 'paused' : 'resumed';
+  return command({
+    name: `schedules ${action}`,
+    summary,
+    options,
+    async run(flags, context) {
+      const { connection, schedules, name } = await find(flags.name, context);
+      await schedules[action](name);
+      context.terminal.print(`"${name}": ${state}`);
+      context.terminal.printJson({ connection, [state]: name });
+      return 0;
+    },
+  });
+}
+
+export const schedulesRunCommand = command({
+  name: 'schedules run',
+  summary: 'Pushes the job of a schedule now.',
+  details: [
+    'The next due time does not change. For a schedule from code, a worker that declares it pushes the job.',
+  ],
+  options,
+  async run(flags, context) {
+    const { connection, schedules, name, source } = await find(flags.name, context);
+    const id = await schedules.runNow(name);
+    if (id === null) {
+      throw new CommandRefusedException(
+        `No job was pushed for "${name}", because another job has the same unique key. Try again when it has ended.`,
+      );
+    }
+    context.terminal.print(`"${name}": ${source === 'code' ? 'a worker will push' : 'pushed'} job ${id}`);
+    context.terminal.printJson({ connection, schedule: name, id });
+    return 0;
+  },
+});
+
+export const schedulesRemoveCommand = command({
+  name: 'schedules remove',
+  summary: 'Deletes a schedule, but not the jobs that it has pushed.',
+  options: { ...options, force: FORCE },
+  async run(flags, context) {
+    const { terminal } = context;
+    const { connection, schedules, name, source } = await find(flags.name, context);
+    if (source === 'code')
+      terminal.note(
+        `warning: A worker that still declares "${name}" stores it again. To stop it, pause it instead.`,
+      );
+    if (!flags.force) {
+      throw new CommandRefusedException(
+        `This would permanently delete the schedule "${name}". Nothing was changed. Add --force to confirm.`,
+      );
+    }
+    await schedules.remove(name);
+    terminal.print(`"${name}": removed`);
+    terminal.printJson({ connection, removed: name });
+    return 0;
+  },
+});
+
+async function open({ connections }: CommandContext) {
+  const queue = await connections.open();
+  queue.connection.state('`schedules`');
+  return { connection: queue.name, schedules: new QueueSchedules(queue) };
+}
+
+/** Rejects the command if there is no such schedule. */
+async function find(flag: string | undefined, context: CommandContext) {
+  const name = required('name', flag);
+  const { connection, schedules } = await open(context);
+  const schedule = await schedules.get(name);
+  if (schedule !== null) return { connection, schedules, name, source: schedule.source };
+  throw new CommandRefusedException(
+    `The connection "${connection}" has no schedule "${name}". Run \`schedules list\` to see the names.`,
+  );
+}
