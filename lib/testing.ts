@@ -13,4 +13,5 @@ export type { AnyJob, JobArguments, PushExpectation, PushMatch } from './testing
 export type { RecordedPush } from './testing/recorded/push-record.js';
 export { runJob, type RunJobOptions } from './testing/running/run-job.js';
 export { drain, type DrainOptions } from './testing/running/drain.js';
+export { advanceTime, type AdvanceTimeOptions, fireSchedules } from './testing/running/advance-time.js';
 export type { ApplicationUnderTest, JobOutcome } from './testing/running/observed-worker.js';

@@ -1,7 +1,7 @@
 import type { QueueTelemetry } from '../contract/index.js';
 import type { MarkedListener } from '../events/index.js';
 import type { DeliveryScopes, JobRegistry, ProviderRef } from '../jobs/index.js';
-import type { QueueConnection } from '../queue/index.js';
+import type { Feature, QueueConnection } from '../queue/index.js';
 import type { WorkerLogger } from './report/log.js';
 
 /** The validated options of a worker. `lib/module/configuration` has their schemas, defaults and descriptions. */
@@ -39,6 +39,8 @@ export interface WorkerDependencies {
   readonly middleware?: readonly ProviderRef[];
   /** Runs a whole delivery, with its middleware, listeners and hooks, in a new context, such as an ORM's. */
   readonly inContext?: <T>(run: () => T) => T;
+  /** Features of this worker only. Their hooks run after those of the connection. */
+  readonly features?: readonly Feature[];
   readonly telemetry: QueueTelemetry | null;
   readonly logger: WorkerLogger;
 }

@@ -97,6 +97,7 @@ export class QueueWorker {
           stopped: this.#stopped.signal,
         }),
         ...connection.features,
+        ...(dependencies.features ?? []),
         crashLimit(options.crashAllowance, backend.capabilities, log),
         failedJobHook(log),
         fireSchedules(connection, log),

@@ -116,6 +116,11 @@ export class MemoryStateStore implements StateStore {
     return removed;
   }
 
+  /** Deletes every record. It is for the test helpers. */
+  clear(): void {
+    this.#kinds.clear();
+  }
+
   #put(kind: Kind, name: string, { version, value, due, expires, listed }: StatePut, now: number): void {
     const [dueAt, expiresAt] = [timeOf(due, now), timeOf(expires, now)];
     kind.entries.set(name, { record: { name, version, value, updatedAt: now }, listed, dueAt, expiresAt });

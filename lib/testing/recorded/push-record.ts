@@ -6,6 +6,7 @@ import type {
   NewJob,
   WireValue,
 } from '../../contract/index.js';
+import type { MemoryStateStore } from '../../backends/memory/memory-state-store.js';
 import type { JobDefinition } from '../../jobs/index.js';
 
 /**
@@ -34,6 +35,10 @@ export interface RecordedPush {
   readonly chain: readonly ChainStep[];
   /** True for a chain step, which was stored when the step before it succeeded. */
   readonly followUp: boolean;
+  /** The name of the schedule that pushed the job. Absent on other jobs. */
+  readonly schedule?: string;
+  /** The due time for which a schedule pushed the job. Absent on other jobs. */
+  readonly scheduledAt?: Date;
 }
 
 function recordedPushOf(connection: string, job: NewJob, followUp: boolean): RecordedPush {
@@ -52,11 +57,13 @@ function recordedPushOf(connection: string, job: NewJob, followUp: boolean): Rec
     uniqueKeyHash: job.header.uniqueKey,
     chain: body.chain,
     followUp,
+    ...(body.schedule && { schedule: body.schedule.name, scheduledAt: new Date(body.schedule.at) }),
   };
 }
 
 /** A backend that `clear()` can empty. */
-export type EmptiableStore = ClearingBackend & FailedJobsBackend & { queues(): Promise<readonly string[]> };
+export type EmptiableStore = ClearingBackend &
+  FailedJobsBackend & { queues(): Promise<readonly string[]>; stateStore(): MemoryStateStore };
 
 /** The pushes of one application under test, on all its connections, in order. */
 export class PushRecord {
@@ -82,8 +89,10 @@ export class PushRecord {
     this.#definitions.set(definition.name, definition);
   }
 
-  add(connection: string, job: NewJob, followUp: boolean): void {
-    this.#pushes.push(recordedPushOf(connection, job, followUp));
+  add(connection: string, job: NewJob, followUp: boolean): RecordedPush {
+    const push = recordedPushOf(connection, job, followUp);
+    this.#pushes.push(push);
+    return push;
   }
 
   keep(store: EmptiableStore): void {
@@ -95,12 +104,13 @@ export class PushRecord {
     this.#nowMs = Math.max(this.#nowMs, timeMs);
   }
 
-  /** Forgets the pushes, and deletes all waiting and failed jobs. */
+  /** Forgets the pushes, and deletes all waiting and failed jobs, statuses and stored schedules. */
   async clear(): Promise<void> {
     this.#pushes.length = 0;
     for (const store of this.#stores) {
       for (const queue of await store.queues()) await store.clear(queue);
       await store.flushFailed();
+      store.stateStore().clear();
     }
   }
 }

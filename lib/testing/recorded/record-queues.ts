@@ -22,6 +22,7 @@ import {
   type QueueConnectionOptions,
   QueueConsumer,
 } from '../../queue/index.js';
+import { QueueSchedules } from '../../schedules/index.js';
 import { type EmptiableStore, PushRecord } from './push-record.js';
 import { RecordedQueues } from './recorded-queues.js';
 
@@ -40,6 +41,8 @@ export interface RecordQueuesOptions {
    * set.
    */
   readonly connections?: readonly string[];
+  /** Tracks every job, as the option `track` of a real connection does. Defaults to false. */
+  readonly track?: boolean;
 }
 
 /**
@@ -62,16 +65,21 @@ export function recordQueues(builder: TestingBuilder, options: RecordQueuesOptio
   builder.overrideProvider(CONNECTIONS_CLASS).useValue({});
   builder.overrideProvider(ConnectionDirectory).useFactory({
     inject: [QueueApplication],
-    factory: (application: QueueApplication) => openRecorded(application, record),
+    factory: (application: QueueApplication) => openRecorded(application, record, options.track ?? false),
   });
   for (const name of added) overrideFacades(builder, name);
   return new RecordedQueues(record);
 }
 
-async function openRecorded(application: QueueApplication, record: PushRecord): Promise<ConnectionDirectory> {
+async function openRecorded(
+  application: QueueApplication,
+  record: PushRecord,
+  track: boolean,
+): Promise<ConnectionDirectory> {
   for (const name of application.settings.connections) {
-    application.addConnection(await RecordedConnection.open(name, application, record));
+    application.addConnection(await RecordedConnection.open(name, application, record, track));
   }
+  application.connections.linkStateStores();
   return application.connections;
 }
 
@@ -100,7 +108,7 @@ function overrideFacades(builder: TestingBuilder, connection: string): void {
     inject: [ConnectionDirectory],
     factory: (directory: ConnectionDirectory) => new Queue(directory.get(connection), directory),
   });
-  for (const facade of [ClearableQueue, QueueAdmin, QueueConsumer]) {
+  for (const facade of [ClearableQueue, QueueAdmin, QueueConsumer, QueueSchedules]) {
     builder.overrideProvider(getQueueToken(connection, facade)).useFactory({
       inject: [getQueueToken(connection)],
       factory: (queue: Queue) => new facade(queue),
@@ -108,7 +116,7 @@ function overrideFacades(builder: TestingBuilder, connection: string): void {
   }
 }
 
-/** An in-memory connection that records its pushes. */
+/** An in-memory connection with its own state store. It records its pushes. */
 export class RecordedConnection extends QueueConnection {
   readonly record: PushRecord;
 
@@ -125,9 +133,12 @@ export class RecordedConnection extends QueueConnection {
     name: string,
     application: QueueApplication,
     record: PushRecord,
+    track: boolean,
   ): Promise<RecordedConnection> {
-    const store = await memory({ clock: record.clock })(application.backendContext(name));
-    const backend = recording(store as QueueBackend & EmptiableStore, name, record);
+    const store = await memory({ clock: record.clock, stateStore: true, track })(
+      application.backendContext(name),
+    );
+    const backend = recording(store as QueueBackend & EmptiableStore, name, record, application);
     const { captureMetadata, telemetry } = application.settings;
     return new RecordedConnection(
       { name, backend, reporter: application.reporter, captureMetadata, telemetry },
@@ -141,16 +152,23 @@ function recording(
   store: QueueBackend & EmptiableStore,
   connection: string,
   record: PushRecord,
+  application: QueueApplication,
 ): QueueBackend {
   const storing = store.store.bind(store);
   const settling = store.settle.bind(store);
   record.keep(store);
+  const add = (job: NewJob): void => {
+    const { schedule, job: name } = record.add(connection, job, false);
+    // A schedule pushes a job that is already serialized, so `beforePush` does not see its class.
+    const definition = schedule === undefined ? null : application.jobs.registry.find(name);
+    if (definition !== null) record.know(definition);
+  };
   return Object.assign(store, {
     capabilities: { ...store.capabilities, transactionalPush: true },
     async store(jobs: readonly NewJob[]) {
       const outcomes = await storing(jobs);
       for (const [index, job] of jobs.entries()) {
-        if (outcomes[index]?.status === 'applied') record.add(connection, job, false);
+        if (outcomes[index]?.status === 'applied') add(job);
       }
       return outcomes;
     },

@@ -96,7 +96,7 @@ export class RecordedQueues {
     return new PushedJobs({ ...all, pushes, title });
   }
 
-  /** Forgets the pushes and empties the queues. Use it between tests that share an application. */
+  /** Forgets the pushes, statuses and run-time schedules, and empties the queues. Use it between tests that share an application. */
   clear(): Promise<void> {
     return this.#record.clear();
   }
@@ -108,6 +108,8 @@ export class RecordedQueues {
   #named(job: JobClass | string): Selection {
     const target = typeof job === 'string' ? this.#record.definitionOf(job) : jobDefinition(job);
     const title = typeof job === 'string' ? job : jobDefinition(job).name;
+    // A schedule may have pushed a class that the application does not register.
+    if (target !== null && this.#record.definitionOf(title) === null) this.#record.know(target);
     const pushes = this.#record.pushes.filter((push) => push.job === title);
     return { record: this.#record, pushes, target, title };
   }

@@ -1,5 +1,5 @@
 import { Logger } from '@nestjs/common';
-import { type FailureCause, QueueConfigurationException } from '../../contract/index.js';
+import { type FailureCause, type QueuedJob, QueueConfigurationException } from '../../contract/index.js';
 import {
   type AnyJobEvent,
   JobDeferred,
@@ -14,7 +14,7 @@ import {
 import type { DeliveryScope, DeliveryScopes, ProviderRef } from '../../jobs/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { planWorker } from '../../module/worker/build-worker.js';
-import type { QueueConnection } from '../../queue/index.js';
+import type { Feature, HeldDelivery, JobStatus, QueueConnection, Verdict } from '../../queue/index.js';
 import { type JobEventListener, QueueWorker } from '../../worker/index.js';
 
 /** A Nest application or testing module. */
@@ -42,12 +42,14 @@ interface DeliveredJob {
   readonly connection: string;
   /** Which attempt it was, from 1. */
   readonly attempts: number;
+  /** The status after this delivery, with the progress and the result. Absent unless the job is tracked. */
+  readonly status?: JobStatus;
 }
 
 /**
  * The outcome of one delivery. `acked`: the handler returned. `released`: it threw, and the job will be retried. `failed`:
  * the job failed permanently. `deferred`: the job asked to run later without spending an attempt. `error` is what was
- * thrown.
+ * thrown. A job that was cancelled during its delivery is `failed` with `cancelled: true`, but is not kept as a failed job.
  *
  * @publicApi
  */
@@ -62,6 +64,7 @@ export type JobOutcome =
       readonly outcome: 'failed';
       readonly cause: FailureCause;
       readonly error: unknown;
+      readonly cancelled?: true;
     });
 
 /** This never elapses, because only queues with ready jobs are polled. */
@@ -70,6 +73,7 @@ const POLL_SECONDS = 1;
 /** A worker that runs one delivery at a time and returns its outcome. */
 export class ObservedWorker {
   readonly #worker: QueueWorker;
+  readonly #connection: QueueConnection;
   readonly #watch = new OutcomeWatch();
 
   constructor(application: QueueApplication, connection: QueueConnection, maxAttempts?: number) {
@@ -82,6 +86,7 @@ export class ObservedWorker {
       schemaGraceSeconds: 0,
       ...(maxAttempts === undefined ? {} : { maxAttempts }),
     });
+    this.#connection = connection;
     this.#worker = new QueueWorker(
       {
         connection,
@@ -89,6 +94,7 @@ export class ObservedWorker {
         scopes: this.#watch.within(scopes),
         listeners: [this.#watch.listener, ...listeners],
         middleware,
+        features: [this.#watch],
         telemetry: application.settings.telemetry ?? null,
         logger: new Logger('QueueWorker'),
         // A test may keep a transaction open on the global EntityManager, to roll it back afterwards.
@@ -100,14 +106,19 @@ export class ObservedWorker {
 
   /** Runs the next job of a queue, or returns null if there is none. */
   async next(queue: string): Promise<JobOutcome | null> {
-    return (await this.#worker.processNext(POLL_SECONDS, [queue])) ? this.#watch.outcome() : null;
+    if (!(await this.#worker.processNext(POLL_SECONDS, [queue]))) return null;
+    const { name, hasStateStore, tracker } = this.#connection;
+    const outcome = this.#watch.outcome(name);
+    const status = this.#watch.wasTracked && hasStateStore ? await tracker.status(outcome.id) : null;
+    return status === null ? outcome : { ...outcome, status };
   }
 }
 
 /** Listens to a worker's events like an `@OnJobEvent` method, without being a provider. */
-class OutcomeWatch {
+class OutcomeWatch implements Feature {
   readonly #ref: ProviderRef = { name: 'OutcomeWatch', wrapper: null, host: null };
   #lastEvent: AnyJobEvent | null = null;
+  #lastSettled: { readonly job: QueuedJob; readonly verdict: Verdict } | null = null;
 
   readonly listener: JobEventListener = {
     provider: this.#ref,
@@ -127,6 +138,15 @@ class OutcomeWatch {
     this.#lastEvent = event;
   }
 
+  /** No event describes a cancellation, so only this hook sees one. */
+  afterSettle({ job }: HeldDelivery, verdict: Verdict): void {
+    this.#lastSettled = { job, verdict };
+  }
+
+  get wasTracked(): boolean {
+    return this.#lastSettled?.job.body.track !== undefined;
+  }
+
   /** Wraps the application's scopes so that they resolve this listener too. */
   within(scopes: DeliveryScopes): DeliveryScopes {
     return {
@@ -136,7 +156,7 @@ class OutcomeWatch {
   }
 
   /** Returns the outcome of the last delivery, or throws the error that kept it from being settled. */
-  outcome(): JobOutcome {
+  outcome(connection: string): JobOutcome {
     const event = this.#lastEvent;
     this.#lastEvent = null;
     if (event instanceof JobSucceeded) return { ...delivered(event), outcome: 'acked' };
@@ -149,6 +169,21 @@ class OutcomeWatch {
     if (event instanceof JobSettlementLost) throw event.stale;
     if (event instanceof JobSettlementUnknown) throw event.failure;
     if (event instanceof JobMalformed) throw event.error;
+    if (this.#lastSettled?.verdict.action === 'discard') {
+      const { class: job, id, queue, attempts } = this.#lastSettled.job;
+      const { error } = this.#lastSettled.verdict;
+      return {
+        job,
+        id,
+        queue,
+        connection,
+        attempts,
+        outcome: 'failed',
+        cause: 'fatal',
+        error,
+        cancelled: true,
+      };
+    }
     throw new TypeError('Internal error: a delivery ended without an event.');
   }
 

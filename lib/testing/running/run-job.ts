@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import {
   type Capabilities,
   decodeItem,
+  type FeatureOptions,
   parseArgument,
   JobDeclarationException,
   type JobHeader,
@@ -12,9 +13,12 @@ import {
   type ReservedItem,
   type Settlement,
   type SettleOutcome,
+  type StateStore,
+  type StateStoreBackend,
   type StoreOutcome,
 } from '../../contract/index.js';
-import { integer } from '../../internal/options.js';
+import { MemoryStateStore } from '../../backends/memory/memory-state-store.js';
+import { integer, must } from '../../internal/options.js';
 import { type JobDefinition, type JobInstance, rebuildJob } from '../../jobs/index.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import {
@@ -36,16 +40,30 @@ import {
  *
  * @publicApi
  */
-export interface RunJobOptions extends Pick<PushOptions, 'queue' | 'maxAttempts' | 'metadata' | 'priority'> {
+export interface RunJobOptions extends Pick<
+  PushOptions,
+  'queue' | 'maxAttempts' | 'metadata' | 'priority' | 'track'
+> {
   /** Which attempt this is. Defaults to 1. */
   readonly attempts?: number;
   /** How often the job was deferred before. Defaults to 0. */
   readonly deferrals?: number;
   /** Defaults to the job's own connection, or `default`. */
   readonly connection?: string;
+  /** Runs the job as if this schedule had pushed it for this due time. Such a job is always tracked. */
+  readonly schedule?: { readonly name: string; readonly scheduledAt: Date };
 }
 
-const COUNTERS = v.object({ attempts: integer(1), deferrals: integer(0) });
+const DELIVERY = v.object({
+  attempts: integer(1),
+  deferrals: integer(0),
+  schedule: v.optional(
+    must(
+      'an object with a name and the Date scheduledAt',
+      v.object({ name: v.pipe(v.string(), v.nonEmpty()), scheduledAt: v.date() }),
+    ),
+  ),
+});
 
 /**
  * Runs one job as a worker would, and returns its outcome even if it throws. The job is serialized and rebuilt, gets its
@@ -66,17 +84,22 @@ export async function runJob(
   const application = applicationOf(app, 'runJob()');
   const definition = definitionOfPushed(job, 'runJob()');
   assertListed(application, definition);
-  const { attempts = 1, deferrals = 0, connection: name, ...push } = options;
-  parseArgument('runJob()', COUNTERS, { attempts, deferrals });
+  const { attempts = 1, deferrals = 0, connection: name, schedule, ...push } = options;
+  parseArgument('runJob()', DELIVERY, { attempts, deferrals, schedule });
+  if (schedule !== undefined) push.track = true;
   const served = application.connections.get(name ?? definition.connection ?? DEFAULT_CONNECTION);
-  const delivery = new OneDelivery(served.backend, { attempts: attempts - 1, deferrals });
+  const delivery = new OneDelivery(served.backend, { attempts: attempts - 1, deferrals }, schedule);
   const { captureMetadata, telemetry } = application.settings;
   const { reporter } = application;
   const parts = { name: served.name, backend: delivery, reporter, captureMetadata, telemetry };
   const connection = new QueueConnection(parts);
+  connection.useStateStore(connection);
   const call = 'runJob()';
   await connection.pusher.push({ job, definition, options: parsePushOptions(call, push), call });
   assertRebuilds(delivery, definition);
+  // Without this, a tracked job's attempts would be counted by its new record, and not by the option `attempts`.
+  if (await connection.tracker.status(delivery.job?.id ?? ''))
+    Object.assign(delivery.capabilities, { freeDeferral: true });
   const queue = push.queue ?? definition.queue;
   const outcome = await new ObservedWorker(application, connection).next(queue);
   if (outcome === null) throw new TypeError('Internal error: runJob() did not find the job that it pushed.');
@@ -101,23 +124,43 @@ function assertRebuilds({ job, leaseSeconds }: OneDelivery, definition: JobDefin
   if (decoded.kind === 'job') rebuildJob(definition, decoded.job.body);
 }
 
+function scheduled(job: NewJob, { name, scheduledAt }: NonNullable<RunJobOptions['schedule']>): NewJob {
+  const schedule = { name, at: scheduledAt.getTime() };
+  return { ...job, body: JSON.stringify({ ...(JSON.parse(job.body) as object), schedule }) };
+}
+
 const APPLIED = { status: 'applied' } as const;
 
-/** Stands in for a backend. It holds one job and accepts any settlement. */
-class OneDelivery implements QueueBackend {
+/** Stands in for a backend. It holds one job and its status, and accepts any settlement. */
+class OneDelivery implements StateStoreBackend {
   readonly driver: string;
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number | null;
+  readonly featureOptions: FeatureOptions;
+  readonly #schedule: RunJobOptions['schedule'];
   readonly #changes: Pick<JobHeader, 'attempts' | 'deferrals'>;
   #job: NewJob | null = null;
 
-  constructor(model: QueueBackend, changes: Pick<JobHeader, 'attempts' | 'deferrals'>) {
+  constructor(
+    model: QueueBackend,
+    changes: Pick<JobHeader, 'attempts' | 'deferrals'>,
+    schedule: RunJobOptions['schedule'],
+  ) {
     const { capabilities } = model;
     this.driver = model.driver;
-    this.capabilities = { ...capabilities, delivers: true, pushDelivery: false, atomicFollowUps: true };
+    this.capabilities = {
+      ...capabilities,
+      delivers: true,
+      pushDelivery: false,
+      atomicFollowUps: true,
+      durable: false,
+      stateStore: true,
+    };
     // `sync()` accepts every option.
     if (!capabilities.delivers) Object.assign(this.capabilities, { unique: true, priorityLevels: 'full' });
     this.leaseSeconds = model.leaseSeconds ?? null;
+    this.featureOptions = model.featureOptions ?? {};
+    this.#schedule = schedule;
     this.#changes = changes;
   }
 
@@ -125,10 +168,15 @@ class OneDelivery implements QueueBackend {
     return this.#job;
   }
 
+  stateStore(): StateStore {
+    return new MemoryStateStore(() => Date.now());
+  }
+
   async connect(): Promise<void> {}
 
   async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
-    this.#job = jobs[0] ?? null;
+    const [job = null] = jobs;
+    this.#job = job && this.#schedule ? scheduled(job, this.#schedule) : job;
     return jobs.map(() => APPLIED);
   }
 
