@@ -24,8 +24,7 @@ export async function pushChain(pusher: Pusher, requests: readonly PushRequest[]
           'Remove the key, or push the job outside the chain.',
       );
     }
-    // A default `runAt` is the start of the chain, so the later steps inherit the same object.
-    if (options.runAt !== undefined && options.runAt !== first.options.runAt) {
+    if (options.runAt !== undefined && options !== first.options) {
       throw new InvalidQueueArgumentException(
         `${call}: only the first job of a chain can have runAt. Use delaySeconds, which counts from the previous job's success.`,
       );
@@ -47,7 +46,7 @@ function encodeStep(push: CheckedPush): ChainStep {
     maxAttempts: push.maxAttempts,
     priority: push.priority,
     leaseSeconds: definition.leaseSeconds,
-    delaySeconds: push.options.delaySeconds ?? 0,
+    delaySeconds: push.delaySeconds,
     // A step inherits the captured metadata from the job before it.
     metadata: { ...push.options.metadata },
     track: push.track,

@@ -146,8 +146,11 @@ function requestsOf(method: string, entries: readonly PushEntry[], given: PushMa
       `${method}: the first argument must be an array of jobs, but got ${describeType(entries)}.`,
     );
   }
-  const defaults = parseDefaults(method, given);
+  const all = parseDefaults(method, given);
+  // The `runAt` of a chain is its start, so the later steps do not inherit it.
+  const { runAt: _, ...laterDefaults } = all;
   return entries.map((entry: PushEntry, index) => {
+    const defaults = method === 'chain()' && index > 0 ? laterDefaults : all;
     const call = `${method}[${index}]`;
     const job = hasOptions(entry) ? entry.job : entry;
     const definition = definitionOfPushed(job, call);

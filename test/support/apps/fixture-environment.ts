@@ -1,4 +1,4 @@
-import type { BackendFactory } from '@kinetis/nestjs-queue';
+import type { BackendFactory, FeatureOptions } from '@kinetis/nestjs-queue';
 import { redis, type RedisOptions } from '@kinetis/nestjs-queue/redis';
 import { sqs, type SqsOptions } from '@kinetis/nestjs-queue/sqs';
 import { sql, type SqlConnectionOptions } from '@kinetis/nestjs-queue/sql';
@@ -25,7 +25,7 @@ export function fixtureVariable(name: string): string {
  * The store that the test and its processes share: DATABASE_CONNECTION as JSON, which with `driver: 'redis'` holds options
  * of redis() and with `driver: 'sqs'` of sqs(), or the SQLite file DATABASE_FILE.
  */
-export function fixtureConnection(): BackendFactory {
+export function fixtureConnection(features: FeatureOptions = {}): BackendFactory {
   const given = process.env['DATABASE_CONNECTION'];
   const connection =
     given === undefined
@@ -34,13 +34,13 @@ export function fixtureConnection(): BackendFactory {
   const leaseSeconds = Number(fixtureVariable('LEASE_SECONDS'));
   if (connection.driver === 'redis') {
     const { driver: _, ...options } = connection;
-    return redis({ ...options, leaseSeconds });
+    return redis({ ...options, ...features, leaseSeconds });
   }
   if (connection.driver === 'sqs') {
     const { driver: _, ...options } = connection;
-    return sqs({ ...options, leaseSeconds });
+    return sqs({ ...options, ...features, leaseSeconds });
   }
-  return sql({ connection, leaseSeconds });
+  return sql({ connection, ...features, leaseSeconds });
 }
 
 export const fixtureHistory = {
