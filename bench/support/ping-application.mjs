@@ -16,16 +16,16 @@ Job({ name: 'bench.ping' })(Ping);
 Handle()(Ping.prototype, 'handle', Object.getOwnPropertyDescriptor(Ping.prototype, 'handle'));
 
 /** The module of an application over a backend. */
-export function moduleOver(backend) {
+export function moduleOver(backend, options = {}) {
   class BenchModule {}
   return {
     module: BenchModule,
-    imports: [KinetisQueueModule.forRoot({ connections: { default: backend } })],
+    imports: [KinetisQueueModule.forRoot({ connections: { default: backend }, ...options })],
     providers: provideJobs(Ping),
   };
 }
 
-export async function applicationOver(backend) {
-  const app = await NestFactory.createApplicationContext(moduleOver(backend), { logger: false });
+export async function applicationOver(backend, options) {
+  const app = await NestFactory.createApplicationContext(moduleOver(backend, options), { logger: false });
   return { app, queue: app.get(Queue) };
 }

@@ -119,7 +119,11 @@ export function withJob(
 
 async function unfinishedJob(connection: QueueConnection, state: ScheduleState): Promise<string | undefined> {
   const statuses = await Promise.all(state.jobIds.map((id) => connection.tracker.status(id)));
-  return statuses.find((status) => status?.state === 'waiting' || status?.state === 'running')?.id;
+  const job = statuses.findLast((status) => status?.state === 'waiting' || status?.state === 'running');
+  if (!job || !connection.backend.capabilities.exactCounts) return job?.id;
+  // Clearing a queue changes no status, so a deleted job would block the schedule until its record expires.
+  const { ready, delayed, reserved } = await connection.backend.count(job.queue);
+  return ready === 0 && delayed === 0 && reserved === 0 ? undefined : job.id;
 }
 
 /** Stores jobs with their status records. It is safe to repeat, and returns errors as outcomes. */

@@ -24,7 +24,7 @@ export async function nextTimeOf(
   rule: TimingRule & { readonly since: number },
 ): Promise<NextTime> {
   const { cron, timeZone, everySeconds, since } = rule;
-  if (everySeconds === null) return cronTimes(await parseCron(name, cron ?? ''), timeZone ?? 'UTC');
+  if (everySeconds === null) return cachedCronTimes(name, cron ?? '', timeZone ?? 'UTC');
   const everyMs = everySeconds * 1_000;
   return (after) => since + (Math.floor((after - since) / everyMs) + 1) * everyMs;
 }
@@ -52,6 +52,20 @@ function firstWhere(low: number, high: number, holds: (value: number) => boolean
   return high;
 }
 
+const MAX_CACHED = 1_000;
+const cached = new Map<string, NextTime>();
+
+/** Parsing and searching are most of the cost of a firing, and many schedules share a pattern and a due time. */
+async function cachedCronTimes(name: string, cron: string, timeZone: string): Promise<NextTime> {
+  const key = JSON.stringify([cron, timeZone, cron.includes('H') && name]);
+  const found = cached.get(key);
+  if (found !== undefined) return found;
+  const next = cronTimes(await parseCron(name, cron), timeZone);
+  if (cached.size >= MAX_CACHED) cached.clear();
+  cached.set(key, next);
+  return next;
+}
+
 async function parseCron(name: string, cron: string): Promise<CronExpression> {
   // The parser would fill in missing fields, so that "0 3 * *" would run every minute.
   if (!cron.startsWith('@') && ![5, 6].includes(cron.trim().split(/\s+/).length))
@@ -67,6 +81,8 @@ async function parseCron(name: string, cron: string): Promise<CronExpression> {
 function cronTimes(expression: CronExpression, timeZone: string): NextTime {
   const offsetAt = offsetsOf(timeZone);
   const repeats = expression.fields.hour.values.length === 24;
+  /** The change of the offset that was found last. */
+  let change = NaN;
 
   const nextWithOffset = (after: number, offset: number): number => {
     expression.reset(new Date(after + offset));
@@ -79,7 +95,8 @@ function cronTimes(expression: CronExpression, timeZone: string): NextTime {
   const nextNearby = (after: number): number => {
     const [early, late] = [offsetAt(after - DAY_MS), offsetAt(after + DAY_MS)];
     if (early === late) return nextWithOffset(after, early);
-    const change = firstWhere(after - DAY_MS, after + DAY_MS, (time) => offsetAt(time) !== early);
+    if (!(Math.abs(change - after) < DAY_MS))
+      change = firstWhere(after - DAY_MS, after + DAY_MS, (time) => offsetAt(time) !== early);
     const [skippedMs, repeatedMs] = [Math.max(0, late - early), Math.max(0, early - late)];
     // A skipped local time keeps the old offset, which moves it past the gap.
     const before = nextWithOffset(after, early);
@@ -87,9 +104,12 @@ function cronTimes(expression: CronExpression, timeZone: string): NextTime {
     return before < change + skippedMs ? Math.min(before, behind) : behind;
   };
 
+  let last = { after: NaN, time: NaN };
   return (after) => {
+    if (after === last.after) return last.time;
     let [from, time] = [after, nextNearby(after)];
     while (time > from + DAY_MS) time = nextNearby((from = time - DAY_MS / 2));
+    last = { after, time };
     return time;
   };
 }

@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
 import { forEachCrashPoint } from '../support/crash-points.js';
-import { iso, type ScheduleBench, SOURCES, timedSite } from './support.js';
+import { iso, type ScheduleFixture, SOURCES, timedSite } from './support.js';
 
 const START = '2026-06-01T00:00Z';
 const name = 'report';
 
 /** Returns the due times of the jobs that the process runs. */
-function runsOf(bench: ScheduleBench, runs: string[] = []): string[] {
-  bench.handler = ({ scheduledAt }) => runs.push(scheduledAt?.toISOString() ?? '');
+function runsOf(fixture: ScheduleFixture, runs: string[] = []): string[] {
+  fixture.handler = ({ scheduledAt }) => runs.push(scheduledAt?.toISOString() ?? '');
   return runs;
 }
 

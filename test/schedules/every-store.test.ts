@@ -2,9 +2,9 @@ import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { JobBody } from '../../lib/contract/index.js';
 import { eventually, waitFor } from '../support/eventually.js';
-import type { Interceptor } from '../support/feature-bench.js';
+import type { Interceptor } from '../support/feature-fixture.js';
 import { describeOnEachSite } from '../support/feature-sites.js';
-import { collecting, type Declared, job, ScheduleBench, SOURCES } from './support.js';
+import { collecting, type Declared, job, ScheduleFixture, SOURCES } from './support.js';
 
 const MINUTE_MS = 60_000;
 
@@ -19,13 +19,13 @@ function earlierBy(ms: number): Interceptor {
 }
 
 describeOnEachSite('schedules', (servers) => {
-  const benches: ScheduleBench[] = [];
+  const fixtures: ScheduleFixture[] = [];
   let queue: string;
 
-  function process(declared: readonly Declared[] = [], intercept?: Interceptor): ScheduleBench {
+  function process(declared: readonly Declared[] = [], intercept?: Interceptor): ScheduleFixture {
     const all = declared.map((each) => ({ ...each, queue }));
-    benches.push(new ScheduleBench(servers, all, intercept));
-    return benches.at(-1) as ScheduleBench;
+    fixtures.push(new ScheduleFixture(servers, all, intercept));
+    return fixtures.at(-1) as ScheduleFixture;
   }
 
   /** Stores a schedule as if `minutes` ago, and returns what a process must declare to fire it. */
@@ -44,12 +44,16 @@ describeOnEachSite('schedules', (servers) => {
   beforeEach(() => void (queue = `q${randomBytes(6).toString('hex')}`));
   afterEach(async () => {
     const { schedules } = process();
-    await Promise.all(benches.splice(0).map((bench) => bench.stop()));
+    await Promise.all(fixtures.splice(0).map((fixture) => fixture.stop()));
     for (const { name } of (await schedules.list()).schedules) await schedules.remove(name);
   });
 
   it.each(SOURCES)('from %s push one job for each due time when eight processes race', async (source) => {
-    const declared = await createAgo(55, source, { name: 'race', everySeconds: 600, missed: 'all' });
+    const declared = await createAgo(55, source, {
+      name: `race ${source}`,
+      everySeconds: 600,
+      missed: 'all',
+    });
     const sent: JobBody[] = [];
     await Promise.all(Array.from({ length: 8 }, () => process(declared, collecting(sent)).fire()));
     const times = [...new Map(sent.map(({ id, schedule }) => [id, schedule?.at ?? 0])).values()];
@@ -59,12 +63,12 @@ describeOnEachSite('schedules', (servers) => {
   it.each(SOURCES)('from %s run once after downtime, with the nominal time', async (source) => {
     const due = new Date((Math.floor(Date.now() / MINUTE_MS) - 5) * MINUTE_MS);
     const cron = `${due.getUTCMinutes()} ${due.getUTCHours()} * * *`;
-    const worker = process(await createAgo(10, source, { name: 'nightly', cron }));
+    const worker = process(await createAgo(10, source, { name: source, cron }));
     worker.handler = ({ scheduledAt }) => scheduledAt?.toISOString();
     worker.start({ queues: [queue] });
     const other = process();
     await eventually('the firing', () => worker.logged('schedule.fired').length > 0);
-    const schedule = await other.schedules.get('nightly');
+    const schedule = await other.schedules.get(source);
     expect(schedule).toMatchObject({ source, lastRunAt: due, nextRunAt: new Date(+due + 1_440 * MINUTE_MS) });
     expect(await other.queue.job(schedule?.lastJobId as string).result()).toBe(due.toISOString());
     expect(worker.begun).toHaveLength(1);
@@ -72,25 +76,25 @@ describeOnEachSite('schedules', (servers) => {
 
   it("skip a due time with overlap: 'skip' while a job is waiting", async () => {
     await createAgo(15, 'runtime', { name: 'slow', everySeconds: 600, overlap: 'skip' });
-    const bench = process();
-    await bench.schedules.runNow('slow');
-    expect([await bench.fire(), bench.reported('schedule.skipped').length]).toEqual([[], 1]);
+    const fixture = process();
+    await fixture.schedules.runNow('slow');
+    expect([await fixture.fire(), fixture.reported('schedule.skipped').length]).toEqual([[], 1]);
   });
 
   it('use only the new timing after a name was removed and added again', async () => {
     await createAgo(5, 'runtime', { name: 'digest', everySeconds: 1, missed: 'all' });
-    const bench = process();
-    expect([await bench.schedules.remove('digest'), await bench.schedules.remove('digest')]).toEqual([
+    const fixture = process();
+    expect([await fixture.schedules.remove('digest'), await fixture.schedules.remove('digest')]).toEqual([
       true,
       false,
     ]);
     await createAgo(61, 'runtime', { name: 'digest', everySeconds: 3_600, missed: 'all' });
-    expect(await bench.fire()).toHaveLength(1);
+    expect(await fixture.fire()).toHaveLength(1);
   });
 
   it('go on beside corrupt ones, which are listed and can be replaced', async () => {
-    const bench = process();
-    const { client, kind } = bench.scheduler;
+    const fixture = process();
+    const { client, kind } = fixture.scheduler;
     const damages: Record<string, (value: string) => string> = {
       'bad-json': (value) => value.slice(0, -9),
       'bad-pattern': (value) => value.replace('* * * * *', 'often'),
@@ -103,15 +107,15 @@ describeOnEachSite('schedules', (servers) => {
       await client.update(kind, name, ({ record }) => ({ value: damage(record?.value ?? ''), ...rest }));
     }
     await createAgo(15, 'runtime', { name: 'good', everySeconds: 600 });
-    await waitFor('the good schedule', async () => (await bench.fire()).length === 1);
-    expect(new Set(bench.reported('schedule.failed').map(({ schedule }) => schedule))).toEqual(
+    await waitFor('the good schedule', async () => (await fixture.fire()).length === 1);
+    expect(new Set(fixture.reported('schedule.failed').map(({ schedule }) => schedule))).toEqual(
       new Set(Object.keys(damages)),
     );
-    const { schedules } = await bench.schedules.list();
+    const { schedules } = await fixture.schedules.list();
     expect(schedules.map(({ error }) => error !== null)).toEqual([true, true, true, true, false]);
     expect(JSON.stringify(schedules)).not.toContain('s3cret');
     for (const name of Object.keys(damages))
-      expect(await bench.schedules.upsert(name, { cron: '@yearly', job })).toMatchObject({ error: null });
+      expect(await fixture.schedules.upsert(name, { cron: '@yearly', job })).toMatchObject({ error: null });
   });
 
   it('are listed in pages and paused from a process that declares none of them', async () => {

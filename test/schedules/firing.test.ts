@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { ConnectionFailed, InvalidQueueArgumentException, type JobBody } from '../../lib/contract/index.js';
-import type { Interceptor } from '../support/feature-bench.js';
-import { LabelledJob } from '../support/worker-bench.js';
+import { ClearableQueue } from '../../lib/queue/index.js';
+import type { Interceptor } from '../support/feature-fixture.js';
+import { LabelledJob } from '../support/worker/worker-fixture.js';
 import { collecting, iso, job, SOURCES, timedSite } from './support.js';
 
 const START = '2026-06-01T00:00Z';
@@ -23,38 +24,38 @@ describe.each(SOURCES)('a schedule from %s', (source) => {
     const site = await timedSite('2026-06-01T02:59Z');
     const start = await site.create(source, { name, cron: '0 3 * * *', missed });
     site.set('2026-06-01T03:05Z');
-    const bench = start();
-    await bench.fire();
+    const fixture = start();
+    await fixture.fire();
     const seen: unknown[] = [];
-    bench.handler = ({ schedule, scheduledAt }) => seen.push([schedule, scheduledAt]);
-    await bench.work();
+    fixture.handler = ({ schedule, scheduledAt }) => seen.push([schedule, scheduledAt]);
+    await fixture.work();
     expect(seen).toEqual(expected.map((time) => [name, new Date(time)]));
     site.set('2026-06-02T03:00:01Z');
-    expect(await bench.fire()).toEqual(iso('2026-06-02T03:00Z'));
+    expect(await fixture.fire()).toEqual(iso('2026-06-02T03:00Z'));
   });
 
   it('catches up with the latest due time by default, and does not drift', async () => {
     const site = await timedSite(START);
-    const bench = (await site.create(source, { name, everySeconds: 60 }))();
+    const fixture = (await site.create(source, { name, everySeconds: 60 }))();
     site.advance(5 * 60 + 17);
-    expect(await bench.fire()).toEqual(iso('2026-06-01T00:05Z'));
-    expect(await bench.scheduler.nextDueAt()).toBeLessThanOrEqual(Date.parse('2026-06-01T00:06Z'));
+    expect(await fixture.fire()).toEqual(iso('2026-06-01T00:05Z'));
+    expect(await fixture.scheduler.nextDueAt()).toBeLessThanOrEqual(Date.parse('2026-06-01T00:06Z'));
     site.advance(42);
-    expect(await bench.fire()).toEqual([]);
-    expect(await bench.scheduler.nextDueAt()).toBe(Date.parse('2026-06-01T00:06Z'));
+    expect(await fixture.fire()).toEqual([]);
+    expect(await fixture.scheduler.nextDueAt()).toBe(Date.parse('2026-06-01T00:06Z'));
     site.advance(1);
-    expect(await bench.fire()).toEqual(iso('2026-06-01T00:06Z'));
+    expect(await fixture.fire()).toEqual(iso('2026-06-01T00:06Z'));
   });
 
   it("catches up on the latest 1,000 due times with missed: 'all', in order", async () => {
     const site = await timedSite(START);
-    const bench = (await site.create(source, { name, everySeconds: 1, missed: 'all' }))();
+    const fixture = (await site.create(source, { name, everySeconds: 1, missed: 'all' }))();
     site.advance(DAY);
     const end = Date.parse(START) + DAY * 1_000;
-    expect((await bench.fire()).map(Date.parse)).toEqual(
+    expect((await fixture.fire()).map(Date.parse)).toEqual(
       Array.from({ length: 1_000 }, (_, index) => end - (999 - index) * 1_000),
     );
-    expect(bench.reported('schedule.skipped')).toHaveLength(1);
+    expect(fixture.reported('schedule.skipped')).toHaveLength(1);
   });
 
   it('fires a fixed time once when the clocks go back, even after a restart in the repeated hour', async () => {
@@ -70,19 +71,19 @@ describe.each(SOURCES)('a schedule from %s', (source) => {
 
   it('does not fire a fixed time in the repeated hour if it was created in that hour', async () => {
     const site = await timedSite('2026-11-01T06:10Z');
-    const bench = (await site.create(source, { name, cron: '30 1 * * *', timeZone }))();
-    expect((await bench.schedules.get(name))?.nextRunAt).toEqual(new Date('2026-11-02T06:30Z'));
+    const fixture = (await site.create(source, { name, cron: '30 1 * * *', timeZone }))();
+    expect((await fixture.schedules.get(name))?.nextRunAt).toEqual(new Date('2026-11-02T06:30Z'));
   });
 
   it('fires every minute 1,500 times on the day when the clocks go back', async () => {
     const site = await timedSite('2026-11-01T03:59Z');
-    const bench = (await site.create(source, { name, cron: '* * * * *', timeZone, missed: 'skip' }))();
+    const fixture = (await site.create(source, { name, cron: '* * * * *', timeZone, missed: 'skip' }))();
     const fired = new Set<string>();
     for (let minute = 0; minute < 25 * 60; minute += 1) {
       site.advance(60);
-      for (const time of await bench.fire()) fired.add(time);
+      for (const time of await fixture.fire()) fired.add(time);
     }
-    expect([fired.size, await bench.queue.size()]).toEqual([1_500, 1_500]);
+    expect([fired.size, await fixture.queue.size()]).toEqual([1_500, 1_500]);
   });
 
   it('fires a skipped time once, after the gap', async () => {
@@ -98,34 +99,44 @@ describe.each(SOURCES)('a schedule from %s', (source) => {
 
   it("skips due times with overlap: 'skip' until the previous job has finished", async () => {
     const site = await timedSite(START);
-    const bench = (await site.create(source, { name, everySeconds: 10, overlap: 'skip' }))();
-    const tick = async () => (site.advance(10), (await bench.fire()).length);
+    const fixture = (await site.create(source, { name, everySeconds: 10, overlap: 'skip' }))();
+    const tick = async () => (site.advance(10), (await fixture.fire()).length);
     const counts = [await tick(), await tick()];
-    bench.handler = async () => counts.push(await tick());
-    await bench.work();
-    bench.handler = () => Promise.reject(new Error('The job failed.'));
+    fixture.handler = async () => counts.push(await tick());
+    await fixture.work();
+    fixture.handler = () => Promise.reject(new Error('The job failed.'));
     counts.push(await tick());
-    await bench.work();
-    await bench.schedules.runNow(name);
+    await fixture.work();
+    await fixture.schedules.runNow(name);
     counts.push(await tick());
-    await bench.work();
+    await fixture.work();
     expect([...counts, await tick()]).toEqual([1, 0, 0, 1, 0, 1]);
+  });
+
+  it("goes on with overlap: 'skip' after its queue was cleared", async () => {
+    const site = await timedSite(START);
+    const fixture = (await site.create(source, { name, everySeconds: 10, overlap: 'skip' }))();
+    for (let round = 0; round < 2; round += 1) {
+      site.advance(10);
+      expect(await fixture.fire()).toHaveLength(1);
+      await new ClearableQueue(fixture.queue).clear('default');
+    }
   });
 
   it('drops the due times of a pause, and runs now without moving the next time', async () => {
     const site = await timedSite(START);
     const start = await site.create(source, { name, everySeconds: 60, missed: 'all' });
-    const [bench, { schedules }] = [start(), start()];
-    await bench.fire();
+    const [fixture, { schedules }] = [start(), start()];
+    await fixture.fire();
     expect(await schedules.pause(name)).toBe(true);
     site.advance(150);
-    expect(await bench.fire()).toEqual([]);
+    expect(await fixture.fire()).toEqual([]);
     const id = await schedules.runNow(name);
     expect(await schedules.get(name)).toMatchObject({ paused: true, nextRunAt: null, lastJobId: id });
-    expect(await bench.queue.job(id as string).status()).toMatchObject({ state: 'waiting' });
+    expect(await fixture.queue.job(id as string).status()).toMatchObject({ state: 'waiting' });
     await schedules.resume(name);
     site.advance(30);
-    expect(await bench.fire()).toEqual(iso('2026-06-01T00:03Z'));
+    expect(await fixture.fire()).toEqual(iso('2026-06-01T00:03Z'));
   });
 
   it('goes on after the backend rejected a job for good', async () => {
@@ -149,7 +160,7 @@ describe.each(SOURCES)('a schedule from %s', (source) => {
     const down = start((method, call, args) =>
       collecting(sent)(method, () => refuse(method, call, args), args),
     );
-    const fireAfter = (seconds: number, bench = down) => (site.advance(seconds), bench.fire());
+    const fireAfter = (seconds: number, fixture = down) => (site.advance(seconds), fixture.fire());
     await fireAfter(3_600);
     await fireAfter(3_600);
     expect(await fireAfter(5, start(collecting(sent)))).toEqual(iso('2026-06-01T01:00Z'));
@@ -174,9 +185,9 @@ describe('schedules from code', () => {
 
   it('do not expire while they are declared, even if they are paused', async () => {
     const site = await timedSite(START);
-    const bench = (await site.create('code', { name, cron: '@yearly' }))();
-    await bench.schedules.pause(name);
-    for (let step = 0; step < 3; step += 1) await (site.advance(20 * DAY), bench.fire());
+    const fixture = (await site.create('code', { name, cron: '@yearly' }))();
+    await fixture.schedules.pause(name);
+    for (let step = 0; step < 3; step += 1) await (site.advance(20 * DAY), fixture.fire());
     expect(await site.process().schedules.get(name)).toMatchObject({ paused: true });
   });
 
@@ -187,7 +198,7 @@ describe('schedules from code', () => {
     const fresh = site.process([kept, { name: 'new', cron: '5 * * * *' }, { name, cron: '3,6 * * * *' }]);
     for (let minute = 0; minute <= 6; minute += 1, site.advance(60))
       await Promise.all([old.fire(), fresh.fire()]);
-    const fired = [old, fresh].flatMap((bench) => bench.reported('schedule.fired'));
+    const fired = [old, fresh].flatMap((fixture) => fixture.reported('schedule.fired'));
     expect(fired.map((each) => `${each.schedule} ${each.scheduledAt?.[15]}`).sort()).toEqual([
       'kept 3',
       'kept 6',
@@ -217,13 +228,13 @@ describe('schedules from code', () => {
       if (time.getUTCMinutes() === 2) throw new Error('No report today.');
       return new LabelledJob(String(time.getUTCMinutes()));
     };
-    const bench = site.process([{ name, everySeconds: 60, missed: 'all', job: create }]);
-    await bench.fire();
+    const fixture = site.process([{ name, everySeconds: 60, missed: 'all', job: create }]);
+    await fixture.fire();
     site.advance(180);
-    await bench.fire();
-    await bench.work();
-    expect(bench.begun).toEqual(['1', '3']);
-    expect(bench.reported('schedule.failed')).toMatchObject([{ scheduledAt: '2026-06-01T00:02:00.000Z' }]);
+    await fixture.fire();
+    await fixture.work();
+    expect(fixture.begun).toEqual(['1', '3']);
+    expect(fixture.reported('schedule.failed')).toMatchObject([{ scheduledAt: '2026-06-01T00:02:00.000Z' }]);
   });
 
   it('can be run now from a process that does not declare them', async () => {
@@ -238,12 +249,12 @@ describe('schedules from code', () => {
   it('replace a run-time schedule of the same name, and cannot be replaced by one', async () => {
     const site = await timedSite(START);
     const other = (await site.create('runtime', { name, everySeconds: 10 }))();
-    const bench = (await site.create('code', { name, everySeconds: 60 }))();
+    const fixture = (await site.create('code', { name, everySeconds: 60 }))();
     site.advance(60);
-    expect([await other.fire(), await bench.fire()]).toEqual([[], iso('2026-06-01T00:01Z')]);
+    expect([await other.fire(), await fixture.fire()]).toEqual([[], iso('2026-06-01T00:01Z')]);
     const invalid = { code: 'INVALID_QUEUE_ARGUMENT' };
     await expect(other.schedules.upsert(name, { everySeconds: 5, job })).rejects.toMatchObject(invalid);
-    await expect(bench.schedules.remove(name)).rejects.toMatchObject(invalid);
+    await expect(fixture.schedules.remove(name)).rejects.toMatchObject(invalid);
     expect(await other.schedules.remove(name)).toBe(true);
   });
 });
@@ -251,31 +262,31 @@ describe('schedules from code', () => {
 describe('run-time schedules', () => {
   it('keep their due time when only the job changes, and start anew when the timing changes', async () => {
     const site = await timedSite(START);
-    const bench = (await site.create('runtime', { name, everySeconds: 60 }))();
+    const fixture = (await site.create('runtime', { name, everySeconds: 60 }))();
     site.advance(70);
-    await bench.schedules.upsert(name, { everySeconds: 60, job: new LabelledJob('changed') });
-    expect(await bench.fire()).toEqual(iso('2026-06-01T00:01Z'));
-    await bench.work();
-    expect(bench.begun).toEqual(['changed']);
+    await fixture.schedules.upsert(name, { everySeconds: 60, job: new LabelledJob('changed') });
+    expect(await fixture.fire()).toEqual(iso('2026-06-01T00:01Z'));
+    await fixture.work();
+    expect(fixture.begun).toEqual(['changed']);
     site.advance(110);
-    const changed = await bench.schedules.upsert(name, { cron: '*/2 * * * *', job });
-    expect([changed.nextRunAt, await bench.fire()]).toEqual([new Date('2026-06-01T00:04Z'), []]);
+    const changed = await fixture.schedules.upsert(name, { cron: '*/2 * * * *', job });
+    expect([changed.nextRunAt, await fixture.fire()]).toEqual([new Date('2026-06-01T00:04Z'), []]);
   });
 
   it('catch up with large jobs within the size limit of a record', async () => {
     const site = await timedSite(START);
     const sizes: number[] = [];
-    const bench = site.process([], (method, call, [writes]) => {
+    const fixture = site.process([], (method, call, [writes]) => {
       if (method === 'state.write') for (const { put } of writes as any[]) sizes.push(put?.value.length ?? 0);
       return call();
     });
     const options = { everySeconds: 1, missed: 'all' } as const;
-    await bench.schedules.upsert(name, { ...options, job: new LabelledJob('"'.repeat(125_000)) });
+    await fixture.schedules.upsert(name, { ...options, job: new LabelledJob('"'.repeat(125_000)) });
     site.advance(7);
-    expect(await bench.fire()).toHaveLength(7);
+    expect(await fixture.fire()).toHaveLength(7);
     expect(Math.max(...sizes)).toBeLessThan(1_024 * 1_024);
     await expect(
-      bench.schedules.upsert(name, { ...options, job: new LabelledJob('x'.repeat(300_000)) }),
+      fixture.schedules.upsert(name, { ...options, job: new LabelledJob('x'.repeat(300_000)) }),
     ).rejects.toMatchObject({ code: 'UNSERIALIZABLE_JOB' });
   });
 
@@ -286,10 +297,10 @@ describe('run-time schedules', () => {
       Array.from({ length: 500 }, (_, n) => schedules.upsert(`s${n}`, { everySeconds: 60, job })),
     );
     const calls: string[] = [];
-    const bench = site.process([], (method, call) => (calls.push(method), call()));
-    await bench.fire();
+    const fixture = site.process([], (method, call) => (calls.push(method), call()));
+    await fixture.fire();
     expect(calls).toEqual(['state.claimDue']);
     site.advance(60);
-    expect(await bench.fire()).toHaveLength(500);
+    expect(await fixture.fire()).toHaveLength(500);
   });
 });

@@ -2,8 +2,8 @@
 import { setTimeout } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import { sql } from '../../lib/sql.js';
-import { testBackendContext } from '../support/';
-import { FeatureBench } from '../support/feature-bench.js';
+import { testBackendContext } from '../../lib/testing.js';
+import { FeatureFixture } from '../support/feature-fixture.js';
 import { waitFor } from '../support/eventually.js';
 import { ProcessFixture } from '../support/processes/process-fixture.js';
 import type { WorkerProcess } from '../support/processes/worker-process.js';
@@ -41,7 +41,7 @@ it(
 
     const backend = await sql({ connection: fixture.connection })(testBackendContext());
     onTestFinished(() => backend.close());
-    const { queue } = new FeatureBench({ jobs: backend, state: backend });
+    const { queue } = new FeatureFixture({ jobs: backend, state: backend });
     const runsInMinute = () =>
       fixture.lines('started').filter(({ at }) => Number(at) > since && Number(at) <= since + 60_000);
     await waitFor('60 due times', () => new Set(runsInMinute().map(({ at }) => at)).size === 60);

@@ -6,15 +6,15 @@ import {
   type ScheduleReport,
   schedulerOf,
 } from '../../lib/schedules/index.js';
-import { FeatureBench, type Interceptor, memoryServers, type Servers } from '../support/feature-bench.js';
-import { LabelledJob } from '../support/worker-bench.js';
+import { FeatureFixture, type Interceptor, memoryServers, type Servers } from '../support/feature-fixture.js';
+import { LabelledJob } from '../support/worker/worker-fixture.js';
 
 export type Declared = Omit<ScheduleDeclaration, 'job'> & Partial<ScheduleDeclaration>;
 
 export const job = new LabelledJob('tick');
 
 /** Stands for one process, with the schedules that its code declares. */
-export class ScheduleBench extends FeatureBench {
+export class ScheduleFixture extends FeatureFixture {
   readonly schedules = new QueueSchedules(this.queue);
   readonly scheduler = schedulerOf(this.connection);
   readonly reports: ScheduleReport[] = [];
@@ -51,7 +51,7 @@ export async function timedSite(start: string) {
   let now = Date.parse(start);
   const servers = await memoryServers({ clock: { now: () => now } });
   const process = (declared?: readonly Declared[], intercept?: Interceptor) =>
-    new ScheduleBench(servers, declared, intercept);
+    new ScheduleFixture(servers, declared, intercept);
   return {
     servers,
     process,
