@@ -1,11 +1,11 @@
-import {
-  type FeatureSettings,
-  type JobBody,
-  type NewJob,
-  type QueueBackend,
-  type QueuedJob,
-  type StateOutcome,
-  type StoreOutcome,
+import type {
+  FeatureSettings,
+  JobBody,
+  NewJob,
+  QueueBackend,
+  QueuedJob,
+  StateOutcome,
+  StoreOutcome,
 } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import { failureOf } from '../failure-of.js';

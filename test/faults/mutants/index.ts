@@ -9,6 +9,7 @@ import { redisMutants } from './redis.mutants.js';
 import { sqlMutants } from './sql.mutants.js';
 import { sqliteMutants } from './sqlite.mutants.js';
 import { sqsMutants } from './sqs.mutants.js';
+import { trackingMutants } from './tracking.mutants.js';
 import { workerMutants } from './worker.mutants.js';
 
 /** Deliberate, realistic bugs in the library, one per mutant. */
@@ -24,4 +25,5 @@ export const sourceMutants: SourceMutants = {
   ...clockMutants,
   ...queueMutants,
   ...workerMutants,
+  ...trackingMutants,
 };

@@ -149,7 +149,7 @@ describe('the option track', () => {
         return call();
       },
     });
-    await queue.pushMany(Array(2).fill({ job: job(), uniqueKey: 'k' }));
+    await queue.pushMany([job(), job()].map((each) => ({ job: each, uniqueKey: 'k' })));
     expect(await Promise.all(ids.map((id) => queue.job(id).status()))).toMatchObject([
       { state: 'waiting' },
       null,

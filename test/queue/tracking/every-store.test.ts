@@ -74,7 +74,8 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
       });
     }
     expect([...new Set(states)]).toEqual(['waiting', 'running', 'succeeded']);
-    expect([await early, await job.result()]).toEqual(Array(2).fill({ url: '/export/ü😀\0.csv' }));
+    for (const result of [await early, await job.result()])
+      expect(result).toEqual({ url: '/export/ü😀\0.csv' });
     const status = await job.status();
     expect(status).toMatchObject({ attempts: 1, progress: 100, error: null, pushedAt: waiting?.pushedAt });
     expect(status?.finishedAt?.getTime()).toBeGreaterThanOrEqual(status?.startedAt?.getTime() as number);
@@ -119,20 +120,19 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
     const first = queue.job(ids[0] as string);
     expect([await first.cancel(), await first.cancel()]).toEqual([true, false]);
     const { begun } = worker(() => undefined);
-    expect(await results).toMatchObject(Array(2).fill({ reason: { code: 'JOB_CANCELLED' } }));
+    expect(await results).toMatchObject(ids.map(() => ({ reason: { code: 'JOB_CANCELLED' } })));
     await waitFor('the history', async () => (await admin.history.counts(name)).cancelled === 2);
     expect(begun).toEqual([]);
   });
 
-  if (!isBroker)
-    it.concurrent('wake their waiters when they are removed by id', async (context) => {
-      const { name, push, admin, queue } = open(context);
-      const job = await push('later', { delaySeconds: 60 });
-      const result = job.result().catch((error: unknown) => error);
-      expect(await new FeatureFixture(servers).admin.browse.remove(name, job.id)).toBe(true);
-      expect(await result).toMatchObject({ code: 'JOB_CANCELLED' });
-      expect([await queue.size(name), (await admin.history.counts(name)).cancelled]).toEqual([0, 1]);
-    });
+  it.runIf(!isBroker).concurrent('wake their waiters when they are removed by id', async (context) => {
+    const { name, push, admin, queue } = open(context);
+    const job = await push('later', { delaySeconds: 60 });
+    const result = job.result().catch((error: unknown) => error);
+    expect(await new FeatureFixture(servers).admin.browse.remove(name, job.id)).toBe(true);
+    expect(await result).toMatchObject({ code: 'JOB_CANCELLED' });
+    expect([await queue.size(name), (await admin.history.counts(name)).cancelled]).toEqual([0, 1]);
+  });
 
   it.concurrent('abort when another process cancels them, and are not retried', async (context) => {
     const { name, push, worker, admin } = open(context);

@@ -44,7 +44,10 @@ function cases(openMigrated: () => Promise<MikroORM>): void {
   it('commits the record with the job, and none for a duplicate', async () => {
     const { em, queue, states } = await open('own');
     await em.transactional((transaction) =>
-      queue.pushMany(Array(2).fill({ job: job(), uniqueKey: 'k' }), { transaction }),
+      queue.pushMany(
+        [job(), job()].map((each) => ({ job: each, uniqueKey: 'k' })),
+        { transaction },
+      ),
     );
     expect(await states()).toEqual(['waiting', undefined]);
   });
