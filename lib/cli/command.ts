@@ -7,7 +7,7 @@ import {
 } from '../contract/index.js';
 import type { OptionTable, Settings } from '../module/configuration/option.js';
 import { exitCodeOf as workerExitCodeOf } from '../module/worker/run-worker.js';
-import type { Queue } from '../queue/index.js';
+import type { Queue, QueueConnection } from '../queue/index.js';
 import type { Terminal } from './terminal.js';
 
 /** 0 is success and 1 is a rejection. The others come from BSD's sysexits: usage, server unavailable and internal error. */
@@ -16,8 +16,20 @@ export type ExitCode = 0 | 1 | 64 | 69 | 70;
 export interface CommandContext {
   readonly terminal: Terminal;
   readonly connections: {
-    /** Opens a connection without contacting its server. Defaults to `--connection`, then `QUEUE_CONNECTION_NAME`. */
-    open(name?: string, warn?: (message: string) => void): Promise<Queue>;
+    /** Opens the selected connection and its state store, without contacting their servers. */
+    open(): Promise<Queue>;
+    /**
+     * Opens a connection without its state store, so that a problem of the store does not block the command. Defaults to
+     * `--connection`, then `QUEUE_CONNECTION_NAME`.
+     */
+    openJobs(name?: string, warn?: (message: string) => void): Promise<Queue>;
+    /** Gives a connection its state store. Returns the connection whose server that is, or null if it is off. */
+    openStateStore(
+      connection: QueueConnection,
+      warn?: (message: string) => void,
+    ): Promise<QueueConnection | null>;
+    /** Links the connections whose state store is `holder`, which then reports the schema that they need. */
+    linkUsersOf(holder: QueueConnection): Promise<void>;
     /** Names the file or the variables that the connections come from. */
     origin(): string;
   };

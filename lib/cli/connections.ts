@@ -32,24 +32,33 @@ export class Connections {
     this.#options = options;
   }
 
-  async open(name = this.#selected(), warn = this.#options.warn): Promise<Queue> {
-    const { config, environment, folder } = this.#options;
-    this.#factories ??= config === undefined ? this.#fromEnvironment() : await readConfigFile(config, folder);
-    const factory = this.#factories[name];
-    if (factory === undefined) {
-      const advice =
-        config === undefined ? `QUEUE_CONNECTIONS.${dotEnvAdvice(environment, this.#reader)}` : `${config}.`;
-      throw new QueueConfigurationException(
-        `There is no connection "${name}". Use one of ${quoted(Object.keys(this.#factories))}, or add it to ${advice}`,
-      );
-    }
-    const backend: unknown = await factory(backendContext(name, warn));
-    assertBackend(name, backend);
-    const connection = new QueueConnection({ name, backend, reporter: { warn, error: warn } });
-    this.#directory.add(connection);
+  async open(): Promise<Queue> {
+    const queue = await this.openJobs();
+    await this.openStateStore(queue.connection);
+    return queue;
+  }
+
+  async openJobs(name = this.#selected(), warn = this.#options.warn): Promise<Queue> {
+    const connection = await this.#create(name, warn);
     assertShared(connection);
-    if (name === DEFAULT_CONNECTION && config === undefined) this.#warnOfMikroOrm(warn);
     return new Queue(connection, this.#directory);
+  }
+
+  async openStateStore(
+    connection: QueueConnection,
+    warn = this.#options.warn,
+  ): Promise<QueueConnection | null> {
+    const name = connection.stateStoreName;
+    if (name !== null && Object.hasOwn(await this.#readFactories(), name)) await this.#create(name, warn);
+    return this.#directory.linkStateStore(connection);
+  }
+
+  async linkUsersOf(holder: QueueConnection): Promise<void> {
+    for (const name of Object.keys(await this.#readFactories())) {
+      // The command is about one connection, so another that it cannot open is not its concern.
+      const connection = await this.#create(name, () => undefined).catch(() => null);
+      if (connection?.stateStoreName === holder.name) connection.useStateStore(holder);
+    }
   }
 
   origin(): string {
@@ -59,6 +68,33 @@ export class Connections {
 
   async close(): Promise<void> {
     await Promise.allSettled(this.#directory.all().map(({ backend }) => backend.close()));
+  }
+
+  async #readFactories(): Promise<ConnectionFactories> {
+    const { config, folder } = this.#options;
+    this.#factories ??= config === undefined ? this.#fromEnvironment() : await readConfigFile(config, folder);
+    return this.#factories;
+  }
+
+  async #create(name: string, warn: (message: string) => void): Promise<QueueConnection> {
+    const opened = this.#directory.all().find((connection) => connection.name === name);
+    if (opened !== undefined) return opened;
+    const { config, environment } = this.#options;
+    const factories = await this.#readFactories();
+    const factory = factories[name];
+    if (factory === undefined) {
+      const advice =
+        config === undefined ? `QUEUE_CONNECTIONS.${dotEnvAdvice(environment, this.#reader)}` : `${config}.`;
+      throw new QueueConfigurationException(
+        `There is no connection "${name}". Use one of ${quoted(Object.keys(factories))}, or add it to ${advice}`,
+      );
+    }
+    const backend: unknown = await factory(backendContext(name, warn));
+    assertBackend(name, backend);
+    const connection = new QueueConnection({ name, backend, reporter: { warn, error: warn } });
+    this.#directory.add(connection);
+    if (name === DEFAULT_CONNECTION && config === undefined) this.#warnOfMikroOrm(warn);
+    return connection;
   }
 
   get #reader() {

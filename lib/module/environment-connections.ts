@@ -1,7 +1,12 @@
 import type { ModulesContainer } from '@nestjs/core';
 import { memory } from '../backends/memory/memory.js';
 import { sync } from '../backends/sync/sync.js';
-import { type BackendFactory, QueueConfigurationException, QueueException } from '../contract/index.js';
+import {
+  type BackendFactory,
+  type FeatureOptions,
+  QueueConfigurationException,
+  QueueException,
+} from '../contract/index.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { RABBITMQ_OPTIONS, SQS_LEASE, SQS_OPTIONS } from './configuration/broker-variables.js';
 import { CONNECTION_OPTIONS } from './configuration/connection-options.js';
@@ -159,37 +164,59 @@ export function readConnection(variables: Variables, reader: EnvironmentReader, 
   const prefix = readInherited(variables, CONNECTION_OPTIONS.prefix);
   const lease = leaseSeconds === undefined ? {} : { leaseSeconds };
   const queuePrefix = prefix === undefined ? {} : { queuePrefix: prefix };
+  const features = readFeatures(variables);
   if (backend !== 'sql') warnOfDefaultServer(variables, reader, warn);
   switch (backend) {
     case 'sync':
     case 'memory':
-      return { backend, options: lease };
+      return { backend, options: { ...features, ...lease } };
     case 'sql': {
       const database = readDatabase(variables, reader.hasMikroOrm, warn);
       const hasDatabase = 'url' in database || 'connection' in database || reader.hasMikroOrm;
       if (!hasDatabase) reportMissingDatabase(variables, reader, warn);
       return {
         backend,
-        options: { ...database, ...lease, ...(prefix !== undefined && { tablePrefix: prefix }) },
+        options: { ...features, ...database, ...lease, ...(prefix !== undefined && { tablePrefix: prefix }) },
       };
     }
     case 'redis':
       return {
         backend,
-        options: { ...readRedis(variables), ...lease, ...(prefix !== undefined && { prefix }) },
+        options: { ...features, ...readRedis(variables), ...lease, ...(prefix !== undefined && { prefix }) },
       };
     case 'rabbitmq':
       // There is no lease, because a delivery lasts as long as its channel.
       return {
         backend,
-        options: { ...queuePrefix, ...variables.readAll(RABBITMQ_OPTIONS, RABBITMQ_OPTIONS.url) },
+        options: {
+          ...features,
+          ...queuePrefix,
+          ...variables.readAll(RABBITMQ_OPTIONS, RABBITMQ_OPTIONS.url),
+        },
       };
     case 'sqs':
       return {
         backend,
-        options: { ...queuePrefix, ...variables.readAll(SQS_OPTIONS, SQS_OPTIONS.endpoint), ...lease },
+        options: {
+          ...features,
+          ...queuePrefix,
+          ...variables.readAll(SQS_OPTIONS, SQS_OPTIONS.endpoint),
+          ...lease,
+        },
       };
   }
+}
+
+/** Only the history limits are inherited. A store that suits one connection may be impossible for another. */
+function readFeatures(variables: Variables): FeatureOptions {
+  const { stateStore, track, historyMaxAgeSeconds, historyMaxCount } = CONNECTION_OPTIONS;
+  const maxAgeSeconds = readInherited(variables, historyMaxAgeSeconds);
+  const maxCount = readInherited(variables, historyMaxCount);
+  const history = {
+    ...(maxAgeSeconds !== undefined && { maxAgeSeconds }),
+    ...(maxCount !== undefined && { maxCount }),
+  };
+  return { ...variables.readAll({ stateStore, track }), ...(Object.keys(history).length > 0 && { history }) };
 }
 
 /** Reads a variable that a named connection inherits from the default one, unless it has its own. */

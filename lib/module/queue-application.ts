@@ -95,8 +95,8 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
   /** Runs after every `onModuleDestroy`, which may still push, and before the application's databases close. */
   async beforeApplicationShutdown(): Promise<void> {
     for (const stop of this.#stopObserving) stop();
-    for (const { name, backend, tracker } of this.connections.all()) {
-      tracker.close();
+    for (const { tracker } of this.connections.all()) tracker.close();
+    for (const { name, backend } of this.connections.inClosingOrder()) {
       try {
         await backend.close();
       } catch (error) {

@@ -109,7 +109,7 @@ export class QueueConnection implements ObservedConnection {
     const invalid = (problem: string): Error =>
       new QueueConfigurationException(
         `The state store of ${this.description} cannot be ${description}, because ${problem}. ` +
-          'Set stateStore to the name of a SQL or Redis connection.',
+          `Set stateStore or ${stateStoreVariable(this.name)} to the name of a SQL or Redis connection.`,
       );
     if (!hasStateStore(backend)) throw invalid('that backend cannot hold state');
     if (this.backend.capabilities.durable && !backend.capabilities.durable)
@@ -129,7 +129,7 @@ export class QueueConnection implements ObservedConnection {
     const value = hasStateStore(this.backend) ? 'true' : "'<name of a SQL or Redis connection>'";
     throw new QueueConfigurationException(
       `${feature} needs a state store, but ${this.description} has none. Add \`stateStore: ${value}\` to its options, ` +
-        'or set QUEUE_STATE_STORE if the environment configures it.',
+        `or set ${stateStoreVariable(this.name)} if the environment configures it.`,
     );
   }
 
@@ -211,6 +211,11 @@ export class QueueConnection implements ObservedConnection {
   }
 }
 
+function stateStoreVariable(connection: string): string {
+  const word = connection === DEFAULT_CONNECTION ? '' : `${connection.toUpperCase().replaceAll('-', '_')}_`;
+  return `QUEUE_${word}STATE_STORE`;
+}
+
 /** The connections of one application, by name. */
 export class ConnectionDirectory {
   readonly #connections = new Map<string, QueueConnection>();
@@ -231,18 +236,31 @@ export class ConnectionDirectory {
 
   /** Gives each connection the state store that it names. Call this after all connections were added. */
   linkStateStores(): void {
-    for (const connection of this.all()) {
-      const name = connection.stateStoreName;
-      if (name === null && connection.settings.track) connection.state('The option `track`');
-      if (name === null) continue;
-      const holder = this.#connections.get(name);
-      if (holder === undefined) {
-        throw new QueueConfigurationException(
-          `The stateStore of ${connection.description} is "${name}", but there is no such connection. Add it, or correct the name.`,
-        );
-      }
-      connection.useStateStore(holder);
+    for (const connection of this.all()) this.linkStateStore(connection);
+  }
+
+  /** Returns the connection whose server is the state store, or null if it is off. */
+  linkStateStore(connection: QueueConnection): QueueConnection | null {
+    const name = connection.stateStoreName;
+    if (name === null && connection.settings.track) connection.state('The option `track`');
+    if (name === null) return null;
+    const holder = this.#connections.get(name);
+    if (holder === undefined) {
+      throw new QueueConfigurationException(
+        `The state store of ${connection.description} is "${name}", but there is no such connection. Add it, or correct ` +
+          `stateStore or ${stateStoreVariable(connection.name)}.`,
+      );
     }
+    connection.useStateStore(holder);
+    return holder;
+  }
+
+  /** The state store of another connection comes last, because a push that is still in flight may write to it. */
+  inClosingOrder(): readonly QueueConnection[] {
+    const all = this.all();
+    const isStore = ({ name }: QueueConnection): boolean =>
+      all.some((other) => other.name !== name && other.stateStoreName === name);
+    return all.toSorted((a, b) => Number(isStore(a)) - Number(isStore(b)));
   }
 
   all(): readonly QueueConnection[] {

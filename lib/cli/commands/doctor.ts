@@ -10,8 +10,8 @@ import {
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { SECONDS } from '../../module/configuration/option.js';
-import type { Queue } from '../../queue/index.js';
-import { command, type ExitCode, exitCodeOf } from '../command.js';
+import type { Queue, QueueConnection } from '../../queue/index.js';
+import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
 import { CONNECTION, queuesOption } from '../options.js';
 import { countQueues, type NamedCounts, waitingJobs } from '../queue-counts.js';
 import { formatAge, formatJobs, formatTable } from '../terminal.js';
@@ -41,15 +41,18 @@ export const doctorCommand = command({
   },
   async run({ queues, waitedSeconds, observeSeconds }, { terminal, connections }) {
     const warnings: string[] = [];
-    const queue = await connections.open(undefined, (message) => warnings.push(message));
+    const warn = (message: string): void => void warnings.push(message);
+    const queue = await connections.openJobs(undefined, warn);
     const { backend, name } = queue.connection;
     const server = await checkServer(backend, queues ?? []);
+    const store = await checkStateStore(queue.connection, connections, warn, server);
     // The diagnosis may repeat a warning, and then it also has a fix.
     const isNew = (warning: string): boolean =>
       !server.findings.some(({ message }) => warning.includes(message));
     const findings = [
       finding('connection', 'ok', `"${name}" uses ${backend.driver}, configured by ${connections.origin()}`),
       ...server.findings,
+      ...store.findings,
       ...warnings.filter(isNew).map((warning) => finding('server', 'warning', warning)),
     ];
     if (server.exitCode === 0) {
@@ -58,10 +61,14 @@ export const doctorCommand = command({
     }
     terminal.printJson({ connection: name, findings });
     terminal.print(formatTable(findings.flatMap(rowsOf)));
-    if (server.exitCode !== 0) return server.exitCode;
-    return findings.some(({ level }) => level === 'problem') ? 1 : 0;
+    return server.exitCode || store.exitCode || (findings.some(({ level }) => level === 'problem') ? 1 : 0);
   },
 });
+
+interface Check {
+  readonly findings: readonly Finding[];
+  readonly exitCode: ExitCode;
+}
 
 function finding(topic: string, level: FindingLevel, message: string, fix: string | null = null): Finding {
   return { topic, level, message, mend: fix };
@@ -85,10 +92,7 @@ function errorFinding(topic: string, error: unknown): Finding {
   return finding(topic, 'problem', error.message, `see ${error.code} in docs/errors.md`);
 }
 
-async function checkServer(
-  backend: QueueBackend,
-  queues: readonly string[],
-): Promise<{ findings: readonly Finding[]; exitCode: ExitCode }> {
+async function checkServer(backend: QueueBackend, queues: readonly string[]): Promise<Check> {
   try {
     const start = performance.now();
     await backend.connect();
@@ -100,6 +104,35 @@ async function checkServer(
     // For this command, an outdated schema is a finding and not a usage error.
     const exitCode = error instanceof SchemaOutdatedException ? 1 : exitCodeOf(error);
     return { findings: [errorFinding('server', error)], exitCode };
+  }
+}
+
+/** Checks that the state store is valid, reachable and migrated. Another server is also checked for its own problems. */
+async function checkStateStore(
+  connection: QueueConnection,
+  connections: CommandContext['connections'],
+  warn: (message: string) => void,
+  server: Check,
+): Promise<Check> {
+  const topic = 'state store';
+  try {
+    const holder = await connections.openStateStore(connection, warn);
+    if (holder === null || (holder === connection && server.exitCode !== 0))
+      return { findings: [], exitCode: 0 };
+    await connection.state('doctor').store.connect();
+    const { backend, description } = holder;
+    const diagnosis = holder !== connection && canDiagnose(backend) ? await backend.diagnose([]) : [];
+    const problems = diagnosis.filter(({ level }) => level !== 'ok').map((each) => ({ ...each, topic }));
+    return { findings: [finding(topic, 'ok', `is ready on ${description}`), ...problems], exitCode: 0 };
+  } catch (error) {
+    const found = { ...errorFinding(topic, error), topic };
+    if (error instanceof SchemaOutdatedException) {
+      return {
+        findings: [{ ...found, mend: `${found.mend} --connection=${connection.stateStoreName}` }],
+        exitCode: 1,
+      };
+    }
+    return { findings: [found], exitCode: exitCodeOf(error) === 69 ? 69 : 1 };
   }
 }
 

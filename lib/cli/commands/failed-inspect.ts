@@ -53,7 +53,7 @@ export const failedListCommand = command({
   async run({ queues, limit, start }, { terminal, connections }) {
     const hasSeveralQueues = queues !== undefined && queues.length > 1;
     if (start !== undefined && hasSeveralQueues) throw usageError('--cursor works with only one --queue.');
-    const queue = await connections.open();
+    const queue = await connections.openJobs();
     const { failed } = new QueueAdmin(queue);
     assertQueueNamed(queue, queues);
     const jobs: FailedReport[] = [];
@@ -96,7 +96,7 @@ export const failedShowCommand = command({
   },
   async run({ queue: name, ids, showArgs }, { terminal, connections }) {
     const wanted = required('id', ids);
-    const queue = await connections.open();
+    const queue = await connections.openJobs();
     const { failed } = new QueueAdmin(queue);
     assertQueueNamed(queue, name);
     const jobs: object[] = [];

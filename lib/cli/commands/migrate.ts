@@ -1,7 +1,8 @@
 import { canMigrate } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { SWITCH } from '../../module/configuration/option.js';
-import { command, CommandRefusedException } from '../command.js';
+import type { QueueConnection } from '../../queue/index.js';
+import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { CONNECTION } from '../options.js';
 
 export const migrateCommand = command({
@@ -20,14 +21,17 @@ export const migrateCommand = command({
     },
     sql: { ...SWITCH, flag: 'sql', summary: 'Change nothing, and print the pending SQL statements.' },
   },
-  async run({ check, sql }, { terminal, connections }) {
+  async run({ check, sql }, context) {
+    const { terminal, connections } = context;
     if (check && sql) throw usageError('--check and --sql cannot be used together.');
-    const { name: connection, backend } = (await connections.open()).connection;
+    const target = await connectionWithTables(context);
+    const { name: connection, backend } = target;
     if (!canMigrate(backend)) {
       throw new CommandRefusedException(
         `There is nothing to migrate, because the ${backend.driver} backend of the connection "${connection}" has no tables.`,
       );
     }
+    if (check || sql) await connections.linkUsersOf(target);
     const { present, needed, statements } = await backend.schemaState();
     if (sql) {
       terminal.printJson({ statements });
@@ -47,6 +51,22 @@ export const migrateCommand = command({
     return 0;
   },
 });
+
+/** Returns the selected connection, or its state store if only that has tables. */
+async function connectionWithTables({ connections, terminal }: CommandContext): Promise<QueueConnection> {
+  const { connection } = await connections.openJobs();
+  const { name, backend, stateStoreName } = connection;
+  if (stateStoreName === null || stateStoreName === name) return connection;
+  if (canMigrate(backend)) {
+    terminal.note(
+      `The state store of "${name}" is the connection "${stateStoreName}". If that uses SQL, repeat this command with ` +
+        `--connection=${stateStoreName}.`,
+    );
+    return connection;
+  }
+  const store = await connections.openStateStore(connection);
+  return store !== null && canMigrate(store.backend) ? store : connection;
+}
 
 function describeState(present: number, needed: number): string {
   if (present >= needed) return `the tables are up to date (version ${present})`;

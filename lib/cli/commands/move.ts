@@ -31,8 +31,8 @@ export const moveCommand = command({
     if (required('from', from) === required('to', to)) {
       throw usageError(`--from and --to must be different connections, but both are "${to}".`);
     }
-    const source = await connections.open(from);
-    const destination = (await connections.open(to)).connection.backend;
+    const source = await connections.openJobs(from);
+    const destination = (await connections.openJobs(to)).connection.backend;
     if (await isSameStore(source.connection.backend, destination)) {
       throw new CommandRefusedException(
         `The connections "${from}" and "${to}" store their jobs in the same place. Nothing was changed.`,

@@ -28,7 +28,7 @@ async function pauseOrResume(
   { terminal, connections }: CommandContext,
 ): Promise<0> {
   const state = action === 'pause' ? 'paused' : 'resumed';
-  const queue = await connections.open();
+  const queue = await connections.openJobs();
   const admin = new QueueAdmin(queue);
   for (const name of names) {
     await admin[action](name);
@@ -45,7 +45,7 @@ export const clearCommand = command({
   options: { ...options, force: FORCE },
   async run({ queues, force }, { terminal, connections, stop }) {
     const names = required('queue', queues);
-    const queue = await connections.open();
+    const queue = await connections.openJobs();
     const clearable = new ClearableQueue(queue);
     const rows = await countQueues(queue, names);
     if (!force) {

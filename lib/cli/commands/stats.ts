@@ -53,7 +53,7 @@ export const statsCommand = command({
     if (!watch && (interval ?? rounds) !== undefined) {
       throw usageError(`--${interval === undefined ? 'rounds' : 'interval'} works only with --watch.`);
     }
-    const queue = await connections.open();
+    const queue = await connections.openJobs();
     if (!watch) {
       const { queues: rows, total } = sampleOf(await countQueues(queue, queues));
       terminal.printJson({ connection: queue.name, queues: rows, total });

@@ -1,5 +1,5 @@
-import { NAME_PATTERN } from '../../contract/index.js';
-import { choiceOf, listOf, matching, type OptionTable, SECONDS } from './option.js';
+import { FEATURE_OPTIONS, NAME_PATTERN } from '../../contract/index.js';
+import { choiceOf, COUNT, listOf, matching, type OptionTable, SECONDS, TRUE_OR_FALSE } from './option.js';
 
 /** The SQL databases, each with its other usual names. */
 export const DATABASE_SPELLINGS = {
@@ -44,5 +44,31 @@ export const CONNECTION_OPTIONS = {
     summary:
       'Prefix for tables, keys and queues, up to 32 characters. Use one per application and environment.',
     defaultText: 'depends on the backend',
+  },
+  stateStore: {
+    ...TRUE_OR_FALSE,
+    schema: FEATURE_OPTIONS.stateStore.wrapped,
+    variable: 'QUEUE_<NAME>_STATE_STORE',
+    summary:
+      "Where job status and schedules are kept: `true` for the connection's own server, or the name of another connection.",
+    defaultText: 'false',
+  },
+  track: {
+    ...TRUE_OR_FALSE,
+    variable: 'QUEUE_<NAME>_TRACK',
+    summary: 'Track every job of the connection. It needs a state store.',
+    defaultText: 'false',
+  },
+  historyMaxAgeSeconds: {
+    ...SECONDS,
+    variable: 'QUEUE_<NAME>_HISTORY_MAX_AGE_SECONDS',
+    summary: 'How many seconds the status of a finished job is kept.',
+    defaultText: '86400',
+  },
+  historyMaxCount: {
+    ...COUNT,
+    variable: 'QUEUE_<NAME>_HISTORY_MAX_COUNT',
+    summary: 'How many finished jobs are kept for each queue and final state.',
+    defaultText: '10000',
   },
 } satisfies OptionTable;
