@@ -2,9 +2,12 @@ import { clockFinding, type Finding } from '../../contract/index.js';
 import { DURABILITY, ok } from './dialects/findings.js';
 import { all, first, run } from './dialects/statement.js';
 import { schemaState } from './migrate.js';
+import { STATE_SCHEMA_VERSION } from './migrations.js';
 import { StatementFailed, translateError } from './server-errors.js';
 import type { SqlClient } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
+import { probeStateTable } from './state/sql-state-store.js';
+import { STATE_PERMISSIONS } from './state/state-dialect.js';
 
 /** The permissions of each role in docs/sql.md. Each statement touches no row, but fails without the permission. */
 const PERMISSIONS = [
@@ -18,6 +21,8 @@ const PERMISSIONS = [
   { role: 'operate', action: 'insert', table: 'paused_queues', statement: 'mayInsertPaused' },
   { role: 'operate', action: 'delete', table: 'paused_queues', statement: 'mayDeletePaused' },
 ] as const;
+
+const GRANT = "grant the permissions that docs/sql.md lists for the user's role, unless the user is meant to be limited";
 
 /** Checks the tables, the user's permissions, the server's settings and its clock. */
 export async function diagnoseSql(
@@ -34,6 +39,7 @@ export async function diagnoseSql(
     return [
       ok('schema', message),
       await checkGrants(client, settings.tables.prefix),
+      ...(needed < STATE_SCHEMA_VERSION ? [] : [await checkStateGrants(client, settings.tables.prefix)]),
       ...(await checkServer(client)),
     ];
   } catch (error) {
@@ -62,7 +68,21 @@ async function checkGrants(client: SqlClient, prefix: string): Promise<Finding> 
     topic: 'grants',
     level: roles.size === 0 ? 'problem' : 'warning',
     message: `${allowed}; missing permissions: ${list}`,
-    mend: "grant the permissions that docs/sql.md lists for the user's role, unless the user is meant to be limited",
+    mend: GRANT,
+  };
+}
+
+async function checkStateGrants(client: SqlClient, prefix: string): Promise<Finding> {
+  const missing: string[] = [];
+  for (const action of STATE_PERMISSIONS) {
+    if (!(await isAllowed(probeStateTable(client, action)))) missing.push(action);
+  }
+  if (missing.length === 0) return ok('grants', 'the user may use the state store');
+  return {
+    topic: 'grants',
+    level: missing.includes('select') ? 'problem' : 'warning',
+    message: `missing permissions for the state store: ${missing.join(', ')} on ${prefix}state_records`,
+    mend: GRANT,
   };
 }
 

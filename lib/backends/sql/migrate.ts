@@ -4,7 +4,7 @@ import {
   type SchemaState,
 } from '../../contract/index.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
-import { pendingStatements, SCHEMA_VERSION } from './migrations.js';
+import { JOBS_SCHEMA_VERSION, pendingStatements, SCHEMA_VERSION, STATE_SCHEMA_VERSION } from './migrations.js';
 import { databaseSource, type SourceContext } from './open-database.js';
 import { StatementFailed, translateError } from './server-errors.js';
 import { SqlClient } from './sql-client.js';
@@ -15,6 +15,7 @@ import {
   sqlSettings,
   unknownSqlOptions,
 } from './sql.options.js';
+import { probeStateTable } from './state/sql-state-store.js';
 
 /**
  * Where the tables go. Pass the same values as to `sql()`.
@@ -37,6 +38,9 @@ const MIGRATION_SETTINGS = {
  * Creates the queue's tables or brings them up to date, and returns their version. It is safe to call at every start, and
  * from several processes at once. `database` is `{ url }`, `{ pool }`, a MikroORM, or the `connection` option of `sql()`.
  *
+ * Only the state store needs version 2. If the tables have version 1 and the user may not create tables, it emits a warning
+ * and returns 1.
+ *
  * Rejects with a `QueueServerException` if the database cannot be reached or stays locked, and with a
  * `QueueConfigurationException` if the schema does not exist.
  *
@@ -52,7 +56,7 @@ export async function migrateSqlQueue(
   // No application is running here, so there is no logger and no provider.
   const context = { warn: (message: string) => process.emitWarning(message) } as SourceContext;
   for (const warning of [...settings.warnings, ...unknownSqlOptions(owner, options)]) context.warn(warning);
-  return migrateTables(settings, context);
+  return migrateTables(settings, context, JOBS_SCHEMA_VERSION);
 }
 
 function sourceOptions(database: Parameters<typeof migrateSqlQueue>[0]): SqlOptions {
@@ -62,20 +66,31 @@ function sourceOptions(database: Parameters<typeof migrateSqlQueue>[0]): SqlOpti
 }
 
 /** Applies the pending migrations over a separate connection, and returns the version of the tables. */
-export async function migrateTables(settings: SqlSettings, context: SourceContext): Promise<number> {
+export async function migrateTables(settings: SqlSettings, context: SourceContext, needed: number): Promise<number> {
   const source = await databaseSource({ ...settings, ...MIGRATION_SETTINGS }, context, true);
   const client = new SqlClient(source, MIGRATION_SETTINGS);
+  let present = 0;
   try {
     const { tables } = await client.database();
+    const { wasDropped } = await findTables(client);
     return await client.session((session, dialect) =>
       dialect.exclusively(session, async () => {
-        const present = await dialect.presentVersion(session);
+        present = wasDropped ? JOBS_SCHEMA_VERSION : await dialect.presentVersion(session);
         for (const sql of pendingStatements(dialect.name, tables, present)) await session.run(sql);
         return Math.max(present, SCHEMA_VERSION);
       }),
     );
   } catch (error) {
-    if (!(error instanceof StatementFailed && error.kind === 'schema'))
+    const kind = error instanceof StatementFailed ? error.kind : null;
+    // An application may migrate at every start as a limited user. A migration that it does not need must not stop it.
+    if (present >= needed && kind === 'forbidden') {
+      context.warn(
+        `The queue's tables stay at version ${present}, because this database user may not create tables. Only the state ` +
+          `store needs version ${SCHEMA_VERSION}. To get it, run \`npx kinetis-queue migrate\` as the owner of the tables.`,
+      );
+      return present;
+    }
+    if (!(error instanceof StatementFailed && kind === 'schema'))
       throw translateError(error, 'migrateSqlQueue()');
     // The usual translation would advise a migration.
     const schema = client.opened?.tables.schema;
@@ -89,6 +104,19 @@ export async function migrateTables(settings: SqlSettings, context: SourceContex
   }
 }
 
+/** An ORM's schema diff may have dropped the table of the state store. Its migration is then pending again. */
+async function findTables(client: SqlClient): Promise<{ present: number; wasDropped: boolean }> {
+  const present = await client.session((session, dialect) => dialect.presentVersion(session));
+  try {
+    if (present >= STATE_SCHEMA_VERSION) await probeStateTable(client, 'select');
+  } catch (error) {
+    const kind = error instanceof StatementFailed ? error.kind : null;
+    if (kind === 'schema') return { present: JOBS_SCHEMA_VERSION, wasDropped: true };
+    if (kind !== 'forbidden') throw error;
+  }
+  return { present, wasDropped: false };
+}
+
 /** Returns the version of the tables, and the statements that would bring them up to date. */
 export async function schemaState(
   client: SqlClient,
@@ -97,7 +125,7 @@ export async function schemaState(
 ): Promise<SchemaState> {
   try {
     const { dialect, tables } = await client.database();
-    const present = await client.session((session) => dialect.presentVersion(session));
+    const { present } = await findTables(client);
     return { present, needed, statements: pendingStatements(dialect.name, tables, present) };
   } catch (error) {
     if (!(error instanceof SchemaOutdatedException)) throw translateError(error, 'schemaState()');

@@ -319,7 +319,7 @@ export class SqlBackend
   }
 
   migrate(): Promise<number> {
-    return migrateTables(this.#settings, this.#context);
+    return migrateTables(this.#settings, this.#context, this.#neededVersion);
   }
 
   diagnose(): Promise<readonly Finding[]> {

@@ -143,6 +143,9 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T> {
     return session.atomically(async () => {
       await all(session, this.sql.lockMigration);
+      // New tables go next to the existing ones, which may not be in the first schema of the search path.
+      const schema = await this.schemaOfTables(session);
+      if (schema !== null) await session.run(`set local search_path = ${schema}`);
       return work();
     });
   }

@@ -27,7 +27,7 @@ import { asRollback, joinTransaction } from '../transactions/join-transaction.js
 import { MysqlState } from './mysql-state.js';
 import { PostgresqlState } from './postgresql-state.js';
 import { SqliteState } from './sqlite-state.js';
-import { columnsOf, placeOf, recordOf, type StateDialect, type WriteTimes } from './state-dialect.js';
+import { columnsOf, placeOf, recordOf, type StateDialect, type StatePermission, type WriteTimes } from './state-dialect.js';
 
 const MAX_BATCH_COUNT = 1_000;
 const MAX_BATCH_CHARACTERS = 4_000_000;
@@ -215,7 +215,13 @@ export class SqlStateStore implements StateStore {
   }
 }
 
-export function stateDialectOf({ dialect, tables }: SqlDatabase): StateDialect {
+/** Runs a statement that touches no row. Rejects with `StatementFailed` if the table or the permission is missing. */
+export async function probeStateTable(client: SqlClient, action: StatePermission): Promise<void> {
+  const dialect = stateDialectOf(await client.database());
+  await client.session((session) => dialect.probe(session, action));
+}
+
+function stateDialectOf({ dialect, tables }: SqlDatabase): StateDialect {
   if (dialect instanceof MysqlDialect) return new MysqlState(tables, dialect);
   return new (dialect.name === 'sqlite' ? SqliteState : PostgresqlState)(tables, dialect);
 }

@@ -10,6 +10,11 @@ export type StateStatements<Name extends SqlDialect['name']> = keyof (typeof STA
 /** The statements that every dialect has. */
 type CommonName = StateStatements<'sqlite'> & StateStatements<'postgresql'> & StateStatements<'mysql'>;
 
+/** What the state store does with its table. */
+export const STATE_PERMISSIONS = ['select', 'insert', 'update', 'delete'] as const;
+
+export type StatePermission = (typeof STATE_PERMISSIONS)[number];
+
 /** The values that statements take for one write. `version` and `value` are null for a delete. */
 export type WriteColumns = ReturnType<typeof columnsOf>;
 
@@ -64,7 +69,7 @@ export abstract class StateDialect<Name extends string = never> {
   }
 
   /** Runs a statement that touches no row, but fails without its permission. */
-  probe(session: SqlSession, action: 'select' | 'insert' | 'update' | 'delete'): Promise<unknown> {
+  probe(session: SqlSession, action: StatePermission): Promise<unknown> {
     const { mayRead, mayInsert, mayUpdate, mayDelete } = this.sql;
     if (action === 'select') return all(session, mayRead);
     return run(session, { insert: mayInsert, update: mayUpdate, delete: mayDelete }[action]);
