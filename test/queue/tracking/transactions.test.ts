@@ -1,7 +1,7 @@
 import type { MikroORM } from '@mikro-orm/core';
 import { describe, expect, it } from 'vitest';
 import { migrateSqlQueue } from '../../../lib/sql.js';
-import { FeatureFixture, memoryServers } from '../../support/feature-fixture.js';
+import { FeatureFixture } from '../../support/feature-fixture.js';
 import { isTested } from '../../support/servers.js';
 import { openBackend, openOrm, temporaryFile } from '../../support/sql/files.js';
 import { connectionTo, describeOnEachServer, newDatabase, openServerOrm } from '../../support/sql/servers.js';
@@ -9,11 +9,17 @@ import { LabelledJob } from '../../support/worker/worker-fixture.js';
 
 const job = () => new LabelledJob('a');
 
+async function openSqlite(): Promise<MikroORM> {
+  const file = await temporaryFile();
+  await migrateSqlQueue({ driver: 'sqlite', file });
+  return openOrm(file);
+}
+
 function cases(openMigrated: () => Promise<MikroORM>): void {
   async function open(where: 'own' | 'elsewhere') {
     const orm = await openMigrated();
     const jobs = await openBackend({ orm });
-    const state = where === 'own' ? jobs : (await memoryServers()).state;
+    const state = where === 'own' ? jobs : await openBackend({ orm: await openSqlite() });
     const ids: string[] = [];
     const fixture = new FeatureFixture(
       { jobs, state },
@@ -62,11 +68,7 @@ function cases(openMigrated: () => Promise<MikroORM>): void {
 }
 
 describe.runIf(isTested('sqlite'))('a tracked push in a transaction (sqlite)', () => {
-  cases(async () => {
-    const file = await temporaryFile();
-    await migrateSqlQueue({ driver: 'sqlite', file });
-    return openOrm(file);
-  });
+  cases(openSqlite);
 });
 
 describeOnEachServer('a tracked push in a transaction', (driver) => {
