@@ -32,10 +32,13 @@ export async function deleteKeys(client: Redis | Cluster, prefix: string): Promi
 export function documentedPermissions(): {
   readonly rules: readonly string[];
   readonly onCluster: readonly string[];
+  /** What the state store adds. */
+  readonly forState: readonly string[];
 } {
   const page = readFileSync('docs/redis.md', 'utf8');
   const [, rules = ''] = /```text\nACL SETUSER queue ([^]*?)```/.exec(page) ?? [];
   const [, more = ''] = /On a cluster also `([^`]*)`/.exec(page) ?? [];
+  const [, state = ''] = /The state store also needs `([^`]*)`/.exec(page) ?? [];
   const own = rules.split(/\s+/).filter((rule) => rule !== '');
-  return { rules: own, onCluster: [...own, ...more.split(' ')] };
+  return { rules: own, onCluster: [...own, ...more.split(' ')], forState: state.split(' ') };
 }
