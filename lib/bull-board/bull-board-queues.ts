@@ -7,7 +7,9 @@ import { checkPeer, type Peer } from '../internal/peer.js';
 import { QueueApplication } from '../module/queue-application.js';
 import { ConnectionDirectory, DEFAULT_CONNECTION, Queue } from '../queue/index.js';
 import { watchedQueues } from '../worker/index.js';
+import { BoardGuard } from './board-guard.js';
 import { BoardQueue } from './board-queue.js';
+import { BoardState, ScheduleList } from './board-state.js';
 import { JobPresenter } from './job-presenter.js';
 import { QueueBoardAdapter } from './queue-board.adapter.js';
 
@@ -82,9 +84,14 @@ export function bullBoardQueues(
     const registered = watchedQueues(registry, connection.name, DEFAULT_CONNECTION);
     const extra = extraQueues.get(connection) ?? [];
     for (const name of extra) parseArgument('bullBoardQueues(): each name in queues', NAME, name);
+    const facade = new Queue(connection, directory);
+    const schedules = connection.hasStateStore ? new ScheduleList(facade) : null;
     return [...new Set([...registered, ...extra])].map((name) => {
-      const queue = new BoardQueue(name, new Queue(connection, directory), settings.timeoutMs);
-      return new QueueBoardAdapter(queue, presenter, settings.readOnly);
+      const subject = `queue "${name}" of connection "${connection.name}"`;
+      const queue = new BoardQueue(name, facade, new BoardGuard(subject, settings.timeoutMs));
+      const storeGuard = new BoardGuard(`the state store for ${subject}`, settings.timeoutMs);
+      const state = schedules && new BoardState(name, facade, storeGuard, schedules);
+      return new QueueBoardAdapter(queue, state, presenter, settings.readOnly);
     });
   });
 }

@@ -1,7 +1,8 @@
-import type { QueueJobJson } from '@bull-board/api/dist/types.js';
+import type { AppJobScheduler, QueueJobJson } from '@bull-board/api/dist/types.js';
 import type { Failure } from '../contract/index.js';
 import { type JobDefinition, type JobRegistry, redactArguments, secretsOf } from '../jobs/index.js';
-import { type FailedJob, failureOf } from '../queue/index.js';
+import { type FailedJob, failureOf, type JobStatus } from '../queue/index.js';
+import type { Schedule } from '../schedules/index.js';
 import type { StoredJob } from './board-queue.js';
 import { truncate, truncateText } from './truncate.js';
 
@@ -20,7 +21,7 @@ export class JobPresenter {
     this.#maxTextLength = settings.maxTextLength;
   }
 
-  present(stored: StoredJob): QueueJobJson {
+  present(stored: StoredJob, status: JobStatus | undefined): QueueJobJson {
     const { id, job, body } = stored;
     const isFailed = stored.state === 'failed';
     const definition = job === null ? null : this.#registry.find(job.class);
@@ -46,10 +47,56 @@ export class JobPresenter {
             }
           : truncate(redactArguments(definition, job.args), this.#maxTextLength),
       opts: { ...this.#options(stored, definition), ...delay },
-      progress: 0,
+      progress: this.#progress(status),
+      ...(stored.state === 'reserved' &&
+        status?.state === 'running' && { processedOn: Number(status.startedAt) }),
       returnvalue: null,
       ...(isFailed ? this.#failure(stored, definition) : { failedReason: '', stacktrace: [] }),
     };
+  }
+
+  /** Presents a job of which only the status is known. The worker redacted it. */
+  presentStatus(status: JobStatus): QueueJobJson {
+    const { id, name, state, attempts, result, error, pushedAt, startedAt, finishedAt } = status;
+    const reason = error === null ? '' : truncateText(`${error.name}: ${error.message}`, this.#maxTextLength);
+    const isFailed = state === 'failed';
+    return {
+      id,
+      // Bull Board has no such state, so a cancelled job is listed with the completed ones.
+      name: truncateText(name, this.#maxTextLength) + (state === 'cancelled' ? ' (cancelled)' : ''),
+      timestamp: pushedAt.getTime(),
+      // Bull Board shows a duration from the start to the end, so it gets no end without a start.
+      ...(startedAt !== null && { processedOn: startedAt.getTime() }),
+      ...(startedAt !== null && finishedAt !== null && { finishedOn: finishedAt.getTime() }),
+      attemptsMade: attempts - (state === 'running' ? 1 : 0),
+      data: { note: 'The status of a job has no arguments.' },
+      opts: { state, ...(reason === '' || isFailed ? {} : { error: reason }) },
+      progress: this.#progress(status),
+      returnvalue: truncate(result, this.#maxTextLength),
+      failedReason: isFailed ? reason : '',
+      stacktrace: isFailed ? [reason] : [],
+    };
+  }
+
+  presentSchedule(schedule: Schedule): Omit<AppJobScheduler, 'queueName'> {
+    const { name, job, cron, timeZone, everySeconds, nextRunAt, lastRunAt, lastJobId } = schedule;
+    const { source, missed, overlap, paused, error } = schedule;
+    return {
+      id: name,
+      // The error is not shown, because it may name a host.
+      name: `${job}${paused ? ' (paused)' : ''}${error === null ? '' : ' (last firing failed)'}`,
+      ...(cron !== null && { pattern: cron, tz: timeZone ?? 'UTC' }),
+      ...(everySeconds !== null && { every: everySeconds * 1_000 }),
+      ...(nextRunAt !== null && { next: nextRunAt.getTime() }),
+      ...(lastRunAt !== null && { lastRun: lastRunAt.getTime() }),
+      ...(lastJobId !== null && { lastRunJobId: lastJobId }),
+      template: { opts: { source, missed, overlap } },
+    };
+  }
+
+  /** Bull Board draws a number as a percentage. */
+  #progress(status: JobStatus | undefined): QueueJobJson['progress'] {
+    return truncate(status?.progress, this.#maxTextLength) ?? 0;
   }
 
   #options(stored: StoredJob, definition: JobDefinition | null): Record<string, unknown> {

@@ -8,13 +8,27 @@ import {
   MAX_FAILED_SCAN,
   type QueueBackend,
 } from '../contract/index.js';
-import { DEFAULT_CONNECTION } from '../queue/index.js';
-import { BoardError, type BoardQueue, type StoredJob } from './board-queue.js';
+import { DEFAULT_CONNECTION, type JobStatus as TrackedStatus } from '../queue/index.js';
+import { BoardError } from './board-guard.js';
+import type { BoardQueue, StoredJob } from './board-queue.js';
+import type { BoardState } from './board-state.js';
 import type { JobPresenter } from './job-presenter.js';
 
-/** Our job states in the order of the dashboard's tabs, and Bull Board's names for them. */
+const MAX_PAGE_SIZE = 200;
+/** Lists are read with cursors, so a page costs as much as all pages before it. Later jobs are not shown. */
+const MAX_POSITION = 5_000;
+
+const TABS = ['active', 'waiting', 'completed', 'failed', 'delayed'] as const;
+/** The states of stored and of tracked jobs, and Bull Board's names for them. */
 const STATES = ['reserved', 'ready', 'failed', 'delayed'] as const;
 const STATUS_OF = { reserved: 'active', ready: 'waiting', failed: 'failed', delayed: 'delayed' } as const;
+const STATUS_OF_TRACKED = {
+  waiting: 'waiting',
+  running: 'active',
+  succeeded: 'completed',
+  cancelled: 'completed',
+  failed: 'failed',
+} as const;
 
 const ACTIONS = {
   'list waiting or running jobs': canBrowse,
@@ -26,18 +40,21 @@ const ACTIONS = {
 /** Presents one queue to Bull Board. */
 export class QueueBoardAdapter extends BaseAdapter {
   readonly #queue: BoardQueue;
+  /** Null if the connection has no state store. */
+  readonly #state: BoardState | null;
   readonly #presenter: JobPresenter;
   #lastRetry: Promise<void> = Promise.resolve();
 
-  constructor(queue: BoardQueue, presenter: JobPresenter, readOnly: boolean) {
+  constructor(queue: BoardQueue, state: BoardState | null, presenter: JobPresenter, readOnly: boolean) {
     // For the type "bull", the dashboard offers fewer features and does not look for flows.
     super('bull', {
-      readOnlyMode: readOnly || !Object.values(ACTIONS).some((can) => can(queue.backend)),
+      readOnlyMode: readOnly || (state === null && !Object.values(ACTIONS).some((can) => can(queue.backend))),
       allowRetries: keepsFailedJobs(queue.backend),
       allowCompletedRetries: false,
       delimiter: '.',
     });
     this.#queue = queue;
+    this.#state = state;
     this.#presenter = presenter;
   }
 
@@ -48,14 +65,21 @@ export class QueueBoardAdapter extends BaseAdapter {
   }
 
   override getDisplayName(): string {
-    return this.#queue.readError === null ? '' : `${this.getName()} (unavailable)`;
+    return this.#queue.guard.readError === null ? '' : `${this.getName()} (unavailable)`;
   }
 
   override getDescription(): string {
-    const { connection, backend, readError } = this.#queue;
+    const {
+      connection,
+      backend,
+      guard: { readError },
+    } = this.#queue;
+    const storeNotes = this.#state?.guard.readError
+      ? ['The state store is unavailable, so completed jobs, progress and schedules are not shown.']
+      : [];
     const notes =
       readError === null ? limitsOf(backend) : [readError.message, 'Jobs and counts are not shown.'];
-    return [`Connection "${connection}" (${backend.driver}).`, ...notes].join(' ');
+    return [`Connection "${connection}" (${backend.driver}).`, ...storeNotes, ...notes].join(' ');
   }
 
   override getStatuses(): Status[] {
@@ -63,14 +87,19 @@ export class QueueBoardAdapter extends BaseAdapter {
   }
 
   override getJobStatuses(): JobStatus[] {
-    return Object.values(STATUS_OF).filter(
-      (status) => status !== 'failed' || keepsFailedJobs(this.#queue.backend),
+    if (this.#state !== null) return [...TABS];
+    return TABS.filter(
+      (tab) => tab !== 'completed' && (tab !== 'failed' || keepsFailedJobs(this.#queue.backend)),
     );
   }
 
   override async getJobCounts(): Promise<JobCounts> {
-    const counts = await this.#queue.counts();
-    return Object.fromEntries(STATES.map((state) => [STATUS_OF[state], counts?.[state] ?? 0])) as JobCounts;
+    const [counts, finished] = await Promise.all([this.#queue.counts(), this.#state?.counts()]);
+    const stored = Object.fromEntries(STATES.map((state) => [STATUS_OF[state], counts?.[state] ?? 0]));
+    if (finished === undefined) return stored as JobCounts;
+    const { succeeded = 0, cancelled = 0, failed = 0 } = finished ?? {};
+    const completed = succeeded + cancelled;
+    return { ...stored, completed, ...(!keepsFailedJobs(this.#queue.backend) && { failed }) } as JobCounts;
   }
 
   override async isPaused(): Promise<boolean> {
@@ -79,14 +108,16 @@ export class QueueBoardAdapter extends BaseAdapter {
 
   override async getJob(id: string): Promise<QueueJob | null> {
     const job = await this.#queue.find(id);
-    return job === null ? null : this.#boardJob(job, () => this.#queue.retry(job.id));
+    if (job !== null) return (await this.#boardJobs([job], (each) => this.#queue.retry(each)))[0] ?? null;
+    const status = await this.#state?.find(id);
+    return status ? this.#statusJob(status) : null;
   }
 
   /** Returns the same range of each status. `end` is inclusive. */
   override async getJobs(statuses: JobStatus[], start = 0, end = Infinity): Promise<QueueJob[]> {
-    const states = STATES.filter((state) => statuses.includes(STATUS_OF[state]));
-    const pages = await Promise.all(states.map((state) => this.#queue.list(state, start, end)));
-    return pages.flat().map((job) => this.#boardJob(job, () => this.#retryInBulk(job.id)));
+    const until = Math.min(end + 1, start + MAX_PAGE_SIZE, MAX_POSITION);
+    const tabs = TABS.filter((tab) => statuses.includes(tab));
+    return (await Promise.all(tabs.map((tab) => this.#jobsOf(tab, start, until)))).flat();
   }
 
   override async clean(status: JobCleanStatus): Promise<void> {
@@ -103,6 +134,11 @@ export class QueueBoardAdapter extends BaseAdapter {
   override resume = () => this.#queue.setPaused(false);
   override empty = () => this.#queue.clear();
 
+  override getJobSchedulers = async () =>
+    ((await this.#state?.schedules()) ?? []).map((each) => this.#presenter.presentSchedule(each));
+  override getJobSchedulersCount = async () => (await this.#state?.scheduleCount()) ?? 0;
+  override removeJobScheduler = async (name: string) => (await this.#state?.removeSchedule(name)) ?? false;
+
   // Bull Board requires these methods, but the queue has no such features.
   override addJob = rejectWith('The dashboard cannot add jobs. Push the job in code, or retry a failed job.');
   override obliterate = rejectWith(
@@ -113,14 +149,48 @@ export class QueueBoardAdapter extends BaseAdapter {
   override getGlobalConcurrency = async () => null;
   override getRedisInfo = async () => null;
   override getJobLogs = async () => [];
-  override getJobSchedulers = async () => [];
-  override getJobSchedulersCount = async () => 0;
-  override removeJobScheduler = async () => false;
   override updateJobScheduler = async () => 'not-found' as const;
   override runJobSchedulerNow = async () => 'not-found' as const;
 
-  #boardJob(job: StoredJob, retry: () => Promise<void>): QueueJob & { readonly id: string } {
-    const json = this.#presenter.present(job);
+  /** If the backend keeps no failed jobs, the history still has the tracked ones. */
+  async #jobsOf(tab: (typeof TABS)[number], start: number, until: number): Promise<QueueJob[]> {
+    const state = STATES.find((each) => STATUS_OF[each] === tab);
+    if (state !== undefined && (state !== 'failed' || keepsFailedJobs(this.#queue.backend)))
+      return this.#boardJobs(await this.#queue.list(state, start, until), (id) => this.#retryInBulk(id));
+    const finished = await this.#state?.list(
+      state === 'failed' ? [state] : ['succeeded', 'cancelled'],
+      start,
+      until,
+    );
+    return finished?.map((status) => this.#statusJob(status)) ?? [];
+  }
+
+  async #boardJobs(jobs: readonly StoredJob[], retry: (id: string) => Promise<void>): Promise<QueueJob[]> {
+    const statuses = await this.#state?.statuses(jobs.map(({ id }) => id));
+    return jobs.map((job) => this.#boardJob(job, statuses?.get(job.id), () => retry(job.id)));
+  }
+
+  #statusJob(status: TrackedStatus): QueueJob & { readonly id: string } {
+    const json = this.#presenter.presentStatus(status);
+    const reject = rejectWith('Only the status of this job is available. Push a new job instead.');
+    return {
+      id: status.id,
+      opts: {},
+      toJSON: () => json,
+      getState: async () => STATUS_OF_TRACKED[status.state],
+      retry: reject,
+      remove: async () => this.#state?.cancel(status.id),
+      promote: reject,
+      updateData: reject,
+    };
+  }
+
+  #boardJob(
+    job: StoredJob,
+    status: TrackedStatus | undefined,
+    retry: () => Promise<void>,
+  ): QueueJob & { readonly id: string } {
+    const json = this.#presenter.present(job, status);
     return {
       id: job.id,
       opts: json.delay === undefined ? {} : { delay: json.delay },
