@@ -6,14 +6,16 @@ import { HealthModule } from './health/health.module.js';
 import { HomeController } from './home.controller.js';
 import { RegistrationsModule } from './registrations/registrations.module.js';
 import { ReportsModule } from './reports/reports.module.js';
+import { StatisticsModule } from './statistics/statistics.module.js';
 
 @Module({
   imports: [
     DatabaseModule,
-    // Jobs are kept in the application's own database, over its own MikroORM.
-    KinetisQueueModule.forRoot({ connections: { default: sql() } }),
+    // Jobs are kept in the application's own database, over its own MikroORM. So are their statuses and the schedules.
+    KinetisQueueModule.forRoot({ connections: { default: sql({ stateStore: true, track: true }) } }),
     RegistrationsModule,
     ReportsModule,
+    StatisticsModule,
     HealthModule,
   ],
   controllers: [HomeController],

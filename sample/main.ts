@@ -4,10 +4,12 @@ import { once } from 'node:events';
 import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { NestFactory } from '@nestjs/core';
+import { QueueSchedules } from '@kinetis/nestjs-queue';
 import { AppModule } from './app.module.js';
 import { BOARD_PATH, mountBoard } from './board/mount-board.js';
 import { BOARD_USER } from './board/password-guard.js';
 import { settingsOrExit } from './settings.js';
+import { STATISTICS_SCHEDULE } from './statistics/statistics.module.js';
 
 const { port, boardPassword } = settingsOrExit();
 // None that could be known: a password in the code would open every copy of the sample.
@@ -25,6 +27,11 @@ try {
   process.stdout.write(
     `Listening on ${address}\nBoard ${address}${BOARD_PATH}  (user ${BOARD_USER}, password ${shown})\n`,
   );
+  // Run the schedule once now, so that the dashboard has a job to show before the next full minute.
+  const schedules = await app.resolve(QueueSchedules);
+  await schedules
+    .runNow(STATISTICS_SCHEDULE)
+    .catch((error: unknown) => process.stderr.write(`${String(error)}\n`));
 } catch (error) {
   if (!(error instanceof Error && 'code' in error && error.code === 'EADDRINUSE')) throw error;
   process.stderr.write(`Port ${port} is taken: set PORT to another, or end what listens there.\n`);

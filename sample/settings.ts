@@ -4,6 +4,8 @@ export interface SampleSettings {
   readonly databaseFile: string;
   readonly outboxFile: string;
   readonly reportsFile: string;
+  /** How many milliseconds a report pauses for each day of its month. */
+  readonly reportDayMs: number;
   /** Above this many waiting jobs on a queue, /health/backlog answers 503. */
   readonly backlogLimit: number;
   /** Opens the board at /queues; null: a new one at each start, which is printed. */
@@ -16,6 +18,7 @@ export function readSettings(environment: NodeJS.ProcessEnv = process.env): Samp
     databaseFile: environment['SAMPLE_DATABASE_FILE'] ?? 'var/sample.sqlite',
     outboxFile: environment['SAMPLE_OUTBOX_FILE'] ?? 'var/outbox.log',
     reportsFile: environment['SAMPLE_REPORTS_FILE'] ?? 'var/reports.log',
+    reportDayMs: wholeNumber(environment, 'SAMPLE_REPORT_DAY_MS', 250, 60_000),
     backlogLimit: wholeNumber(environment, 'SAMPLE_BACKLOG_LIMIT', 100),
     boardPassword: environment['SAMPLE_BOARD_PASSWORD'] || null,
   };

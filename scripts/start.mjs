@@ -118,10 +118,11 @@ async function main() {
     const outbox = process.env.SAMPLE_OUTBOX_FILE ?? 'var/outbox.log';
     process.stdout.write(
       `Open  ${address}  (health: ${address}/health/ready and ${address}/health/backlog)\n` +
+        `Watch ${address}/reports  (a report with live progress)\n` +
         `Try   curl -d name=Ada -d email=ada@example.com ${address}/registrations\n` +
         `The worker prints a line for each job; mails go to ${outbox}. Ctrl-C ends both.\n`,
     );
-    children.start('The worker', ['dist/worker.js', '--queue=mail,reports'], 'inherit');
+    children.start('The worker', ['dist/worker.js', '--queue=mail,reports,statistics'], 'inherit');
   });
   return ended;
 }

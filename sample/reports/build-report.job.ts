@@ -1,13 +1,14 @@
-import { Handle, Job } from '@kinetis/nestjs-queue';
-import { ReportBuilder } from './report-builder.js';
+import { Handle, Job, JobDelivery } from '@kinetis/nestjs-queue';
+import { type Report, ReportBuilder } from './report-builder.js';
 
 @Job({ queue: 'reports', maxAttempts: 3 })
 export class BuildReport {
-  /** `month` as 2026-11. */
+  /** `month` looks like 2026-11. */
   constructor(readonly month: string) {}
 
   @Handle()
-  async handle(reports: ReportBuilder): Promise<void> {
-    await reports.build(this.month);
+  handle(reports: ReportBuilder, delivery: JobDelivery): Promise<Report> {
+    // The signal aborts when the job is cancelled.
+    return reports.build(this.month, delivery.signal, (percent) => delivery.progress(percent));
   }
 }

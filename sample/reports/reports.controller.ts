@@ -1,16 +1,60 @@
-import { BadRequestException, Body, Controller, HttpCode, Post } from '@nestjs/common';
-import { Queue } from '@kinetis/nestjs-queue';
+import {
+  BadRequestException,
+  Body,
+  Controller,
+  Delete,
+  Get,
+  Header,
+  HttpCode,
+  type MessageEvent,
+  NotFoundException,
+  Param,
+  Post,
+  Sse,
+} from '@nestjs/common';
+import { Queue, type TrackedJob } from '@kinetis/nestjs-queue';
+import { finalize, from, map, type Observable } from 'rxjs';
 import { BuildReport } from './build-report.job.js';
+import { REPORTS_PAGE } from './reports-page.js';
 
 @Controller('reports')
 export class ReportsController {
   constructor(private readonly queue: Queue) {}
 
-  /** Takes `{ "month": "2026-11" }`; this month without it. */
+  @Get()
+  @Header('Content-Type', 'text/html; charset=utf-8')
+  page(): string {
+    return REPORTS_PAGE;
+  }
+
+  /** Takes `{ "month": "2026-11" }`. Defaults to this month. */
   @Post()
   @HttpCode(202)
   async request(@Body() body: unknown): Promise<{ job: string }> {
     return { job: await this.queue.push(new BuildReport(monthOf(body))) };
+  }
+
+  /** Sends the status after each change, until the job has finished or the browser disconnects. */
+  @Sse(':id/events')
+  async events(@Param('id') id: string): Promise<Observable<MessageEvent>> {
+    const job = await this.#find(id);
+    const disconnected = new AbortController();
+    return from(job.watch({ signal: disconnected.signal })).pipe(
+      map((data) => ({ data })),
+      finalize(() => disconnected.abort()),
+    );
+  }
+
+  @Delete(':id')
+  async cancel(@Param('id') id: string): Promise<{ cancelled: boolean }> {
+    return { cancelled: await (await this.#find(id)).cancel() };
+  }
+
+  /** An id can name any tracked job. A real application would also check that the report belongs to the caller. */
+  async #find(id: string): Promise<TrackedJob> {
+    const job = this.queue.job(id, BuildReport);
+    if ((await job.status())?.name !== 'BuildReport') throw new NotFoundException('There is no such report.');
+    return job;
   }
 }
 

@@ -17,6 +17,7 @@ export async function sampleFolder(): Promise<{
   return {
     env: {
       PORT: '0',
+      SAMPLE_REPORT_DAY_MS: '0',
       SAMPLE_DATABASE_FILE: join(folder, 'sample.sqlite'),
       SAMPLE_OUTBOX_FILE: join(folder, 'outbox.log'),
       SAMPLE_REPORTS_FILE: join(folder, 'reports.log'),
