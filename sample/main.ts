@@ -14,7 +14,8 @@ import { STATISTICS_SCHEDULE } from './statistics/statistics.module.js';
 const { port, boardPassword } = settingsOrExit();
 // None that could be known: a password in the code would open every copy of the sample.
 const password = boardPassword ?? randomBytes(12).toString('base64url');
-const app = await NestFactory.create(AppModule, { logger: ['warn', 'error'] });
+// Without forceCloseConnections, a browser that keeps polling would keep the process from exiting.
+const app = await NestFactory.create(AppModule, { logger: ['warn', 'error'], forceCloseConnections: true });
 app.enableShutdownHooks(['SIGINT', 'SIGTERM'], { useProcessExit: true });
 mountBoard(app, password);
 await app.init();

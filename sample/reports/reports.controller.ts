@@ -8,6 +8,7 @@ import {
   HttpCode,
   type MessageEvent,
   NotFoundException,
+  type OnModuleDestroy,
   Param,
   Post,
   Sse,
@@ -18,8 +19,15 @@ import { BuildReport } from './build-report.job.js';
 import { REPORTS_PAGE } from './reports-page.js';
 
 @Controller('reports')
-export class ReportsController {
+export class ReportsController implements OnModuleDestroy {
+  readonly #streams = new Set<AbortController>();
+
   constructor(private readonly queue: Queue) {}
+
+  /** Ends the open streams before the queue closes, which would fail them. */
+  onModuleDestroy(): void {
+    for (const stream of this.#streams) stream.abort();
+  }
 
   @Get()
   @Header('Content-Type', 'text/html; charset=utf-8')
@@ -38,10 +46,14 @@ export class ReportsController {
   @Sse(':id/events')
   async events(@Param('id') id: string): Promise<Observable<MessageEvent>> {
     const job = await this.#find(id);
-    const disconnected = new AbortController();
-    return from(job.watch({ signal: disconnected.signal })).pipe(
+    const stream = new AbortController();
+    this.#streams.add(stream);
+    return from(job.watch({ signal: stream.signal })).pipe(
       map((data) => ({ data })),
-      finalize(() => disconnected.abort()),
+      finalize(() => {
+        stream.abort();
+        this.#streams.delete(stream);
+      }),
     );
   }
 
