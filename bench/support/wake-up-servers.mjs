@@ -36,7 +36,7 @@ export const servers = {
       deafen: null,
       async close() {
         const keys = await admin.keys(`${own}:*`);
-        if (keys.length > 0) await admin.del(...keys);
+        if (keys.length > 0) await admin.del(keys);
         await admin.quit();
       },
     };
