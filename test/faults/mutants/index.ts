@@ -6,6 +6,7 @@ import { postgresqlMutants } from './postgresql.mutants.js';
 import { queueMutants } from './queue.mutants.js';
 import { rabbitMqMutants } from './rabbitmq.mutants.js';
 import { redisMutants } from './redis.mutants.js';
+import { scheduleMutants } from './schedules.mutants.js';
 import { sqlMutants } from './sql.mutants.js';
 import { sqliteMutants } from './sqlite.mutants.js';
 import { sqsMutants } from './sqs.mutants.js';
@@ -26,4 +27,5 @@ export const sourceMutants: SourceMutants = {
   ...queueMutants,
   ...workerMutants,
   ...trackingMutants,
+  ...scheduleMutants,
 };
