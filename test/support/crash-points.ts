@@ -40,7 +40,9 @@ export async function forEachCrashPoint(scenario: (crash: CrashPoint) => Promise
     try {
       await scenario({ intercept, run });
     } catch (error) {
-      throw new Error(`The scenario failed with a crash ${place ?? 'nowhere'}.`, { cause: error });
+      // The error keeps its class, because only a failed assertion catches a mutant.
+      if (error instanceof Error) error.message += ` (with a crash ${place ?? 'nowhere'})`;
+      throw error;
     }
     if (place === null) return point;
   }
