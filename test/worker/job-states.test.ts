@@ -19,7 +19,7 @@ interface Transition {
 
 /** Has a worker handle one delivery. */
 async function work(states: StateFixture, options: Partial<WorkerOptions> = {}): Promise<void> {
-  await states.bench.worker(options, StateFixture.eventClasses).processNext(1);
+  await states.fixture.worker(options, StateFixture.eventClasses).processNext(1);
 }
 
 async function throwing(
@@ -27,10 +27,10 @@ async function throwing(
   error: Error,
   options: Partial<WorkerOptions> = {},
 ): Promise<void> {
-  states.bench.handler = () => {
+  states.fixture.handler = () => {
     throw error;
   };
-  await states.bench.push('a');
+  await states.fixture.push('a');
   await work(states, options);
 }
 
@@ -44,7 +44,7 @@ async function failed(states: StateFixture): Promise<string> {
 async function pushOther(states: StateFixture): Promise<void> {
   const job = newJob({ queue: 'default' });
   const body = { id: job.id, pushedAt: '2026-01-01T00:00:00.000Z', class: 'LabelledJob', args: {} };
-  await states.bench.backend.store([
+  await states.fixture.backend.store([
     { ...job, body: encodeBody({ ...body, maxAttempts: null, metadata: {}, chain: [] }) },
   ]);
 }
@@ -53,18 +53,18 @@ const TRANSITIONS: readonly Transition[] = [
   {
     cause: 'a push',
     step: { operation: 'store', from: 'none', to: 'ready' },
-    walk: (states) => states.bench.push('a'),
+    walk: (states) => states.fixture.push('a'),
   },
   {
     cause: 'a push with a delay',
     step: { operation: 'store', from: 'none', to: 'delayed' },
-    walk: (states) => states.bench.push('a', { delaySeconds: 60 }),
+    walk: (states) => states.fixture.push('a', { delaySeconds: 60 }),
   },
   {
     cause: 'the end of a delay',
     step: { operation: null, from: 'delayed', to: 'ready' },
     walk: async (states) => {
-      await states.bench.push('a', { delaySeconds: 60 });
+      await states.fixture.push('a', { delaySeconds: 60 });
       await states.pass(61);
     },
   },
@@ -72,7 +72,7 @@ const TRANSITIONS: readonly Transition[] = [
     cause: 'promote()',
     step: { operation: 'promoteJob', from: 'delayed', to: 'ready' },
     walk: async (states) => {
-      const id = await states.bench.push('a', { delaySeconds: 60 });
+      const id = await states.fixture.push('a', { delaySeconds: 60 });
       await states.admin.browse.promote('default', String(id));
     },
   },
@@ -83,7 +83,7 @@ const TRANSITIONS: readonly Transition[] = [
     events: ['JobStarted'],
     reportsMore: true,
     walk: async (states) => {
-      await states.bench.push('a');
+      await states.fixture.push('a');
       await work(states);
     },
   },
@@ -92,8 +92,8 @@ const TRANSITIONS: readonly Transition[] = [
     step: { operation: 'extend', from: 'reserved', to: 'reserved' },
     reportsMore: true,
     walk: async (states) => {
-      states.bench.handler = (delivery) => delivery.extend({ seconds: 300 });
-      await states.bench.push('a');
+      states.fixture.handler = (delivery) => delivery.extend({ seconds: 300 });
+      await states.fixture.push('a');
       await work(states);
     },
   },
@@ -103,7 +103,7 @@ const TRANSITIONS: readonly Transition[] = [
     lines: ['job.succeeded'],
     events: ['JobSucceeded'],
     walk: async (states) => {
-      await states.bench.push('a');
+      await states.fixture.push('a');
       await work(states);
     },
   },
@@ -120,10 +120,10 @@ const TRANSITIONS: readonly Transition[] = [
     lines: ['job.threw', 'job.released'],
     events: ['JobReleased'],
     walk: async (states) => {
-      states.bench.handler = () => {
+      states.fixture.handler = () => {
         throw new Error('again');
       };
-      await states.bench.queue.push(new PatientJob('a'));
+      await states.fixture.queue.push(new PatientJob('a'));
       await work(states, { maxAttempts: 2 });
     },
   },
@@ -150,12 +150,12 @@ const TRANSITIONS: readonly Transition[] = [
     lines: ['job.given-back'],
     events: ['JobDeferred'],
     walk: async (states) => {
-      states.bench.handler = ({ signal }) =>
+      states.fixture.handler = ({ signal }) =>
         new Promise((_, reject) => signal.addEventListener('abort', reject));
-      await states.bench.push('a');
-      const worker = states.bench.worker({}, StateFixture.eventClasses);
+      await states.fixture.push('a');
+      const worker = states.fixture.worker({}, StateFixture.eventClasses);
       const running = worker.run();
-      await waitFor('the handler', () => states.bench.begun.length > 0);
+      await waitFor('the handler', () => states.fixture.begun.length > 0);
       await worker.forceStop();
       await running;
     },
@@ -166,8 +166,8 @@ const TRANSITIONS: readonly Transition[] = [
     lines: ['job.reclaimed'],
     reportsMore: true,
     walk: async (states) => {
-      await states.bench.push('a');
-      await states.bench.connection.reserve(['default'], 1);
+      await states.fixture.push('a');
+      await states.fixture.connection.reserve(['default'], 1);
       await states.pass(91);
       await work(states);
     },
@@ -223,28 +223,28 @@ const TRANSITIONS: readonly Transition[] = [
     cause: 'clear()',
     step: { operation: 'clear', from: 'ready', to: 'none' },
     walk: async (states) => {
-      await states.bench.push('a');
-      await new ClearableQueue(states.bench.queue).clear('default');
+      await states.fixture.push('a');
+      await new ClearableQueue(states.fixture.queue).clear('default');
     },
   },
   {
     cause: 'remove()',
     step: { operation: 'removeJob', from: 'ready', to: 'none' },
-    walk: async (states) => states.admin.browse.remove('default', String(await states.bench.push('a'))),
+    walk: async (states) => states.admin.browse.remove('default', String(await states.fixture.push('a'))),
   },
   {
     cause: 'clear()',
     step: { operation: 'clear', from: 'delayed', to: 'none' },
     walk: async (states) => {
-      await states.bench.push('a', { delaySeconds: 60 });
-      await new ClearableQueue(states.bench.queue).clear('default');
+      await states.fixture.push('a', { delaySeconds: 60 });
+      await new ClearableQueue(states.fixture.queue).clear('default');
     },
   },
   {
     cause: 'remove()',
     step: { operation: 'removeJob', from: 'delayed', to: 'none' },
     walk: async (states) => {
-      const id = await states.bench.push('a', { delaySeconds: 60 });
+      const id = await states.fixture.push('a', { delaySeconds: 60 });
       await states.admin.browse.remove('default', String(id));
     },
   },
@@ -255,10 +255,10 @@ test.each(TRANSITIONS)('$cause moves a job from $step.from to $step.to', async (
   const states = await StateFixture.open();
   await walk(states);
   expect(states.steps).toContainEqual(step);
-  const logged = states.bench.lines.map(({ event }) => event).filter((event) => event.startsWith('job.'));
+  const logged = states.fixture.lines.map(({ event }) => event).filter((event) => event.startsWith('job.'));
   expect(logged).toEqual(expect.arrayContaining(lines));
-  expect(states.bench.told).toEqual(expect.arrayContaining(events));
+  expect(states.fixture.told).toEqual(expect.arrayContaining(events));
   if (reportsMore) return;
   expect(logged.filter((event) => event !== 'job.started').sort()).toEqual(lines.toSorted());
-  expect(states.bench.told.filter((event) => event !== 'JobStarted').sort()).toEqual(events.toSorted());
+  expect(states.fixture.told.filter((event) => event !== 'JobStarted').sort()).toEqual(events.toSorted());
 });

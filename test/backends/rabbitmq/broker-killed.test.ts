@@ -43,7 +43,7 @@ describe.runIf(isTested('rabbitmq'))('a real broker', () => {
         `${KILLS} kills: ${load.accepted.size} pushes accepted, ${load.rejected} rejected; ${again} jobs done again`,
       );
       expect(load.rejected, 'the kills came in mid-work').toBeGreaterThan(0);
-      expect(load.bench.logged('worker.connection-restored').length).toBeGreaterThanOrEqual(KILLS);
+      expect(load.fixture.logged('worker.connection-restored').length).toBeGreaterThanOrEqual(KILLS);
     },
   );
 
@@ -54,10 +54,10 @@ describe.runIf(isTested('rabbitmq'))('a real broker', () => {
       // By default, the broker checks for such deliveries only once a minute.
       for (const [name, ms] of Object.entries({ consumer_timeout: 1_000, channel_tick_interval: 500 }))
         await server.control('eval', `application:set_env(rabbit, ${name}, ${ms}).`);
-      const bench = new WorkerFixture(await openRabbitMq(server.url, options));
+      const fixture = new WorkerFixture(await openRabbitMq(server.url, options));
       const told = deferred<unknown>();
-      bench.handler = ({ signal }) => {
-        if (bench.begun.length > 1) return undefined;
+      fixture.handler = ({ signal }) => {
+        if (fixture.begun.length > 1) return undefined;
         return new Promise<void>((resolve) =>
           signal.addEventListener('abort', () => {
             told.resolve(signal.reason);
@@ -65,26 +65,26 @@ describe.runIf(isTested('rabbitmq'))('a real broker', () => {
           }),
         );
       };
-      await bench.push('slow');
-      const worker = bench.worker();
+      await fixture.push('slow');
+      const worker = fixture.worker();
       const run = worker.run();
       expect(await told.promise).toMatchObject({ cause: { code: 'QUEUE_SERVER_REFUSED' } });
-      await eventually('the job to run again', () => bench.begun.length === 2);
-      await bench.push('next');
-      await eventually('the next job', () => bench.begun.includes('next'));
+      await eventually('the job to run again', () => fixture.begun.length === 2);
+      await fixture.push('next');
+      await eventually('the next job', () => fixture.begun.includes('next'));
       worker.stop();
       expect(await run).toMatchObject({ exitCode: 0 });
     },
   );
 
   it('is down during shutdown: the worker still stops', { timeout: 180_000 }, async () => {
-    const bench = new WorkerFixture(await openRabbitMq(server.url, options));
-    await bench.push('before');
-    const worker = bench.worker();
+    const fixture = new WorkerFixture(await openRabbitMq(server.url, options));
+    await fixture.push('before');
+    const worker = fixture.worker();
     const run = worker.run();
-    await eventually('the job', () => bench.begun.length === 1);
+    await eventually('the job', () => fixture.begun.length === 1);
     await server.kill();
-    await eventually('the outage', () => bench.logged('worker.connection-lost').length === 1);
+    await eventually('the outage', () => fixture.logged('worker.connection-lost').length === 1);
     worker.stop();
     expect(await run).toMatchObject({ exitCode: 0 });
     await server.start();
@@ -93,6 +93,6 @@ describe.runIf(isTested('rabbitmq'))('a real broker', () => {
     channel.sendToQueue('test-default', Buffer.from('{}'));
     // It runs twice if the broker died before the ack was on disk.
     await waitFor('it to stay', async () => (await channel.checkQueue('test-default')).messageCount >= 1);
-    expect(bench.begun).toEqual(['before']);
+    expect(fixture.begun).toEqual(['before']);
   });
 });

@@ -12,7 +12,7 @@ const PAUSE_MS = 5;
 
 /** Pushes through one backend and works through another, like two processes, and records the results. */
 export class RabbitMqLoad {
-  readonly bench: WorkerFixture<RabbitMqBackend>;
+  readonly fixture: WorkerFixture<RabbitMqBackend>;
   /** Ids of the jobs whose push resolved. */
   readonly accepted = new Set<string>();
   /** How often each job id was reported as successful. */
@@ -31,11 +31,11 @@ export class RabbitMqLoad {
     queues: readonly string[],
   ) {
     this.#queues = queues;
-    this.bench = new WorkerFixture(workerBackend);
-    this.bench.listener = (event: AnyJobEvent) => {
+    this.fixture = new WorkerFixture(workerBackend);
+    this.fixture.listener = (event: AnyJobEvent) => {
       if (event instanceof JobSucceeded) this.done.set(event.id, (this.done.get(event.id) ?? 0) + 1);
     };
-    const worker = this.bench.worker({ queues, concurrency: 5 }, [JobSucceeded]);
+    const worker = this.fixture.worker({ queues, concurrency: 5 }, [JobSucceeded]);
     this.#stop = () => worker.stop();
     this.#result = worker.run();
   }

@@ -26,12 +26,12 @@ Job({ args: ['label', 'secret'], backoff: 60 })(PatientJob);
 /** A worker on the memory backend with one job, whose every step is recorded. */
 export class StateFixture {
   readonly steps: Step[] = [];
-  readonly bench: WorkerFixture<QueueBackend>;
+  readonly fixture: WorkerFixture<QueueBackend>;
   readonly #opened: OpenedMemory;
 
   private constructor(opened: OpenedMemory) {
     this.#opened = opened;
-    this.bench = new WorkerFixture(this.#noting(opened.backend), [LabelledJob, PatientJob]);
+    this.fixture = new WorkerFixture(this.#noting(opened.backend), [LabelledJob, PatientJob]);
   }
 
   static async open(): Promise<StateFixture> {
@@ -39,11 +39,11 @@ export class StateFixture {
   }
 
   get admin(): QueueAdmin {
-    return new QueueAdmin(this.bench.queue);
+    return new QueueAdmin(this.fixture.queue);
   }
 
   get events(): readonly AnyJobEvent[] {
-    return this.bench.events;
+    return this.fixture.events;
   }
 
   /** All event classes. */
