@@ -70,9 +70,9 @@ function shorten(text: string, maxLength: number): string {
 }
 
 /** How many nested values one message covers, and how many of them may come from one list. */
-const MOST_VALUES = 20;
-const MOST_OF_LIST = 5;
-const MOST_KEYS = 10;
+const MAX_VALUES = 20;
+const MAX_OF_LIST = 5;
+const MAX_KEYS = 10;
 
 /** Only these fields of a thrown object are shown, because any other may hold payload values. */
 const DETAILS = ['code', 'errorCode', 'errno', 'status', 'statusCode', 'statusText', 'type', 'title'];
@@ -97,7 +97,7 @@ function attempt<T>(work: () => T): T | undefined {
 }
 
 /** Returns a property that is a non-empty string. */
-export function textAt(value: unknown, key: string): string | undefined {
+function textAt(value: unknown, key: string): string | undefined {
   const text = read(value, key);
   return typeof text === 'string' && text !== '' ? text : undefined;
 }
@@ -112,7 +112,7 @@ function isObject(value: unknown): value is object {
 }
 
 /** The name of a thrown value, or else its class, or else its type. */
-export function nameOfThrown(value: unknown): string {
+function nameOfThrown(value: unknown): string {
   if (!isObject(value)) return typeof value;
   // The `name` of an object that does not look like an error may be a person's.
   const isErrorLike = isError(value) || textAt(value, 'message') !== undefined;
@@ -122,11 +122,11 @@ export function nameOfThrown(value: unknown): string {
 }
 
 /** The message of any thrown value, followed by those of its causes and of the errors that it bundles. Never throws. */
-export function messageOfThrown(thrown: unknown, clean: Clean): string {
+function messageOfThrown(thrown: unknown, clean: Clean): string {
   const parts: string[] = [];
   const seen = new Set<unknown>();
   const visit = (value: unknown): void => {
-    if (seen.has(value) || seen.size === MOST_VALUES) return;
+    if (seen.has(value) || seen.size === MAX_VALUES) return;
     const isCause = seen.size > 0;
     seen.add(value);
     const nested = attempt(() => nestedIn(value).filter((each) => each !== undefined && each !== null)) ?? [];
@@ -136,9 +136,8 @@ export function messageOfThrown(thrown: unknown, clean: Clean): string {
     for (const each of nested) visit(each);
   };
   visit(thrown);
-  return parts.length === 0 && isObject(thrown) && !isError(thrown)
-    ? clean(nameOfThrown(thrown))
-    : parts.join('; ');
+  if (parts.length === 0 && isObject(thrown) && !isError(thrown)) return clean(nameOfThrown(thrown));
+  return parts.join('; ');
 }
 
 /** An ordinary error explains itself, so its other fields are not searched. */
@@ -149,7 +148,7 @@ function isOrdinaryError(value: object): boolean {
 
 function nestedIn(value: unknown): readonly unknown[] {
   if (!isObject(value)) return [];
-  if (Array.isArray(value)) return value.slice(0, MOST_OF_LIST);
+  if (Array.isArray(value)) return value.slice(0, MAX_OF_LIST);
   if (!isOrdinaryError(value)) {
     const message = read(value, 'message');
     const response = read(value, 'response');
@@ -185,7 +184,7 @@ function describeObject(value: object, isCause: boolean): string {
   const text = isCause ? undefined : attempt(() => String(value));
   if (text !== undefined && !text.startsWith('[object ')) return text;
   const keys = Object.keys(value).filter((key) => FIELD_NAME.test(key));
-  const fields = keys.length === 0 ? '' : ` (fields: ${keys.slice(0, MOST_KEYS).join(', ')})`;
+  const fields = keys.length === 0 ? '' : ` (fields: ${keys.slice(0, MAX_KEYS).join(', ')})`;
   return `an object without a message${fields}`;
 }
 
@@ -207,18 +206,14 @@ const MESSAGES: Readonly<Record<string, string>> = {
 export function safeError(error: unknown): SafeError {
   if (error instanceof DeadlineExceeded)
     return { error: 'TIMEOUT', message: `The backend did not respond within ${error.timeoutMs} ms.` };
-  const name = nameOf(error);
+  const name = safeNameOf(error);
   return { error: name, message: MESSAGES[name] ?? 'The request to the backend failed. Check the logs.' };
 }
 
 /** A driver can put any text in `code` and `name`, so they are used only if they look like a code or a class name. */
-function nameOf(error: unknown): string {
-  try {
-    if (!(error instanceof Error)) return 'Error';
-    const code: unknown = 'code' in error ? error.code : undefined;
-    if (typeof code === 'string' && /^[A-Z][A-Z0-9_]{1,63}$/.test(code)) return code;
-    return /^[A-Z][A-Za-z]{1,63}$/.test(error.name) ? error.name : 'Error';
-  } catch {
-    return 'Error';
-  }
+function safeNameOf(error: unknown): string {
+  if (!isError(error)) return 'Error';
+  const [code = '', name = ''] = [textAt(error, 'code'), textAt(error, 'name')];
+  if (/^[A-Z][A-Z0-9_]{1,63}$/.test(code)) return code;
+  return /^[A-Z][A-Za-z]{1,63}$/.test(name) ? name : 'Error';
 }

@@ -23,9 +23,6 @@ import { carrierOf } from './telemetry.js';
 
 type Metadata = Readonly<Record<string, string>>;
 
-/** Called on each push. It returns metadata to store with the job, such as a tenant or a correlation id. */
-export type CaptureMetadata = () => Metadata | undefined;
-
 /** A job to push, with its validated options. */
 export interface PushRequest {
   readonly job: JobInstance;
@@ -58,11 +55,8 @@ export function definitionOfPushed(job: unknown, call: string): JobDefinition {
 }
 
 /** Applies the defaults and makes the remaining checks, before any telemetry, serialization or I/O. */
-export function checkPush(
-  { job, definition, options, call }: PushRequest,
-  captured: Metadata | undefined,
-  backend: QueueBackend,
-): CheckedPush {
+export function checkPush(request: PushRequest, backend: QueueBackend, captured?: Metadata): CheckedPush {
+  const { job, definition, options, call } = request;
   const key = options.uniqueKey ?? uniqueKeyOf(job);
   const push: CheckedPush = {
     job,
@@ -103,11 +97,7 @@ function assertSupported(push: CheckedPush, { driver, capabilities, whyNot }: Qu
 }
 
 /** Serializes a push, with the later steps of its chain. Throws `UnserializableJobException`. */
-export function encodePush(
-  push: CheckedPush,
-  span: PushSpan | null,
-  chain: readonly ChainStep[] = [],
-): NewJob {
+export function encodePush(push: CheckedPush, span: PushSpan | null, chain: ChainStep[] = []): NewJob {
   const { definition } = push;
   const { args, undefinedArgs } = encodeArguments(definition, push.job);
   const { header, body } = encodeEnvelope(

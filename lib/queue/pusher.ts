@@ -6,13 +6,7 @@ import {
   type StoreOutcome,
 } from '../contract/index.js';
 import type { Feature } from './feature.js';
-import {
-  type CaptureMetadata,
-  type CheckedPush,
-  checkPush,
-  encodePush,
-  type PushRequest,
-} from './prepare-push.js';
+import { type CheckedPush, checkPush, encodePush, type PushRequest } from './prepare-push.js';
 import { assertSameTransaction } from './push-options.js';
 import type { PushSpans, TelemetryGuard } from './telemetry.js';
 
@@ -20,32 +14,30 @@ import type { PushSpans, TelemetryGuard } from './telemetry.js';
 const MAX_ENTRIES = 10_000;
 const MAX_BYTES = 8 * 1_024 * 1_024;
 
+/** Called on each push. It returns metadata to store with the job, such as a tenant or a correlation id. */
+export type CaptureMetadata = () => Readonly<Record<string, string>> | undefined;
+
 /** Checks, serializes and stores jobs on one backend. */
 export class Pusher {
   readonly #backend: QueueBackend;
   readonly #telemetry: TelemetryGuard;
-  readonly #features: readonly Feature[];
+  readonly #hooks: readonly Feature[];
   readonly #captureMetadata: CaptureMetadata | undefined;
 
-  constructor(
-    backend: QueueBackend,
-    telemetry: TelemetryGuard,
-    features: readonly Feature[],
-    captureMetadata: CaptureMetadata | undefined,
-  ) {
+  constructor(backend: QueueBackend, telemetry: TelemetryGuard, hooks: Feature[], capture?: CaptureMetadata) {
     this.#backend = backend;
     this.#telemetry = telemetry;
-    this.#features = features.filter((feature) => feature.beforePush !== undefined);
-    this.#captureMetadata = captureMetadata;
+    this.#hooks = hooks;
+    this.#captureMetadata = capture;
   }
 
   check(requests: readonly PushRequest[]): CheckedPush[] {
     const captured = this.#captureMetadata?.();
-    return requests.map((request) => checkPush(request, captured, this.#backend));
+    return requests.map((request) => checkPush(request, this.#backend, captured));
   }
 
   push(request: PushRequest): Promise<string | null> {
-    return this.storeOne([checkPush(request, this.#captureMetadata?.(), this.#backend)], encodePush);
+    return this.storeOne([checkPush(request, this.#backend, this.#captureMetadata?.())], encodePush);
   }
 
   /** Stores the first of `pushes`. `encode` may put the others into its body. */
@@ -85,7 +77,7 @@ export class Pusher {
     let outcomes: readonly StoreOutcome[] | null = null;
     try {
       const jobs = encode();
-      for (const feature of this.#features) {
+      for (const feature of this.#hooks) {
         const returned = feature.beforePush?.(pushes);
         if (returned instanceof Promise) await returned;
       }

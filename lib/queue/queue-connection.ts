@@ -19,8 +19,7 @@ import {
 } from '../contract/index.js';
 import { Chains } from './chains.js';
 import type { Feature } from './feature.js';
-import type { CaptureMetadata } from './prepare-push.js';
-import { Pusher } from './pusher.js';
+import { type CaptureMetadata, Pusher } from './pusher.js';
 import {
   type ConsumerOptions,
   type PollOptions,
@@ -69,7 +68,8 @@ export class QueueConnection implements ObservedConnection {
     );
     const chains = new Chains(this.telemetry);
     this.features = [...features, chains];
-    this.pusher = new Pusher(backend, this.telemetry, this.features, captureMetadata);
+    const pushHooks = this.features.filter((feature) => feature.beforePush !== undefined);
+    this.pusher = new Pusher(backend, this.telemetry, pushHooks, captureMetadata);
     this.settler = new Settler(backend, chains);
     this.#receiver = new Receiver(backend, (message) => reporter.warn(message));
   }

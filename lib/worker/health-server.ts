@@ -23,7 +23,7 @@ export interface WorkerStatus {
   readonly jobs: readonly RunningJob[];
 }
 
-export interface WorkerHealthServerOptions {
+interface WorkerHealthServerOptions {
   /** 0 selects any free port. */
   readonly port: number;
   /** Defaults to all interfaces, because a container's probe comes from outside. */

@@ -33,10 +33,9 @@ export class InlineRunner {
   constructor(dependencies: InlineRunnerDependencies) {
     const { connection, logger, telemetry } = dependencies;
     this.#dependencies = dependencies;
-    this.#log = new WorkerLog(logger, connection, 'inline');
-    this.#telemetry = new TelemetryGuard(telemetry, connection, (...args) =>
-      this.#log.observerFailed(...args),
-    );
+    const log = new WorkerLog(logger, connection, 'inline');
+    this.#log = log;
+    this.#telemetry = new TelemetryGuard(telemetry, connection, (...args) => log.observerFailed(...args));
     this.#chains = new Chains(this.#telemetry);
   }
 

@@ -240,9 +240,8 @@ export class QueueWorker {
     this.#watchdog.watch(delivery);
     try {
       // A job that was reserved during a forced stop does not start.
-      await this.#inOwnContext(() =>
-        this.#forcedStop === null ? delivery.run() : delivery.requeue(new Error(FORCED_TO_STOP)),
-      );
+      if (this.#forcedStop === null) await this.#inOwnContext(() => delivery.run());
+      else await this.#inOwnContext(() => delivery.requeue(new Error(FORCED_TO_STOP)));
     } finally {
       this.#slots.remove(delivery);
     }

@@ -6,8 +6,9 @@ import type { Operations } from './app/client.js';
 import { PAYLOAD } from './app/payload.js';
 import type { Environment, Version } from './versions.js';
 
-/** The last pattern is a warning of the release that has no event name. */
-const UNREADABLE_JOB = /"job\.(malformed|not-rebuilt|deferred)"|newer than this code reads/;
+/** The last two patterns are a warning without an event name, in its released and its current wording. */
+const UNREADABLE_JOB =
+  /"job\.(malformed|not-rebuilt|deferred)"|newer than this code reads|needs a newer version/;
 
 /** A program of app/ that runs until the test ends. */
 class Program<Message> {

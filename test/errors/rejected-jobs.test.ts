@@ -40,7 +40,7 @@ const EXPECTED: Readonly<Record<string, Readonly<Record<string, readonly string[
     'chain-unique': ['uniqueKey'],
     'push-many': ['10000', '10001'],
     'unique-lacks': ['uniqueKey', 'rabbitmq'],
-    'priority-lacks': ['priority', 'quorum'],
+    'priority-lacks': ['priority', 'queueType'],
     'delay-lacks': ['delaySeconds', '900', 'sqs'],
     'transaction-lacks': ['transaction', 'memory'],
   },

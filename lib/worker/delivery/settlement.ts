@@ -22,13 +22,10 @@ export type SettlementResult =
   | { readonly status: 'unknown'; readonly error: QueueServerException }
   | { readonly status: 'internal-error'; readonly error: unknown };
 
-/** The ack was not applied, because the backend will never accept its follow-ups. */
-interface Rejected {
-  readonly status: 'rejected';
-  readonly error: Error;
-}
+/** `rejected`: the ack was not applied, because the backend will never accept its follow-ups. */
+type SendResult = SettlementResult | { readonly status: 'rejected'; readonly error: Error };
 
-type LeasedDelivery = HeldDelivery & { readonly lease: Lease | null };
+type Leased = HeldDelivery & { readonly lease: Lease | null };
 
 export const APPLIED: SettlementResult = { status: 'applied' };
 
@@ -57,17 +54,13 @@ export class SettlementSender {
   }
 
   /** Never rejects. The first attempt starts synchronously, and `onRepeat` is called before each later one. */
-  send(
-    delivery: LeasedDelivery,
-    verdict: Verdict,
-    onRepeat: () => void,
-  ): Promise<SettlementResult | Rejected> {
+  send(delivery: Leased, verdict: Verdict, onRepeat: () => void): Promise<SendResult> {
     const sending = this.#repeat(delivery, verdict, onRepeat).catch(internalError);
     const followUps = followUpsOf(verdict);
     return followUps === undefined ? sending : sending.then((result) => endFollowUps(followUps, result));
   }
 
-  async #repeat(delivery: LeasedDelivery, verdict: Verdict, onRepeat: () => void): Promise<SettlementResult> {
+  async #repeat(delivery: Leased, verdict: Verdict, onRepeat: () => void): Promise<SettlementResult> {
     const { job, definition, lease } = delivery;
     const { settler, backend } = this.#connection;
     const secrets = verdict.action === 'fail' ? secretsOf(definition, job.args) : undefined;
@@ -97,8 +90,8 @@ export class SettlementSender {
         (outcome.safeToRepeat ?? (changedNothing || backend.capabilities.fencedSettlement));
       repeatUntil ??= lease?.endsAt ?? performance.now() + WITHOUT_LEASE_MS;
       const isQuick = error instanceof ServerRefused && repeats < QUICK_REPEATS;
-      if (!isSafe || !(isQuick || this.#mayWait(job, repeatUntil)))
-        return this.#giveUp(job, unconfirmed ?? error);
+      const mayWait = performance.now() < repeatUntil && !job.lost?.aborted && !this.#stopped.signal.aborted;
+      if (!isSafe || !(isQuick || mayWait)) return this.#giveUp(job, unconfirmed ?? error);
       if (repeats === QUICK_REPEATS) {
         const fields = { operation, ...errorFields(error) };
         this.#log.job('warn', 'job.settlement-delayed', job, delivery.durationMs, fields);
@@ -106,10 +99,6 @@ export class SettlementSender {
       onRepeat();
       await sleep(backoffMs(repeats + 1, BACKOFF), isQuick ? undefined : this.#stopped.signal);
     }
-  }
-
-  #mayWait(job: QueuedJob, until: number): boolean {
-    return performance.now() < until && job.lost?.aborted !== true && !this.#stopped.signal.aborted;
   }
 
   /** Without a lease, the job would stay reserved for as long as this worker is connected, so it is requeued. */
@@ -131,7 +120,7 @@ function followUpsOf(verdict: Verdict): FollowUps | undefined {
   return verdict.action === 'succeed' ? verdict.followUps : undefined;
 }
 
-function endFollowUps(followUps: FollowUps, result: SettlementResult): SettlementResult | Rejected {
+function endFollowUps(followUps: FollowUps, result: SettlementResult): SendResult {
   const { status, error } = result;
   const isInvalid =
     error instanceof UnserializableJobException || error instanceof InvalidQueueArgumentException;

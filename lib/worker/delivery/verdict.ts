@@ -19,11 +19,7 @@ interface Circumstances {
   readonly schemaGraceSeconds: number;
 }
 
-interface Delay {
-  readonly delaySeconds: number;
-  /** Why the delay differs from the one that the job asked for. */
-  readonly warning: string | null;
-}
+type Delay = { readonly delaySeconds: number; readonly warning: string | null };
 
 interface FailedAttempt {
   /** Starts at 1. */

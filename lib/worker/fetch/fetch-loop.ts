@@ -99,8 +99,7 @@ export class FetchLoop {
     if (reached !== null) return reached;
     await slots.beforePoll();
     if (this.#consumer !== null && !this.#consumer.isFinished) await this.#consumer.next();
-    else if ((await this.#poller.next()) && options.once)
-      return limits.reached() ?? 'there was no job (once)';
+    else if ((await this.#poller.next()) && options.once) return 'there was no job (once)';
     return null;
   }
 

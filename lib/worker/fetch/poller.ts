@@ -1,4 +1,4 @@
-import { DecodingDefectException, type QueuedJob, QueueServerException } from '../../contract/index.js';
+import { type QueuedJob, QueueServerException } from '../../contract/index.js';
 import type { PollOptions, PollResult, QueueConnection, ReserveAnswer } from '../../queue/index.js';
 import type { WorkerOptions } from '../options.js';
 import type { RunLimits } from './run-limits.js';
@@ -141,9 +141,7 @@ export class QueueOrder {
 
   async #pollInTurn(options: PollOptions): Promise<PollResult> {
     const result = await this.#connection.next(this.#queues, { ...options, reserveOrder: this.#order });
-    const served = new Set(
-      result.answers.map((each) => (each instanceof DecodingDefectException ? null : each.queue)),
-    );
+    const served = new Set(result.answers.map((answer) => ('queue' in answer ? answer.queue : null)));
     // The sort is stable.
     this.#order = this.#order.toSorted((a, b) => Number(served.has(a)) - Number(served.has(b)));
     return result;

@@ -91,11 +91,9 @@ export class Slots {
 
   /** A failure or an ack with follow-ups may take several requests, and a handler that timed out may still be running. */
   settlementSent(delivery: Delivery, verdict: Verdict): void {
-    const isOneRequest =
-      verdict.action === 'succeed' ? verdict.followUps === undefined : verdict.action !== 'fail';
+    if (!this.fetchesAhead || delivery.timeout !== null || verdict.action === 'fail') return;
     // A job that is requeued before it started never had a slot.
-    if (!this.fetchesAhead || !isOneRequest || verdict.action === 'requeue' || delivery.timeout !== null)
-      return;
+    if (verdict.action === 'requeue' || 'followUps' in verdict) return;
     this.#freedEarly.push(delivery);
     this.#wake();
   }

@@ -19,7 +19,7 @@ export const queueMutants: SourceMutants = {
       cases: ['malformed: in a batch the good jobs come, in order, and each bad item is told'],
     },
   },
-  'a malformed item is told and left where it is': {
+  'a malformed item is reported and left where it is': {
     patches: [
       code(
         'receiver',

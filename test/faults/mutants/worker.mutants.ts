@@ -47,18 +47,18 @@ export const workerMutants: SourceMutants = {
       'a stale reply to a repeat proves nothing once the lease could have ended',
     ),
   },
-  'a worker takes a settlement without an answer for applied': {
+  'a worker takes a settlement without a response for applied': {
     patches: [code('delivery/settlement', "return { status: 'unknown', error };", 'return APPLIED;')],
     caughtBy: caughtBy(
       'settlement',
       "a 'release' without a response is reported as unknown and sent once only",
     ),
   },
-  'a worker tells a stale settlement as a success': {
+  'a worker reports a stale settlement as a success': {
     patches: [code('delivery/settlement', 'if (unconfirmed === null) {', 'if (false) {')],
     caughtBy: caughtBy('settlement', "a stale 'release' is only reported as lost, and the worker goes on"),
   },
-  'a worker spends an attempt on what it gives back': {
+  'a worker spends an attempt on a job that it requeues': {
     patches: [
       code(
         '../queue/settler',
@@ -85,7 +85,7 @@ export const workerMutants: SourceMutants = {
     ],
     caughtBy: caughtBy('stop', 'what a reserve in flight brings after a stop still runs'),
   },
-  'a worker takes one more job on after it was told to stop': {
+  'a worker takes one more job after it was asked to stop': {
     patches: [
       code(
         'fetch/poller',
@@ -107,7 +107,7 @@ export const workerMutants: SourceMutants = {
       'the lease is renewed while a handler has its grace, and not after the settlement',
     ),
   },
-  'a worker settles while a renewal is under way': {
+  'a worker settles while a renewal is in flight': {
     patches: [code('delivery/delivery', '    if (renewal !== undefined) await renewal;\n', '')],
     caughtBy: caughtBy('lease-renewal', 'no renewal is in flight when the settlement is sent'),
   },
@@ -118,14 +118,14 @@ export const workerMutants: SourceMutants = {
       'a rival finds nothing while the lease is renewed, and the job once it is not',
     ),
   },
-  'a worker does not tell a handler that its lease is lost': {
+  'a worker does not abort a handler whose lease is lost': {
     patches: [code('delivery/delivery', '        this.abort(reason);\n', '')],
     caughtBy: caughtBy(
       'lease-renewal',
       'a renewal that is stale aborts the signal at once; the outcome still goes to the backend',
     ),
   },
-  'a worker counts a renewal from its answer': {
+  'a worker counts a renewal from its response': {
     patches: [
       code(
         'delivery/lease',
