@@ -13,7 +13,8 @@ import {
   UnresolvableJobParameterException,
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
-import { errorText, type QueueConnection } from '../../queue/index.js';
+import { errorText } from '../../queue/failure-of.js';
+import type { QueueConnection } from '../../queue/queue-connection.js';
 import {
   type QueueWorker,
   type WorkerExitCode,
