@@ -4,9 +4,7 @@ export { provideJobs } from './module/provide-jobs.js';
 export { KinetisQueueModule } from './module/kinetis-queue.module.js';
 export { getQueueToken, InjectQueue } from './module/queue-token.js';
 export { runWorker } from './module/worker/run-worker.js';
-export { ClearableQueue, QueueAdmin } from './queue/queue-admin.js';
-export { Queue } from './queue/queue.js';
-export { QueueConsumer } from './queue/queue-consumer.js';
+export { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from './queue/index.js';
 export { memory } from './backends/memory/memory.js';
 export { sync } from './backends/sync/sync.js';
 
@@ -40,17 +38,21 @@ export type {
 export type {
   BrowsedJob,
   BrowseOptions,
+  CaptureMetadata,
+  DelayOption,
   FailedJob,
   FailedJobs,
   FailedJobsFilter,
   FailedJobsListOptions,
   JobBrowser,
+  JobEntry,
   JobView,
-} from './queue/stored-jobs.js';
-export type { CaptureMetadata } from './queue/pusher.js';
-export type { DelayOption } from './queue/settler.js';
-export type { JobEntry, PushEntry, PushManyOptions, PushOptions, PushResult } from './queue/push-options.js';
-export type { ReserveAnswer } from './queue/receiver.js';
+  PushEntry,
+  PushManyOptions,
+  PushOptions,
+  PushResult,
+  ReserveAnswer,
+} from './queue/index.js';
 export type { MemoryClock } from './backends/memory/memory-backend.js';
 export type { MemoryOptions } from './backends/memory/memory.js';
 export type { AnyJobEvent, JobEvent, JobEventClass } from './events/index.js';

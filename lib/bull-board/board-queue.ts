@@ -10,10 +10,16 @@ import {
   QueueNotClearableException,
 } from '../contract/index.js';
 import { within } from '../internal/deadline.js';
-import type { BrowsedJob, FailedJob } from '../queue/stored-jobs.js';
-import { ClearableQueue, QueueAdmin } from '../queue/queue-admin.js';
-import { errorText, type SafeError, safeError } from '../queue/failure-of.js';
-import type { Queue } from '../queue/queue.js';
+import {
+  type BrowsedJob,
+  ClearableQueue,
+  errorText,
+  type FailedJob,
+  type Queue,
+  QueueAdmin,
+  type SafeError,
+  safeError,
+} from '../queue/index.js';
 
 /** The dashboard polls every few seconds, so a repeated error is logged at most this often. */
 const LOG_INTERVAL_MS = 60_000;

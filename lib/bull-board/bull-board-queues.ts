@@ -5,8 +5,7 @@ import { LIMIT, NAME, parseArgument, QueueConfigurationException } from '../cont
 import { BOOLEAN, type EntriesOf, must, strictOptions } from '../internal/options.js';
 import { checkPeer, type Peer } from '../internal/peer.js';
 import { QueueApplication } from '../module/queue-application.js';
-import { ConnectionDirectory, DEFAULT_CONNECTION } from '../queue/queue-connection.js';
-import { Queue } from '../queue/queue.js';
+import { ConnectionDirectory, DEFAULT_CONNECTION, Queue } from '../queue/index.js';
 import { watchedQueues } from '../worker/index.js';
 import { BoardQueue } from './board-queue.js';
 import { JobPresenter } from './job-presenter.js';

@@ -1,8 +1,7 @@
 import type { QueueJobJson } from '@bull-board/api/dist/types.js';
 import type { Failure } from '../contract/index.js';
 import { type JobDefinition, type JobRegistry, redactArguments, secretsOf } from '../jobs/index.js';
-import type { FailedJob } from '../queue/stored-jobs.js';
-import { failureOf } from '../queue/failure-of.js';
+import { type FailedJob, failureOf } from '../queue/index.js';
 import type { StoredJob } from './board-queue.js';
 import { truncate, truncateText } from './truncate.js';
 

@@ -8,7 +8,7 @@ import {
   MAX_FAILED_SCAN,
   type QueueBackend,
 } from '../contract/index.js';
-import { DEFAULT_CONNECTION } from '../queue/queue-connection.js';
+import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { BoardError, type BoardQueue, type StoredJob } from './board-queue.js';
 import type { JobPresenter } from './job-presenter.js';
 

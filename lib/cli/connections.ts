@@ -8,8 +8,7 @@ import { inspectEnvironment } from '../module/configuration/inspect-environment.
 import { type Environment, Variables } from '../module/configuration/variables.js';
 import { assertBackend, type ConnectionFactories } from '../module/connections.js';
 import { dotEnvAdvice, environmentFactories, environmentNames } from '../module/environment-connections.js';
-import { ConnectionDirectory, DEFAULT_CONNECTION, QueueConnection } from '../queue/queue-connection.js';
-import { Queue } from '../queue/queue.js';
+import { ConnectionDirectory, DEFAULT_CONNECTION, Queue, QueueConnection } from '../queue/index.js';
 import { CommandRefusedException } from './command.js';
 import { CONNECTION } from './options.js';
 import { quoted } from './terminal.js';

@@ -4,7 +4,7 @@ import {
   type QueueCounts,
   QueueConfigurationException,
 } from '../contract/index.js';
-import type { Queue } from '../queue/queue.js';
+import type { Queue } from '../queue/index.js';
 
 /** The queues of this many of the newest failed jobs are listed too. */
 const RECENT_FAILURES = 100;

@@ -12,7 +12,7 @@ import {
   usageError,
 } from '../module/configuration/flags.js';
 import { type Given, withDefaults } from '../module/configuration/option.js';
-import { errorText } from '../queue/failure-of.js';
+import { errorText } from '../queue/index.js';
 import { type Command, type ExitCode, exitCodeOf } from './command.js';
 import { doctorCommand } from './commands/doctor.js';
 import { failedListCommand, failedShowCommand } from './commands/failed-inspect.js';

@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import { NAME } from '../contract/index.js';
 import { LONGEST_TIMER_MS } from '../internal/deadline.js';
 import { type EntriesOf, must, positive } from '../internal/options.js';
-import { DEFAULT_CONNECTION } from '../queue/queue-connection.js';
+import { DEFAULT_CONNECTION } from '../queue/index.js';
 
 /**
  * Options of `connectionCheck()`.

@@ -5,8 +5,7 @@ import { parseArgument, QueueConfigurationException, type QueueCounts } from '..
 import { within } from '../internal/deadline.js';
 import { checkPeer, type Peer } from '../internal/peer.js';
 import { InAppWorker } from '../module/worker/in-app-worker.js';
-import { ConnectionDirectory, type QueueConnection } from '../queue/queue-connection.js';
-import { safeError } from '../queue/failure-of.js';
+import { ConnectionDirectory, type QueueConnection, safeError } from '../queue/index.js';
 import {
   BACKLOG_CHECK,
   type BacklogCheckOptions,

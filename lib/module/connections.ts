@@ -7,7 +7,7 @@ import {
 } from '../contract/index.js';
 import { describe } from '../internal/describe.js';
 import { parseOptions } from '../internal/options.js';
-import { DEFAULT_CONNECTION } from '../queue/queue-connection.js';
+import { DEFAULT_CONNECTION } from '../queue/index.js';
 
 export type ConnectionFactories = Readonly<Record<string, BackendFactory>>;
 

@@ -2,7 +2,7 @@ import type { ModulesContainer } from '@nestjs/core';
 import { memory } from '../backends/memory/memory.js';
 import { sync } from '../backends/sync/sync.js';
 import { type BackendFactory, QueueConfigurationException, QueueException } from '../contract/index.js';
-import { DEFAULT_CONNECTION } from '../queue/queue-connection.js';
+import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { RABBITMQ_OPTIONS, SQS_LEASE, SQS_OPTIONS } from './configuration/broker-variables.js';
 import { CONNECTION_OPTIONS } from './configuration/connection-options.js';
 import { readDatabase, selectingVariables } from './configuration/database-variables.js';

@@ -16,9 +16,13 @@ import {
 } from '../contract/index.js';
 import { type JobDefinition, type JobMiddleware, JobRegistry, type ProviderRef } from '../jobs/index.js';
 import { checkNest, discoverJobs, NestDeliveryScopes } from '../jobs/scope/index.js';
-import type { CaptureMetadata } from '../queue/pusher.js';
-import { ConnectionDirectory, QueueConnection, type QueueReporter } from '../queue/queue-connection.js';
-import { errorText } from '../queue/failure-of.js';
+import {
+  type CaptureMetadata,
+  ConnectionDirectory,
+  errorText,
+  QueueConnection,
+  type QueueReporter,
+} from '../queue/index.js';
 import { InlineRunner, type JobEventListener } from '../worker/index.js';
 import { assertBackend, assertConnectionNames, assertFactories, quoted } from './connections.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';

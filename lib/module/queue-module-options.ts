@@ -1,7 +1,7 @@
 import type { InjectionToken, ModuleMetadata, OptionalFactoryDependency, Type } from '@nestjs/common';
 import type { BackendFactory, QueueTelemetry } from '../contract/index.js';
 import type { JobMiddleware } from '../jobs/index.js';
-import type { CaptureMetadata } from '../queue/pusher.js';
+import type { CaptureMetadata } from '../queue/index.js';
 
 /** Backends by connection name. Injecting the class `Queue` gives the one named `default`. */
 export interface QueueConnections {

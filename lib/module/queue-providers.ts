@@ -1,10 +1,14 @@
 import { type Provider, Scope } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import { jobDeliveryProvider, scopeProbeProviders } from '../jobs/scope/index.js';
-import { ClearableQueue, QueueAdmin } from '../queue/queue-admin.js';
-import { ConnectionDirectory, DEFAULT_CONNECTION } from '../queue/queue-connection.js';
-import { Queue } from '../queue/queue.js';
-import { QueueConsumer } from '../queue/queue-consumer.js';
+import {
+  ClearableQueue,
+  ConnectionDirectory,
+  DEFAULT_CONNECTION,
+  Queue,
+  QueueAdmin,
+  QueueConsumer,
+} from '../queue/index.js';
 import { QueueApplication, type QueueApplicationSettings } from './queue-application.js';
 import { getQueueToken } from './queue-token.js';
 

@@ -1,10 +1,7 @@
 import { Inject, type Provider, Scope } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { QueueConfigurationException } from '../contract/index.js';
-import { ClearableQueue, QueueAdmin } from '../queue/queue-admin.js';
-import { DEFAULT_CONNECTION } from '../queue/queue-connection.js';
-import { Queue } from '../queue/queue.js';
-import { QueueConsumer } from '../queue/queue-consumer.js';
+import { ClearableQueue, DEFAULT_CONNECTION, Queue, QueueAdmin, QueueConsumer } from '../queue/index.js';
 import { quoted } from './connections.js';
 
 /** What can be injected for a connection. */

@@ -8,7 +8,7 @@ import {
   type Tracer,
 } from '@opentelemetry/api';
 import type { DeliveryOutcome, JobSpan, QueuedJob } from '../contract/index.js';
-import { failureOf } from '../queue/failure-of.js';
+import { failureOf } from '../queue/index.js';
 import {
   ERROR_TYPE,
   errorTypeOf,

@@ -7,9 +7,7 @@ import {
   type QueuedJob,
 } from '../contract/index.js';
 import { JobDelivery } from '../jobs/index.js';
-import { Chains } from '../queue/chains.js';
-import { TelemetryGuard } from '../queue/telemetry.js';
-import type { Verdict } from '../queue/feature.js';
+import { Chains, TelemetryGuard, type Verdict } from '../queue/index.js';
 import { throughMiddleware } from './delivery/middleware.js';
 import { APPLIED } from './delivery/settlement.js';
 import { fail, rebuild, SUCCEED } from './delivery/verdict.js';

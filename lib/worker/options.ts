@@ -1,7 +1,7 @@
 import type { QueueTelemetry } from '../contract/index.js';
 import type { MarkedListener } from '../events/index.js';
 import type { DeliveryScopes, JobRegistry, ProviderRef } from '../jobs/index.js';
-import type { QueueConnection } from '../queue/queue-connection.js';
+import type { QueueConnection } from '../queue/index.js';
 import type { WorkerLogger } from './report/log.js';
 
 /** The validated options of a worker. `lib/module/configuration` has their schemas, defaults and descriptions. */

@@ -1,7 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import type { Queue } from '../../lib/queue/queue.js';
-import { QueueAdmin } from '../../lib/queue/queue-admin.js';
-import { QueueConsumer } from '../../lib/queue/queue-consumer.js';
+import { type Queue, QueueAdmin, QueueConsumer } from '../../lib/queue/index.js';
 import { Work } from '../support/apps/work.job.js';
 import type { ProcessFixture } from '../support/processes/process-fixture.js';
 import { newPostgresFixture } from '../support/sql/server-queue.js';

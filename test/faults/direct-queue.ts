@@ -4,9 +4,7 @@ import {
   keepsFailedJobs,
   type QueueBackend,
 } from '../../lib/contract/index.js';
-import { ConnectionDirectory, QueueConnection } from '../../lib/queue/queue-connection.js';
-import { Queue } from '../../lib/queue/queue.js';
-import { QueueConsumer } from '../../lib/queue/queue-consumer.js';
+import { ConnectionDirectory, Queue, QueueConnection, QueueConsumer } from '../../lib/queue/index.js';
 import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 import { type DirectQueue, FAULT_QUEUE, type Leftovers } from './target.js';
 

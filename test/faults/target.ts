@@ -1,5 +1,4 @@
-import type { Queue } from '../../lib/queue/queue.js';
-import type { QueueConsumer } from '../../lib/queue/queue-consumer.js';
+import type { Queue, QueueConsumer } from '../../lib/queue/index.js';
 import type { QueueBackend } from '../../lib/contract/index.js';
 
 /** The names of targets, in the order of the table's columns. */

@@ -15,7 +15,7 @@ import {
 } from '../../lib/contract/index.js';
 import { KinetisQueueHealthModule, QueueHealthIndicator } from '../../lib/health.js';
 import { resultsOf } from './results-of.js';
-import { ConnectionDirectory, QueueConnection } from '../../lib/queue/queue-connection.js';
+import { ConnectionDirectory, QueueConnection } from '../../lib/queue/index.js';
 
 const SECRET = 'hunter2';
 const silent = { warn: () => {}, error: () => {} };

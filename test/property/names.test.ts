@@ -14,7 +14,7 @@ import {
   type QueueBackend,
 } from '../../lib/contract/index.js';
 import { assertConnectionNames } from '../../lib/module/connections.js';
-import { ClearableQueue, QueueAdmin } from '../../lib/queue/queue-admin.js';
+import { ClearableQueue, QueueAdmin } from '../../lib/queue/index.js';
 import { queuesOver } from '../support/backends/fake-backend.js';
 import { newJob } from './name-jobs.js';
 

@@ -5,8 +5,7 @@ import {
   MalformedJobSettledException,
   QueuedJob,
 } from '../../lib/contract/index.js';
-import { QueueConnection } from '../../lib/queue/queue-connection.js';
-import type { ReserveAnswer } from '../../lib/queue/receiver.js';
+import { QueueConnection, type ReserveAnswer } from '../../lib/queue/index.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { ScriptedBackend } from '../support/backends/scripted-backend.js';
 import { SendingBackend } from '../support/backends/sending-backend.js';

@@ -1,6 +1,6 @@
 import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
-import { failureOf } from '../../lib/queue/failure-of.js';
+import { failureOf } from '../../lib/queue/index.js';
 
 const messageOf = (error: unknown, secrets: readonly string[] = []): string =>
   failureOf(error, 'exhausted', secrets).message;

@@ -9,7 +9,7 @@ import {
 } from '../../lib/contract/index.js';
 import { Handle, Job } from '../../lib/jobs/index.js';
 import { MEMORY_CAPABILITIES } from '../../lib/backends/memory/memory-backend.js';
-import type { PushOptions } from '../../lib/queue/push-options.js';
+import type { PushOptions } from '../../lib/queue/index.js';
 import { queuesOver, StoringBackend } from '../support/backends/fake-backend.js';
 import { mentions } from '../support/mentions.js';
 

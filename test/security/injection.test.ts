@@ -7,7 +7,7 @@ import {
   QueuedJob,
 } from '../../lib/contract/index.js';
 import { Handle, Job } from '../../lib/index.js';
-import { QueueAdmin } from '../../lib/queue/queue-admin.js';
+import { QueueAdmin } from '../../lib/queue/index.js';
 import { rabbitmq } from '../../lib/rabbitmq.js';
 import { redis } from '../../lib/redis.js';
 import { sql } from '../../lib/sql.js';

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { UnserializableJobException } from '../../lib/contract/index.js';
 import { JobDeferred, JobFailedPermanently, JobStarted, JobSucceeded } from '../../lib/events/index.js';
 import { sleep } from '../../lib/internal/time.js';
-import type { Feature, Verdict } from '../../lib/queue/feature.js';
+import type { Feature, Verdict } from '../../lib/queue/index.js';
 import { Attempted } from '../support/backends/recording-backend.js';
 import { deferred } from '../support/eventually.js';
 import { ScriptedBackend } from '../support/backends/scripted-backend.js';

@@ -12,8 +12,7 @@ import {
   jobDefinition,
   JobRegistry,
 } from '../../lib/jobs/index.js';
-import { ConnectionDirectory, QueueConnection } from '../../lib/queue/queue-connection.js';
-import { Queue } from '../../lib/queue/queue.js';
+import { ConnectionDirectory, Queue, QueueConnection } from '../../lib/queue/index.js';
 import { InlineRunner } from '../../lib/worker/index.js';
 
 class Greeting {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { Job, jobDefinition, secretsOf, Sensitive } from '../../lib/jobs/index.js';
-import { failureOf } from '../../lib/queue/failure-of.js';
+import { failureOf } from '../../lib/queue/index.js';
 import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 @Job({ args: ['open', 'token', 'nested'] })

@@ -10,7 +10,7 @@ import {
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { SECONDS } from '../../module/configuration/option.js';
-import type { Queue } from '../../queue/queue.js';
+import type { Queue } from '../../queue/index.js';
 import { command, type ExitCode, exitCodeOf } from '../command.js';
 import { CONNECTION, queuesOption } from '../options.js';
 import { countQueues, type NamedCounts, waitingJobs } from '../queue-counts.js';

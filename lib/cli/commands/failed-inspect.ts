@@ -1,9 +1,7 @@
 import { NAME, QueueConfigurationException } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { COUNT, listOf, SWITCH, TEXT } from '../../module/configuration/option.js';
-import type { FailedJob } from '../../queue/stored-jobs.js';
-import type { Queue } from '../../queue/queue.js';
-import { QueueAdmin } from '../../queue/queue-admin.js';
+import { type FailedJob, type Queue, QueueAdmin } from '../../queue/index.js';
 import { command } from '../command.js';
 import { CONNECTION, queuesOption, required } from '../options.js';
 import { formatCount, formatTable, UNKNOWN } from '../terminal.js';

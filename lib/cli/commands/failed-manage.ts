@@ -1,9 +1,7 @@
 import type { RetryOutcome } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { SWITCH } from '../../module/configuration/option.js';
-import type { FailedJobs } from '../../queue/stored-jobs.js';
-import type { Queue } from '../../queue/queue.js';
-import { QueueAdmin } from '../../queue/queue-admin.js';
+import { type FailedJobs, type Queue, QueueAdmin } from '../../queue/index.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { CONNECTION, FORCE, queuesOption, required } from '../options.js';
 import { Progress } from '../progress.js';

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { canBrowse, canPause, NAME, type QueueBackend, type QueueCounts } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
-import type { Queue } from '../../queue/queue.js';
+import type { Queue } from '../../queue/index.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { Destination } from '../move/destination.js';
 import { moveDelayed, moveReady } from '../move/move-jobs.js';

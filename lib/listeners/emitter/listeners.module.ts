@@ -16,8 +16,7 @@ import { isStatic, moduleRefOf } from '../../jobs/scope/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { getQueueToken } from '../../module/queue-token.js';
 import { claimDistance, FARTHEST, WorkerRootModule } from '../../module/worker/shutdown-order.js';
-import { errorText } from '../../queue/failure-of.js';
-import type { Queue } from '../../queue/queue.js';
+import { errorText, type Queue } from '../../queue/index.js';
 import {
   discoverQueuedListeners,
   EVENT_SUBSCRIBER,

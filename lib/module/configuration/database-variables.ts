@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { readUrl } from '../../backends/sql/database-url.js';
 import type { SqlOptions } from '../../backends/sql/sql.options.js';
-import { DEFAULT_CONNECTION } from '../../queue/queue-connection.js';
+import { DEFAULT_CONNECTION } from '../../queue/index.js';
 import { CONNECTION_OPTIONS, DATABASE_SPELLINGS } from './connection-options.js';
 import {
   choiceOf,

@@ -1,5 +1,5 @@
 import { QueueConfigurationException } from '../../contract/index.js';
-import { DEFAULT_CONNECTION } from '../../queue/queue-connection.js';
+import { DEFAULT_CONNECTION } from '../../queue/index.js';
 import { type Given, type Option, type OptionTable, readOption } from './option.js';
 
 export type Environment = Readonly<Record<string, string | undefined>>;

@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { NAME, NAME_PATTERN } from '../../contract/index.js';
 import { integer, must, positive } from '../../internal/options.js';
-import { DEFAULT_CONNECTION } from '../../queue/queue-connection.js';
+import { DEFAULT_CONNECTION } from '../../queue/index.js';
 import { exitCodeHelp, HELP_FLAG, helpColumns, helpRow } from './flags.js';
 import {
   COUNT,

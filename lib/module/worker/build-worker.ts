@@ -1,6 +1,6 @@
 import { hostname } from 'node:os';
 import { QueueConfigurationException } from '../../contract/index.js';
-import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/queue-connection.js';
+import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
 import {
   QueueWorker,
   watchedQueues,

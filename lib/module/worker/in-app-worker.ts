@@ -10,7 +10,7 @@ import {
 import { ModuleRef, ModulesContainer } from '@nestjs/core';
 import { QueueConfigurationException } from '../../contract/index.js';
 import { didYouMean } from '../../internal/near-miss.js';
-import { errorText } from '../../queue/failure-of.js';
+import { errorText } from '../../queue/index.js';
 import { type QueueWorker, WorkerLog, type WorkerResult } from '../../worker/index.js';
 import { checkOption, type Option } from '../configuration/option.js';
 import type { Environment } from '../configuration/variables.js';

@@ -13,8 +13,7 @@ import {
   UnresolvableJobParameterException,
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
-import { errorText } from '../../queue/failure-of.js';
-import type { QueueConnection } from '../../queue/queue-connection.js';
+import { errorText, type QueueConnection } from '../../queue/index.js';
 import {
   type QueueWorker,
   type WorkerExitCode,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { type QueuedJob, StaleJobHandleException } from '../../contract/index.js';
-import type { QueueConnection } from '../../queue/queue-connection.js';
+import type { QueueConnection } from '../../queue/index.js';
 import { topic, type ConformanceCase } from './conformance-case.js';
 import { expectSame, jobsOf } from './expect.js';
 import type { Session } from './session.js';

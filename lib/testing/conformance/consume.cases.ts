@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { type Consumption, QueuedJob, QueueNotConsumableException } from '../../contract/index.js';
-import type { ReserveAnswer } from '../../queue/receiver.js';
+import type { ReserveAnswer } from '../../queue/index.js';
 import { topic, type ConformanceCase } from './conformance-case.js';
 import { expectSame, jobOf, textOf } from './expect.js';
 import { rawItem } from './fixtures.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { InvalidQueueArgumentException, QueuedJob } from '../../contract/index.js';
-import type { ReserveAnswer } from '../../queue/receiver.js';
+import type { ReserveAnswer } from '../../queue/index.js';
 
 /** A longer value is shortened in a message. The error still has all of it. */
 const LONGEST_SHOWN = 300;

@@ -5,7 +5,7 @@ import {
   MAX_FAILED_SCAN,
   type StoredFailedJob,
 } from '../../contract/index.js';
-import { FailedJobs } from '../../queue/stored-jobs.js';
+import { FailedJobs } from '../../queue/index.js';
 import { topic, type ConformanceCase } from './conformance-case.js';
 import { at, expectInvalid, expectSame, textOf } from './expect.js';
 import { malformedKinds, Note, rawItem } from './fixtures.js';

@@ -4,7 +4,7 @@ import {
   MalformedQueuedJobDataException,
   QueuedJob,
 } from '../../contract/index.js';
-import type { ReserveAnswer } from '../../queue/receiver.js';
+import type { ReserveAnswer } from '../../queue/index.js';
 import { topic, type ConformanceCase } from './conformance-case.js';
 import { at, expectSame, textOf, textsOf } from './expect.js';
 import { type MalformedKind, malformedKinds, Note, rawItem } from './fixtures.js';

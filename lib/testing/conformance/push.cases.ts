@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { type NewJob, type StoreOutcome, UnserializableJobException } from '../../contract/index.js';
 import type { JobInstance } from '../../jobs/index.js';
-import type { PushEntry, PushOptions } from '../../queue/push-options.js';
+import type { PushEntry, PushOptions } from '../../queue/index.js';
 import { topic, type ConformanceCase } from './conformance-case.js';
 import { at, expectInvalid, expectSame, jobsOf, textOf, textsOf } from './expect.js';
 import { NoJob, Note, NoteWithSettings, Parcel, rawItem } from './fixtures.js';

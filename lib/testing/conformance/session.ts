@@ -8,11 +8,14 @@ import {
   type ReservedItem,
 } from '../../contract/index.js';
 import type { JobInstance } from '../../jobs/index.js';
-import { ClearableQueue } from '../../queue/queue-admin.js';
-import { ConnectionDirectory, QueueConnection } from '../../queue/queue-connection.js';
-import { Queue } from '../../queue/queue.js';
-import type { PushOptions } from '../../queue/push-options.js';
-import type { ReserveAnswer } from '../../queue/receiver.js';
+import {
+  ClearableQueue,
+  ConnectionDirectory,
+  Queue,
+  QueueConnection,
+  type PushOptions,
+  type ReserveAnswer,
+} from '../../queue/index.js';
 import { at, expectSame, jobOf, textOf, textsOf } from './expect.js';
 import type { ConformanceHarness, OpenedStore, RawItem } from './harness.js';
 import { Note } from './fixtures.js';

@@ -11,7 +11,7 @@ import {
   redactArguments,
   REDACTED,
 } from '../../jobs/index.js';
-import { hashUniqueKey } from '../../queue/prepare-push.js';
+import { hashUniqueKey } from '../../queue/index.js';
 import type { PushRecord, RecordedPush } from './push-record.js';
 
 /** A job of any class. */

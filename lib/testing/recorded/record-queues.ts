@@ -11,16 +11,17 @@ import { quoted } from '../../module/connections.js';
 import { QueueApplication, type QueueApplicationSettings } from '../../module/queue-application.js';
 import { CONNECTION_FACTORIES, CONNECTIONS_CLASS, QUEUE_SETTINGS } from '../../module/queue-providers.js';
 import { getQueueToken } from '../../module/queue-token.js';
-import { ClearableQueue, QueueAdmin } from '../../queue/queue-admin.js';
 import {
+  ClearableQueue,
   ConnectionDirectory,
   DEFAULT_CONNECTION,
+  type Feature,
+  Queue,
+  QueueAdmin,
   QueueConnection,
   type QueueConnectionOptions,
-} from '../../queue/queue-connection.js';
-import type { Feature } from '../../queue/feature.js';
-import { Queue } from '../../queue/queue.js';
-import { QueueConsumer } from '../../queue/queue-consumer.js';
+  QueueConsumer,
+} from '../../queue/index.js';
 import { type EmptiableStore, PushRecord } from './push-record.js';
 import { RecordedQueues } from './recorded-queues.js';
 

@@ -10,7 +10,7 @@ import {
 import { type EntriesOf, unknownOptions } from '../../internal/options.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import { InAppWorker } from '../../module/worker/in-app-worker.js';
-import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/queue-connection.js';
+import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
 import { RecordedConnection } from '../recorded/record-queues.js';
 import {
   applicationOf,

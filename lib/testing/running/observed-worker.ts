@@ -14,7 +14,7 @@ import {
 import type { DeliveryScope, DeliveryScopes, ProviderRef } from '../../jobs/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { planWorker } from '../../module/worker/build-worker.js';
-import type { QueueConnection } from '../../queue/queue-connection.js';
+import type { QueueConnection } from '../../queue/index.js';
 import { type JobEventListener, QueueWorker } from '../../worker/index.js';
 
 /** A Nest application or testing module. */

@@ -17,9 +17,13 @@ import {
 import { integer } from '../../internal/options.js';
 import { type JobDefinition, type JobInstance, rebuildJob } from '../../jobs/index.js';
 import type { QueueApplication } from '../../module/queue-application.js';
-import { DEFAULT_CONNECTION, QueueConnection } from '../../queue/queue-connection.js';
-import { definitionOfPushed } from '../../queue/prepare-push.js';
-import { parsePushOptions, type PushOptions } from '../../queue/push-options.js';
+import {
+  DEFAULT_CONNECTION,
+  definitionOfPushed,
+  parsePushOptions,
+  type PushOptions,
+  QueueConnection,
+} from '../../queue/index.js';
 import {
   applicationOf,
   type ApplicationUnderTest,

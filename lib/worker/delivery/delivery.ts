@@ -6,8 +6,7 @@ import {
   StaleJobHandleException,
 } from '../../contract/index.js';
 import { type DeliveryScope, type JobDefinition, JobDelivery } from '../../jobs/index.js';
-import type { Feature, HeldDelivery, Verdict } from '../../queue/feature.js';
-import type { TelemetryGuard } from '../../queue/telemetry.js';
+import type { Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
 import type { WorkerDependencies, WorkerOptions } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { endSpan, type Reporter } from '../report/reporter.js';

@@ -4,7 +4,7 @@ import {
   type SettleOutcome,
   StaleJobHandleException,
 } from '../../contract/index.js';
-import type { Settler } from '../../queue/settler.js';
+import type { Settler } from '../../queue/index.js';
 import { describeJob } from '../report/log.js';
 
 /** A lease is renewed when this share of it has passed. */

@@ -10,8 +10,7 @@ import {
 } from '../../contract/index.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { secretsOf } from '../../jobs/index.js';
-import type { FollowUps, HeldDelivery, Verdict } from '../../queue/feature.js';
-import type { QueueConnection } from '../../queue/queue-connection.js';
+import type { FollowUps, HeldDelivery, QueueConnection, Verdict } from '../../queue/index.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import type { Lease } from './lease.js';
 import { requeue } from './verdict.js';

@@ -8,7 +8,7 @@ import {
   type QueuedJob,
 } from '../../contract/index.js';
 import { type Backoff, type JobDefinition, rebuildJob } from '../../jobs/index.js';
-import type { HeldDelivery, Verdict } from '../../queue/feature.js';
+import type { HeldDelivery, Verdict } from '../../queue/index.js';
 
 /** How long a job that cannot be rebuilt waits before another worker, perhaps one with newer code, gets it. */
 const GRACE_ROUND_SECONDS = 30;

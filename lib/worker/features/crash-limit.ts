@@ -1,5 +1,5 @@
 import { MaxAttemptsExceededException } from '../../contract/index.js';
-import type { Feature } from '../../queue/feature.js';
+import type { Feature } from '../../queue/index.js';
 import { describeJob, type WorkerLog } from '../report/log.js';
 
 /**

@@ -1,5 +1,5 @@
 import { type JobDefinition, rebuildJob, secretsOf } from '../../jobs/index.js';
-import type { Feature, HeldDelivery } from '../../queue/feature.js';
+import type { Feature, HeldDelivery } from '../../queue/index.js';
 import type { WorkerLog } from '../report/log.js';
 
 /** Calls a job's `@OnJobFailed()` method after a permanent failure. An error of that method is only logged. */

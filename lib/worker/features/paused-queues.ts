@@ -1,5 +1,5 @@
 import type { QueueBackend } from '../../contract/index.js';
-import type { Feature } from '../../queue/feature.js';
+import type { Feature } from '../../queue/index.js';
 import type { WorkerLog } from '../report/log.js';
 
 /** Logs which queues are paused when the worker starts, because a paused queue looks like an empty one. */

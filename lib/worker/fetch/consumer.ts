@@ -1,7 +1,7 @@
 import { type Consumption, QueuedJob, QueueServerException } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { unlessAborted } from '../../internal/time.js';
-import type { ReserveAnswer } from '../../queue/receiver.js';
+import type { ReserveAnswer } from '../../queue/index.js';
 import type { FetchContext } from './poller.js';
 
 interface Arrival {

@@ -1,6 +1,5 @@
 import { type QueuedJob, QueueServerException } from '../../contract/index.js';
-import type { PollOptions, PollResult, ReserveAnswer } from '../../queue/receiver.js';
-import type { QueueConnection } from '../../queue/queue-connection.js';
+import type { PollOptions, PollResult, QueueConnection, ReserveAnswer } from '../../queue/index.js';
 import type { WorkerOptions } from '../options.js';
 import type { RunLimits } from './run-limits.js';
 import type { Slots } from './slots.js';

@@ -1,6 +1,6 @@
 import { setImmediate as nextEventLoopTurn } from 'node:timers/promises';
 import type { QueueBackend } from '../../contract/index.js';
-import type { Verdict } from '../../queue/feature.js';
+import type { Verdict } from '../../queue/index.js';
 import type { Delivery } from '../delivery/delivery.js';
 import type { RunningJob } from '../health-server.js';
 import type { WorkerOptions } from '../options.js';

@@ -1,5 +1,5 @@
 import type { QueuedJob } from '../../contract/index.js';
-import { failureOf } from '../../queue/failure-of.js';
+import { failureOf } from '../../queue/index.js';
 
 /** The message of each log event about a job. It follows the job's name. */
 const JOB_MESSAGES = {

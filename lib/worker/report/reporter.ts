@@ -12,8 +12,7 @@ import {
   JobSucceeded,
 } from '../../events/index.js';
 import { type DeliveryScopes, redactArguments, secretsOf } from '../../jobs/index.js';
-import type { HeldDelivery, Verdict } from '../../queue/feature.js';
-import type { TelemetryGuard } from '../../queue/telemetry.js';
+import type { HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
 import type { SettlementResult } from '../delivery/settlement.js';
 import type { JobEventListener, WorkerDependencies } from '../options.js';
 import { errorFields, type WorkerLog } from './log.js';

@@ -7,7 +7,7 @@ import {
   ServerRefused,
   type Settlement,
 } from '../../../lib/contract/index.js';
-import { QueueConnection } from '../../../lib/queue/queue-connection.js';
+import { QueueConnection } from '../../../lib/queue/index.js';
 import { waitFor } from '../../support/eventually.js';
 import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../../support/redis/queue.js';
 import { isTested } from '../../support/servers.js';

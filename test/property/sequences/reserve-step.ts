@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { QueuedJob, StaleJobHandleException } from '../../../lib/contract/index.js';
-import type { ReserveAnswer } from '../../../lib/queue/receiver.js';
+import type { ReserveAnswer } from '../../../lib/queue/index.js';
 import { expectDelivery } from './expect-delivery.js';
 import type { StepOf } from './step.js';
 import { secondsOf } from './time.js';

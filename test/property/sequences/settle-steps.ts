@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { type QueuedJob, StaleJobHandleException } from '../../../lib/contract/index.js';
-import type { Settler } from '../../../lib/queue/settler.js';
+import type { Settler } from '../../../lib/queue/index.js';
 import type { ModelJob } from './model-job.js';
 import { picked } from './picked.js';
 import type { Ending, StepOf } from './step.js';

@@ -8,10 +8,10 @@ import type {
 import { MEMORY_CAPABILITIES } from '../../../lib/backends/memory/memory-backend.js';
 import {
   ConnectionDirectory,
+  Queue,
   QueueConnection,
   type QueueConnectionOptions,
-} from '../../../lib/queue/queue-connection.js';
-import { Queue } from '../../../lib/queue/queue.js';
+} from '../../../lib/queue/index.js';
 
 /** A backend that only records stored jobs and returns scripted outcomes. Every other method rejects. */
 export class StoringBackend implements QueueBackend {

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { RabbitMqBackend } from '../../../lib/backends/rabbitmq/rabbitmq.backend.js';
 import { type AnyJobEvent, JobSucceeded } from '../../../lib/events/index.js';
-import type { PushOptions } from '../../../lib/queue/push-options.js';
+import type { PushOptions } from '../../../lib/queue/index.js';
 import type { WorkerResult } from '../../../lib/worker/index.js';
 import { waitFor } from '../eventually.js';
 import { queueOver } from '../sql/server-queue.js';

@@ -1,8 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ConnectionDirectory, QueueConnection } from '../../../lib/queue/queue-connection.js';
-import { Queue } from '../../../lib/queue/queue.js';
+import { ConnectionDirectory, Queue, QueueConnection } from '../../../lib/queue/index.js';
 import { migrateSqlQueue, sql, type SqlConnectionOptions } from '../../../lib/sql.js';
 import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
 

@@ -10,10 +10,13 @@ import {
   JobRegistry,
   Sensitive,
 } from '../../../lib/jobs/index.js';
-import { ConnectionDirectory, QueueConnection } from '../../../lib/queue/queue-connection.js';
-import type { Feature } from '../../../lib/queue/feature.js';
-import type { PushOptions } from '../../../lib/queue/push-options.js';
-import { Queue } from '../../../lib/queue/queue.js';
+import {
+  ConnectionDirectory,
+  type Feature,
+  type PushOptions,
+  Queue,
+  QueueConnection,
+} from '../../../lib/queue/index.js';
 import { QueueWorker, type WorkerLogger, type WorkerOptions } from '../../../lib/worker/index.js';
 import { ScriptedBackend } from '../backends/scripted-backend.js';
 
