@@ -3,15 +3,15 @@ import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ensureBuilt } from './build.mjs';
 import { sum } from './count-results.mjs';
+import { newestInCommon } from './newest-version.mjs';
 import { mustRun, root } from './run.mjs';
 import { runVitest } from './vitest.mjs';
 
 const nest = (version) =>
   ['common', 'core', 'platform-express', 'testing'].map((name) => `@nestjs/${name}@${version}`);
-const mikroOrm = (version) =>
-  ['core', 'knex', 'postgresql', 'mariadb', 'mysql', 'better-sqlite'].map(
-    (name) => `@mikro-orm/${name}@${version}`,
-  );
+const MIKRO_ORM = ['core', 'knex', 'postgresql', 'mariadb', 'mysql', 'better-sqlite'].map(
+  (name) => `@mikro-orm/${name}`,
+);
 
 const conformance = (backend) => `test/conformance/${backend}.test.ts`;
 const NEST_TESTS = ['module', 'jobs/scope', 'listeners', 'health', 'testing', 'multi-tenant'].map(
@@ -39,8 +39,8 @@ const SETS = {
   // Conformance on MariaDB uses mysql2. better-sqlite3 13 needs Node 22, so the `node24` step covers it.
   'lowest-drivers': { packages: ['pg@8.9.0', 'mysql2@3.2.0', 'better-sqlite3@9.0.0'], backends: SQL },
   'newest-drivers': { packages: ['pg@8', 'mysql2@3', 'better-sqlite3@12'], backends: SQL },
-  'lowest-mikro-orm': { packages: mikroOrm('6.6.0'), backends: SQL, env: THROUGH_ORM },
-  'newest-mikro-orm': { packages: mikroOrm('6'), backends: SQL, env: THROUGH_ORM },
+  'lowest-mikro-orm': { packages: MIKRO_ORM.map((name) => `${name}@6.6.0`), backends: SQL, env: THROUGH_ORM },
+  'newest-mikro-orm': { packages: () => newestInCommon(MIKRO_ORM, 6), backends: SQL, env: THROUGH_ORM },
   'nest-10-lowest': {
     packages: [
       ...nest('10.4.8'),
@@ -120,7 +120,7 @@ export async function checkClients(chosen) {
     if (backends.length === 0 || !new RegExp(process.env.KINETIS_TEST_CLIENTS ?? '').test(name)) continue;
     await ensureBuilt('sample', 'fixtures');
     const count = await runVitest(['--tagsFilter=!release', ...(tests ?? backends.map(conformance))], {
-      cwd: await install(name, packages),
+      cwd: await install(name, Array.isArray(packages) ? packages : await packages()),
       env: { ...process.env, ...env, KINETIS_TEST_BACKENDS: backends.join(',') },
     });
     console.log(`${name}: ${count.passed} passed, ${count.failed} failed`);
