@@ -93,10 +93,13 @@ describe("a job sees its module's providers", () => {
     expect(await app.deliver(TokenJob)).toEqual({ name: 'mine' });
   });
 
-  it('a request-scoped parameter that is missing, or lacks something itself, fails at boot', async () => {
+  it('a request-scoped parameter that is missing fails at boot', async () => {
     await expect(start(aModule('FeatureModule', { providers: jobs(ScopedMailJob) }))).rejects.toThrow(
       mentions('NeedsMailer'),
     );
+  });
+
+  it('a request-scoped parameter that lacks a dependency fails at boot', async () => {
     await expect(
       start(aModule('FeatureModule', { providers: [NeedsMailer, ...jobs(ScopedMailJob)] })),
     ).rejects.toThrow(mentions('NeedsMailer', 'Mailer'));
