@@ -7,6 +7,7 @@ import { MikroORM } from '@mikro-orm/core';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { sqlSettings } from '../../lib/backends/sql/sql.options.js';
 import { KinetisQueueModule, provideJobs, Queue, QueueConfigurationException } from '../../lib/index.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
 import { migrateSqlQueue, type SqlOptions, type SqlServerConnectionOptions } from '../../lib/sql.js';
@@ -384,5 +385,25 @@ describe.each(testedDrivers())('$name at $server from the environment', (driver)
     expect(inspect(failure)).toMatch(
       /does not support SSL|ER_SERVER_SSL_DISABLED|does not support secure connection|certificate/,
     );
+  });
+});
+
+describe('DB_SSL=false', () => {
+  const tlsOf = (variables: Record<string, string>) => {
+    const { options } = connectionOf({ QUEUE_CONNECTION: 'sql', DB_SSL: 'false', ...variables });
+    const { source } = sqlSettings(options as SqlOptions);
+    return source.kind === 'server' ? source.server.tls : null;
+  };
+
+  test.each([
+    { DB_DRIVER: 'postgresql', DB_DATABASE: 'shop' },
+    { DB_URL: 'postgresql://h/shop' },
+    { DB_URL: 'postgresql://h/shop?sslmode=prefer' },
+  ])('turns TLS off and does not leave the choice to PGSSLMODE: %j', (variables) => {
+    expect(tlsOf(variables)).toEqual([false]);
+  });
+
+  test('keeps the TLS that the URL requires', () => {
+    expect(tlsOf({ DB_URL: 'postgresql://h/shop?sslmode=verify-full' })).toEqual([{ host: 'h' }]);
   });
 });

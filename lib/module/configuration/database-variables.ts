@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { readUrl } from '../../backends/sql/database-url.js';
+import { readServerUrl, readUrl } from '../../backends/sql/database-url.js';
 import type { SqlOptions } from '../../backends/sql/sql.options.js';
 import { DEFAULT_CONNECTION } from '../../queue/index.js';
 import { CONNECTION_OPTIONS, DATABASE_SPELLINGS } from './connection-options.js';
@@ -109,6 +109,13 @@ function parseUrl(variables: Variables, option: Option): ParsedUrl | undefined {
     : readUrl(text, { owner: variables.name(option), ssl: true, warn() {} });
 }
 
+function requiresTls(variables: Variables, option: Option): boolean {
+  const text = variables.text(option);
+  return (
+    text !== undefined && readServerUrl(text, { owner: variables.name(option), warn() {} }).tls.every(Boolean)
+  );
+}
+
 /**
  * Decides which variables a SQL connection reads. Returns null if none selects a database. The other `DB_` variables then
  * belong to the application, and are not even validated.
@@ -181,8 +188,8 @@ function readSelected(
       `is not set, and ${variables.name(table.url)} names no database. Set one of them.`,
     );
   }
-  // DB_SSL=false is the default. It must not turn off the TLS that the URL asks for.
-  const tls = ssl === true && { ssl };
+  // DB_SSL=false overrides PGSSLMODE, but it must not turn off the TLS that the URL requires.
+  const tls = (ssl === true || (ssl === false && !requiresTls(variables, table.url))) && { ssl };
   const tables = schema !== undefined && { schema };
   if (table.url !== DATABASE_URL) return { connection: { ...parts, ...tls, driver }, ...tables };
   if (variables.has(DATABASE.host) && variables.text(DATABASE.host) !== parsed?.host) {
