@@ -64,6 +64,9 @@ const MODES = {
 
 type Mode = keyof typeof MODES;
 
+/** The values for which pg insists on TLS. Unlike libpq, it does so for `prefer` too. */
+const PGSSLMODE_WITH_TLS = /^(prefer|require|verify-ca|verify-full|no-verify)$/;
+
 /** The name is written into statements, in quotes. */
 const SCHEMA_NAME = /^[\w-]{1,63}$/;
 
@@ -116,7 +119,12 @@ export function readServerUrl(text: string, context: UrlContext): Server {
     isBehindPgbouncer: isPostgresql && /^(true|1)$/i.test(take('pgbouncer') ?? ''),
   };
   for (const { name } of unread.values()) context.warn(ignored(owner, name));
-  return server;
+  // In 0.1.0, PGSSLMODE decided whatever `connection.url` said. An upgrade must not weaken such a connection.
+  const isWeakened =
+    context.driver === 'postgresql' && context.ssl === undefined && server.tls.includes(false);
+  if (!isWeakened || !PGSSLMODE_WITH_TLS.test(process.env['PGSSLMODE'] ?? '')) return server;
+  context.warn(`${owner}: its TLS mode is ignored, because PGSSLMODE requires TLS. Remove one of them.`);
+  return { ...server, tls: [undefined] };
 }
 
 function parse(owner: string, text: string): URL {

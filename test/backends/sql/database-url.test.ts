@@ -1,6 +1,6 @@
 import { writeFile } from 'node:fs/promises';
 import { pathToFileURL } from 'node:url';
-import { describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { sqlSettings } from '../../../lib/backends/sql/sql.options.js';
 import { QueueConfigurationException } from '../../../lib/contract/index.js';
 import { migrateSqlQueue, sql, type SqlOptions } from '../../../lib/sql.js';
@@ -172,5 +172,23 @@ describe('the URL of a file', () => {
     await (await openBackend({ url: `sqlite:${file}` })).store([newJob()]);
     const backend = await openBackend({ connection: { driver: 'sqlite', file } });
     expect((await backend.count('mail')).ready).toBe(1);
+  });
+});
+
+describe('PGSSLMODE=verify-full', () => {
+  beforeEach(() => void vi.stubEnv('PGSSLMODE', 'verify-full'));
+  afterEach(() => void vi.unstubAllEnvs());
+
+  it.each(['disable', 'allow', 'prefer'])('is not weakened by sslmode=%s in connection.url', (mode) => {
+    const url = `postgresql://h/d?sslmode=${mode}`;
+    const { tls, warnings } = serverOf({ connection: { driver: 'postgresql', url } });
+    expect(tls).toEqual([undefined]);
+    expect(warnings).toEqual([expect.stringContaining('PGSSLMODE')]);
+  });
+
+  it('yields to the url option, as in libpq, and does not concern MySQL', () => {
+    expect(serverOf({ url: 'postgresql://h/d?sslmode=disable' }).tls).toEqual([false]);
+    const connection = { driver: 'mysql', url: 'mysql://h/d?sslmode=disable' } as const;
+    expect(serverOf({ connection }).tls).toEqual([false]);
   });
 });
