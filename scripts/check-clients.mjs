@@ -3,7 +3,7 @@ import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ensureBuilt } from './build.mjs';
 import { sum } from './count-results.mjs';
-import { newestInCommon } from './newest-version.mjs';
+import { inCommonVersion } from './common-version.mjs';
 import { mustRun, root } from './run.mjs';
 import { runVitest } from './vitest.mjs';
 
@@ -39,8 +39,16 @@ const SETS = {
   // Conformance on MariaDB uses mysql2. better-sqlite3 13 needs Node 22, so the `node24` step covers it.
   'lowest-drivers': { packages: ['pg@8.9.0', 'mysql2@3.2.0', 'better-sqlite3@9.0.0'], backends: SQL },
   'newest-drivers': { packages: ['pg@8', 'mysql2@3', 'better-sqlite3@12'], backends: SQL },
-  'lowest-mikro-orm': { packages: MIKRO_ORM.map((name) => `${name}@6.6.0`), backends: SQL, env: THROUGH_ORM },
-  'newest-mikro-orm': { packages: () => newestInCommon(MIKRO_ORM, 6), backends: SQL, env: THROUGH_ORM },
+  'lowest-mikro-orm': {
+    packages: () => inCommonVersion(MIKRO_ORM, 'lowest', '6.6.'),
+    backends: SQL,
+    env: THROUGH_ORM,
+  },
+  'newest-mikro-orm': {
+    packages: () => inCommonVersion(MIKRO_ORM, 'newest', '6.'),
+    backends: SQL,
+    env: THROUGH_ORM,
+  },
   'nest-10-lowest': {
     packages: [
       ...nest('10.4.8'),

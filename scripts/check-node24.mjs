@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ensureBuilt } from './build.mjs';
 import { sum } from './count-results.mjs';
-import { newestInCommon } from './newest-version.mjs';
+import { inCommonVersion } from './common-version.mjs';
 import { pack } from './package/pack.mjs';
 import { binOf, mustRun, root, run } from './run.mjs';
 
@@ -86,7 +86,7 @@ async function checkParts(chosen, installed) {
 async function upgrade({ place }) {
   const { dependencies } = JSON.parse(await readFile(join(place, 'package.json'), 'utf8'));
   const orm = Object.keys(dependencies).filter((name) => name.startsWith('@mikro-orm/'));
-  const packages = [...(await newestInCommon(orm, 7)), 'better-sqlite3@13'];
+  const packages = [...(await inCommonVersion(orm, 'newest', '7.')), 'better-sqlite3@13'];
   // The old packages go first, because they require each other's exact version.
   await mustRun('npm', ['uninstall', '--no-audit', ...orm], { cwd: place });
   await mustRun('npm', ['install', '--no-audit', ...packages], { cwd: place });
