@@ -9,7 +9,7 @@ import { runVitest } from './vitest.mjs';
 
 const nest = (version) =>
   ['common', 'core', 'platform-express', 'testing'].map((name) => `@nestjs/${name}@${version}`);
-const MIKRO_ORM = ['core', 'knex', 'postgresql', 'mariadb', 'mysql', 'better-sqlite'].map(
+const MIKRO_ORM = ['core', 'knex', 'migrations', 'postgresql', 'mariadb', 'mysql', 'better-sqlite'].map(
   (name) => `@mikro-orm/${name}`,
 );
 
