@@ -43,5 +43,5 @@ function wholeNumber(
   const text = environment[name];
   if (text === undefined || text === '') return otherwise;
   if (/^\d+$/.test(text) && Number(text) <= most) return Number(text);
-  throw new SettingsError(`${name}: expected a whole number from 0 to ${most}, came "${text}".`);
+  throw new SettingsError(`${name} must be an integer from 0 to ${most}, but got "${text}".`);
 }

@@ -9,12 +9,12 @@ interface Generation {
  * grows and shrinks keeps finished work, with its payloads, alive through minor garbage collections.
  */
 export class InFlight {
-  private current: Generation = { count: 0 };
+  #current: Generation = { count: 0 };
   /** Resolves when all earlier generations have ended. It has no value, which would grow with each wait. */
-  private earlier: Promise<void> = Promise.resolve();
+  #earlier: Promise<void> = Promise.resolve();
 
   track<T>(work: Promise<T>): Promise<T> {
-    const generation = this.current;
+    const generation = this.#current;
     generation.count += 1;
     const over = (): void => {
       generation.count -= 1;
@@ -26,12 +26,12 @@ export class InFlight {
 
   /** Resolves when the work that is in flight now has ended, with or without an error. Later work is not awaited. */
   async ended(): Promise<void> {
-    const generation = this.current;
+    const generation = this.#current;
     if (generation.count > 0) {
-      this.current = { count: 0 };
+      this.#current = { count: 0 };
       const ended = new Promise<void>((resolve) => (generation.ended = resolve));
-      this.earlier = this.earlier.then(() => ended);
+      this.#earlier = this.#earlier.then(() => ended);
     }
-    await this.earlier;
+    await this.#earlier;
   }
 }

@@ -27,7 +27,7 @@ export function assertConnectionNames(names: readonly string[]): void {
   }
   if (names.includes(DEFAULT_CONNECTION)) return;
   throw invalid(
-    `a connection named "default" is required, because Queue injects it, but got ${quoted(names)}. Add or rename one.`,
+    `connections must include "default", which Queue injects, but got ${quoted(names)}. Add or rename one.`,
   );
 }
 

@@ -16,8 +16,8 @@ export function provideJobs(...classes: readonly JobClass[]): Provider[] {
   return classes.flatMap((target, index) => {
     if (target === undefined) {
       throw new JobDeclarationException(
-        `provideJobs: expected a job class as argument ${index + 1}, came undefined, as in a circular import. Import ` +
-          "the job's file in one direction only.",
+        `provideJobs(): argument ${index + 1} is undefined, which usually means a circular import. Make sure that the ` +
+          "job's file does not import this module.",
       );
     }
     const definition = jobDefinition(target);

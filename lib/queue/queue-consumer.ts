@@ -4,8 +4,6 @@ import type { Queue } from './queue.js';
 import type { ReserveAnswer } from './receiver.js';
 import type { DelayOption } from './settler.js';
 
-const NEVER = new AbortController().signal;
-
 /**
  * Fetches and settles jobs without a worker, for tests, migrations and tools. Settle every job that you fetch. An
  * unsettled job is redelivered when its lease expires, and settling it after that throws `StaleJobHandleException`.
@@ -29,7 +27,7 @@ export class QueueConsumer {
     queues: readonly string[],
     options: { readonly signal?: AbortSignal } = {},
   ): Promise<QueuedJob | null> {
-    return this.#connection.pop(timeoutSeconds, queues, options.signal ?? NEVER);
+    return this.#connection.pop(timeoutSeconds, queues, options.signal ?? new AbortController().signal);
   }
 
   /** Reserves up to `limit` items without waiting. An item that is not a job appears in the result as an exception. */

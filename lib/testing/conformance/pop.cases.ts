@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { type QueuedJob } from '../../contract/index.js';
+import type { QueuedJob } from '../../contract/index.js';
 import { topic, type ConformanceCase } from './conformance-case.js';
 import { expectInvalid, expectSame, textOf } from './expect.js';
 import type { Session } from './session.js';

@@ -1,12 +1,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import {
-  type QueueBackend,
-  type QueueCounts,
-  type QueuedJob,
-  type ReservedItem,
-} from '../../contract/index.js';
+import type { QueueBackend, QueueCounts, QueuedJob, ReservedItem } from '../../contract/index.js';
 import type { JobInstance } from '../../jobs/index.js';
 import {
   ClearableQueue,

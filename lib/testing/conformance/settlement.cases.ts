@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { type NewJob, type Settlement } from '../../contract/index.js';
+import type { NewJob, Settlement } from '../../contract/index.js';
 import { topic, type ConformanceCase } from './conformance-case.js';
 import { at, expectInvalid, expectSame, textOf, withText } from './expect.js';
 import type { Session } from './session.js';

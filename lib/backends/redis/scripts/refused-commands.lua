@@ -2,12 +2,12 @@
 -- KEYS: pending
 -- ARGV: key of the registry, notification channel.
 -- Result: their names.
-local REGISTRY, HINTS = ARGV[1], ARGV[2]
+local REGISTRY, CHANNEL = ARGV[1], ARGV[2]
 local commands = {
   { 'PING' },
   { 'TIME' },
-  { 'PUBLISH', HINTS, '' },
-  { 'SUBSCRIBE', HINTS },
+  { 'PUBLISH', CHANNEL, '' },
+  { 'SUBSCRIBE', CHANNEL },
   { 'SADD', REGISTRY, '' },
   { 'SMEMBERS', REGISTRY },
   { 'SET', PENDING, '' },

@@ -9,7 +9,7 @@
 -- @types-first
 -- @include now, member, ready, delivery, acknowledge, when-full
 run_when_full()
-local SWEEP = 100
+local MOST_DUE = 100
 local limit, token = tonumber(ARGV[1]), ARGV[3]
 local answer = { '-1' }
 if PAUSED_SIZE > 0 then return acknowledge(4, answer) end
@@ -22,7 +22,7 @@ end
 
 local function due_of(key, size)
   if size == 0 then return {} end
-  return redis.call('ZRANGEBYSCORE', key, '-inf', ms(now), 'WITHSCORES', 'LIMIT', 0, SWEEP)
+  return redis.call('ZRANGEBYSCORE', key, '-inf', ms(now), 'WITHSCORES', 'LIMIT', 0, MOST_DUE)
 end
 
 local due = due_of(DELAYED, DELAYED_SIZE)

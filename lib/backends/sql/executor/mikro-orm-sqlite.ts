@@ -66,7 +66,7 @@ function runShared<T>(
   });
 }
 
-/** MikroORM 6: knex lends the connection, and the statements go to better-sqlite3 itself. */
+/** MikroORM 6: knex provides the connection, and the statements go to better-sqlite3 itself. */
 function knexSessions(knex: () => Knex): SqlExecutor['session'] {
   return async ({ acquireTimeoutMs }, work) => {
     const { pool, handle } = await acquireFromKnex(knex, acquireTimeoutMs);
@@ -114,7 +114,7 @@ async function acquireFromKnex(knex: () => Knex, timeoutMs: number) {
   }
 }
 
-/** MikroORM 7: Kysely lends the connection. A request cannot leave its line, so a late one does nothing when it is served. */
+/** MikroORM 7: Kysely provides the connection. A waiting request cannot be cancelled, so a late one does nothing when it is served. */
 function kyselySessions(kysely: () => Kysely): SqlExecutor['session'] {
   let key: unknown;
   return ({ acquireTimeoutMs }, work) =>
@@ -128,14 +128,14 @@ function kyselySessions(kysely: () => Kysely): SqlExecutor['session'] {
         key ??= (await statements.all('pragma database_list'))[0]?.['file'] || kysely;
         return runShared(key, statements, work);
       };
-      const lend = async (): Promise<void> =>
+      const serve = async (): Promise<void> =>
         kysely()
           .connection()
           .execute(async (connection) => {
             cancel();
             if (!isLate) await run(kyselyStatements(connection)).then(succeed, reject);
           });
-      lend().catch((error: unknown) => {
+      serve().catch((error: unknown) => {
         cancel();
         reject(cannotConnect(error));
       });
