@@ -3,6 +3,7 @@ export * from './failure-of.js';
 export * from './feature.js';
 export * from './prepare-push.js';
 export * from './push-options.js';
+export * from './pusher.js';
 export * from './queue.js';
 export * from './queue-admin.js';
 export * from './queue-connection.js';

@@ -24,8 +24,7 @@ import {
 import { parseOptions } from '../internal/options.js';
 import { Chains } from './chains.js';
 import type { Feature } from './feature.js';
-import type { CaptureMetadata } from './prepare-push.js';
-import { Pusher } from './pusher.js';
+import { type CaptureMetadata, Pusher } from './pusher.js';
 import {
   type ConsumerOptions,
   type PollOptions,
@@ -85,7 +84,8 @@ export class QueueConnection implements ObservedConnection {
     );
     const chains = new Chains(this.telemetry);
     this.features = [...features, this.tracker, chains];
-    this.pusher = new Pusher(backend, this.telemetry, this.features, captureMetadata);
+    const pushHooks = this.features.filter((feature) => 'beforePush' in feature || 'afterPush' in feature);
+    this.pusher = new Pusher(backend, this.telemetry, pushHooks, captureMetadata);
     this.settler = new Settler(backend, chains);
     this.#receiver = new Receiver(backend, (message) => reporter.warn(message));
   }
