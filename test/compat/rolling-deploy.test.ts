@@ -89,3 +89,30 @@ test.for(BACKENDS.filter((backend) => backend !== 'rabbitmq'))(
     expect(await producer.call('status', tracked)).toMatchObject({ state: 'succeeded', attempts: 1 });
   },
 );
+
+const SQL_BACKENDS = ['sqlite', 'postgres', 'mariadb'] as const;
+
+test.for(SQL_BACKENDS)('both versions work before and after the second migration on %s', async (backend) => {
+  const env = await newStore(backend);
+  await migrate(released, env);
+  const oldWorker = new Worker(released, env, '--queue=old', '--max-jobs=2');
+  const producer = await Client.start(current, env);
+  const before = await producer.call('push', 'old', 'before');
+  await oldWorker.until(() => oldWorker.messages.length === 1);
+
+  // Without a state store, the current version needs only the released tables.
+  const own = await producer.call('push', 'new', 'plain');
+  const worker = new Worker(current, env, '--queue=new', '--max-jobs=1');
+  await worker.exit();
+  expect(worker.ids()).toEqual([own]);
+  await current.cli(['migrate', '--check'], env);
+  await current.cli(['doctor'], env);
+  await expect(current.cli(['migrate', '--check'], { ...env, QUEUE_STATE_STORE: 'true' })).rejects.toThrow();
+
+  await migrate(current, env);
+  await current.cli(['migrate', '--check'], { ...env, QUEUE_STATE_STORE: 'true' });
+  const after = await producer.call('push', 'old', 'after');
+  await oldWorker.exit();
+  expect(oldWorker.ids()).toEqual([before, after]);
+  for (const command of [['migrate'], ['migrate', '--check'], ['doctor']]) await released.cli(command, env);
+});

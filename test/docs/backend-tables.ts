@@ -41,6 +41,7 @@ const MEANINGS: { readonly [Name in keyof Capabilities]: string } = {
   atomicFollowUps: 'A chain’s next job is stored atomically with the ack',
   atomicPushMany: '`pushMany()` is atomic',
   pushDelivery: 'The server pushes jobs to workers',
+  stateStore: 'Can hold job status and schedules',
 };
 
 /** The rows of the short table. */
@@ -64,7 +65,7 @@ function duration(seconds: number): string {
 }
 
 function cell(value: Capabilities[keyof Capabilities]): string {
-  if (typeof value === 'boolean') return value ? 'yes' : 'no';
+  if (typeof value === 'boolean' || value === undefined) return value ? 'yes' : 'no';
   return typeof value === 'number' ? duration(value) : (PLAIN_WORDS[value] ?? value);
 }
 

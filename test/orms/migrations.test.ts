@@ -27,6 +27,7 @@ async function newDatabase(kind: Kind): Promise<Database> {
 async function storeJob(url: string): Promise<number> {
   const backend = await openBackend({ url });
   await backend.connect();
+  await backend.stateStore().connect();
   await backend.store([newJob()]);
   return (await backend.count('mail')).ready;
 }

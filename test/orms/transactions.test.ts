@@ -4,9 +4,10 @@ import { drizzle } from 'drizzle-orm/better-sqlite3';
 import { inspect } from 'node:util';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { MAX_DELAY_SECONDS } from '../../lib/contract/checks.js';
-import type { QueueBackend } from '../../lib/contract/index.js';
+import type { QueueBackend, StateStoreBackend } from '../../lib/contract/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { queueOver } from '../support/sql/server-queue.js';
+import { KIND, namesOf, write } from '../support/sql/state.js';
 import { backendContext, openBackend } from '../support/sql/files.js';
 import { createDatabase, type Database, isAvailable, type Kind } from './databases.js';
 import { type Client, LIBRARIES, type Library, openKysely } from './libraries.js';
@@ -70,6 +71,7 @@ function useLibrary(library: Library, kind: Kind): void {
   beforeEach(async () => {
     await database.query('delete from orders');
     await database.query('delete from kinetis_queue_jobs');
+    await database.query('delete from kinetis_queue_state_records');
   });
   afterAll(async () => {
     await client.close();
@@ -180,6 +182,31 @@ function sharedCases(): void {
     expect(items.map(({ body }) => JSON.parse(String(body)).args)).toEqual([{ note }, { note }]);
   });
 
+  it('creates records of the state store with the commit, and none after a rollback', async () => {
+    const store = (backend as StateStoreBackend).stateStore();
+    const value = `? $1 :a ' " \\ {,} 🐘`;
+    const put = {
+      value,
+      due: { inMs: 3_153_600_000_250 },
+      listed: { group: 'g', position: -1_800_000_000_001 },
+    };
+    const writes = namesOf(150).map((name) => write(name, null, put));
+    const failed = client.transaction(async (transaction) => {
+      await store.write(writes, { transaction });
+      throw DECLINED;
+    });
+    await expect(failed).rejects.toBe(DECLINED);
+    expect(await store.count(KIND, 'g')).toBe(0);
+    const [outcome] = await client.transaction((transaction) => store.write(writes, { transaction }));
+    expect(await store.count(KIND, 'g')).toBe(150);
+    const { records, cursor } = await store.list(KIND, 'g', { limit: 1 });
+    expect(records).toMatchObject([{ value, version: 'v1' }]);
+    expect(outcome).toEqual({ status: 'applied', now: records[0].updatedAt });
+    expect(cursor).toContain(String(put.listed.position));
+    const { nextDueAt } = await store.claimDue(KIND, { limit: 1, leaseMs: 1 });
+    expect(nextDueAt).toBe(records[0].updatedAt + put.due.inMs);
+  });
+
   it('rejects a push after the transaction has ended', async () => {
     const ended: unknown[] = [];
     await client.transaction(async (transaction) => void ended.push(transaction));
@@ -250,9 +277,11 @@ function safetyCases(library: Library, kind: Kind): void {
     async () => {
       const id = await client.transaction(async (transaction) => {
         await client.execute(transaction, 'set local search_path = tenant');
+        await (backend as StateStoreBackend).stateStore().write([write('a', null)], { transaction });
         return queue.push(new BookOrder(), { transaction });
       });
       expect(await storedIds()).toEqual([id]);
+      expect(await column('name', 'kinetis_queue_state_records')).toEqual(['a']);
     },
   );
 

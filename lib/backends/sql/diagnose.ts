@@ -22,7 +22,8 @@ const PERMISSIONS = [
   { role: 'operate', action: 'delete', table: 'paused_queues', statement: 'mayDeletePaused' },
 ] as const;
 
-const GRANT = "grant the permissions that docs/sql.md lists for the user's role, unless the user is meant to be limited";
+const GRANT =
+  "grant the permissions that docs/sql.md lists for the user's role, unless the user is meant to be limited";
 
 /** Checks the tables, the user's permissions, the server's settings and its clock. */
 export async function diagnoseSql(

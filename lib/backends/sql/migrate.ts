@@ -4,7 +4,12 @@ import {
   type SchemaState,
 } from '../../contract/index.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
-import { JOBS_SCHEMA_VERSION, pendingStatements, SCHEMA_VERSION, STATE_SCHEMA_VERSION } from './migrations.js';
+import {
+  JOBS_SCHEMA_VERSION,
+  pendingStatements,
+  SCHEMA_VERSION,
+  STATE_SCHEMA_VERSION,
+} from './migrations.js';
 import { databaseSource, type SourceContext } from './open-database.js';
 import { StatementFailed, translateError } from './server-errors.js';
 import { SqlClient } from './sql-client.js';
@@ -66,7 +71,11 @@ function sourceOptions(database: Parameters<typeof migrateSqlQueue>[0]): SqlOpti
 }
 
 /** Applies the pending migrations over a separate connection, and returns the version of the tables. */
-export async function migrateTables(settings: SqlSettings, context: SourceContext, needed: number): Promise<number> {
+export async function migrateTables(
+  settings: SqlSettings,
+  context: SourceContext,
+  needed: number,
+): Promise<number> {
   const source = await databaseSource({ ...settings, ...MIGRATION_SETTINGS }, context, true);
   const client = new SqlClient(source, MIGRATION_SETTINGS);
   let present = 0;

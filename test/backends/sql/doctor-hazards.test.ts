@@ -65,7 +65,7 @@ describe.runIf(isTested('postgres'))('doctor on PostgreSQL', () => {
     expect(await warningsOf(backend, 'grants')).toEqual([expect.stringContaining('PUBLIC')]);
 
     await execute('create schema queue');
-    for (const table of ['jobs', 'failed_jobs', 'paused_queues', 'schema']) {
+    for (const table of ['jobs', 'failed_jobs', 'paused_queues', 'schema', 'state_records']) {
       await execute(`alter table kinetis_queue_${table} set schema queue`);
     }
     expect(await warningsOf(await openBackend({ connection, schema: 'queue' }), 'grants')).toEqual([]);

@@ -4,6 +4,7 @@ import { newPrivateMariadb } from '../../support/sql/private-mariadb.js';
 import { type PrivateServer, started } from '../../support/processes/private-server.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
 import { isTested } from '../../support/servers.js';
+import { KIND, namesOf, write } from '../../support/sql/state.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
 import { driverNamed, openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
 
@@ -38,6 +39,18 @@ describe.runIf(isTested('mariadb'))('a server with a small max_allowed_packet', 
       const orm = await openServerOrm(driver, connection.database ?? '');
       return { orm, backend: await openBackend({ connection }) };
     }
+
+    it('refuses only an oversized record of the state store', async () => {
+      const store = (await open()).backend.stateStore();
+      const names = namesOf(500, 'n'.repeat(190));
+      const large = write('large', null, { value: 'x'.repeat(LIMIT) });
+      expect(await store.write(names.map((each) => write(each, null)))).toMatchObject(
+        names.map(() => applied),
+      );
+      const writes = [large, ...names.slice(0, 3).map((each) => write(each, 'v1'))];
+      expect(await store.write(writes)).toMatchObject([tooLarge, applied, applied, applied]);
+      expect((await store.read(KIND, names)).records.map((record) => record?.value)).toEqual(names);
+    });
 
     it('refuses only the calls with an oversized job, counting bytes as they are sent', async () => {
       const { backend } = await open();

@@ -2,10 +2,16 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { expect, it, onTestFinished } from 'vitest';
 import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
-import { type Failure, ServerRefused, type Settlement } from '../../../lib/contract/index.js';
+import {
+  type Failure,
+  SchemaOutdatedException,
+  ServerRefused,
+  type Settlement,
+} from '../../../lib/contract/index.js';
 import { SCHEMA_VERSION } from '../../../lib/backends/sql/migrations.js';
 import { waitFor } from '../../support/eventually.js';
 import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../../lib/sql.js';
+import { KIND, statusesOf, write } from '../../support/sql/state.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
 import {
   administer,
@@ -82,7 +88,12 @@ async function granted(driver: ServerDriver) {
   };
   await grant(`${family} after`);
   const backendOf = (role: Role) => openBackend({ connection: connectionOf(role) });
-  return { ormOf, backendOf, grant, versions, family };
+  /** Leaves the tables as version 0.1.0 created them. */
+  const undoMigration = async (): Promise<void> => {
+    await owner.em.getConnection().execute('drop table kinetis_queue_state_records');
+    await owner.em.getConnection().execute('delete from kinetis_queue_schema where version = 2');
+  };
+  return { ormOf, backendOf, connectionOf, grant, undoMigration, versions, family };
 }
 
 async function expectRefused(what: string, doing: Promise<unknown>): Promise<void> {
@@ -143,6 +154,41 @@ async function workThrough(backend: SqlBackend): Promise<void> {
 describeOnEachServer('the grants of docs/sql.md', (driver) => {
   it('let the migrator make the tables, and look again', async () => {
     expect((await granted(driver)).versions).toEqual([SCHEMA_VERSION, SCHEMA_VERSION]);
+  });
+
+  it('let a worker that migrates at every start stay on version 1, until it needs the state store', async () => {
+    const { backendOf, connectionOf, undoMigration } = await granted(driver);
+    expect(await migrateSqlQueue(connectionOf('worker'))).toBe(2);
+    await undoMigration();
+    expect(await migrateSqlQueue(connectionOf('worker'))).toBe(1);
+    const backend = await backendOf('worker');
+    await backend.connect();
+    await expect(backend.stateStore().connect()).rejects.toBeInstanceOf(SchemaOutdatedException);
+    await expectRefused('migrate', backend.migrate());
+  });
+
+  it('let the pusher and the worker use the state store, and the reader only read it', async () => {
+    const { backendOf, ormOf, grant, family } = await granted(driver);
+    const worker = await backendOf('worker');
+    const store = worker.stateStore();
+    const problems = async () => (await worker.diagnose()).filter(({ level }) => level === 'problem');
+    await expectRefused('connect', store.connect());
+    expect(await problems()).toMatchObject([{ topic: 'grants' }]);
+    await grant(`${family} state`);
+    expect(await problems()).toEqual([]);
+
+    const pusher = (await backendOf('pusher')).stateStore();
+    const put = { due: { at: 1 }, listed: { group: 'g', position: 0 } };
+    const { em } = await ormOf('pusher');
+    await em.transactional((transaction) => pusher.write([write('a', null, put)], { transaction }));
+    const writes = [write('a', 'v1', put), write('b', null, { expires: { at: 1 } })];
+    expect(await statusesOf(pusher, writes)).toEqual(['applied', 'applied']);
+    const reader = (await backendOf('reader')).stateStore();
+    expect((await reader.list(KIND, 'g', { limit: 5 })).records).toMatchObject([{ name: 'a' }]);
+    expect(await statusesOf(reader, [write('a', 'v1', null)])).toEqual(['refused']);
+    expect((await store.claimDue(KIND, { limit: 5, leaseMs: 1 })).records).toHaveLength(1);
+    expect(await store.removeExpired(5)).toBe(1);
+    expect(await store.trim(KIND, 'g', { keep: 0, limit: 5 })).toBe(1);
   });
 
   it('let the pusher push, and neither read a body, reserve, nor settle', async () => {

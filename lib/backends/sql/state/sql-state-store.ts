@@ -27,7 +27,14 @@ import { asRollback, joinTransaction } from '../transactions/join-transaction.js
 import { MysqlState } from './mysql-state.js';
 import { PostgresqlState } from './postgresql-state.js';
 import { SqliteState } from './sqlite-state.js';
-import { columnsOf, placeOf, recordOf, type StateDialect, type StatePermission, type WriteTimes } from './state-dialect.js';
+import {
+  columnsOf,
+  placeOf,
+  recordOf,
+  type StateDialect,
+  type StatePermission,
+  type WriteTimes,
+} from './state-dialect.js';
 
 const MAX_BATCH_COUNT = 1_000;
 const MAX_BATCH_CHARACTERS = 4_000_000;

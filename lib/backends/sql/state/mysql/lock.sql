@@ -8,4 +8,4 @@ from json_table(:given, '$[*]' columns (
 )) as given
 left join kinetis_queue_state_records as records force index (primary)
   on records.kind = cast(given.kind as binary) and records.name = cast(given.name as binary)
-for update;
+for update /*!80001 of records */;

@@ -1,6 +1,6 @@
 -- Applies conditional writes. A write without a version deletes its record.
 -- It locks all existing rows in the order of the lists, and only then inserts the new ones in that order.
--- Rows are replaced by an upsert, which always uses the primary key. A join could be planned as a table scan.
+-- Rows are replaced by an upsert, which always uses the primary key.
 -- lockWaitMs: the longest wait for a row, after which the batch is sent again in parts.
 -- Result: now, and the places of the writes that were not applied, counted from 1 and separated by commas.
 with
@@ -43,13 +43,10 @@ with
       expires_at = excluded.expires_at, list_group = excluded.list_group, list_position = excluded.list_position,
       value = excluded.value
   ),
-  removals as materialized (select kind, name from found where matches and version is null),
   removed as (
-    delete from kinetis_queue_state_records
-    where
-      exists (select from removals)
-      and kind = any (array(select distinct kind from removals)) and name = any (array(select name from removals))
-      and ((kind, name) in (select * from removals)) is true
+    delete from kinetis_queue_state_records as records
+    using found
+    where found.matches and found.version is null and records.kind = found.kind and records.name = found.name
   )
 select kinetis_now() as now, string_agg(place::text, ',') as conflicts
 from found

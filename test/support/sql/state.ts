@@ -1,0 +1,50 @@
+import { writeFileSync } from 'node:fs';
+import { describe } from 'vitest';
+import type { StatePut, StateStore, StateWrite } from '../../../lib/contract/index.js';
+import { kinetisQueueSql, type SqlConnectionOptions } from '../../../lib/sql.js';
+import { isTested } from '../servers.js';
+import { openDatabase, temporaryFile } from './files.js';
+import { connectionTo, describeOnEachServer, newDatabase, type ServerDriver } from './servers.js';
+
+export const KIND = 'kind';
+
+export function write(
+  name: string,
+  ifVersion: string | null,
+  put: Partial<StatePut> | null = {},
+): StateWrite {
+  return { kind: KIND, name, ifVersion, put: put && { version: 'v1', value: name, ...put } };
+}
+
+export function namesOf(length: number, prefix = ''): string[] {
+  return Array.from({ length }, (_, index) => prefix + String(index).padStart(6, '0'));
+}
+
+export async function statusesOf(
+  ...call: [StateStore, ...Parameters<StateStore['write']>]
+): Promise<string[]> {
+  const [store, writes, options] = call;
+  return (await store.write(writes, options)).map(({ status }) => status);
+}
+
+/** Describes a suite for SQLite, whose driver is null, and for each server. */
+export function describeOnEachDatabase(title: string, suite: (driver: ServerDriver | null) => void): void {
+  describe.runIf(isTested('sqlite'))(`${title} (sqlite)`, () => suite(null));
+  describeOnEachServer(title, suite);
+}
+
+/** Creates a database with the tables of that version. It is removed when the test ends. */
+export async function databaseAt(version: number, driver: ServerDriver | null, how = '') {
+  const connection: SqlConnectionOptions =
+    driver === null
+      ? { driver: 'sqlite', file: await temporaryFile() }
+      : connectionTo(driver, await newDatabase(driver, how));
+  if (connection.driver === 'sqlite') writeFileSync(connection.file, '');
+  const database = await openDatabase({ connection });
+  const execute = (sql: string) =>
+    database.executor.session({ acquireTimeoutMs: 45_000 }, (session) => session.run(sql));
+  for (const { statements } of kinetisQueueSql(database.dialect.name).slice(0, version)) {
+    for (const statement of statements) await execute(statement);
+  }
+  return { connection, database, execute };
+}
