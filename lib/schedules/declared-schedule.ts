@@ -60,7 +60,7 @@ export class DeclaredSchedule {
   async check(connection: QueueConnection): Promise<void> {
     await assertPattern(this.description, this.name, this.rules, QueueConfigurationException);
     assertBelongsTo(connection, this.#sampled());
-    templateOf(checkPush(this.#sampled(), undefined, connection.backend));
+    templateOf(checkPush(this.#sampled(), connection.backend, undefined));
     // A backend that runs jobs inside the push has no worker, so nothing fires there.
     if (connection.backend.capabilities.delivers) connection.state(this.description);
   }
@@ -73,7 +73,7 @@ export class DeclaredSchedule {
       templateAt: (time) => {
         const request = this.#requestAt(time);
         assertBelongsTo(connection, request);
-        return templateOf(checkPush(request, undefined, connection.backend));
+        return templateOf(checkPush(request, connection.backend, undefined));
       },
     };
   }
