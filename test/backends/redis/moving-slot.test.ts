@@ -82,3 +82,22 @@ describe.runIf(isTested('redis-cluster'))('a queue whose slot moves to another n
     ).toEqual([]);
   });
 });
+
+describe.runIf(isTested('redis-cluster'))(
+  'a shard of the state store whose slot moves to another node',
+  () => {
+    it('rejects writes during the move, and has its records afterwards', async () => {
+      const cluster = await startRedisCluster();
+      onTestFinished(() => cluster.remove());
+      const store = (await openRedis({ cluster: { nodes: cluster.nodes } })).stateStore();
+      const write = async (ifVersion: string | null, version: string) =>
+        (await store.write([{ kind: 'k', name: 'a', ifVersion, put: { version, value: '' } }]))[0]?.status;
+      expect(await write(null, 'v1')).toBe('applied');
+      // The record is in shard 0, which has the hash tag of a queue of that name.
+      const move = await beginMove(cluster.client, '0');
+      expect(await write('v1', 'v2')).toBe('refused');
+      await endMove(move);
+      await waitFor('a write to the other node', async () => (await write('v1', 'v2')) === 'applied');
+    });
+  },
+);

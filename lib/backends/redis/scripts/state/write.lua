@@ -8,7 +8,9 @@ check_types()
 -- Neither command changes anything. The first fails on a full server, and the second lets the script write there anyway
 -- (see ../parts/when-full.lua).
 local probe = redis.pcall('ZADD', EXPIRY, 'XX', 0, '')
-local when_full = type(probe) == 'table' and probe
+-- Redis 6 puts the script's line in front of the error's code.
+local reason = type(probe) == 'table' and string.match(probe.err, 'OOM .*')
+local when_full = reason and { err = reason }
 redis.call('ZREM', EXPIRY, '')
 
 local written_at = string.format('\n%.0f\n', now)
