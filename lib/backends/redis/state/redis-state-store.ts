@@ -160,7 +160,7 @@ export class RedisStateStore implements StateStore {
     const members = replies.flatMap(({ reply: [, last] }) => last.map(String));
     return {
       count: replies.reduce((sum, { reply: [count] }) => sum + count, 0),
-      members: members.sort().reverse(),
+      members: members.sort().toReversed(),
     };
   }
 }
