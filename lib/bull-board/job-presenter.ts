@@ -69,7 +69,7 @@ export class JobPresenter {
       ...(startedAt !== null && { processedOn: startedAt.getTime() }),
       ...(startedAt !== null && finishedAt !== null && { finishedOn: finishedAt.getTime() }),
       attemptsMade: attempts - (state === 'running' ? 1 : 0),
-      data: { note: 'The status of a job has no arguments.' },
+      data: '(not stored with the status)',
       opts: { state, ...(reason === '' || isFailed ? {} : { error: reason }) },
       progress: this.#progress(status),
       returnvalue: truncate(result, this.#maxTextLength),

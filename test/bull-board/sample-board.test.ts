@@ -49,8 +49,11 @@ test('without a password of its own the sample makes a new one at each start and
 });
 
 /** A page that can reach the sample only: the board's style sheet names a server of fonts. */
-async function openPage(path: string, address: string): Promise<Page> {
-  const browser = await startChromium(path);
+async function openPage(address: string): Promise<Page> {
+  const executablePath = chromiumPath();
+  if (executablePath === null)
+    throw new Error('Chromium is not on the PATH. Install it, or set KINETIS_TEST_CHROMIUM.');
+  const browser = await startChromium(executablePath);
   const httpCredentials = { username: 'board', password: PASSWORD };
   const page = await browser.newPage({ httpCredentials, viewport: { width: 1_280, height: 900 } });
   await page.route('**/*', (route) =>
@@ -70,9 +73,6 @@ test(
   'in Chromium: a failed job is retried by a click and runs',
   { tags: ['release'], timeout: 120_000 },
   async () => {
-    const executablePath = chromiumPath();
-    if (executablePath === null)
-      throw new Error('Chromium is not on the PATH. Install it, or set KINETIS_TEST_CHROMIUM.');
     const { env } = await sampleFolder();
     // A file where a folder has to be: no report can be written.
     const blocked = join(dirname(env['SAMPLE_REPORTS_FILE'] ?? ''), 'blocked');
@@ -91,7 +91,7 @@ test(
     };
     await worker.printed(/failed BuildReport/);
 
-    const page = await openPage(executablePath, address);
+    const page = await openPage(address);
     await page.goto(`${address}/queues`);
     await page.getByRole('link', { name: 'reports' }).first().click();
     await page.getByRole('link', { name: 'Failed' }).click();
@@ -110,5 +110,40 @@ test(
     await page.getByText('No failed jobs in this queue.').waitFor();
     await screenshot(page, 'retried');
     expect(await readFile(all.SAMPLE_REPORTS_FILE, 'utf8')).toBe('2026-11: 0 registrations\n');
+  },
+);
+
+test(
+  'in Chromium: a report shows its progress and is cancelled, and the sample exits while a page watches',
+  { tags: ['release'], timeout: 120_000 },
+  async () => {
+    const { env } = await sampleFolder();
+    const all = { ...env, SAMPLE_BOARD_PASSWORD: PASSWORD, SAMPLE_REPORT_DAY_MS: '3000' };
+    expect(await new SampleProcess(all, 'dist/migrate.js').exit()).toBe(0);
+    const { web, address } = await startWeb(all);
+    const worker = new SampleProcess(all, 'dist/worker.js');
+    const page = await openPage(address);
+
+    await page.goto(`${address}/reports`);
+    await page.getByRole('button', { name: 'Build report' }).click();
+    await page.locator('progress:not([value="0"])').waitFor();
+    await screenshot(page, 'progress');
+    await page.getByRole('button', { name: 'Cancel' }).click();
+    await page.locator('#cancel:disabled').waitFor();
+    await worker.printed(/cancelled BuildReport/);
+    await page.goto(`${address}/queues/queue/reports?status=completed`);
+    await page.getByText('BuildReport').waitFor();
+    await page.getByRole('link', { name: 'Schedulers' }).first().click();
+    await page.getByText('count-registrations').waitFor();
+    await screenshot(page, 'schedules');
+
+    worker.signal('SIGTERM');
+    await worker.exit();
+    await page.goto(`${address}/reports`);
+    await page.getByRole('button', { name: 'Build report' }).click();
+    await page.getByRole('status').waitFor();
+    web.signal('SIGTERM');
+    expect(await web.exit()).toBe(0);
+    expect(web.output).not.toContain('QUEUE_CONNECTION_FAILED');
   },
 );

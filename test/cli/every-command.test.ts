@@ -122,6 +122,11 @@ test.each([...STORES, ...BROKERS])(
     await runUnless(hasNoTables, 'migrate --check', 0, { isCurrent: true });
     await runUnless(hasNoTables, 'migrate', 0, { connection: 'default' });
 
+    // These need a state store. jobs-and-schedules.test.ts runs them with one.
+    for (const action of ['show', 'cancel']) await run(`job ${action} --id=${SECOND}`, 64);
+    for (const action of ['pause', 'resume', 'run', 'remove']) await run(`schedules ${action} --name=a`, 64);
+    await run('schedules list', 64);
+
     expect(COMMANDS.filter((command) => !lines.some((line) => line.startsWith(command.name)))).toEqual([]);
   },
 );

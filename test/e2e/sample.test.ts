@@ -39,14 +39,25 @@ test('npm start runs a web application and a worker, which sends the mail of a r
   const [, fields = '', url = ''] =
     /^curl ((?:-d \S+ )+)(\S+)/.exec(await start.printed(/(curl .+)\n/)) ?? [];
   const body = new URLSearchParams(fields.replaceAll(/-d (\S+) /g, '$1&'));
-  expect((await fetch(url, { method: 'POST', body })).status).toBe(201);
+  const registered = await fetch(url, { method: 'POST', body });
+  expect(registered.status).toBe(201);
+  const { job: mailJob } = (await registered.json()) as { job: string };
   await start.printed(/SendWelcomeEmail/);
   const mail = JSON.parse(read('outbox.log')) as Record<string, string>;
   expect(mail).toMatchObject({ to: body.get('email'), subject: expect.stringContaining('Ada') });
   expect(mail['text']).toContain(new Date().getUTCFullYear());
 
   const month = new Date().toISOString().slice(0, 7);
-  expect((await post(`${address}/reports`, {})).status).toBe(202);
+  const response = await post(`${address}/reports`, {});
+  expect(response.status).toBe(202);
+  const { job } = (await response.json()) as { job: string };
+  const events = await (await fetch(`${address}/reports/${job}/events`)).text();
+  expect(JSON.parse([...events.matchAll(/^data: (.+)/gm)].at(-1)?.[1] ?? '')).toMatchObject({
+    progress: 100,
+    result: { month, registrations: 1 },
+  });
+  expect((await fetch(`${address}/reports/${mailJob}`, { method: 'DELETE' })).status).toBe(404);
+  await start.printed(/ran CountRegistrations/);
   await start.printed(/BuildReport/);
   expect(read('reports.log')).toMatch(new RegExp(`^${month}\\D+1\\D*$`));
 

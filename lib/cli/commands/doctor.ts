@@ -11,10 +11,13 @@ import {
 import { sleep } from '../../internal/time.js';
 import { SECONDS } from '../../module/configuration/option.js';
 import type { Queue, QueueConnection } from '../../queue/index.js';
+import { QueueSchedules } from '../../schedules/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
 import { CONNECTION, queuesOption } from '../options.js';
 import { countQueues, type NamedCounts, waitingJobs } from '../queue-counts.js';
 import { formatAge, formatJobs, formatTable } from '../terminal.js';
+
+const MAX_SCHEDULES = 1_000;
 
 export const doctorCommand = command({
   name: 'doctor',
@@ -60,6 +63,10 @@ export const doctorCommand = command({
     if (server.exitCode === 0) {
       const checking = checkQueues(queue, queues, waitedSeconds, observeSeconds);
       findings.push(...(await checking.catch((error: unknown) => [errorFinding('queues', error)])));
+    }
+    if (queue.connection.hasStateStore && server.exitCode === 0 && store.exitCode === 0) {
+      const checking = checkSchedules(queue, waitedSeconds);
+      findings.push(...(await checking.catch((error: unknown) => [errorFinding('schedules', error)])));
     }
     terminal.printJson({ connection: name, findings });
     terminal.print(formatTable(findings.flatMap(rowsOf)));
@@ -165,6 +172,27 @@ async function checkQueues(
       rows.length === 0 ? 'no queue has jobs' : `no queue is stuck (${rows.length} checked)`,
     ),
   ];
+}
+
+/** Finds schedules that cannot fire, or that no worker fires. The latter may have been deleted from the code on purpose. */
+async function checkSchedules(queue: Queue, waitedSeconds: number): Promise<Finding[]> {
+  const { schedules, cursor } = await new QueueSchedules(queue).list({ limit: MAX_SCHEDULES });
+  const findings = schedules.flatMap(({ name, error, nextRunAt }) => {
+    const topic = `schedule ${name}`;
+    if (error !== null) return finding(topic, 'problem', error, 'see Failures in docs/schedules.md');
+    const lateSeconds = nextRunAt === null ? 0 : (Date.now() - nextRunAt.getTime()) / 1_000;
+    if (lateSeconds < waitedSeconds) return [];
+    const fix = `start a worker that has it, or run npx kinetis-queue schedules remove --name=${name}`;
+    return finding(
+      topic,
+      'warning',
+      `was due ${formatAge(lateSeconds)} ago, and no worker has fired it`,
+      fix,
+    );
+  });
+  if (findings.length > 0 || schedules.length === 0) return findings;
+  const checked = `${cursor === null ? '' : 'the first '}${schedules.length} checked`;
+  return [finding('schedules', 'ok', `no schedule is failing or overdue (${checked})`)];
 }
 
 function pausedFinding(row: NamedCounts): Finding {
