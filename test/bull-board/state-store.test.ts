@@ -102,7 +102,7 @@ test('a backend that cannot list jobs shows tracked failures from the history, a
   const limited: BackendFactory = async (context) => {
     const backend = await memory({ stateStore: true })(context);
     return Object.assign(backend, {
-      capabilities: { ...backend.capabilities, browse: false, failedJobs: 'none' },
+      capabilities: { ...backend.capabilities, browse: false, failedJobs: false },
     });
   };
   const { board, queue } = await open([], {}, limited);
