@@ -83,6 +83,9 @@ describe.runIf(isTested('sqlite'))('a state store on another connection', () => 
     const check = ['migrate', '--check', '--connection=state'];
     expect((await commandLine(check, { env })).code).toBe(1);
     expect((await commandLine(check, { env: { ...env, QUEUE_STATE_STORE: '' } })).code).toBe(0);
+    const doctor = ['doctor', '--connection=state'];
+    expect((await commandLine(doctor, { env })).code).toBe(1);
+    expect((await commandLine(doctor, { env: { ...env, QUEUE_STATE_STORE: '' } })).code).toBe(0);
     expect((await commandLine(['migrate'], { env })).err).toMatch(mentions('--connection=state'));
     await commandLine(['migrate', '--connection=state'], { env });
     expect((await findingsOf(env)).about(TOPIC)).toMatchObject([{ level: 'ok' }]);
