@@ -14,7 +14,8 @@ import {
   Sensitive,
 } from '../../lib/index.js';
 import { drain } from '../../lib/testing.js';
-import { deferred } from '../support/eventually.js';
+import { deferred, waitFor } from '../support/eventually.js';
+import { describeOnEachSite } from '../support/feature-sites.js';
 import { BoardBench } from './support/board-bench.js';
 import { QUEUE, SECRET } from './support/jobs.js';
 
@@ -102,7 +103,7 @@ test('a backend that cannot list jobs shows tracked failures from the history, a
   const limited: BackendFactory = async (context) => {
     const backend = await memory({ stateStore: true })(context);
     return Object.assign(backend, {
-      capabilities: { ...backend.capabilities, browse: false, failedJobs: false },
+      capabilities: { ...backend.capabilities, browse: false, failedJobs: 'no' },
     });
   };
   const { board, queue } = await open([], {}, limited);
@@ -177,4 +178,35 @@ test('while the state store is down, stored jobs are still shown, and its error 
 
   for (const spy of spies) spy.mockRestore();
   expect(await board.queue(QUEUE)).toEqual(before);
+});
+
+describeOnEachSite('the dashboard', (servers) => {
+  test('shows a result, a failure and a schedule', async () => {
+    const { jobs, state } = servers;
+    Object.assign(jobs, { featureOptions: { stateStore: jobs === state || 'state' } });
+    const connections = { default: () => jobs, ...(jobs !== state && { state: () => state }) };
+    const board = await BoardBench.open(connections, provideJobs(Export), {
+      worker: { pollTimeoutSeconds: 1 },
+    });
+    const queue = board.app.get(Queue);
+    await (
+      await board.app.resolve(QueueSchedules)
+    ).upsert('digest', { everySeconds: 3_600, job: new Export('digest') });
+    const [succeeded, failed] = [await queue.push(new Export('ok')), await queue.push(new Export('fails'))];
+
+    const shown = await waitFor('both jobs to be listed as finished', async () => {
+      const latest = await board.queue(QUEUE);
+      const isSettled =
+        latest.jobs.length === 2 && latest.jobs[1]?.isFailed && latest.counts['completed'] === 1;
+      return isSettled && latest.counts['failed'] === 1 ? latest : undefined;
+    });
+    expect(shown).toMatchObject({
+      jobSchedulerCount: 1,
+      jobs: [
+        { id: succeeded, returnValue: { url: '/ok?token=[redacted]' } },
+        { id: failed, progress: 40 },
+      ],
+    });
+    expect(JSON.stringify(shown)).not.toContain(SECRET);
+  });
 });
