@@ -1,6 +1,6 @@
 import { SchemaOutdatedException } from '../../contract/index.js';
 import { MIGRATIONS } from './migrations.generated.js';
-import { MIGRATE_HINT } from './server-errors.js';
+import { migrateHintFor } from './server-errors.js';
 import { DEFAULT_TABLE_PREFIX, quotedSchema, type TableNames, withTableNames } from './tables.js';
 
 /** A database that there are migrations for. `mysql` covers MariaDB too. */
@@ -21,11 +21,11 @@ export const STATE_SCHEMA_VERSION = 2;
 export const SCHEMA_VERSION = Math.max(...MIGRATIONS.sqlite.map(({ version }) => version));
 
 /** Throws if the tables are older than needed. Newer ones are fine. */
-export function assertSchema(version: number, needed: number): void {
+export function assertSchema(version: number, needed: number, connection: string): void {
   if (version >= needed) return;
   const reason = needed === STATE_SCHEMA_VERSION ? ' for the state store' : '';
   throw new SchemaOutdatedException(
-    `The queue's tables have version ${version}, but version ${needed} is needed${reason}. ${MIGRATE_HINT}`,
+    `The queue's tables have version ${version}, but version ${needed} is needed${reason}. ${migrateHintFor(connection)}`,
   );
 }
 

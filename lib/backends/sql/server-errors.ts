@@ -39,6 +39,12 @@ export const MIGRATE_HINT =
   '@kinetis/nestjs-queue/sql, add kinetisQueueMigrations() to the migrationsList of MikroORM, or apply the files in ' +
   'node_modules/@kinetis/nestjs-queue/migrations.';
 
+/** The same with the flag that selects a connection. */
+export function migrateHintFor(connection: string): string {
+  if (connection === 'default') return MIGRATE_HINT;
+  return MIGRATE_HINT.replace('migrate`', () => `migrate --connection=${connection}\``);
+}
+
 const TRY_AGAIN = 'Nothing was changed, so you can try again. A worker retries automatically.';
 
 /**

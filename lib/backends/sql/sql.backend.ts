@@ -147,7 +147,7 @@ export class SqlBackend
       version: await dialect.schemaVersion(session),
       advice: await dialect.checkSettings?.(session),
     }));
-    assertSchema(found.version, this.#neededVersion);
+    assertSchema(found.version, this.#neededVersion, this.#context.connection);
     if (found.advice) this.#context.warn(`sql(): ${found.advice.message}. To fix it, ${found.advice.mend}.`);
   }
 
@@ -311,7 +311,7 @@ export class SqlBackend
   }
 
   stateStore(): StateStore {
-    return (this.#stateStore ??= new SqlStateStore(this.#client, this.#settings));
+    return (this.#stateStore ??= new SqlStateStore(this.#client, this.#settings, this.#context.connection));
   }
 
   schemaState(): Promise<SchemaState> {

@@ -29,7 +29,9 @@ export async function statusesOf(
 
 /** Describes a suite for SQLite, whose driver is null, and for each server. */
 export function describeOnEachDatabase(title: string, suite: (driver: ServerDriver | null) => void): void {
-  describe.runIf(isTested('sqlite'))(`${title} (sqlite)`, () => suite(null));
+  describe.runIf(isTested('sqlite'))(`${title} (sqlite)`, () => {
+    suite(null);
+  });
   describeOnEachServer(title, suite);
 }
 

@@ -2,6 +2,7 @@ import { failedStore } from '../../../contract/failed-outcomes.js';
 import {
   type DueRecords,
   placeOfStateCursor,
+  SchemaOutdatedException,
   stateCursorOf,
   type StateOutcome,
   type StatePage,
@@ -18,7 +19,7 @@ import { all, first } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { assertSchema, STATE_SCHEMA_VERSION } from '../migrations.js';
 import type { SqlDatabase } from '../open-database.js';
-import { StatementFailed, translateError } from '../server-errors.js';
+import { migrateHintFor, StatementFailed, translateError } from '../server-errors.js';
 import { SqlBatcher } from '../sql-batcher.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
@@ -50,13 +51,15 @@ type StateWork<T> = (session: SqlSession, dialect: StateDialect) => Promise<T>;
 /** Keeps each record as a row of one table (ADR 0040). */
 export class SqlStateStore implements StateStore {
   readonly #client: SqlClient;
+  readonly #connection: string;
   readonly #tablePrefix: string;
   /** One batch runs at a time, so writes use one connection of the pool. A write of a locked row waits alone. */
   readonly #writes: SqlBatcher<StateWrite, number | null>;
   #dialect: StateDialect | undefined;
 
-  constructor(client: SqlClient, settings: SqlSettings) {
+  constructor(client: SqlClient, settings: SqlSettings, connection: string) {
     this.#client = client;
+    this.#connection = connection;
     this.#tablePrefix = settings.tables.prefix;
     this.#writes = new SqlBatcher({
       maxCount: MAX_BATCH_COUNT,
@@ -212,13 +215,21 @@ export class SqlStateStore implements StateStore {
     return (this.#dialect ??= stateDialectOf(database));
   }
 
-  /** MySQL reports a missing table as a missing permission to a user whose grants name single tables. */
-  async #translate(error: unknown): Promise<unknown> {
-    if (error instanceof StatementFailed && error.kind === 'forbidden') {
-      const version = this.#client.session((session, dialect) => dialect.schemaVersion(session));
-      assertSchema(await version.catch(() => Infinity), STATE_SCHEMA_VERSION);
+  async #translate(failure: unknown): Promise<unknown> {
+    const { kind, cause } = failure instanceof StatementFailed ? failure : { kind: null, cause: null };
+    if (kind === 'schema') {
+      return new SchemaOutdatedException(
+        `The state store needs the table ${this.#tablePrefix}state_records, which is missing or outdated. ` +
+          migrateHintFor(this.#connection),
+        { cause },
+      );
     }
-    return translateError(error, ACTION);
+    // MySQL reports a missing table as a missing permission to a user whose grants name single tables.
+    if (kind === 'forbidden') {
+      const version = this.#client.session((session, dialect) => dialect.schemaVersion(session));
+      assertSchema(await version.catch(() => Infinity), STATE_SCHEMA_VERSION, this.#connection);
+    }
+    return translateError(failure, ACTION);
   }
 }
 

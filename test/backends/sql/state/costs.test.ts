@@ -60,7 +60,7 @@ function measuredStore({ executor, dialect, ...rest }: SqlDatabase, planCacheMod
     });
   const settings = sqlSettings({});
   const database = { ...rest, dialect, executor: { session, close: async () => undefined } };
-  const store = new SqlStateStore(new SqlClient(async () => database, settings), settings);
+  const store = new SqlStateStore(new SqlClient(async () => database, settings), settings, 'default');
   return async (call: (store: StateStore) => Promise<unknown>) => {
     await store.read(KIND, []);
     cost = { rows: 0, statements: 0, tookWriteId: false };

@@ -7,9 +7,9 @@ import { newJob, openBackend } from '../../../support/sql/files.js';
 import { newDatabase, openServerOrm } from '../../../support/sql/servers.js';
 import { databaseAt, describeOnEachDatabase, KIND, statusesOf, write } from '../../../support/sql/state.js';
 
-async function expectOutdated(call: Promise<unknown>): Promise<void> {
+async function expectOutdated(call: Promise<unknown>, flags = ''): Promise<void> {
   await expect(call).rejects.toBeInstanceOf(SchemaOutdatedException);
-  await expect(call).rejects.toThrow('npx kinetis-queue migrate');
+  await expect(call).rejects.toThrow(`npx kinetis-queue migrate${flags}`);
 }
 
 describeOnEachDatabase('the migration of the state store', (driver) => {
@@ -50,8 +50,8 @@ describeOnEachDatabase('the migration of the state store', (driver) => {
     onTestFinished(() => app.close());
     const queueOf = (name: string) => app.get<Queue>(getQueueToken(name));
     await queueOf('default').connection.backend.connect();
-    await expectOutdated(queueOf('db').connection.backend.connect());
-    await expectOutdated(queueOf('default').job('0'.repeat(32)).status());
+    await expectOutdated(queueOf('db').connection.backend.connect(), ' --connection=db');
+    await expectOutdated(queueOf('default').job('0'.repeat(32)).status(), ' --connection=db');
   });
 
   it('is pending again after a schema diff has dropped its table', async () => {
