@@ -58,7 +58,7 @@ function decodeEnvelope(item: ReservedItem): Decoded {
   // This comes before the other checks, because an unknown feature may change what is valid.
   if (version === FEATURES_VERSION && requiresUnknownFeature(fields)) return { kind: 'newer', version };
   const header = decodeHeader(item.header, version);
-  const body = decodeBody(fields);
+  const body = decodeBody(fields, version);
   return {
     kind: 'job',
     job: new QueuedJob({
@@ -92,7 +92,7 @@ function decodeHeader(raw: Fields, v: number): JobHeader {
   };
 }
 
-function decodeBody(body: Fields): JobBody {
+function decodeBody(body: Fields, version: number): JobBody {
   const pushedAt = decodePushedAt(body);
   const decoded = {
     id: matching(body, 'id', ID, 'body'),
@@ -101,9 +101,11 @@ function decodeBody(body: Fields): JobBody {
     args: record(body['args'], 'body.args') as WireObject,
     maxAttempts: nullableCount(body, 'maxAttempts', 'body'),
     metadata: strings(body['metadata'], 'body.metadata'),
-    chain: list(body['chain'], 'body.chain').map((step, index) => decodeStep(step, `body.chain[${index}]`)),
-    ...decodeTracking(body, 'body'),
-    ...decodeSchedule(body),
+    chain: list(body['chain'], 'body.chain').map((step, index) =>
+      decodeStep(step, `body.chain[${index}]`, version),
+    ),
+    ...decodeTracking(body, 'body', version),
+    ...decodeSchedule(body, version),
   };
   return withFeatures(decoded, body, 'body');
 }
@@ -125,22 +127,28 @@ function withFeatures<Job extends StoredArguments>(job: Job, { undefinedArgs }: 
     : { ...job, undefinedArgs: names(undefinedArgs, `${at}.undefinedArgs`) };
 }
 
-function decodeTracking(fields: Fields, at: string): { readonly track: Tracking } | undefined {
-  if (fields['track'] === undefined) return undefined;
+/** Another producer may use a field of this name on a job of version 1. */
+function decodeTracking(
+  fields: Fields,
+  at: string,
+  version: number,
+): { readonly track: Tracking } | undefined {
+  if (version < FEATURES_VERSION || fields['track'] === undefined) return undefined;
   const track = record(fields['track'], `${at}.track`);
   if (track['retentionSeconds'] === undefined) return { track: {} };
   return { track: { retentionSeconds: positive(track, 'retentionSeconds', `${at}.track`) } };
 }
 
 /** Every scheduled job is tracked. Another producer may use a field of this name on a plain job. */
-function decodeSchedule(body: Fields): Pick<JobBody, 'schedule'> | undefined {
-  if (body['track'] === undefined || body['schedule'] === undefined) return undefined;
+function decodeSchedule(body: Fields, version: number): Pick<JobBody, 'schedule'> | undefined {
+  if (version < FEATURES_VERSION || body['track'] === undefined || body['schedule'] === undefined)
+    return undefined;
   const at = 'body.schedule';
   const fields = record(body['schedule'], at);
   return { schedule: { name: nonEmpty(fields, 'name', at), at: integer(fields, 'at', 0, 8e15, at) } };
 }
 
-function decodeStep(value: unknown, at: string): ChainStep {
+function decodeStep(value: unknown, at: string, version: number): ChainStep {
   const step = record(value, at);
   if (!isName(step['queue'])) throw malformed(`${at}.queue`, 'a queue name');
   const delaySeconds = step['delaySeconds'];
@@ -157,7 +165,7 @@ function decodeStep(value: unknown, at: string): ChainStep {
     leaseSeconds: step['leaseSeconds'] === null ? null : positive(step, 'leaseSeconds', at),
     delaySeconds,
     metadata: strings(step['metadata'], `${at}.metadata`),
-    ...decodeTracking(step, at),
+    ...decodeTracking(step, at, version),
   };
   return withFeatures(decoded, step, at);
 }

@@ -200,3 +200,13 @@ function expectMalformed(decoded: ReturnType<typeof decode>, place: string): voi
   expect(decoded.error.message.match(/\b(body|header)(\.\w+|\[\d+\])*/g)).toContain(place);
   expect(decoded.error.message).not.toContain('SECRET');
 }
+
+describe('a job of version 1 from another producer', () => {
+  it.each([['intro.mp3'], [null], [{ title: 'Intro' }]])(
+    'may have its own field `track` with %j',
+    (track) => {
+      const decoded = decode(withBody({ track, schedule: 'daily', chain: [{ ...STEP, track }] }));
+      expect(decoded.kind === 'job' && decoded.job.body).toEqual({ ...BODY, chain: [STEP] });
+    },
+  );
+});
