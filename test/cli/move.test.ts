@@ -157,6 +157,17 @@ test('a job that cannot be moved is reported and requeued at the source', async 
   );
 });
 
+test.each([
+  [{ QUEUE_STATE_STORE: 'true' }, true],
+  [{ QUEUE_STATE_STORE: 'true', QUEUE_TARGET_STATE_STORE: 'true' }, true],
+  [{ QUEUE_STATE_STORE: 'true', QUEUE_TARGET_STATE_STORE: 'default' }, false],
+  [{}, false],
+])('a move with %j warns that tracked jobs leave their state store: %s', async (variables, warns) => {
+  const { env } = await sqlitePair();
+  const { code, err } = await commandLine(MOVE, { env: { ...env, ...variables } });
+  expect([code, err.includes('state store')]).toEqual([0, warns]);
+});
+
 test('a job that a worker holds stays with it', async () => {
   const { source, env } = await sqlitePair();
   await source.backend.store([newJob(), newJob()]);

@@ -32,7 +32,7 @@ export const moveCommand = command({
       throw usageError(`--from and --to must be different connections, but both are "${to}".`);
     }
     const source = await connections.openJobs(from);
-    const destination = (await connections.openJobs(to)).connection.backend;
+    const { backend: destination, stateStoreName } = (await connections.openJobs(to)).connection;
     if (await isSameStore(source.connection.backend, destination)) {
       throw new CommandRefusedException(
         `The connections "${from}" and "${to}" store their jobs in the same place. Nothing was changed.`,
@@ -46,6 +46,12 @@ export const moveCommand = command({
       );
     }
     for (const warning of limitations(source.connection.backend, destination)) terminal.note(warning);
+    if (![null, stateStoreName].includes(source.connection.stateStoreName)) {
+      terminal.note(
+        `The connection "${to}" does not use the state store of "${from}", so moved tracked jobs lose their status, and ` +
+          'cancelled ones may run. Without a state store, its workers do not run tracked jobs. Give both the same stateStore.',
+      );
+    }
     const tallies: MoveTally[] = [];
     try {
       for (const row of rows) {
