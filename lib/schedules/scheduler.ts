@@ -192,6 +192,8 @@ export class Scheduler {
       return idle.nextDueAt;
     const seen = await this.#see(schedule, view);
     const nextDueAt = await this.#fire(name, seen, report, signal);
+    // The schedule may still be due, and another worker of this process shares what is remembered here.
+    if (signal?.aborted) return nextDueAt;
     const state = readableState(seen.record);
     const seenAt = (state && this.fireable(name, state)?.plan.seenAt) ?? 0;
     const until = Math.min(nextDueAt, seenAt + SEEN_EVERY_MS);

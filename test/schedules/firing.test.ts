@@ -183,6 +183,14 @@ describe('schedules from code', () => {
     expect((await other.schedules.list()).schedules).toEqual([]);
   });
 
+  it('are fired by the next worker of a process after one stopped during its poll', async () => {
+    const site = await timedSite(START);
+    const fixture = (await site.create('code', { name, everySeconds: 10 }))();
+    site.advance(10);
+    await fixture.scheduler.poll(() => undefined, AbortSignal.abort());
+    expect(await fixture.fire()).toEqual(iso('2026-06-01T00:00:10Z'));
+  });
+
   it('do not expire while they are declared, even if they are paused', async () => {
     const site = await timedSite(START);
     const fixture = (await site.create('code', { name, cron: '@yearly' }))();
