@@ -13,6 +13,7 @@ import type { Feature } from '../feature.js';
 import type { CheckedPush } from '../prepare-push.js';
 import type { StateClient } from '../state-client.js';
 import {
+  claimLeftMs,
   finished,
   type JobStatus,
   type NewRecord,
@@ -124,11 +125,13 @@ export class Tracker implements Feature {
     // The job's class is not known here, so every argument counts as sensitive.
     const failure = thrown && failureOf(thrown.error, 'fatal', secretsOf(null, job.args));
     const error = failure && { name: failure.error, message: failure.message };
-    await this.records().update(job.id, (stored) => {
+    await this.records().update(job.id, (stored, view) => {
       const record = stored ?? waitingRecord(job.body, job.queue);
-      // A job that is running belongs to a worker, and this delivery is stale or a duplicate.
-      if (record.state !== 'waiting' && record.state !== 'failed') return undefined;
-      return { ...finished(record, error ? 'failed' : 'succeeded'), attempts: job.attempts, error };
+      if (record.state === 'succeeded' || record.state === 'cancelled') return undefined;
+      // A job that is claimed belongs to a worker, and this delivery is stale or a duplicate.
+      if (claimLeftMs(record, view) > 0) return undefined;
+      const unclaimed = { ...record, run: undefined, claimMs: undefined };
+      return { ...finished(unclaimed, error ? 'failed' : 'succeeded'), attempts: job.attempts, error };
     });
   }
 

@@ -9,6 +9,7 @@ import {
   SchemaOutdatedException,
 } from '../../../lib/contract/index.js';
 import { sleep } from '../../../lib/internal/time.js';
+import { QueueConsumer } from '../../../lib/queue/index.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import {
   FeatureFixture,
@@ -174,6 +175,24 @@ describe('a tracked delivery', () => {
     isDead = true;
     while ((await job.status())?.state !== 'failed') await next({ crashAllowance: 0 });
     expect([fixture.begun, (await job.status())?.error?.name]).toEqual([[], 'MaxAttemptsExceededException']);
+  });
+
+  it('is finished by QueueConsumer after its worker crashed', async () => {
+    const { servers, fixture, push } = await open();
+    const job = await push();
+    const started = deferred();
+    let isDead = false;
+    const crashed = new FeatureFixture(servers, {
+      intercept: (_, call) => (isDead ? new Promise(() => {}) : call()),
+    });
+    crashed.handler = () => new Promise(() => started.resolve());
+    void crashed.worker().processNext(1);
+    await started.promise;
+    isDead = true;
+    await sleep(4_000);
+    const consumer = new QueueConsumer(fixture.queue);
+    await consumer.ack((await consumer.pop(1, ['default']))!);
+    expect(await job.status()).toMatchObject({ state: 'succeeded' });
   });
 
   it('records an unknown class', async () => {
