@@ -1,5 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { ConnectionFailed, InvalidQueueArgumentException, type JobBody } from '../../lib/contract/index.js';
+import {
+  ConnectionFailed,
+  InvalidQueueArgumentException,
+  type JobBody,
+  OutcomeUnknown,
+} from '../../lib/contract/index.js';
 import { ClearableQueue } from '../../lib/queue/index.js';
 import type { Interceptor } from '../support/feature-fixture.js';
 import { LabelledJob } from '../support/worker/worker-fixture.js';
@@ -150,6 +155,23 @@ describe.each(SOURCES)('a schedule from %s', (source) => {
     site.advance(60);
     expect(await start().fire()).toEqual(iso('2026-06-01T00:02Z'));
     expect((await rejected.schedules.get(name))?.error).toBeNull();
+  });
+
+  it('keeps the status of a job whose repeated push meets its own unique key', async () => {
+    const site = await timedSite(START);
+    const start = await site.create(source, { name, everySeconds: 60, uniqueKey: 'k' });
+    const unanswered = start(async (method, call) => {
+      const outcomes = await call();
+      return method === 'store' ? [{ status: 'unknown', error: new OutcomeUnknown('No answer.') }] : outcomes;
+    });
+    site.advance(60);
+    await unanswered.fire();
+    site.advance(5);
+    const fixture = start();
+    const fired = await fixture.fire();
+    const id = (await fixture.schedules.get(name))?.lastJobId as string;
+    expect(await fixture.queue.job(id).status()).toMatchObject({ state: 'waiting' });
+    expect([fired, await fixture.queue.size()]).toEqual([iso('2026-06-01T00:01Z'), 1]);
   });
 
   it('repeats a push with the same id while the server is down, but not forever', async () => {

@@ -1,11 +1,12 @@
-import type {
-  FeatureSettings,
-  JobBody,
-  NewJob,
-  QueueBackend,
-  QueuedJob,
-  StateOutcome,
-  StoreOutcome,
+import {
+  canBrowse,
+  type FeatureSettings,
+  type JobBody,
+  type NewJob,
+  type QueueBackend,
+  type QueuedJob,
+  type StateOutcome,
+  type StoreOutcome,
 } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import { failureOf } from '../failure-of.js';
@@ -111,7 +112,14 @@ export class Tracker implements Feature {
     );
     const fresh = jobs.filter((_, index) => isNew[index]);
     const stored = fresh.length === 0 ? [] : [...(await this.backend.store(fresh))];
-    const outcomes = isNew.map((each): StoreOutcome => (each && stored.shift()) || { status: 'applied' });
+    const outcomes = await Promise.all(
+      jobs.map(async (job, index): Promise<StoreOutcome> => {
+        const outcome = (isNew[index] && stored.shift()) || { status: 'applied' };
+        // The unique key may be held by this very job, if an earlier call stored it.
+        const mayBeOwnKey = outcome.status === 'duplicate' && created[index]?.status === 'conflict';
+        return mayBeOwnKey && (await this.#isQueued(job)) ? { status: 'applied' } : outcome;
+      }),
+    );
     await this.#withdraw(
       records.map((record) => [record]),
       outcomes,
@@ -133,6 +141,11 @@ export class Tracker implements Feature {
       const unclaimed = { ...record, run: undefined, claimMs: undefined };
       return { ...finished(unclaimed, error ? 'failed' : 'succeeded'), attempts: job.attempts, error };
     });
+  }
+
+  async #isQueued({ queue, id }: NewJob): Promise<boolean> {
+    const { backend } = this;
+    return canBrowse(backend) && (await backend.findJob(queue, id)) !== null;
   }
 
   async #create(created: readonly NewRecord[]): Promise<readonly StateOutcome[]> {
