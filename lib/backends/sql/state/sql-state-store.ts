@@ -48,7 +48,7 @@ const ACTION = 'state store';
 
 type StateWork<T> = (session: SqlSession, dialect: StateDialect) => Promise<T>;
 
-/** Keeps each record as a row of one table (ADR 0040). */
+/** Keeps each record as a row of one table (ADR 0038). */
 export class SqlStateStore implements StateStore {
   readonly #client: SqlClient;
   readonly #connection: string;
