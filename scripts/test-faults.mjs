@@ -7,6 +7,7 @@ import { root } from './run.mjs';
 import { requireBackends } from './test-backends.mjs';
 
 async function runWith(argv) {
+  await ensureBuilt();
   // The checker runs from its sources. The processes that it starts run the built library.
   await import(pathToFileURL(join(root, 'test/support/typescript-loader.mjs')).href);
   const { main } = await import(pathToFileURL(join(root, 'test/faults/matrix/main.ts')).href);
