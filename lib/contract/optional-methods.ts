@@ -140,8 +140,9 @@ export interface StateStoreBackend extends QueueBackend {
   stateStore(): StateStore;
 }
 
+/** A backend that was written for 0.1.0 may wrap a built-in one and copy its capabilities, but not this method. */
 export function hasStateStore(backend: QueueBackend): backend is StateStoreBackend {
-  return backend.capabilities.stateStore === true;
+  return backend.capabilities.stateStore === true && typeof Reflect.get(backend, 'stateStore') === 'function';
 }
 
 const REQUIRED_METHODS = ['connect', 'store', 'reserve', 'waitForWork', 'settle', 'count', 'close'];
@@ -151,7 +152,6 @@ const OPTIONAL_METHODS = [
   ['listQueues', canListQueues, ['queues']],
   ['pause', canPause, ['pauseQueue', 'resumeQueue']],
   ['pushDelivery', canConsume, ['consume']],
-  ['stateStore', hasStateStore, ['stateStore']],
   ['browse', canBrowse, ['listJobs', 'findJob', 'removeJob', 'promoteJob']],
   [
     'failedJobs',

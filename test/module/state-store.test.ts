@@ -169,3 +169,15 @@ describe('the state store of an application', () => {
     expect(await queue.job(id, Answer).result()).toBe(42);
   });
 });
+
+test('a backend that wraps a built-in one and copies its capabilities boots without a state store', async () => {
+  const wrapping = async (context) => {
+    const inner = await memory()(context);
+    const get = (_, key) => (key === 'stateStore' ? undefined : (inner[key]?.bind?.(inner) ?? inner[key]));
+    return new Proxy({}, { get });
+  };
+  const imports = [KinetisQueueModule.forRoot({ connections: { default: wrapping } })];
+  const app = await Test.createTestingModule({ imports }).compile();
+  expect(await app.get(Queue).size()).toBe(0);
+  await app.close();
+});

@@ -25,6 +25,9 @@ export function unmetNeeds(needs: Needs, harness: ConformanceHarness): readonly 
   for (const facility of facilities) {
     if (!harness.facilities.includes(facility)) unmet.push(`harness facility ${facility}`);
   }
+  // A harness that was written for 0.1.0 may have copied this capability from a built-in backend.
+  if (needs.stateStore === true && harness.testsStateStore !== true)
+    unmet.push('harness option testsStateStore');
   if (holds !== undefined && harness.cannotHold?.includes(holds) === true) {
     unmet.push(`a store that can hold ${holds}`);
   }

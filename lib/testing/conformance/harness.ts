@@ -64,6 +64,8 @@ export interface ConformanceHarness {
   /** The capabilities of the backend. The suite checks that an opened backend declares the same. */
   readonly capabilities: Capabilities;
   readonly facilities: readonly Facility[];
+  /** Runs the cases of the state store, if the backend has that capability. Defaults to false. */
+  readonly testsStateStore?: boolean;
   /**
    * Kinds of malformed items that the store cannot hold, such as text in an integer column. Their cases do not apply. See
    * `malformedKinds`.

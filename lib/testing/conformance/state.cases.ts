@@ -16,7 +16,7 @@ const PAST = { at: 1 };
 const HOUR_MS = 3_600_000;
 
 function storeOf(backend: QueueBackend): StateStore {
-  assert.ok(hasStateStore(backend));
+  assert.ok(hasStateStore(backend), 'The capability stateStore needs the method stateStore().');
   return backend.stateStore();
 }
 

@@ -39,6 +39,7 @@ export async function openMemory(
 
 export const memoryHarness: ConformanceHarness = {
   name: 'memory',
+  testsStateStore: true,
   capabilities: MEMORY_CAPABILITIES,
   facilities: ['clock', 'storeRaw', 'second'],
   // Memory numbers transitions itself and never reads the serial of a header.
@@ -59,6 +60,7 @@ export const realTimeMemoryHarness: ConformanceHarness = {
   name: 'memory, in real time',
   capabilities: MEMORY_CAPABILITIES,
   facilities: ['second'],
+  testsStateStore: true,
   async open({ leaseSeconds }) {
     const backend = await memory({ leaseSeconds })(testBackendContext());
     return { backend, second: async () => backend, close: () => backend.close() };

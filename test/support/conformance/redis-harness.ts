@@ -102,6 +102,7 @@ function harnessOn({ name, prefix, options, foreign, lose }: Store): Conformance
   return {
     name,
     capabilities: REDIS_CAPABILITIES,
+    testsStateStore: true,
     facilities: [
       'clock',
       'storeRaw',

@@ -52,6 +52,7 @@ export async function openSqlServerHarness(driver: ServerDriver): Promise<SqlSer
     harness: {
       name: driver.name,
       capabilities: SQL_CAPABILITIES,
+      testsStateStore: true,
       facilities: ['clock', 'storeRaw', 'second', 'silence', 'silenceAck'],
       cannotHold: malformedKinds.map(({ kind }) => kind).filter(isRefusedByTable),
       async open({ leaseSeconds }) {

@@ -84,6 +84,7 @@ export async function openSqliteHarness(): Promise<SqliteHarness> {
     harness: {
       name: 'sqlite',
       capabilities: SQL_CAPABILITIES,
+      testsStateStore: true,
       facilities: ['clock', 'storeRaw', 'second'],
       cannotHold: malformedKinds.map(({ kind }) => kind).filter(isRefusedByTable),
       async open({ leaseSeconds }) {
