@@ -58,6 +58,8 @@ export interface HeldDelivery {
   readonly handling: Promise<unknown> | null;
   /** Receives the values of `JobDelivery.progress()`. */
   onProgress: ((value: unknown) => Promise<void>) | undefined;
+  /** What tracking keeps between its hooks. A map of deliveries would keep finished ones alive through minor collections. */
+  trackedRun: unknown;
   /** The time since the worker received the job. */
   readonly durationMs: number;
   /** Aborts on a timeout, a lost lease, a forced stop or `abort()`. */

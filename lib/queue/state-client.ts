@@ -64,7 +64,8 @@ export class StateClient {
       const changed = change(view);
       const content = changed instanceof Promise ? await changed : changed;
       if (content === undefined || (content === null && view.record === null)) return view;
-      const put = content && { ...content, version: randomText(9, 'base64url') };
+      // The spread comes last, because adding a field after it is several times slower.
+      const put = content && { version: randomText(9, 'base64url'), ...content };
       const outcome = await this.write({ kind, name, ifVersion: view.record?.version ?? null, put });
       if ('error' in outcome) throw outcome.error;
       const { now } = outcome;

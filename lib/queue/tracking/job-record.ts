@@ -73,6 +73,7 @@ export function claimLeftMs(record: JobRecord | null, view: StateView): number {
   return Math.max(view.record.updatedAt + (record.claimMs ?? 0) - view.now, 0);
 }
 
+/** It has every field, because a spread that adds a field is many times slower than one that replaces it. */
 export function waitingRecord(
   job: Pick<JobBody, 'class' | 'pushedAt' | 'track'>,
   queue: string,
@@ -86,6 +87,13 @@ export function waitingRecord(
     pushedAt: Date.parse(job.pushedAt),
     retentionSeconds: job.track?.retentionSeconds,
     delaySeconds: delaySeconds || undefined,
+    startedAt: undefined,
+    finishedAt: undefined,
+    progress: undefined,
+    result: undefined,
+    error: undefined,
+    run: undefined,
+    claimMs: undefined,
   };
 }
 
@@ -108,7 +116,8 @@ export function finished(record: JobRecord, state: FinishedJobState): JobRecord 
 
 /** A record that something else has overwritten counts as absent, so that it cannot block its job. */
 export function parseRecord(value: string | undefined): JobRecord | null {
-  if (value === undefined) return null;
+  // A claim's first guess is empty, and an exception for every job would be slow.
+  if (value === undefined || value === '') return null;
   try {
     const record = JSON.parse(value) as JobRecord;
     return typeof record.state === 'string' && Number.isInteger(record.attempts) ? record : null;

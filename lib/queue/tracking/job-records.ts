@@ -31,8 +31,13 @@ const LONGEST_SECONDS = 100 * 365 * 24 * 3_600;
 /** Returns the new record, or undefined to leave it alone. It is called again whenever another writer came first. */
 type Change = (record: JobRecord | null, view: StateView) => JobRecord | undefined;
 
-export function recordIn({ record }: StateView): JobRecord | null {
-  return parseRecord(record?.value);
+/** The view that a write returns keeps the record that was written, so that the writer need not parse it. */
+interface JobView extends StateView {
+  readonly written?: JobRecord;
+}
+
+export function recordIn({ record, written }: JobView): JobRecord | null {
+  return written ?? parseRecord(record?.value);
 }
 
 /** The records of one connection's tracked jobs, and how long each is kept. */
@@ -62,18 +67,20 @@ export class JobRecords {
   }
 
   /** See `StateClient.update()`. The watchers of this process see the result at once. */
-  async update(id: string, change: Change, known?: StateView): Promise<StateView> {
+  async update(id: string, change: Change, known?: StateView): Promise<JobView> {
+    let written = undefined as JobRecord | undefined;
     const view = await this.client.update(
       JOB_KIND,
       id,
       (current) => {
-        const record = change(recordIn(current), current);
-        return record && this.#contentOf(record);
+        written = change(recordIn(current), current);
+        return written && this.#contentOf(written);
       },
       known ?? (await this.read(id)),
     );
+    // Each watcher parses its own copy, because it hands the result to the application.
     if (view !== known) this.poll.publish(id, view);
-    return view;
+    return written === undefined ? view : { now: view.now, record: view.record, written };
   }
 
   /** The write that creates a record, unless it exists. */

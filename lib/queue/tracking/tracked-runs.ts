@@ -54,7 +54,6 @@ export class TrackedRuns implements Feature {
   readonly #tracker: Tracker;
   readonly #worker: Worker;
   readonly #claimOptions: ClaimOptions;
-  readonly #runs = new Map<HeldDelivery, Run>();
   readonly #sweeper: HistorySweeper | null;
 
   constructor(tracker: Tracker, worker: Worker) {
@@ -102,14 +101,14 @@ export class TrackedRuns implements Feature {
       return this.#requeue(error, 30);
     }
     const skipping = this.#claim(delivery, claim);
-    this.#runs.set(delivery, { claim, skipping });
+    delivery.trackedRun = { claim, skipping } satisfies Run;
     return skipping;
   }
 
   afterRun(delivery: HeldDelivery, verdict: Verdict): Promise<Verdict | undefined> | undefined {
-    const run = delivery.job.body.track && this.#runs.get(delivery);
+    const run = delivery.trackedRun as Run | undefined;
     if (run === undefined) return undefined;
-    this.#runs.delete(delivery);
+    delivery.trackedRun = undefined;
     return this.#conclude(delivery, run, verdict);
   }
 
@@ -155,16 +154,16 @@ export class TrackedRuns implements Feature {
   /** Returns how a verdict changes the record of the running job. */
   async #outcomeOf(delivery: HeldDelivery, verdict: Verdict): Promise<(running: JobRecord) => JobRecord> {
     const { job, definition } = delivery;
-    const secrets = secretsOf(definition, job.args);
+    const secrets = () => secretsOf(definition, job.args);
     const errorOf = (thrown: unknown): JobRecord['error'] => {
-      const { error: name, message } = failureOf(thrown, 'fatal', secrets);
+      const { error: name, message } = failureOf(thrown, 'fatal', secrets());
       return { name, message };
     };
     if (verdict.action === 'succeed') {
       // A middleware may have swallowed the handler's error.
       const returned = await delivery.handling?.catch(() => undefined);
       try {
-        const result = returned === undefined ? undefined : reportedValue('result', job, returned, secrets);
+        const result = returned === undefined ? undefined : reportedValue('result', job, returned, secrets());
         return (running) => ({ ...finished(running, 'succeeded'), result, error: undefined });
       } catch (error) {
         this.#worker.log.job('warn', 'job.result-dropped', job, null, { error: errorText(error).message });

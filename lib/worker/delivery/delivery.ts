@@ -58,6 +58,7 @@ export class Delivery implements HeldDelivery {
   readonly lease: Lease | null = null;
   handling: Promise<unknown> | null = null;
   onProgress: HeldDelivery['onProgress'];
+  trackedRun: unknown;
   readonly #context: DeliveryContext;
   readonly #abort: AbortState;
   #state: State = 'reserved';
