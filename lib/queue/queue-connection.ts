@@ -74,7 +74,7 @@ export class QueueConnection implements ObservedConnection {
     this.name = name;
     this.backend = backend;
     this.settings = parseOptions(
-      this.description,
+      `connections.${name}: featureOptions`,
       FEATURE_SETTINGS,
       backend.featureOptions ?? {},
       QueueConfigurationException,

@@ -88,7 +88,7 @@ function untouchable(): QueueBackend {
   return new Proxy({} as QueueBackend, {
     get(_target, name) {
       if (typeof name === 'string' && name in properties) return properties[name];
-      if (name === 'whyNot' || name === 'then' || typeof name === 'symbol') return undefined;
+      if (typeof name === 'symbol' || ['whyNot', 'featureOptions', 'then'].includes(name)) return undefined;
       return () => {
         throw new Error(`${name}() was called`);
       };
