@@ -157,7 +157,7 @@ describe.runIf(isTested('pgbouncer'))('PgBouncer with the default options of the
     const later = await openBackend({ connection });
     expect(await later.count('next')).toMatchObject({ ready: 120 });
     expect((await later.diagnose()).filter(({ level }) => level === 'problem')).toEqual([]);
-    expect(await later.migrate()).toBe((await later.schemaState()).needed);
+    expect(await later.migrate()).toBe((await later.schemaState()).present);
   });
 
   it('makes a worker warn that it polls in transaction mode', async () => {
