@@ -129,6 +129,10 @@ export class ForwardingBackend
     return this.inner.promoteJob(queue, id);
   }
 
+  stateStore() {
+    return this.inner.stateStore();
+  }
+
   close(): Promise<void> {
     return this.inner.close();
   }
