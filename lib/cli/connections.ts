@@ -6,12 +6,11 @@ import { type BackendContext, QueueConfigurationException } from '../contract/in
 import { describe } from '../internal/describe.js';
 import { inspectEnvironment } from '../module/configuration/inspect-environment.js';
 import { type Environment, Variables } from '../module/configuration/variables.js';
-import { assertBackend, type ConnectionFactories } from '../module/connections.js';
+import { assertBackend, type ConnectionFactories, quoted } from '../module/connections.js';
 import { dotEnvAdvice, environmentFactories, environmentNames } from '../module/environment-connections.js';
 import { ConnectionDirectory, DEFAULT_CONNECTION, Queue, QueueConnection } from '../queue/index.js';
 import { CommandRefusedException } from './command.js';
 import { CONNECTION } from './options.js';
-import { quoted } from './terminal.js';
 
 interface ConnectionsOptions {
   readonly environment: Environment;

@@ -1,3 +1,5 @@
+import { quoted } from '../module/connections.js';
+
 export interface OutputStream {
   write(text: string): unknown;
   readonly isTTY?: boolean | undefined;
@@ -62,10 +64,6 @@ export function formatAge(seconds: number | null): string {
   if (seconds < 120 * 60) return `${Math.floor(seconds / 60)} min`;
   if (seconds < 48 * 3_600) return `${Math.floor(seconds / 3_600)} h`;
   return `${formatCount(Math.floor(seconds / 86_400))} d`;
-}
-
-export function quoted(names: readonly string[]): string {
-  return names.length === 0 ? 'none' : names.map((name) => `"${name}"`).join(', ');
 }
 
 /** Aligns rows in columns. The columns whose titles are in `numeric` are aligned to the right. */

@@ -5,7 +5,8 @@ import { type FailedJobs, type Queue, QueueAdmin } from '../../queue/index.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { CONNECTION, FORCE, queuesOption, required } from '../options.js';
 import { Progress } from '../progress.js';
-import { formatJobs, quoted } from '../terminal.js';
+import { formatJobs } from '../terminal.js';
+import { quoted } from '../../module/connections.js';
 import { assertQueueNamed, BY_ID_OPTIONS, inQueue } from './failed-inspect.js';
 
 const PAGE_SIZE = 100;

@@ -9,7 +9,7 @@ import { MoveTally } from '../move/move-tally.js';
 import { queuesOption, REQUIRED, required } from '../options.js';
 import { Progress } from '../progress.js';
 import { countQueues, waitingJobs } from '../queue-counts.js';
-import { quoted } from '../terminal.js';
+import { quoted } from '../../module/connections.js';
 
 const CONNECTION_NAME = { schema: NAME, takes: 'name', defaultText: REQUIRED };
 
