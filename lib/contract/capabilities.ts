@@ -74,4 +74,6 @@ export interface Capabilities {
   readonly pushDelivery: boolean;
   /** The server can be the state store of this connection and of others. Defaults to false. */
   readonly stateStore?: boolean;
+  /** Jobs can have a group, and `reserve()` applies the connection's limits. Defaults to false. */
+  readonly groups?: boolean;
 }

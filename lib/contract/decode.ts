@@ -12,6 +12,7 @@ import {
   type Tracking,
   type WireObject,
 } from './envelope.js';
+import { isGroup } from './limits.js';
 import { QueuedJob } from './queued-job.js';
 import type { ReservedItem } from './queue-backend.js';
 
@@ -106,6 +107,7 @@ function decodeBody(body: Fields, version: number): JobBody {
     ),
     ...decodeTracking(body, 'body', version),
     ...decodeSchedule(body, version),
+    ...decodeGroup(body, 'body', version),
   };
   return withFeatures(decoded, body, 'body');
 }
@@ -139,6 +141,12 @@ function decodeTracking(
   return { track: { retentionSeconds: positive(track, 'retentionSeconds', `${at}.track`) } };
 }
 
+function decodeGroup({ group }: Fields, at: string, version: number): { readonly group: string } | undefined {
+  if (version < FEATURES_VERSION || group === undefined) return undefined;
+  if (!isGroup(group)) throw malformed(`${at}.group`, 'a group name');
+  return { group };
+}
+
 /** Every scheduled job is tracked. Another producer may use a field of this name on a plain job. */
 function decodeSchedule(body: Fields, version: number): Pick<JobBody, 'schedule'> | undefined {
   if (version < FEATURES_VERSION || body['track'] === undefined || body['schedule'] === undefined)
@@ -166,6 +174,7 @@ function decodeStep(value: unknown, at: string, version: number): ChainStep {
     delaySeconds,
     metadata: strings(step['metadata'], `${at}.metadata`),
     ...decodeTracking(step, at, version),
+    ...decodeGroup(step, at, version),
   };
   return withFeatures(decoded, step, at);
 }

@@ -11,7 +11,7 @@ export const FEATURES_VERSION = 2;
  * The body fields that a worker must not ignore. A job requires each one that is set on it or on a later job of its
  * chain. To keep a new feature's jobs away from older workers, add its field here and read it in `decode.ts`.
  */
-export const FEATURE_FIELDS = ['undefinedArgs', 'track'] as const satisfies readonly (keyof JobBody &
+export const FEATURE_FIELDS = ['undefinedArgs', 'track', 'group'] as const satisfies readonly (keyof JobBody &
   keyof ChainStep)[];
 
 /** The `rank` of a deferred job. It is above every priority, and lasts until the next delivery. */
@@ -112,6 +112,8 @@ export interface ChainStep extends StoredArguments {
   readonly metadata: { readonly [key: string]: string };
   /** It is absent unless the job is tracked. */
   readonly track?: Tracking | undefined;
+  /** It is absent unless the job has a group. */
+  readonly group?: string | undefined;
 }
 
 /**
@@ -133,6 +135,8 @@ export interface JobBody extends StoredArguments {
   readonly schedule?: { readonly name: string; readonly at: number } | undefined;
   /** It is absent unless the job is tracked. */
   readonly track?: Tracking | undefined;
+  /** It is absent unless the job has a group. */
+  readonly group?: string | undefined;
 }
 
 export function encodeBody(body: JobBody): string {

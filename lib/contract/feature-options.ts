@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { BOOLEAN, type EntriesOf, integer, must, type Schema, strictOptions } from '../internal/options.js';
 import { NAME, POSITIVE_SECONDS } from './checks.js';
+import { LIMITS, type QueueLimits } from './limits.js';
 
 /**
  * The optional features of a connection. Every backend that stores jobs accepts these options.
@@ -17,6 +18,8 @@ export interface FeatureOptions {
   readonly track?: boolean;
   /** How long the status of a finished job is kept. The first limit that is reached applies. */
   readonly history?: HistoryOptions;
+  /** Concurrency and rate limits by queue name. They hold across all workers. RabbitMQ and SQS need a `stateStore` for them. */
+  readonly limits?: Readonly<Record<string, QueueLimits>>;
 }
 
 /** The retention of finished tracked jobs. */
@@ -51,6 +54,7 @@ export const FEATURE_OPTIONS = {
     } satisfies EntriesOf<HistoryOptions>),
     {},
   ),
+  limits: v.optional(LIMITS, {}),
 } satisfies EntriesOf<FeatureOptions>;
 
 export const FEATURE_SETTINGS = v.object(FEATURE_OPTIONS);

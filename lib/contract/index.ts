@@ -9,6 +9,7 @@ export * from './failed-jobs-backend.js';
 export * from './failed-jobs-retention.js';
 export * from './failed-outcomes.js';
 export * from './feature-options.js';
+export * from './limits.js';
 export * from './optional-methods.js';
 export * from './pages.js';
 export * from './queue-backend.js';

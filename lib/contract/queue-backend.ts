@@ -113,6 +113,8 @@ export interface ReservedItem {
    * channel may share one signal. Leave it out if a delivery outlives its connection.
    */
   readonly lost?: AbortSignal | undefined;
+  /** The group from which the item was reserved. It is absent for an item of the plain queue. */
+  readonly group?: string | undefined;
 }
 
 /**

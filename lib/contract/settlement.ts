@@ -26,6 +26,8 @@ export interface ReturnSettlement {
   readonly receipt: Receipt;
   readonly changes: HeaderChanges;
   readonly delaySeconds: number;
+  /** Moves a job of the plain queue to the end of this group. A job that was reserved from a group stays in it. */
+  readonly group?: string | undefined;
 }
 
 /** Fails a job permanently. It is moved to the failed jobs, or removed if the backend keeps none. */

@@ -9,6 +9,8 @@ export interface NewJob {
   readonly body: string;
   /** Seconds before the job may be delivered. A backend may round it up, but never down. */
   readonly delaySeconds: number;
+  /** The group in the job's body. Only a backend with the capability `groups` reads it. */
+  readonly group?: string | undefined;
 }
 
 /** Options of `store()`. */
@@ -51,10 +53,11 @@ export function areUniform(jobs: readonly NewJob[]): jobs is readonly [NewJob, .
   return first !== undefined && jobs.every((job) => isUniformWith(first, job));
 }
 
-function isUniformWith(first: NewJob, { queue, delaySeconds, header }: NewJob): boolean {
+function isUniformWith(first: NewJob, { queue, delaySeconds, header, group }: NewJob): boolean {
   return (
     header.uniqueKey === null &&
     queue === first.queue &&
+    group === first.group &&
     delaySeconds === first.delaySeconds &&
     header.v === first.header.v &&
     header.serial === first.header.serial &&

@@ -1,0 +1,183 @@
+import * as v from 'valibot';
+import { BOOLEAN, type EntriesOf, integer, must, strictOptions } from '../internal/options.js';
+import { NAME, POSITIVE_SECONDS } from './checks.js';
+import type { QueueBackend } from './queue-backend.js';
+
+/**
+ * How often jobs may start. Starts are spread evenly: in any period, at most `burst` more jobs start than the rate allows
+ * for that period. A retry counts as a start.
+ */
+export interface RateLimit {
+  /** How many jobs may start every `perSeconds`. */
+  readonly max: number;
+  readonly perSeconds: number;
+  /** How many jobs may start at once after an idle time. Defaults to one job plus those of a tenth of a second. */
+  readonly burst?: number;
+}
+
+/** The limits of each group of a queue. They do not apply to jobs without a group. */
+export interface GroupLimits {
+  /** How many jobs of one group may run at a time, across all workers. There is no limit by default. */
+  readonly concurrency?: number;
+  readonly rate?: RateLimit;
+  /**
+   * A job that has started holds its group until it succeeds or fails permanently, also while it waits for a retry. It
+   * needs `concurrency: 1`. Defaults to false.
+   */
+  readonly ordered?: boolean;
+}
+
+/**
+ * The limits of one queue, across all workers.
+ *
+ * @publicApi
+ */
+export interface QueueLimits {
+  /** How many jobs may run at a time. There is no limit by default. */
+  readonly concurrency?: number;
+  readonly rate?: RateLimit;
+  /** RabbitMQ and SQS do not support it. */
+  readonly perGroup?: GroupLimits;
+}
+
+const RATE = v.pipe(
+  strictOptions({
+    max: integer(1),
+    perSeconds: POSITIVE_SECONDS,
+    burst: v.optional(integer(1)),
+  } satisfies EntriesOf<RateLimit>),
+  v.transform(({ max, perSeconds, burst }) => {
+    return { max, perSeconds, burst: burst ?? 1 + Math.floor(max / perSeconds / 10) };
+  }),
+);
+
+const GROUP_LIMITS = v.pipe(
+  strictOptions({
+    concurrency: v.optional(integer(1)),
+    rate: v.optional(RATE),
+    ordered: v.optional(BOOLEAN, false),
+  } satisfies EntriesOf<GroupLimits>),
+  v.check(
+    ({ ordered, concurrency }) => !ordered || concurrency === 1,
+    'must have `concurrency: 1` if it has `ordered: true`.',
+  ),
+);
+
+const QUEUE_LIMITS = strictOptions({
+  concurrency: v.optional(integer(1)),
+  rate: v.optional(RATE),
+  perGroup: v.optional(GROUP_LIMITS),
+} satisfies EntriesOf<QueueLimits>);
+
+/** The option `limits`, by queue name. */
+export const LIMITS = v.record(
+  NAME as v.GenericSchema<string>,
+  QUEUE_LIMITS,
+  'must be an object that has the limits of each queue by name.',
+);
+
+/** `RateLimit` with its default. */
+export type Rate = v.InferOutput<typeof RATE>;
+
+/** `QueueLimits` with their defaults. */
+export type LimitSettings = v.InferOutput<typeof QUEUE_LIMITS>;
+
+/** A queue may be named like a property of `Object.prototype`. */
+export function limitsOf(
+  limits: Readonly<Record<string, LimitSettings>>,
+  queue: string,
+): LimitSettings | undefined {
+  return Object.hasOwn(limits, queue) ? limits[queue] : undefined;
+}
+
+export const MAX_GROUP_LENGTH = 128;
+
+export function isGroup(value: unknown): value is string {
+  return (
+    typeof value === 'string' && value.length <= MAX_GROUP_LENGTH && /^[^\p{Cc}\p{Surrogate}]+$/u.test(value)
+  );
+}
+
+/** The name of a group. It is case sensitive, and appears in `stats` and in metrics. */
+export const GROUP = must(
+  `a string of 1 to ${MAX_GROUP_LENGTH} characters without control characters`,
+  v.custom<string>(isGroup),
+  { secret: true },
+);
+
+// Rates use the generic cell rate algorithm. Its whole state is `fullAt`, the time at which the whole burst is available
+// again, in milliseconds with a fraction. A time in the past is the same as no state.
+
+export function intervalMs({ max, perSeconds }: Rate): number {
+  return (perSeconds * 1_000) / max;
+}
+
+/** Returns how many jobs may start now. The microsecond absorbs rounding errors. */
+export function startsAllowed(rate: Rate, fullAt: number, now: number): number {
+  const used = Math.ceil((fullAt - now - 0.001) / intervalMs(rate));
+  return Math.max(0, rate.burst - Math.max(0, used));
+}
+
+/** Returns `fullAt` after `count` jobs have started. */
+export function afterStarts(rate: Rate, fullAt: number, now: number, count: number): number {
+  return Math.max(fullAt, now) + count * intervalMs(rate);
+}
+
+/** Returns the earliest time at which the next job may start. */
+export function nextStartAt(rate: Rate, fullAt: number): number {
+  return fullAt - (rate.burst - 1) * intervalMs(rate);
+}
+
+/** Why jobs that are ready cannot start. `paused` is a timed pause, and `order` is a job that waits for its retry. */
+export type LimitReason = 'concurrency' | 'rate' | 'paused' | 'order';
+
+/** The jobs of one group. */
+export interface GroupStatus {
+  readonly group: string;
+  /** The ready and delayed jobs. */
+  readonly waiting: number;
+  readonly running: number;
+  /** The limit that keeps the group's next job from starting, or null. */
+  readonly heldBy: LimitReason | null;
+}
+
+/**
+ * The limits and groups of a queue at one moment.
+ *
+ * @publicApi
+ */
+export interface LimitStatus {
+  /** The limits of this connection for the queue, or else those that a worker applied last. Null if there are none. */
+  readonly limits: QueueLimits | null;
+  /** The queue-wide limit that keeps the next job from starting, or null. */
+  readonly heldBy: Exclude<LimitReason, 'order'> | null;
+  /** How many groups have jobs. */
+  readonly groups: number;
+  /** The groups with the most waiting jobs, largest first. */
+  readonly largestGroups: readonly GroupStatus[];
+}
+
+/**
+ * A backend that applies `featureOptions.limits` inside `reserve()`, and keeps groups. Declared by `capabilities.groups`.
+ *
+ * - The groups of a queue take turns, one job each, also without limits. The jobs without a group share one turn. Ranks
+ *   order the jobs within a group.
+ * - A reservation is the permit of a concurrency limit until it is settled or reclaimed, even if its lease has expired.
+ * - A job that waits for a limit is not reserved, and counts as ready. `waitForWork()` ends when a limit lets a job start.
+ * - Every other method treats a grouped job like any job of its queue. A failed job may lose its group, and is then
+ *   regrouped after its retry (see `ReturnSettlement.group`).
+ */
+export interface GroupingBackend extends QueueBackend {
+  /**
+   * Reserves nothing from the group for `seconds`, or from the whole queue if `group` is null. It never shortens an earlier
+   * pause. A whole queue is paused only for the connections that list it in `limits`.
+   */
+  pauseFor(queue: string, group: string | null, seconds: number): Promise<void>;
+  /** `largest` is the most groups to list. */
+  limitStatus(queue: string, largest: number): Promise<LimitStatus>;
+}
+
+/** A backend that was written for 0.1.0 may wrap a built-in one and copy its capabilities, but not these methods. */
+export function hasGroups(backend: QueueBackend): backend is GroupingBackend {
+  return backend.capabilities.groups === true && typeof Reflect.get(backend, 'limitStatus') === 'function';
+}
