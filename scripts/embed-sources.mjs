@@ -128,6 +128,15 @@ const probes = {
   bodies: 'HLEN',
   place: 'STRLEN',
   paused: 'STRLEN',
+  limits: 'HLEN',
+  timers: 'ZCARD',
+  'group-ready': 'ZCARD',
+  'group-delayed': 'ZCARD',
+  'group-leased': 'ZCARD',
+  'group-running': 'HLEN',
+  'group-permits': 'ZCARD',
+  'group-turns': 'ZCARD',
+  'group-sizes': 'ZCARD',
 };
 
 /** Returns the values of a directive such as `-- KEYS: a, b`, or none if it is absent. */
