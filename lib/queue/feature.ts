@@ -23,6 +23,11 @@ export interface Feature {
   /** Called when a worker has connected, before it fetches a job. An error counts as one of the backend's `connect()`. */
   beforeStart?(): Promise<void>;
   /**
+   * Called once for each queue of a worker's `run()`, before it connects. A queue that gets a limit is polled on its own,
+   * and never has a consumer. Call `wake` when an `acquire()` that fell short may get more.
+   */
+  fetchLimit?(queue: string, wake: () => void): FetchLimit | undefined;
+  /**
    * Called before the middleware and the handler. While it waits, the job keeps its slot, its lease is renewed, and its
    * timeout has not started. A returned verdict skips the job's code and the remaining `beforeRun` hooks.
    */
@@ -41,6 +46,25 @@ export interface Feature {
    * the task.
    */
   periodicTask?(signal: AbortSignal): Promise<number | null>;
+}
+
+/** Bounds how many jobs of one queue a worker holds. A job needs a permit before it is reserved. */
+export interface FetchLimit {
+  /**
+   * Returns how many permits were granted, at most `wanted`. Calls never overlap. After fewer than `wanted`, the next call
+   * waits for `wake` or for the release of a granted permit. Later queues wait while a promise is pending, so keep that
+   * short. On a server error, return 0 and call `wake` later.
+   */
+  acquire(wanted: number): Awaitable<number>;
+  /** Every permit is released once: `unused` if the poll found no job for it, or `finished` when its job frees its slot. */
+  release(count: number, reason: 'unused' | 'finished'): void;
+  /**
+   * Set it if other workers need the same permits. None is then kept while the queue is empty, and the queue is polled at
+   * this interval instead of waiting on the backend.
+   */
+  readonly idlePollMs?: number;
+  /** Called when the worker's jobs have ended, unless the stop was forced. The stop waits for it. It must not reject. */
+  close?(): Promise<void>;
 }
 
 /** One delivery of a job, while a worker holds it. */
