@@ -13,6 +13,7 @@ export * from './settler.js';
 export * from './stored-jobs.js';
 export * from './telemetry.js';
 export * from './state-client.js';
+export * from './timers.js';
 export type { HistoryListOptions, JobHistory } from './tracking/job-history.js';
 export type { FinishedJobState, JobStatus, TrackedJobState } from './tracking/job-record.js';
 export * from './tracking/tracked-job.js';

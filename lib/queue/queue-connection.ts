@@ -35,6 +35,7 @@ import {
 import { Settler } from './settler.js';
 import { StateClient } from './state-client.js';
 import { TelemetryGuard } from './telemetry.js';
+import { Timers } from './timers.js';
 import { Tracker } from './tracking/tracker.js';
 
 /** The name of the connection that `Queue` injects by class. */
@@ -66,6 +67,7 @@ export class QueueConnection implements ObservedConnection {
   readonly settler: Settler;
   readonly settings: FeatureSettings;
   readonly tracker = new Tracker(this);
+  readonly timers: Timers;
   readonly #receiver: Receiver;
   #state: StateClient | null = null;
 
@@ -73,6 +75,7 @@ export class QueueConnection implements ObservedConnection {
     const { name, backend, reporter, captureMetadata, telemetry, features = [] } = options;
     this.name = name;
     this.backend = backend;
+    this.timers = new Timers(name);
     this.settings = parseOptions(
       `connections.${name}: featureOptions`,
       FEATURE_SETTINGS,

@@ -8,8 +8,9 @@ import {
   type PushOptions,
   type PushRequest,
   type QueueConnection,
+  templateOf,
 } from '../queue/index.js';
-import { type Fireable, templateOf } from './firing.js';
+import type { Fireable } from './firing.js';
 import {
   assertPattern,
   DECLARATION,

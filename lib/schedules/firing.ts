@@ -1,14 +1,14 @@
 import { createHash } from 'node:crypto';
+import { QueueServerException, type StoreOutcome } from '../contract/index.js';
 import {
-  type JobBody,
-  type NewJob,
-  QueueServerException,
-  type StoreOutcome,
-  UnserializableJobException,
-} from '../contract/index.js';
-import { asError, type CheckedPush, encodePush, errorText, type QueueConnection } from '../queue/index.js';
+  errorText,
+  type JobTemplate,
+  MAX_TEMPLATE_BYTES,
+  pushTemplates,
+  type QueueConnection,
+} from '../queue/index.js';
 import type { Rules } from './schedule-options.js';
-import { type JobTemplate, type ScheduleState, type Upcoming, withExtraJob } from './schedule-record.js';
+import { type ScheduleState, type Upcoming, withExtraJob } from './schedule-record.js';
 import { lastDueTimes } from './timing.js';
 
 /** `missed: 'all'` drops the due times before this many. */
@@ -17,8 +17,6 @@ const MAX_MISSED = 1_000;
 const LATE_MS = 60_000;
 /** A job that still cannot be pushed after this long is dropped, so that it does not block its schedule. */
 const RETRY_MS = 24 * 3_600_000;
-/** The limit of one job, and roughly of all pending jobs. Together they stay below the limit of a record. */
-const MAX_JOB_BYTES = 256 * 1_024;
 const MAX_PENDING = 100;
 
 /** What happened to a schedule. `failed` needs attention. */
@@ -45,16 +43,6 @@ export interface Fireable {
   readonly rules: Rules;
   /** It may throw, because it may call the application. */
   templateAt(time: number): JobTemplate;
-}
-
-export function templateOf(push: CheckedPush): JobTemplate {
-  const { queue, header, body } = encodePush(push, null);
-  const bytes = Buffer.byteLength(body);
-  if (bytes <= MAX_JOB_BYTES) return { queue, header, body: JSON.parse(body) as JobBody };
-  throw new UnserializableJobException(
-    `${push.call}: job ${push.definition.name} has ${bytes} bytes, but the limit in a schedule is ${MAX_JOB_BYTES}. ` +
-      'Store large data elsewhere and pass a reference.',
-  );
 }
 
 /** Creates the job of one firing. */
@@ -96,7 +84,7 @@ export async function decideDue(
     const id = firingId(connection.name, schedule.name, at);
     step = withJob({ ...step, state: { ...step.state, cursor: at, jobIds: [] } }, schedule, { id, at }, now);
     bytes += Buffer.byteLength(JSON.stringify(step.state.pending.at(-1) ?? null));
-    if (bytes >= MAX_JOB_BYTES) break;
+    if (bytes >= MAX_TEMPLATE_BYTES) break;
   }
   return step;
 }
@@ -126,18 +114,13 @@ async function unfinishedJob(connection: QueueConnection, state: ScheduleState):
   return ready === 0 && delayed === 0 && reserved === 0 ? undefined : job.id;
 }
 
-/** Stores jobs with their status records. It is safe to repeat, and returns errors as outcomes. */
+/** Like `pushTemplates()`, with a span for each job. */
 export async function pushJobs(
   { tracker, telemetry }: QueueConnection,
   templates: readonly JobTemplate[],
 ): Promise<readonly StoreOutcome[]> {
-  const jobs = templates.map(({ queue, header, body }): NewJob => {
-    return { id: body.id, queue, header, body: JSON.stringify(body), delaySeconds: 0 };
-  });
   const spans = templates.map(({ queue, body }) => telemetry.startPush(body.id, body.class, queue));
-  const outcomes = await tracker
-    .push(jobs)
-    .catch((error: unknown) => jobs.map((): StoreOutcome => ({ status: 'unknown', error: asError(error) })));
+  const outcomes = await pushTemplates(tracker, templates);
   for (const [index, outcome] of outcomes.entries())
     spans[index]?.end('error' in outcome ? outcome.error : undefined, [outcome]);
   return outcomes;

@@ -9,9 +9,10 @@ import {
   type Queue,
   type QueueConnection,
   type StateView,
+  templateOf,
 } from '../queue/index.js';
 import { assertBelongsTo } from './declared-schedule.js';
-import { jobOf, pushJobs, templateOf } from './firing.js';
+import { jobOf, pushJobs } from './firing.js';
 import {
   assertPattern,
   type MissedPolicy,

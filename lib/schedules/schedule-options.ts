@@ -4,7 +4,7 @@ import { describe, describeType } from '../internal/describe.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { type EntriesOf, integer, must, oneOf, parseOptions } from '../internal/options.js';
 import type { JobInstance } from '../jobs/index.js';
-import { errorText, parsePushOptions, type PushOptions } from '../queue/index.js';
+import { errorText, parsePushOptions, type PushOptions, TIMER_PREFIX } from '../queue/index.js';
 import { nextTimeOf, offsetsOf, type TimingRule } from './timing.js';
 
 /** What happens to the due times that pass while no worker runs. */
@@ -66,8 +66,12 @@ export interface Rules extends TimingRule {
 type Exception = new (message: string, options?: ErrorOptions) => Error;
 
 export const SCHEDULE_NAME = must(
-  'a string of 1 to 200 printable ASCII characters',
-  v.pipe(v.string(), v.regex(/^[ -~]{1,200}$/)),
+  `a string of 1 to 200 printable ASCII characters that does not begin with "${TIMER_PREFIX}"`,
+  v.pipe(
+    v.string(),
+    v.regex(/^[ -~]{1,200}$/),
+    v.check((name) => !name.startsWith(TIMER_PREFIX)),
+  ),
 );
 export const MISSED = oneOf('skip', 'once', 'all');
 export const OVERLAP = oneOf('allow', 'skip');

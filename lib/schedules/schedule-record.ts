@@ -1,29 +1,16 @@
 import * as v from 'valibot';
-import { type JobBody, type JobHeader, NAME, type StateRecord } from '../contract/index.js';
+import { NAME, type StateRecord } from '../contract/index.js';
 import { parseOptions } from '../internal/options.js';
-import type { StateChange } from '../queue/index.js';
+import { type JobTemplate, type StateChange, TIMER_LEASE_MS } from '../queue/index.js';
 import { EVERY_SECONDS, MISSED, OVERLAP, type Rules } from './schedule-options.js';
 import { isSameTiming, type NextTime, nextTimeOf } from './timing.js';
 
-/** How long a worker has to finish a firing before another one takes over. */
-export const LEASE_MS = 5_000;
 /** A schedule from code expires when no worker has declared it for this long. */
 const UNUSED_MS = 30 * 24 * 3_600_000;
 /** A timing that no worker has declared for this long belongs to a deployment that has ended. */
 const RETIRED_MS = 5 * 60_000;
 
 export const GROUP = 'all';
-
-export function kindOf(connection: string): string {
-  return `schedule:${connection}`;
-}
-
-/** A job as it is stored inside a schedule. */
-export interface JobTemplate {
-  readonly queue: string;
-  readonly header: JobHeader;
-  readonly body: JobBody;
-}
 
 /** What a schedule pushes, and when. */
 export interface Plan extends Rules {
@@ -171,7 +158,7 @@ export function withExtraJob(state: ScheduleState, id: string, at: number): Sche
 export async function encodeState(name: string, state: ScheduleState): Promise<NonNullable<StateChange>> {
   const put = { value: JSON.stringify(state), listed: { group: GROUP, position: 0 } };
   const expiry = state.template === null ? { expires: { inMs: UNUSED_MS } } : {};
-  if (state.pending.length > 0) return { ...put, ...expiry, due: { inMs: LEASE_MS } };
+  if (state.pending.length > 0) return { ...put, ...expiry, due: { inMs: TIMER_LEASE_MS } };
   if (state.template === null || state.paused) return { ...put, ...expiry };
   return { ...put, due: { at: (await upcomingOf(name, state)).first } };
 }

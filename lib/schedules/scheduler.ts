@@ -1,5 +1,11 @@
 import { QueueConfigurationException, type StateRecord, type StoreOutcome } from '../contract/index.js';
-import type { QueueConnection, StateClient, StateView } from '../queue/index.js';
+import {
+  type QueueConnection,
+  type StateClient,
+  type StateView,
+  TIMER_PREFIX,
+  type TimerReport,
+} from '../queue/index.js';
 import type { DeclaredSchedule } from './declared-schedule.js';
 import {
   afterPush,
@@ -13,8 +19,6 @@ import {
 import {
   decodeState,
   encodeState,
-  kindOf,
-  LEASE_MS,
   newestPlan,
   type Plan,
   readableState,
@@ -23,13 +27,12 @@ import {
 } from './schedule-record.js';
 import { isSameTiming } from './timing.js';
 
-const CLAIM_LIMIT = 100;
 /** The wait after a poll that found a due schedule which it could not claim, such as a locked row. */
 const BUSY_MS = 100;
 /** How often one of the workers records that a schedule is still declared. */
 const SEEN_EVERY_MS = 60_000;
 
-type Report = (report: ScheduleReport) => void;
+type Report = (report: ScheduleReport | TimerReport) => void;
 
 /** The result of one poll. Times are on the store's clock. */
 export interface Poll {
@@ -61,7 +64,7 @@ export class Scheduler {
 
   constructor(connection: QueueConnection) {
     this.#connection = connection;
-    this.kind = kindOf(connection.name);
+    this.kind = connection.timers.kind;
   }
 
   get declared(): ReadonlyMap<string, DeclaredSchedule> {
@@ -112,7 +115,7 @@ export class Scheduler {
     const ids: string[] = [];
     if (!this.#connection.hasStateStore) return ids;
     const collect: Report = (each) => {
-      if (each.event === 'schedule.fired' && each.id !== undefined) ids.push(each.id);
+      if (each.event.endsWith('.fired') && each.id !== undefined) ids.push(each.id);
       report?.(each);
     };
     const started = await this.poll(collect);
@@ -135,13 +138,13 @@ export class Scheduler {
   }
 
   /**
-   * Fires one batch of due schedules. It throws if the store cannot be polled, and reports the error of a single
+   * Fires one batch of due schedules and other timers. It throws if the store cannot be polled, and reports the error of a single
    * schedule. After the signal has aborted, it leaves the unfinished work to other workers.
    */
   async poll(report: Report, signal?: AbortSignal): Promise<Poll> {
     const { client, kind } = this;
     const [claimed, ...views] = await Promise.all([
-      client.store.claimDue(kind, { limit: CLAIM_LIMIT, leaseMs: LEASE_MS }),
+      this.#connection.timers.claim(client),
       ...[...this.#declared.keys()].map((name) => client.read(kind, name)),
     ]);
     const guarded = (schedule: string, work: Promise<number>): Promise<number> =>
@@ -181,6 +184,10 @@ export class Scheduler {
     report: Report,
     signal?: AbortSignal,
   ): Promise<number> {
+    if (record.name.startsWith(TIMER_PREFIX)) {
+      await this.#connection.timers.fire(record, now, report, signal);
+      return Infinity;
+    }
     const view = await this.#push(record.name, { record, now }, report, signal);
     return this.#fire(record.name, view, report, signal);
   }

@@ -168,7 +168,7 @@ test('doctor warns of a schedule that no worker fires, unless it is paused', asy
 test('doctor reports a corrupt schedule, and schedules list still works', async () => {
   const { env, queue, json } = await start(sqliteStore);
   const corrupt = { value: `{"token":"${SECRET}"`, listed: { group: 'all', position: 0 } };
-  await queue.connection.state('').update('schedule:default', 'broken', () => corrupt);
+  await queue.connection.state('').update(queue.connection.timers.kind, 'broken', () => corrupt);
 
   const diagnosis = await findingsOf(env);
   expect(diagnosis.code).toBe(1);

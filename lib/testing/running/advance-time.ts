@@ -92,7 +92,7 @@ async function fireDue(connections: readonly QueueConnection[]): Promise<string[
   const errors: unknown[] = [];
   for (const connection of connections) {
     const fired = await schedulerOf(connection).fireDue(({ event, error }) => {
-      if (event === 'schedule.failed') errors.push(error);
+      if (event.endsWith('.failed')) errors.push(error);
     });
     ids.push(...fired);
   }

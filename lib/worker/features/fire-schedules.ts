@@ -1,14 +1,20 @@
 import { SchemaOutdatedException } from '../../contract/index.js';
-import type { Feature, QueueConnection } from '../../queue/index.js';
+import type { Feature, QueueConnection, TimerReport } from '../../queue/index.js';
 import { type ScheduleReport, schedulerOf } from '../../schedules/index.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 
 /** How soon a worker notices a schedule that another process has created or changed. */
 const POLL_MS = 1_000;
 
-const LEVELS = { 'schedule.fired': 'debug', 'schedule.skipped': 'warn', 'schedule.failed': 'error' } as const;
+const LEVELS = {
+  'schedule.fired': 'debug',
+  'schedule.skipped': 'warn',
+  'schedule.failed': 'error',
+  'timer.fired': 'debug',
+  'timer.failed': 'error',
+} as const;
 
-/** Makes the worker take part in firing the schedules of its connection. Without a state store it does nothing. */
+/** Makes the worker take part in firing the schedules and other timers of its connection. Without a state store it does nothing. */
 export function fireSchedules(connection: QueueConnection, log: WorkerLog): Feature {
   if (!connection.hasStateStore) return {};
   const scheduler = schedulerOf(connection);
@@ -17,7 +23,7 @@ export function fireSchedules(connection: QueueConnection, log: WorkerLog): Feat
       if (scheduler.declared.size > 0) await scheduler.client.store.connect();
     },
     async periodicTask(signal) {
-      const report = ({ event, error, ...fields }: ScheduleReport): void => {
+      const report = ({ event, error, ...fields }: ScheduleReport | TimerReport): void => {
         if (error === undefined) log.worker(LEVELS[event], event, fields);
         else if (!signal.aborted) log.worker(LEVELS[event], event, { ...fields, ...errorFields(error) });
       };

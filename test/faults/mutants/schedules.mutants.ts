@@ -10,7 +10,7 @@ function caughtBy(file: string, ...tests: [string, ...string[]]): SourceMutants[
 
 export const scheduleMutants: SourceMutants = {
   'a schedule never repeats the push of a crashed worker': {
-    patches: [code('schedule-record', '...expiry, due: { inMs: LEASE_MS }', '...expiry')],
+    patches: [code('schedule-record', '...expiry, due: { inMs: TIMER_LEASE_MS }', '...expiry')],
     caughtBy: caughtBy(
       'crashes',
       'finishes the firing of a crashed worker whose schedule no other code declares',
