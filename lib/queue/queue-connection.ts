@@ -20,6 +20,7 @@ import {
   QueueNotConsumableException,
   type QueueTelemetry,
   TIMEOUT_SECONDS,
+  type WaitOptions,
 } from '../contract/index.js';
 import { parseOptions } from '../internal/options.js';
 import { Chains } from './chains.js';
@@ -139,6 +140,10 @@ export class QueueConnection implements ObservedConnection {
   /** Polls for the next deliveries. The caller has validated the arguments. */
   next(queues: readonly string[], options: PollOptions): Promise<PollResult> {
     return this.#receiver.poll(queues, options);
+  }
+
+  wait(queues: readonly string[], options: WaitOptions): Promise<PollResult> {
+    return this.#receiver.wait(queues, options);
   }
 
   /** Subscribes to one queue of a backend that has `pushDelivery`. */

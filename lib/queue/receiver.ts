@@ -10,6 +10,7 @@ import {
   type ReservedItem,
   type Settlement,
   type SettleOutcome,
+  type WaitOptions,
 } from '../contract/index.js';
 import { asError } from './failure-of.js';
 
@@ -74,6 +75,12 @@ export class Receiver {
       requestedAt = performance.now();
     }
     return { answers: [], requestedAt };
+  }
+
+  /** Waits once for work, without a reserve. Only a backend whose wait receives returns items. */
+  async wait(queues: readonly string[], options: WaitOptions): Promise<PollResult> {
+    const requestedAt = performance.now();
+    return { answers: await this.accept(await this.#backend.waitForWork(queues, options)), requestedAt };
   }
 
   /** Opens a consumer. Items are passed on in the order of their arrival, even if one must be settled first. */

@@ -11,6 +11,8 @@ export interface WorkerOptions {
   /** The user gave no list of queues, so their order is not a priority. */
   readonly queuesTakeTurns?: boolean;
   readonly concurrency: number;
+  /** The queues that have their own concurrency within the total. */
+  readonly concurrencyByQueue?: ReadonlyMap<string, number>;
   readonly maxAttempts: number;
   readonly pollTimeoutSeconds: number;
   readonly shutdownTimeoutSeconds: number;
@@ -41,6 +43,8 @@ export interface WorkerDependencies {
   readonly inContext?: <T>(run: () => T) => T;
   /** Features of this worker only. Their hooks run after those of the connection. */
   readonly features?: readonly Feature[];
+  /** Workers that share it stop fetching together. */
+  readonly stopping?: AbortController | undefined;
   readonly telemetry: QueueTelemetry | null;
   readonly logger: WorkerLogger;
 }

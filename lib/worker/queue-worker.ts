@@ -24,6 +24,7 @@ import { crashLimit } from './features/crash-limit.js';
 import { failedJobHook } from './features/failed-job-hook.js';
 import { fireSchedules } from './features/fire-schedules.js';
 import { pausedQueues } from './features/paused-queues.js';
+import { queueConcurrency } from './features/queue-concurrency.js';
 import { FetchLoop, resultOfError } from './fetch/fetch-loop.js';
 import { type FetchContext, QueueOrder } from './fetch/poller.js';
 import { RunLimits } from './fetch/run-limits.js';
@@ -38,8 +39,8 @@ const FORCED_STOP_WAIT_MS = 1_000;
 const TASK_BACKOFF = { firstMs: 1_000, longestMs: 30_000, jitter: true };
 
 const FORCED_TO_STOP = 'The worker was forced to stop.';
-const ALL_SLOTS_ABANDONED =
-  'all slots are held by handlers that ignore their timeout. Restart the worker, and make those handlers pass ' +
+const ABANDONED =
+  'are held by handlers that ignore their timeout. Restart the worker, and make those handlers pass ' +
   'delivery.signal to the calls that they await';
 
 /**
@@ -58,7 +59,7 @@ export class QueueWorker {
   /** Work without a slot that a stop also waits for: reports of malformed items, and requeues. */
   readonly #background = new InFlight();
   /** Aborts when the worker stops fetching. */
-  readonly #stopping = new AbortController();
+  readonly #stopping: AbortController;
   /** Aborts when `run()` resolves. */
   readonly #stopped = new AbortController();
   #fetchLoop: FetchLoop | null = null;
@@ -83,13 +84,17 @@ export class QueueWorker {
     this.#options = options;
     this.#log = log;
     this.#order = new QueueOrder(connection, options.queues, options.queuesTakeTurns);
-    this.#slots = new Slots(backend, options);
+    this.#stopping = dependencies.stopping ?? new AbortController();
+    this.#slots = new Slots(backend, options, (delivery) => {
+      this.#deliver(delivery).catch(this.#context.onInternalError);
+    });
     this.#watchdog = new Watchdog(() => this.#slots.all(), log);
     this.#context = {
       ...dependencies,
       options,
       log,
       features: [
+        queueConcurrency(options),
         new TrackedRuns(connection.tracker, {
           ...options,
           log,
@@ -145,7 +150,8 @@ export class QueueWorker {
     const [answer] = answers;
     if (answer === undefined) return false;
     if (answer instanceof DecodingDefectException) throw answer;
-    await (answer instanceof QueuedJob ? this.#deliver(answer, requestedAt) : this.#reportMalformed(answer));
+    if (answer instanceof QueuedJob) await this.#deliver(this.#receive(answer, requestedAt));
+    else await this.#reportMalformed(answer);
     return true;
   }
 
@@ -159,7 +165,7 @@ export class QueueWorker {
 
   /** Stops fetching and lets the running jobs finish. After `shutdownTimeoutSeconds` the stop is forced. */
   stop(): void {
-    if (!this.stopping && this.#slots.size > 0) {
+    if (this.#shutdownTimer === undefined && this.#forcedStop === null && this.#slots.size > 0) {
       const forcedInSeconds = this.#options.shutdownTimeoutSeconds;
       this.#log.worker('log', 'worker.draining', { running: this.#slots.jobs(), forcedInSeconds });
     }
@@ -209,9 +215,9 @@ export class QueueWorker {
       order: this.#order,
       slots: this.#slots,
       signal: this.#stopping.signal,
-      start: (answer, reservedAt) => {
+      start: (answer, reservedAt, onFree) => {
         limits.take();
-        this.#start(answer, reservedAt);
+        this.#start(answer, reservedAt, onFree);
       },
       requeue: (job, reservedAt) => {
         const delivery = new Delivery(this.#context, job, reservedAt);
@@ -225,6 +231,7 @@ export class QueueWorker {
     // Handlers that ignored their timeout may never end.
     if (this.#slots.abandoned > 0) this.#startShutdownTimer();
     await this.#idle();
+    await this.#fetchLoop.closeLimits();
     return this.#failure ?? result;
   }
 
@@ -244,20 +251,22 @@ export class QueueWorker {
   }
 
   /** An internal error stops the worker, but the rest of its batch still runs. */
-  #start(answer: ReserveAnswer, reservedAt: number): void {
-    if (answer instanceof QueuedJob) {
-      this.#deliver(answer, reservedAt).catch(this.#context.onInternalError);
-    } else if (answer instanceof DecodingDefectException) {
-      this.#fail('the decoder had an internal error', answer);
-    } else {
-      void this.#background.track(this.#reportMalformed(answer));
-    }
+  #start(answer: ReserveAnswer, reservedAt: number, onFree?: () => void): void {
+    if (answer instanceof QueuedJob) return this.#slots.admit(this.#receive(answer, reservedAt, onFree));
+    onFree?.();
+    if (answer instanceof DecodingDefectException) this.#fail('the decoder had an internal error', answer);
+    else void this.#background.track(this.#reportMalformed(answer));
   }
 
-  async #deliver(job: QueuedJob, reservedAt: number): Promise<void> {
+  #receive(job: QueuedJob, reservedAt: number, onFree?: () => void): Delivery {
     const delivery = new Delivery(this.#context, job, reservedAt);
-    this.#slots.add(delivery);
+    delivery.onFree = onFree;
     this.#watchdog.watch(delivery);
+    return delivery;
+  }
+
+  async #deliver(delivery: Delivery): Promise<void> {
+    this.#slots.add(delivery);
     try {
       // A job that was reserved during a forced stop does not start.
       if (this.#forcedStop === null) await this.#inOwnContext(() => delivery.run());
@@ -299,13 +308,17 @@ export class QueueWorker {
     this.#stopping.abort();
   }
 
-  /** A worker whose slots are all held by abandoned handlers cannot work, so it ends. */
+  /** A worker whose slots are all held by abandoned handlers cannot work, so it ends. The same goes for one queue's slots. */
   #checkAbandoned(): void {
+    const queue = this.#slots.abandonedQueue();
     if (this.#slots.abandoned >= this.#options.concurrency) {
       this.#stopping.abort();
       void this.#requeueArrivals(() => this.#background.ended()).then(() => {
-        this.#endEarly(this.#failure ?? { exitCode: 1, reason: ALL_SLOTS_ABANDONED });
+        this.#endEarly(this.#failure ?? { exitCode: 1, reason: `all slots ${ABANDONED}` });
       });
+    } else if (queue !== undefined) {
+      this.#failure ??= { exitCode: 1, reason: `all slots of the queue "${queue}" ${ABANDONED}` };
+      this.stop();
     } else if (this.stopping) {
       this.#startShutdownTimer();
     }

@@ -53,12 +53,15 @@ export class Delivery implements HeldDelivery {
   job: QueuedJob;
   readonly definition: JobDefinition | null;
   readonly maxAttempts: number;
-  readonly startedAt = performance.now();
+  /** When the delivery got its slot. */
+  startedAt = performance.now();
   /** Null on a backend without leases. */
   readonly lease: Lease | null = null;
   handling: Promise<unknown> | null = null;
   onProgress: HeldDelivery['onProgress'];
   trackedRun: unknown;
+  /** Releases the permits with which the job was fetched. `Slots` calls it once. */
+  onFree: (() => void) | undefined;
   readonly #context: DeliveryContext;
   readonly #abort: AbortState;
   #state: State = 'reserved';

@@ -11,6 +11,7 @@ import type { Feature } from '../../queue/index.js';
 import type { WorkerResult } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { Consumer } from './consumer.js';
+import { Lanes } from './lanes.js';
 import { type FetchContext, Poller } from './poller.js';
 
 const RECONNECT_BACKOFF = { firstMs: 100, longestMs: 10_000, jitter: true };
@@ -21,6 +22,8 @@ export class FetchLoop {
   readonly #log: WorkerLog;
   readonly #features: readonly Feature[];
   readonly #poller: Poller;
+  /** Replaces the poller and the consumer if a queue has a limit. */
+  readonly #lanes: Lanes | null;
   /** Only for a single queue, because a broker that pushes cannot keep the order of several. */
   readonly #consumer: Consumer | null;
   #iteratedAt = performance.now();
@@ -35,7 +38,10 @@ export class FetchLoop {
     this.#log = log;
     this.#features = features;
     this.#poller = new Poller(context, () => this.#responded());
-    this.#consumer = consumes ? new Consumer(context, queue, () => this.#responded()) : null;
+    const lanes = new Lanes(context, log, features, () => this.#responded());
+    this.#lanes = lanes.hasLimits ? lanes : null;
+    this.#consumer =
+      consumes && !lanes.hasLimits ? new Consumer(context, queue, () => this.#responded()) : null;
   }
 
   /** It is 0 while all slots are busy, however long that lasts. */
@@ -51,7 +57,7 @@ export class FetchLoop {
   async run(onConnected: () => void): Promise<WorkerResult> {
     const result = await this.#loop(onConnected);
     try {
-      await this.#poller.close();
+      await (this.#lanes ?? this.#poller).close();
       await this.#consumer?.close(this.#context.signal.aborted ? 'start' : 'requeue');
       return result;
     } catch (error) {
@@ -62,6 +68,11 @@ export class FetchLoop {
   /** Requeues the jobs that a broker has pushed or still pushes. Resolves when no more will arrive. */
   async requeueArrivals(): Promise<void> {
     await this.#consumer?.close('requeue');
+  }
+
+  /** Call when the worker's jobs have ended. */
+  async closeLimits(): Promise<void> {
+    await this.#lanes?.closeLimits();
   }
 
   async #loop(onConnected: () => void): Promise<WorkerResult> {
@@ -105,7 +116,7 @@ export class FetchLoop {
     if (reached !== null) return reached;
     await slots.beforePoll();
     if (this.#consumer !== null && !this.#consumer.isFinished) await this.#consumer.next();
-    else if ((await this.#poller.next()) && options.once) return 'there was no job (once)';
+    else if ((await (this.#lanes ?? this.#poller).next()) && options.once) return 'there was no job (once)';
     return null;
   }
 

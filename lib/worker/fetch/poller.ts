@@ -13,8 +13,8 @@ export interface FetchContext {
   readonly limits: RunLimits;
   /** Ends the fetching. Jobs that were reserved by then still start. */
   readonly signal: AbortSignal;
-  /** Starts a delivery without waiting for it. */
-  start(answer: ReserveAnswer, reservedAt: number): void;
+  /** Starts a delivery without waiting for it, as soon as it has a slot. `onFree` is called when it frees that slot. */
+  start(answer: ReserveAnswer, reservedAt: number, onFree?: () => void): void;
   /** Requeues a job that has not started, without waiting. */
   requeue(job: QueuedJob, reservedAt: number): void;
 }

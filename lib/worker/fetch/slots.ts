@@ -19,9 +19,16 @@ export class Slots {
   readonly #held: Delivery[] = [];
   /** The held deliveries whose slots are already free for a reserve. */
   readonly #freedEarly: Delivery[] = [];
-  readonly #waiting: (() => void)[] = [];
+  /** Deliveries that arrived without a free slot, in order. */
+  readonly #waiting: Delivery[] = [];
+  readonly #listeners: (() => void)[] = [];
+  readonly #run: (delivery: Delivery) => void;
+  /** Called when a slot may have become free. */
+  onFree: (() => void) | undefined;
 
-  constructor(backend: QueueBackend, options: WorkerOptions) {
+  /** `run` must `add()` the delivery at once. */
+  constructor(backend: QueueBackend, options: WorkerOptions, run: (delivery: Delivery) => void) {
+    this.#run = run;
     this.#backend = backend;
     this.#options = options;
   }
@@ -34,8 +41,23 @@ export class Slots {
     return this.#held.filter(({ state }) => state === 'abandoned').length;
   }
 
+  /** How many more jobs could start now. At most one settlement for each slot may be unconfirmed. */
+  get free(): number {
+    const { concurrency } = this.#options;
+    // If settlements stall, all of their jobs run again after a crash.
+    return concurrency - this.#held.length + Math.min(this.#freedEarly.length, concurrency);
+  }
+
+  /** Includes the deliveries that wait for a slot. */
   all(): readonly Delivery[] {
-    return [...this.#held];
+    return [...this.#held, ...this.#waiting];
+  }
+
+  /** Returns a queue whose own slots are all held by abandoned handlers. */
+  abandonedQueue(): string | undefined {
+    const queues = this.#held.filter(({ state }) => state === 'abandoned').map(({ job }) => job.queue);
+    const limitOf = (queue: string): number => this.#options.concurrencyByQueue?.get(queue) ?? Infinity;
+    return queues.find((queue) => queues.filter((each) => each === queue).length >= limitOf(queue));
   }
 
   /** The longest-running job comes first. */
@@ -48,6 +70,12 @@ export class Slots {
       });
   }
 
+  /** Runs the delivery now, or when a slot is free. */
+  admit(delivery: Delivery): void {
+    if (this.free > 0) this.#run(delivery);
+    else this.#waiting.push(delivery);
+  }
+
   add(delivery: Delivery): void {
     this.#held.push(delivery);
   }
@@ -55,12 +83,12 @@ export class Slots {
   remove(delivery: Delivery): void {
     removeFrom(this.#held, delivery);
     removeFrom(this.#freedEarly, delivery);
-    this.#wake();
+    this.#onFreed(delivery);
   }
 
   /** Resolves when a slot may have become free. */
   changed(): Promise<void> {
-    return new Promise((resolve) => this.#waiting.push(resolve));
+    return new Promise((resolve) => this.#listeners.push(resolve));
   }
 
   async empty(): Promise<void> {
@@ -83,8 +111,7 @@ export class Slots {
   /** Returns how many jobs the next poll may ask for, if `expected` jobs are already on their way. */
   pollSize(expected: number): number {
     const { concurrency } = this.#options;
-    // At most one unconfirmed settlement for each slot. If settlements stall, all of them run again after a crash.
-    const free = concurrency - this.#held.length + Math.min(this.#freedEarly.length, concurrency) - expected;
+    const free = this.free - expected;
     if (!this.fetchesAhead) return free;
     return Math.min(free, Math.max(Math.ceil(concurrency / 2), this.#backend.deliveriesPerRequest ?? 1));
   }
@@ -95,7 +122,7 @@ export class Slots {
     // A job that is requeued before it started never had a slot.
     if (verdict.action === 'requeue' || 'followUps' in verdict) return;
     this.#freedEarly.push(delivery);
-    this.#wake();
+    this.#onFreed(delivery);
   }
 
   /** The settlement will be repeated, so the delivery needs its slot again. */
@@ -103,8 +130,17 @@ export class Slots {
     removeFrom(this.#freedEarly, delivery);
   }
 
-  #wake(): void {
-    if (this.#waiting.length > 0) for (const resolve of this.#waiting.splice(0)) resolve();
+  #onFreed(delivery: Delivery): void {
+    delivery.onFree?.();
+    delivery.onFree = undefined;
+    while (this.#waiting.length > 0 && this.free > 0) {
+      const next = this.#waiting.shift() as Delivery;
+      next.startedAt = performance.now();
+      // A forced stop may have requeued it.
+      if (next.state === 'reserved') this.#run(next);
+    }
+    this.onFree?.();
+    if (this.#listeners.length > 0) for (const resolve of this.#listeners.splice(0)) resolve();
   }
 }
 

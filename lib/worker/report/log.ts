@@ -42,6 +42,7 @@ const WORKER_MESSAGES = {
   'worker.health': 'The health port is open',
   'worker.started': 'The worker started',
   'worker.queues-paused': 'Some queues are paused',
+  'worker.queues-unavailable': 'Some queues cannot be polled, and the worker continues with the others',
   'worker.unwatched-queues': 'Registered jobs use queues that this worker does not watch',
   'worker.unserved-connection': 'An in-memory connection has no worker',
   'worker.runs-schedules': 'The worker also runs the schedules of @nestjs/schedule',

@@ -168,7 +168,10 @@ export const workerMutants: SourceMutants = {
     ),
   },
   'a worker runs more than it has slots for': {
-    patches: [code('fetch/consumer', 'slots.size < this.#context', 'slots.size <= this.#context')],
+    patches: [
+      code('fetch/consumer', 'slots.size < this.#context', 'slots.size <= this.#context'),
+      code('fetch/slots', 'if (this.free > 0) this', 'if (this.free >= 0) this'),
+    ],
     caughtBy: caughtBy(
       'consumer-slots',
       'an abandoned handler keeps its slot: what the server sends beyond that waits, and runs when one is free',

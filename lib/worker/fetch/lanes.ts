@@ -1,0 +1,234 @@
+import { setMaxListeners } from 'node:events';
+import { QueueServerException } from '../../contract/index.js';
+import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
+import { InFlight } from '../../internal/in-flight.js';
+import { sleep } from '../../internal/time.js';
+import type { Feature, FetchLimit, PollResult } from '../../queue/index.js';
+import { errorFields, type WorkerLog } from '../report/log.js';
+import { type FetchContext, QueueOrder } from './poller.js';
+
+/** How long a lane rests after an error, or when it cannot wait on the backend. */
+const REST_MS = 1_000;
+
+/** Queues that are polled together: one queue with limits, or neighbours without any. */
+class Lane {
+  readonly queues: string[];
+  readonly limits: readonly FetchLimit[];
+  order: QueueOrder | undefined;
+  /** `resting`: its last poll found nothing or failed. */
+  state: 'ready' | 'reserving' | 'resting' = 'ready';
+  /** A limit granted fewer permits than were wanted, and nothing has changed since. */
+  isBlocked = false;
+  /** How many jobs its request in flight may return. */
+  claimed = 0;
+  /** The errors of its polls since one succeeded. */
+  failures = 0;
+  readonly #onWake: () => void;
+  #wakes = 0;
+
+  constructor(queue: string, features: readonly Feature[], onWake: () => void) {
+    this.queues = [queue];
+    this.#onWake = onWake;
+    this.limits = features.flatMap((feature) => feature.fetchLimit?.(queue, () => this.#wake()) ?? []);
+  }
+
+  /** Lowers `claimed` to what every limit grants. It is synchronous up to the first limit that is not. */
+  async acquire(): Promise<void> {
+    const wanted = this.claimed;
+    const wakes = this.#wakes;
+    for (const [index, limit] of this.limits.entries()) {
+      if (this.claimed === 0) break;
+      const returned = limit.acquire(this.claimed);
+      const granted = returned instanceof Promise ? await returned : returned;
+      const unused = this.claimed - granted;
+      if (unused > 0) for (const earlier of this.limits.slice(0, index)) earlier.release(unused, 'unused');
+      this.claimed = granted;
+      if (returned instanceof Promise) this.#onWake();
+    }
+    this.isBlocked = this.claimed < wanted && wakes === this.#wakes;
+  }
+
+  release(count: number, reason: 'unused' | 'finished'): void {
+    if (count === 0) return;
+    for (const limit of this.limits) limit.release(count, reason);
+    this.#wake();
+  }
+
+  #wake(): void {
+    this.#wakes += 1;
+    this.isBlocked = false;
+    this.#onWake();
+  }
+}
+
+/**
+ * Polls for a worker that has queues with a `FetchLimit`. Each lane polls and waits on its own, so one that is blocked,
+ * empty or failing does not hold up the others. Free slots are offered to the lanes in the order of the queues.
+ */
+export class Lanes {
+  readonly #context: FetchContext;
+  readonly #log: WorkerLog;
+  readonly #onResponse: () => void;
+  readonly #inFlight = new InFlight();
+  readonly #closed = new AbortController();
+  readonly #startedAt = performance.now();
+  #lanes: Lane[] = [];
+  /** An internal error, or the error of a server on which every lane has failed. */
+  #failure: { readonly error: unknown } | null = null;
+  #wake: (() => void) | undefined;
+
+  constructor(context: FetchContext, log: WorkerLog, features: readonly Feature[], onResponse: () => void) {
+    const { options, signal } = context;
+    this.#context = context;
+    this.#log = log;
+    this.#onResponse = onResponse;
+    for (const queue of options.queues) {
+      const lane = new Lane(queue, features, () => this.#wake?.());
+      const neighbours = options.queuesTakeTurns ? this.#lanes : this.#lanes.slice(-1);
+      const plain = lane.limits.length === 0 && neighbours.find(({ limits }) => limits.length === 0);
+      if (plain) plain.queues.push(queue);
+      else this.#lanes.push(lane);
+    }
+    setMaxListeners(0, this.#closed.signal);
+    signal.addEventListener('abort', () => this.#stop());
+  }
+
+  get hasLimits(): boolean {
+    return this.#lanes.some(({ limits }) => limits.length > 0);
+  }
+
+  /** Sends the polls that have room, and waits until more may have. Returns true if no lane has a job to offer. */
+  async next(): Promise<boolean> {
+    const { slots, limits, options, signal } = this.#context;
+    // The worker may have stopped while the loop yielded.
+    if (signal.aborted) return false;
+    const failure = this.#failure;
+    if (failure !== null) {
+      this.#failure = null;
+      for (const lane of this.#lanes) lane.failures = 0;
+      throw failure.error;
+    }
+    await new Promise<void>((resolve) => {
+      const timer = setTimeout(resolve, Math.min(limits.pollMs, LONGEST_TIMER_MS));
+      this.#wake = () => {
+        clearTimeout(timer);
+        resolve();
+      };
+      slots.onFree = this.#wake;
+      this.#offerSlots();
+    });
+    if (!options.once || limits.remaining <= 0 || this.#failure !== null) return false;
+    const hasWaited = performance.now() - this.#startedAt >= options.pollTimeoutSeconds * 1_000;
+    return hasWaited && this.#lanes.every(({ state, isBlocked }) => state === 'resting' || isBlocked);
+  }
+
+  /** Starts the jobs of the polls in flight. Rejects if the polls have failed. */
+  async close(): Promise<void> {
+    this.#stop();
+    await this.#inFlight.ended();
+    if (this.#failure !== null) throw this.#failure.error;
+  }
+
+  /** Call when the worker's jobs have ended. */
+  async closeLimits(): Promise<void> {
+    await Promise.all(this.#lanes.flatMap(({ limits }) => limits.map(async (limit) => limit.close?.())));
+  }
+
+  #stop(): void {
+    this.#closed.abort();
+    this.#wake?.();
+  }
+
+  #offerSlots(): void {
+    const { slots, limits, options } = this.#context;
+    let expected = this.#lanes.reduce(
+      (sum, lane) => sum + (lane.state === 'reserving' ? lane.claimed : 0),
+      0,
+    );
+    for (const lane of this.#lanes) {
+      const free = Math.min(slots.free, limits.remaining) - expected;
+      if (free <= 0) return;
+      if (lane.state === 'ready' && !lane.isBlocked) {
+        void this.#inFlight.track(this.#poll(lane, free));
+        expected += lane.claimed;
+        if (options.queuesTakeTurns) this.#lanes = [...this.#lanes.filter((each) => each !== lane), lane];
+      }
+      // It may want these slots too when its reserve returns.
+      if (lane.state === 'reserving' && !lane.isBlocked && !options.queuesTakeTurns) return;
+    }
+  }
+
+  /** Reserves, and rests if that finds nothing. Never rejects. */
+  async #poll(lane: Lane, free: number): Promise<void> {
+    const { connection, options } = this.#context;
+    const { signal } = this.#closed;
+    const order = (lane.order ??= new QueueOrder(connection, lane.queues, options.queuesTakeTurns));
+    try {
+      lane.state = 'reserving';
+      const count = await this.#fetch(lane, free, (limit) => order.poll({ limit, timeoutMs: 0, signal }));
+      if (count !== null) {
+        lane.failures = 0;
+        this.#onResponse();
+      }
+      if (count === 0) await this.#rest(lane);
+    } catch (error) {
+      this.#failed(lane, error);
+      this.#enter(lane, 'resting');
+      // After a failure of all lanes, the fetch loop decides how long to wait.
+      if (this.#failure === null) await sleep(REST_MS, signal);
+    }
+    this.#enter(lane, 'ready');
+  }
+
+  /**
+   * A wait may receive a job, so it needs a permit. It claims no slot, because no other lane could use that slot meanwhile.
+   * Its job may therefore have to wait for one.
+   */
+  async #rest(lane: Lane): Promise<void> {
+    const { connection, limits, options } = this.#context;
+    const { signal } = this.#closed;
+    const intervals = lane.limits.map(({ idlePollMs = Infinity }) => idlePollMs);
+    // With `once`, the waits of two lanes must not both receive a job.
+    const sleepMs = Math.min(...intervals, options.once ? REST_MS : Infinity);
+    const timeoutMs = Math.max(limits.pollMs, 1);
+    this.#enter(lane, 'resting');
+    if (signal.aborted) return;
+    if (sleepMs < Infinity) await sleep(Math.min(sleepMs, timeoutMs), signal);
+    else await this.#fetch(lane, 1, (limit) => connection.wait(lane.queues, { limit, timeoutMs, signal }));
+  }
+
+  /** Sends a request with permits, and starts its jobs. Returns how many came, or null if no permit was granted. */
+  async #fetch(
+    lane: Lane,
+    wanted: number,
+    request: (limit: number) => Promise<PollResult>,
+  ): Promise<number | null> {
+    lane.claimed = wanted;
+    try {
+      await lane.acquire();
+      if (lane.claimed === 0) return null;
+      const { answers, requestedAt } = await request(lane.claimed);
+      lane.claimed -= answers.length;
+      const onFree = (): void => lane.release(1, 'finished');
+      for (const answer of answers) this.#context.start(answer, requestedAt, onFree);
+      return answers.length;
+    } finally {
+      lane.release(lane.claimed, 'unused');
+      lane.claimed = 0;
+    }
+  }
+
+  #enter(lane: Lane, state: Lane['state']): void {
+    lane.state = state;
+    this.#wake?.();
+  }
+
+  #failed(lane: Lane, error: unknown): void {
+    lane.failures += 1;
+    if (!(error instanceof QueueServerException)) this.#failure = { error };
+    else if (this.#lanes.every(({ failures }) => failures > 0)) this.#failure ??= { error };
+    else if (lane.failures === 2) {
+      this.#log.worker('warn', 'worker.queues-unavailable', { queues: lane.queues, ...errorFields(error) });
+    }
+  }
+}
