@@ -22,6 +22,7 @@ export {
   JobSucceeded,
   OnJobEvent,
 } from './events/index.js';
+export { JobNotCompletedException } from './contract/completion.js';
 export * from './contract/exceptions.js';
 export * from './contract/tracking-exceptions.js';
 
@@ -30,6 +31,7 @@ export type {
   ArgCodec,
   ArgDeclaration,
   Backoff,
+  CompleteOptions,
   ExponentialBackoff,
   JobClass,
   JobInstance,

@@ -107,6 +107,7 @@ function decodeBody(body: Fields, version: number): JobBody {
     ),
     ...decodeTracking(body, 'body', version),
     ...decodeSchedule(body, version),
+    ...decodeCompletion(body, version),
     ...decodeGroup(body, 'body', version),
   };
   return withFeatures(decoded, body, 'body');
@@ -154,6 +155,13 @@ function decodeSchedule(body: Fields, version: number): Pick<JobBody, 'schedule'
   const at = 'body.schedule';
   const fields = record(body['schedule'], at);
   return { schedule: { name: nonEmpty(fields, 'name', at), at: integer(fields, 'at', 0, 8e15, at) } };
+}
+
+function decodeCompletion({ completed }: Fields, version: number): Pick<JobBody, 'completed'> | undefined {
+  if (version < FEATURES_VERSION || completed === undefined) return undefined;
+  const fields = record(completed, 'body.completed');
+  const attempts = integer(fields, 'attempts', 1, Number.MAX_SAFE_INTEGER, 'body.completed');
+  return { completed: { attempts, result: (fields as WireObject)['result'] } };
 }
 
 function decodeStep(value: unknown, at: string, version: number): ChainStep {

@@ -11,8 +11,12 @@ export const FEATURES_VERSION = 2;
  * The body fields that a worker must not ignore. A job requires each one that is set on it or on a later job of its
  * chain. To keep a new feature's jobs away from older workers, add its field here and read it in `decode.ts`.
  */
-export const FEATURE_FIELDS = ['undefinedArgs', 'track', 'group'] as const satisfies readonly (keyof JobBody &
-  keyof ChainStep)[];
+export const FEATURE_FIELDS = [
+  'undefinedArgs',
+  'track',
+  'group',
+  'completed',
+] as const satisfies readonly (keyof JobBody)[];
 
 /** The `rank` of a deferred job. It is above every priority, and lasts until the next delivery. */
 export const DEFERRED_RANK = 1_000;
@@ -133,6 +137,8 @@ export interface JobBody extends StoredArguments {
   readonly chain: readonly ChainStep[];
   /** The schedule that pushed the job, and the due time in milliseconds since 1970. It is absent on other jobs. */
   readonly schedule?: { readonly name: string; readonly at: number } | undefined;
+  /** The attempt that committed `delivery.complete()`, and its result. The handler of such a job must not run again. */
+  readonly completed?: { readonly attempts: number; readonly result?: WireValue | undefined } | undefined;
   /** It is absent unless the job is tracked. */
   readonly track?: Tracking | undefined;
   /** It is absent unless the job has a group. */
@@ -150,7 +156,8 @@ export function encodeEnvelope(
 ): { readonly header: JobHeader; readonly body: string } {
   const header = newHeader(fields);
   const requires = FEATURE_FIELDS.filter(
-    (field) => body[field] !== undefined || body.chain.some((step) => step[field] !== undefined),
+    (field) =>
+      body[field] !== undefined || body.chain.some((step: Partial<JobBody>) => step[field] !== undefined),
   );
   if (requires.length === 0) return { header, body: encodeBody(body) };
   return { header: { ...header, v: FEATURES_VERSION }, body: JSON.stringify({ ...body, requires }) };

@@ -1,6 +1,7 @@
 export * from './body-limits.js';
 export * from './capabilities.js';
 export * from './checks.js';
+export * from './completion.js';
 export * from './decode.js';
 export * from './diagnosis.js';
 export * from './envelope.js';

@@ -1,5 +1,17 @@
 import type { QueuedJob } from '../contract/index.js';
 
+/**
+ * Options of `JobDelivery.complete()`.
+ *
+ * @publicApi
+ */
+export interface CompleteOptions {
+  /** An open transaction on the queue's database, as for a push. */
+  readonly transaction: unknown;
+  /** The result of a tracked job or of a job in a flow, which commits with the transaction. It replaces what `handle()` returns. */
+  readonly result?: unknown;
+}
+
 /** The argument of `JobDelivery`'s constructor. */
 export interface JobDeliveryFields {
   readonly job: QueuedJob;
@@ -8,6 +20,8 @@ export interface JobDeliveryFields {
   readonly maxAttempts: number;
   readonly signal: AbortSignal;
   extend(seconds: number): Promise<void>;
+  /** Without it, `complete()` does nothing. */
+  complete?(options: CompleteOptions): Promise<void>;
   /** Stores the progress of a tracked job. */
   readonly onProgress?: ((value: unknown) => Promise<void>) | undefined;
 }
@@ -84,6 +98,21 @@ export class JobDelivery {
    */
   extend(options: { readonly seconds: number }): Promise<void> {
     return this.#fields.extend(options.seconds);
+  }
+
+  /**
+   * Completes the job in your transaction, on a SQL connection. If the transaction commits, the job has succeeded and its
+   * handler never runs again, even after an error or a crash. Otherwise the attempt fails. Let every error of this method
+   * roll the transaction back.
+   *
+   * @throws LeaseLostException if another worker may have the job, or if the job was already completed
+   * @throws the reason of `signal`, if it has aborted
+   * @throws InvalidQueueArgumentException if `transaction` is not an open transaction on the queue's database
+   * @throws UnserializableResultException if `result` is not JSON data of at most 256 KiB
+   * @throws QueueConfigurationException if the connection's backend is not SQL
+   */
+  async complete(options: CompleteOptions): Promise<void> {
+    await this.#fields.complete?.(options);
   }
 
   /**

@@ -17,6 +17,7 @@ import {
   TelemetryGuard,
   TrackedRuns,
 } from '../queue/index.js';
+import { skipCompleted } from './delivery/completion.js';
 import { Delivery, type DeliveryContext } from './delivery/delivery.js';
 import { SettlementSender } from './delivery/settlement.js';
 import { Watchdog } from './delivery/watchdog.js';
@@ -103,6 +104,7 @@ export class QueueWorker {
         }),
         ...connection.features,
         ...(dependencies.features ?? []),
+        skipCompleted(log),
         crashLimit(options.crashAllowance, backend.capabilities, log),
         failedJobHook(log),
         fireSchedules(connection, log),

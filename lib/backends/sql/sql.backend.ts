@@ -5,6 +5,8 @@ import {
   type BrowsingBackend,
   type Capabilities,
   type ClearingBackend,
+  type CompletingBackend,
+  type CompletionState,
   type DiagnosingBackend,
   type FailedJobsBackend,
   type FailedJobsPage,
@@ -17,6 +19,7 @@ import {
   type PausingBackend,
   placeOfCursor,
   type QueueCounts,
+  type QueuedJob,
   type ReservedItem,
   type RetryAllResult,
   type RetryOutcome,
@@ -54,6 +57,7 @@ import type { SqlClient, Work } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
 import { SqlStateStore } from './state/sql-state-store.js';
 import { StoreBatches } from './store-batches.js';
+import { completeInTransaction, completionState } from './transactions/complete-job.js';
 import { storeInTransaction } from './transactions/join-transaction.js';
 
 export const SQL_CAPABILITIES: Capabilities = {
@@ -98,6 +102,7 @@ const FAILED = 'failed jobs';
 export class SqlBackend
   implements
     ClearingBackend,
+    CompletingBackend,
     ListingBackend,
     PausingBackend,
     FailedJobsBackend,
@@ -198,6 +203,14 @@ export class SqlBackend
     }
     if (failedIn.length > 0) await this.#pruner?.prune(failedIn);
     return outcomes;
+  }
+
+  markCompleted(job: QueuedJob, body: string, transaction: unknown): Promise<boolean> {
+    return completeInTransaction(this.#client, this.#settings.tables.prefix, job, body, transaction);
+  }
+
+  completionState(job: QueuedJob): Promise<CompletionState> {
+    return completionState(this.#client, job);
   }
 
   async count(queue: string): Promise<QueueCounts> {

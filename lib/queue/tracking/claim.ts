@@ -72,11 +72,14 @@ export class Claim implements RecordWatcher {
       const found = view.record?.version === FIRST_VERSION ? fresh : stored;
       if (found?.state === 'succeeded' || found?.state === 'cancelled' || this.owns(found)) return undefined;
       if (claimLeftMs(found, view) > 0) return undefined;
+      const { completed } = job.body;
+      // This delivery only records the end of an earlier attempt.
+      if (completed !== undefined) this.#progress = found?.progress;
       return {
         ...fresh,
         state: 'running',
-        attempts: this.#attemptAfter(found),
-        startedAt: Date.now(),
+        attempts: completed?.attempts ?? this.#attemptAfter(found),
+        startedAt: (completed && found?.startedAt) ?? Date.now(),
         error: found?.state === 'failed' ? undefined : found?.error,
         run: this.#run,
         claimMs: this.lengthMs,

@@ -165,6 +165,7 @@ function recording(
   };
   return Object.assign(store, {
     capabilities: { ...store.capabilities, transactionalPush: true },
+    markCompleted: async () => true,
     async store(jobs: readonly NewJob[]) {
       const outcomes = await storing(jobs);
       for (const [index, job] of jobs.entries()) {

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import {
+  canComplete,
   type Capabilities,
   decodeItem,
   type FeatureOptions,
@@ -137,6 +138,8 @@ class OneDelivery implements StateStoreBackend {
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number | null;
   readonly featureOptions: FeatureOptions;
+  /** Ignores the transaction. */
+  readonly markCompleted: (() => Promise<boolean>) | undefined;
   readonly #schedule: RunJobOptions['schedule'];
   readonly #changes: Pick<JobHeader, 'attempts' | 'deferrals'>;
   #job: NewJob | null = null;
@@ -160,6 +163,7 @@ class OneDelivery implements StateStoreBackend {
     if (!capabilities.delivers) Object.assign(this.capabilities, { unique: true, priorityLevels: 'full' });
     this.leaseSeconds = model.leaseSeconds ?? null;
     this.featureOptions = model.featureOptions ?? {};
+    this.markCompleted = canComplete(model) || !capabilities.delivers ? async () => true : undefined;
     this.#schedule = schedule;
     this.#changes = changes;
   }

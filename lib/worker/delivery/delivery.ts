@@ -5,12 +5,18 @@ import {
   QueuedJob,
   StaleJobHandleException,
 } from '../../contract/index.js';
-import { type DeliveryScope, type JobDefinition, JobDelivery } from '../../jobs/index.js';
+import {
+  type CompleteOptions,
+  type DeliveryScope,
+  type JobDefinition,
+  JobDelivery,
+} from '../../jobs/index.js';
 import type { Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
 import type { WorkerDependencies, WorkerOptions } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { endSpan, type Reporter } from '../report/reporter.js';
 import { AbortState, TimeLimit } from './abort.js';
+import { Completion } from './completion.js';
 import { Lease } from './lease.js';
 import { throughMiddleware } from './middleware.js';
 import type { SettlementResult, SettlementSender } from './settlement.js';
@@ -69,6 +75,7 @@ export class Delivery implements HeldDelivery {
   #instance: object | null = null;
   #timeLimit: TimeLimit | null = null;
   #span: JobSpan | null = null;
+  #completion: Completion | null = null;
 
   /** `reservedAt` is the earliest `performance.now()` time at which the lease may have begun. */
   constructor(context: DeliveryContext, job: QueuedJob, reservedAt: number) {
@@ -78,6 +85,7 @@ export class Delivery implements HeldDelivery {
     this.definition = registry.find(job.class);
     this.maxAttempts = job.maxAttempts ?? options.maxAttempts;
     this.#abort = new AbortState(job);
+    if (job.body.completed !== undefined) this.handling = Promise.resolve(job.body.completed.result);
     if (!connection.backend.capabilities.extend || job.leaseSeconds === null) return;
     this.lease = new Lease(job, job.leaseSeconds * 1_000, reservedAt, {
       settler: connection.settler,
@@ -201,18 +209,20 @@ export class Delivery implements HeldDelivery {
 
   /** Turns the end of the attempt into a verdict. A timeout is the failure, whatever the handler made of it. */
   #conclude(thrown: Thrown): Promise<void> | undefined {
-    const { watchdog, connection, options } = this.#context;
-    watchdog.checkLag(this);
+    this.#context.watchdog.checkLag(this);
     if (this.#state !== 'running') return undefined;
     const { timeout } = this;
     if (timeout === null && thrown === null) return this.#settle(SUCCEED);
-    return this.#settle(
-      verdictOnError(this, timeout ?? readable(thrown?.error), {
-        interruption: timeout === null ? this.#abort.interruption : null,
-        capabilities: connection.backend.capabilities,
-        schemaGraceSeconds: options.schemaGraceSeconds,
-      }),
-    );
+    return this.#settle(this.verdictOn(timeout ?? readable(thrown?.error)));
+  }
+
+  verdictOn(error: unknown): Verdict {
+    const { connection, options } = this.#context;
+    return verdictOnError(this, error, {
+      interruption: this.timeout === null ? this.#abort.interruption : null,
+      capabilities: connection.backend.capabilities,
+      schemaGraceSeconds: options.schemaGraceSeconds,
+    });
   }
 
   /** Returns the job to its queue without waiting for its handler. Does nothing if it is already being settled. */
@@ -224,7 +234,7 @@ export class Delivery implements HeldDelivery {
   #settle(verdict: Verdict): Promise<void> | undefined {
     if (this.#state !== 'reserved' && this.#state !== 'running') return undefined;
     this.#state = 'settling';
-    return this.#send(verdict);
+    return this.#completion?.decide(verdict).then((decided) => this.#send(decided)) ?? this.#send(verdict);
   }
 
   async #send(verdict: Verdict): Promise<void> {
@@ -283,6 +293,10 @@ export class Delivery implements HeldDelivery {
     return this.#abort.signal;
   }
 
+  get isForcedToStop(): boolean {
+    return this.#abort.stopReason !== null;
+  }
+
   get durationMs(): number {
     return performance.now() - this.startedAt;
   }
@@ -324,6 +338,11 @@ export class Delivery implements HeldDelivery {
   async extend(seconds: number): Promise<void> {
     parseArgument('extend(): seconds', POSITIVE_SECONDS, seconds);
     await this.lease?.extend(seconds);
+  }
+
+  complete(options: CompleteOptions): Promise<void> {
+    this.#completion ??= new Completion(this, this.#context.connection, this.#context.log);
+    return this.#completion.complete(options);
   }
 
   withinSpan<T>(work: () => T): T {

@@ -36,6 +36,7 @@ export class Lease {
   #inFlight: Promise<void> | undefined;
   #hasEnded = false;
   #isLost = false;
+  #suspensions = 0;
 
   constructor(job: QueuedJob, lengthMs: number, reservedAt: number, options: LeaseOptions) {
     this.#job = job;
@@ -52,13 +53,13 @@ export class Lease {
 
   /** When `check()` must next renew the lease or report its loss. */
   get dueAt(): number {
-    if (this.#hasEnded) return Infinity;
+    if (this.#hasEnded || this.#suspensions > 0) return Infinity;
     return Math.min(this.#nextRenewal, this.#isLost ? Infinity : this.#endsAt);
   }
 
   /** An expired lease is still renewed. If no other worker has taken the job yet, that keeps them from it. */
   check(now: number): void {
-    if (this.#hasEnded) return;
+    if (this.#hasEnded || this.#suspensions > 0) return;
     if (now >= this.#endsAt) this.#expire();
     if (now >= this.#nextRenewal) void this.#renew();
   }
@@ -77,6 +78,20 @@ export class Lease {
   end(): Promise<void> | undefined {
     this.#hasEnded = true;
     return this.#inFlight;
+  }
+
+  /** Neither renews the lease nor reports its expiry until `resume()`. If a renewal is in flight, returns its end. */
+  suspend(): Promise<void> | undefined {
+    this.#suspensions += 1;
+    return this.#inFlight;
+  }
+
+  /** A renewal that is due comes first, because the lease may have expired without another worker taking the job. */
+  async resume(): Promise<void> {
+    const isDue = this.#suspensions === 1 && !this.#hasEnded && performance.now() >= this.#nextRenewal;
+    if (isDue) await this.#renew();
+    this.#suspensions -= 1;
+    if (!this.#hasEnded) this.#options.onRescheduled();
   }
 
   get #nextRenewal(): number {

@@ -1,0 +1,36 @@
+import { QueueException } from './exceptions.js';
+import type { QueueBackend } from './queue-backend.js';
+import type { QueuedJob } from './queued-job.js';
+
+/**
+ * What became of a call of `complete()`.
+ * - `committed`: the job is marked, and this delivery still holds it.
+ * - `rolled-back`: the job is not marked, and this delivery still holds it.
+ * - `open`: a transaction still holds the job.
+ * - `lost`: the delivery has ended. The job's next delivery sees whether it is marked.
+ */
+export type CompletionState = 'committed' | 'rolled-back' | 'open' | 'lost';
+
+/** A backend whose jobs can be marked as completed in a transaction of the application (ADR 0049). */
+export interface CompletingBackend extends QueueBackend {
+  /**
+   * Replaces the job's body in the transaction, and sets its envelope version to 2. The job stays reserved. Returns false,
+   * and changes nothing, if the delivery has ended or has already marked the job.
+   */
+  markCompleted(job: QueuedJob, body: string, transaction: unknown): Promise<boolean>;
+  /** It is absent from the stand-ins of the test helpers, which ignore the transaction. */
+  completionState?(job: QueuedJob): Promise<CompletionState>;
+}
+
+export function canComplete(backend: QueueBackend): backend is CompletingBackend {
+  return typeof Reflect.get(backend, 'markCompleted') === 'function';
+}
+
+/**
+ * A handler called `delivery.complete()`, but its transaction did not commit. The attempt fails with this error.
+ *
+ * @publicApi
+ */
+export class JobNotCompletedException extends QueueException {
+  readonly code = 'JOB_NOT_COMPLETED';
+}
