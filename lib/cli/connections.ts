@@ -8,7 +8,13 @@ import { inspectEnvironment } from '../module/configuration/inspect-environment.
 import { type Environment, Variables } from '../module/configuration/variables.js';
 import { assertBackend, type ConnectionFactories, quoted } from '../module/connections.js';
 import { dotEnvAdvice, environmentFactories, environmentNames } from '../module/environment-connections.js';
-import { ConnectionDirectory, DEFAULT_CONNECTION, Queue, QueueConnection } from '../queue/index.js';
+import {
+  ConnectionDirectory,
+  DEFAULT_CONNECTION,
+  type Outbox,
+  Queue,
+  QueueConnection,
+} from '../queue/index.js';
 import { CommandRefusedException } from './command.js';
 import { CONNECTION } from './options.js';
 
@@ -34,6 +40,7 @@ export class Connections {
   async open(): Promise<Queue> {
     const queue = await this.openJobs();
     await this.openStateStore(queue.connection);
+    await this.openOutbox(queue.connection);
     return queue;
   }
 
@@ -50,6 +57,14 @@ export class Connections {
     const name = connection.stateStoreName;
     if (name !== null && Object.hasOwn(await this.#readFactories(), name)) await this.#create(name, warn);
     return this.#directory.linkStateStore(connection);
+  }
+
+  async openOutbox(connection: QueueConnection, warn = this.#options.warn): Promise<Outbox | null> {
+    const name = connection.settings.outbox;
+    if (name !== undefined && Object.hasOwn(await this.#readFactories(), name))
+      await this.#create(name, warn);
+    this.#directory.linkOutbox(connection);
+    return connection.outbox;
   }
 
   async linkUsersOf(holder: QueueConnection): Promise<void> {

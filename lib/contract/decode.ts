@@ -181,6 +181,7 @@ function decodeStep(value: unknown, at: string, version: number): ChainStep {
     leaseSeconds: step['leaseSeconds'] === null ? null : positive(step, 'leaseSeconds', at),
     delaySeconds,
     metadata: strings(step['metadata'], `${at}.metadata`),
+    ...(version >= FEATURES_VERSION && step['longDelay'] === true && { longDelay: true as const }),
     ...decodeTracking(step, at, version),
     ...decodeGroup(step, at, version),
   };

@@ -13,6 +13,7 @@ export const FEATURES_VERSION = 2;
  */
 export const FEATURE_FIELDS = [
   'undefinedArgs',
+  'longDelay',
   'track',
   'group',
   'completed',
@@ -114,6 +115,8 @@ export interface ChainStep extends StoredArguments {
   readonly delaySeconds: number;
   /** These entries are added to the metadata that the job inherits from the job before it. */
   readonly metadata: { readonly [key: string]: string };
+  /** The delay of this chain step needs the outbox. It is absent on other jobs. */
+  readonly longDelay?: true | undefined;
   /** It is absent unless the job is tracked. */
   readonly track?: Tracking | undefined;
   /** It is absent unless the job has a group. */
@@ -139,6 +142,8 @@ export interface JobBody extends StoredArguments {
   readonly schedule?: { readonly name: string; readonly at: number } | undefined;
   /** The attempt that committed `delivery.complete()`, and its result. The handler of such a job must not run again. */
   readonly completed?: { readonly attempts: number; readonly result?: WireValue | undefined } | undefined;
+  /** The delay of this chain step needs the outbox. It is absent on other jobs. */
+  readonly longDelay?: true | undefined;
   /** It is absent unless the job is tracked. */
   readonly track?: Tracking | undefined;
   /** It is absent unless the job has a group. */

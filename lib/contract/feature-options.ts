@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { BOOLEAN, type EntriesOf, integer, must, type Schema, strictOptions } from '../internal/options.js';
-import { NAME, POSITIVE_SECONDS } from './checks.js';
+import { isName, NAME, POSITIVE_SECONDS } from './checks.js';
 import { LIMITS, type QueueLimits } from './limits.js';
 
 /**
@@ -14,6 +14,11 @@ export interface FeatureOptions {
    * RabbitMQ and SQS must name another connection. Defaults to false, which turns those features off.
    */
   readonly stateStore?: boolean | string;
+  /**
+   * The name of a SQL connection. Jobs that are pushed with a `transaction`, or with a longer delay than this backend
+   * supports, are stored there, and this connection's workers relay them. Defaults to no outbox.
+   */
+  readonly outbox?: string | undefined;
   /** Tracks every job of this connection, unless the job or the push sets `track: false`. Defaults to false. */
   readonly track?: boolean;
   /** How long the status of a finished job is kept. The first limit that is reached applies. */
@@ -46,6 +51,7 @@ export const FEATURE_OPTIONS = {
     must('true, false or the name of a connection', v.union([v.boolean(), NAME])),
     false,
   ),
+  outbox: v.optional(must('the name of a SQL connection', v.custom<string>(isName))),
   track: v.optional(BOOLEAN, false),
   history: v.optional(
     v.object({

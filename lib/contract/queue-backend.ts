@@ -61,6 +61,12 @@ export interface QueueBackend {
   store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]>;
 
   /**
+   * Returns the error with which `store()` would certainly reject one of the jobs, or null. It does no I/O and ignores
+   * delays. A push calls it before it stores jobs in an outbox.
+   */
+  checkJobs?(jobs: readonly NewJob[]): Error | null;
+
+  /**
    * Reserves at most `limit` items from the queues, in the given order, without waiting for work. Each item is leased
    * atomically, so two reserves never return the same delivery. Unreadable items are returned too.
    *

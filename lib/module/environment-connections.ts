@@ -209,14 +209,17 @@ export function readConnection(variables: Variables, reader: EnvironmentReader, 
 
 /** Only the history limits are inherited. A store that suits one connection may be impossible for another. */
 function readFeatures(variables: Variables): FeatureOptions {
-  const { stateStore, track, historyMaxAgeSeconds, historyMaxCount } = CONNECTION_OPTIONS;
+  const { stateStore, outbox, track, historyMaxAgeSeconds, historyMaxCount } = CONNECTION_OPTIONS;
   const maxAgeSeconds = readInherited(variables, historyMaxAgeSeconds);
   const maxCount = readInherited(variables, historyMaxCount);
   const history = {
     ...(maxAgeSeconds !== undefined && { maxAgeSeconds }),
     ...(maxCount !== undefined && { maxCount }),
   };
-  return { ...variables.readAll({ stateStore, track }), ...(Object.keys(history).length > 0 && { history }) };
+  return {
+    ...variables.readAll({ stateStore, outbox, track }),
+    ...(Object.keys(history).length > 0 && { history }),
+  };
 }
 
 /** Reads a variable that a named connection inherits from the default one, unless it has its own. */

@@ -116,7 +116,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
         new QueueConnection({ name, backend, reporter: this.reporter, captureMetadata, telemetry }),
       );
     }
-    this.connections.linkStateStores();
+    this.connections.link();
     return this.connections;
   }
 

@@ -49,6 +49,7 @@ function encodeStep(push: CheckedPush): ChainStep {
     delaySeconds: push.delaySeconds,
     // A step inherits the captured metadata from the job before it.
     metadata: { ...push.options.metadata },
+    longDelay: push.hasLongDelay || undefined,
     track: push.track,
   };
 }

@@ -25,6 +25,8 @@ import { carrierOf } from './telemetry.js';
 
 type Metadata = Readonly<Record<string, string>>;
 
+const ADD_OUTBOX = "add `outbox: '<name of a SQL connection>'` to the connection's options.";
+
 /** A job to push, with its validated options. */
 export interface PushRequest {
   readonly job: JobInstance;
@@ -40,6 +42,8 @@ export interface CheckedPush extends PushRequest {
   readonly pushedAt: string;
   readonly queue: string;
   readonly delaySeconds: number;
+  /** The delay is longer than the backend supports, so it needs an outbox. */
+  readonly hasLongDelay: boolean;
   readonly maxAttempts: number | null;
   readonly priority: number;
   /** The hash of the key. */
@@ -62,6 +66,8 @@ export function definitionOfPushed(job: unknown, call: string): JobDefinition {
 export function checkPush(request: PushRequest, backend: QueueBackend, captured?: Metadata): CheckedPush {
   const { job, definition, options, call } = request;
   const key = options.uniqueKey ?? uniqueKeyOf(job);
+  const delaySeconds =
+    options.runAt === undefined ? (options.delaySeconds ?? 0) : secondsUntil(options.runAt);
   const push: CheckedPush = {
     job,
     definition,
@@ -70,7 +76,8 @@ export function checkPush(request: PushRequest, backend: QueueBackend, captured?
     id: newId(),
     pushedAt: now().iso,
     queue: options.queue ?? definition.queue,
-    delaySeconds: options.runAt === undefined ? (options.delaySeconds ?? 0) : secondsUntil(options.runAt),
+    delaySeconds,
+    hasLongDelay: delaySeconds > backend.capabilities.maxPushDelaySeconds,
     maxAttempts: options.maxAttempts === undefined ? definition.maxAttempts : options.maxAttempts,
     priority: options.priority ?? definition.priority,
     uniqueKey: key === null ? null : hashUniqueKey(key),
@@ -92,21 +99,23 @@ function secondsUntil(time: Date): number {
   return Math.min(Math.max(0, time.getTime() - Date.now()) / 1_000, MAX_DELAY_SECONDS);
 }
 
-function assertSupported(push: CheckedPush, { driver, capabilities, whyNot }: QueueBackend): void {
+function assertSupported(push: CheckedPush, backend: QueueBackend): void {
+  const { driver, capabilities, whyNot } = backend;
+  const hasOutbox = backend.featureOptions?.outbox !== undefined;
   const unsupported = (option: string, reason?: string): Error =>
     new InvalidQueueArgumentException(
       `${push.call}: the backend "${driver}" does not support the ${option} option. ` +
         `${reason === undefined ? '' : `${reason} `}Remove the option, or use a connection that supports it.`,
     );
-  if (push.options.transaction !== undefined && !capabilities.transactionalPush)
-    throw unsupported('transaction');
+  if (push.options.transaction !== undefined && !capabilities.transactionalPush && !hasOutbox)
+    throw unsupported('transaction', capabilities.delivers ? `It needs an outbox: ${ADD_OUTBOX}` : undefined);
   // A backend that runs the job inside the push has nothing to delay, to order or to deduplicate.
   if (!capabilities.delivers) return;
-  if (push.delaySeconds > capabilities.maxPushDelaySeconds) {
+  if (push.hasLongDelay && !hasOutbox) {
     const option = push.options.runAt === undefined ? 'delaySeconds' : 'the seconds until runAt';
     throw new InvalidQueueArgumentException(
       `${push.call}: ${option} must be at most ${capabilities.maxPushDelaySeconds} on the backend "${driver}", ` +
-        `but got ${push.delaySeconds}.`,
+        `but got ${push.delaySeconds}. For a longer delay, ${ADD_OUTBOX}`,
     );
   }
   if (push.priority !== 0 && capabilities.priorityLevels === 'none')

@@ -3,9 +3,11 @@ import {
   type NewJob,
   PushManyException,
   type QueueBackend,
+  type StoreOptions,
   type StoreOutcome,
 } from '../contract/index.js';
 import type { Feature } from './feature.js';
+import type { Outbox } from './outbox/outbox.js';
 import { type CheckedPush, checkPush, encodePush, type PushRequest } from './prepare-push.js';
 import { assertSameTransaction } from './push-options.js';
 import type { PushSpans, TelemetryGuard } from './telemetry.js';
@@ -17,15 +19,24 @@ const MAX_BYTES = 8 * 1_024 * 1_024;
 /** Called on each push. It returns metadata to store with the job, such as a tenant or a correlation id. */
 export type CaptureMetadata = () => Readonly<Record<string, string>> | undefined;
 
-/** Checks, serializes and stores jobs on one backend. */
+/** What is needed of a `QueueConnection` to store jobs. */
+export interface JobStore {
+  readonly backend: QueueBackend;
+  readonly outbox: Outbox | null;
+  store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]>;
+}
+
+/** Checks, serializes and stores jobs on one connection. */
 export class Pusher {
+  readonly #connection: JobStore;
   readonly #backend: QueueBackend;
   readonly #telemetry: TelemetryGuard;
   readonly #hooks: readonly Feature[];
   readonly #captureMetadata: CaptureMetadata | undefined;
 
-  constructor(backend: QueueBackend, telemetry: TelemetryGuard, hooks: Feature[], capture?: CaptureMetadata) {
-    this.#backend = backend;
+  constructor(connection: JobStore, telemetry: TelemetryGuard, hooks: Feature[], capture?: CaptureMetadata) {
+    this.#connection = connection;
+    this.#backend = connection.backend;
     this.#telemetry = telemetry;
     this.#hooks = hooks;
     this.#captureMetadata = capture;
@@ -49,12 +60,14 @@ export class Pusher {
   }
 
   async pushMany(requests: readonly PushRequest[]): Promise<(string | null)[]> {
-    const isAtomic = this.#backend.capabilities.atomicPushMany !== false;
-    if (isAtomic) assertAtMost(MAX_ENTRIES, requests.length, 'jobs');
     const pushes = this.check(requests);
     if (pushes.length === 0) return [];
     const transaction = pushes[0]?.options.transaction;
     for (const { call, options } of pushes) assertSameTransaction(call, options, transaction);
+    const isAtomic =
+      this.#backend.capabilities.atomicPushMany !== false ||
+      this.#connection.outbox?.takes(pushes, transaction);
+    if (isAtomic) assertAtMost(MAX_ENTRIES, pushes.length, 'jobs');
     const spans = this.#telemetry.startPushMany(pushes);
     const encode = (): NewJob[] => {
       const jobs = pushes.map((push, index) => encodePush(push, spans.of(index)));
@@ -81,7 +94,9 @@ export class Pusher {
         const returned = feature.beforePush?.(pushes, jobs);
         if (returned instanceof Promise) await returned;
       }
-      outcomes = await this.#telemetry.within(spans.shared, null, () => this.#backend.store(jobs, options));
+      outcomes = await this.#telemetry.within(spans.shared, null, () =>
+        this.#connection.store(jobs, options),
+      );
       for (const feature of this.#hooks) {
         const returned = feature.afterPush?.(pushes, jobs, outcomes);
         if (returned instanceof Promise) await returned;

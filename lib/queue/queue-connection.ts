@@ -1,4 +1,5 @@
 import {
+  canBrowse,
   canConsume,
   canListQueues,
   type Consumption,
@@ -9,6 +10,7 @@ import {
   LIMIT,
   MalformedJobSettledException,
   NAME,
+  type NewJob,
   type ObservedConnection,
   parseArgument,
   QUEUE_NAMES,
@@ -19,12 +21,16 @@ import {
   QueueNotAdministrableException,
   QueueNotConsumableException,
   type QueueTelemetry,
+  type StoreOptions,
+  type StoreOutcome,
   TIMEOUT_SECONDS,
   type WaitOptions,
 } from '../contract/index.js';
 import { parseOptions } from '../internal/options.js';
 import { Chains } from './chains.js';
 import type { Feature } from './feature.js';
+import { Outbox } from './outbox/outbox.js';
+import { isOutboxQueue } from './outbox/outbox-row.js';
 import { type CaptureMetadata, Pusher } from './pusher.js';
 import {
   type ConsumerOptions,
@@ -71,6 +77,7 @@ export class QueueConnection implements ObservedConnection {
   readonly timers: Timers;
   readonly #receiver: Receiver;
   #state: StateClient | null = null;
+  #outbox: Outbox | null = null;
 
   constructor(options: QueueConnectionOptions) {
     const { name, backend, reporter, captureMetadata, telemetry, features = [] } = options;
@@ -89,13 +96,39 @@ export class QueueConnection implements ObservedConnection {
     const chains = new Chains(this.telemetry);
     this.features = [...features, this.tracker, chains];
     const pushHooks = this.features.filter((feature) => 'beforePush' in feature || 'afterPush' in feature);
-    this.pusher = new Pusher(backend, this.telemetry, pushHooks, captureMetadata);
-    this.settler = new Settler(backend, chains);
+    this.pusher = new Pusher(this, this.telemetry, pushHooks, captureMetadata);
+    this.settler = new Settler(this, chains);
     this.#receiver = new Receiver(backend, (message) => reporter.warn(message));
   }
 
   get driver(): string {
     return this.backend.driver;
+  }
+
+  /** Stores encoded jobs, in the outbox if they need it. Features call this, and not the backend's `store()`. */
+  store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {
+    const outbox = this.#outbox;
+    return (outbox?.takes(jobs, options?.transaction) ? outbox : this.backend).store(jobs, options);
+  }
+
+  get outbox(): Outbox | null {
+    return this.#outbox;
+  }
+
+  /** Call this once, with the connection that `settings.outbox` names, before anything is pushed. */
+  useOutbox({ name, backend, description }: QueueConnection): void {
+    if (name === this.name || !backend.capabilities.transactionalPush || !canBrowse(backend)) {
+      throw new QueueConfigurationException(
+        `The outbox of ${this.description} cannot be ${description}. Set outbox or ` +
+          `${variableOf(this.name, 'OUTBOX')} to the name of another connection that uses SQL, or remove it.`,
+      );
+    }
+    this.#outbox = new Outbox({ name, backend }, this);
+  }
+
+  /** Whether the state store is in the database whose transactions a push accepts, so that it can write in them too. */
+  get stateJoinsTransaction(): boolean {
+    return this.stateStoreName === (this.settings.outbox ?? this.name);
   }
 
   /** The name of the connection whose server is the state store, or null if it is off. */
@@ -191,7 +224,8 @@ export class QueueConnection implements ObservedConnection {
   }
 
   async queues(): Promise<readonly string[]> {
-    if (canListQueues(this.backend)) return this.backend.queues();
+    if (canListQueues(this.backend))
+      return (await this.backend.queues()).filter((name) => !isOutboxQueue(name));
     throw new QueueNotAdministrableException(
       `queues(): ${this.description} cannot list its queues. Call counts() with the name of each queue.`,
     );
@@ -220,8 +254,12 @@ export class QueueConnection implements ObservedConnection {
 }
 
 function stateStoreVariable(connection: string): string {
+  return variableOf(connection, 'STATE_STORE');
+}
+
+function variableOf(connection: string, option: string): string {
   const word = connection === DEFAULT_CONNECTION ? '' : `${connection.toUpperCase().replaceAll('-', '_')}_`;
-  return `QUEUE_${word}STATE_STORE`;
+  return `QUEUE_${word}${option}`;
 }
 
 /** The connections of one application, by name. */
@@ -242,9 +280,25 @@ export class ConnectionDirectory {
     );
   }
 
-  /** Gives each connection the state store that it names. Call this after all connections were added. */
-  linkStateStores(): void {
-    for (const connection of this.all()) this.linkStateStore(connection);
+  /** Gives each connection the state store and the outbox that it names. Call this after all connections were added. */
+  link(): void {
+    for (const connection of this.all()) {
+      this.linkStateStore(connection);
+      this.linkOutbox(connection);
+    }
+  }
+
+  linkOutbox(connection: QueueConnection): void {
+    const name = connection.settings.outbox;
+    if (name === undefined) return;
+    const holder = this.#connections.get(name);
+    if (holder === undefined) {
+      throw new QueueConfigurationException(
+        `The outbox of ${connection.description} is "${name}", but there is no such connection. Add it, or correct ` +
+          `outbox or ${variableOf(connection.name, 'OUTBOX')}.`,
+      );
+    }
+    connection.useOutbox(holder);
   }
 
   /** Returns the connection whose server is the state store, or null if it is off. */
@@ -263,11 +317,13 @@ export class ConnectionDirectory {
     return holder;
   }
 
-  /** The state store of another connection comes last, because a push that is still in flight may write to it. */
+  /** The state store or outbox of another connection comes last, because a push that is still in flight may write to it. */
   inClosingOrder(): readonly QueueConnection[] {
     const all = this.all();
     const isStore = ({ name }: QueueConnection): boolean =>
-      all.some((other) => other.name !== name && other.stateStoreName === name);
+      all.some(
+        (other) => other.name !== name && [other.stateStoreName, other.settings.outbox].includes(name),
+      );
     return all.toSorted((a, b) => Number(isStore(a)) - Number(isStore(b)));
   }
 

@@ -19,6 +19,7 @@ import {
 import type { Chains } from './chains.js';
 import { failureOf } from './failure-of.js';
 import type { Verdict } from './feature.js';
+import type { JobStore } from './pusher.js';
 
 /** The delay before a released or deferred job is delivered again. */
 export interface DelayOption {
@@ -32,13 +33,15 @@ export interface DelayOption {
  * repeated, and another `QueueServerException` if the outcome is unknown.
  */
 export class Settler {
+  readonly #connection: JobStore;
   readonly #backend: QueueBackend;
   readonly #chains: Chains;
   /** Deliveries whose follow-ups were sent ahead of the ack. A repeated ack must not store them again. */
   readonly #followUps = new WeakMap<QueuedJob, 'stored' | 'unknown'>();
 
-  constructor(backend: QueueBackend, chains: Chains) {
-    this.#backend = backend;
+  constructor(connection: JobStore, chains: Chains) {
+    this.#connection = connection;
+    this.#backend = connection.backend;
     this.#chains = chains;
   }
 
@@ -128,6 +131,7 @@ export class Settler {
 
   #isAtomic(job: QueuedJob, followUps: readonly NewJob[]): boolean {
     if (followUps.length === 0) return true;
+    if (this.#connection.outbox?.takes(followUps)) return false;
     const { atomicFollowUps } = this.#backend.capabilities;
     if (atomicFollowUps !== 'same-queue') return atomicFollowUps;
     return followUps.every(({ queue }) => queue === job.queue);
@@ -136,7 +140,7 @@ export class Settler {
   async #storeThenAck(job: QueuedJob, ack: AckSettlement, stored?: () => void): Promise<SettleOutcome> {
     const before = this.#followUps.get(job);
     if (before !== 'stored') {
-      const outcomes = await this.#backend
+      const outcomes = await this.#connection
         .store(ack.followUps, { followUps: true })
         .catch((error: unknown) => [failedStore(error)]);
       const [failed] = outcomes.flatMap((outcome) => ('error' in outcome ? [outcome] : []));

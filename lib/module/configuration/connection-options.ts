@@ -53,6 +53,12 @@ export const CONNECTION_OPTIONS = {
       "Where job status and schedules are kept: `true` for the connection's own server, or the name of another connection.",
     defaultText: 'false',
   },
+  outbox: {
+    schema: FEATURE_OPTIONS.outbox.wrapped,
+    variable: 'QUEUE_<NAME>_OUTBOX',
+    summary: 'The name of a SQL connection that holds jobs pushed in a transaction or with a long delay.',
+    defaultText: 'none',
+  },
   track: {
     ...TRUE_OR_FALSE,
     variable: 'QUEUE_<NAME>_TRACK',

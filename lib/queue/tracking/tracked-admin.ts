@@ -12,6 +12,7 @@ import { claimLeftMs, finished, type JobStatus, waitingRecord } from './job-reco
 import { type JobRecords, recordIn } from './job-records.js';
 
 export type Removal = Pick<BrowsingBackend, 'removeJob'>;
+export type WaitingJobs = Pick<BrowsingBackend, 'findJob' | 'removeJob'>;
 export type FailedJobChanges = Pick<
   FailedJobsBackend,
   'retryFailed' | 'retryAllFailed' | 'forgetFailed' | 'flushFailed'
@@ -23,7 +24,7 @@ export type FailedJobChanges = Pick<
 /** Takes a job out of its queue after `cancel()` has recorded the cancellation. */
 export async function removeCancelled(
   records: JobRecords,
-  backend: BrowsingBackend,
+  backend: WaitingJobs,
   { queue, id }: JobStatus,
 ): Promise<void> {
   const job = trackedJobOf(await backend.findJob(queue, id));
@@ -53,11 +54,7 @@ export function trackingRemovals(backend: BrowsingBackend, records: JobRecords):
   };
 }
 
-async function removeWithChain(
-  records: JobRecords,
-  backend: BrowsingBackend,
-  job: QueuedJob,
-): Promise<boolean> {
+async function removeWithChain(records: JobRecords, backend: WaitingJobs, job: QueuedJob): Promise<boolean> {
   await records.cancelLaterSteps(job.body);
   const isRemoved = await backend.removeJob(job.queue, job.id);
   if (isRemoved) await records.dequeued(job.id);

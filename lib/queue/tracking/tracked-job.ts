@@ -1,6 +1,5 @@
 import * as v from 'valibot';
 import {
-  canBrowse,
   JobCancelledException,
   JobFailedException,
   parseArgument,
@@ -116,10 +115,9 @@ export class TrackedJob<Result = unknown> {
       if (record === null || isFinished(record.state)) return undefined;
       return { ...finished(record, 'cancelled'), isQueued: true };
     });
-    const { backend } = this.#tracker;
-    if (before === 'waiting' && canBrowse(backend)) {
+    for (const place of before === 'waiting' ? this.#tracker.waitingPlaces : []) {
       // This frees the job's unique key now. If it fails, a worker drops the job when it is due.
-      await removeCancelled(this.#records, backend, this.#statusIn(view)).catch(() => undefined);
+      await removeCancelled(this.#records, place, this.#statusIn(view)).catch(() => undefined);
     }
     return before !== null && !isFinished(before);
   }

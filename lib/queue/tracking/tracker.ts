@@ -12,6 +12,7 @@ import { secretsOf } from '../../jobs/index.js';
 import { failureOf } from '../failure-of.js';
 import type { Feature } from '../feature.js';
 import type { CheckedPush } from '../prepare-push.js';
+import type { JobStore } from '../pusher.js';
 import type { StateClient } from '../state-client.js';
 import {
   claimLeftMs,
@@ -23,13 +24,13 @@ import {
   waitingRecord,
 } from './job-record.js';
 import { FIRST_VERSION, JOB_KIND, JobRecords, recordIn } from './job-records.js';
+import type { WaitingJobs } from './tracked-admin.js';
 
 /** What tracking needs of its `QueueConnection`. */
-interface Connection {
+interface Connection extends JobStore {
   readonly name: string;
-  readonly backend: QueueBackend;
   readonly settings: FeatureSettings;
-  readonly stateStoreName: string | null;
+  readonly stateJoinsTransaction: boolean;
   readonly hasStateStore: boolean;
   state(feature: string): StateClient;
 }
@@ -50,6 +51,12 @@ export class Tracker implements Feature {
 
   get backend(): QueueBackend {
     return this.#connection.backend;
+  }
+
+  /** The places from which a waiting job can be removed. */
+  get waitingPlaces(): readonly WaitingJobs[] {
+    const { backend, outbox } = this.#connection;
+    return [...(outbox === null ? [] : [outbox]), ...(canBrowse(backend) ? [backend] : [])];
   }
 
   get hasStore(): boolean {
@@ -92,7 +99,7 @@ export class Tracker implements Feature {
       return outcomes.some(isNotStored) ? this.#withdraw(recordsOfPushes(pushes, jobs), outcomes) : undefined;
     }
     // A record on another server would survive a rollback, so the first delivery creates it.
-    if (this.#connection.stateStoreName !== this.#connection.name) return undefined;
+    if (!this.#connection.stateJoinsTransaction) return undefined;
     const stored = recordsOfPushes(pushes, jobs).filter((_, index) => outcomes[index]?.status === 'applied');
     return this.#createInTransaction(stored.flat(), transaction);
   }
@@ -111,7 +118,7 @@ export class Tracker implements Feature {
       (each) => each.status !== 'conflict' || (each.current?.version ?? FIRST_VERSION) === FIRST_VERSION,
     );
     const fresh = jobs.filter((_, index) => isNew[index]);
-    const stored = fresh.length === 0 ? [] : [...(await this.backend.store(fresh))];
+    const stored = fresh.length === 0 ? [] : [...(await this.#connection.store(fresh))];
     const outcomes = await Promise.all(
       jobs.map(async (job, index): Promise<StoreOutcome> => {
         const outcome = (isNew[index] && stored.shift()) || { status: 'applied' };

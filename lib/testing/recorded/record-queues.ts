@@ -79,7 +79,7 @@ async function openRecorded(
   for (const name of application.settings.connections) {
     application.addConnection(await RecordedConnection.open(name, application, record, track));
   }
-  application.connections.linkStateStores();
+  application.connections.link();
   return application.connections;
 }
 

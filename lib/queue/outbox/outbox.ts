@@ -1,0 +1,88 @@
+import {
+  type BrowsingBackend,
+  type JobState,
+  type NewJob,
+  type QueueBackend,
+  type QueueCounts,
+  type StoredJob,
+  type StoreOptions,
+  type StoreOutcome,
+} from '../../contract/index.js';
+import { entryOf, outboxQueueOf, rowOf, unwrapped } from './outbox-row.js';
+
+/** The jobs of one connection that wait in a queue of a SQL connection until a worker relays them. */
+export class Outbox {
+  /** The name of the connection that holds the outbox. */
+  readonly name: string;
+  readonly backend: BrowsingBackend;
+  readonly queue: string;
+  readonly #target: QueueBackend;
+
+  constructor(
+    holder: { readonly name: string; readonly backend: BrowsingBackend },
+    target: { readonly name: string; readonly backend: QueueBackend },
+  ) {
+    this.name = holder.name;
+    this.backend = holder.backend;
+    this.queue = outboxQueueOf(target.name);
+    this.#target = target.backend;
+  }
+
+  get driver(): string {
+    return this.backend.driver;
+  }
+
+  /** Whether the jobs of one call go through the outbox. They stay together, so that the call has one outcome. */
+  takes(jobs: readonly Pick<NewJob, 'delaySeconds'>[], transaction?: unknown): boolean {
+    return transaction !== undefined || jobs.some((job) => this.holdsDelayOf(job));
+  }
+
+  /** Whether the job spends its delay in the outbox. A shorter delay is left to the target. */
+  holdsDelayOf({ delaySeconds }: Pick<NewJob, 'delaySeconds'>): boolean {
+    return delaySeconds > this.#target.capabilities.maxPushDelaySeconds;
+  }
+
+  async store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {
+    const error = this.#target.checkJobs?.(jobs);
+    if (error) return jobs.map(() => ({ status: 'refused', error }));
+    const rows = jobs.map((job) => rowOf(job, this.queue, this.holdsDelayOf(job)));
+    return this.backend.store(rows, options);
+  }
+
+  /**
+   * Counts every job that is due but not yet relayed as ready, even while a relay holds it. Its age counts from the push or
+   * the end of its delay. The row's own time would start again whenever a relay fails.
+   */
+  async counts(): Promise<QueueCounts> {
+    const counts = await this.backend.count(this.queue);
+    const ages = [
+      counts.oldestReadySeconds,
+      counts.ready > 0 ? await this.#ageOfFirst('ready') : null,
+      counts.reserved ? await this.#ageOfFirst('reserved') : null,
+    ].filter((age) => age !== null);
+    return {
+      ...counts,
+      ready: counts.ready + (counts.reserved ?? 0),
+      reserved: 0,
+      oldestReadySeconds: ages.length === 0 ? null : Math.max(0, ...ages),
+    };
+  }
+
+  /** Like the method of a backend, for a job of the target. */
+  async findJob(_queue: string, id: string): Promise<StoredJob | null> {
+    const row = await this.backend.findJob(this.queue, id);
+    return row && unwrapped(row);
+  }
+
+  /** Like the method of a backend, for a job of the target. */
+  removeJob(_queue: string, id: string): Promise<boolean> {
+    return this.backend.removeJob(this.queue, id);
+  }
+
+  async #ageOfFirst(state: JobState): Promise<number | null> {
+    const [row] = (await this.backend.listJobs({ queue: this.queue, state, limit: 1 })).jobs;
+    const entry = row === undefined ? null : entryOf(row);
+    if (entry === null) return null;
+    return (Date.now() - entry.at) / 1_000 - (this.holdsDelayOf(entry) ? entry.delaySeconds : 0);
+  }
+}
