@@ -1,3 +1,4 @@
+import { NAME, NAME_PATTERN } from '../contract/index.js';
 import { usageError } from '../module/configuration/flags.js';
 import { listOf, type OptionTable, SWITCH, TEXT } from '../module/configuration/option.js';
 import { WORKER_OPTIONS } from '../module/configuration/worker-options.js';
@@ -20,7 +21,12 @@ export const COMMON_OPTIONS = {
   json: { ...SWITCH, flag: 'json', summary: 'Print the result as JSON.' },
 } satisfies OptionTable;
 
-export const CONNECTION = { ...WORKER_OPTIONS.connection, summary: 'The connection to use.' };
+export const CONNECTION = {
+  ...WORKER_OPTIONS.connection,
+  schema: NAME,
+  takes: 'name',
+  summary: 'The connection to use.',
+};
 
 export const FORCE = { ...SWITCH, flag: 'force', summary: 'Confirm the deletion, which cannot be undone.' };
 
@@ -44,7 +50,14 @@ export const REQUIRED = 'none (required)';
 
 export function queuesOption(defaultText: string) {
   const summary = 'Comma-separated queue names. Can be repeated.';
-  return { ...WORKER_OPTIONS.queues, summary, defaultText, repeatable: true };
+  return {
+    ...listOf(NAME_PATTERN, 'queue names of 1 to 80 letters, digits, "_" or "-"'),
+    flag: 'queue',
+    takes: 'names',
+    summary,
+    defaultText,
+    repeatable: true,
+  };
 }
 
 export function required<Value>(flag: string, value: Value | undefined): Value {

@@ -42,7 +42,7 @@ export interface QueueApplicationSettings {
   readonly captureMetadata: CaptureMetadata | undefined;
   readonly middleware: readonly Type<JobMiddleware>[];
   readonly telemetry: QueueTelemetry | undefined;
-  readonly worker: InAppWorkerOptions | undefined;
+  readonly worker: InAppWorkerOptions | readonly InAppWorkerOptions[] | undefined;
 }
 
 /** The jobs, listeners and middleware of an application. */

@@ -11,8 +11,8 @@ export interface QueueConnections {
 
 /** The options that `forRoot()` and `forRootAsync()` have in common. */
 export interface QueueModuleSettings {
-  /** Runs a worker inside this application, from its bootstrap to its close. */
-  readonly worker?: InAppWorkerOptions;
+  /** Runs a worker inside this application, from its bootstrap to its close. A list runs one for each entry. */
+  readonly worker?: InAppWorkerOptions | readonly InAppWorkerOptions[];
   /** Called at each push. It returns metadata that is stored with the job, such as a tenant or a correlation id. */
   readonly captureMetadata?: CaptureMetadata;
   /**
@@ -126,9 +126,12 @@ export type QueueModuleAsyncOptions<
 export interface InAppWorkerOptions {
   /** The connection to serve. Defaults to `default`. */
   readonly connection?: string;
-  /** The queues to watch, highest priority first. Defaults to every queue that the connection's jobs name, in rotation. */
+  /**
+   * The queues to watch, highest priority first. `'mail:10'` gives a queue its own concurrency. Defaults to every queue that
+   * the connection's jobs name, in rotation.
+   */
   readonly queues?: readonly string[];
-  /** How many jobs run at once. Defaults to 1. */
+  /** How many jobs run at once. Defaults to 1, or to the sum of the concurrencies in `queues`. */
   readonly concurrency?: number;
   /** The max attempts of a job that sets none. Defaults to 0, which means a single attempt. */
   readonly maxAttempts?: number;

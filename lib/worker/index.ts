@@ -3,3 +3,4 @@ export * from './inline-runner.js';
 export * from './options.js';
 export * from './queue-worker.js';
 export { WorkerLog, type WorkerLogger } from './report/log.js';
+export * from './worker-group.js';

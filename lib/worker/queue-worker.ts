@@ -167,7 +167,8 @@ export class QueueWorker {
 
   /** Stops fetching and lets the running jobs finish. After `shutdownTimeoutSeconds` the stop is forced. */
   stop(): void {
-    if (this.#shutdownTimer === undefined && this.#forcedStop === null && this.#slots.size > 0) {
+    const isFirst = this.#shutdownTimer === undefined && this.#forcedStop === null;
+    if (isFirst && this.#slots.size > 0 && !this.#stopped.signal.aborted) {
       const forcedInSeconds = this.#options.shutdownTimeoutSeconds;
       this.#log.worker('log', 'worker.draining', { running: this.#slots.jobs(), forcedInSeconds });
     }

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { NAME, NAME_PATTERN } from '../../contract/index.js';
+import { NAME_PATTERN } from '../../contract/index.js';
 import { integer, must, positive } from '../../internal/options.js';
 import { DEFAULT_CONNECTION } from '../../queue/index.js';
 import { exitCodeHelp, HELP_FLAG, helpColumns, helpRow } from './flags.js';
@@ -22,23 +22,36 @@ const SECONDS_OR_ZERO = numeric(
   'seconds',
 );
 
+const NAME = NAME_PATTERN.source.slice(1, -1);
+
+/** An entry of `--queue`, such as `mail`, `mail:10` or `ledger/payments:2`. */
+export const QUEUE_ENTRY = new RegExp(`^(?:(${NAME})/)?(${NAME})(?::([1-9]\\d{0,8}))?$`);
+
 /** The options of a worker. A flag, or the module's `worker` option, overrides the variable. */
 export const WORKER_OPTIONS = {
   queues: {
-    ...listOf(NAME_PATTERN, 'queue names of 1 to 80 letters, digits, "_" or "-"'),
+    ...listOf(
+      QUEUE_ENTRY,
+      'queues as in mail, mail:10 or ledger/mail:10, with names of 1 to 80 letters, digits, "_" or "-"',
+    ),
     flag: 'queue',
+    variable: 'QUEUE_WORKER_QUEUES',
     inModule: true,
     takes: 'names',
-    summary: 'Comma-separated queues to process, highest priority first.',
+    summary:
+      'Comma-separated queues to process, highest priority first. "mail:10" sets the concurrency of a queue, and "ledger/mail" its connection.',
     defaultText: 'the queues of the registered jobs, which take turns',
   },
   connection: {
-    schema: NAME,
+    ...matching(
+      new RegExp(`^${NAME}(, *${NAME})*$`),
+      'comma-separated names of 1 to 80 letters, digits, "_" or "-"',
+    ),
     flag: 'connection',
     variable: 'QUEUE_CONNECTION_NAME',
     inModule: true,
-    takes: 'name',
-    summary: 'The connection to process jobs from.',
+    takes: 'names',
+    summary: 'Comma-separated connections to process jobs from.',
     default: DEFAULT_CONNECTION,
   },
   concurrency: {
@@ -46,8 +59,9 @@ export const WORKER_OPTIONS = {
     flag: 'concurrency',
     variable: 'QUEUE_CONCURRENCY',
     inModule: true,
-    summary: 'How many jobs run at the same time.',
+    summary: 'How many jobs run at the same time on each connection.',
     default: 1,
+    defaultText: '1, or the sum of the concurrencies of the queues',
   },
   maxAttempts: {
     ...numeric(integer(0)),
@@ -79,7 +93,12 @@ export const WORKER_OPTIONS = {
     summary: 'Stop after this many consecutive connection failures.',
     default: Infinity,
   },
-  maxJobs: { ...COUNT, flag: 'max-jobs', summary: 'Stop after this many jobs.', default: Infinity },
+  maxJobs: {
+    ...COUNT,
+    flag: 'max-jobs',
+    summary: 'Stop after this many jobs of one connection.',
+    default: Infinity,
+  },
   maxTimeSeconds: {
     ...SECONDS,
     flag: 'max-time',
@@ -152,7 +171,7 @@ export function readWorkerEnvironment(environment: Environment): GivenWorkerOpti
 export function workerHelp(): string {
   const options = Object.values<Option>(WORKER_OPTIONS);
   return [
-    'Starts a worker for one queue connection. Flags override environment variables.',
+    'Starts a queue worker. Flags override environment variables.',
     helpColumns([...options.filter(({ flag }) => flag !== undefined).map(helpRow), HELP_FLAG]),
     'Environment variables that have no flag:',
     helpColumns(options.filter(({ flag }) => flag === undefined).map(helpRow)),

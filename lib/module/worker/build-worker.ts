@@ -10,7 +10,7 @@ import {
   type WorkerOptions,
 } from '../../worker/index.js';
 import { withDefaults } from '../configuration/option.js';
-import { type GivenWorkerOptions, WORKER_OPTIONS } from '../configuration/worker-options.js';
+import { type GivenWorkerOptions, QUEUE_ENTRY, WORKER_OPTIONS } from '../configuration/worker-options.js';
 import { quoted } from '../connections.js';
 import type { QueueApplication } from '../queue-application.js';
 
@@ -30,13 +30,49 @@ export function workerNameOf({ name }: GivenWorkerOptions): string {
   return name ?? `${hostname()}:${process.pid}`;
 }
 
-/** Fills in the defaults. Throws `QueueConfigurationException` if there is nothing to watch. */
-export function planWorker(application: QueueApplication, given: GivenWorkerOptions): WorkerPlan {
-  const name = connectionOf(given);
+interface QueueEntry {
+  readonly connection: string;
+  readonly queue: string;
+  readonly concurrency: number | undefined;
+}
+
+/**
+ * Plans a worker for each connection that the options name. A queue without a connection belongs to the first of
+ * `connection`. Throws `QueueConfigurationException` if a worker has nothing to watch.
+ */
+export function planWorkers(application: QueueApplication, given: GivenWorkerOptions): WorkerPlan[] {
+  const listed = connectionOf(given).split(/, */);
+  const entries = (given.queues ?? []).map((text): QueueEntry => {
+    const [, connection = listed[0] as string, queue = text, concurrency] = QUEUE_ENTRY.exec(text) ?? [];
+    return { connection, queue, concurrency: concurrency === undefined ? undefined : Number(concurrency) };
+  });
+  const usesListed = given.connection !== undefined || entries.length === 0;
+  const names = new Set([...(usesListed ? listed : []), ...entries.map(({ connection }) => connection)]);
+  if (given.once === true && names.size > 1) {
+    throw new QueueConfigurationException(
+      `--once runs a single job, so it cannot serve the connections ${quoted([...names])}. Run it for one at a time.`,
+    );
+  }
+  return [...names].map((name) =>
+    planWorker(
+      application,
+      given,
+      name,
+      entries.filter(({ connection }) => connection === name),
+    ),
+  );
+}
+
+function planWorker(
+  application: QueueApplication,
+  given: GivenWorkerOptions,
+  name: string,
+  entries: readonly QueueEntry[],
+): WorkerPlan {
   if (!application.settings.connections.includes(name)) {
     throw new QueueConfigurationException(
-      `The worker's connection "${name}" does not exist. Set --connection, QUEUE_CONNECTION_NAME or worker.connection ` +
-        `to one of ${quoted(application.settings.connections)}.`,
+      `The worker's connection "${name}" does not exist. Use one of ${quoted(application.settings.connections)} in ` +
+        '--connection, QUEUE_CONNECTION_NAME or worker.connection, and before the "/" of a queue.',
     );
   }
   const connection = application.connections.get(name);
@@ -46,7 +82,13 @@ export function planWorker(application: QueueApplication, given: GivenWorkerOpti
     .filter(({ definition }) => registry.definitions().includes(definition))
     .map(({ queue }) => queue);
   const listed = [...new Set([...watchedQueues(registry, name, DEFAULT_CONNECTION), ...scheduled])];
-  const queues = given.queues ?? listed;
+  const queues = entries.length === 0 ? listed : entries.map(({ queue }) => queue);
+  const repeated = queues.find((queue, index) => queues.indexOf(queue) !== index);
+  if (repeated !== undefined) {
+    throw new QueueConfigurationException(
+      `The worker lists the queue "${repeated}" of the connection "${name}" twice. Remove one.`,
+    );
+  }
   if (queues.length === 0) {
     throw new QueueConfigurationException(
       `The worker has no queue to watch, because no job of the connection "${name}" is registered. Add ` +
@@ -58,17 +100,31 @@ export function planWorker(application: QueueApplication, given: GivenWorkerOpti
     unwatched: listed.filter((queue) => !queues.includes(queue)),
     options: {
       ...withDefaults(WORKER_OPTIONS, given),
+      ...concurrencyOf(entries, given.concurrency),
       queues,
-      queuesTakeTurns: given.queues === undefined,
+      queuesTakeTurns: entries.length === 0,
       name: workerNameOf(given),
     },
   };
 }
 
+/** Without a total, a queue without a number gets the default concurrency. With one, it may use all of it. */
+function concurrencyOf(entries: readonly QueueEntry[], total: number | undefined) {
+  if (entries.every(({ concurrency }) => concurrency === undefined)) return {};
+  const fallback = total ?? WORKER_OPTIONS.concurrency.default;
+  const concurrencyByQueue = new Map(
+    entries.map(({ queue, concurrency = fallback }) => [queue, concurrency]),
+  );
+  const sum = [...concurrencyByQueue.values()].reduce((a, b) => a + b);
+  return { concurrency: Math.min(total ?? sum, sum), concurrencyByQueue };
+}
+
+/** Workers that share `stopping` stop fetching together. */
 export function buildWorker(
   application: QueueApplication,
   plan: WorkerPlan,
   logger: WorkerLogger,
+  stopping?: AbortController,
 ): QueueWorker {
   const { connection, options, unwatched } = plan;
   const { registry, scopes, listeners, middleware } = application.jobs;
@@ -87,6 +143,7 @@ export function buildWorker(
       middleware,
       telemetry: application.settings.telemetry ?? null,
       logger,
+      stopping,
       ...application.deliveryContext({ joinsTransaction: false }),
     },
     options,

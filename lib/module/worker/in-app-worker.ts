@@ -9,8 +9,9 @@ import {
 } from '@nestjs/common';
 import { ModuleRef, ModulesContainer } from '@nestjs/core';
 import { QueueConfigurationException } from '../../contract/index.js';
+import { describe } from '../../internal/describe.js';
 import { didYouMean } from '../../internal/near-miss.js';
-import { errorText } from '../../queue/index.js';
+import { errorText, type QueueConnection } from '../../queue/index.js';
 import { type QueueWorker, WorkerLog, type WorkerResult } from '../../worker/index.js';
 import { checkOption, type Option } from '../configuration/option.js';
 import type { Environment } from '../configuration/variables.js';
@@ -21,7 +22,7 @@ import {
 } from '../configuration/worker-options.js';
 import { QueueApplication } from '../queue-application.js';
 import type { InAppWorkerOptions } from '../queue-module-options.js';
-import { buildWorker, planWorker, type WorkerPlan } from './build-worker.js';
+import { buildWorker, planWorkers, type WorkerPlan } from './build-worker.js';
 import {
   BEFORE_ALL_OTHERS,
   claimDistance,
@@ -31,29 +32,34 @@ import {
 } from './shutdown-order.js';
 
 /**
- * Runs the worker that the `worker` option asks for. It never ends the process. A worker that cannot continue reports that
- * in the log and in `result`.
+ * Runs the workers that the `worker` option asks for. It never ends the process. A worker that cannot continue reports that
+ * in the log and in `result`, and the others keep running.
  */
 @Injectable()
 export class InAppWorker implements OnApplicationBootstrap, OnModuleDestroy {
   readonly #moduleRef: ModuleRef;
   readonly #logger = new Logger('QueueWorker');
-  #worker: QueueWorker | null = null;
-  #running: Promise<void> | null = null;
+  readonly #runs: { readonly worker: QueueWorker; readonly ended: Promise<void> }[] = [];
+  /** The connections whose workers have not ended, once for each worker. */
+  readonly #served: string[] = [];
   #result: WorkerResult | null = null;
 
   constructor(@Inject(ModuleRef) moduleRef: ModuleRef) {
     this.#moduleRef = moduleRef;
   }
 
-  /** True from the start of the worker until it ends. */
+  /** True from the start of the workers until one ends. */
   get running(): boolean {
-    return this.#worker !== null && this.#result === null;
+    return this.#runs.length > 0 && this.#result === null;
   }
 
-  /** How the worker ended. It is null while the worker runs, or if there is none. */
+  /** How the first worker ended. It is null while all workers run, or if there is none. */
   get result(): WorkerResult | null {
     return this.#result;
+  }
+
+  serves(connection: string): boolean {
+    return this.#served.includes(connection);
   }
 
   onApplicationBootstrap(): void {
@@ -64,32 +70,40 @@ export class InAppWorker implements OnApplicationBootstrap, OnModuleDestroy {
       this.#logger.debug('The in-app worker is not started, because this process is already a worker.');
       return;
     }
-    const plan = planWorker(application, checkInAppOptions(options, process.env));
-    if (!plan.connection.backend.capabilities.delivers) {
-      this.#logger.warn(
-        `No worker is started, because the connection "${plan.connection.name}" runs each job inside its push.`,
-      );
-      return;
-    }
-    this.#worker = buildWorker(application, plan, this.#logger);
-    this.#running = this.#watch(this.#worker, plan);
+    // All are built before any starts, so that a failed boot leaves no worker running.
+    const built = checkInAppOptions(options, process.env)
+      .flatMap((given) => planWorkers(application, given))
+      .filter(({ connection }) => this.#delivers(connection))
+      .map((plan) => ({ plan, worker: buildWorker(application, plan, this.#logger) }));
+    for (const { plan, worker } of built) this.#runs.push({ worker, ended: this.#watch(worker, plan) });
   }
 
   async onModuleDestroy(): Promise<void> {
-    this.#worker?.stop();
-    await this.#running;
+    for (const { worker } of this.#runs) worker.stop();
+    await Promise.all(this.#runs.map(({ ended }) => ended));
+  }
+
+  #delivers({ name, backend }: QueueConnection): boolean {
+    if (backend.capabilities.delivers) return true;
+    this.#logger.warn(
+      `No worker is started, because the connection "${name}" runs each job inside its push.`,
+    );
+    return false;
   }
 
   async #watch(worker: QueueWorker, { connection, options }: WorkerPlan): Promise<void> {
+    this.#served.push(connection.name);
     try {
-      this.#result = await worker.run();
+      const result = await worker.run();
+      this.#result ??= result;
     } catch (error) {
       // The options were validated at boot, so this is an internal error. It must not end the application.
       const reason = errorText(error).message;
-      this.#result = { exitCode: 70, reason, error };
+      this.#result ??= { exitCode: 70, reason, error };
       const log = new WorkerLog(this.#logger, connection.name, options.name);
       log.worker('error', 'worker.not-started', { exitCode: 70, error: reason });
     }
+    this.#served.splice(this.#served.indexOf(connection.name), 1);
   }
 
   #isWorkerProcess(): boolean {
@@ -137,16 +151,32 @@ const IN_APP_OPTIONS: ReadonlyMap<string, Option> = new Map(
 );
 
 /** Validates the options, and merges them over those from the environment. */
-export function checkInAppOptions(options: InAppWorkerOptions, environment: Environment): GivenWorkerOptions {
-  const given: Record<string, unknown> = { ...readWorkerEnvironment(environment) };
+function checkInAppOptions(
+  options: InAppWorkerOptions | readonly InAppWorkerOptions[],
+  environment: Environment,
+): GivenWorkerOptions[] {
+  const defaults = readWorkerEnvironment(environment);
+  if (!Array.isArray(options)) return [checkEntry('worker', options, defaults)];
+  // The same connection and queues cannot be meant for every entry.
+  const shared = { ...defaults, connection: undefined, queues: undefined };
+  return options.map((entry, index) => {
+    if (typeof entry === 'object' && entry !== null) return checkEntry(`worker[${index}]`, entry, shared);
+    throw new QueueConfigurationException(
+      `KinetisQueueModule: worker[${index}] must be an object of worker options, but got ${describe(entry)}.`,
+    );
+  });
+}
+
+function checkEntry(path: string, options: object, defaults: object): GivenWorkerOptions {
+  const given: Record<string, unknown> = { ...defaults };
   for (const [key, value] of Object.entries(options)) {
     const option = IN_APP_OPTIONS.get(key);
     if (option === undefined) {
       throw new QueueConfigurationException(
-        `KinetisQueueModule: worker: unknown option ${key}.${didYouMean(key, IN_APP_OPTIONS.keys())}`,
+        `KinetisQueueModule: ${path}: unknown option ${key}.${didYouMean(key, IN_APP_OPTIONS.keys())}`,
       );
     }
-    if (value !== undefined) given[key] = checkOption(option, `KinetisQueueModule: worker.${key}`, value);
+    if (value !== undefined) given[key] = checkOption(option, `KinetisQueueModule: ${path}.${key}`, value);
   }
   return given;
 }

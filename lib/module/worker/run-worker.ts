@@ -15,8 +15,8 @@ import {
 import { sleep } from '../../internal/time.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
 import {
-  type QueueWorker,
   type WorkerExitCode,
+  WorkerGroup,
   WorkerHealthServer,
   WorkerLog,
   type WorkerResult,
@@ -32,7 +32,7 @@ import {
 } from '../configuration/worker-options.js';
 import { environmentNames } from '../environment-connections.js';
 import { QueueApplication } from '../queue-application.js';
-import { buildWorker, connectionOf, planWorker, workerNameOf } from './build-worker.js';
+import { buildWorker, connectionOf, planWorkers, workerNameOf } from './build-worker.js';
 import { defaultLogger } from './default-logger.js';
 import { countNestSchedules } from './nest-schedules.js';
 import { type ApplicationModule, WorkerDrain, WorkerRootModule } from './shutdown-order.js';
@@ -134,7 +134,7 @@ class WorkerProcess {
   readonly #environment: Environment;
   readonly #logger = new Logger('QueueWorker');
   readonly #log: WorkerLog;
-  #worker: QueueWorker | null = null;
+  #worker: WorkerGroup | null = null;
   #drain: WorkerDrain | null = null;
   #stopped = false;
   #forced = false;
@@ -208,12 +208,16 @@ class WorkerProcess {
 
   async #work(app: INestApplicationContext, drain: WorkerDrain): Promise<WorkerResult> {
     const application = queueApplicationOf(app);
-    const plan = planWorker(application, this.#given);
-    plan.connection.assertDelivers();
-    this.#warnOfUnserved(application, plan.connection);
+    const plans = planWorkers(application, this.#given);
+    const served = plans.map(({ connection }) => connection);
+    for (const connection of served) connection.assertDelivers();
+    this.#warnOfUnserved(application, served);
     this.#warnOfSchedules(app);
-    const worker = buildWorker(application, plan, this.#logger);
-    const health = await this.#listen(worker, plan.connection.backend.leaseSeconds ?? LIVE_WITHIN_SECONDS);
+    const worker = new WorkerGroup((stopping) =>
+      plans.map((plan) => buildWorker(application, plan, this.#logger, stopping)),
+    );
+    const leases = served.map(({ backend }) => backend.leaseSeconds ?? LIVE_WITHIN_SECONDS);
+    const health = await this.#listen(worker, Math.max(...leases));
     try {
       this.#worker = worker;
       const running = worker.run();
@@ -228,15 +232,15 @@ class WorkerProcess {
     }
   }
 
-  /** No other process sees jobs in this one's memory, and this one serves a single connection. */
-  #warnOfUnserved(application: QueueApplication, served: QueueConnection): void {
+  /** No other process sees jobs in this one's memory. */
+  #warnOfUnserved(application: QueueApplication, served: readonly QueueConnection[]): void {
     for (const { name, backend } of application.connections.all()) {
       const { delivers, durable } = backend.capabilities;
-      if (name === served.name || !delivers || durable) continue;
+      if (served.some((each) => each.name === name) || !delivers || durable) continue;
       this.#log.worker('warn', 'worker.unserved-connection', {
         connection: name,
         advice:
-          'This connection keeps its jobs in memory and has no worker here, so they never run. Use a durable backend.',
+          'This connection keeps its jobs in memory and has no worker here, so they never run. Add it to --connection, or use a durable backend.',
       });
     }
   }
@@ -252,7 +256,7 @@ class WorkerProcess {
     });
   }
 
-  async #listen(worker: QueueWorker, leaseSeconds: number): Promise<WorkerHealthServer | null> {
+  async #listen(worker: WorkerGroup, leaseSeconds: number): Promise<WorkerHealthServer | null> {
     const { healthPort } = this.#given;
     if (healthPort === undefined) return null;
     const server = new WorkerHealthServer(worker, { port: healthPort, leaseSeconds });

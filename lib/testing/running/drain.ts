@@ -10,7 +10,7 @@ import {
 import { type EntriesOf, unknownOptions } from '../../internal/options.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import { InAppWorker } from '../../module/worker/in-app-worker.js';
-import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
+import type { QueueConnection } from '../../queue/index.js';
 import { RecordedConnection } from '../recorded/record-queues.js';
 import {
   applicationOf,
@@ -67,7 +67,7 @@ export async function drain(app: ApplicationUnderTest, options: DrainOptions = {
   for (const warning of unknownOptions('drain()', OPTIONS, options)) application.reporter.warn(warning);
   const connections = connectionsOf(application, options.connection);
   for (const connection of connections) {
-    assertNoWorker(app, application, connection);
+    assertNoWorker(app, connection);
     if (delayed) assertBrowsable(connection);
   }
   const drained = connections.map((connection) => ({
@@ -105,13 +105,8 @@ async function runNext(drained: readonly Drained[]): Promise<JobOutcome | null> 
 }
 
 /** Both would take jobs, which would make the test flaky. */
-function assertNoWorker(
-  app: ApplicationUnderTest,
-  { settings }: QueueApplication,
-  { name }: QueueConnection,
-): void {
-  const serves = settings.worker !== undefined && (settings.worker.connection ?? DEFAULT_CONNECTION) === name;
-  if (!serves || !(app.get(InAppWorker, { strict: false }) as InAppWorker).running) return;
+function assertNoWorker(app: ApplicationUnderTest, { name }: QueueConnection): void {
+  if (!(app.get(InAppWorker, { strict: false }) as InAppWorker).serves(name)) return;
   throw new InvalidQueueArgumentException(
     `drain(): an in-app worker already serves the connection "${name}". Use recordQueues(), or leave out the ` +
       "module's `worker` option in this test.",

@@ -13,7 +13,7 @@ import {
 } from '../../events/index.js';
 import type { DeliveryScope, DeliveryScopes, ProviderRef } from '../../jobs/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
-import { planWorker } from '../../module/worker/build-worker.js';
+import { planWorkers, type WorkerPlan } from '../../module/worker/build-worker.js';
 import type { Feature, HeldDelivery, JobStatus, QueueConnection, Verdict } from '../../queue/index.js';
 import { type JobEventListener, QueueWorker } from '../../worker/index.js';
 
@@ -78,14 +78,14 @@ export class ObservedWorker {
 
   constructor(application: QueueApplication, connection: QueueConnection, maxAttempts?: number) {
     const { registry, scopes, listeners, middleware } = application.jobs;
-    const { options } = planWorker(application, {
+    const [{ options }] = planWorkers(application, {
       connection: connection.name,
       queues: ['default'],
       name: 'test',
       // No deploy will come to a test, so a job that cannot be rebuilt fails at once.
       schemaGraceSeconds: 0,
       ...(maxAttempts === undefined ? {} : { maxAttempts }),
-    });
+    }) as [WorkerPlan];
     this.#connection = connection;
     this.#worker = new QueueWorker(
       {
