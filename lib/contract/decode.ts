@@ -109,6 +109,7 @@ function decodeBody(body: Fields, version: number): JobBody {
     ...decodeSchedule(body, version),
     ...decodeCompletion(body, version),
     ...decodeGroup(body, 'body', version),
+    ...decodeDebounce(body, version),
   };
   return withFeatures(decoded, body, 'body');
 }
@@ -146,6 +147,18 @@ function decodeGroup({ group }: Fields, at: string, version: number): { readonly
   if (version < FEATURES_VERSION || group === undefined) return undefined;
   if (!isGroup(group)) throw malformed(`${at}.group`, 'a group name');
   return { group };
+}
+
+function decodeDebounce({ debounce }: Fields, version: number): Pick<JobBody, 'debounce'> | undefined {
+  if (version < FEATURES_VERSION || debounce === undefined) return undefined;
+  const at = 'body.debounce';
+  const fields = record(debounce, at);
+  return {
+    debounce: {
+      key: matching(fields, 'key', SHA256, at),
+      replaces: names(fields['replaces'], `${at}.replaces`),
+    },
+  };
 }
 
 /** Every scheduled job is tracked. Another producer may use a field of this name on a plain job. */

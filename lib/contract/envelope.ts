@@ -15,6 +15,7 @@ export const FEATURE_FIELDS = [
   'undefinedArgs',
   'longDelay',
   'track',
+  'debounce',
   'group',
   'completed',
 ] as const satisfies readonly (keyof JobBody)[];
@@ -138,6 +139,8 @@ export interface JobBody extends StoredArguments {
   readonly maxAttempts: number | null;
   readonly metadata: { readonly [key: string]: string };
   readonly chain: readonly ChainStep[];
+  /** The hash of a debounced job's key, and the ids of that key's unfinished earlier jobs. It is absent on other jobs. */
+  readonly debounce?: { readonly key: string; readonly replaces: readonly string[] } | undefined;
   /** The schedule that pushed the job, and the due time in milliseconds since 1970. It is absent on other jobs. */
   readonly schedule?: { readonly name: string; readonly at: number } | undefined;
   /** The attempt that committed `delivery.complete()`, and its result. The handler of such a job must not run again. */

@@ -65,6 +65,12 @@ export function definitionOfPushed(job: unknown, call: string): JobDefinition {
 /** Applies the defaults and makes the remaining checks, before any telemetry, serialization or I/O. */
 export function checkPush(request: PushRequest, backend: QueueBackend, captured?: Metadata): CheckedPush {
   const { job, definition, options, call } = request;
+  // A debounced push removes the option before it gets here.
+  if (options.debounce !== undefined) {
+    throw new InvalidQueueArgumentException(
+      `${call}: only push() accepts the option debounce. Call push() for each job. Calls at the same time share their requests.`,
+    );
+  }
   const key = options.uniqueKey ?? uniqueKeyOf(job);
   const delaySeconds =
     options.runAt === undefined ? (options.delaySeconds ?? 0) : secondsUntil(options.runAt);

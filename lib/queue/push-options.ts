@@ -7,6 +7,7 @@ import {
   METADATA,
   NAME,
   parseArgument,
+  POSITIVE_SECONDS,
   PRIORITY,
   TRACK,
   type TrackOption,
@@ -14,7 +15,7 @@ import {
 } from '../contract/index.js';
 import { describe } from '../internal/describe.js';
 import { didYouMean } from '../internal/near-miss.js';
-import { type EntriesOf, must } from '../internal/options.js';
+import { type EntriesOf, must, strictOptions } from '../internal/options.js';
 import type { JobInstance } from '../jobs/index.js';
 
 /**
@@ -39,8 +40,24 @@ export interface PushOptions {
   readonly metadata?: Readonly<Record<string, string>>;
   /** Keeps the job's status, progress and result for `queue.job(id)`. Defaults to the job's `track`. */
   readonly track?: TrackOption;
+  /** Combines a burst of pushes into one job with the last arguments. Only `push()` accepts it, and it needs a state store. */
+  readonly debounce?: DebounceOptions;
   /** An open database transaction. The job is stored only if it commits. The backend must support transactions. */
   readonly transaction?: unknown;
+}
+
+/**
+ * The option `debounce` of a push.
+ *
+ * @publicApi
+ */
+export interface DebounceOptions {
+  /** 1 to 255 characters. Pushes to one queue with the same key are combined, whatever their class. */
+  readonly key: string;
+  /** The job runs when its key has had no push for this many seconds. */
+  readonly seconds: number;
+  /** The job runs at the latest this many seconds after the first push, even if pushes go on. There is no limit by default. */
+  readonly maxWaitSeconds?: number;
 }
 
 /**
@@ -49,10 +66,10 @@ export interface PushOptions {
  *
  * @publicApi
  */
-export type PushManyOptions = Omit<PushOptions, 'uniqueKey'>;
+export type PushManyOptions = Omit<PushOptions, 'uniqueKey' | 'debounce'>;
 
 /** A job with its own options, for `pushMany` or `chain`. */
-export interface JobEntry<J extends JobInstance = JobInstance> extends PushOptions {
+export interface JobEntry<J extends JobInstance = JobInstance> extends Omit<PushOptions, 'debounce'> {
   readonly job: J;
 }
 
@@ -92,6 +109,19 @@ const PUSH_OPTIONS = v.object({
   ),
   transaction: v.optional(v.unknown()),
   track: v.optional(TRACK),
+  debounce: v.optional(
+    v.pipe(
+      strictOptions({
+        key: UNIQUE_KEY,
+        seconds: POSITIVE_SECONDS,
+        maxWaitSeconds: v.optional(POSITIVE_SECONDS),
+      } satisfies EntriesOf<DebounceOptions>),
+      v.check(
+        ({ seconds, maxWaitSeconds = seconds }) => maxWaitSeconds >= seconds,
+        'must have a maxWaitSeconds that is at least its seconds.',
+      ),
+    ),
+  ),
 } satisfies EntriesOf<PushOptions>);
 
 const OPTION_NAMES = Object.keys(PUSH_OPTIONS.entries);

@@ -28,6 +28,7 @@ import {
 } from '../contract/index.js';
 import { parseOptions } from '../internal/options.js';
 import { Chains } from './chains.js';
+import { Debouncer } from './debounce/debouncer.js';
 import type { Feature } from './feature.js';
 import { Outbox } from './outbox/outbox.js';
 import { isOutboxQueue } from './outbox/outbox-row.js';
@@ -75,6 +76,7 @@ export class QueueConnection implements ObservedConnection {
   readonly settings: FeatureSettings;
   readonly tracker = new Tracker(this);
   readonly timers: Timers;
+  readonly debouncer: Debouncer;
   readonly #receiver: Receiver;
   #state: StateClient | null = null;
   #outbox: Outbox | null = null;
@@ -94,7 +96,8 @@ export class QueueConnection implements ObservedConnection {
       reporter.warn(`The hook ${hook} threw. Jobs are not affected.`, error),
     );
     const chains = new Chains(this.telemetry);
-    this.features = [...features, this.tracker, chains];
+    this.debouncer = new Debouncer(this);
+    this.features = [...features, this.tracker, this.debouncer, chains];
     const pushHooks = this.features.filter((feature) => 'beforePush' in feature || 'afterPush' in feature);
     this.pusher = new Pusher(this, this.telemetry, pushHooks, captureMetadata);
     this.settler = new Settler(this, chains);

@@ -51,7 +51,9 @@ export class Queue {
     try {
       const definition = definitionOfPushed(job, call);
       const request = { job, definition, options: parsePushOptions(call, options), call };
-      return this.#route(request).pusher.push(request);
+      const { pusher, debouncer } = this.#route(request);
+      const { debounce } = request.options;
+      return debounce === undefined ? pusher.push(request) : debouncer.push(request, debounce);
     } catch (error) {
       return Promise.reject(error);
     }
