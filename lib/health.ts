@@ -1,2 +1,6 @@
-export type { BacklogCheckOptions, ConnectionCheckOptions } from './health/check-options.js';
+export type {
+  BacklogCheckOptions,
+  ConnectionCheckOptions,
+  OutboxCheckOptions,
+} from './health/check-options.js';
 export * from './health/queue-health.indicator.js';

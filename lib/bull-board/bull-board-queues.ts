@@ -58,7 +58,7 @@ export const BOARD_OPTIONS = strictOptions({
 } satisfies EntriesOf<BullBoardOptions>);
 
 /**
- * Returns the `queues` for `createBullBoard()`: the queues of all registered jobs, and those in the `queues` option. No
+ * Returns the `queues` for `createBullBoard()`: the queues of all registered jobs, outboxes, and those in the `queues` option. No
  * backend is read until the dashboard is opened. `@Sensitive()` arguments are redacted, and so are all arguments of a job
  * whose class is not registered.
  *
@@ -84,9 +84,12 @@ export function bullBoardQueues(
     const registered = watchedQueues(registry, connection.name, DEFAULT_CONNECTION);
     const extra = extraQueues.get(connection) ?? [];
     for (const name of extra) parseArgument('bullBoardQueues(): each name in queues', NAME, name);
+    const outboxes = directory
+      .all()
+      .flatMap(({ outbox }) => (outbox?.name === connection.name ? outbox.queue : []));
     const facade = new Queue(connection, directory);
     const schedules = connection.hasStateStore ? new ScheduleList(facade) : null;
-    return [...new Set([...registered, ...extra])].map((name) => {
+    return [...new Set([...registered, ...extra, ...outboxes])].map((name) => {
       const subject = `queue "${name}" of connection "${connection.name}"`;
       const queue = new BoardQueue(name, facade, new BoardGuard(subject, settings.timeoutMs));
       const storeGuard = new BoardGuard(`the state store for ${subject}`, settings.timeoutMs);

@@ -7,7 +7,7 @@ import {
 } from '../contract/index.js';
 import type { OptionTable, Settings } from '../module/configuration/option.js';
 import { exitCodeOf as workerExitCodeOf } from '../module/worker/run-worker.js';
-import type { Queue, QueueConnection } from '../queue/index.js';
+import type { Outbox, Queue, QueueConnection } from '../queue/index.js';
 import type { Terminal } from './terminal.js';
 
 /** 0 is success and 1 is a rejection. The others come from BSD's sysexits: usage, server unavailable and internal error. */
@@ -28,6 +28,8 @@ export interface CommandContext {
       connection: QueueConnection,
       warn?: (message: string) => void,
     ): Promise<QueueConnection | null>;
+    /** Opens the connection that holds the outbox, and returns the outbox or null. */
+    openOutbox(connection: QueueConnection, warn?: (message: string) => void): Promise<Outbox | null>;
     /** Links the connections whose state store is `holder`, which then reports the schema that they need. */
     linkUsersOf(holder: QueueConnection): Promise<void>;
     /** Names the file or the variables that the connections come from. */

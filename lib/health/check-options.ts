@@ -29,12 +29,30 @@ export interface BacklogCheckOptions extends ConnectionCheckOptions {
   readonly maxOldestSeconds?: number;
 }
 
+/**
+ * Options of `outboxCheck()`. `connection` is the one that has the `outbox` option.
+ *
+ * @publicApi
+ */
+export interface OutboxCheckOptions extends ConnectionCheckOptions {
+  /** The maximum number of jobs that may wait for a relay. Defaults to no limit. */
+  readonly maxWaiting?: number;
+  /** The maximum time that a job may wait for a relay, in seconds. Defaults to 60. */
+  readonly maxOldestSeconds?: number;
+}
+
 export const CONNECTION_CHECK = v.object({
   connection: v.optional(must('the name of a connection', v.string()), DEFAULT_CONNECTION),
   timeoutMs: v.optional(positive('milliseconds', LONGEST_TIMER_MS), 1_000),
 } satisfies EntriesOf<ConnectionCheckOptions>);
 
 const LIMIT = v.optional(must('a finite number of 0 or more', v.pipe(v.number(), v.finite(), v.minValue(0))));
+
+export const OUTBOX_CHECK = v.object({
+  ...CONNECTION_CHECK.entries,
+  maxWaiting: LIMIT,
+  maxOldestSeconds: v.optional(LIMIT.wrapped, 60),
+} satisfies EntriesOf<OutboxCheckOptions>);
 
 export const BACKLOG_CHECK = v.pipe(
   v.object({
@@ -48,3 +66,5 @@ export const BACKLOG_CHECK = v.pipe(
     'needs maxWaiting or maxOldestSeconds. Without a limit, the check would always be up.',
   ),
 );
+
+export type BacklogSettings = v.InferOutput<typeof BACKLOG_CHECK>;

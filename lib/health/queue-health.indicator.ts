@@ -1,7 +1,12 @@
 import { Inject, Injectable, Module } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import * as terminus from '@nestjs/terminus';
-import { parseArgument, QueueConfigurationException, type QueueCounts } from '../contract/index.js';
+import {
+  InvalidQueueArgumentException,
+  parseArgument,
+  QueueConfigurationException,
+  type QueueCounts,
+} from '../contract/index.js';
 import { within } from '../internal/deadline.js';
 import { checkPeer, type Peer } from '../internal/peer.js';
 import { InAppWorker } from '../module/worker/in-app-worker.js';
@@ -9,8 +14,11 @@ import { ConnectionDirectory, type QueueConnection, safeError } from '../queue/i
 import {
   BACKLOG_CHECK,
   type BacklogCheckOptions,
+  type BacklogSettings,
   CONNECTION_CHECK,
   type ConnectionCheckOptions,
+  OUTBOX_CHECK,
+  type OutboxCheckOptions,
 } from './check-options.js';
 
 const TERMINUS: Peer = {
@@ -65,12 +73,32 @@ export class QueueHealthIndicator {
     key: Key,
     options: BacklogCheckOptions,
   ): Promise<HealthResult<Key>> {
-    const { connection, queue, timeoutMs, maxWaiting, maxOldestSeconds } = parseArgument(
-      'backlogCheck()',
-      BACKLOG_CHECK,
-      options,
+    const settings = parseArgument('backlogCheck()', BACKLOG_CHECK, options);
+    return this.#checkBacklog(key, this.#connection(settings.connection), settings);
+  }
+
+  /**
+   * Down when jobs wait too long in the outbox of a connection, because no worker relays them or the broker is down. Like
+   * `backlogCheck()`, it includes the job counts and is meant for alerts.
+   */
+  async outboxCheck<const Key extends string>(
+    key: Key,
+    options: OutboxCheckOptions = {},
+  ): Promise<HealthResult<Key>> {
+    const settings = parseArgument('outboxCheck()', OUTBOX_CHECK, options);
+    const { outbox, description } = this.#connection(settings.connection);
+    if (outbox !== null) return this.#checkBacklog(key, outbox, { ...settings, queue: outbox.queue });
+    throw new InvalidQueueArgumentException(
+      `outboxCheck(): ${description} has no outbox. Name the connection that has the \`outbox\` option.`,
     );
-    const checked = this.#connection(connection);
+  }
+
+  async #checkBacklog<Key extends string>(
+    key: Key,
+    checked: Pick<QueueConnection, 'counts'>,
+    options: BacklogSettings,
+  ): Promise<HealthResult<Key>> {
+    const { connection, queue, timeoutMs, maxWaiting, maxOldestSeconds } = options;
     let counts: QueueCounts;
     try {
       counts = await within(timeoutMs, checked.counts(queue));
@@ -139,7 +167,7 @@ function down<Key extends string>(key: Key, details: object): HealthResult<Key> 
 }
 
 /** Describes the limit that the queue exceeds, or returns null. An unknown age counts as too old. */
-function exceededLimit(counts: QueueCounts, options: BacklogCheckOptions): string | null {
+function exceededLimit(counts: QueueCounts, options: BacklogSettings): string | null {
   const { maxWaiting = Infinity, maxOldestSeconds } = options;
   if (counts.ready > maxWaiting) return `More than ${maxWaiting} jobs are waiting.`;
   if (maxOldestSeconds === undefined || counts.ready === 0) return null;

@@ -46,6 +46,11 @@ export interface Feature {
    * the task.
    */
   periodicTask?(signal: AbortSignal): Promise<number | null>;
+  /**
+   * Called once in every worker that has connected. The signal aborts when the worker stops fetching, and a graceful stop
+   * waits for the task as it does for a job. It must not reject.
+   */
+  whileFetching?(signal: AbortSignal): Promise<void>;
 }
 
 /** Bounds how many jobs of one queue a worker holds. A job needs a permit before it is reserved. */

@@ -18,6 +18,7 @@ import {
   type StoredJob,
 } from '../contract/index.js';
 import { oneOf } from '../internal/options.js';
+import { unwrapped } from './outbox/outbox-row.js';
 import type { FailedJobChanges, Removal } from './tracking/tracked-admin.js';
 
 /** The fields of a stored job. Arguments are not redacted. */
@@ -231,7 +232,8 @@ function browsedJobOf(stored: StoredJob): BrowsedJob {
   return { id, queue, state, job: viewOf(stored), body, dueAt };
 }
 
-function viewOf({ queue, header, body }: StoredJob | StoredFailedJob): JobView | null {
+function viewOf(stored: StoredJob | StoredFailedJob): JobView | null {
+  const { queue, header, body } = unwrapped(stored);
   const decoded = decodeItem({ queue, receipt: null, header, body, leaseSeconds: null });
   return decoded.kind === 'job' ? decoded.job : null;
 }

@@ -26,6 +26,7 @@ import { failedJobHook } from './features/failed-job-hook.js';
 import { fireSchedules } from './features/fire-schedules.js';
 import { pausedQueues } from './features/paused-queues.js';
 import { queueConcurrency } from './features/queue-concurrency.js';
+import { relayOutbox } from './features/relay-outbox.js';
 import { FetchLoop, resultOfError } from './fetch/fetch-loop.js';
 import { type FetchContext, QueueOrder } from './fetch/poller.js';
 import { RunLimits } from './fetch/run-limits.js';
@@ -108,6 +109,7 @@ export class QueueWorker {
         crashLimit(options.crashAllowance, backend.capabilities, log),
         failedJobHook(log),
         fireSchedules(connection, log),
+        relayOutbox(connection, options.queues, log),
         pausedQueues(backend, options.queues, log),
       ],
       telemetry: new TelemetryGuard(telemetry, connection.name, (...args) => log.observerFailed(...args)),
@@ -239,6 +241,7 @@ export class QueueWorker {
   }
 
   async #runTask(feature: Feature): Promise<void> {
+    if (feature.whileFetching) void this.#background.track(feature.whileFetching(this.#stopping.signal));
     const { signal } = this.#stopped;
     let failures = 0;
     let waitMs: number | null | undefined;

@@ -89,6 +89,10 @@ export class SqsBackend implements DiagnosingBackend {
     return this.#sender.store(jobs);
   }
 
+  checkJobs(jobs: readonly NewJob[]): Error | null {
+    return this.#sender.check(jobs);
+  }
+
   reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
     return this.#receiver.reserve(queues, limit);
   }

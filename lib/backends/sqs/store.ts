@@ -16,6 +16,10 @@ interface Push {
   readonly index: number;
 }
 
+function pushOf(job: NewJob, index: number): Push {
+  return { queue: job.queue, message: messageOf(job), index };
+}
+
 /** Sends jobs in batches, because SQS bills by the request. */
 export class Sender {
   readonly #queues: SqsQueues;
@@ -40,15 +44,25 @@ export class Sender {
   }
 
   async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
-    const pushes = jobs.map((job, index) => ({ queue: job.queue, message: messageOf(job), index }));
-    try {
-      this.#validate(pushes);
-    } catch (error) {
-      if (!(error instanceof InvalidQueueArgumentException)) throw error;
-      return jobs.map(() => ({ status: 'refused', error }));
-    }
+    const pushes = jobs.map(pushOf);
+    const error = this.#errorOf(pushes);
+    if (error !== null) return jobs.map(() => ({ status: 'refused', error }));
     if (pushes.length > 1) return this.#sendMany(pushes);
     return Promise.all(pushes.map((push) => this.#singles.of(push.queue).add(push)));
+  }
+
+  check(jobs: readonly NewJob[]): Error | null {
+    return this.#errorOf(jobs.map(pushOf));
+  }
+
+  #errorOf(pushes: readonly Push[]): Error | null {
+    try {
+      this.#validate(pushes);
+      return null;
+    } catch (error) {
+      if (error instanceof InvalidQueueArgumentException) return error;
+      throw error;
+    }
   }
 
   /** Throws for a size or queue name that SQS would reject, so that no job of the call is sent. */

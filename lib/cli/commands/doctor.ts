@@ -10,12 +10,13 @@ import {
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { SECONDS } from '../../module/configuration/option.js';
-import type { Queue, QueueConnection } from '../../queue/index.js';
+import { isOutboxQueue, type Queue, type QueueConnection } from '../../queue/index.js';
 import { QueueSchedules } from '../../schedules/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
 import { CONNECTION, queuesOption } from '../options.js';
 import { countQueues, type NamedCounts, waitingJobs } from '../queue-counts.js';
 import { formatAge, formatJobs, formatTable } from '../terminal.js';
+import { checkOutbox } from './doctor-outbox.js';
 
 const MAX_SCHEDULES = 1_000;
 
@@ -67,6 +68,13 @@ export const doctorCommand = command({
     if (queue.connection.hasStateStore && server.exitCode === 0 && store.exitCode === 0) {
       const checking = checkSchedules(queue, waitedSeconds);
       findings.push(...(await checking.catch((error: unknown) => [errorFinding('schedules', error)])));
+    }
+    try {
+      const outbox = await connections.openOutbox(queue.connection, () => undefined);
+      if (outbox !== null)
+        findings.push(...(await checkOutbox(outbox, name, { waitedSeconds, observeSeconds })));
+    } catch (error) {
+      findings.push({ ...errorFinding('outbox', error), topic: 'outbox' });
     }
     terminal.printJson({ connection: name, findings });
     terminal.print(formatTable(findings.flatMap(rowsOf)));
@@ -217,11 +225,15 @@ function backlogFindings(before: NamedCounts, after: QueueCounts): Finding[] {
     after.ready < ready ||
     (after.oldestReadySeconds ?? 0) < (oldestReadySeconds ?? 0);
   if (!isMoving) {
-    const fix = `start a worker for it: node dist/worker --queue=${queue}`;
+    const fix = isOutboxQueue(queue)
+      ? 'start a worker for the connection whose outbox this is'
+      : `start a worker for it: node dist/worker --queue=${queue}`;
     return [finding(topic, 'problem', `${backlog}, and no worker is fetching them`, fix)];
   }
   // If the backend cannot report ages, a queue that moves counts as healthy.
   if (oldestReadySeconds === null) return [];
-  const fix = `add workers for --queue=${queue}, or raise their --concurrency`;
+  const fix = isOutboxQueue(queue)
+    ? 'run doctor for the connection whose outbox this is'
+    : `add workers for --queue=${queue}, or raise their --concurrency`;
   return [finding(topic, 'warning', `${backlog}, and its workers are behind`, fix)];
 }

@@ -52,16 +52,23 @@ export const migrateCommand = command({
   },
 });
 
-/** Returns the selected connection, or its state store if only that has tables. */
+/** Returns the selected connection, or its outbox or state store if only that has tables. */
 async function connectionWithTables({ connections, terminal }: CommandContext): Promise<QueueConnection> {
   const { connection } = await connections.openJobs();
   const { name, backend, stateStoreName } = connection;
-  if (stateStoreName === null || stateStoreName === name) return connection;
-  if (canMigrate(backend)) {
+  const noteStateStore = (): void =>
     terminal.note(
       `The state store of "${name}" is the connection "${stateStoreName}". If that uses SQL, repeat this command with ` +
         `--connection=${stateStoreName}.`,
     );
+  const { outbox } = connection.settings;
+  if (outbox !== undefined && !canMigrate(backend)) {
+    if (![null, name, outbox].includes(stateStoreName)) noteStateStore();
+    return (await connections.openJobs(outbox)).connection;
+  }
+  if (stateStoreName === null || stateStoreName === name) return connection;
+  if (canMigrate(backend)) {
+    noteStateStore();
     return connection;
   }
   const store = await connections.openStateStore(connection);

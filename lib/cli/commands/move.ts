@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { canBrowse, canPause, NAME, type QueueBackend, type QueueCounts } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
-import type { Queue } from '../../queue/index.js';
+import { isOutboxQueue, type Queue } from '../../queue/index.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { Destination } from '../move/destination.js';
 import { moveDelayed, moveReady } from '../move/move-jobs.js';
@@ -38,7 +38,15 @@ export const moveCommand = command({
         `The connections "${from}" and "${to}" store their jobs in the same place. Nothing was changed.`,
       );
     }
-    const rows = await countQueues(source, queues);
+    const counted = await countQueues(source, queues);
+    const rows = counted.filter((row) => !isOutboxQueue(row.queue));
+    if (rows.length < counted.length)
+      terminal.note('An outbox is not moved. The workers of its connection relay it.');
+    if (source.connection.settings.outbox !== undefined) {
+      terminal.note(
+        `Jobs in the outbox of "${from}" are not moved. Keep a worker for it until the outbox is empty.`,
+      );
+    }
     const paused = rows.filter((row) => row.paused).map((row) => row.queue);
     if (paused.length > 0) {
       throw new CommandRefusedException(

@@ -22,6 +22,7 @@ interface Sample {
   readonly atMs: number;
   readonly queues: readonly NamedCounts[];
   readonly total: Counts;
+  readonly outbox?: (NamedCounts & { readonly connection: string }) | undefined;
 }
 
 export const statsCommand = command({
@@ -54,15 +55,23 @@ export const statsCommand = command({
       throw usageError(`--${interval === undefined ? 'rounds' : 'interval'} works only with --watch.`);
     }
     const queue = await connections.openJobs();
+    const source = await connections.openOutbox(queue.connection);
+    const takeSample = async (): Promise<Sample> => ({
+      ...sampleOf(await countQueues(queue, queues)),
+      outbox:
+        source === null
+          ? undefined
+          : { connection: source.name, queue: source.queue, ...(await source.counts()) },
+    });
     if (!watch) {
-      const { queues: rows, total } = sampleOf(await countQueues(queue, queues));
-      terminal.printJson({ connection: queue.name, queues: rows, total });
-      terminal.print(statsTable(rows, total));
+      const { queues: rows, total, outbox } = await takeSample();
+      terminal.printJson({ connection: queue.name, queues: rows, total, outbox });
+      terminal.print(statsTable(rows, total) + outboxLine(outbox));
       return 0;
     }
     let previous: Sample | null = null;
     for (let round = 1; ; round += 1) {
-      const sample = sampleOf(await countQueues(queue, queues));
+      const sample = await takeSample();
       printWithRates(terminal, queue.name, sample, previous);
       previous = sample;
       if (round === rounds || !(await sleep((interval ?? DEFAULT_INTERVAL_SECONDS) * 1_000, stop))) return 0;
@@ -109,9 +118,9 @@ function printWithRates(
   const queues = sample.queues.map((row) => ({ ...row, ...rates(row, earlier.get(row.queue)) }));
   const total = { ...sample.total, ...rates(sample.total, previous?.total) };
   const time = new Date().toISOString();
-  terminal.printJson({ time, connection, queues, total });
+  terminal.printJson({ time, connection, queues, total, outbox: sample.outbox });
   if (terminal.out.isTTY === true && !terminal.isJson) terminal.out.write(CLEAR_SCREEN);
-  terminal.print(`${connection}, ${time}\n\n${statsTable(queues, total)}\n`);
+  terminal.print(`${connection}, ${time}\n\n${statsTable(queues, total)}${outboxLine(sample.outbox)}\n`);
 }
 
 function statsTable(queues: readonly NamedCounts[], total: Counts): string {
@@ -119,6 +128,16 @@ function statsTable(queues: readonly NamedCounts[], total: Counts): string {
   if (hasRates(total)) titles.push('waiting/s', 'failed/s');
   const rows = queues.map((row) => [row.queue, ...cellsOf(row), row.paused ? 'paused' : '']);
   return formatTable([['queue', ...titles, ''], ...rows, ['total', ...cellsOf(total)]], titles);
+}
+
+function outboxLine(outbox: Sample['outbox']): string {
+  if (outbox === undefined) return '';
+  const { connection, ready, delayed, failed, oldestReadySeconds, paused } = outbox;
+  const oldest = oldestReadySeconds === null ? '' : ` (the oldest for ${formatAge(oldestReadySeconds)})`;
+  return (
+    `\n\noutbox on "${connection}": ${formatCount(ready)} waiting${oldest}, ${formatCount(delayed)} delayed, ` +
+    `${formatCount(failed)} failed${paused ? ', paused' : ''}`
+  );
 }
 
 function cellsOf(row: Counts): string[] {

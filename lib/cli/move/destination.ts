@@ -4,18 +4,16 @@ import {
   decodeItem,
   type NewJob,
   type QueueBackend,
-  QueueServerException,
   type ReservedItem,
   ServerRefused,
   type StoredJob,
   type StoreOutcome,
 } from '../../contract/index.js';
+import { isQueued, isRejection, storeEach } from '../../queue/index.js';
 import type { MoveTally, SkipReason } from './move-tally.js';
 
 /** A killed move leaves at most this many jobs in both stores. */
 export const BATCH_SIZE = 100;
-/** The most characters of bodies that one request stores, unless a single job has more. */
-const MAX_REQUEST_LENGTH = 4 * 1_024 * 1_024;
 
 export type StoreResult = 'stored' | 'already-there' | 'unique-key' | 'refused';
 
@@ -54,7 +52,7 @@ export class Destination {
   /** Checks whether an interrupted move has already stored a job. Returns false if that cannot be checked. */
   async has(job: NewJob): Promise<boolean> {
     this.#lookupsLeft -= 1;
-    return this.#lookupsLeft >= 0 && this.#find(job);
+    return this.#lookupsLeft >= 0 && isQueued(this.#backend, job);
   }
 
   /** Removes a stored job again. Returns false if that is not possible, for example because it is running. */
@@ -74,18 +72,10 @@ export class Destination {
   }
 
   async #store(jobs: readonly NewJob[]): Promise<StoreResult[]> {
-    const outcomes = await this.#backend.store(jobs);
-    for (const outcome of outcomes) {
-      if (!('error' in outcome)) continue;
-      if (outcome.status === 'unknown' || outcome.error instanceof QueueServerException) throw outcome.error;
-    }
+    const outcomes = await storeEach(this.#backend, jobs);
+    for (const outcome of outcomes) if ('error' in outcome && !isRejection(outcome)) throw outcome.error;
     const results: StoreResult[] = [];
-    for (const [index, job] of jobs.entries()) {
-      const outcome = outcomes[index];
-      // A backend may reject a whole batch because of one job, so each rejected job is tried alone.
-      if (outcome?.status === 'refused' && jobs.length > 1) results.push(...(await this.#store([job])));
-      else results.push(await this.#resultOf(job, outcome));
-    }
+    for (const [index, job] of jobs.entries()) results.push(await this.#resultOf(job, outcomes[index]));
     return results;
   }
 
@@ -93,25 +83,6 @@ export class Destination {
     if (outcome?.status === 'applied') return 'stored';
     if (outcome?.status !== 'duplicate') return 'refused';
     // The unique key may be held by this very job, if an interrupted move stored it.
-    return (await this.#find(job)) ? 'already-there' : 'unique-key';
+    return (await isQueued(this.#backend, job)) ? 'already-there' : 'unique-key';
   }
-
-  async #find({ queue, id }: NewJob): Promise<boolean> {
-    return canBrowse(this.#backend) && (await this.#backend.findJob(queue, id)) !== null;
-  }
-}
-
-/** Splits jobs into groups that each fit into one request. */
-export function splitBySize(jobs: Iterable<NewJob>): NewJob[][] {
-  const groups: NewJob[][] = [];
-  let room = -1;
-  for (const job of jobs) {
-    if (job.body.length > room) {
-      groups.push([]);
-      room = MAX_REQUEST_LENGTH;
-    }
-    groups.at(-1)?.push(job);
-    room -= job.body.length;
-  }
-  return groups;
 }

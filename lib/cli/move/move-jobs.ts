@@ -6,16 +6,14 @@ import type {
   ReservedItem,
   Settlement,
 } from '../../contract/index.js';
-import { sleep } from '../../internal/time.js';
-import { BATCH_SIZE, type Destination, splitBySize, type StoreResult } from './destination.js';
+import { requeueOf, settleAll, splitBySize } from '../../queue/index.js';
+import { BATCH_SIZE, type Destination, type StoreResult } from './destination.js';
 import type { MoveTally, SkipReason } from './move-tally.js';
 
 /** A move stops when it holds this many jobs that cannot be moved. */
 const MAX_HELD = 1_000;
 /** On a backend whose fetch can miss jobs, a queue counts as empty after this many empty fetches in a row. */
 const EMPTY_FETCHES = 3;
-const SETTLE_ATTEMPTS = 4;
-const SETTLE_RETRY_MS = 250;
 
 interface Move {
   readonly tally: MoveTally;
@@ -101,14 +99,8 @@ export async function moveReady(
       onBatch();
     }
   } finally {
-    const releases = [...held].map((receipt): Settlement => ({
-      operation: 'release',
-      receipt,
-      changes: {},
-      delaySeconds: 0,
-    }));
     // If the release fails, the jobs return when their leases expire.
-    await settle(from, releases).catch(() => undefined);
+    await settleAll(from, [...held].map(requeueOf)).catch(() => undefined);
   }
 }
 
@@ -129,7 +121,7 @@ async function moveBatch(
       } else tally.skip(result);
     }
     for (const { receipt } of acks) held.delete(receipt);
-    tally.mayRunTwice += await settle(from, acks);
+    tally.mayRunTwice += await settleAll(from, acks);
   };
   const alreadyThere: NewJob[] = [];
   const toStore: NewJob[] = [];
@@ -148,15 +140,4 @@ async function moveBatch(
     alreadyThere.map(() => 'already-there'),
   );
   for (const group of splitBySize(toStore)) await finish(group, await to.store(group));
-}
-
-/** Retries the settlements that the server rejected. Returns how many are not known to be applied. */
-async function settle(from: QueueBackend, settlements: readonly Settlement[], attempt = 1): Promise<number> {
-  if (settlements.length === 0) return 0;
-  const outcomes = await from.settle(settlements);
-  const notApplied = outcomes.filter(({ status }) => status !== 'applied').length;
-  const rejected = settlements.filter((_, index) => outcomes[index]?.status === 'refused');
-  if (rejected.length === 0 || attempt === SETTLE_ATTEMPTS) return notApplied;
-  await sleep(SETTLE_RETRY_MS);
-  return notApplied - rejected.length + (await settle(from, rejected, attempt + 1));
 }

@@ -10,7 +10,7 @@ import {
 import { type EntriesOf, unknownOptions } from '../../internal/options.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import { InAppWorker } from '../../module/worker/in-app-worker.js';
-import type { QueueConnection } from '../../queue/index.js';
+import { type QueueConnection, Relay } from '../../queue/index.js';
 import { RecordedConnection } from '../recorded/record-queues.js';
 import {
   applicationOf,
@@ -97,11 +97,24 @@ function connectionsOf(
 
 async function runNext(drained: readonly Drained[]): Promise<JobOutcome | null> {
   for (const { connection, worker } of drained) {
+    await relayOutbox(connection);
     const queue = await readyQueue(connection);
     const outcome = queue === null ? null : await worker.next(queue);
     if (outcome !== null) return outcome;
   }
   return null;
+}
+
+/** Does what a worker's relay would do, and throws the error of a job that it could not relay. */
+async function relayOutbox(connection: QueueConnection): Promise<void> {
+  if (connection.outbox === null) return;
+  const errors: unknown[] = [];
+  await new Relay(connection, connection.outbox, {
+    succeeded: () => undefined,
+    failed: (_, error) => errors.push(error),
+    rejected: (_, __, error) => errors.push(error),
+  }).flush();
+  if (errors.length > 0) throw errors[0];
 }
 
 /** Both would take jobs, which would make the test flaky. */

@@ -33,6 +33,9 @@ const JOB_MESSAGES = {
 
 const WORKER_MESSAGES = {
   'job.malformed': 'A message could not be decoded',
+  'outbox.failing': 'Jobs cannot be relayed, so they stay in the outbox',
+  'outbox.restored': 'Jobs are relayed from the outbox again',
+  'outbox.rejected': 'A job could not be relayed and failed permanently',
   'schedule.fired': 'A schedule pushed its job',
   'schedule.skipped': 'A schedule skipped a due time',
   'schedule.failed': 'A schedule could not push its job',

@@ -1,0 +1,52 @@
+import type { Finding } from '../../contract/index.js';
+import { sleep } from '../../internal/time.js';
+import type { Outbox } from '../../queue/index.js';
+import { formatAge, formatJobs } from '../terminal.js';
+
+/** Finds an outbox that nothing relays, and jobs that its target rejected. `target` is the name of that connection. */
+export async function checkOutbox(
+  outbox: Outbox,
+  target: string,
+  { waitedSeconds, observeSeconds }: { readonly waitedSeconds: number; readonly observeSeconds: number },
+): Promise<Finding[]> {
+  const { name, queue, backend } = outbox;
+  const flags = `--connection=${name} --queue=${queue}`;
+  const findings: Finding[] = [];
+  const add = (level: Finding['level'], message: string, mend: string | null = null): void =>
+    void findings.push({ topic: 'outbox', level, message, mend });
+  await backend.connect();
+  const { ready, failed, oldestReadySeconds, paused } = await outbox.counts();
+  const backlog = `has ${formatJobs(ready)} waiting`;
+  if (paused) {
+    add('warning', `is paused, and ${backlog}`, `to resume it, run npx kinetis-queue resume ${flags}`);
+  } else if (oldestReadySeconds !== null && oldestReadySeconds >= waitedSeconds) {
+    const late = `${backlog}, the oldest for ${formatAge(oldestReadySeconds)}`;
+    if (await isRelayed(outbox, observeSeconds)) {
+      const fix = `look for outbox.failing in the logs of the workers of "${target}"`;
+      add('warning', `${late}, because its relays are failing or behind`, fix);
+    } else {
+      const fix = `start a worker that has the outbox option: node dist/worker --connection=${target}`;
+      add('problem', `${late}, and no worker is relaying them`, fix);
+    }
+  }
+  if (failed)
+    add(
+      'warning',
+      `has ${formatJobs(failed)} that "${target}" rejected`,
+      `npx kinetis-queue failed list ${flags}`,
+    );
+  if (findings.length === 0) add('ok', `is ready on the connection "${name}", and ${backlog}`);
+  return findings;
+}
+
+/** Relays do not register anywhere, but each try changes the first row, even if it fails. */
+async function isRelayed({ backend, queue }: Outbox, observeSeconds: number): Promise<boolean> {
+  const firstRow = async (): Promise<string> => {
+    const [row] = (await backend.listJobs({ queue, state: 'ready', limit: 1 })).jobs;
+    return `${row?.id} ${String(row?.header?.serial)}`;
+  };
+  const before = await firstRow();
+  if ((await backend.count(queue)).reserved) return true;
+  await sleep(observeSeconds * 1_000);
+  return (await firstRow()) !== before;
+}
