@@ -1,6 +1,7 @@
 import * as v from 'valibot';
-import { BOOLEAN, type EntriesOf, integer, must, strictOptions } from '../internal/options.js';
-import { NAME, POSITIVE_SECONDS } from './checks.js';
+import { describe } from '../internal/describe.js';
+import { BOOLEAN, type EntriesOf, integer, must, type Schema, strictOptions } from '../internal/options.js';
+import { isName, POSITIVE_SECONDS } from './checks.js';
 import type { QueueBackend } from './queue-backend.js';
 
 /**
@@ -12,14 +13,14 @@ export interface RateLimit {
   readonly max: number;
   readonly perSeconds: number;
   /** How many jobs may start at once after an idle time. Defaults to one job plus those of a tenth of a second. */
-  readonly burst?: number;
+  readonly burst?: number | undefined;
 }
 
 /** The limits of each group of a queue. They do not apply to jobs without a group. */
 export interface GroupLimits {
   /** How many jobs of one group may run at a time, across all workers. There is no limit by default. */
-  readonly concurrency?: number;
-  readonly rate?: RateLimit;
+  readonly concurrency?: number | undefined;
+  readonly rate?: RateLimit | undefined;
   /**
    * A job that has started holds its group until it succeeds or fails permanently, also while it waits for a retry. It
    * needs `concurrency: 1`. Defaults to false.
@@ -34,13 +35,20 @@ export interface GroupLimits {
  */
 export interface QueueLimits {
   /** How many jobs may run at a time. There is no limit by default. */
-  readonly concurrency?: number;
-  readonly rate?: RateLimit;
+  readonly concurrency?: number | undefined;
+  readonly rate?: RateLimit | undefined;
   /** RabbitMQ and SQS do not support it. */
-  readonly perGroup?: GroupLimits;
+  readonly perGroup?: GroupLimits | undefined;
+}
+
+/** The entries of a `Map` or an array would be ignored, and the queue would run without its limits. */
+function plainObject(expected: string): Schema<Record<string, unknown>> {
+  const isPlain = (value: unknown): boolean => Object.prototype.toString.call(value) === '[object Object]';
+  return must(expected, v.custom<Record<string, unknown>>(isPlain));
 }
 
 const RATE = v.pipe(
+  plainObject('an object such as { max: 100, perSeconds: 1 }'),
   strictOptions({
     max: integer(1),
     perSeconds: POSITIVE_SECONDS,
@@ -52,6 +60,7 @@ const RATE = v.pipe(
 );
 
 const GROUP_LIMITS = v.pipe(
+  plainObject('an object such as { concurrency: 1 }'),
   strictOptions({
     concurrency: v.optional(integer(1)),
     rate: v.optional(RATE),
@@ -63,17 +72,27 @@ const GROUP_LIMITS = v.pipe(
   ),
 );
 
-const QUEUE_LIMITS = strictOptions({
-  concurrency: v.optional(integer(1)),
-  rate: v.optional(RATE),
-  perGroup: v.optional(GROUP_LIMITS),
-} satisfies EntriesOf<QueueLimits>);
+const QUEUE_LIMITS = v.pipe(
+  plainObject('an object such as { concurrency: 10 }'),
+  strictOptions({
+    concurrency: v.optional(integer(1)),
+    rate: v.optional(RATE),
+    perGroup: v.optional(GROUP_LIMITS),
+  } satisfies EntriesOf<QueueLimits>),
+);
 
-/** The option `limits`, by queue name. */
-export const LIMITS = v.record(
-  NAME as v.GenericSchema<string>,
-  QUEUE_LIMITS,
-  'must be an object that has the limits of each queue by name.',
+/** The option `limits`, by queue name. `v.record()` would skip a queue named `constructor`, so a `Map` is validated. */
+export const LIMITS: Schema<Readonly<Record<string, LimitSettings>>> = v.pipe(
+  plainObject('a plain object that has the limits of each queue by name'),
+  v.check(
+    (limits) => Object.keys(limits).every(isName),
+    ({ input }) =>
+      'must have queue names of 1 to 80 letters, digits, "_" or "-" as its keys, but got ' +
+      `${describe(Object.keys(input).find((key) => !isName(key)))}.`,
+  ),
+  v.transform((limits) => new Map<unknown, unknown>(Object.entries(limits))),
+  v.map(v.string(), QUEUE_LIMITS),
+  v.transform((limits) => Object.fromEntries(limits)),
 );
 
 /** `RateLimit` with its default. */
@@ -98,11 +117,18 @@ export function isGroup(value: unknown): value is string {
   );
 }
 
-/** The name of a group. It is case sensitive, and appears in `stats` and in metrics. */
-export const GROUP = must(
-  `a string of 1 to ${MAX_GROUP_LENGTH} characters without control characters`,
-  v.custom<string>(isGroup),
-  { secret: true },
+/** The name of a group, or null for none. It is case sensitive, and appears in `stats` and in telemetry. */
+export type GroupName = string | number | bigint | null;
+
+/** Converts a `GroupName` to the string that is stored. */
+export const GROUP: Schema<string | null> = v.pipe(
+  v.unknown(),
+  v.transform((name) => (typeof name === 'bigint' || Number.isFinite(name) ? String(name) : name)),
+  must(
+    `a string of 1 to ${MAX_GROUP_LENGTH} characters without control characters, a number, or null`,
+    v.custom<string | null>((name) => name === null || isGroup(name)),
+    { secret: true },
+  ),
 );
 
 // Rates use the generic cell rate algorithm. Its whole state is `fullAt`, the time at which the whole burst is available
@@ -167,7 +193,10 @@ export interface LimitStatus {
  * - Every other method treats a grouped job like any job of its queue. A failed job may lose its group, and is then
  *   regrouped after its retry (see `ReturnSettlement.group`).
  */
-export interface GroupingBackend extends QueueBackend {
+export interface GroupingBackend extends QueueBackend, Limiter {}
+
+/** Pauses and reports the limits of queues. */
+export interface Limiter {
   /**
    * Reserves nothing from the group for `seconds`, or from the whole queue if `group` is null. It never shortens an earlier
    * pause. A whole queue is paused only for the connections that list it in `limits`.

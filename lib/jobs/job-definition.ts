@@ -1,5 +1,11 @@
 import 'reflect-metadata';
-import { JobDeclarationException, parseArgument, type TrackOption, UNIQUE_KEY } from '../contract/index.js';
+import {
+  GROUP,
+  JobDeclarationException,
+  parseArgument,
+  type TrackOption,
+  UNIQUE_KEY,
+} from '../contract/index.js';
 import { describeType } from '../internal/describe.js';
 import type { ArgumentPlan } from './arguments/argument-plan.js';
 import type { Backoff, SharedJobSettings } from './job-options.js';
@@ -36,6 +42,8 @@ export interface JobDefinition {
   readonly timeoutSeconds: number | null;
   /** It is undefined if the connection decides. */
   readonly track?: TrackOption | undefined;
+  /** Its result has not been validated. */
+  readonly group?: ((job: JobInstance) => unknown) | undefined;
   readonly args: readonly ArgumentPlan[];
   readonly inject: readonly unknown[] | null;
   /** It is null if the class has no `@OnJobFailed()` method. */
@@ -60,6 +68,7 @@ export function defineJob(
     leaseSeconds: settings.leaseSeconds ?? null,
     timeoutSeconds: settings.timeoutSeconds ?? null,
     track: settings.track,
+    group: settings.group,
   });
   Reflect.defineMetadata(DEFINITION, definition, fields.target);
   return definition;
@@ -103,4 +112,10 @@ export function uniqueKeyOf(job: JobInstance): string | null {
   if (typeof method !== 'function') return null;
   const key: unknown = Reflect.apply(method, job, []);
   return parseArgument(`${jobDefinitionOf(job).target.name}.uniqueKey()`, UNIQUE_KEY, key);
+}
+
+/** Returns the result of the job's `group` function, or null if it has none. Throws if the result is invalid. */
+export function groupOf({ name, group }: JobDefinition, job: JobInstance): string | null {
+  if (group === undefined) return null;
+  return parseArgument(`The result of the group function of ${name}`, GROUP, group(job) ?? null);
 }

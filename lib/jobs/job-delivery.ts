@@ -1,4 +1,4 @@
-import type { QueuedJob } from '../contract/index.js';
+import { InvalidQueueArgumentException, type QueuedJob } from '../contract/index.js';
 
 /**
  * Options of `JobDelivery.complete()`.
@@ -24,6 +24,8 @@ export interface JobDeliveryFields {
   complete?(options: CompleteOptions): Promise<void>;
   /** Stores the progress of a tracked job. */
   readonly onProgress?: ((value: unknown) => Promise<void>) | undefined;
+  /** Pauses a group of the job's queue, or the whole queue if `group` is null. `call` begins an error message. */
+  pauseFor?(call: string, group: string | null, seconds: number): Promise<void>;
 }
 
 /**
@@ -65,6 +67,11 @@ export class JobDelivery {
   /** When the job was pushed, by the producer's clock. */
   get pushedAt(): Date {
     return (this.#pushedAt ??= this.#fields.job.pushedAt);
+  }
+
+  /** The job's group, or null. */
+  get group(): string | null {
+    return this.#fields.job.body.group ?? null;
   }
 
   /** The name of the schedule that pushed the job, or null. */
@@ -113,6 +120,30 @@ export class JobDelivery {
    */
   async complete(options: CompleteOptions): Promise<void> {
     await this.#fields.complete?.(options);
+  }
+
+  /**
+   * Stops all workers from starting jobs of this job's group for `seconds`, as after a 429 response. It never shortens an
+   * earlier pause. This job keeps running, so throw `DeferJobException` to run it again after the pause.
+   *
+   * @throws InvalidQueueArgumentException if the job has no group, or `seconds` is invalid
+   */
+  async pauseGroup(options: { readonly seconds: number }): Promise<void> {
+    if (this.group === null) {
+      throw new InvalidQueueArgumentException(
+        `pauseGroup(): this ${this.name} job has no group. Give it one with @Job({ group }), or use pauseQueue().`,
+      );
+    }
+    await this.#fields.pauseFor?.('pauseGroup()', this.group, options.seconds);
+  }
+
+  /**
+   * Like `pauseGroup()`, for all jobs of the queue.
+   *
+   * @throws InvalidQueueArgumentException if the connection's `limits` do not list the queue, or `seconds` is invalid
+   */
+  async pauseQueue(options: { readonly seconds: number }): Promise<void> {
+    await this.#fields.pauseFor?.('pauseQueue()', null, options.seconds);
   }
 
   /**

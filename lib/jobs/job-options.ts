@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import {
+  type GroupName,
   JobDeclarationException,
   MAX_ATTEMPTS,
   NAME,
@@ -59,6 +60,12 @@ export interface JobOptions {
   readonly timeoutSeconds?: number;
   /** Keeps the job's status, progress and result for `queue.job(id)`. Defaults to the connection's `track`. */
   readonly track?: TrackOption;
+  /**
+   * Returns the group of a job when it is pushed, such as its tenant, or null or undefined for none. The groups of a queue
+   * take turns, and `limits.<queue>.perGroup` applies to each. RabbitMQ and SQS do not support groups.
+   */
+  // oxlint-disable-next-line typescript/no-explicit-any -- the job's class is known only where the decorator is applied
+  readonly group?: (job: any) => GroupName | undefined;
   /** The properties that hold the constructor's arguments, in order. By default they are read from its source. */
   readonly args?: readonly string[];
   /** The injection tokens for the parameters of `handle()`, in order. Defaults to the parameters' emitted types. */
@@ -121,6 +128,7 @@ export const SHARED_JOB_OPTIONS = {
   leaseSeconds: v.optional(POSITIVE_SECONDS),
   timeoutSeconds: v.optional(POSITIVE_SECONDS),
   track: v.optional(TRACK),
+  group: v.optional(must('a function such as (job) => job.tenantId', v.function(), { secret: true })),
 } satisfies EntriesOf<SharedJobOptions>;
 
 export type SharedJobSettings = v.InferOutput<v.ObjectSchema<typeof SHARED_JOB_OPTIONS, undefined>>;

@@ -93,6 +93,7 @@ function assertInstanceMethod(
 /** `unknown` if the options match the class, and otherwise a `DeclarationMismatch`. */
 type JobCheck<C extends JobClass, O> = KnownOptions<O, JobOptions, '@Job()'> &
   BackoffCheck<C, O> &
+  GroupCheck<C, O> &
   InjectCheck<C, O>;
 
 export type KnownOptions<O, Options, Decorator extends string> = [Exclude<keyof O, keyof Options>] extends [
@@ -108,6 +109,12 @@ type BackoffCheck<C extends JobClass, O> = O extends {
   ? InstanceType<C> extends J
     ? unknown
     : DeclarationMismatch<'the job that the backoff expects is another class'>
+  : unknown;
+
+type GroupCheck<C extends JobClass, O> = O extends { readonly group: (job: infer J) => unknown }
+  ? InstanceType<C> extends J
+    ? unknown
+    : DeclarationMismatch<'the job that the group function expects is another class'>
   : unknown;
 
 type InjectCheck<C extends JobClass, O> = O extends {

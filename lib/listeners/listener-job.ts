@@ -44,6 +44,7 @@ export function defineListenerJob(
   settings: ListenerSettings,
 ): JobDefinition {
   const parameters = listener.parameters.filter((parameter) => parameter !== 'event');
+  const valuesOf = (job: object): unknown[] => parameters.map(({ name }): unknown => Reflect.get(job, name));
   const target = class {
     constructor(
       readonly event: string,
@@ -53,8 +54,7 @@ export function defineListenerJob(
     }
 
     handle(provider: object, delivery: JobDelivery): unknown {
-      const values = parameters.map(({ name }): unknown => Reflect.get(this, name));
-      return callListener(provider, listener, values, new QueuedEvent(this.event, delivery));
+      return callListener(provider, listener, valuesOf(this), new QueuedEvent(this.event, delivery));
     }
   };
   Object.defineProperty(target, 'name', { value: id });
@@ -70,7 +70,11 @@ export function defineListenerJob(
     planArgument({ ...event, job: id, codec: stringCodec, advice: 'Emit an event whose name is a string.' }),
     ...parameters.map((parameter, index) => planValue(id, parameter, index + 1, settings.sensitive)),
   ];
-  return defineJob(settings, { target, name: id, explicitName: true, args, inject: null, onFailed: null });
+  const group = settings.group && ((job: unknown) => settings.group?.(...valuesOf(job as object)));
+  return defineJob(
+    { ...settings, group },
+    { target, name: id, explicitName: true, args, inject: null, onFailed: null },
+  );
 }
 
 /** Every value is optional. For a missing one, the listener gets undefined, as it would inside `emit()`. */

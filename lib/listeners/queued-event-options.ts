@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { DELAY_SECONDS, JobDeclarationException } from '../contract/index.js';
+import { DELAY_SECONDS, type GroupName, JobDeclarationException } from '../contract/index.js';
 import { BOOLEAN, type EntriesOf, must, parseOptions } from '../internal/options.js';
 import {
   type ArgDeclaration,
@@ -27,6 +27,9 @@ export type EventValueType = ArgDeclaration | EventClass | null;
 export interface QueuedEventOptions extends SharedJobOptions {
   /** The name under which the listener's jobs are stored. Defaults to `Class.method`, which a minifier changes. */
   readonly id?: string;
+  /** Returns the group of an event's job, or null or undefined for none. It gets the emitted values. */
+  // oxlint-disable-next-line typescript/no-explicit-any -- `unknown[]` would reject every typed function
+  readonly group?: (...values: any[]) => GroupName | undefined;
   /** How many seconds each job waits before it runs. Defaults to 0. */
   readonly delaySeconds?: number;
   /** Runs the listener inside `emit()` instead of pushing a job. Defaults to false. */

@@ -14,6 +14,7 @@ import {
   type QueueTelemetry,
   type StopObserving,
 } from '../contract/index.js';
+import { didYouMean } from '../internal/near-miss.js';
 import { type JobDefinition, type JobMiddleware, JobRegistry, type ProviderRef } from '../jobs/index.js';
 import { checkNest, discoverJobs, NestDeliveryScopes } from '../jobs/scope/index.js';
 import {
@@ -88,6 +89,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
     await checkNest(this.#modules, this.#moduleRef);
     this.#jobs ??= this.#discover();
     this.#assertStateStores();
+    this.#warnOfMisspelledLimits();
     for (const schedule of this.#schedules) await schedule.check(this.connections.get(schedule.connection));
     this.#logEnvironment();
   }
@@ -184,6 +186,22 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
       if (!track) continue;
       const connection = this.connections.get(declared ?? DEFAULT_CONNECTION);
       if (connection.backend.capabilities.delivers) connection.state(`The tracked job ${name}`);
+    }
+  }
+
+  /** A push can name any queue, and another application can have its jobs, so only a near miss is reported. */
+  #warnOfMisspelledLimits(): void {
+    const used = this.jobs.registry.definitions().map(({ queue }) => queue);
+    for (const { settings, description } of this.connections.all()) {
+      const listed = Object.keys(settings.limits);
+      const unlimited = used.filter((queue) => !listed.includes(queue));
+      for (const queue of listed.filter((each) => !used.includes(each))) {
+        const advice = didYouMean(queue, unlimited);
+        if (advice !== '')
+          this.#logger.warn(
+            `The limits of ${description} list the queue "${queue}", which no job declares.${advice}`,
+          );
+      }
     }
   }
 

@@ -51,6 +51,7 @@ function encodeStep(push: CheckedPush): ChainStep {
     metadata: { ...push.options.metadata },
     longDelay: push.hasLongDelay || undefined,
     track: push.track,
+    group: push.group,
   };
 }
 
@@ -83,7 +84,7 @@ export class Chains implements Feature {
     );
     let hasEnded = false;
     return {
-      jobs: [{ id, queue, ...envelope, delaySeconds }],
+      jobs: [{ id, queue, ...envelope, delaySeconds, group: step.group }],
       end(error, status = 'unknown') {
         if (hasEnded) return;
         hasEnded = true;

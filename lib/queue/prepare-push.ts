@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import {
   type ChainStep,
   encodeEnvelope,
+  hasGroups,
   InvalidQueueArgumentException,
   JobDeclarationException,
   MAX_BODY_BYTES,
@@ -15,6 +16,7 @@ import {
 import { randomText } from '../internal/random.js';
 import {
   encodeArguments,
+  groupOf,
   type JobDefinition,
   jobDefinitionOf,
   type JobInstance,
@@ -50,6 +52,7 @@ export interface CheckedPush extends PushRequest {
   readonly uniqueKey: string | null;
   readonly metadata: Metadata;
   readonly track: Tracking | undefined;
+  readonly group: string | undefined;
 }
 
 /** Throws `InvalidQueueArgumentException` if the value is not a job. */
@@ -89,6 +92,7 @@ export function checkPush(request: PushRequest, backend: QueueBackend, captured?
     uniqueKey: key === null ? null : hashUniqueKey(key),
     metadata: mergeMetadata(call, captured, options.metadata),
     track: trackingOf(options, definition, backend),
+    group: (options.group === undefined ? groupOf(definition, job) : options.group)?.toString(),
   };
   assertSupported(push, backend);
   return push;
@@ -127,6 +131,8 @@ function assertSupported(push: CheckedPush, backend: QueueBackend): void {
   if (push.priority !== 0 && capabilities.priorityLevels === 'none')
     throw unsupported('priority', whyNot?.priority);
   if (push.uniqueKey !== null && !capabilities.unique) throw unsupported('uniqueKey');
+  if (push.group !== undefined && !hasGroups(backend))
+    throw unsupported('group', 'The SQL, Redis and memory backends have groups.');
 }
 
 /** Serializes a push, with the later steps of its chain. Throws `UnserializableJobException`. */
@@ -144,6 +150,7 @@ export function encodePush(push: CheckedPush, span: PushSpan | null, chain: Chai
       metadata: span === null ? push.metadata : { ...carrierOf(span), ...push.metadata },
       chain,
       track: push.track,
+      group: push.group,
     },
     { leaseSeconds: definition.leaseSeconds, priority: push.priority, uniqueKey: push.uniqueKey },
   );
@@ -154,7 +161,7 @@ export function encodePush(push: CheckedPush, span: PushSpan | null, chain: Chai
         `limit is ${MAX_BODY_BYTES}. Store large data elsewhere and pass a reference.`,
     );
   }
-  return { id: push.id, queue: push.queue, delaySeconds: push.delaySeconds, header, body };
+  return { id: push.id, queue: push.queue, delaySeconds: push.delaySeconds, header, body, group: push.group };
 }
 
 /** Only the hash of a unique key is stored, because it has a fixed length and reveals no application data. */

@@ -2,6 +2,8 @@ import { isDate } from 'node:util/types';
 import * as v from 'valibot';
 import {
   DELAY_SECONDS,
+  GROUP,
+  type GroupName,
   InvalidQueueArgumentException,
   MAX_ATTEMPTS,
   METADATA,
@@ -42,6 +44,8 @@ export interface PushOptions {
   readonly track?: TrackOption;
   /** Combines a burst of pushes into one job with the last arguments. Only `push()` accepts it, and it needs a state store. */
   readonly debounce?: DebounceOptions;
+  /** The job's group, such as its tenant. Null means none. Defaults to the result of the job's `group` function. */
+  readonly group?: GroupName;
   /** An open database transaction. The job is stored only if it commits. The backend must support transactions. */
   readonly transaction?: unknown;
 }
@@ -122,6 +126,7 @@ const PUSH_OPTIONS = v.object({
       ),
     ),
   ),
+  group: v.optional(GROUP),
 } satisfies EntriesOf<PushOptions>);
 
 const OPTION_NAMES = Object.keys(PUSH_OPTIONS.entries);

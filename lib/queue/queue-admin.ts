@@ -4,6 +4,8 @@ import {
   type ClearingBackend,
   isClearing,
   keepsFailedJobs,
+  LIMIT,
+  type LimitStatus,
   NAME,
   parseArgument,
   type PausingBackend,
@@ -64,6 +66,12 @@ export class QueueAdmin {
   async resume(queue: string): Promise<void> {
     parseArgument('resume(): queue', NAME, queue);
     await this.#pausing('resume()').resumeQueue(queue);
+  }
+
+  /** Returns the limits of a queue, the one that holds it back, and its largest groups. `groups` defaults to 10. */
+  async limits(queue: string, { groups = 10 }: { readonly groups?: number } = {}): Promise<LimitStatus> {
+    parseArgument('limits(): queue', NAME, queue);
+    return this.#connection.limits.status(queue, parseArgument('limits(): groups', LIMIT, groups));
   }
 
   #pausing(call: string): PausingBackend {

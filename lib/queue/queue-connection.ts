@@ -30,6 +30,7 @@ import { parseOptions } from '../internal/options.js';
 import { Chains } from './chains.js';
 import { Debouncer } from './debounce/debouncer.js';
 import type { Feature } from './feature.js';
+import { ConnectionLimits } from './limits.js';
 import { Outbox } from './outbox/outbox.js';
 import { isOutboxQueue } from './outbox/outbox-row.js';
 import { type CaptureMetadata, Pusher } from './pusher.js';
@@ -74,6 +75,7 @@ export class QueueConnection implements ObservedConnection {
   readonly pusher: Pusher;
   readonly settler: Settler;
   readonly settings: FeatureSettings;
+  readonly limits: ConnectionLimits;
   readonly tracker = new Tracker(this);
   readonly timers: Timers;
   readonly debouncer: Debouncer;
@@ -92,6 +94,7 @@ export class QueueConnection implements ObservedConnection {
       backend.featureOptions ?? {},
       QueueConfigurationException,
     );
+    this.limits = new ConnectionLimits(this);
     this.telemetry = new TelemetryGuard(telemetry, name, (hook, error) =>
       reporter.warn(`The hook ${hook} threw. Jobs are not affected.`, error),
     );
@@ -200,7 +203,7 @@ export class QueueConnection implements ObservedConnection {
     parseArgument('reserve(): queues', QUEUE_NAMES, queues);
     parseArgument('reserve(): limit', LIMIT, limit);
     if (queues.length === 0) return [];
-    return this.#receiver.accept(await this.backend.reserve(queues, limit));
+    return this.#receiver.reserve(queues, limit);
   }
 
   /** See `QueueConsumer.pop()`. */

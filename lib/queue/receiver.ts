@@ -4,6 +4,7 @@ import {
   type Decoded,
   decodeItem,
   type DecodingDefectException,
+  hasGroups,
   MalformedJobSettledException,
   type QueueBackend,
   type QueuedJob,
@@ -48,6 +49,9 @@ export interface ConsumerOptions {
 /** How long a job from a newer version of this package waits before another worker, perhaps a newer one, gets it. */
 const NEWER_VERSION_DELAY_SECONDS = 30;
 
+/** A grouped job can be in the plain queue after it failed and was retried. It must not run outside its group's limits. */
+type Sorted = Decoded | { readonly kind: 'misplaced'; readonly group: string };
+
 /** Reserves items and decodes them. It settles those that are not jobs, so that they never block a queue or a batch. */
 export class Receiver {
   readonly #backend: QueueBackend;
@@ -65,7 +69,7 @@ export class Receiver {
     let requestedAt = performance.now();
     const deadline = requestedAt + options.timeoutMs;
     while (queues.length > 0 && !signal.aborted) {
-      const reserved = await this.accept(await backend.reserve(reserveOrder, limit));
+      const reserved = await this.reserve(reserveOrder, limit, signal);
       if (reserved.length > 0) return { answers: reserved, requestedAt };
       requestedAt = performance.now();
       const timeoutMs = deadline - requestedAt;
@@ -81,6 +85,16 @@ export class Receiver {
   async wait(queues: readonly string[], options: WaitOptions): Promise<PollResult> {
     const requestedAt = performance.now();
     return { answers: await this.accept(await this.#backend.waitForWork(queues, options)), requestedAt };
+  }
+
+  /** Reserves without waiting. It reserves again if it only moved jobs to their groups, because those are still ready. */
+  async reserve(queues: readonly string[], limit: number, signal?: AbortSignal): Promise<ReserveAnswer[]> {
+    for (;;) {
+      const items = await this.#backend.reserve(queues, limit);
+      const answers = await this.accept(items);
+      if (answers.length > 0 || signal?.aborted === true) return answers;
+      if (!items.some((item) => this.#sort(item).kind === 'misplaced')) return answers;
+    }
   }
 
   /** Opens a consumer. Items are passed on in the order of their arrival, even if one must be settled first. */
@@ -110,33 +124,42 @@ export class Receiver {
     };
   }
 
-  /** Decodes reserved items, in order. A job from a newer version is requeued and left out. */
+  /** Decodes reserved items, in order. A job from a newer version, or from outside its group, is requeued and left out. */
   async accept(items: readonly ReservedItem[]): Promise<ReserveAnswer[]> {
     const answers: ReserveAnswer[] = [];
-    const all = items.map(decodeItem);
+    const all = items.map((item) => this.#sort(item));
     const outcomes = all.every(({ kind }) => kind === 'job') ? [] : await this.#settleInvalid(items, all);
     all.forEach((decoded, index) => {
       const { queue } = items[index] as ReservedItem;
       if (decoded.kind === 'job') answers.push(decoded.job);
       else if (decoded.kind === 'defect') answers.push(decoded.error);
       else if (decoded.kind === 'newer') this.#warn(newerVersionWarning(queue, decoded.version));
-      else answers.push(this.#malformed(queue, decoded.error, outcomes[index]));
+      else if (decoded.kind === 'malformed')
+        answers.push(this.#malformed(queue, decoded.error, outcomes[index]));
     });
     return answers;
   }
 
+  #sort(item: ReservedItem): Sorted {
+    const decoded = decodeItem(item);
+    const group = decoded.kind === 'job' && item.group === undefined ? decoded.job.body.group : undefined;
+    return group !== undefined && hasGroups(this.#backend) ? { kind: 'misplaced', group } : decoded;
+  }
+
   /** Returns the outcomes at the indexes of their items. */
-  async #settleInvalid(items: readonly ReservedItem[], decoded: readonly Decoded[]) {
-    const byItem = items.map((item, index) => this.#settlementOf(item, decoded[index] as Decoded));
+  async #settleInvalid(items: readonly ReservedItem[], decoded: readonly Sorted[]) {
+    const byItem = items.map((item, index) => this.#settlementOf(item, decoded[index] as Sorted));
     const settlements = byItem.filter((settlement) => settlement !== null);
     const outcomes = settlements.length === 0 ? [] : [...(await this.#backend.settle(settlements))];
     return byItem.map((settlement) => (settlement === null ? undefined : outcomes.shift()));
   }
 
-  #settlementOf({ receipt }: ReservedItem, decoded: Decoded): Settlement | null {
+  #settlementOf({ receipt }: ReservedItem, decoded: Sorted): Settlement | null {
     switch (decoded.kind) {
       case 'job':
         return null;
+      case 'misplaced':
+        return { operation: 'release', receipt, changes: {}, delaySeconds: 0, group: decoded.group };
       case 'newer':
         return { operation: 'release', receipt, changes: {}, delaySeconds: NEWER_VERSION_DELAY_SECONDS };
       case 'defect':

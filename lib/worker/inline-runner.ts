@@ -63,6 +63,7 @@ export class InlineRunner {
       maxAttempts: job.maxAttempts ?? 0,
       signal: new AbortController().signal,
       extend: async (seconds) => void parseArgument('extend(): seconds', POSITIVE_SECONDS, seconds),
+      pauseFor: async (call, _, seconds) => void parseArgument(`${call}: seconds`, POSITIVE_SECONDS, seconds),
     });
     const scope = scopes.open(definition, delivery);
     let span: JobSpan | null = null;

@@ -8,7 +8,11 @@ import {
   type FailedJobsPage,
   type FailedJobsQuery,
   type FailedJobsRetention,
+  type GroupingBackend,
   leaseSecondsOf,
+  type LimitSettings,
+  limitsOf,
+  type LimitStatus,
   type ListingBackend,
   type NewJob,
   type PausingBackend,
@@ -62,6 +66,7 @@ export const MEMORY_CAPABILITIES: Capabilities = {
   atomicPushMany: true,
   pushDelivery: false,
   stateStore: true,
+  groups: true,
 };
 
 /** A test can move its clock at any time, so a wait never lasts longer than this. */
@@ -77,6 +82,7 @@ export class MemoryBackend
     FailedJobsBackend,
     BrowsingBackend,
     PausingBackend,
+    GroupingBackend,
     StateStoreBackend
 {
   readonly driver = 'memory';
@@ -85,6 +91,7 @@ export class MemoryBackend
   readonly #clock: MemoryClock;
   readonly #failed: MemoryFailedJobs | null;
   readonly #queues = new Map<string, MemoryQueue>();
+  readonly #limits: Readonly<Record<string, LimitSettings>>;
   readonly #notifier = new Notifier();
   readonly #retentionWarnings: RetentionWarnings;
   readonly #state = new MemoryStateStore(() => this.#clock.now());
@@ -95,7 +102,9 @@ export class MemoryBackend
     clock: MemoryClock,
     retention: FailedJobsRetention | null,
     warn: (message: string) => void = () => undefined,
+    limits: Readonly<Record<string, LimitSettings>> = {},
   ) {
+    this.#limits = limits;
     this.#retentionWarnings = new RetentionWarnings(warn);
     this.leaseSeconds = leaseSeconds;
     this.#clock = clock;
@@ -131,12 +140,17 @@ export class MemoryBackend
     queues: readonly string[],
     { timeoutMs, signal }: WaitOptions,
   ): Promise<readonly ReservedItem[]> {
-    const dueAt = Math.min(...queues.map((name) => this.#queues.get(name)?.nextDueAt ?? Infinity));
-    const untilDueMs = dueAt - this.#clock.now();
+    const untilDueMs = this.nextDueAt(queues) - this.#clock.now();
     // A push may have arrived since the last poll, too early to notify this wait.
     if (untilDueMs > 0)
       await this.#notifier.wait(queues, Math.min(timeoutMs, MAX_PAUSE_MS, untilDueMs), signal);
     return [];
+  }
+
+  /** The earliest time at which a reserve may find a job, or `Infinity` if none will without a push or a settlement. */
+  nextDueAt(queues: readonly string[]): number {
+    const now = this.#clock.now();
+    return Math.min(...queues.map((name) => this.#queues.get(name)?.nextDueAt(now) ?? Infinity));
   }
 
   async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
@@ -149,7 +163,7 @@ export class MemoryBackend
   }
 
   async clear(queue: string): Promise<number> {
-    return this.#queues.get(queue)?.clear() ?? 0;
+    return this.#notifying(this.#queues.get(queue)?.clear() ?? 0);
   }
 
   async queues(): Promise<readonly string[]> {
@@ -166,6 +180,14 @@ export class MemoryBackend
   async resumeQueue(queue: string): Promise<void> {
     this.#queue(queue).paused = false;
     this.#notifier.notifyAll();
+  }
+
+  async pauseFor(queue: string, group: string | null, seconds: number): Promise<void> {
+    this.#queue(queue).pauseUntil(group, this.#clock.now() + Math.ceil(seconds * 1_000));
+  }
+
+  async limitStatus(queue: string, largest: number): Promise<LimitStatus> {
+    return this.#queue(queue).limitStatus(largest, this.#clock.now());
   }
 
   async listFailed(query: FailedJobsQuery): Promise<FailedJobsPage> {
@@ -216,7 +238,7 @@ export class MemoryBackend
 
   async removeJob(queue: string, id: string): Promise<boolean> {
     const entry = this.#find(queue, id);
-    return entry !== undefined && this.#queue(queue).discard(entry);
+    return entry !== undefined && this.#notifying(this.#queue(queue).discard(entry));
   }
 
   async promoteJob(queue: string, id: string): Promise<boolean> {
@@ -233,6 +255,12 @@ export class MemoryBackend
   async close(): Promise<void> {
     this.#notifier.notifyAll();
     this.#retentionWarnings.close();
+  }
+
+  /** Removing a job that holds an ordered group lets the group's next job start. */
+  #notifying<Result>(result: Result): Result {
+    this.#notifier.notifyAll();
+    return result;
   }
 
   #find(queue: string, id: string): MemoryEntry | undefined {
@@ -252,12 +280,13 @@ export class MemoryBackend
   }
 
   #take(queue: MemoryQueue, now: number): ReservedItem | null {
-    const entry = queue.take();
+    const entry = queue.take(now);
     if (entry === undefined) return null;
     const leaseSeconds = leaseSecondsOf(entry.header?.leaseSeconds, this.leaseSeconds);
     queue.lease(entry, now, leaseSeconds);
     const receipt: MemoryReceipt = { entry, serial: entry.serial };
-    return { queue: entry.queue, receipt, header: entry.header, body: entry.body, leaseSeconds };
+    const item = { queue: entry.queue, receipt, header: entry.header, body: entry.body, leaseSeconds };
+    return entry.group === undefined ? item : { ...item, group: entry.group };
   }
 
   #settle(settlement: Settlement): SettleOutcome {
@@ -269,6 +298,7 @@ export class MemoryBackend
       // An entry in the old generation would keep its header alive until a full garbage collection.
       entry.header = null;
       for (const followUp of settlement.followUps) this.#add(followUp);
+      if (queue.hasLimits) this.#notifier.notifyAll();
       return APPLIED;
     }
     const now = this.#clock.now();
@@ -276,11 +306,13 @@ export class MemoryBackend
       case 'fail':
         queue.remove(entry);
         this.#retentionWarnings.deleted(entry.queue, this.#failed?.add(entry, settlement.failure, now) ?? 0);
-        return APPLIED;
+        break;
       case 'extend':
         queue.lease(entry, now, settlement.seconds);
         break;
       default:
+        if (settlement.group !== undefined && entry.group === undefined)
+          queue.regroup(entry, settlement.group, (this.#seq += 1));
         queue.requeue(entry, settlement.changes, now, settlement.delaySeconds);
     }
     // The next due time may now be earlier than a waiter expects.
@@ -290,7 +322,7 @@ export class MemoryBackend
 
   #queue(name: string): MemoryQueue {
     let queue = this.#queues.get(name);
-    if (queue === undefined) this.#queues.set(name, (queue = new MemoryQueue()));
+    if (queue === undefined) this.#queues.set(name, (queue = new MemoryQueue(limitsOf(this.#limits, name))));
     return queue;
   }
 }

@@ -3,6 +3,8 @@ import {
   type BrowseQuery,
   type HeaderChanges,
   type JobState,
+  type LimitSettings,
+  type LimitStatus,
   type NewJob,
   pageOf,
   placeOfCursor,
@@ -10,27 +12,41 @@ import {
   type StoredJob,
 } from '../../contract/index.js';
 import { BinaryHeap } from '../../internal/binary-heap.js';
-import { changeHeader, type MemoryEntry, ReadyJobs } from './memory-entry.js';
+import { changeHeader, type MemoryEntry } from './memory-entry.js';
+import { Limit, MemoryGroups } from './memory-groups.js';
 
 /** One queue, with its ready, delayed and reserved jobs. */
 export class MemoryQueue {
-  readonly #ready = new ReadyJobs();
+  readonly #settings: LimitSettings | undefined;
+  readonly #limit: Limit;
+  readonly #ready: MemoryGroups;
   readonly #delayed = new BinaryHeap<MemoryEntry>((a, b) => a.dueAt < b.dueAt);
   readonly #reserved = new Set<MemoryEntry>();
   readonly #keys = new Map<string, MemoryEntry>();
   /** No lease ends before this time, so most polls need not check the reservations. */
   #nextExpiry = Infinity;
+  #size = 0;
   paused = false;
 
-  get empty(): boolean {
-    return this.#ready.size + this.#delayed.size + this.#reserved.size === 0;
+  constructor(settings?: LimitSettings) {
+    this.#settings = settings;
+    this.#limit = new Limit(settings);
+    this.#ready = new MemoryGroups(settings?.perGroup);
   }
 
-  /** When the next job is due. It is in the past while a job is ready, and `Infinity` when no job will be. */
-  get nextDueAt(): number {
+  get empty(): boolean {
+    return this.#size === 0;
+  }
+
+  get hasLimits(): boolean {
+    return this.#settings !== undefined;
+  }
+
+  /** When the next job is due. It is in the past while a job can start, and `Infinity` when no job will be. */
+  nextDueAt(now: number): number {
     if (this.paused) return Infinity;
-    if (this.#ready.size > 0) return -Infinity;
-    return Math.min(this.#nextExpiry, this.#delayed.peek()?.dueAt ?? Infinity);
+    const startsAt = Math.max(this.#ready.nextStartAt(now), this.#limit.opensAt);
+    return Math.min(startsAt, this.#nextExpiry, this.#delayed.peek()?.dueAt ?? Infinity);
   }
 
   holdsKey(key: string | null): boolean {
@@ -42,13 +58,14 @@ export class MemoryQueue {
       id: job.id,
       queue: job.queue,
       body: job.body,
+      group: job.group,
       seq,
       header: job.header,
       serial: 0,
       state: 'ready',
       dueAt: now,
     };
-    this.#holdKey(entry);
+    this.#enter(entry);
     this.#place(entry, now, job.delaySeconds);
   }
 
@@ -57,7 +74,7 @@ export class MemoryQueue {
     entry.seq = seq;
     const priority = entry.header?.priority ?? 0;
     changeHeader(entry, { attempts: 0, deferrals: 0, graceRounds: 0, rank: priority });
-    this.#holdKey(entry);
+    this.#enter(entry);
     this.#place(entry, now, 0);
   }
 
@@ -76,10 +93,11 @@ export class MemoryQueue {
     }
   }
 
-  /** Reserves the first ready job. The caller must then call `lease()`. */
-  take(): MemoryEntry | undefined {
-    const entry = this.#ready.pop();
+  /** Reserves the next job that the limits allow. The caller must then call `lease()`. */
+  take(now: number): MemoryEntry | undefined {
+    const entry = this.#limit.heldBy(now) === null ? this.#ready.pop(now) : undefined;
     if (entry === undefined) return undefined;
+    this.#limit.start(now);
     const priority = entry.header?.priority;
     // A deferred job goes first only once.
     changeHeader(entry, priority === undefined ? {} : { rank: priority });
@@ -94,14 +112,36 @@ export class MemoryQueue {
   }
 
   requeue(entry: MemoryEntry, changes: HeaderChanges, now: number, delaySeconds: number): void {
-    this.#reserved.delete(entry);
+    this.#unreserve(entry);
     changeHeader(entry, changes);
     this.#place(entry, now, delaySeconds);
   }
 
+  /** Moves a reserved job without a group to the end of a group. The caller must then call `requeue()`. */
+  regroup(entry: MemoryEntry, group: string, seq: number): void {
+    this.#ready.move(entry, group);
+    entry.seq = seq;
+  }
+
+  /** Pauses a group, or the whole queue if `group` is null and the queue has limits. */
+  pauseUntil(group: string | null, time: number): void {
+    if (group !== null) this.#ready.pauseUntil(group, time);
+    else if (this.hasLimits) this.#limit.pauseUntil(time);
+  }
+
+  limitStatus(largest: number, now: number): LimitStatus {
+    const groups = this.#ready.status(now);
+    return {
+      limits: this.#settings ?? null,
+      heldBy: this.#limit.heldBy(now),
+      groups: groups.length,
+      largestGroups: groups.slice(0, largest),
+    };
+  }
+
   /** Removes a reserved job. */
   remove(entry: MemoryEntry): void {
-    this.#reserved.delete(entry);
+    this.#unreserve(entry);
     this.#drop(entry);
   }
 
@@ -162,7 +202,7 @@ export class MemoryQueue {
   }
 
   #reclaim(entry: MemoryEntry): void {
-    this.#reserved.delete(entry);
+    this.#unreserve(entry);
     const attempts = entry.header?.attempts;
     // An invalid count is left alone. Adding to it could make it valid, and the decoder would then accept it.
     const counts = attempts !== undefined && Number.isInteger(attempts) && attempts >= 0;
@@ -177,13 +217,23 @@ export class MemoryQueue {
     (delaySeconds > 0 ? this.#delayed : this.#ready).push(entry);
   }
 
-  #holdKey(entry: MemoryEntry): void {
+  #unreserve(entry: MemoryEntry): void {
+    this.#reserved.delete(entry);
+    this.#limit.running -= 1;
+    this.#ready.finish(entry);
+  }
+
+  #enter(entry: MemoryEntry): void {
+    this.#size += 1;
+    this.#ready.join(entry);
     const key = entry.header?.uniqueKey ?? null;
     if (key !== null) this.#keys.set(key, entry);
   }
 
   #drop(entry: MemoryEntry): void {
     entry.state = 'gone';
+    this.#size -= 1;
+    this.#ready.leave(entry);
     const key = entry.header?.uniqueKey ?? null;
     if (key !== null && this.#keys.get(key) === entry) this.#keys.delete(key);
   }

@@ -38,7 +38,7 @@ const OPTIONS = v.object({
  * @publicApi
  */
 export function memory(options: MemoryOptions = {}): BackendFactory {
-  const { leaseSeconds, clock, failedJobs } = parseOptions(
+  const { leaseSeconds, clock, failedJobs, limits } = parseOptions(
     'memory()',
     OPTIONS,
     options,
@@ -46,7 +46,13 @@ export function memory(options: MemoryOptions = {}): BackendFactory {
   );
   return (context) => {
     for (const warning of unknownOptions('memory()', OPTIONS, options)) context.warn(warning);
-    const backend = new MemoryBackend(leaseSeconds, clock, failedJobs, (message) => context.warn(message));
+    const backend = new MemoryBackend(
+      leaseSeconds,
+      clock,
+      failedJobs,
+      (message) => context.warn(message),
+      limits,
+    );
     return withFeatures(backend, options);
   };
 }

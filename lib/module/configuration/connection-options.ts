@@ -1,4 +1,4 @@
-import { FEATURE_OPTIONS, NAME_PATTERN } from '../../contract/index.js';
+import { FEATURE_OPTIONS, LIMITS, NAME_PATTERN } from '../../contract/index.js';
 import { choiceOf, COUNT, listOf, matching, type OptionTable, SECONDS, TRUE_OR_FALSE } from './option.js';
 
 /** The SQL databases, each with its other usual names. */
@@ -77,4 +77,18 @@ export const CONNECTION_OPTIONS = {
     summary: 'How many finished jobs are kept for each queue and final state.',
     defaultText: '10000',
   },
+  limits: {
+    parse: parseJson,
+    schema: LIMITS,
+    variable: 'QUEUE_<NAME>_LIMITS',
+    summary: 'Concurrency and rate limits by queue, as JSON, such as `{"mail":{"concurrency":5}}`.',
+  },
 } satisfies OptionTable;
+
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text;
+  }
+}

@@ -1,4 +1,4 @@
-import type { Capabilities } from '../../contract/index.js';
+import type { Capabilities, QueueLimits } from '../../contract/index.js';
 import type { ConformanceHarness, Facility } from './harness.js';
 import { Session } from './session.js';
 
@@ -28,6 +28,7 @@ export function unmetNeeds(needs: Needs, harness: ConformanceHarness): readonly 
   // A harness that was written for 0.1.0 may have copied this capability from a built-in backend.
   if (needs.stateStore === true && harness.testsStateStore !== true)
     unmet.push('harness option testsStateStore');
+  if (needs.groups === true && harness.testsGroups !== true) unmet.push('harness option testsGroups');
   if (holds !== undefined && harness.cannotHold?.includes(holds) === true) {
     unmet.push(`a store that can hold ${holds}`);
   }
@@ -74,8 +75,13 @@ export function topic(
   };
 }
 
-async function runInSession(harness: ConformanceHarness, body: Body): Promise<void> {
-  const session = await Session.open(harness);
+/** `limits` are those of the session's queue. */
+export async function runInSession(
+  harness: ConformanceHarness,
+  body: Body,
+  limits?: QueueLimits,
+): Promise<void> {
+  const session = await Session.open(harness, limits);
   try {
     await body(session);
   } catch (error) {

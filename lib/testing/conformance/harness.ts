@@ -1,4 +1,4 @@
-import type { BackendContext, Capabilities, QueueBackend } from '../../contract/index.js';
+import type { BackendContext, Capabilities, QueueBackend, QueueLimits } from '../../contract/index.js';
 
 /**
  * Optional abilities of a harness. A case that needs one that is not listed does not apply.
@@ -46,6 +46,8 @@ export interface OpenedStore {
 export interface OpenOptions {
   /** The lease to configure the backend with. */
   readonly leaseSeconds: number;
+  /** The option `limits` of the backend, also for `second()`. It is set only if the harness has `testsGroups`. */
+  readonly limits?: Readonly<Record<string, QueueLimits>>;
 }
 
 /**
@@ -66,6 +68,8 @@ export interface ConformanceHarness {
   readonly facilities: readonly Facility[];
   /** Runs the cases of the state store, if the backend has that capability. Defaults to false. */
   readonly testsStateStore?: boolean;
+  /** Runs the cases for groups and limits, which need the capability `groups`. Defaults to false. */
+  readonly testsGroups?: boolean;
   /**
    * Kinds of malformed items that the store cannot hold, such as text in an integer column. Their cases do not apply. See
    * `malformedKinds`.

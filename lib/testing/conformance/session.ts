@@ -1,7 +1,13 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { QueueBackend, QueueCounts, QueuedJob, ReservedItem } from '../../contract/index.js';
+import type {
+  QueueBackend,
+  QueueCounts,
+  QueuedJob,
+  QueueLimits,
+  ReservedItem,
+} from '../../contract/index.js';
 import type { JobInstance } from '../../jobs/index.js';
 import {
   ClearableQueue,
@@ -36,7 +42,7 @@ export class Session {
   readonly backend: QueueBackend;
   readonly connection: QueueConnection;
   readonly api: Queue;
-  readonly queue = freshName();
+  readonly queue: string;
   /** The lease that the backend was configured with. */
   readonly leaseSeconds: number;
   /** A delay that is long enough to poll before it ends. */
@@ -46,7 +52,8 @@ export class Session {
   /** How far the store's clock was advanced. */
   #passedSeconds = 0;
 
-  private constructor(harness: ConformanceHarness, store: OpenedStore, leaseSeconds: number) {
+  private constructor(harness: ConformanceHarness, store: OpenedStore, leaseSeconds: number, queue: string) {
+    this.queue = queue;
     this.harness = harness;
     this.#store = store;
     this.backend = store.backend;
@@ -58,11 +65,13 @@ export class Session {
     this.api = new Queue(this.connection, directory);
   }
 
-  static async open(harness: ConformanceHarness): Promise<Session> {
+  static async open(harness: ConformanceHarness, limits?: QueueLimits): Promise<Session> {
     // In real time a case waits for whole leases, so they are short.
     const { realLeaseSeconds = 3 } = harness;
     const leaseSeconds = harness.facilities.includes('clock') ? 600 : realLeaseSeconds;
-    return new Session(harness, await harness.open({ leaseSeconds }), leaseSeconds);
+    const queue = freshName();
+    const store = await harness.open({ leaseSeconds, ...(limits && { limits: { [queue]: limits } }) });
+    return new Session(harness, store, leaseSeconds, queue);
   }
 
   get settler(): QueueConnection['settler'] {

@@ -1,5 +1,5 @@
 import { inspect, isDeepStrictEqual } from 'node:util';
-import { InvalidQueueArgumentException } from '../../contract/index.js';
+import { type GroupName, InvalidQueueArgumentException } from '../../contract/index.js';
 import { describe } from '../../internal/describe.js';
 import {
   encodeArguments,
@@ -37,6 +37,8 @@ export interface PushExpectation<J = AnyJob> {
   readonly maxAttempts?: number | null;
   /** The key as it was passed to the push, or null for none. */
   readonly uniqueKey?: string | null;
+  /** Null for none. */
+  readonly group?: GroupName;
   /** Entries that must be present. Captured entries may be present too. */
   readonly metadata?: { readonly [key: string]: string };
 }
@@ -57,6 +59,7 @@ const KNOWN: ReadonlySet<string> = new Set([
   'priority',
   'maxAttempts',
   'uniqueKey',
+  'group',
   'metadata',
 ] satisfies (keyof PushExpectation)[]);
 
@@ -112,12 +115,13 @@ function checkExpectation(expected: PushExpectation, target: JobDefinition | nul
 function meets(
   push: RecordedPush,
   definition: JobDefinition,
-  { args, metadata, uniqueKey, ...plain }: PushExpectation,
+  { args, metadata, uniqueKey, group, ...plain }: PushExpectation,
 ): boolean {
   for (const [key, value] of Object.entries(plain)) {
     if (value !== undefined && Reflect.get(push, key) !== value) return false;
   }
   if (uniqueKey !== undefined && push.uniqueKeyHash !== hashOf(uniqueKey)) return false;
+  if (group !== undefined && push.group !== group?.toString()) return false;
   for (const [key, value] of Object.entries(metadata ?? {})) if (push.metadata[key] !== value) return false;
   if (args === undefined) return true;
   const job = rebuildJob(definition, push);
@@ -150,6 +154,7 @@ function described(push: RecordedPush, record: PushRecord): string {
   if (delaySeconds > 0) parts.push(`delaySeconds ${delaySeconds}`);
   if (priority !== 0) parts.push(`priority ${priority}`);
   if (maxAttempts !== null) parts.push(`maxAttempts ${maxAttempts}`);
+  if (push.group !== undefined) parts.push(`group "${push.group}"`);
   if (uniqueKeyHash !== null) parts.push('with a unique key');
   if (Object.keys(metadata).length > 0) parts.push(`metadata ${shown(metadata)}`);
   if (chain.length > 0) parts.push(`then ${chain.map((step) => step.class).join(', then ')}`);

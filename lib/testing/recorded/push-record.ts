@@ -31,6 +31,8 @@ export interface RecordedPush {
   readonly metadata: { readonly [key: string]: string };
   /** SHA-256 of the unique key, null without one. */
   readonly uniqueKeyHash: string | null;
+  /** Absent if the job has no group. */
+  readonly group?: string;
   /** The later steps of its chain. */
   readonly chain: readonly ChainStep[];
   /** True for a chain step, which was stored when the step before it succeeded. */
@@ -55,6 +57,7 @@ function recordedPushOf(connection: string, job: NewJob, followUp: boolean): Rec
     maxAttempts: body.maxAttempts,
     metadata: body.metadata,
     uniqueKeyHash: job.header.uniqueKey,
+    ...(body.group !== undefined && { group: body.group }),
     chain: body.chain,
     followUp,
     ...(body.schedule && { schedule: body.schedule.name, scheduledAt: new Date(body.schedule.at) }),

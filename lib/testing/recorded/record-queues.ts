@@ -3,6 +3,7 @@ import {
   type NewJob,
   type QueueBackend,
   QueueConfigurationException,
+  type QueueLimits,
   type Settlement,
   type SettleOutcome,
 } from '../../contract/index.js';
@@ -43,6 +44,8 @@ export interface RecordQueuesOptions {
   readonly connections?: readonly string[];
   /** Tracks every job, as the option `track` of a real connection does. Defaults to false. */
   readonly track?: boolean;
+  /** The limits by queue name, as in the option `limits` of a real connection. There are none by default. */
+  readonly limits?: Readonly<Record<string, QueueLimits>>;
 }
 
 /**
@@ -65,7 +68,7 @@ export function recordQueues(builder: TestingBuilder, options: RecordQueuesOptio
   builder.overrideProvider(CONNECTIONS_CLASS).useValue({});
   builder.overrideProvider(ConnectionDirectory).useFactory({
     inject: [QueueApplication],
-    factory: (application: QueueApplication) => openRecorded(application, record, options.track ?? false),
+    factory: (application: QueueApplication) => openRecorded(application, record, options),
   });
   for (const name of added) overrideFacades(builder, name);
   return new RecordedQueues(record);
@@ -74,10 +77,10 @@ export function recordQueues(builder: TestingBuilder, options: RecordQueuesOptio
 async function openRecorded(
   application: QueueApplication,
   record: PushRecord,
-  track: boolean,
+  options: RecordQueuesOptions,
 ): Promise<ConnectionDirectory> {
   for (const name of application.settings.connections) {
-    application.addConnection(await RecordedConnection.open(name, application, record, track));
+    application.addConnection(await RecordedConnection.open(name, application, record, options));
   }
   application.connections.link();
   return application.connections;
@@ -133,9 +136,9 @@ export class RecordedConnection extends QueueConnection {
     name: string,
     application: QueueApplication,
     record: PushRecord,
-    track: boolean,
+    { track = false, limits = {} }: RecordQueuesOptions,
   ): Promise<RecordedConnection> {
-    const store = await memory({ clock: record.clock, stateStore: true, track })(
+    const store = await memory({ clock: record.clock, stateStore: true, track, limits })(
       application.backendContext(name),
     );
     const backend = recording(store as QueueBackend & EmptiableStore, name, record, application);

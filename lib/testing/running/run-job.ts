@@ -6,7 +6,10 @@ import {
   type FeatureOptions,
   parseArgument,
   JobDeclarationException,
+  type GroupingBackend,
+  hasGroups,
   type JobHeader,
+  type LimitStatus,
   leaseSecondsOf,
   type NewJob,
   type QueueBackend,
@@ -43,7 +46,7 @@ import {
  */
 export interface RunJobOptions extends Pick<
   PushOptions,
-  'queue' | 'maxAttempts' | 'metadata' | 'priority' | 'track'
+  'queue' | 'maxAttempts' | 'metadata' | 'priority' | 'track' | 'group'
 > {
   /** Which attempt this is. Defaults to 1. */
   readonly attempts?: number;
@@ -133,7 +136,7 @@ function scheduled(job: NewJob, { name, scheduledAt }: NonNullable<RunJobOptions
 const APPLIED = { status: 'applied' } as const;
 
 /** Stands in for a backend. It holds one job and its status, and accepts any settlement. */
-class OneDelivery implements StateStoreBackend {
+class OneDelivery implements StateStoreBackend, GroupingBackend {
   readonly driver: string;
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number | null;
@@ -158,6 +161,7 @@ class OneDelivery implements StateStoreBackend {
       atomicFollowUps: true,
       durable: false,
       stateStore: true,
+      groups: hasGroups(model) || !capabilities.delivers,
     };
     // `sync()` accepts every option.
     if (!capabilities.delivers) Object.assign(this.capabilities, { unique: true, priorityLevels: 'full' });
@@ -186,7 +190,7 @@ class OneDelivery implements StateStoreBackend {
 
   async reserve(): Promise<readonly ReservedItem[]> {
     if (this.#job === null) return [];
-    const { queue, header, body } = this.#job;
+    const { queue, header, body, group } = this.#job;
     const { leaseSeconds } = this;
     return [
       {
@@ -194,6 +198,7 @@ class OneDelivery implements StateStoreBackend {
         receipt: null,
         header: { ...header, ...this.#changes, serial: 1 },
         body,
+        group,
         leaseSeconds: leaseSeconds === null ? null : leaseSecondsOf(header.leaseSeconds, leaseSeconds),
       },
     ];
@@ -209,6 +214,12 @@ class OneDelivery implements StateStoreBackend {
 
   async count(): Promise<QueueCounts> {
     return { ready: 0, delayed: 0, reserved: 0, failed: null, oldestReadySeconds: null, paused: false };
+  }
+
+  async pauseFor(): Promise<void> {}
+
+  async limitStatus(): Promise<LimitStatus> {
+    return { limits: null, heldBy: null, groups: 0, largestGroups: [] };
   }
 
   async close(): Promise<void> {}

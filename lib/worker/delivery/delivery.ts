@@ -345,6 +345,10 @@ export class Delivery implements HeldDelivery {
     return this.#completion.complete(options);
   }
 
+  pauseFor(call: string, group: string | null, seconds: number): Promise<void> {
+    return this.#context.connection.limits.pauseFor(call, this.job.queue, group, seconds);
+  }
+
   withinSpan<T>(work: () => T): T {
     return this.#context.telemetry.within(this.#span, this.job, work);
   }

@@ -31,7 +31,7 @@ export const memoryMutants: SourceMutants = {
     patches: [
       code(
         'memory-queue',
-        '    this.#reserved.delete(entry);\n    changeHeader(entry, changes);',
+        '    this.#unreserve(entry);\n    changeHeader(entry, changes);',
         '    changeHeader(entry, changes);',
       ),
     ],

@@ -46,8 +46,8 @@ export const queueMutants: SourceMutants = {
     patches: [
       code(
         'receiver',
-        'await backend.reserve(reserveOrder, limit)',
-        'await backend.reserve(reserveOrder, limit).catch(() => [])',
+        'await this.#backend.reserve(queues, limit)',
+        'await this.#backend.reserve(queues, limit).catch(() => [])',
       ),
     ],
     caughtBy: {

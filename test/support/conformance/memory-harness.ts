@@ -16,11 +16,13 @@ export interface OpenedMemory extends OpenedStore {
 
 /** The memory backend with a manual clock. */
 export async function openMemory(
-  { leaseSeconds }: OpenOptions,
+  { leaseSeconds, limits = {} }: OpenOptions,
   options: MemoryOptions = {},
 ): Promise<OpenedMemory> {
   let now = Date.now();
-  const backend = await memory({ leaseSeconds, clock: { now: () => now }, ...options })(testBackendContext());
+  const backend = await memory({ leaseSeconds, limits, clock: { now: () => now }, ...options })(
+    testBackendContext(),
+  );
   return {
     backend,
     advance(seconds) {
@@ -40,6 +42,7 @@ export async function openMemory(
 export const memoryHarness: ConformanceHarness = {
   name: 'memory',
   testsStateStore: true,
+  testsGroups: true,
   capabilities: MEMORY_CAPABILITIES,
   facilities: ['clock', 'storeRaw', 'second'],
   // Memory numbers transitions itself and never reads the serial of a header.
@@ -61,8 +64,9 @@ export const realTimeMemoryHarness: ConformanceHarness = {
   capabilities: MEMORY_CAPABILITIES,
   facilities: ['second'],
   testsStateStore: true,
-  async open({ leaseSeconds }) {
-    const backend = await memory({ leaseSeconds })(testBackendContext());
+  testsGroups: true,
+  async open({ leaseSeconds, limits = {} }) {
+    const backend = await memory({ leaseSeconds, limits })(testBackendContext());
     return { backend, second: async () => backend, close: () => backend.close() };
   },
 };

@@ -1,0 +1,236 @@
+import {
+  afterStarts,
+  type GroupStatus,
+  type LimitReason,
+  type LimitSettings,
+  nextStartAt,
+  type Rate,
+  startsAllowed,
+} from '../../contract/index.js';
+import { BinaryHeap } from '../../internal/binary-heap.js';
+import { type MemoryEntry, ReadyJobs } from './memory-entry.js';
+
+/** The concurrency, the rate and the timed pause of a queue or of a group. */
+export class Limit {
+  readonly #concurrency: number;
+  readonly #rate: Rate | undefined;
+  #fullAt = -Infinity;
+  #pausedUntil = -Infinity;
+  running = 0;
+
+  constructor(settings: Omit<LimitSettings, 'perGroup'> = {}) {
+    this.#concurrency = settings.concurrency ?? Infinity;
+    this.#rate = settings.rate;
+  }
+
+  heldBy(now: number): Exclude<LimitReason, 'order'> | null {
+    if (now < this.#pausedUntil) return 'paused';
+    if (this.running >= this.#concurrency) return 'concurrency';
+    return this.#rate !== undefined && startsAllowed(this.#rate, this.#fullAt, now) === 0 ? 'rate' : null;
+  }
+
+  /** The earliest time at which a job may start. It is `Infinity` until a running job ends, if one has to. */
+  get opensAt(): number {
+    if (this.running >= this.#concurrency) return Infinity;
+    return Math.max(this.#pausedUntil, this.#rate ? nextStartAt(this.#rate, this.#fullAt) : -Infinity);
+  }
+
+  /** From this time on, earlier starts and pauses have no effect. */
+  get expiresAt(): number {
+    return Math.max(this.#pausedUntil, this.#fullAt);
+  }
+
+  start(now: number): void {
+    this.running += 1;
+    if (this.#rate !== undefined) this.#fullAt = afterStarts(this.#rate, this.#fullAt, now, 1);
+  }
+
+  pauseUntil(time: number): void {
+    this.#pausedUntil = Math.max(this.#pausedUntil, time);
+  }
+}
+
+/** The jobs of one group, or those without a group. */
+class Group {
+  readonly ready = new ReadyJobs();
+  /** Counts the jobs in every state. */
+  size = 0;
+  /** With strict order, the job that has started and not finished. It is never in `ready`. */
+  holder: MemoryEntry | null = null;
+  /** Its place in line, or null if it is not in line. */
+  turn: number | null = null;
+  /** When its earliest timer fires. */
+  wakesAt = Infinity;
+
+  constructor(
+    readonly name: string | undefined,
+    readonly limit: Limit,
+  ) {}
+
+  get hasNext(): boolean {
+    return this.holder === null ? this.ready.size > 0 : this.holder.state === 'ready';
+  }
+
+  get readyHolder(): MemoryEntry[] {
+    return this.holder?.state === 'ready' ? [this.holder] : [];
+  }
+}
+
+/**
+ * The ready jobs of a queue, whose groups take turns. A group gets in line whenever something happens to it. If it cannot
+ * start a job when its turn comes, it leaves the line, so a blocked group costs later reserves nothing.
+ */
+export class MemoryGroups {
+  readonly #settings: LimitSettings['perGroup'];
+  readonly #plain = new Group(undefined, new Limit());
+  readonly #groups = new Map<string, Group>();
+  readonly #line = new BinaryHeap<Group>((a, b) => (a.turn ?? 0) < (b.turn ?? 0));
+  readonly #timers = new BinaryHeap<{ at: number; group: Group }>((a, b) => a.at < b.at);
+  #turns = 0;
+
+  constructor(settings: LimitSettings['perGroup']) {
+    this.#settings = settings;
+  }
+
+  /** Call this when a job enters the queue, before `push()`. */
+  join(entry: MemoryEntry): void {
+    this.#group(entry.group).size += 1;
+  }
+
+  /** Call this when a job leaves the queue. */
+  leave(entry: MemoryEntry): void {
+    const group = this.#group(entry.group);
+    group.size -= 1;
+    if (group.holder === entry) group.holder = null;
+    this.#getInLine(group);
+  }
+
+  /** Moves a reserved job into a group. */
+  move(entry: MemoryEntry, name: string): void {
+    this.finish(entry);
+    this.leave(entry);
+    entry.group = name;
+    this.join(entry);
+    this.#group(name).limit.running += 1;
+  }
+
+  push(entry: MemoryEntry): void {
+    const group = this.#group(entry.group);
+    if (group.holder !== entry) group.ready.push(entry);
+    this.#getInLine(group);
+  }
+
+  /** Starts the next job that the limits of its group allow. */
+  pop(now: number): MemoryEntry | undefined {
+    const group = this.#groups.size === 0 ? this.#plain : this.#first(now);
+    const entry = group?.holder ?? group?.ready.pop();
+    if (group === undefined || entry === undefined) return undefined;
+    group.limit.start(now);
+    if (this.#settings?.ordered === true && group !== this.#plain) group.holder = entry;
+    if (this.#groups.size > 0) {
+      this.#leaveLine(group);
+      this.#getInLine(group);
+    }
+    return entry;
+  }
+
+  /** Call this when a reservation ends in any way. */
+  finish(entry: MemoryEntry): void {
+    const group = this.#group(entry.group);
+    group.limit.running -= 1;
+    this.#getInLine(group);
+  }
+
+  pauseUntil(name: string, time: number): void {
+    const group = this.#group(name);
+    group.limit.pauseUntil(time);
+    this.#getInLine(group);
+  }
+
+  /** When `pop()` may next return a job. It is in the past if that is now. */
+  nextStartAt(now: number): number {
+    return this.#first(now) === undefined ? (this.#timers.peek()?.at ?? Infinity) : -Infinity;
+  }
+
+  /** In no particular order. */
+  values(): readonly MemoryEntry[] {
+    return this.#all().flatMap((group) => [...group.ready.values(), ...group.readyHolder]);
+  }
+
+  /** Removes and returns all ready jobs. The caller must call `leave()` for each. */
+  drain(): readonly MemoryEntry[] {
+    return this.#all().flatMap((group) => [...group.ready.drain(), ...group.readyHolder]);
+  }
+
+  /** Removes a ready job. The caller must then call `leave()`. */
+  remove(entry: MemoryEntry): boolean {
+    const group = this.#group(entry.group);
+    return group.readyHolder.includes(entry) || group.ready.remove(entry);
+  }
+
+  /** The groups that have jobs, largest first. */
+  status(now: number): GroupStatus[] {
+    return [...this.#groups]
+      .filter(([, { size }]) => size > 0)
+      .map(([group, { size, limit, holder }]) => ({
+        group,
+        waiting: size - limit.running,
+        running: limit.running,
+        heldBy: limit.heldBy(now) ?? (holder?.state === 'delayed' ? ('order' as const) : null),
+      }))
+      .sort((a, b) => b.waiting - a.waiting);
+  }
+
+  /** Returns the first group in line that can start a job, after removing those ahead of it. */
+  #first(now: number): Group | undefined {
+    for (let due = this.#timers.peek(); due !== undefined && due.at <= now; due = this.#timers.peek()) {
+      this.#timers.pop();
+      if (due.at !== due.group.wakesAt) continue;
+      due.group.wakesAt = Infinity;
+      this.#getInLine(due.group);
+    }
+    for (let group = this.#line.peek(); group !== undefined; group = this.#line.peek()) {
+      if (group.hasNext && group.limit.heldBy(now) === null) return group;
+      this.#leaveLine(group);
+      if (group.hasNext) this.#wake(group, group.limit.opensAt);
+      else if (group.size === 0) this.#forget(group, now);
+    }
+    return undefined;
+  }
+
+  /** An empty group is kept while its rate or its pause would still delay a new job. */
+  #forget(group: Group, now: number): void {
+    if (group.limit.expiresAt > now) return this.#wake(group, group.limit.expiresAt);
+    group.wakesAt = Infinity;
+    if (group.name !== undefined) this.#groups.delete(group.name);
+  }
+
+  #wake(group: Group, at: number): void {
+    if (at >= group.wakesAt) return;
+    group.wakesAt = at;
+    this.#timers.push({ at, group });
+  }
+
+  #getInLine(group: Group): void {
+    if (group.turn !== null) return;
+    this.#turns += 1;
+    group.turn = this.#turns;
+    this.#line.push(group);
+  }
+
+  #leaveLine(first: Group): void {
+    this.#line.pop();
+    first.turn = null;
+  }
+
+  #group(name: string | undefined): Group {
+    if (name === undefined) return this.#plain;
+    let group = this.#groups.get(name);
+    if (group === undefined) this.#groups.set(name, (group = new Group(name, new Limit(this.#settings))));
+    return group;
+  }
+
+  #all(): Group[] {
+    return [this.#plain, ...this.#groups.values()];
+  }
+}
