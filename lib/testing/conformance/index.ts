@@ -3,6 +3,8 @@ import { attemptCases } from './attempts.cases.js';
 import { type ConformanceCase, unmetNeeds } from './conformance-case.js';
 import { delayCases } from './delays.cases.js';
 import type { ConformanceHarness } from './harness.js';
+import { groupCases } from './groups.cases.js';
+import { limitCases } from './limits.cases.js';
 import { leaseCases } from './leases.cases.js';
 import { nameCases } from './names.cases.js';
 import { settlementCases } from './settlement.cases.js';
@@ -56,6 +58,8 @@ export const conformanceCases: readonly ConformanceCase[] = [
   ...consumeCases,
   ...faultCases,
   ...stateCases,
+  ...groupCases,
+  ...limitCases,
 ];
 
 /** A case that does not apply to a backend, and what the backend lacks. */
