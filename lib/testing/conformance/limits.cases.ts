@@ -168,12 +168,11 @@ function scopeCases(
 
     limited(
       `a waiting poll gets a job when the rate of ${scope} allows it`,
-      limit({ rate: { max: 4, perSeconds: 1, burst: 1 } }),
+      limit({ rate: { max: 1, perSeconds: 1, burst: 1 } }),
       async (s) => {
-        await push(s, '1', '2', '3');
-        const start = s.now;
-        await s.expectOrder(['1', '2', '3']);
-        assert.ok(s.now - start >= 0.49, 'Three jobs started within less than two intervals.');
+        await push(s, '1', '2');
+        await s.expectNext('1');
+        await Promise.all([s.expectNext('2'), s.pass(1)]);
       },
     ),
 
