@@ -3,6 +3,7 @@ import type { RetentionWarnings } from '../../contract/failed-jobs-retention.js'
 import { failedSettlement } from '../../contract/failed-outcomes.js';
 import {
   leaseSecondsOf,
+  limitsOf,
   type NewJob,
   type ReservedItem,
   type SettleOutcome,
@@ -23,10 +24,16 @@ const MAX_RESERVE_BATCH = 1_000;
 
 /** Identifies a delivery by its unique token, which is in `leased` and `running` for as long as the delivery lasts. */
 export class RedisReceipt {
+  /** The token of a grouped job begins with its group and a tab. */
+  readonly group: string | undefined;
+
   constructor(
     readonly queue: string,
     readonly token: string,
-  ) {}
+  ) {
+    const tab = token.indexOf('\t');
+    this.group = tab === -1 ? undefined : token.slice(0, tab);
+  }
 }
 
 export function receiptOf({ receipt }: Settlement): RedisReceipt {
@@ -44,6 +51,8 @@ export class Deliveries {
   readonly #retention: RetentionWarnings;
   /** For each queue that was found empty, when its next delay or lease ends, by `performance.now()`. */
   readonly #nextDueAt = new Map<string, number>();
+  /** The queues in which a reserve has found groups or limits. They stay with the script that handles every queue. */
+  readonly #limited = new Set<string>();
   readonly #batchers = new Batchers<Settlement, SettleOutcome>((queue) => ({
     maxSize: MAX_SETTLE_BATCH,
     sizeOf: (settlement) => 1 + followUpsOf(settlement).length,
@@ -117,10 +126,14 @@ export class Deliveries {
   ): Promise<ReservedItem[]> {
     const { leaseSeconds } = this.#settings;
     const token = randomText(12, 'base64url');
-    const args = [limit, leaseSeconds * 1_000, token, ...requestsOf(acks).map(tokenOf)];
+    const limits = limitsOf(this.#settings.limits, queue);
+    const isLimited = limits !== undefined || this.#limited.has(queue) || requestsOf(acks).some(isGrouped);
+    const args = [limit, leaseSeconds * 1_000, token];
+    if (isLimited) args.push(limits === undefined ? '' : JSON.stringify(limits));
+    args.push(...requestsOf(acks).map(tokenOf));
     let reply: unknown[];
     try {
-      reply = await this.#keyspace.run('reserve', queue, args);
+      reply = await this.#keyspace.run(isLimited ? 'reserveLimited' : 'reserve', queue, args);
     } catch (error) {
       this.#settleWithoutReserve(queue, acks, error);
       throw error;
@@ -128,6 +141,10 @@ export class Deliveries {
     const end = reply.length - acks.length;
     resolveAll(acks, reply.slice(end).map(outcomeOf));
     const untilDueMs = Number(reply[0]);
+    if (Number.isNaN(untilDueMs)) {
+      this.#limited.add(queue);
+      return this.#sendReserve(queue, limit, []);
+    }
     this.#nextDueAt.set(queue, untilDueMs < 0 ? Infinity : performance.now() + untilDueMs);
     const items: ReservedItem[] = [];
     for (let index = 1; index < end; index += 3) {
@@ -139,6 +156,7 @@ export class Deliveries {
         header,
         body,
         leaseSeconds: leaseSecondsOf(header?.leaseSeconds, leaseSeconds),
+        ...(receipt.group !== undefined && { group: receipt.group }),
       });
     }
     return items;
@@ -161,7 +179,7 @@ export class Deliveries {
     try {
       // Failed jobs are found through the registry, which lacks a queue that only another program has written to.
       if (settlements.some(({ operation }) => operation === 'fail')) await this.#keyspace.register([queue]);
-      const reply: number[] = await (settlements.every(isPlainAck)
+      const reply: number[] = await (settlements.every(isPlainAck) && !settlements.some(isGrouped)
         ? this.#keyspace.run('ack', queue, settlements.map(tokenOf))
         : this.#keyspace.run('settle', queue, [...retention, ...settlements.flatMap(settleArguments)]));
       this.#retention.deleted(queue, reply[settlements.length] ?? 0);
@@ -181,6 +199,10 @@ function isPlainAck(settlement: Settlement): boolean {
   return (
     settlement.operation === 'ack' && settlement.followUps.length === 0 && !tokenOf(settlement).endsWith('h')
   );
+}
+
+function isGrouped(settlement: Settlement): boolean {
+  return receiptOf(settlement).group !== undefined;
 }
 
 function followUpsOf(settlement: Settlement): readonly NewJob[] {
@@ -208,7 +230,7 @@ function settleArguments(settlement: Settlement): Argument[] {
     default: {
       const { attempts, deferrals, graceRounds, rank } = settlement.changes;
       const changes = [attempts, deferrals, graceRounds, rank].map((change) => change ?? '');
-      return ['return', token, delayMsOf(settlement.delaySeconds), ...changes];
+      return ['return', token, delayMsOf(settlement.delaySeconds), ...changes, settlement.group ?? ''];
     }
   }
 }

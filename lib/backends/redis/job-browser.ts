@@ -14,11 +14,20 @@ import { readMember } from './member.js';
 const SCAN_SIZE = 1_000;
 
 /** The keys to search, each with the state of a job in it whose score is in the future. */
-const STATES = { delayed: 'delayed', prioritized: 'ready', pending: 'ready', leased: 'reserved' } as const;
+const STATES = {
+  delayed: 'delayed',
+  prioritized: 'ready',
+  pending: 'ready',
+  leased: 'reserved',
+  'group-delayed': 'delayed',
+  'group-ready': 'ready',
+  'group-leased': 'reserved',
+} as const;
 
 interface FoundJob {
   readonly key: string;
-  readonly member: Buffer;
+  /** What the key holds for the job. */
+  readonly value: Buffer;
   readonly job: StoredJob;
 }
 
@@ -38,16 +47,23 @@ export async function listJobs(keyspace: Keyspace, query: BrowseQuery): Promise<
 }
 
 export async function findJob(keyspace: Keyspace, queue: string, id: string): Promise<FoundJob | null> {
-  type Reply = [found?: number, member?: Buffer, score?: Buffer, isDue?: number, largeBody?: Buffer];
+  type Reply = [
+    found?: number,
+    member?: Buffer,
+    score?: Buffer,
+    isDue?: number,
+    largeBody?: Buffer,
+    value?: Buffer,
+  ];
   for (const [key, state] of Object.entries(STATES)) {
     for (let from = 0; ; from += SCAN_SIZE) {
       const reply = await keyspace.run<Reply>('findJob', queue, [key, id, from, SCAN_SIZE]);
-      const [found, member, score, isDue, largeBody] = reply;
+      const [found, member, score, isDue, largeBody, value] = reply;
       if (found === undefined) break;
-      if (member === undefined) continue;
+      if (member === undefined || value === undefined) continue;
       return {
         key,
-        member,
+        value,
         job: storedJobOf(queue, isDue === 1 ? 'ready' : state, member, score, largeBody),
       };
     }

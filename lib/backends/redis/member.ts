@@ -99,13 +99,13 @@ export function isLargerThan(bytes: number, text: string): boolean {
   return text.length * 3 > bytes && Buffer.byteLength(text) > bytes;
 }
 
-/** Returns the 7 arguments that scripts/parts/store-job.lua reads for a new job. */
+/** Returns the 8 arguments that scripts/parts/store-job.lua reads for a new job. */
 export function argumentsOf(job: NewJob): Argument[] {
   const { id, header, body, delaySeconds } = job;
   // The id would not do: a chain's job that was stored twice has it twice, and the first to end would delete the body.
   const ref = isLargerThan(LARGEST_INLINE_BYTES, body) ? randomBytes(12).toString('hex') : '';
   const head = `${headOf(header)}|${id}`;
-  return [delayMsOf(delaySeconds), rankOf(job), header.uniqueKey ?? '', id, head, ref, body];
+  return [delayMsOf(delaySeconds), rankOf(job), header.uniqueKey ?? '', id, head, ref, body, job.group ?? ''];
 }
 
 /**
@@ -114,6 +114,7 @@ export function argumentsOf(job: NewJob): Argument[] {
  */
 export function plainArgumentsOf(jobs: readonly NewJob[]): Argument[] | null {
   if (!areUniform(jobs) || jobs[0].delaySeconds !== 0 || rankOf(jobs[0]) !== 0) return null;
+  if (jobs[0].group !== undefined) return null;
   const lines: string[] = [];
   for (const { id, body } of jobs) {
     // A push writes no line breaks, but a job that is moved from another backend may contain them.

@@ -11,6 +11,9 @@ import {
   type FailedJobsPage,
   type FailedJobsQuery,
   type Finding,
+  type GroupingBackend,
+  limitsOf,
+  type LimitStatus,
   type ListingBackend,
   type NewJob,
   type PausingBackend,
@@ -36,6 +39,8 @@ import { diagnoseRedis, durabilityWarnings } from './diagnose.js';
 import { FailedJobs } from './failed-jobs.js';
 import { findJob, listJobs } from './job-browser.js';
 import { Keyspace, notificationChannel, queueKey } from './keyspace.js';
+import { readLimitStatus } from './limit-status.js';
+import { delayMsOf } from './member.js';
 import { isDueSoon, Notifications, POLL_MS } from './notifications.js';
 import { importIoRedis } from './open-client.js';
 import { type RedisOptions, type RedisSettings, redisSettings } from './redis.options.js';
@@ -90,6 +95,7 @@ export const REDIS_CAPABILITIES: Capabilities = {
   atomicPushMany: 'same-queue',
   pushDelivery: false,
   stateStore: true,
+  groups: true,
 };
 
 /** The most jobs that one script of `clear()` deletes. The server does nothing else while it runs. */
@@ -104,6 +110,7 @@ export class RedisBackend
     FailedJobsBackend,
     BrowsingBackend,
     DiagnosingBackend,
+    GroupingBackend,
     StateStoreBackend
 {
   readonly driver = 'redis';
@@ -111,6 +118,7 @@ export class RedisBackend
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number;
   readonly #prefix: string;
+  readonly #limits: RedisSettings['limits'];
   readonly #warn: (message: string) => void;
   readonly #connection: RedisConnection;
   readonly #keyspace: Keyspace;
@@ -126,6 +134,7 @@ export class RedisBackend
     const keepsFailed = settings.failedJobs !== null;
     this.capabilities = keepsFailed ? REDIS_CAPABILITIES : { ...REDIS_CAPABILITIES, failedJobs: 'no' };
     this.#prefix = settings.prefix;
+    this.#limits = settings.limits;
     this.#warn = warn;
     this.#connection = new RedisConnection(settings, (error) => {
       if (isFromReplica(error)) this.#notifications.reconnect();
@@ -172,6 +181,7 @@ export class RedisBackend
       } else if ('delaySeconds' in settlement && isDueSoon(settlement)) {
         this.#notifications.notify(receiptOf(settlement).queue);
       }
+      if (this.#freesPermit(settlement)) this.#notifications.notify(receiptOf(settlement).queue);
     }
     return outcomes;
   }
@@ -211,6 +221,15 @@ export class RedisBackend
     this.#notifications.notify(queue);
   }
 
+  async pauseFor(queue: string, group: string | null, seconds: number): Promise<void> {
+    await translated('pauseFor()', this.#keyspace.run('pauseFor', queue, [group ?? '', delayMsOf(seconds)]));
+  }
+
+  limitStatus(queue: string, largest: number): Promise<LimitStatus> {
+    const limits = limitsOf(this.#limits, queue);
+    return translated('limitStatus()', readLimitStatus(this.#keyspace, queue, limits, largest));
+  }
+
   listFailed(query: FailedJobsQuery): Promise<FailedJobsPage> {
     return translated('failed jobs', this.#failed.list(query));
   }
@@ -245,14 +264,17 @@ export class RedisBackend
 
   async removeJob(queue: string, id: string): Promise<boolean> {
     const found = await translated('remove()', findJob(this.#keyspace, queue, id));
-    if (found === null || found.key === 'leased') return false;
-    return (await translated('remove()', this.#keyspace.run('removeJob', queue, [found.member]))) === 1;
+    if (found === null || found.key.endsWith('leased')) return false;
+    const removed = await translated('remove()', this.#keyspace.run('removeJob', queue, [found.value]));
+    // A job that waited for its retry may have held its group.
+    if (found.key === 'group-delayed') this.#notifications.notify(queue);
+    return removed === 1;
   }
 
   async promoteJob(queue: string, id: string): Promise<boolean> {
     const found = await translated('promote()', findJob(this.#keyspace, queue, id));
-    if (found?.key !== 'delayed') return false;
-    const promoted = await translated('promote()', this.#keyspace.run('promoteJob', queue, [found.member]));
+    if (found === null || !found.key.endsWith('delayed')) return false;
+    const promoted = await translated('promote()', this.#keyspace.run('promoteJob', queue, [found.value]));
     if (promoted === 1) this.#notifications.notify(queue);
     return promoted === 1;
   }
@@ -269,5 +291,14 @@ export class RedisBackend
     await this.#notifications.close();
     await this.#connection.close();
     this.#retention.close();
+  }
+
+  #freesPermit(settlement: Settlement): boolean {
+    const { queue, group } = receiptOf(settlement);
+    const limits = limitsOf(this.#limits, queue);
+    if (limits === undefined || settlement.operation === 'extend') return false;
+    return (
+      limits.concurrency !== undefined || (group !== undefined && limits.perGroup?.concurrency !== undefined)
+    );
   }
 }

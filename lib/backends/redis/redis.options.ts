@@ -162,8 +162,16 @@ export function redisSettings(given: RedisOptions) {
   const input = Object.fromEntries(Object.keys(OPTIONS.entries).map((key) => [key, Reflect.get(given, key)]));
   for (const key of SERVER_KEYS) if (!isUsed(given, key, warnings)) input[key] = undefined;
   const parsed = parseOptions('redis()', OPTIONS, input, QueueConfigurationException);
-  const { prefix, leaseSeconds, failedJobs, commandTimeoutMs } = parsed;
-  return { source: sourceOf(parsed, warnings), prefix, leaseSeconds, failedJobs, commandTimeoutMs, warnings };
+  const { prefix, leaseSeconds, failedJobs, commandTimeoutMs, limits } = parsed;
+  return {
+    source: sourceOf(parsed, warnings),
+    prefix,
+    leaseSeconds,
+    failedJobs,
+    commandTimeoutMs,
+    limits,
+    warnings,
+  };
 }
 
 /** Every other way to name a server takes precedence, so that a program which uses both keeps its jobs. */

@@ -13,10 +13,9 @@ export const clockMutants: SourceMutants = {
   'redis promotes by the clock of the process': {
     patches: [
       {
-        file: 'lib/backends/redis/scripts/reserve.lua',
-        find: 'local limit, token = tonumber(ARGV[1]), ARGV[3]',
-        replace:
-          "local limit = tonumber(ARGV[1])\nlocal token, clock_here = string.match(ARGV[3], '(.*)@(.*)')\nnow = tonumber(clock_here)",
+        file: 'lib/backends/redis/scripts/parts/lease.lua',
+        find: 'local token = ARGV[3]',
+        replace: "local token, clock_here = string.match(ARGV[3], '(.*)@(.*)')\nnow = tonumber(clock_here)",
       },
       {
         file: 'lib/backends/redis/deliveries.ts',

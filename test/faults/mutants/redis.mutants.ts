@@ -21,7 +21,7 @@ export const redisMutants: SourceMutants = {
   'redis gives every delivery of a job the same token': {
     patches: [
       script(
-        'reserve',
+        'parts/lease',
         "local delivery = string.format('%s.%.0f%s', token, delivered, holds)",
         'local delivery = read(member)[10] .. holds',
       ),
@@ -37,7 +37,7 @@ export const redisMutants: SourceMutants = {
   'redis removes due jobs without adding them': {
     patches: [
       script(
-        'reserve',
+        'parts/lease',
         "if job then make_ready(job, tonumber(due[i + 1])) else redis.call('LPUSH', PENDING, due[i]) end",
         '',
       ),
@@ -51,35 +51,35 @@ export const redisMutants: SourceMutants = {
     patches: [
       script(
         'settle',
-        "if delay > 0 then redis.call('ZADD', DELAYED, due_after(delay), member) end\n  end_delivery(token)",
-        "if delay > 0 then redis.call('ZADD', DELAYED, due_after(delay), member) end",
+        "if due then redis.call('ZADD', DELAYED, due, member) end\n  end_delivery(token)",
+        "if due then redis.call('ZADD', DELAYED, due, member) end",
       ),
     ],
     caughtBy: { suite: 'redis', cases: ['stale: ack after a release is stale and changes nothing'] },
   },
   'redis keeps a due job delayed, though it is ready': {
-    patches: [script('reserve', "  redis.call('ZREM', DELAYED, due[i])\n", '')],
+    patches: [script('parts/lease', "  redis.call('ZREM', DELAYED, due[i])\n", '')],
     caughtBy: {
       suite: 'redis',
       cases: ['concurrency: due jobs are promoted once, whoever looks at the same time'],
     },
   },
   'redis reclaims a lost lease without counting the attempt': {
-    patches: [script('reserve', '  raise(job, 3)\n', '')],
+    patches: [script('parts/lease', '  raise(job, 3)\n', '')],
     caughtBy: {
       suite: 'redis',
       cases: ['attempts: a reclaimed lease adds 1 to attempts and 0 to deferrals'],
     },
   },
   'redis reclaims a lost lease and keeps it leased': {
-    patches: [script('reserve', '  end_delivery(lost[i])\n', '')],
+    patches: [script('parts/lease', '  end_delivery(lost[i])\n', '')],
     caughtBy: {
       suite: 'redis',
       cases: ['concurrency: a lost lease is reclaimed once, whoever looks at the same time'],
     },
   },
   'redis leaves the token of a reclaimed job usable': {
-    patches: [script('reserve', '  end_delivery(lost[i])\n', "  redis.call('ZREM', LEASED, lost[i])\n")],
+    patches: [script('parts/lease', '  end_delivery(lost[i])\n', "  redis.call('ZREM', LEASED, lost[i])\n")],
     caughtBy: { suite: 'redis', cases: ['stale: ack after a reclaim is stale and changes nothing'] },
   },
   'redis settles a delivery and keeps its job in running': {
@@ -87,13 +87,13 @@ export const redisMutants: SourceMutants = {
     caughtBy: { suite: 'redis', cases: ['stale: ack after a release is stale and changes nothing'] },
   },
   'redis acknowledges a job as if it held nothing': {
-    patches: [script('reserve', " or unique ~= '') and 'h' or ''", " or unique ~= '') and '' or ''")],
+    patches: [script('parts/lease', " or unique ~= '') and 'h' or ''", " or unique ~= '') and '' or ''")],
     caughtBy: { suite: 'redis', cases: ['unique: an ack frees the key'] },
   },
   'redis leases a job in the place of another delivery': {
     patches: [
       script(
-        'reserve',
+        'parts/lease',
         "redis.call('ZADD', LEASED, 'NX', unpack(leases)) < #members",
         "redis.call('ZADD', LEASED, unpack(leases)) > #members",
       ),
@@ -105,7 +105,7 @@ export const redisMutants: SourceMutants = {
     },
   },
   'redis loses a job whose token is gone': {
-    patches: [script('reserve', 'if RUNNING_SIZE > LEASED_SIZE then', 'if false then')],
+    patches: [script('parts/lease', 'if RUNNING_SIZE > LEASED_SIZE then', 'if false then')],
     caughtBy: {
       file: 'test/backends/redis/half-done.test.ts',
       tests: ['gets a new lease from a reserve, and is redelivered when that lease ends'],
@@ -115,7 +115,7 @@ export const redisMutants: SourceMutants = {
   'redis takes a job out before it is leased': {
     patches: [
       script(
-        'reserve',
+        'parts/lease',
         "if #members > 0 and lease(members) then redis.call('LTRIM', PENDING, 0, -#members - 1) end",
         "if #members > 0 then redis.call('LTRIM', PENDING, 0, -#members - 1) lease(members) end",
       ),
@@ -125,16 +125,16 @@ export const redisMutants: SourceMutants = {
   'redis ends a lost lease before its job is back': {
     patches: [
       script(
-        'reserve',
-        '  if member then reclaim(member, tonumber(lost[i + 1]), lost[i]) end\n  end_delivery(lost[i])\n',
-        '  end_delivery(lost[i])\n  if member then reclaim(member, tonumber(lost[i + 1]), lost[i]) end\n',
+        'parts/lease',
+        '  if member then reclaim(member, tonumber(lost[i + 1]), lost[i]) end\n    end_delivery(lost[i])\n',
+        '  end_delivery(lost[i])\n    if member then reclaim(member, tonumber(lost[i + 1]), lost[i]) end\n',
       ),
     ],
     caughtBy: LOST_MIDWAY,
   },
   'redis stops at a token without a job': {
     patches: [
-      script('reserve', '  if member then reclaim(member,', '  if member ~= nil then reclaim(member,'),
+      script('parts/lease', '  if member then reclaim(member,', '  if member ~= nil then reclaim(member,'),
     ],
     caughtBy: {
       file: 'test/backends/redis/half-done.test.ts',
@@ -143,11 +143,13 @@ export const redisMutants: SourceMutants = {
     },
   },
   'redis leaves a prioritized job where it was when it leases it': {
-    patches: [script('reserve', " then redis.call('ZREM', PRIORITIZED, unpack(members)) end", ' then end')],
+    patches: [
+      script('parts/lease', " then redis.call('ZREM', PRIORITIZED, unpack(members)) end", ' then end'),
+    ],
     caughtBy: { suite: 'redis', cases: ['priority: higher priorities come first'] },
   },
   'redis gives a retried job the receipts that it had': {
-    patches: [script('reserve', 'token, delivered, holds)', "'0', LEASED_SIZE + n, holds)")],
+    patches: [script('parts/lease', 'token, delivered, holds)', "'0', LEASED_SIZE + n, holds)")],
     caughtBy: { suite: 'redis', cases: ['failed: a retry starts over with the same job'] },
   },
   'redis forgets the acks of a reserve where the queue is paused': {
@@ -171,7 +173,7 @@ export const redisMutants: SourceMutants = {
     caughtBy: ackedWithReserve('acknowledge although the reserve is refused'),
   },
   'redis loses the follow-ups of an ack': {
-    patches: [script('settle', '    for n = 0, count - 1 do store_job(i + 1 + 7 * n) end\n', '')],
+    patches: [script('settle', '    for n = 0, count - 1 do store_job(i + 1 + 8 * n) end\n', '')],
     caughtBy: {
       suite: 'redis',
       cases: ['chain: each job is there when the one before it was acknowledged, and not before'],
@@ -181,8 +183,8 @@ export const redisMutants: SourceMutants = {
     patches: [
       script(
         'settle',
-        '  if member then\n    for n = 0, count - 1 do store_job(i + 1 + 7 * n) end\n',
-        '  for n = 0, count - 1 do store_job(i + 1 + 7 * n) end\n  if member then\n',
+        '  if member then\n    for n = 0, count - 1 do store_job(i + 1 + 8 * n) end\n',
+        '  for n = 0, count - 1 do store_job(i + 1 + 8 * n) end\n  if member then\n',
       ),
     ],
     caughtBy: { suite: 'redis', cases: ['stale: an ack that is stale stores no follow-ups'] },
@@ -195,8 +197,8 @@ export const redisMutants: SourceMutants = {
     patches: [
       script(
         'settle',
-        '    if job then free(job) end\n  end\n  return i + 1 + 7 * count',
-        '  end\n  return i + 1 + 7 * count',
+        '    if job then free(job) end\n  end\n  return i + 1 + 8 * count',
+        '  end\n  return i + 1 + 8 * count',
       ),
     ],
     caughtBy: { suite: 'redis', cases: ['unique: an ack frees the key'] },
@@ -211,7 +213,7 @@ export const redisMutants: SourceMutants = {
   'redis stops a batch at a member that it cannot read': {
     patches: [
       script(
-        'reserve',
+        'parts/lease',
         '    local led, own, holds, body = lead_out(member)\n',
         '    local led, own, holds, body = lead_out(member)\n    if not read(member) then limit = 0 return false end\n',
       ),

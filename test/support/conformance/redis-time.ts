@@ -8,7 +8,7 @@ import { keysOf } from '../redis/servers.js';
 const MOVE = `
 local kind = redis.call('TYPE', KEYS[1]).ok
 local function moved(member)
-  local head, since, rest = string.match(member, '^(q1' .. string.rep('|[^|]*', 10) .. '|)([^|]+)(|.*)$')
+  local head, since, rest = string.match(member, '^([^|]*q1' .. string.rep('|[^|]*', 10) .. '|)([^|]+)(|.*)$')
   return head and head .. string.format('%.3f', since - ARGV[1]) .. rest or member
 end
 if kind == 'list' then
@@ -18,9 +18,11 @@ if kind == 'list' then
 elseif kind == 'zset' then
   local members = redis.call('ZRANGE', KEYS[1], 0, -1, 'WITHSCORES')
   for i = 1, #members, 2 do
-    if string.find(KEYS[1], ':prioritized$') then
+    if string.find(KEYS[1], ':prioritized$') or string.find(KEYS[1], ':group%-ready$') then
       redis.call('ZREM', KEYS[1], members[i])
       redis.call('ZADD', KEYS[1], members[i + 1], moved(members[i]))
+    elseif string.find(KEYS[1], ':group%-turns$') then
+      redis.call('ZADD', KEYS[1], string.format('%.0f', members[i + 1] - ARGV[1] * 1000), members[i])
     else
       redis.call('ZADD', KEYS[1], string.format('%.3f', members[i + 1] - ARGV[1]), members[i])
     end
@@ -28,7 +30,7 @@ elseif kind == 'zset' then
 end
 `;
 
-const PLACES = /:(pending|prioritized|delayed|leased)$/;
+const PLACES = /:(pending|prioritized|delayed|leased|timers|group-(ready|delayed|leased|turns))$/;
 
 /** The server's clock cannot be advanced, so this moves every stored time back instead. */
 export async function passTime(client: Redis | Cluster, prefix: string, seconds: number): Promise<void> {

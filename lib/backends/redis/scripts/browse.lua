@@ -1,10 +1,10 @@
--- Lists one page of a queue's jobs in one state. Ready jobs are in delivery order, followed by the due jobs and expired
--- leases that no reserve has moved yet.
--- KEYS: pending, delayed, leased, running, prioritized, bodies
+-- Lists one page of a queue's jobs in one state. Ready jobs are in delivery order, first the plain ones and then those
+-- of each group. The due jobs and expired leases that no reserve has moved yet come last.
+-- KEYS: pending, delayed, leased, running, prioritized, bodies, group-ready, group-delayed, group-leased, group-running
 -- ARGV: state (ready, delayed, reserved), offset, limit.
 -- Result: three values for each job: member, due time in ms (empty for a ready job), large body (or empty). The member
 -- is nil for a token without a job, which still counts towards the page.
--- @include now, member
+-- @include now, member, groups, member-in
 local skip, limit = tonumber(ARGV[2]), tonumber(ARGV[3])
 local page = {}
 
@@ -28,11 +28,7 @@ end
 local function by_score(key, from, to, shows_due)
   if not begins_in(redis.call('ZCOUNT', key, from, to)) then return end
   local found = redis.call('ZRANGEBYSCORE', key, from, to, 'WITHSCORES', 'LIMIT', skip, limit)
-  for i = 1, #found, 2 do
-    local member = found[i]
-    if key == LEASED then member = redis.call('HGET', RUNNING, member) end
-    add(member, shows_due and found[i + 1] or '')
-  end
+  for i = 1, #found, 2 do add(member_in(key, found[i]), shows_due and found[i + 1] or '') end
   skip = 0
 end
 
@@ -44,9 +40,10 @@ if ARGV[1] == 'ready' then
     skip = 0
   end
   by_score(PRIORITIZED, '0', '+inf')
-  by_score(DELAYED, '-inf', ms(now))
-  by_score(LEASED, '-inf', ms(now))
+  by_score(GROUP_READY, '-inf', '+inf')
+  for _, key in ipairs({ DELAYED, GROUP_DELAYED, LEASED, GROUP_LEASED }) do by_score(key, '-inf', ms(now)) end
 else
-  by_score(ARGV[1] == 'delayed' and DELAYED or LEASED, '(' .. ms(now), '+inf', true)
+  local keys = ARGV[1] == 'delayed' and { DELAYED, GROUP_DELAYED } or { LEASED, GROUP_LEASED }
+  for _, key in ipairs(keys) do by_score(key, '(' .. ms(now), '+inf', true) end
 end
 return page

@@ -1,9 +1,9 @@
 -- Removes one batch of ready and delayed jobs with their large bodies, and frees their unique keys.
--- KEYS: pending, delayed, prioritized, unique, bodies
+-- KEYS: pending, delayed, prioritized, unique, bodies, group-ready, group-delayed, group-permits, group-turns, group-sizes
 -- ARGV: limit.
 -- Result: the number removed. It is below the limit when none are left.
 -- @types-first
--- @include member
+-- @include now, member, groups
 local left = tonumber(ARGV[1])
 local removed = 0
 
@@ -20,5 +20,12 @@ for _, key in ipairs({ PRIORITIZED, DELAYED }) do
   local members = redis.call('ZRANGE', key, 0, left - removed - 1)
   for _, member in ipairs(members) do remove(member) end
   if #members > 0 then redis.call('ZREMRANGEBYRANK', key, 0, #members - 1) end
+end
+for _, key in ipairs({ GROUP_READY, GROUP_DELAYED }) do
+  if removed >= left then break end
+  local entries = redis.call('ZRANGE', key, 0, left - removed - 1)
+  if #entries > 0 then redis.call('ZREMRANGEBYRANK', key, 0, #entries - 1) end
+  for _, entry in ipairs(entries) do discard_entry(entry) end
+  removed = removed + #entries
 end
 return removed

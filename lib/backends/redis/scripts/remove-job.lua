@@ -1,9 +1,13 @@
 -- Removes one ready or delayed job, unless it has changed since it was found.
--- KEYS: pending, delayed, prioritized, unique, bodies
--- ARGV: member.
+-- KEYS: pending, delayed, prioritized, unique, bodies, group-ready, group-delayed, group-permits, group-turns, group-sizes
+-- ARGV: member, or entry of a grouped job.
 -- Result: 1, or 0 when it is gone.
 -- @types-first
--- @include member
+-- @include now, member, groups
+if redis.call('ZREM', GROUP_READY, ARGV[1]) + redis.call('ZREM', GROUP_DELAYED, ARGV[1]) > 0 then
+  discard_entry(ARGV[1])
+  return 1
+end
 local removed = redis.call('LREM', PENDING, -1, ARGV[1]) > 0
   or redis.call('ZREM', PRIORITIZED, ARGV[1]) > 0
   or redis.call('ZREM', DELAYED, ARGV[1]) > 0

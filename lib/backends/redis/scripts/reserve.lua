@@ -1,130 +1,18 @@
 -- Makes due jobs and expired leases ready (at most 100 of each), leases jobs up to a limit, and acknowledges earlier
--- deliveries. A member is written to its new key before it is removed from the old one.
--- KEYS: pending, delayed, leased, running, prioritized, bodies, place, paused
+-- deliveries.
+-- KEYS: pending, delayed, leased, running, prioritized, bodies, place, paused, limits
 -- ARGV: limit (at most 1000, because a command in Lua takes at most 8000 arguments), default lease in ms, token of this
 -- reserve, then the tokens to acknowledge. Those come last in the script, so an error means that none was acknowledged.
--- Result: ms until the next delay or lease ends (-1 if there is none, or jobs were found). Then three values for each
--- job: its token, which ends in 'h' if the job has a unique key or a large body, its member, and the large body (or
--- empty). Then 1 for each acknowledgement, or 0 if it is stale.
+-- Result: ms until the next delay or lease ends (-1 if there is none, or jobs were found), or 'limited' if the queue needs
+-- reserve-limited.lua. Then three values for each job (see parts/lease.lua). Then 1 for each acknowledgement, or 0 if it
+-- is stale.
 -- @types-first
--- @include now, member, ready, delivery, acknowledge, when-full
+-- @include now, member, ready, delivery, lease, acknowledge, when-full
 run_when_full()
-local MOST_DUE = 100
-local limit, token = tonumber(ARGV[1]), ARGV[3]
 local answer = { '-1' }
 if PAUSED_SIZE > 0 then return acknowledge(4, answer) end
+if LIMITS_SIZE > 0 then return acknowledge(4, { 'limited' }) end
 
--- A job whose token is gone, as after `leased` was deleted, would never be redelivered. It gets a new lease.
-if RUNNING_SIZE > LEASED_SIZE then
-  local lease_end = ms(now + tonumber(ARGV[2]))
-  for _, stray in ipairs(redis.call('HKEYS', RUNNING)) do redis.call('ZADD', LEASED, 'NX', lease_end, stray) end
-end
-
-local function due_of(key, size)
-  if size == 0 then return {} end
-  return redis.call('ZRANGEBYSCORE', key, '-inf', ms(now), 'WITHSCORES', 'LIMIT', 0, MOST_DUE)
-end
-
-local due = due_of(DELAYED, DELAYED_SIZE)
-for i = 1, #due, 2 do
-  local job = read(due[i])
-  if job then make_ready(job, tonumber(due[i + 1])) else redis.call('LPUSH', PENDING, due[i]) end
-  redis.call('ZREM', DELAYED, due[i])
-end
-
-local function reclaim(member, lease_end, delivery)
-  local job = read(member)
-  if not job then
-    redis.call('RPUSH', PENDING, member)
-    return
-  end
-  raise(job, 2)
-  raise(job, 3)
-  keep_place(job, delivery)
-  make_ready(job, lease_end)
-end
-
-local lost = due_of(LEASED, LEASED_SIZE)
-for i = 1, #lost, 2 do
-  local member = redis.call('HGET', RUNNING, lost[i])
-  if member then reclaim(member, tonumber(lost[i + 1]), lost[i]) end
-  end_delivery(lost[i])
-end
-
--- Rounded up to whole ms, which a small sorted set compares many times faster.
-local ends = {}
-local function end_of(own)
-  if not ends[own] then
-    local seconds = string.find(own, '^[%d.eE+-]+$') and tonumber(own)
-    local length = seconds and seconds > 0 and seconds * 1000 or tonumber(ARGV[2])
-    ends[own] = string.format('%.0f', math.ceil(now + length))
-  end
-  return ends[own]
-end
-
--- The fields of parts/member.lua. Leasing a job increments its serial and resets its rank to its priority.
-local HEAD = '^(q1|[^|]*|)([^|]*)(|[^|]*|[^|]*|[^|]*|([^|]*)|([^|]*)|)[^|]*()|([^|]*)|[^|]*|[^|]*|[^|]*|([^|]*)|'
--- Most jobs are new and have default options. A comparison of the prefix is enough for them.
-local NEW, LEASED_ONCE, REST = 'q1|1|0|0|0|0||0|0||', 'q1|1|1|0|0|0||0|0||', '^[^|]*|[^|]*|||'
-
--- Returns the member to store in `running`, the job's own lease, the suffix of its token, and its large body.
-local function lead_out(member)
-  if string.sub(member, 1, #NEW) == NEW and string.find(member, REST, #NEW + 1) then
-    return LEASED_ONCE .. string.sub(member, #NEW + 1), '', '', ''
-  end
-  local start, serial, middle, own, priority, rest, unique, ref = string.match(member, HEAD)
-  if not start then return member, '', '', '' end
-  local body = ref ~= '' and redis.call('HGET', BODIES, ref) or ''
-  member = start .. one_more(serial) .. middle .. priority .. string.sub(member, rest)
-  return member, own, (ref ~= '' or unique ~= '') and 'h' or '', body
-end
-
--- The time of a delivery in microseconds. Leasing a job takes longer than that, so the next reserve has later times.
-local delivered = math.floor(now * 1000)
-
--- Returns false if a token is in use, so that a delivery never replaces another. Leftover tokens have no member.
-local function lease(members)
-  local leases, deliveries, n = {}, {}, #answer
-  for i, member in ipairs(members) do
-    local led, own, holds, body = lead_out(member)
-    delivered = delivered + 1
-    local delivery = string.format('%s.%.0f%s', token, delivered, holds)
-    leases[2 * i - 1], leases[2 * i] = end_of(own), delivery
-    deliveries[2 * i - 1], deliveries[2 * i] = delivery, led
-    answer[n + 1], answer[n + 2], answer[n + 3] = delivery, led, body
-    n = n + 3
-  end
-  if redis.call('ZADD', LEASED, 'NX', unpack(leases)) < #members then
-    for i = n, n - 3 * #members + 1, -1 do answer[i] = nil end
-    limit = 0
-    return false
-  end
-  redis.call('HSET', RUNNING, unpack(deliveries))
-  limit = limit - #members
-  return true
-end
-
-local has_ranks = PRIORITIZED_SIZE + #due + #lost > 0
-local function lease_prioritized(from, to)
-  if limit < 1 or not has_ranks then return end
-  local members = redis.call('ZRANGEBYSCORE', PRIORITIZED, from, to, 'LIMIT', 0, limit)
-  if #members > 0 and lease(members) then redis.call('ZREM', PRIORITIZED, unpack(members)) end
-end
-
-lease_prioritized('-inf', '(0')
-if limit > 0 then
-  local members = redis.call('LRANGE', PENDING, -limit, -1)
-  for i = 1, #members / 2 do members[i], members[#members + 1 - i] = members[#members + 1 - i], members[i] end
-  if #members > 0 and lease(members) then redis.call('LTRIM', PENDING, 0, -#members - 1) end
-end
-lease_prioritized('0', '+inf')
-
-if #answer == 1 then
-  local nearest
-  for _, key in ipairs({ DELAYED, LEASED }) do
-    local score = redis.call('ZRANGE', key, 0, 0, 'WITHSCORES')[2]
-    if score and (not nearest or tonumber(score) < nearest) then nearest = tonumber(score) end
-  end
-  if nearest then answer[1] = ms(math.max(0, nearest - now)) end
-end
+lease_plain(tonumber(ARGV[1]), recover(), answer)
+if #answer == 1 then answer[1] = wait_until(math.min(first_score(DELAYED), first_score(LEASED))) end
 return acknowledge(4, answer)

@@ -1,46 +1,67 @@
 -- Settles or extends deliveries of one queue. A stale settlement writes nothing.
--- KEYS: pending, delayed, leased, running, prioritized, unique, failed, failed-index, bodies, place
+-- KEYS: pending, delayed, leased, running, prioritized, unique, failed, failed-index, bodies, place, limits, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes
 -- ARGV: how long failed jobs are kept in ms (empty: none are kept), how many are kept, then for each settlement its
 -- operation and token, and
---   ack:    number of follow-ups, 7 for each (see parts/store-job.lua)
---   return: delay in ms, then attempts, deferrals, graceRounds and rank, each empty if it is unchanged
+--   ack:    number of follow-ups, 8 for each (see parts/store-job.lua)
+--   return: delay in ms, then attempts, deferrals, graceRounds and rank, each empty if it is unchanged, and the group
+--           that a plain job joins (or empty)
 --   fail:   the failure as JSON, and a spare id in case the job's id is missing or in use
 --   extend: ms from now
 -- Result: 1 for each settlement, or 0 if it is stale. Then the number of failed jobs that retention deleted.
 -- @types-first
--- @include now, member, ready, store-job, failed, delivery, when-full
+-- @include now, member, ready, groups, store-job, failed, delivery, when-full
 run_when_full()
 local max_age, max_count = tonumber(ARGV[1]), tonumber(ARGV[2])
 local settle = {}
 local has_failed = false
 
+local function finish(token)
+  if group_of(token) then end_group_delivery(token, true) else end_delivery(token) end
+end
+
 function settle.ack(token, i, member)
   local count = tonumber(ARGV[i])
   if member then
-    for n = 0, count - 1 do store_job(i + 1 + 7 * n) end
-    end_delivery(token)
+    for n = 0, count - 1 do store_job(i + 1 + 8 * n) end
+    finish(token)
     local job = read(member)
     if job then free(job) end
   end
-  return i + 1 + 7 * count
+  return i + 1 + 8 * count
 end
 
-settle['return'] = function(token, i, member)
-  if not member then return i + 5 end
-  local delay, job = tonumber(ARGV[i]), read(member)
+local function return_plain(token, job, member, due)
+  if job then
+    keep_place(job, token)
+    if due then member = write(job) else make_ready(job, now) end
+  elseif not due then
+    redis.call('RPUSH', PENDING, member)
+  end
+  if due then redis.call('ZADD', DELAYED, due, member) end
+  end_delivery(token)
+end
+
+settle['return'] = function(token, i, member, entry)
+  if not member then return i + 6 end
+  local delay, group, job = tonumber(ARGV[i]), ARGV[i + 5], read(member)
+  local due = delay > 0 and due_after(delay)
   if job then
     for n, field in ipairs({ 3, 4, 5, 8 }) do
       if ARGV[i + n] ~= '' then job[field] = ARGV[i + n] end
     end
     raise(job, 2)
-    keep_place(job, token)
-    if delay > 0 then member = write(job) else make_ready(job, now) end
-  elseif delay == 0 then
-    redis.call('RPUSH', PENDING, member)
   end
-  if delay > 0 then redis.call('ZADD', DELAYED, due_after(delay), member) end
-  end_delivery(token)
-  return i + 5
+  if entry then
+    return_to_group(entry, job, now, due)
+    end_group_delivery(token, false)
+  elseif job and group ~= '' then
+    job[11] = ms(now)
+    join_group(group, rank_of(job[8]), write(job), due)
+    end_delivery(token)
+  else
+    return_plain(token, job, member, due)
+  end
+  return i + 6
 end
 
 function settle.fail(token, i, member)
@@ -50,23 +71,25 @@ function settle.fail(token, i, member)
       keep_failed(job, member, ARGV[i], ARGV[i + 1])
       has_failed = true
     end
-    end_delivery(token)
+    finish(token)
     if job then free(job, max_age ~= nil) end
   end
   return i + 2
 end
 
 function settle.extend(token, i, member)
-  if member then redis.call('ZADD', LEASED, ms(now + tonumber(ARGV[i])), token) end
+  if member then redis.call('ZADD', group_of(token) and GROUP_LEASED or LEASED, ms(now + tonumber(ARGV[i])), token) end
   return i + 1
 end
 
 local applied = {}
 local i = 3
 while i <= #ARGV do
-  local member = redis.call('HGET', RUNNING, ARGV[i + 1])
+  local token = ARGV[i + 1]
+  local entry = group_of(token) and redis.call('HGET', GROUP_RUNNING, token)
+  local member = entry and member_of(entry) or redis.call('HGET', RUNNING, token)
   applied[#applied + 1] = member and 1 or 0
-  i = settle[ARGV[i]](ARGV[i + 1], i + 2, member)
+  i = settle[ARGV[i]](token, i + 2, member, entry)
 end
 applied[#applied + 1] = has_failed and prune_failed(max_age, max_count) or 0
 return applied

@@ -1,13 +1,13 @@
 -- Stores jobs of one queue.
--- KEYS: pending, delayed, prioritized, unique, bodies, place
--- ARGV: notification channel (empty for none), queue, 1 to store them even on a full server (or 0), then 7 values for
+-- KEYS: pending, delayed, prioritized, unique, bodies, place, limits, group-ready, group-delayed, group-turns, group-sizes
+-- ARGV: notification channel (empty for none), queue, 1 to store them even on a full server (or 0), then 8 values for
 -- each job (see parts/store-job.lua).
 -- Result: 1 for each job, or 0 if another job holds its unique key.
 -- @types-first
--- @include now, ready, store-job, member, when-full
+-- @include now, member, ready, groups, store-job, when-full
 if ARGV[3] == '1' then run_when_full() end
 local stored = {}
-for i = 4, #ARGV, 7 do
+for i = 4, #ARGV, 8 do
   stored[#stored + 1] = store_job(i) and 1 or 0
 end
 -- Notifications are optional, so a forbidden PUBLISH is not an error.

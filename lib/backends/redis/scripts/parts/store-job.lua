@@ -1,17 +1,19 @@
--- Stores the new job whose 7 arguments begin at ARGV[i]: delay in ms, rank, unique key (or empty), id, fields 1 to 10
--- of the member, ref (or empty), body. Returns false if another job holds its unique key.
+-- Stores the new job whose 8 arguments begin at ARGV[i]: delay in ms, rank, unique key (or empty), id, fields 1 to 10
+-- of the member, ref (or empty), body, group (or empty). Returns false if another job holds its unique key.
 local function store_job(i)
   local delay, rank, unique, id = tonumber(ARGV[i]), tonumber(ARGV[i + 1]), ARGV[i + 2], ARGV[i + 3]
-  local head, ref, body = ARGV[i + 4], ARGV[i + 5], ARGV[i + 6]
+  local head, ref, body, group = ARGV[i + 4], ARGV[i + 5], ARGV[i + 6], ARGV[i + 7]
   if unique ~= '' and redis.call('HSETNX', UNIQUE, unique, id) == 0 then return false end
   if ref ~= '' then
     redis.call('HSET', BODIES, ref, body)
     body = ''
   end
   local since = delay > 0 and due_after(delay) or ms(now)
-  local place = rank ~= 0 and redis.call('INCR', PLACE) or ''
+  local place = rank ~= 0 and group == '' and redis.call('INCR', PLACE) or ''
   local member = 'q1|' .. head .. '|' .. since .. '|' .. place .. '|' .. ref .. '|' .. body
-  if delay > 0 then
+  if group ~= '' then
+    join_group(group, rank, member, delay > 0 and since)
+  elseif delay > 0 then
     redis.call('ZADD', DELAYED, since, member)
   elseif rank == 0 then
     redis.call('LPUSH', PENDING, member)

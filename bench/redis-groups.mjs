@@ -1,0 +1,169 @@
+// What groups and limits cost on Redis: a reserve by depth, a drain, and the share of a rate that a backlog gets.
+import 'reflect-metadata';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+import { Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { Redis } from 'ioredis';
+import { newHeader } from '../dist/lib/contract/index.js';
+import { Job, KinetisQueueModule, provideJobs, Queue } from '../dist/lib/index.js';
+import { redis } from '../dist/lib/redis.js';
+import { testBackendContext } from '../dist/lib/testing.js';
+import { openTestbed } from './compare/testbeds/redis.mjs';
+
+const HELP = `Usage: npm run bench -- redis-groups [--scale=1] [--json]
+
+Starts a private Redis and measures three things:
+  - the server time of a reserve behind a million blocked jobs and among 100,000 groups, compared with 100 jobs in 10 groups;
+  - a drain of 1,000 groups at concurrency 100, compared with a plain drain;
+  - the share of a rate of 100 per second that a backlog gets on four workers.
+--scale multiplies the numbers of jobs.`;
+
+const { values: flags } = parseArgs({
+  options: { scale: { type: 'string', default: '1' }, json: { type: 'boolean' }, help: { type: 'boolean' } },
+});
+const scaled = (count) => Math.ceil(count * Number(flags.scale));
+const median = (values) => values.toSorted((a, b) => a - b)[values.length >> 1];
+const rounded = (value) => Number(value.toPrecision(3));
+const ONE_PER_GROUP = { default: { perGroup: { concurrency: 1 } } };
+
+let onHandled = () => {};
+class Work {
+  handle() {
+    onHandled();
+  }
+}
+Job({ args: [], inject: [] })(Work);
+
+async function inChunks(count, itemOf, send) {
+  for (let from = 0; from < count; from += 1_000) {
+    await send(Array.from({ length: Math.min(1_000, count - from) }, (_, index) => itemOf(from + index)));
+  }
+}
+
+/** Returns the microseconds that the server spends in scripts during `work`. */
+async function serverTime({ url }, work) {
+  const client = new Redis(url);
+  await client.config('RESETSTAT');
+  await work();
+  const [, microseconds] = /cmdstat_evalsha:calls=\d+,usec=(\d+)/.exec(await client.info('commandstats'));
+  client.disconnect();
+  return Number(microseconds);
+}
+
+function start(options, worker) {
+  class AppModule {}
+  Module({
+    imports: [
+      KinetisQueueModule.forRoot({ connections: { default: redis(options) }, ...(worker && { worker }) }),
+    ],
+    providers: provideJobs(Work),
+  })(AppModule);
+  return NestFactory.createApplicationContext(AppModule, { logger: false });
+}
+
+async function push(options, count, groupOf) {
+  const app = await start(options);
+  await inChunks(
+    count,
+    (n) => ({ job: new Work(), ...groupOf(n) }),
+    (jobs) => app.get(Queue).pushMany(jobs),
+  );
+  await app.close();
+}
+
+/** The first job stays reserved, which blocks its group. Each other job is requeued, so that the depth stays. */
+async function reserveMicroseconds(options, count, groupOf) {
+  const backend = await redis({ ...options, limits: ONE_PER_GROUP })(testBackendContext());
+  const header = newHeader({ leaseSeconds: null, priority: 0, uniqueKey: null });
+  const body = 'x'.repeat(200);
+  const jobOf = (n) => ({
+    id: String(n),
+    queue: 'default',
+    header,
+    body,
+    delaySeconds: 0,
+    group: groupOf(n),
+  });
+  await inChunks(count, jobOf, (jobs) => backend.store(jobs));
+  await backend.reserve(['default'], 1);
+  const times = [];
+  for (let round = 0; round < 200; round += 1) {
+    let item;
+    times.push(await serverTime(options, async () => ([item] = await backend.reserve(['default'], 1))));
+    await backend.settle([{ operation: 'release', receipt: item.receipt, changes: {}, delaySeconds: 0 }]);
+  }
+  await backend.close();
+  return median(times);
+}
+
+async function drain(options, groupOf) {
+  const count = scaled(30_000);
+  await push(options, count, groupOf);
+  let [handled, startedAt, seconds] = [0, 0, 0];
+  const microseconds = await serverTime(options, async () => {
+    const done = new Promise((resolve) => {
+      onHandled = () => {
+        if ((handled += 1) === 1) startedAt = performance.now();
+        if (handled === count) resolve((seconds = (performance.now() - startedAt) / 1_000));
+      };
+    });
+    const app = await start(options, { queues: ['default'], concurrency: 100 });
+    await done;
+    await app.close();
+  });
+  return { perSecond: count / seconds, serverMicroseconds: microseconds / count };
+}
+
+async function shareOfRate(server) {
+  const options = { ...server, limits: { default: { rate: { max: 100, perSeconds: 1 } } } };
+  await push(options, 2_000, () => ({}));
+  const apps = await Promise.all(
+    [1, 2, 3, 4].map(() => start(options, { queues: ['default'], concurrency: 10 })),
+  );
+  let handled = 0;
+  onHandled = () => (handled += 1);
+  const startedAt = performance.now();
+  await sleep(5_000);
+  const share = handled / ((performance.now() - startedAt) / 10);
+  await Promise.all(apps.map((app) => app.close()));
+  return share;
+}
+
+async function measure(fresh) {
+  const blocked = scaled(1_000_000);
+  const small = await reserveMicroseconds(await fresh(), 100, (n) => `group-${n % 10}`);
+  const deep = await reserveMicroseconds(await fresh(), blocked + 1, (n) => (n < blocked ? 'a' : 'b'));
+  const wide = await reserveMicroseconds(await fresh(), scaled(100_000), (n) => `group-${n}`);
+  const [plain, grouped] = [[], []];
+  for (let round = 0; round < 3; round += 1) {
+    plain.push(await drain(await fresh(), () => ({})));
+    grouped.push(
+      await drain({ ...(await fresh()), limits: ONE_PER_GROUP }, (n) => ({ group: `group-${n % 1_000}` })),
+    );
+  }
+  const of = (runs, figure) => median(runs.map((run) => run[figure]));
+  return {
+    'reserve among 10 groups, server µs': small,
+    'behind a blocked group / 10 groups (goal: at most 2)': deep / small,
+    'among many groups / 10 groups (goal: at most 2)': wide / small,
+    'plain drain, jobs per second': of(plain, 'perSecond'),
+    'grouped drain / plain drain (goal: at least 0.5)': of(grouped, 'perSecond') / of(plain, 'perSecond'),
+    'plain drain, server µs per job': of(plain, 'serverMicroseconds'),
+    'grouped drain, server µs per job': of(grouped, 'serverMicroseconds'),
+    'share of the rate (goal: at least 0.95)': await shareOfRate(await fresh()),
+  };
+}
+
+if (flags.help) {
+  console.log(HELP);
+} else {
+  const testbed = await openTestbed();
+  try {
+    const figures = await measure(async () => (await testbed.fresh()).ours.options);
+    if (flags.json) console.log(JSON.stringify(figures, null, 2));
+    else for (const [name, value] of Object.entries(figures)) console.log(`${name}: ${rounded(value)}`);
+  } finally {
+    await testbed.close();
+  }
+}

@@ -1,0 +1,53 @@
+import {
+  type GroupStatus,
+  type LimitSettings,
+  type LimitStatus,
+  type QueueLimits,
+  startsAllowed,
+} from '../../contract/index.js';
+import type { Keyspace } from './keyspace.js';
+
+/** The state of the queue or of one group in the reply of scripts/limit-status.lua. */
+type Row = [name: Buffer, jobs: Buffer, running: number, holds: number, fullAt: Buffer, pausedUntil: Buffer];
+
+type Reply = [now: Buffer, applied: Buffer, groups: number, queue: Row, ...groups: Row[]];
+
+/** Without `own` limits, as in the CLI, the status is that of the limits that a worker applied last. */
+export async function readLimitStatus(
+  keyspace: Keyspace,
+  queue: string,
+  own: LimitSettings | undefined,
+  largest: number,
+): Promise<LimitStatus> {
+  const [time, applied, groups, queueRow, ...rows] = await keyspace.run<Reply>('limitStatus', queue, [
+    largest,
+  ]);
+  const now = Number(time);
+  const limits = own ?? (applied.length === 0 ? null : (JSON.parse(String(applied)) as LimitSettings));
+  const statuses = rows.map((row): GroupStatus => {
+    const [name, jobs, running, holds] = row;
+    const isHeldInOrder = holds > 0 && limits?.perGroup?.ordered === true;
+    return {
+      group: String(name),
+      waiting: Math.max(0, Number(jobs) - running),
+      running,
+      heldBy: heldBy(row, limits?.perGroup ?? {}, now) ?? (isHeldInOrder ? 'order' : null),
+    };
+  });
+  return {
+    limits: limits as QueueLimits | null,
+    heldBy: limits === null ? null : heldBy(queueRow, limits, now),
+    groups,
+    largestGroups: statuses.sort((a, b) => b.waiting - a.waiting).slice(0, largest),
+  };
+}
+
+function heldBy(
+  [, , running, , fullAt, pausedUntil]: Row,
+  { concurrency = Infinity, rate }: Omit<LimitSettings, 'perGroup'>,
+  now: number,
+): LimitStatus['heldBy'] {
+  if (now < Number(pausedUntil)) return 'paused';
+  if (running >= concurrency) return 'concurrency';
+  return rate !== undefined && startsAllowed(rate, Number(fullAt), now) === 0 ? 'rate' : null;
+}

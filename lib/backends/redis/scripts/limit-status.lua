@@ -1,0 +1,23 @@
+-- Reads the state of a queue's limits and of its largest groups.
+-- KEYS: running, limits, timers, group-running, group-permits, group-sizes
+-- ARGV: how many groups are wanted.
+-- Result: now in ms, the limits that a worker applied last (or empty), the number of groups, and a row for the queue and
+-- for each group. A row has the name, the jobs, the running jobs, the holds, and the times of the rate and of the pause.
+-- @include now, groups, timers
+local function row(group, jobs, running, holds)
+  return { group, jobs, running, holds, string.format('%.17g', timer('rate', group)), ms(timer('pause', group)) }
+end
+
+local running = redis.call('HLEN', GROUP_RUNNING)
+local answer = {
+  ms(now), redis.call('HGET', LIMITS, 'applied') or '', redis.call('ZCARD', GROUP_SIZES),
+  row('', 0, running + redis.call('HLEN', RUNNING), 0),
+}
+-- A size includes the running jobs, so a group that runs jobs may have fewer waiting ones than the groups after it.
+local wanted = tonumber(ARGV[1])
+local sizes = wanted > 0 and redis.call('ZREVRANGE', GROUP_SIZES, 0, wanted + math.min(running, 1000) - 1, 'WITHSCORES') or {}
+for i = 1, #sizes, 2 do
+  local permits = permits_of(sizes[i], false, -1)
+  answer[#answer + 1] = row(sizes[i], sizes[i + 1], permits, permits_of(sizes[i], true, -1) - permits)
+end
+return answer

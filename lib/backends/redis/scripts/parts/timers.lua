@@ -1,0 +1,33 @@
+-- `timers` has the rate and the pause of each group, scored by the time in ms from which they have no effect. The group
+-- '' is the whole queue. The rates are those of lib/contract/limits.ts.
+local function timer(kind, group)
+  return tonumber(redis.call('ZSCORE', TIMERS, kind .. ':' .. group)) or 0
+end
+
+local function interval_of(rate)
+  return rate.perSeconds * 1000 / rate.max
+end
+
+-- Returns how many jobs the pause and the rate allow now, and when they allow the next one.
+local function allowance(group, rate)
+  if TIMERS_SIZE == 0 then return rate and rate.burst or math.huge, 0 end
+  local starts, opens_at = math.huge, timer('pause', group)
+  if opens_at > now then starts = 0 end
+  if not rate then return starts, opens_at end
+  local full_at, interval = timer('rate', group), interval_of(rate)
+  local used = math.max(0, math.ceil((full_at - now - 0.001) / interval))
+  return math.min(starts, rate.burst - used), math.max(opens_at, full_at - (rate.burst - 1) * interval)
+end
+
+-- Returns when the rate allows the next job.
+local function record_starts(group, rate, count)
+  local interval = interval_of(rate)
+  local full_at = math.max(timer('rate', group), now) + count * interval
+  redis.call('ZADD', TIMERS, string.format('%.17g', full_at), 'rate:' .. group)
+  return full_at - (rate.burst - 1) * interval
+end
+
+local function remove_passed_timers()
+  local passed = TIMERS_SIZE > 0 and redis.call('ZCOUNT', TIMERS, '-inf', ms(now)) or 0
+  if passed > 0 then redis.call('ZREMRANGEBYRANK', TIMERS, 0, math.min(passed, 1000) - 1) end
+end
