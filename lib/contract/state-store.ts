@@ -1,3 +1,4 @@
+import type { LimitSettings } from './limits.js';
 import type { StoreOptions } from './store.js';
 
 /** The longest value of a record, in bytes of UTF-8. */
@@ -70,6 +71,40 @@ export interface StatePage extends StateSnapshot<StateRecord> {
 }
 
 /**
+ * What a worker holds of a queue's limits, and what it asks for. A permit lets it fetch one job. That job is `waiting` until
+ * it is granted a start, and is then `running`. The request replaces what the store knows about its holder.
+ */
+export interface AcquireRequest {
+  /** Null applies none, and leaves those of the last request in the record. */
+  readonly limits: LimitSettings | null;
+  readonly holder: string;
+  /** Grows with each request of the holder. A request that arrives after a later one is ignored. */
+  readonly serial: number;
+  /** How long the holder's permits last without another request. */
+  readonly leaseMs: number;
+  readonly running: number;
+  readonly waiting: number;
+  /** How many of the waiting jobs ask to start. Only a start uses up the rate. */
+  readonly starts: number;
+  /** How many more permits the holder asks for. */
+  readonly permits: number;
+  /** A permit is granted only if the rate lets its job start within this many milliseconds. */
+  readonly aheadMs: number;
+  /** Grants nothing for this long. It never shortens an earlier pause. */
+  readonly pauseMs: number;
+}
+
+/** What was granted of an `AcquireRequest`. */
+export interface Acquired {
+  readonly starts: number;
+  readonly permits: number;
+  /** The limit that allows no further permit, or null. */
+  readonly heldBy: 'concurrency' | 'rate' | 'paused' | null;
+  /** The milliseconds until the rate and the pause allow another start. */
+  readonly waitMs: number;
+}
+
+/**
  * Versioned records for the features that outlive an ack, such as job status and schedules. A record is identified by its
  * kind and name, and is the unit of atomicity. Kinds have 1 to 100 printable ASCII characters, and names and groups 1 to
  * 200. All of them are case sensitive.
@@ -113,4 +148,9 @@ export interface StateStore {
   ): Promise<number>;
   /** Deletes up to `limit` expired records of any kind, and returns how many. */
   removeExpired(limit: number): Promise<number>;
+  /**
+   * Applies a request to a record in one atomic step on the server, by the rules of lib/contract/permits.ts. Without this
+   * method, those rules are applied with `read()` and `write()`, which takes more requests.
+   */
+  acquire?(kind: string, name: string, request: AcquireRequest): Promise<Acquired>;
 }

@@ -13,6 +13,8 @@ export * from './queue-connection.js';
 export * from './queue-consumer.js';
 export * from './receiver.js';
 export * from './settler.js';
+export * from './shared-limits/queue-permits.js';
+export * from './shared-limits/stored-limits.js';
 export * from './stored-jobs.js';
 export * from './telemetry.js';
 export * from './transfer.js';

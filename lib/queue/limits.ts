@@ -30,16 +30,21 @@ export class ConnectionLimits {
     );
   }
 
+  get needsStateStore(): boolean {
+    const { backend, settings } = this.#connection;
+    return Object.keys(settings.limits).length > 0 && backend.capabilities.delivers && !hasGroups(backend);
+  }
+
   /** `largest` is the most groups to list. */
   async status(queue: string, largest: number): Promise<LimitStatus> {
-    return (await this.#limiterOf(queue)?.limitStatus(queue, largest)) ?? UNLIMITED;
+    return (await this.#limiter?.limitStatus(queue, largest)) ?? UNLIMITED;
   }
 
   /** Pauses a group, or the whole queue if `group` is null. `call` begins an error message. */
   async pauseFor(call: string, queue: string, group: string | null, seconds: number): Promise<void> {
     const { settings, description } = this.#connection;
     parseArgument(`${call}: seconds`, POSITIVE_SECONDS, seconds);
-    const limiter = this.#limiterOf(queue);
+    const limiter = this.#limiter;
     if (limiter !== undefined && (group !== null || limitsOf(settings.limits, queue) !== undefined))
       return limiter.pauseFor(queue, group, seconds);
     throw new InvalidQueueArgumentException(
@@ -50,9 +55,10 @@ export class ConnectionLimits {
     );
   }
 
-  #limiterOf(queue: string): Limiter | undefined {
-    const { backend, settings } = this.#connection;
+  /** The CLI does not know the application's limits, so the fallback is asked about every queue. */
+  get #limiter(): Limiter | undefined {
+    const { backend, hasStateStore } = this.#connection;
     if (hasGroups(backend)) return backend;
-    return limitsOf(settings.limits, queue) === undefined ? undefined : this.#fallback;
+    return hasStateStore ? this.#fallback : undefined;
   }
 }

@@ -42,6 +42,7 @@ import {
   type ReserveAnswer,
 } from './receiver.js';
 import { Settler } from './settler.js';
+import { StoredLimits } from './shared-limits/stored-limits.js';
 import { StateClient } from './state-client.js';
 import { TelemetryGuard } from './telemetry.js';
 import { Timers } from './timers.js';
@@ -94,7 +95,7 @@ export class QueueConnection implements ObservedConnection {
       backend.featureOptions ?? {},
       QueueConfigurationException,
     );
-    this.limits = new ConnectionLimits(this);
+    this.limits = new ConnectionLimits(this, new StoredLimits(this));
     this.telemetry = new TelemetryGuard(telemetry, name, (hook, error) =>
       reporter.warn(`The hook ${hook} threw. Jobs are not affected.`, error),
     );
@@ -311,6 +312,7 @@ export class ConnectionDirectory {
   linkStateStore(connection: QueueConnection): QueueConnection | null {
     const name = connection.stateStoreName;
     if (name === null && connection.settings.track) connection.state('The option `track`');
+    if (name === null && connection.limits.needsStateStore) connection.state('The option `limits`');
     if (name === null) return null;
     const holder = this.#connections.get(name);
     if (holder === undefined) {

@@ -27,6 +27,7 @@ import { fireSchedules } from './features/fire-schedules.js';
 import { pausedQueues } from './features/paused-queues.js';
 import { queueConcurrency } from './features/queue-concurrency.js';
 import { relayOutbox } from './features/relay-outbox.js';
+import { sharedLimits } from './features/shared-limits.js';
 import { FetchLoop, resultOfError } from './fetch/fetch-loop.js';
 import { type FetchContext, QueueOrder } from './fetch/poller.js';
 import { RunLimits } from './fetch/run-limits.js';
@@ -97,6 +98,10 @@ export class QueueWorker {
       log,
       features: [
         queueConcurrency(options),
+        sharedLimits(connection, options, log, {
+          stopping: this.#stopping.signal,
+          stopped: this.#stopped.signal,
+        }),
         new TrackedRuns(connection.tracker, {
           ...options,
           log,

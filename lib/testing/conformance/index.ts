@@ -21,6 +21,7 @@ import { consumeCases } from './consume.cases.js';
 import { faultCases } from './faults.cases.js';
 import { chainCases } from './chain.cases.js';
 import { failedCases } from './failed.cases.js';
+import { permitCases } from './permits.cases.js';
 import { popCases } from './pop.cases.js';
 import { stateCases } from './state.cases.js';
 import { staleCases } from './stale.cases.js';
@@ -58,6 +59,7 @@ export const conformanceCases: readonly ConformanceCase[] = [
   ...consumeCases,
   ...faultCases,
   ...stateCases,
+  ...permitCases,
   ...groupCases,
   ...limitCases,
 ];

@@ -1,6 +1,10 @@
 import { failedStore } from '../../../contract/failed-outcomes.js';
 import {
+  type Acquired,
+  type AcquireRequest,
   type DueRecords,
+  PERMITS_UNUSED_MS,
+  PERMITS_WAITING_MS,
   placeOfStateCursor,
   ServerRefused,
   stateCursorOf,
@@ -11,6 +15,7 @@ import {
   type StateStore,
   type StateWrite,
 } from '../../../contract/index.js';
+import { randomText } from '../../../internal/random.js';
 import { isReply, translated, translateError } from '../server-errors.js';
 import {
   argumentsOfWrites,
@@ -27,6 +32,8 @@ const ACTION = 'state store';
 
 /** A due time or null, and then whatever the script found. */
 type DueReply = readonly [next: Buffer | null, ...found: Buffer[]];
+
+type AcquireReply = readonly [starts: number, permits: number, heldBy: Buffer, waitMs: number];
 
 /**
  * Keeps records in a few shards, each with a hash and three indexes. An operation with a limit first asks all shards what
@@ -131,6 +138,23 @@ export class RedisStateStore implements StateStore {
       left -= share;
     }
     return sumOf(await translated(ACTION, this.#shards.on<number>('removeExpired', shares)));
+  }
+
+  async acquire(kind: string, name: string, request: AcquireRequest): Promise<Acquired> {
+    const texts = [request, request.limits].map((value) => JSON.stringify(value));
+    const args = [
+      fieldOf(kind, name),
+      randomText(9, 'base64url'),
+      ...texts,
+      PERMITS_UNUSED_MS,
+      PERMITS_WAITING_MS,
+    ];
+    const replies = await translated(
+      ACTION,
+      this.#shards.on<AcquireReply>('acquire', new Map([[shardOf(name), args]])),
+    );
+    const [starts, permits, reason, waitMs] = (replies[0] as ShardReply<AcquireReply>).reply;
+    return { starts, permits, heldBy: (String(reason) || null) as Acquired['heldBy'], waitMs };
   }
 
   /** With `places`, a record that is no longer at its place counts as absent. */
