@@ -17,6 +17,7 @@ class Lane {
   order: QueueOrder | undefined;
   /** `resting`: its last poll found nothing or failed. */
   state: 'ready' | 'reserving' | 'resting' = 'ready';
+  restedAt = -Infinity;
   /** A limit granted fewer permits than were wanted, and nothing has changed since. */
   isBlocked = false;
   /** How many jobs its request in flight may return. */
@@ -97,7 +98,7 @@ export class Lanes {
     return this.#lanes.some(({ limits }) => limits.length > 0);
   }
 
-  /** Sends the polls that have room, and waits until more may have. Returns true if no lane has a job to offer. */
+  /** Sends the polls that have room, and waits until more may have. Returns true if `once` has found no job in time. */
   async next(): Promise<boolean> {
     const { slots, limits, options, signal } = this.#context;
     // The worker may have stopped while the loop yielded.
@@ -118,8 +119,11 @@ export class Lanes {
       this.#offerSlots();
     });
     if (!options.once || limits.remaining <= 0 || this.#failure !== null) return false;
-    const hasWaited = performance.now() - this.#startedAt >= options.pollTimeoutSeconds * 1_000;
-    return hasWaited && this.#lanes.every(({ state, isBlocked }) => state === 'resting' || isBlocked);
+    const deadline = this.#startedAt + options.pollTimeoutSeconds * 1_000;
+    return (
+      performance.now() >= deadline &&
+      this.#lanes.every((lane) => lane.restedAt >= deadline || lane.isBlocked)
+    );
   }
 
   /** Starts the jobs of the polls in flight. Rejects if the polls have failed. */
@@ -220,6 +224,7 @@ export class Lanes {
 
   #enter(lane: Lane, state: Lane['state']): void {
     lane.state = state;
+    if (state === 'resting') lane.restedAt = performance.now();
     this.#wake?.();
   }
 
