@@ -97,12 +97,13 @@ export async function openWiredRedisClusterHarness(): Promise<RedisHarness> {
 }
 
 function harnessOn({ name, prefix, options, foreign, lose }: Store): ConformanceHarness {
-  const newBackend = async (leaseSeconds: number): Promise<QueueBackend> =>
-    redis({ ...options, prefix, leaseSeconds, commandTimeoutMs: DEADLINE_MS })(testBackendContext());
+  const newBackend = async (own: RedisOptions): Promise<QueueBackend> =>
+    redis({ ...options, prefix, ...own, commandTimeoutMs: DEADLINE_MS })(testBackendContext());
   return {
     name,
     capabilities: REDIS_CAPABILITIES,
     testsStateStore: true,
+    testsGroups: true,
     facilities: [
       'clock',
       'storeRaw',
@@ -110,8 +111,8 @@ function harnessOn({ name, prefix, options, foreign, lose }: Store): Conformance
       ...(lose === null ? [] : (['silence', 'silenceAck'] as const)),
     ],
     cannotHold: CANNOT_HOLD,
-    async open({ leaseSeconds }) {
-      const backends = [await newBackend(leaseSeconds)];
+    async open({ leaseSeconds, limits = {} }) {
+      const backends = [await newBackend({ leaseSeconds, limits })];
       return {
         backend: backends[0] as QueueBackend,
         advance: (seconds) => passTime(foreign, prefix, seconds),
@@ -120,7 +121,7 @@ function harnessOn({ name, prefix, options, foreign, lose }: Store): Conformance
           lose?.(part);
         },
         async second() {
-          const backend = await newBackend(leaseSeconds);
+          const backend = await newBackend({ leaseSeconds, limits });
           backends.push(backend);
           return backend;
         },
