@@ -42,10 +42,17 @@ export interface QueueBackend {
    */
   readonly settlesBeforeReserve?: boolean;
   /**
+   * The promise of `settlesBeforeReserve` also holds for a reserve of several queues, for the settlements of all of them.
+   * Two such reserves may be in flight, and each must keep the order of its queues.
+   */
+  readonly settlesBeforeReserveOfAnyQueue?: boolean;
+  /**
    * The most deliveries that one request returns, if asking for fewer costs as much. A worker with several polls in flight
    * asks for this many in each, as far as it has free slots.
    */
   readonly deliveriesPerRequest?: number;
+  /** The longest wait of `waitForWork()` in seconds. A worker's default poll timeout is at least this long. */
+  readonly idlePollSeconds?: number;
   /** The features that the application turned on for this connection. The connection implements them, not the backend. */
   readonly featureOptions?: FeatureOptions;
   /** Sentences that explain why a feature is missing. They are added to the error that a caller gets. */

@@ -95,12 +95,16 @@ function planWorker(
         'provideJobs(…) to the module that has the dependencies of your jobs, or name queues with --queue.',
     );
   }
+  // Every poll begins with a reserve, so a shorter timeout would undo the backend's longer wait.
+  const idlePollSeconds = given.once === true ? 0 : (connection.backend.idlePollSeconds ?? 0);
   return {
     connection,
     unwatched: listed.filter((queue) => !queues.includes(queue)),
     options: {
       ...withDefaults(WORKER_OPTIONS, given),
       ...concurrencyOf(entries, given.concurrency),
+      pollTimeoutSeconds:
+        given.pollTimeoutSeconds ?? Math.max(WORKER_OPTIONS.pollTimeoutSeconds.default, idlePollSeconds),
       queues,
       queuesTakeTurns: entries.length === 0,
       name: workerNameOf(given),

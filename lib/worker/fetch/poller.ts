@@ -142,8 +142,12 @@ export class QueueOrder {
   async #pollInTurn(options: PollOptions): Promise<PollResult> {
     const result = await this.#connection.next(this.#queues, { ...options, reserveOrder: this.#order });
     const served = new Set(result.answers.map((answer) => ('queue' in answer ? answer.queue : null)));
-    // The sort is stable.
-    this.#order = this.#order.toSorted((a, b) => Number(served.has(a)) - Number(served.has(b)));
+    const order = this.#order;
+    const isServed = (queue: string): boolean => served.has(queue);
+    // An idle worker, or one with a single busy queue, does no work here for its other queues.
+    if (served.size > 0 && !order.slice(-served.size).every(isServed)) {
+      this.#order = [...order.filter((queue) => !isServed(queue)), ...order.filter(isServed)];
+    }
     return result;
   }
 }

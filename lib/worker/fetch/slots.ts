@@ -95,9 +95,11 @@ export class Slots {
     while (this.#held.length > 0) await this.changed();
   }
 
-  /** Read each time, because a backend may know it only after connecting. Several queues must be polled in order. */
+  /** Read each time, because a backend may know it only after connecting. */
   get fetchesAhead(): boolean {
-    return this.#backend.settlesBeforeReserve === true && this.#options.queues.length === 1;
+    const backend = this.#backend;
+    if (backend.settlesBeforeReserve !== true) return false;
+    return this.#options.queues.length === 1 || backend.settlesBeforeReserveOfAnyQueue === true;
   }
 
   /**
