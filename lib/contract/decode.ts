@@ -109,6 +109,7 @@ function decodeBody(body: Fields, version: number): JobBody {
     ...decodeSchedule(body, version),
     ...decodeCompletion(body, version),
     ...decodeGroup(body, 'body', version),
+    ...decodeMembership(body, 'body', version),
     ...decodeDebounce(body, version),
   };
   return withFeatures(decoded, body, 'body');
@@ -161,6 +162,19 @@ function decodeDebounce({ debounce }: Fields, version: number): Pick<JobBody, 'd
   };
 }
 
+function decodeMembership(
+  { batch }: Fields,
+  owner: string,
+  version: number,
+): Pick<JobBody, 'batch'> | undefined {
+  if (version < FEATURES_VERSION || batch === undefined) return undefined;
+  const at = `${owner}.batch`;
+  const fields = record(batch, at);
+  const index = fields['index'] === undefined ? undefined : integer(fields, 'index', 0, 2 ** 31, at);
+  const name = fields['name'] === undefined ? undefined : nonEmpty(fields, 'name', at);
+  return { batch: { id: matching(fields, 'id', ID, at), index, name } };
+}
+
 /** Every scheduled job is tracked. Another producer may use a field of this name on a plain job. */
 function decodeSchedule(body: Fields, version: number): Pick<JobBody, 'schedule'> | undefined {
   if (version < FEATURES_VERSION || body['track'] === undefined || body['schedule'] === undefined)
@@ -197,6 +211,7 @@ function decodeStep(value: unknown, at: string, version: number): ChainStep {
     ...(version >= FEATURES_VERSION && step['longDelay'] === true && { longDelay: true as const }),
     ...decodeTracking(step, at, version),
     ...decodeGroup(step, at, version),
+    ...decodeMembership(step, at, version),
   };
   return withFeatures(decoded, step, at);
 }

@@ -17,6 +17,7 @@ export const FEATURE_FIELDS = [
   'track',
   'debounce',
   'group',
+  'batch',
   'completed',
 ] as const satisfies readonly (keyof JobBody)[];
 
@@ -104,6 +105,16 @@ export interface Tracking {
   readonly retentionSeconds?: number | undefined;
 }
 
+/** The place of a job in a batch or flow. */
+export interface Membership {
+  /** The batch's id. */
+  readonly id: string;
+  /** The member's number, which all steps of a chain share. A callback has none. */
+  readonly index?: number | undefined;
+  /** The member's name in a flow. */
+  readonly name?: string | undefined;
+}
+
 /** A later job of a chain, which is stored when the job before it succeeds. */
 export interface ChainStep extends StoredArguments {
   /** The id that the job will have. It is assigned when the chain is pushed. */
@@ -122,6 +133,8 @@ export interface ChainStep extends StoredArguments {
   readonly track?: Tracking | undefined;
   /** It is absent unless the job has a group. */
   readonly group?: string | undefined;
+  /** It is absent unless the job belongs to a batch or flow. */
+  readonly batch?: Membership | undefined;
 }
 
 /**
@@ -151,6 +164,8 @@ export interface JobBody extends StoredArguments {
   readonly track?: Tracking | undefined;
   /** It is absent unless the job has a group. */
   readonly group?: string | undefined;
+  /** It is absent unless the job belongs to a batch or flow. */
+  readonly batch?: Membership | undefined;
 }
 
 export function encodeBody(body: JobBody): string {

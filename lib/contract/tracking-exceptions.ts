@@ -44,3 +44,21 @@ export class ResultTimeoutException extends QueueException {
 export class UnserializableResultException extends QueueException {
   readonly code = 'UNSERIALIZABLE_RESULT';
 }
+
+/**
+ * No batch or flow is stored under this id on this connection, or its retention has ended.
+ *
+ * @publicApi
+ */
+export class UnknownBatchException extends QueueException {
+  readonly code = 'UNKNOWN_BATCH';
+}
+
+/**
+ * `add()` stored nothing, because the batch is sealed, finished, cancelled or full, or is a flow.
+ *
+ * @publicApi
+ */
+export class BatchClosedException extends QueueException {
+  readonly code = 'BATCH_CLOSED';
+}

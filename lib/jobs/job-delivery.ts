@@ -24,6 +24,8 @@ export interface JobDeliveryFields {
   complete?(options: CompleteOptions): Promise<void>;
   /** Stores the progress of a tracked job. */
   readonly onProgress?: ((value: unknown) => Promise<void>) | undefined;
+  /** Reads the results of the dependencies of a job in a flow. */
+  readonly readResults?: (() => Promise<object>) | undefined;
   /** Pauses a group of the job's queue, or the whole queue if `group` is null. `call` begins an error message. */
   pauseFor?(call: string, group: string | null, seconds: number): Promise<void>;
 }
@@ -83,6 +85,21 @@ export class JobDelivery {
   get scheduledAt(): Date | null {
     const { schedule } = this.#fields.job.body;
     return schedule === undefined ? null : new Date(schedule.at);
+  }
+
+  /** The id of the batch or flow of which the job is a member or a callback, or null. */
+  get batchId(): string | null {
+    return this.#fields.job.body.batch?.id ?? null;
+  }
+
+  /**
+   * In a flow, returns what the jobs in this job's `after` returned, by name. A job that did not succeed or that returned
+   * nothing has no entry. Outside a flow, the object is empty. The type argument is not checked.
+   *
+   * @throws UnserializableResultException if one of the results was too large or was not JSON data
+   */
+  async results<Results extends object = Record<string, unknown>>(): Promise<Results> {
+    return ((await this.#fields.readResults?.()) ?? {}) as Results;
   }
 
   /** Aborts when the job loses its lease, times out or is cancelled, or when the worker is forced to stop. */

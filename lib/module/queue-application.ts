@@ -97,7 +97,10 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
   /** Runs after every `onModuleDestroy`, which may still push, and before the application's databases close. */
   async beforeApplicationShutdown(): Promise<void> {
     for (const stop of this.#stopObserving) stop();
-    for (const { tracker } of this.connections.all()) tracker.close();
+    for (const { tracker, batches } of this.connections.all()) {
+      tracker.close();
+      batches.close();
+    }
     for (const { name, backend } of this.connections.inClosingOrder()) {
       try {
         await backend.close();

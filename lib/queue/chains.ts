@@ -17,6 +17,13 @@ export async function pushChain(pusher: Pusher, requests: readonly PushRequest[]
   const pushes = pusher.check(requests);
   const [first, ...later] = pushes;
   if (first === undefined) throw new InvalidQueueArgumentException('chain(): pass at least one job.');
+  assertChain([first, ...later]);
+  await pusher.storeOne([first, ...later], (push, span) => encodePush(push, span, later.map(encodeStep)));
+  return pushes.map(({ id }) => id);
+}
+
+export function assertChain(pushes: readonly [CheckedPush, ...CheckedPush[]]): void {
+  const [first] = pushes;
   for (const { call, definition, uniqueKey, options } of pushes) {
     if (uniqueKey !== null) {
       throw new InvalidQueueArgumentException(
@@ -32,11 +39,9 @@ export async function pushChain(pusher: Pusher, requests: readonly PushRequest[]
     // The later steps are stored inside the first job, so they need not repeat its transaction.
     if (options.transaction !== undefined) assertSameTransaction(call, options, first.options.transaction);
   }
-  await pusher.storeOne([first, ...later], (push, span) => encodePush(push, span, later.map(encodeStep)));
-  return pushes.map(({ id }) => id);
 }
 
-function encodeStep(push: CheckedPush): ChainStep {
+export function encodeStep(push: CheckedPush): ChainStep {
   const { definition } = push;
   return {
     id: push.id,

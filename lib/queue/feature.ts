@@ -46,6 +46,8 @@ export interface Feature {
    * the task.
    */
   periodicTask?(signal: AbortSignal): Promise<number | null>;
+  /** Called when the jobs of a stopping worker or of `processNext()` have ended, to finish what they left. It must not reject. */
+  beforeStop?(): Awaitable<void>;
   /**
    * Called once in every worker that has connected. The signal aborts when the worker stops fetching, and a graceful stop
    * waits for the task as it does for a job. It must not reject.
@@ -87,6 +89,8 @@ export interface HeldDelivery {
   readonly handling: Promise<unknown> | null;
   /** Receives the values of `JobDelivery.progress()`. */
   onProgress: ((value: unknown) => Promise<void>) | undefined;
+  /** Answers `JobDelivery.results()`. */
+  readResults: (() => Promise<object>) | undefined;
   /** What tracking keeps between its hooks. A map of deliveries would keep finished ones alive through minor collections. */
   trackedRun: unknown;
   /** The time since the worker received the job. */

@@ -24,3 +24,14 @@ export type { HistoryListOptions, JobHistory } from './tracking/job-history.js';
 export type { FinishedJobState, JobStatus, TrackedJobState } from './tracking/job-record.js';
 export * from './tracking/tracked-job.js';
 export * from './tracking/tracked-runs.js';
+export * from './batches/batch.js';
+export type {
+  BatchEntry,
+  BatchOptions,
+  ChainEntry,
+  FlowDependencies,
+  FlowEntry,
+  FlowOptions,
+} from './batches/batch-options.js';
+export { BATCH_STATES, type BatchReason, type BatchState, type BatchStatus } from './batches/batch-record.js';
+export * from './batches/batch-runs.js';

@@ -7,6 +7,7 @@ import {
   JobDeclarationException,
   MAX_BODY_BYTES,
   MAX_DELAY_SECONDS,
+  type Membership,
   type NewJob,
   type PushSpan,
   type QueueBackend,
@@ -136,7 +137,12 @@ function assertSupported(push: CheckedPush, backend: QueueBackend): void {
 }
 
 /** Serializes a push, with the later steps of its chain. Throws `UnserializableJobException`. */
-export function encodePush(push: CheckedPush, span: PushSpan | null, chain: ChainStep[] = []): NewJob {
+export function encodePush(
+  push: CheckedPush,
+  span: PushSpan | null,
+  chain: ChainStep[] = [],
+  batch?: Membership,
+): NewJob {
   const { definition } = push;
   const { args, undefinedArgs } = encodeArguments(definition, push.job);
   const { header, body } = encodeEnvelope(
@@ -150,6 +156,7 @@ export function encodePush(push: CheckedPush, span: PushSpan | null, chain: Chai
       metadata: span === null ? push.metadata : { ...carrierOf(span), ...push.metadata },
       chain,
       track: push.track,
+      batch,
       group: push.group,
     },
     { leaseSeconds: definition.leaseSeconds, priority: push.priority, uniqueKey: push.uniqueKey },

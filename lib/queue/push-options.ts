@@ -129,7 +129,7 @@ const PUSH_OPTIONS = v.object({
   group: v.optional(GROUP),
 } satisfies EntriesOf<PushOptions>);
 
-const OPTION_NAMES = Object.keys(PUSH_OPTIONS.entries);
+export const OPTION_NAMES = Object.keys(PUSH_OPTIONS.entries);
 
 /** Stands for omitted options, which need no validation. */
 export const NO_OPTIONS: PushOptions = Object.freeze({});
@@ -191,5 +191,15 @@ export function assertSameTransaction(call: string, options: PushOptions, transa
   throw new InvalidQueueArgumentException(
     `${call}: all jobs of one call must use the same transaction, or none. Nothing was stored. ` +
       'Pass the transaction only in the second argument, or make separate calls.',
+  );
+}
+
+/** A job may have a property named `job` too, but it also has a `handle` method. */
+export function hasOptions(entry: PushEntry): entry is JobEntry {
+  return (
+    typeof entry === 'object' &&
+    entry !== null &&
+    'job' in entry &&
+    typeof (entry as { handle?: unknown }).handle !== 'function'
   );
 }

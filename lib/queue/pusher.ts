@@ -2,6 +2,7 @@ import {
   InvalidQueueArgumentException,
   type NewJob,
   PushManyException,
+  type PushSpan,
   type QueueBackend,
   type StoreOptions,
   type StoreOutcome,
@@ -76,6 +77,21 @@ export class Pusher {
       return jobs;
     };
     return this.#store(pushes, spans, encode, (outcomes) => idsOf(pushes, outcomes));
+  }
+
+  /** Stores jobs that the caller has encoded, in a span that the caller ends. `pushes` has every step of each chain. */
+  storeEncoded(
+    pushes: readonly CheckedPush[],
+    jobs: readonly NewJob[],
+    span: PushSpan | null,
+  ): Promise<readonly StoreOutcome[]> {
+    const spans = { of: () => span, shared: span, end: () => undefined };
+    return this.#store(
+      pushes,
+      spans,
+      () => jobs,
+      (outcomes) => outcomes,
+    );
   }
 
   /** Every push goes through here. Its spans end with the error that the caller gets, whichever step threw it. */

@@ -12,6 +12,7 @@ import {
   QueueNotAdministrableException,
   QueueNotClearableException,
 } from '../contract/index.js';
+import { BatchList } from './batches/batch.js';
 import type { QueueConnection } from './queue-connection.js';
 import type { Queue } from './queue.js';
 import { FailedJobs, JobBrowser } from './stored-jobs.js';
@@ -54,6 +55,11 @@ export class QueueAdmin {
   /** The tracked jobs that have finished. Throws `QueueConfigurationException` if the connection has no state store. */
   get history(): JobHistory {
     return new JobHistory(this.#connection.tracker.records('history'));
+  }
+
+  /** The batches and flows. Throws `QueueConfigurationException` if the connection has no state store. */
+  get batches(): BatchList {
+    return new BatchList(this.#connection.batches.records('batches'));
   }
 
   /** Stops all workers from fetching jobs of the queue. Pushes still work, and running jobs finish. */

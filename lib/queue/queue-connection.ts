@@ -27,6 +27,7 @@ import {
   type WaitOptions,
 } from '../contract/index.js';
 import { parseOptions } from '../internal/options.js';
+import { Batches } from './batches/batches.js';
 import { Chains } from './chains.js';
 import { Debouncer } from './debounce/debouncer.js';
 import type { Feature } from './feature.js';
@@ -79,6 +80,7 @@ export class QueueConnection implements ObservedConnection {
   readonly limits: ConnectionLimits;
   readonly tracker = new Tracker(this);
   readonly timers: Timers;
+  readonly batches: Batches;
   readonly debouncer: Debouncer;
   readonly #receiver: Receiver;
   #state: StateClient | null = null;
@@ -89,6 +91,7 @@ export class QueueConnection implements ObservedConnection {
     this.name = name;
     this.backend = backend;
     this.timers = new Timers(name);
+    this.batches = new Batches(this);
     this.settings = parseOptions(
       `connections.${name}: featureOptions`,
       FEATURE_SETTINGS,

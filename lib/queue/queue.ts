@@ -1,10 +1,21 @@
 import { InvalidQueueArgumentException, JOB_ID, parseArgument, type QueueCounts } from '../contract/index.js';
 import { describeType } from '../internal/describe.js';
-import { isJobClass, type JobClass, jobDefinition, type JobInstance } from '../jobs/index.js';
+import { isJobClass, type JobClass, jobDefinition, JobDelivery, type JobInstance } from '../jobs/index.js';
+import { Batch } from './batches/batch.js';
+import {
+  type BatchEntry,
+  type BatchOptions,
+  type BatchRequest,
+  type FlowEntry,
+  type FlowOptions,
+  parseBatch,
+  parseFlow,
+} from './batches/batch-options.js';
+import { createBatch } from './batches/batch-producer.js';
 import { pushChain } from './chains.js';
 import { definitionOfPushed, type PushRequest } from './prepare-push.js';
 import {
-  type JobEntry,
+  hasOptions,
   NO_OPTIONS,
   parseDefaults,
   parseEntryOptions,
@@ -105,6 +116,51 @@ export class Queue {
     return new TrackedJob(this.#route({ definition: jobDefinition(jobClass), call }).tracker, id);
   }
 
+  /**
+   * Stores up to 100,000 jobs as a batch, whose callbacks are pushed when they have ended. `ids` has the members' ids in
+   * order, with null for each duplicate. The connection needs a state store.
+   */
+  batch(
+    entries: readonly BatchEntry[],
+    options?: BatchOptions,
+  ): Promise<Batch & { readonly ids: readonly (string | null)[] }>;
+  /**
+   * Returns the handle of a batch or flow, without contacting a server. In a member or a callback, pass the delivery. That
+   * handle can also add members to a sealed batch.
+   *
+   * @throws QueueConfigurationException if the connection has no state store
+   */
+  batch(id: string | JobDelivery): Batch;
+  batch(
+    first: readonly BatchEntry[] | string | JobDelivery,
+    options: BatchOptions = {},
+  ): Promise<Batch> | Batch {
+    if (typeof first === 'string') return new Batch(this.connection, first);
+    if (!(first instanceof JobDelivery))
+      return this.#createBatch(
+        () => parseBatch(first, options),
+        (ids) => ids,
+      );
+    if (first.batchId !== null) return new Batch(this.#directory.get(first.connection), first.batchId, true);
+    throw new InvalidQueueArgumentException(
+      `batch(): job ${first.name} does not belong to a batch or flow. Check delivery.batchId first.`,
+    );
+  }
+
+  /**
+   * Stores up to 20,000 named jobs. Each runs when the jobs in its `after` have succeeded, and can read their results with
+   * `delivery.results()`. `ids` has the jobs' ids by name. The connection needs a state store.
+   */
+  flow<Name extends string>(
+    jobs: Readonly<Record<Name, FlowEntry<NoInfer<Name>>>>,
+    options: FlowOptions = {},
+  ): Promise<Batch & { readonly ids: Readonly<Record<Name, string>> }> {
+    return this.#createBatch(
+      () => parseFlow(jobs, options),
+      (ids, { flow }) => Object.fromEntries(ids.map((id, index) => [flow?.names[index], id])),
+    );
+  }
+
   /** Returns the number of ready and delayed jobs. */
   size(queue = 'default'): Promise<number> {
     return this.connection.size(queue);
@@ -118,6 +174,17 @@ export class Queue {
   /** Returns the names of the queues that have jobs. Throws `QueueNotAdministrableException` if the backend cannot. */
   queues(): Promise<readonly string[]> {
     return this.connection.queues();
+  }
+
+  async #createBatch<Ids>(
+    parse: () => BatchRequest,
+    idsOf: (ids: (string | null)[], request: BatchRequest) => Ids,
+  ) {
+    const request = parse();
+    const requests = [...request.members, ...request.callbacks.map(([, steps]) => steps)].flat();
+    const connection = this.#routeAll(request.call, requests);
+    const { id, ids } = await createBatch(connection, request);
+    return Object.assign(new Batch(connection, id), { ids: idsOf(ids, request) });
   }
 
   #routeAll(call: string, requests: readonly PushRequest[]): QueueConnection {
@@ -159,14 +226,4 @@ function requestsOf(method: string, entries: readonly PushEntry[], given: PushMa
     const options = hasOptions(entry) ? parseEntryOptions(call, entry, defaults) : defaults;
     return { job, definition, options, call };
   });
-}
-
-/** A job may have a property named `job` too, but it also has a `handle` method. */
-function hasOptions(entry: PushEntry): entry is JobEntry {
-  return (
-    typeof entry === 'object' &&
-    entry !== null &&
-    'job' in entry &&
-    typeof (entry as { handle?: unknown }).handle !== 'function'
-  );
 }

@@ -11,6 +11,7 @@ import { endsWithin, LONGEST_TIMER_MS } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
 import {
+  BatchRuns,
   DEFAULT_CONNECTION,
   type Feature,
   type ReserveAnswer,
@@ -102,12 +103,15 @@ export class QueueWorker {
           stopping: this.#stopping.signal,
           stopped: this.#stopped.signal,
         }),
-        new TrackedRuns(connection.tracker, {
-          ...options,
-          log,
-          expectsTrackedJobs,
-          stopped: this.#stopped.signal,
-        }),
+        ...new BatchRuns(
+          connection,
+          new TrackedRuns(connection.tracker, {
+            ...options,
+            log,
+            expectsTrackedJobs,
+            stopped: this.#stopped.signal,
+          }),
+        ).features,
         ...connection.features,
         ...(dependencies.features ?? []),
         skipCompleted(log),
@@ -161,6 +165,7 @@ export class QueueWorker {
     if (answer instanceof DecodingDefectException) throw answer;
     if (answer instanceof QueuedJob) await this.#deliver(this.#receive(answer, requestedAt));
     else await this.#reportMalformed(answer);
+    await this.#finishFeatures();
     return true;
   }
 
@@ -311,6 +316,11 @@ export class QueueWorker {
   async #idle(): Promise<void> {
     await this.#slots.empty();
     await this.#background.ended();
+    await this.#finishFeatures();
+  }
+
+  async #finishFeatures(): Promise<void> {
+    await Promise.all(this.#context.features.map((feature) => feature.beforeStop?.()));
   }
 
   #fail(reason: string, error: unknown): void {

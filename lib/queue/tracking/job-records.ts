@@ -2,6 +2,7 @@ import {
   ConnectionFailed,
   type FeatureSettings,
   type JobBody,
+  type QueuedJob,
   type StatePut,
   type StateWrite,
 } from '../../contract/index.js';
@@ -45,9 +46,17 @@ export class JobRecords {
   readonly client: StateClient;
   readonly history: FeatureSettings['history'];
   readonly poll = new RecordPoll((id) => this.read(id));
+  /** Call when a job was removed from its queue, so that its batch does not wait for it. */
+  readonly onRemoved: (job: QueuedJob) => Promise<void>;
   readonly #connection: string;
 
-  constructor(client: StateClient, connection: string, history: FeatureSettings['history']) {
+  constructor(
+    client: StateClient,
+    connection: string,
+    history: FeatureSettings['history'],
+    onRemoved: JobRecords['onRemoved'],
+  ) {
+    this.onRemoved = onRemoved;
     this.client = client;
     this.history = history;
     this.#connection = connection;

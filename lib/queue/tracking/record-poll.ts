@@ -1,3 +1,5 @@
+import { QueueServerException } from '../../contract/index.js';
+import { setDeadline } from '../../internal/deadline.js';
 import type { StateView } from '../state-client.js';
 
 /** How often a process reads the records that it watches. */
@@ -8,6 +10,13 @@ export interface RecordWatcher {
   onView(view: StateView): void;
   /** `isClosed` is true if the connection was closed, and false if a read failed. */
   onError?(error: unknown, isClosed: boolean): void;
+}
+
+interface Wait {
+  readonly signal: AbortSignal | undefined;
+  readonly readsNow: boolean;
+  /** 0 seconds mean no timeout. `outage` is the error of the last read, if that failed. */
+  readonly timeout?: { readonly seconds: number; errorOf(outage: unknown): Error };
 }
 
 interface Watched {
@@ -66,6 +75,40 @@ export class RecordPoll {
     } catch (error) {
       for (const watcher of watched.watchers.slice()) watcher.onError?.(error, false);
     }
+  }
+
+  /** Watches a record until a view is accepted. It keeps waiting through an outage of the store. */
+  until(
+    id: string,
+    accepts: (view: StateView) => boolean,
+    { signal, readsNow, timeout }: Wait,
+  ): Promise<StateView> {
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted();
+      let outage: unknown;
+      const end = (settle: () => void): void => {
+        this.remove(id, watcher);
+        signal?.removeEventListener('abort', onAbort);
+        cancelDeadline?.();
+        settle();
+      };
+      const onAbort = (): void => end(() => reject(signal?.reason));
+      const onTimeout = (): void => end(() => reject(timeout?.errorOf(outage)));
+      const watcher: RecordWatcher = {
+        onView(view) {
+          outage = undefined;
+          if (accepts(view)) end(() => resolve(view));
+        },
+        onError(error, isClosed) {
+          if (error instanceof QueueServerException && !isClosed) outage = error;
+          else end(() => reject(error));
+        },
+      };
+      const cancelDeadline = timeout?.seconds ? setDeadline(timeout.seconds * 1_000, onTimeout) : null;
+      signal?.addEventListener('abort', onAbort);
+      this.add(id, watcher);
+      if (readsNow) void this.refresh(id);
+    });
   }
 
   close(reason: Error): void {

@@ -57,7 +57,7 @@ export function trackingRemovals(backend: BrowsingBackend, records: JobRecords):
 async function removeWithChain(records: JobRecords, backend: WaitingJobs, job: QueuedJob): Promise<boolean> {
   await records.cancelLaterSteps(job.body);
   const isRemoved = await backend.removeJob(job.queue, job.id);
-  if (isRemoved) await records.dequeued(job.id);
+  if (isRemoved) await Promise.all([records.dequeued(job.id), records.onRemoved(job)]);
   return isRemoved;
 }
 
@@ -128,12 +128,12 @@ async function mapFailed<T>(
   }
 }
 
-/** Decodes a stored job if it, or a later job of its chain, is tracked. */
+/** Decodes a stored job if it belongs to a batch, or if it or a later job of its chain is tracked. */
 function trackedJobOf(stored: StoredJob | StoredFailedJob | null): QueuedJob | null {
   if (stored?.header?.v !== FEATURES_VERSION) return null;
   const { queue, header, body } = stored;
   const decoded = decodeItem({ queue, receipt: null, header, body, leaseSeconds: null });
   if (decoded.kind !== 'job') return null;
   const { job } = decoded;
-  return [job.body, ...job.body.chain].some(({ track }) => track !== undefined) ? job : null;
+  return [job.body, ...job.body.chain].some(({ track, batch }) => track ?? batch) ? job : null;
 }

@@ -3,18 +3,15 @@ import {
   JobCancelledException,
   JobFailedException,
   parseArgument,
-  QueueServerException,
   ResultTimeoutException,
   TIMEOUT_SECONDS,
   UnknownJobException,
   UnserializableResultException,
 } from '../../contract/index.js';
-import { setDeadline } from '../../internal/deadline.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import type { StateView } from '../state-client.js';
 import { finished, isFinished, type JobStatus, statusOf } from './job-record.js';
 import { type JobRecords, recordIn } from './job-records.js';
-import type { RecordWatcher } from './record-poll.js';
 import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
 
@@ -32,7 +29,7 @@ export interface ResultOptions extends WatchOptions {
 
 const SIGNAL = v.optional(must('an AbortSignal', v.instance(AbortSignal)));
 const WATCH_OPTIONS = strictOptions({ signal: SIGNAL } satisfies EntriesOf<WatchOptions>);
-const RESULT_OPTIONS = strictOptions({
+export const RESULT_OPTIONS = strictOptions({
   signal: SIGNAL,
   timeoutSeconds: v.optional(TIMEOUT_SECONDS, 300),
 } satisfies EntriesOf<ResultOptions>);
@@ -69,7 +66,11 @@ export class TrackedJob<Result = unknown> {
   async result(options: ResultOptions = {}): Promise<Result> {
     const { signal, timeoutSeconds } = parseArgument('result()', RESULT_OPTIONS, options);
     const hasEnded = (view: StateView): boolean => isFinished(recordIn(view)?.state ?? 'failed');
-    const view = await this.#until(hasEnded, { signal, timeoutSeconds, readsNow: true });
+    const timeout = {
+      seconds: timeoutSeconds,
+      errorOf: (outage: unknown) => timedOut(timeoutSeconds, outage),
+    };
+    const view = await this.#records.poll.until(this.id, hasEnded, { signal, readsNow: true, timeout });
     const { name, state, error, result } = this.#statusIn(view);
     const job = `Job ${name} (${this.id})`;
     if (state === 'cancelled') throw new JobCancelledException(`${job} was cancelled, so it has no result.`);
@@ -92,7 +93,10 @@ export class TrackedJob<Result = unknown> {
     for (;;) {
       let view: StateView;
       try {
-        view = await this.#until(({ record }) => record?.value !== seen, { signal, readsNow: seen === null });
+        view = await this.#records.poll.until(this.id, ({ record }) => record?.value !== seen, {
+          signal,
+          readsNow: seen === null,
+        });
       } catch (error) {
         if (signal?.aborted === true) return;
         throw error;
@@ -129,41 +133,6 @@ export class TrackedJob<Result = unknown> {
       'No tracked job has this id. Check that the job was pushed with `track` on this connection, and that its ' +
         'retention has not ended.',
     );
-  }
-
-  /** Joins the shared poll until a view is accepted. */
-  #until(
-    accepts: (view: StateView) => boolean,
-    wait: { signal: AbortSignal | undefined; readsNow: boolean; timeoutSeconds?: number },
-  ): Promise<StateView> {
-    const { poll } = this.#records;
-    const { signal, timeoutSeconds = 0 } = wait;
-    return new Promise((resolve, reject) => {
-      signal?.throwIfAborted();
-      let outage: unknown;
-      const end = (settle: () => void): void => {
-        poll.remove(this.id, watcher);
-        signal?.removeEventListener('abort', onAbort);
-        cancelDeadline?.();
-        settle();
-      };
-      const onAbort = (): void => end(() => reject(signal?.reason));
-      const onTimeout = (): void => end(() => reject(timedOut(timeoutSeconds, outage)));
-      const watcher: RecordWatcher = {
-        onView(view) {
-          outage = undefined;
-          if (accepts(view)) end(() => resolve(view));
-        },
-        onError(error, isClosed) {
-          if (error instanceof QueueServerException && !isClosed) outage = error;
-          else end(() => reject(error));
-        },
-      };
-      const cancelDeadline = timeoutSeconds === 0 ? null : setDeadline(timeoutSeconds * 1_000, onTimeout);
-      signal?.addEventListener('abort', onAbort);
-      poll.add(this.id, watcher);
-      if (wait.readsNow) void poll.refresh(this.id);
-    });
   }
 }
 

@@ -16,9 +16,9 @@ import { reportedValue } from './reported-value.js';
 import type { Tracker } from './tracker.js';
 
 /** How long a job waits in its queue after the state store failed. */
-const OUTAGE_DELAY_SECONDS = 5;
+export const OUTAGE_DELAY_SECONDS = 5;
 /** How long a write is repeated if giving up does not make a finished job run again. */
-const SHORT_PATIENCE_MS = 1_000;
+export const SHORT_PATIENCE_MS = 1_000;
 const BACKOFF = { firstMs: 50, longestMs: 1_000, jitter: true };
 
 type LogEvent = 'job.skipped' | 'job.result-dropped' | 'job.status-unavailable';
@@ -98,7 +98,7 @@ export class TrackedRuns implements Feature {
     } catch (error) {
       // The producer has a state store and this worker has none. The job waits until that is corrected.
       this.#logOutage(delivery, error);
-      return this.#requeue(error, 30);
+      return this.requeue(error, 30);
     }
     const skipping = this.#claim(delivery, claim);
     delivery.trackedRun = { claim, skipping } satisfies Run;
@@ -114,7 +114,7 @@ export class TrackedRuns implements Feature {
 
   /** The record of a cancelled job is kept for as long as the job could be redelivered. */
   afterSettle(delivery: HeldDelivery, verdict: Verdict): Promise<void> | undefined {
-    if (verdict.action !== 'discard') return undefined;
+    if (verdict.action !== 'discard' || delivery.job.body.track === undefined) return undefined;
     const dequeued = this.#tracker.records().dequeued(delivery.job.id);
     return dequeued.catch((error: unknown) => this.#logOutage(delivery, error));
   }
@@ -122,7 +122,7 @@ export class TrackedRuns implements Feature {
   /** Returns a verdict if the handler must not run. */
   async #claim(delivery: HeldDelivery, claim: Claim): Promise<Verdict | undefined> {
     try {
-      const record = await this.#repeat(delivery, SHORT_PATIENCE_MS, () => claim.take());
+      const record = await this.repeat(delivery, SHORT_PATIENCE_MS, () => claim.take());
       if (record?.state !== 'running' || !claim.owns(record)) {
         if (record?.state === 'succeeded') this.#worker.log.job('log', 'job.skipped', delivery.job, null);
         return await this.#yieldTo(record, delivery, claim);
@@ -131,7 +131,7 @@ export class TrackedRuns implements Feature {
       delivery.onProgress = (value) => claim.progress(value);
       return undefined;
     } catch (error) {
-      return this.#requeue(error, OUTAGE_DELAY_SECONDS);
+      return this.requeue(error, OUTAGE_DELAY_SECONDS);
     }
   }
 
@@ -142,12 +142,12 @@ export class TrackedRuns implements Feature {
     const outcome = await this.#outcomeOf(delivery, verdict);
     try {
       const patienceMs = isFinal ? claim.lengthMs : SHORT_PATIENCE_MS;
-      const record = await this.#repeat(delivery, patienceMs, () => claim.end(outcome));
+      const record = await this.repeat(delivery, patienceMs, () => claim.end(outcome));
       if (record !== null && isFinished(record.state)) this.#sweeper?.noteFinished(delivery.job.queue);
       if (claim.owns(record) && record?.state !== 'cancelled') return undefined;
       return await this.#yieldTo(record, delivery, claim);
     } catch (error) {
-      return isFinal ? this.#requeue(error, OUTAGE_DELAY_SECONDS) : undefined;
+      return isFinal ? this.requeue(error, OUTAGE_DELAY_SECONDS) : undefined;
     }
   }
 
@@ -190,7 +190,7 @@ export class TrackedRuns implements Feature {
     if (record?.state === 'succeeded') return { action: 'succeed' };
     if (record?.state === 'cancelled') {
       const records = this.#tracker.records();
-      await this.#repeat(delivery, SHORT_PATIENCE_MS, () => records.cancelLaterSteps(job.body));
+      await this.repeat(delivery, SHORT_PATIENCE_MS, () => records.cancelLaterSteps(job.body));
       this.#sweeper?.noteFinished(job.queue);
       return {
         action: 'discard',
@@ -199,10 +199,10 @@ export class TrackedRuns implements Feature {
     }
     // The other worker may have crashed, so this message may be the only copy of the job.
     const reason = new Error('Another delivery of this job has claimed it.');
-    return this.#requeue(reason, Math.max(Math.ceil(claimLeftMs(record, claim.view) / 1_000), 1));
+    return this.requeue(reason, Math.max(Math.ceil(claimLeftMs(record, claim.view) / 1_000), 1));
   }
 
-  async #requeue(error: unknown, seconds: number): Promise<Verdict> {
+  async requeue(error: unknown, seconds: number): Promise<Verdict> {
     const delaySeconds = Math.min(seconds, this.#tracker.backend.capabilities.maxReleaseDelaySeconds);
     // A backend without delays would redeliver the job in a busy loop.
     if (delaySeconds === 0) await sleep(1_000, this.#worker.stopped);
@@ -210,7 +210,7 @@ export class TrackedRuns implements Feature {
   }
 
   /** Repeats a write until it succeeds or `patienceMs` have passed. Only its first error is logged. */
-  async #repeat<T>(delivery: HeldDelivery, patienceMs: number, write: () => Promise<T>): Promise<T> {
+  async repeat<T>(delivery: HeldDelivery, patienceMs: number, write: () => Promise<T>): Promise<T> {
     const until = performance.now() + patienceMs;
     for (let failures = 1; ; failures += 1) {
       try {

@@ -32,6 +32,11 @@ interface Connection extends JobStore {
   readonly settings: FeatureSettings;
   readonly stateJoinsTransaction: boolean;
   readonly hasStateStore: boolean;
+  /** A member of a batch can also end outside a worker. */
+  readonly batches: {
+    settling(job: QueuedJob, thrown?: { readonly error: unknown }): Promise<void>;
+    removed(job: QueuedJob): Promise<void>;
+  };
   state(feature: string): StateClient;
 }
 
@@ -66,7 +71,12 @@ export class Tracker implements Feature {
   /** Throws if the connection has no state store. `feature` begins that error. */
   records(feature = 'A tracked job'): JobRecords {
     const connection = this.#connection;
-    this.#records ??= new JobRecords(connection.state(feature), connection.name, connection.settings.history);
+    this.#records ??= new JobRecords(
+      connection.state(feature),
+      connection.name,
+      connection.settings.history,
+      (job) => connection.batches.removed(job),
+    );
     return this.#records;
   }
 
@@ -136,6 +146,7 @@ export class Tracker implements Feature {
 
   /** Records that `QueueConsumer` is about to ack a job, or to fail it with `thrown.error`. */
   async settling(job: QueuedJob, thrown?: { readonly error: unknown }): Promise<void> {
+    await this.#connection.batches.settling(job, thrown);
     if (job.body.track === undefined || !this.hasStore) return;
     // The job's class is not known here, so every argument counts as sensitive.
     const failure = thrown && failureOf(thrown.error, 'fatal', secretsOf(null, job.args));
@@ -196,7 +207,11 @@ function written(outcomes: readonly StateOutcome[]): readonly StateOutcome[] {
 
 /** Returns the records that belong to each stored job. The pushes of a chain are stored as one job. */
 function recordsOfPushes(pushes: readonly CheckedPush[], jobs: readonly NewJob[]): NewRecord[][] {
-  const chains = jobs.length === pushes.length ? pushes.map((push) => [push]) : [pushes];
+  const chains: CheckedPush[][] = [];
+  for (const push of pushes) {
+    if (push.id === jobs[chains.length]?.id) chains.push([push]);
+    else chains.at(-1)?.push(push);
+  }
   return chains.map((chain) =>
     recordsOfSteps(
       chain.map(({ id, definition, queue, delaySeconds, track }) => {

@@ -65,6 +65,7 @@ export class Delivery implements HeldDelivery {
   readonly lease: Lease | null = null;
   handling: Promise<unknown> | null = null;
   onProgress: HeldDelivery['onProgress'];
+  readResults: HeldDelivery['readResults'];
   trackedRun: unknown;
   /** Releases the permits with which the job was fetched. `Slots` calls it once. */
   onFree: (() => void) | undefined;

@@ -10,7 +10,7 @@ function caughtBy(file: string, ...tests: [string, ...string[]]): SourceMutants[
 
 export const trackingMutants: SourceMutants = {
   'tracking acks a job whose outcome is not recorded': {
-    patches: [code('tracked-runs', 'return isFinal ? this.#requeue(', 'return false ? this.#requeue(')],
+    patches: [code('tracked-runs', 'return isFinal ? this.requeue(', 'return false ? this.requeue(')],
     caughtBy: caughtBy('worker', 'requeues a finished job if it lasts for a whole lease'),
   },
   'tracking runs a job again after its success': {

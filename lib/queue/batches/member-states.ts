@@ -1,0 +1,139 @@
+/** The members of a batch are numbered, and their states are stored in chunks of this many. A flow has one chunk. */
+export const CHUNK_SIZE = 20_000;
+
+/** A member's state is one character. */
+export const MEMBER = {
+  /** The number was handed out, but the job is not known to be stored. It does not count as a member. */
+  absent: '-',
+  /** A job of a flow that waits in the state store for its dependencies. */
+  held: 'h',
+  /** A held job that must be pushed now. */
+  released: 'r',
+  /** A failed job that must be pushed again. */
+  retried: 'a',
+  queued: 'q',
+  succeeded: 's',
+  failed: 'f',
+  cancelled: 'c',
+  skipped: 'k',
+} as const;
+
+export type MemberState = (typeof MEMBER)[keyof typeof MEMBER];
+
+const { absent, held, released, retried, queued, succeeded, failed, cancelled, skipped } = MEMBER;
+
+/** For each state that can be reported, the states that it replaces. A report can therefore be applied twice. */
+const REPLACES: Partial<Record<MemberState, readonly MemberState[]>> = {
+  [queued]: [absent],
+  [retried]: [failed],
+  [failed]: [absent, released, retried, queued],
+  [cancelled]: [absent, released, retried, queued, failed],
+  [succeeded]: [absent, released, retried, queued, failed, cancelled],
+};
+
+export interface Counts {
+  readonly pending: number;
+  readonly succeeded: number;
+  readonly failed: number;
+  readonly cancelled: number;
+  readonly skipped: number;
+}
+
+/** The counts of one chunk. Of two tallies, the one with the higher revision is the newer one. */
+export interface Tally extends Counts {
+  readonly revision: number;
+}
+
+/** A job of a flow that has dependencies. Every job has a higher number than its dependencies. */
+export interface Dependent {
+  readonly index: number;
+  readonly after: readonly number[];
+  readonly runAnyway: boolean;
+}
+
+export function chunkOf(index: number): number {
+  return Math.floor(index / CHUNK_SIZE);
+}
+
+/** The states of the members in one chunk. Its methods take and return a member's number in the whole batch. */
+export class MemberStates {
+  readonly #first: number;
+  readonly #states: Buffer;
+  #revision: number;
+  #hasChanged = false;
+
+  /** The stored form is the revision, a colon, and runs such as "1500s3q-f". */
+  constructor(chunk: number, stored = '0:') {
+    const [revision, runs = ''] = stored.split(':');
+    this.#first = chunk * CHUNK_SIZE;
+    this.#revision = Number(revision);
+    this.#states = Buffer.alloc(CHUNK_SIZE, absent);
+    let start = 0;
+    for (const [, length, state = absent] of runs.matchAll(/(\d*)(\D)/g))
+      this.#states.fill(state, start, (start += Number(length || 1)));
+  }
+
+  get hasChanged(): boolean {
+    return this.#hasChanged;
+  }
+
+  get(index: number): MemberState {
+    return String.fromCharCode(this.#states[index - this.#first] ?? 0) as MemberState;
+  }
+
+  set(index: number, state: MemberState): void {
+    if (this.get(index) === state) return;
+    if (!this.#hasChanged) this.#revision += 1;
+    this.#hasChanged = true;
+    this.#states[index - this.#first] = state.charCodeAt(0);
+  }
+
+  /** Ignores a report that is repeated or out of date. */
+  report(index: number, state: MemberState): void {
+    if (REPLACES[state]?.includes(this.get(index))) this.set(index, state);
+  }
+
+  indexesOf(state: MemberState): number[] {
+    const found: number[] = [];
+    for (let at = this.#states.indexOf(state); at >= 0; at = this.#states.indexOf(state, at + 1))
+      found.push(this.#first + at);
+    return found;
+  }
+
+  /** Releases or skips the jobs of a flow that have not been pushed. A skipped job is held again after a retry. */
+  advanceFlow(dependents: readonly Dependent[]): void {
+    for (const { index, after, runAnyway } of dependents) {
+      if (this.get(index) !== held && this.get(index) !== skipped) continue;
+      let isWaiting = false;
+      let isBlocked = false;
+      for (const state of after.map((each) => this.get(each))) {
+        if (state === failed || state === cancelled || state === skipped) isBlocked = true;
+        else if (state !== succeeded) isWaiting = true;
+      }
+      this.set(index, isBlocked && !runAnyway ? skipped : isWaiting ? held : released);
+    }
+  }
+
+  /** Returns the stored form and the counts. */
+  encode(): { readonly value: string; readonly tally: Tally } {
+    const states = this.#states;
+    const counts = new Map<string, number>();
+    let value = `${this.#revision}:`;
+    for (let start = 0, end = 1; start < CHUNK_SIZE; start = end, end += 1) {
+      while (end < CHUNK_SIZE && states[end] === states[start]) end += 1;
+      const state = this.get(this.#first + start);
+      value += end - start === 1 ? state : `${end - start}${state}`;
+      counts.set(state, (counts.get(state) ?? 0) + end - start);
+    }
+    const count = (state: MemberState): number => counts.get(state) ?? 0;
+    const tally = {
+      revision: this.#revision,
+      pending: count(held) + count(released) + count(retried) + count(queued),
+      succeeded: count(succeeded),
+      failed: count(failed),
+      cancelled: count(cancelled),
+      skipped: count(skipped),
+    };
+    return { value, tally };
+  }
+}
