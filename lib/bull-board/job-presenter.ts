@@ -112,6 +112,7 @@ export class JobPresenter {
       ...(job.maxAttempts === null ? {} : { attempts: job.maxAttempts }),
       priority: job.priority,
       deferrals: job.deferrals,
+      ...(job.group === undefined ? {} : { group: { id: job.group } }),
       ...stateDetails,
       ...(definition === null
         ? { class: 'Not registered in this application, so all arguments are redacted.' }

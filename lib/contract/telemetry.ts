@@ -1,4 +1,5 @@
 import type { MalformedJobSettledException } from './exceptions.js';
+import type { LimitStatus } from './limits.js';
 import type { FailureCause } from './settlement.js';
 import type { QueueCounts } from './queue-backend.js';
 import type { QueuedJob } from './queued-job.js';
@@ -61,6 +62,8 @@ export interface ObservedConnection {
   /** The name of the driver, such as "redis". */
   readonly driver: string;
   counts(queue: string): Promise<QueueCounts>;
+  /** Returns null, without a request, unless the connection's `limits` list the queue. `largest` is the most groups to list. */
+  limitStatus?(queue: string, largest: number): Promise<LimitStatus | null>;
 }
 
 /** Called when there is nothing more to observe. */

@@ -8,6 +8,8 @@ import {
   hasStateStore,
   InvalidQueueArgumentException,
   LIMIT,
+  limitsOf,
+  type LimitStatus,
   MalformedJobSettledException,
   NAME,
   type NewJob,
@@ -226,6 +228,10 @@ export class QueueConnection implements ObservedConnection {
 
   async counts(queue: string): Promise<QueueCounts> {
     return this.backend.count(parseArgument('counts(): queue', NAME, queue));
+  }
+
+  async limitStatus(queue: string, largest: number): Promise<LimitStatus | null> {
+    return limitsOf(this.settings.limits, queue) === undefined ? null : this.limits.status(queue, largest);
   }
 
   async size(queue: string): Promise<number> {

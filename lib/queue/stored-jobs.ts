@@ -34,7 +34,10 @@ export type JobView = Pick<
   | 'deferrals'
   | 'pushedAt'
   | 'metadata'
->;
+> & {
+  /** It is undefined if the job has no group. */
+  readonly group?: string | undefined;
+};
 
 interface StoredJobView {
   readonly id: string;
@@ -235,5 +238,7 @@ function browsedJobOf(stored: StoredJob): BrowsedJob {
 function viewOf(stored: StoredJob | StoredFailedJob): JobView | null {
   const { queue, header, body } = unwrapped(stored);
   const decoded = decodeItem({ queue, receipt: null, header, body, leaseSeconds: null });
-  return decoded.kind === 'job' ? decoded.job : null;
+  if (decoded.kind !== 'job') return null;
+  const { group } = decoded.job.body;
+  return group === undefined ? decoded.job : Object.assign(decoded.job, { group });
 }

@@ -12,6 +12,9 @@ export const ERROR_TYPE = 'error.type';
 // The conventions have no names for these.
 export const JOB_NAME = 'kinetis_queue.job.name';
 export const JOB_ATTEMPT = 'kinetis_queue.job.attempt';
+export const JOB_GROUP = 'kinetis_queue.job.group';
+export const GROUP_RANK = 'kinetis_queue.group.rank';
+export const LIMIT_KIND = 'kinetis_queue.limit';
 export const SCHEDULE_NAME = 'kinetis_queue.schedule.name';
 export const SCHEDULED_AT = 'kinetis_queue.schedule.due_time';
 export const OUTCOME = 'kinetis_queue.outcome';

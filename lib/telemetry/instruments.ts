@@ -46,6 +46,18 @@ export function createInstruments(provider: MeterProvider = metrics.getMeterProv
       unit: '{job}',
       description: 'Jobs that are ready for a worker.',
     }),
+    limited: meter.createObservableGauge('kinetis_queue.queue.limited', {
+      unit: '{limit}',
+      description: 'Is 1 while this limit holds back the ready jobs of the queue, and otherwise 0.',
+    }),
+    groups: meter.createObservableGauge('kinetis_queue.queue.groups', {
+      unit: '{group}',
+      description: 'Groups that have jobs.',
+    }),
+    groupWaiting: meter.createObservableGauge('kinetis_queue.group.waiting', {
+      unit: '{job}',
+      description: 'Ready and delayed jobs in each of the largest groups, by rank.',
+    }),
     oldest: meter.createObservableGauge('kinetis_queue.queue.oldest_age', {
       unit: 's',
       description: 'How long the oldest waiting job has waited.',

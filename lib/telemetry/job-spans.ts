@@ -16,6 +16,7 @@ import {
   failSpan,
   FAILURE_CAUSE,
   JOB_ATTEMPT,
+  JOB_GROUP,
   JOB_NAME,
   MESSAGE_ID,
   operationAttributes,
@@ -42,7 +43,13 @@ export function startJobSpan(
   const common = { ...operationAttributes('process', connection, job.queue), [JOB_NAME]: job.class };
   const options = {
     kind: SpanKind.CONSUMER,
-    attributes: { ...common, [MESSAGE_ID]: job.id, [JOB_ATTEMPT]: job.attempts, ...scheduleAttributes(job) },
+    attributes: {
+      ...common,
+      [MESSAGE_ID]: job.id,
+      [JOB_ATTEMPT]: job.attempts,
+      ...scheduleAttributes(job),
+      ...(job.body.group !== undefined && { [JOB_GROUP]: job.body.group }),
+    },
     links: pushSpan === undefined ? [] : [{ context: pushSpan }],
   };
   const span = tracer.startSpan(

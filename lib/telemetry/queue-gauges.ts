@@ -1,8 +1,10 @@
-import { type BatchObservableResult, diag } from '@opentelemetry/api';
-import type { ObservedConnection, StopObserving } from '../contract/index.js';
+import { type Attributes, type BatchObservableResult, diag } from '@opentelemetry/api';
+import type { LimitStatus, ObservedConnection, StopObserving } from '../contract/index.js';
 import { endsWithin } from '../internal/deadline.js';
-import { errorTypeOf, queueAttributes } from './attributes.js';
+import { errorTypeOf, GROUP_RANK, LIMIT_KIND, queueAttributes } from './attributes.js';
 import type { Instruments } from './instruments.js';
+
+const LARGEST_GROUPS = 5;
 
 /** Reads the job counts of queues whenever metrics are collected. */
 export class QueueGauges {
@@ -19,13 +21,14 @@ export class QueueGauges {
   }
 
   observe(connection: ObservedConnection, queues: readonly string[]): StopObserving {
-    const { meter, waiting, oldest } = this.#instruments;
-    if (this.#observations.size === 0) meter.addBatchObservableCallback(this.#collect, [waiting, oldest]);
+    const { meter, waiting, oldest, limited, groups, groupWaiting } = this.#instruments;
+    const gauges = [waiting, oldest, limited, groups, groupWaiting];
+    if (this.#observations.size === 0) meter.addBatchObservableCallback(this.#collect, gauges);
     const observation = { connection, queues };
     this.#observations.add(observation);
     return () => {
       if (this.#observations.delete(observation) && this.#observations.size === 0)
-        meter.removeBatchObservableCallback(this.#collect, [waiting, oldest]);
+        meter.removeBatchObservableCallback(this.#collect, gauges);
     };
   }
 
@@ -56,11 +59,26 @@ export class QueueGauges {
         // An unknown age is not reported, because 0 would look like a real age.
         const age = ready === 0 ? 0 : oldestReadySeconds;
         if (age !== null) result.observe(this.#instruments.oldest, age, attributes);
+        const status = await connection.limitStatus?.(queue, LARGEST_GROUPS);
+        if (status) this.#observeLimits(result, ready > 0 ? status : { ...status, heldBy: null }, attributes);
       }
     } catch (error) {
       diag.warn(`Could not measure the queues of connection "${connection.name}": ${errorTypeOf(error)}.`);
     } finally {
       this.#busy.delete(connection);
     }
+  }
+
+  /** A group is identified by its rank, because a series for each name would grow with the number of tenants. */
+  #observeLimits(result: BatchObservableResult, status: LimitStatus, attributes: Attributes): void {
+    const { limited, groups, groupWaiting } = this.#instruments;
+    for (const kind of ['concurrency', 'rate', 'paused'])
+      result.observe(limited, Number(status.heldBy === kind), { ...attributes, [LIMIT_KIND]: kind });
+    result.observe(groups, status.groups, attributes);
+    for (let rank = 1; rank <= LARGEST_GROUPS; rank += 1)
+      result.observe(groupWaiting, status.largestGroups[rank - 1]?.waiting ?? 0, {
+        ...attributes,
+        [GROUP_RANK]: rank,
+      });
   }
 }

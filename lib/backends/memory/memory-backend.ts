@@ -140,17 +140,17 @@ export class MemoryBackend
     queues: readonly string[],
     { timeoutMs, signal }: WaitOptions,
   ): Promise<readonly ReservedItem[]> {
-    const untilDueMs = this.nextDueAt(queues) - this.#clock.now();
+    const untilDueMs = this.msUntilDue(queues);
     // A push may have arrived since the last poll, too early to notify this wait.
     if (untilDueMs > 0)
       await this.#notifier.wait(queues, Math.min(timeoutMs, MAX_PAUSE_MS, untilDueMs), signal);
     return [];
   }
 
-  /** The earliest time at which a reserve may find a job, or `Infinity` if none will without a push or a settlement. */
-  nextDueAt(queues: readonly string[]): number {
+  /** How long until a reserve may find a job. It is `Infinity` if that takes a push or a settlement. */
+  msUntilDue(queues: readonly string[]): number {
     const now = this.#clock.now();
-    return Math.min(...queues.map((name) => this.#queues.get(name)?.nextDueAt(now) ?? Infinity));
+    return Math.min(...queues.map((name) => this.#queues.get(name)?.nextDueAt(now) ?? Infinity)) - now;
   }
 
   async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {

@@ -4,7 +4,7 @@ import { usageError } from '../../module/configuration/flags.js';
 import { isOutboxQueue, type Queue } from '../../queue/index.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { Destination } from '../move/destination.js';
-import { moveDelayed, moveReady } from '../move/move-jobs.js';
+import { moveAllReady, moveListed } from '../move/move-jobs.js';
 import { MoveTally } from '../move/move-tally.js';
 import { queuesOption, REQUIRED, required } from '../options.js';
 import { Progress } from '../progress.js';
@@ -120,10 +120,10 @@ async function moveQueue(
   const move = { tally, stop, onBatch: () => progress.update(tally.processed) };
   try {
     // Delayed jobs go first, so that a job that becomes due in the meantime is moved with the ready ones.
-    if (canBrowse(backend)) await moveDelayed(backend, new Destination(destination, tally), move);
+    if (canBrowse(backend)) await moveListed(backend, new Destination(destination, tally), move, 'delayed');
     // The limit ends the move even if producers push as fast as jobs are moved.
     const limit = backend.capabilities.exactCounts ? (await source.counts(tally.queue)).ready : Infinity;
-    await moveReady(backend, new Destination(destination, tally), move, limit);
+    await moveAllReady(backend, new Destination(destination, tally), move, limit);
   } finally {
     progress.end();
   }

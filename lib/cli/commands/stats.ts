@@ -3,6 +3,7 @@ import { sleep } from '../../internal/time.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { COUNT, SECONDS, SWITCH } from '../../module/configuration/option.js';
 import { command } from '../command.js';
+import { limitReport, withLimits } from '../limit-report.js';
 import { CONNECTION, queuesOption } from '../options.js';
 import { countQueues, type NamedCounts, waitingJobs } from '../queue-counts.js';
 import { formatAge, formatCount, formatTable, type Terminal, UNKNOWN } from '../terminal.js';
@@ -31,7 +32,8 @@ export const statsCommand = command({
   details: [
     'Delayed jobs that are due and jobs with an expired lease count as ready. A dash means that the backend',
     'cannot report the value. With --watch, waiting/s is the change per second in ready and delayed jobs,',
-    'and failed/s is the change per second in failed jobs.',
+    'and failed/s is the change per second in failed jobs. A queue with limits or groups also shows what',
+    'holds it back, and its largest groups.',
   ],
   options: {
     connection: CONNECTION,
@@ -57,7 +59,7 @@ export const statsCommand = command({
     const queue = await connections.openJobs();
     const source = await connections.openOutbox(queue.connection);
     const takeSample = async (): Promise<Sample> => ({
-      ...sampleOf(await countQueues(queue, queues)),
+      ...sampleOf(await withLimits(queue, await countQueues(queue, queues))),
       outbox:
         source === null
           ? undefined
@@ -127,7 +129,10 @@ function statsTable(queues: readonly NamedCounts[], total: Counts): string {
   const titles = ['ready', 'delayed', 'reserved', 'failed', 'oldest ready'];
   if (hasRates(total)) titles.push('waiting/s', 'failed/s');
   const rows = queues.map((row) => [row.queue, ...cellsOf(row), row.paused ? 'paused' : '']);
-  return formatTable([['queue', ...titles, ''], ...rows, ['total', ...cellsOf(total)]], titles);
+  return (
+    formatTable([['queue', ...titles, ''], ...rows, ['total', ...cellsOf(total)]], titles) +
+    limitReport(queues)
+  );
 }
 
 function outboxLine(outbox: Sample['outbox']): string {

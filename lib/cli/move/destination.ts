@@ -2,6 +2,7 @@ import {
   canBrowse,
   ConnectionFailed,
   decodeItem,
+  hasGroups,
   type NewJob,
   type QueueBackend,
   type ReservedItem,
@@ -35,6 +36,9 @@ export class Destination {
     const decoded = decodeItem({ queue, header, body, receipt: null, leaseSeconds: null });
     if (decoded.kind !== 'job') return decoded.kind === 'newer' ? 'newer' : 'undecodable';
     if (delaySeconds > maxPushDelaySeconds) return 'delay';
+    const { group, chain } = decoded.job.body;
+    if (!hasGroups(this.#backend) && [{ group }, ...chain].some((step) => step.group !== undefined))
+      return 'group';
     return {
       id: decoded.job.id,
       queue,
@@ -46,6 +50,7 @@ export class Destination {
       // A body that was decoded is valid UTF-8.
       body: typeof body === 'string' ? body : new TextDecoder().decode(body),
       delaySeconds,
+      group,
     };
   }
 

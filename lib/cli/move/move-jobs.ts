@@ -1,10 +1,12 @@
-import type {
-  BrowsingBackend,
-  NewJob,
-  QueueBackend,
-  Receipt,
-  ReservedItem,
-  Settlement,
+import {
+  type BrowsingBackend,
+  canBrowse,
+  hasGroups,
+  type NewJob,
+  type QueueBackend,
+  type Receipt,
+  type ReservedItem,
+  type Settlement,
 } from '../../contract/index.js';
 import { requeueOf, settleAll, splitBySize } from '../../queue/index.js';
 import { BATCH_SIZE, type Destination, type StoreResult } from './destination.js';
@@ -22,15 +24,19 @@ interface Move {
 }
 
 /**
- * Moves the delayed jobs of a queue with their remaining delays. A job is stored first and then removed from the source.
- * A delayed job cannot be reserved, so a worker may fetch it in between. Its copy is then removed again.
+ * Moves the jobs that cannot be reserved: delayed jobs, with their remaining delays, or about `limit` ready jobs that a limit
+ * holds back. A job is stored first and then removed from the source. If a worker fetches it in between, its copy is
+ * removed again.
  */
-export async function moveDelayed(
+export async function moveListed(
   from: BrowsingBackend,
   to: Destination,
   { tally, stop, onBatch }: Move,
+  state: 'delayed' | 'ready',
+  limit = Infinity,
 ): Promise<void> {
   const skipped = new Set<string>();
+  const target = tally.processed + limit;
   const finish = async (
     job: Pick<NewJob, 'id' | 'queue'>,
     result: StoreResult | SkipReason,
@@ -40,17 +46,20 @@ export async function moveDelayed(
       tally.skip(result);
     } else if (await from.removeJob(job.queue, job.id)) {
       tally[result === 'stored' ? 'moved' : 'alreadyThere'] += 1;
-      if (result === 'stored') tally.delayed += 1;
-    } else if (!(await to.remove(job))) {
+      if (result === 'stored' && state === 'delayed') tally.delayed += 1;
+    } else {
+      // A job with an expired lease is still listed as ready.
+      skipped.add(job.id);
+      if (await to.remove(job)) return;
       tally.moved += 1;
       tally.mayRunTwice += 1;
     }
   };
-  while (!stop.aborted) {
+  while (!stop.aborted && tally.processed < target && (state === 'delayed' || skipped.size < MAX_HELD)) {
     // Always read the first page, because moved jobs are gone from it. Only the skipped ones remain.
     const { jobs } = await from.listJobs({
       queue: tally.queue,
-      state: 'delayed',
+      state,
       limit: BATCH_SIZE + skipped.size,
     });
     const page = jobs.filter(({ id }) => !skipped.has(id));
@@ -74,7 +83,7 @@ export async function moveDelayed(
  * Moves up to `limit` ready jobs of a queue. Each batch is reserved, stored at the destination and then acked. If the move
  * is killed in between, the batch returns to the source when its leases expire.
  */
-export async function moveReady(
+async function moveReady(
   from: QueueBackend,
   to: Destination,
   { tally, stop, onBatch }: Move,
@@ -102,6 +111,24 @@ export async function moveReady(
     // If the release fails, the jobs return when their leases expire.
     await settleAll(from, [...held].map(requeueOf)).catch(() => undefined);
   }
+}
+
+/** Moves the jobs that were ready at the start, including those that a rate limit or a timed pause keeps from a reserve. */
+export async function moveAllReady(
+  from: QueueBackend,
+  to: Destination,
+  move: Move,
+  limit: number,
+): Promise<void> {
+  const { tally } = move;
+  const [target, stayed] = [tally.processed + limit, { ...tally.stayed }];
+  await moveReady(from, to, move, limit);
+  if (tally.processed >= target || move.stop.aborted || !hasGroups(from) || !canBrowse(from)) return;
+  const { limits, groups } = await from.limitStatus(tally.queue, 1);
+  if (limits === null && groups === 0) return;
+  // The list has the jobs that were just skipped too, so they are counted again.
+  tally.stayed = stayed;
+  await moveListed(from, to, move, 'ready', target - tally.processed);
 }
 
 /** Removes the receipts of the moved jobs from `held`. */

@@ -6,6 +6,8 @@ const SKIP_REASONS = {
   newer: 'written by a newer version of this package',
   delay: 'with a longer delay than the destination supports',
   'unique-key': 'whose unique key is in use at the destination',
+  group:
+    'in a group, which the destination does not support. Move them to SQL or Redis, or let workers finish them.',
   refused: 'that the destination rejected, for example as too large',
 };
 
@@ -21,7 +23,7 @@ export class MoveTally {
   alreadyThere = 0;
   /** Jobs that may be in both stores, because a server did not respond or a worker fetched the job during the move. */
   mayRunTwice = 0;
-  readonly stayed: Partial<Record<SkipReason, number>> = {};
+  stayed: Partial<Record<SkipReason, number>> = {};
   /** Jobs that were reserved at the source when the move ended. */
   held = 0;
   /** Jobs that were ready or delayed at the source when the move ended. */

@@ -7,6 +7,7 @@ import {
   parseArgument,
   type StoredJob,
 } from '../../contract/index.js';
+import { MemoryBackend } from '../../backends/memory/memory-backend.js';
 import { type EntriesOf, unknownOptions } from '../../internal/options.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import { InAppWorker } from '../../module/worker/in-app-worker.js';
@@ -28,7 +29,8 @@ export interface DrainOptions {
   /** Runs only the jobs of this connection. Defaults to all connections. */
   readonly connection?: string;
   /**
-   * Also runs delayed jobs, including retries and deferrals, in order of due time and without waiting. Defaults to false.
+   * Also runs delayed jobs, including retries and deferrals, in order of due time and without waiting. On recorded queues
+   * it also skips the wait for a rate limit or a timed pause. Defaults to false.
    */
   readonly delayed?: boolean;
   /** More deliveries than this count as an endless loop. Defaults to 1,000. */
@@ -98,9 +100,10 @@ function connectionsOf(
 async function runNext(drained: readonly Drained[]): Promise<JobOutcome | null> {
   for (const { connection, worker } of drained) {
     await relayOutbox(connection);
-    const queue = await readyQueue(connection);
-    const outcome = queue === null ? null : await worker.next(queue);
-    if (outcome !== null) return outcome;
+    for await (const queue of readyQueues(connection)) {
+      const outcome = heldMs(connection, queue) > 0 ? null : await worker.next(queue);
+      if (outcome !== null) return outcome;
+    }
   }
   return null;
 }
@@ -152,18 +155,36 @@ function endless(outcomes: readonly JobOutcome[], maxJobs: number): AssertionErr
 
 const PAGE = 100;
 
-/** The first queue with a ready job, in alphabetical order with `default` last. */
-async function readyQueue(connection: QueueConnection): Promise<string | null> {
+/** The queues with a ready job, in alphabetical order with `default` last. */
+async function* readyQueues(connection: QueueConnection): AsyncGenerator<string> {
   const queues = await connection.queues();
   const ordered = queues.toSorted((a, b) => Number(a === 'default') - Number(b === 'default'));
   for (const queue of ordered) {
     const { ready, paused } = await connection.counts(queue);
-    if (ready > 0 && !paused) return queue;
+    if (ready > 0 && !paused) yield queue;
   }
-  return null;
 }
 
-/** Makes the next delayed job ready. Returns false if there is none. */
+/** How long a limit holds back the ready jobs of a queue. On other backends than memory, only a poll can tell. */
+function heldMs({ backend }: QueueConnection, queue: string): number {
+  return backend instanceof MemoryBackend ? backend.msUntilDue([queue]) : 0;
+}
+
+/** Moves the recorded clock to when a limit next lets a job start, if that is before `latest`. */
+async function advanceToLimit(connections: readonly QueueConnection[], latest: number): Promise<boolean> {
+  const recorded = connections.filter((connection) => connection instanceof RecordedConnection);
+  const record = recorded[0]?.record;
+  if (record === undefined) return false;
+  let waitMs = Infinity;
+  for (const connection of recorded)
+    for await (const queue of readyQueues(connection)) waitMs = Math.min(waitMs, heldMs(connection, queue));
+  const time = record.clock.now() + Math.ceil(waitMs);
+  if (waitMs <= 0 || time >= latest) return false;
+  record.advanceTo(time);
+  return true;
+}
+
+/** Makes the next delayed or limited job ready. Returns false if there is none. */
 async function advanceToNext(connections: readonly QueueConnection[]): Promise<boolean> {
   let next: { readonly connection: QueueConnection; readonly job: StoredJob } | null = null;
   for (const connection of connections) {
@@ -171,6 +192,7 @@ async function advanceToNext(connections: readonly QueueConnection[]): Promise<b
       if (next === null || dueMs(job) < dueMs(next.job)) next = { connection, job };
     }
   }
+  if (await advanceToLimit(connections, next === null ? Infinity : dueMs(next.job))) return true;
   if (next === null) return false;
   const { connection, job } = next;
   if (connection instanceof RecordedConnection) {

@@ -1,0 +1,68 @@
+import type { GroupLimits, LimitReason, LimitStatus } from '../contract/index.js';
+import type { Queue } from '../queue/index.js';
+import type { NamedCounts } from './queue-counts.js';
+import { formatCount, formatTable } from './terminal.js';
+
+const LARGEST_GROUPS = 5;
+
+const REASONS: Record<LimitReason, string> = {
+  concurrency: 'concurrency limit',
+  rate: 'rate limit',
+  paused: 'timed pause',
+  order: 'earlier job',
+};
+
+/** The status is absent for a queue that has neither limits nor groups. */
+export type LimitedCounts = NamedCounts & { readonly limitStatus?: LimitStatus };
+
+export async function withLimits(
+  { connection }: Queue,
+  rows: readonly NamedCounts[],
+): Promise<LimitedCounts[]> {
+  const result: LimitedCounts[] = [];
+  for (const row of rows) {
+    const status = await connection.limits.status(row.queue, LARGEST_GROUPS);
+    // A limit holds nothing back while no job is ready.
+    const heldBy = row.ready > 0 || status.heldBy === 'paused' ? status.heldBy : null;
+    const isPlain = status.limits === null && status.groups === 0;
+    result.push(isPlain ? row : { ...row, limitStatus: { ...status, heldBy } });
+  }
+  return result;
+}
+
+/** Returns a paragraph for each queue with limits or groups, to follow the table of counts. */
+export function limitReport(rows: readonly LimitedCounts[]): string {
+  return rows
+    .map(({ queue, limitStatus }) => (limitStatus ? `\n\n${paragraph(queue, limitStatus)}` : ''))
+    .join('');
+}
+
+function paragraph(queue: string, { limits, heldBy, groups, largestGroups }: LimitStatus): string {
+  const perGroup = describe(limits?.perGroup).map((limit) => `${limit} per group`);
+  const lines = [`${queue}: ${[...describe(limits ?? undefined), ...perGroup].join(', ') || 'no limits'}`];
+  if (heldBy !== null) lines.push(`held back by its ${REASONS[heldBy]}`);
+  if (groups > 0) {
+    const rows = largestGroups.map((each) => [
+      each.group,
+      formatCount(each.waiting),
+      formatCount(each.running),
+      each.heldBy === null || each.waiting === 0 ? '' : REASONS[each.heldBy],
+    ]);
+    const table = formatTable(
+      [['group', 'waiting', 'running', 'held back by'], ...rows],
+      ['waiting', 'running'],
+    );
+    lines.push(...table.split('\n'));
+    if (groups > rows.length) lines.push(`and ${formatCount(groups - rows.length)} more`);
+  }
+  return lines.join('\n  ');
+}
+
+function describe({ concurrency, rate, ordered }: GroupLimits = {}): string[] {
+  return [
+    ...(concurrency === undefined
+      ? []
+      : [`${formatCount(concurrency)} at a time${ordered ? ' in order' : ''}`]),
+    ...(rate === undefined ? [] : [`${formatCount(rate.max)} every ${rate.perSeconds} s`]),
+  ];
+}
