@@ -5,6 +5,8 @@ import { inspect } from 'node:util';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { MAX_DELAY_SECONDS } from '../../lib/contract/checks.js';
 import type { QueueBackend, StateStoreBackend } from '../../lib/contract/index.js';
+import { memory } from '../../lib/backends/memory/memory.js';
+import { QueueConnection, Relay } from '../../lib/queue/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { queueOver } from '../support/sql/server-queue.js';
 import { KIND, namesOf, write } from '../support/sql/state.js';
@@ -96,6 +98,28 @@ async function inSavepoint(tx: unknown, work: (tx: unknown) => Promise<unknown>)
 }
 
 function sharedCases(): void {
+  it('stores the jobs of another connection in its outbox, which relays only committed ones', async () => {
+    const broker = await memory({ outbox: 'db' })(backendContext());
+    const target = queueOver(broker);
+    const { connection } = target;
+    connection.useOutbox(new QueueConnection({ name: 'db', backend, reporter: console }));
+    const failed = client.transaction(async (transaction) => {
+      await target.push(new BookOrder(), { transaction });
+      throw DECLINED;
+    });
+    await expect(failed).rejects.toBe(DECLINED);
+    const note = `? $1 :a ' " \\ \n 🐘`;
+    const ids = await client.transaction(async (transaction) => [
+      await target.push(new BookOrder(note), { transaction }),
+      ...(await target.pushMany([new BookOrder(note), new BookOrder(note)], { transaction })),
+      (await target.chain([new BookOrder(note), new BookOrder()], { transaction }))[0],
+    ]);
+    await new Relay(connection, connection.outbox, { succeeded() {}, failed() {}, rejected() {} }).flush();
+    const relayed = await connection.reserve(['orders'], 10);
+    expect(relayed).toMatchObject(ids.map((id) => ({ id, args: { note } })));
+    expect(await storedIds()).toEqual([]);
+  });
+
   it('stores a push, a bulk push and a chain with the commit, and not before', async () => {
     const ids = await client.transaction(async (transaction) => {
       await client.execute(transaction, 'insert into orders values (1)');

@@ -16,7 +16,7 @@ export interface Servers {
 export type Interceptor = (name: string, call: () => Promise<unknown>, args: unknown[]) => Promise<unknown>;
 
 /** Returns `target` with other values for some members, and with its methods passed through `intercept`. */
-function wrap<T extends object>(target: T, members: object, intercept?: Interceptor, prefix = ''): T {
+export function wrap<T extends object>(target: T, members: object, intercept?: Interceptor, prefix = ''): T {
   return new Proxy(target, {
     get(_, name) {
       if (Object.hasOwn(members, name)) return Reflect.get(members, name);

@@ -42,7 +42,7 @@ function onSqlServer(driver: ServerDriver): Prepare {
   };
 }
 
-const BACKENDS = {
+export const BACKENDS = {
   memory: async () => memory(),
   async sqlite(later) {
     const folder = temporaryFolder();

@@ -1,12 +1,12 @@
-import {
-  type BrowsingBackend,
-  type JobState,
-  type NewJob,
-  type QueueBackend,
-  type QueueCounts,
-  type StoredJob,
-  type StoreOptions,
-  type StoreOutcome,
+import type {
+  BrowsingBackend,
+  JobState,
+  NewJob,
+  QueueBackend,
+  QueueCounts,
+  StoredJob,
+  StoreOptions,
+  StoreOutcome,
 } from '../../contract/index.js';
 import { entryOf, outboxQueueOf, rowOf, unwrapped } from './outbox-row.js';
 

@@ -1,0 +1,231 @@
+import Sqlite from 'better-sqlite3';
+import mysql from 'mysql2/promise';
+import { readFileSync } from 'node:fs';
+import { Client } from 'pg';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import type { FeatureOptions } from '../../../lib/contract/index.js';
+import { redis } from '../../../lib/redis.js';
+import { migrateSqlQueue, type SqlConnectionOptions } from '../../../lib/sql.js';
+import { testBackendContext } from '../../../lib/testing.js';
+import { waitFor } from '../../support/eventually.js';
+import { BACKENDS } from '../../support/feature-sites.js';
+import { TcpProxy } from '../../support/network/tcp-proxy.js';
+import { ProcessFixture } from '../../support/processes/process-fixture.js';
+import { deleteKeys, plainClient, redisTestUrl } from '../../support/redis/servers.js';
+import { LONG_TIMEOUT } from '../../support/redis/queue.js';
+import { isTested } from '../../support/servers.js';
+import { openBackend, temporaryFile } from '../../support/sql/files.js';
+import { newQueueDatabase } from '../../support/sql/server-queue.js';
+import { driverNamed } from '../../support/sql/servers.js';
+import { LabelledJob } from '../../support/worker/worker-fixture.js';
+import { OutboxFixture } from './outbox-fixture.js';
+
+const SITES = [
+  ['sqlite', 'memory'],
+  ['sqlite', 'redis'],
+  ['mariadb', 'redis'],
+  ['postgres', 'redis'],
+  ['postgres', 'rabbitmq'],
+  ['postgres', 'sqs'],
+] as const;
+
+type Site = (typeof SITES)[number];
+
+/** SQLite gets only the first migration, which is all that an outbox needs. */
+async function newDatabase(name: Site[0]): Promise<SqlConnectionOptions> {
+  if (name !== 'sqlite') return newQueueDatabase(driverNamed(name === 'postgres' ? 'postgresql' : name));
+  const file = await temporaryFile();
+  const db = new Sqlite(file);
+  db.pragma('journal_mode = wal');
+  db.exec(readFileSync('migrations/sqlite/0001_kinetis_queue.sql', 'utf8')).close();
+  return { driver: 'sqlite', file };
+}
+
+/** Opens a transaction on a plain driver's connection. */
+async function begin(connection: SqlConnectionOptions) {
+  let client: { run(statement: string): unknown; close(): unknown; transaction: unknown };
+  if (connection.driver === 'sqlite') {
+    const db = new Sqlite(connection.file);
+    client = { transaction: db, run: (statement) => db.exec(statement), close: () => db.close() };
+  } else {
+    const { host = '', port = 0, user = '', password = '', database = '' } = connection;
+    const address = { host, port, user, password, database };
+    const db =
+      connection.driver === 'postgresql' ? new Client(address) : await mysql.createConnection(address);
+    if (db instanceof Client) await db.connect();
+    const run = (statement: string) => (db instanceof Client ? db.query(statement) : db.query(statement));
+    client = { transaction: db, run, close: () => db.end() };
+  }
+  onTestFinished(async () => void (await client.close()));
+  await client.run('begin');
+  return {
+    options: { transaction: client.transaction },
+    end: (how: 'commit' | 'rollback') => client.run(how),
+  };
+}
+
+async function open([database, target]: Site, features: FeatureOptions = {}) {
+  const connection = await newDatabase(database);
+  if (features.stateStore) await migrateSqlQueue(connection);
+  const factory = await BACKENDS[target]((undo) => onTestFinished(async () => void (await undo())));
+  const broker = await factory(testBackendContext());
+  onTestFinished(() => broker.close());
+  const servers = { broker, db: await openBackend({ connection }) };
+  return { servers, fixture: new OutboxFixture(servers, features), begin: () => begin(connection) };
+}
+
+for (const site of SITES) {
+  const [database, target] = site;
+  describe.runIf(isTested(target) && (database === 'sqlite' || isTested(database)))(
+    `an outbox from ${database} to ${target}`,
+    () => {
+      it('relays a push, a bulk push and a chain after the commit, and nothing after a rollback', async () => {
+        const { fixture, begin } = await open(site);
+        const ran: string[] = [];
+        fixture.handler = ({ id }) => ran.push(id);
+        fixture.start();
+        await fixture.push('direct');
+        await fixture.ran(1);
+        const rolledBack = await begin();
+        await fixture.push('rolled back', rolledBack.options);
+        await rolledBack.end('rollback');
+        const { options, end } = await begin();
+        const ids = [
+          await fixture.push('"quoted"\n🐘', options),
+          ...(await fixture.queue.pushMany([new LabelledJob('b'), new LabelledJob('c')], options)),
+          ...(await fixture.queue.chain([new LabelledJob('d'), new LabelledJob('e')], options)),
+        ];
+        expect([await fixture.queue.size(), fixture.begun]).toEqual([0, ['direct']]);
+        await end('commit');
+        expect((await fixture.ran(6)).toSorted()).toEqual(['"quoted"\n🐘', 'b', 'c', 'd', 'direct', 'e']);
+        expect(new Set(ran.slice(1))).toEqual(new Set(ids));
+        await fixture.relayed();
+      });
+
+      // SQLite has one writer, so its transactions commit in the order of their rows.
+      it.runIf(database !== 'sqlite')('relays a row that commits after a later one was relayed', async () => {
+        const { fixture, begin } = await open(site);
+        fixture.start();
+        const [first, second] = [await begin(), await begin()];
+        await fixture.push('row 1', first.options);
+        await fixture.push('row 2', second.options);
+        await second.end('commit');
+        expect(await fixture.ran(1)).toEqual(['row 2']);
+        await first.end('commit');
+        expect(await fixture.ran(2)).toEqual(['row 2', 'row 1']);
+      });
+
+      it('commits the status of a tracked job with it, and can cancel it in the outbox', async () => {
+        const { fixture, begin } = await open(site, { stateStore: 'db', track: true });
+        const { options, end } = await begin();
+        const ids = await fixture.queue.pushMany(
+          [new LabelledJob('cancelled'), new LabelledJob('kept')],
+          options,
+        );
+        const [cancelled, kept] = ids.map((id) => fixture.queue.job(id as string));
+        expect(await kept?.status()).toBeNull();
+        await end('commit');
+        expect(await kept?.status()).toMatchObject({ state: 'waiting' });
+        expect(await cancelled?.cancel()).toBe(true);
+        fixture.handler = () => 42;
+        fixture.start();
+        expect(await kept?.result()).toBe(42);
+        expect(fixture.begun).toEqual(['kept']);
+      });
+
+      it.runIf(target === 'sqs')('holds a three-day delay, also that of a step of a chain', async () => {
+        const { fixture } = await open(site);
+        const delaySeconds = 3 * 24 * 3_600;
+        const id = await fixture.push('single', { delaySeconds });
+        const [, step] = await fixture.queue.chain([
+          new LabelledJob('first'),
+          { job: new LabelledJob('step'), delaySeconds },
+        ]);
+        fixture.start();
+        await waitFor('two delayed rows', async () => (await fixture.outbox.counts()).delayed === 2);
+        for (const each of [id, step] as string[]) {
+          const row = await fixture.dbAdmin.browse.find(fixture.outbox.queue, each);
+          expect(Number(row?.dueAt) - Date.now()).toBeGreaterThan((delaySeconds - 60) * 1_000);
+          await fixture.dbAdmin.browse.promote(fixture.outbox.queue, each);
+        }
+        expect((await fixture.ran(3)).toSorted()).toEqual(['first', 'single', 'step']);
+      });
+
+      it.runIf(target === 'sqs')(
+        'rejects an oversized job at the push, or else at one of two relays',
+        async () => {
+          const { servers, fixture, begin } = await open(site);
+          const { options, end } = await begin();
+          const large = 'x'.repeat(1_100_000);
+          await expect(fixture.push(large, options)).rejects.toMatchObject({
+            code: 'INVALID_QUEUE_ARGUMENT',
+          });
+          // This producer does not know the limit of the broker.
+          const broker = await (await BACKENDS.memory())(testBackendContext());
+          const labels = Array.from({ length: 80 }, (_, index) => (index === 20 ? large : `job-${index}`));
+          const { queue } = new OutboxFixture({ ...servers, broker });
+          const ids = await queue.pushMany(
+            labels.map((label) => new LabelledJob(label)),
+            options,
+          );
+          await end('commit');
+          fixture.start({ concurrency: 10 });
+          fixture.start({ concurrency: 10 });
+          await fixture.relayed();
+          expect((await fixture.ran(79)).toSorted()).toEqual(labels.toSpliced(20, 1).toSorted());
+          expect((await fixture.dbAdmin.failed.list()).jobs.map(({ id }) => id)).toEqual([ids[20]]);
+        },
+      );
+    },
+  );
+}
+
+it.runIf(isTested('postgres') && isTested('redis'))(
+  'worker processes relay every job, although one is killed while its broker is silent',
+  async () => {
+    const connection = await newQueueDatabase(driverNamed('postgresql'));
+    const [url, prefix, client] = [redisTestUrl(), `kinetis_test_outbox_${process.pid}`, plainClient()];
+    onTestFinished(() =>
+      deleteKeys(client, prefix)
+        .finally(() => client.disconnect())
+        .then(() => undefined),
+    );
+    const proxy = await TcpProxy.open({ host: url.hostname, port: Number(url.port || 6379) });
+    onTestFinished(() => proxy.close());
+    const processes = new ProcessFixture(connection);
+    onTestFinished(() => processes.close());
+    const start = (port: number | string) => {
+      const through = Object.assign(new URL(url), { port: String(port) }).href;
+      const env = { REDIS_OPTIONS: JSON.stringify({ url: through, prefix, ...LONG_TIMEOUT }) };
+      return processes.startWorker('outbox-worker', { leaseSeconds: 90, env, args: ['--concurrency=20'] });
+    };
+    const broker = await redis({ url: url.href, prefix })(testBackendContext());
+    onTestFinished(() => broker.close());
+    const fixture = new OutboxFixture({ broker, db: await openBackend({ connection }) });
+    const commit = async (count: number) => {
+      const { options, end } = await begin(connection);
+      const ids = await fixture.queue.pushMany(
+        Array.from({ length: count }, () => new LabelledJob('a')),
+        options,
+      );
+      await end('commit');
+      return ids;
+    };
+
+    const doomed = start(proxy.port);
+    const ids = await commit(1);
+    await processes.seen('end');
+    proxy.stall();
+    ids.push(...(await commit(700)));
+    await waitFor('a relay', async () => Boolean((await fixture.db.counts(fixture.outbox.queue)).reserved));
+    await doomed.kill();
+    await processes.expireLeases();
+    const survivor = start(url.port);
+    const ran = () => new Set(processes.lines('end').map(({ id }) => id));
+    await waitFor('every job', () => ran().size >= ids.length);
+    expect(ran()).toEqual(new Set(ids));
+    survivor.signal('SIGTERM');
+    expect(await survivor.exit()).toBe(0);
+    expect(await fixture.outbox.counts()).toMatchObject({ ready: 0, failed: 0 });
+  },
+);
