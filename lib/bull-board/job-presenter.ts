@@ -1,5 +1,5 @@
 import type { AppJobScheduler, QueueJobJson } from '@bull-board/api/dist/types.js';
-import type { Failure } from '../contract/index.js';
+import { type Failure, QueuedJob } from '../contract/index.js';
 import { type JobDefinition, type JobRegistry, redactArguments, secretsOf } from '../jobs/index.js';
 import { type FailedJob, failureOf, type JobStatus } from '../queue/index.js';
 import type { Schedule } from '../schedules/index.js';
@@ -112,6 +112,7 @@ export class JobPresenter {
       ...(job.maxAttempts === null ? {} : { attempts: job.maxAttempts }),
       priority: job.priority,
       deferrals: job.deferrals,
+      ...(job instanceof QueuedJob && this.#batchOptions(job)),
       ...(job.group === undefined ? {} : { group: { id: job.group } }),
       ...stateDetails,
       ...(definition === null
@@ -119,6 +120,14 @@ export class JobPresenter {
         : {}),
       ...(this.#showMetadata ? { metadata: truncate(job.metadata, this.#maxTextLength) } : {}),
     };
+  }
+
+  /** Bull Board draws only BullMQ's flows, so the id is shown for use with `batch show`. */
+  #batchOptions({ body: { batch } }: QueuedJob): Record<string, unknown> {
+    if (batch === undefined) return {};
+    if (batch.name !== undefined)
+      return { flow: batch.id, node: truncateText(batch.name, this.#maxTextLength) };
+    return batch.index === undefined ? { callbackOf: batch.id } : { batch: batch.id };
   }
 
   #failure({ job, failure, failedAt }: FailedJob, definition: JobDefinition | null) {

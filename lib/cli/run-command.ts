@@ -14,6 +14,12 @@ import {
 import { type Given, withDefaults } from '../module/configuration/option.js';
 import { errorText } from '../queue/index.js';
 import { type Command, type ExitCode, exitCodeOf } from './command.js';
+import {
+  batchCancelCommand,
+  batchListCommand,
+  batchRetryCommand,
+  batchShowCommand,
+} from './commands/batches.js';
 import { doctorCommand } from './commands/doctor.js';
 import { failedListCommand, failedShowCommand } from './commands/failed-inspect.js';
 import { failedFlushCommand, failedForgetCommand, failedRetryCommand } from './commands/failed-manage.js';
@@ -42,6 +48,10 @@ export const COMMANDS: readonly Command[] = [
   failedFlushCommand,
   jobShowCommand,
   jobCancelCommand,
+  batchListCommand,
+  batchShowCommand,
+  batchCancelCommand,
+  batchRetryCommand,
   schedulesListCommand,
   schedulesPauseCommand,
   schedulesResumeCommand,

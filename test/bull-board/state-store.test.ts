@@ -210,3 +210,19 @@ describeOnEachSite('the dashboard', (servers) => {
     expect(JSON.stringify(shown)).not.toContain(SECRET);
   });
 });
+
+test('a job names its batch or flow, and deleting the last member ends its batch', async () => {
+  const { board, queue } = await open();
+  const flow = await queue.flow({
+    first: new Export('fails'),
+    second: { job: new Export('b'), after: ['first'] },
+  });
+  await drain(board.app);
+  const batch = await queue.batch([new Export('a')]);
+  expect((await board.queue(QUEUE, 'waiting')).jobs).toMatchObject([{ opts: { batch: batch.id } }]);
+  const [failed] = (await board.queue(QUEUE, 'failed')).jobs;
+  expect(failed).toMatchObject({ opts: { flow: flow.id, node: 'first' } });
+
+  await board.put(`/queues/${QUEUE}/${batch.ids[0]}/clean`);
+  expect(await batch.wait()).toMatchObject({ state: 'failed', reason: 'members-cancelled' });
+});

@@ -122,10 +122,12 @@ test.each([...STORES, ...BROKERS])(
     await runUnless(hasNoTables, 'migrate --check', 0, { isCurrent: true });
     await runUnless(hasNoTables, 'migrate', 0, { connection: 'default' });
 
-    // These need a state store. jobs-and-schedules.test.ts runs them with one.
+    // These need a state store. jobs-and-schedules.test.ts and batches.test.ts run them with one.
     for (const action of ['show', 'cancel']) await run(`job ${action} --id=${SECOND}`, 64);
     for (const action of ['pause', 'resume', 'run', 'remove']) await run(`schedules ${action} --name=a`, 64);
     await run('schedules list', 64);
+    for (const action of ['show --id=a', 'cancel --id=a', 'retry --id=a', 'list'])
+      await run(`batch ${action}`, 64);
 
     expect(COMMANDS.filter((command) => !lines.some((line) => line.startsWith(command.name)))).toEqual([]);
   },

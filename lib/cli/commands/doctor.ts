@@ -16,6 +16,7 @@ import { command, type CommandContext, type ExitCode, exitCodeOf } from '../comm
 import { CONNECTION, queuesOption } from '../options.js';
 import { countQueues, type NamedCounts, waitingJobs } from '../queue-counts.js';
 import { formatAge, formatJobs, formatTable } from '../terminal.js';
+import { checkBatches } from './batches.js';
 import { checkOutbox } from './doctor-outbox.js';
 
 const MAX_SCHEDULES = 1_000;
@@ -66,8 +67,10 @@ export const doctorCommand = command({
       findings.push(...(await checking.catch((error: unknown) => [errorFinding('queues', error)])));
     }
     if (queue.connection.hasStateStore && server.exitCode === 0 && store.exitCode === 0) {
-      const checking = checkSchedules(queue, waitedSeconds);
-      findings.push(...(await checking.catch((error: unknown) => [errorFinding('schedules', error)])));
+      for (const [topic, check] of Object.entries({ schedules: checkSchedules, batches: checkBatches })) {
+        const checking = check(queue, waitedSeconds);
+        findings.push(...(await checking.catch((error: unknown) => [errorFinding(topic, error)])));
+      }
     }
     try {
       const outbox = await connections.openOutbox(queue.connection, () => undefined);

@@ -1,0 +1,198 @@
+import type { Finding } from '../../contract/index.js';
+import { oneOf } from '../../internal/options.js';
+import { COUNT, TEXT } from '../../module/configuration/option.js';
+import { BATCH_STATES, type BatchStatus } from '../../queue/batches/batch-record.js';
+import { type FailedMember, type Queue, QueueAdmin } from '../../queue/index.js';
+import { command, type CommandContext, CommandRefusedException } from '../command.js';
+import { CONNECTION, CURSOR, REQUIRED, required } from '../options.js';
+import { formatAge, formatCount, formatFields, formatJobs, formatTable, UNKNOWN } from '../terminal.js';
+
+const COUNTS = ['total', 'pending', 'succeeded', 'failed', 'cancelled', 'skipped'] as const;
+const MAX_ERROR_WIDTH = 80;
+/** How many batches of each state `doctor` reads, and how many findings it lists. */
+const MAX_CHECKED = 1_000;
+const MAX_FINDINGS = 10;
+
+const options = {
+  connection: CONNECTION,
+  id: { ...TEXT, flag: 'id', takes: 'id', summary: 'The id of the batch or flow.', defaultText: REQUIRED },
+};
+
+function pageOptions(items: string) {
+  const summary = `The maximum number of ${items} to list.`;
+  return { limit: { ...COUNT, flag: 'limit', summary, default: 50 }, start: CURSOR };
+}
+
+export const batchListCommand = command({
+  name: 'batch list',
+  summary: 'Lists batches and flows with their counts, newest first.',
+  options: {
+    connection: CONNECTION,
+    state: {
+      schema: oneOf(...BATCH_STATES),
+      flag: 'state',
+      takes: 'state',
+      summary: `One of ${BATCH_STATES.join(', ')}.`,
+      default: 'running' as const,
+    },
+    ...pageOptions('batches'),
+  },
+  async run({ state, limit, start }, context) {
+    const { terminal } = context;
+    const queue = await open(context);
+    const { batches } = new QueueAdmin(queue);
+    const page = await batches.list({ state, limit, ...(start !== undefined && { cursor: start }) });
+    const counts = await batches.counts();
+    terminal.printJson({ connection: queue.name, ...page, counts });
+    const rows = [['id', 'name', 'kind', 'state', ...COUNTS, 'created at'], ...page.batches.map(rowOf)];
+    terminal.print(page.batches.length === 0 ? `no ${state} batches` : formatTable(rows, COUNTS));
+    if (terminal.isJson) return 0;
+    const others = BATCH_STATES.filter((other) => other !== state && counts[other] > 0);
+    const hints = others.map((other) => `${formatCount(counts[other])} with --state=${other}`);
+    if (hints.length > 0) terminal.note(`Other batches: ${hints.join(', ')}`);
+    if (page.cursor !== null) terminal.note(`For the next page, add --cursor=${page.cursor}`);
+    return 0;
+  },
+});
+
+function rowOf(batch: BatchStatus): string[] {
+  const { id, name, kind, state, reason, sealed, createdAt } = batch;
+  const detail = state === 'failed' ? reason : state === 'running' && !sealed ? 'open' : null;
+  const counts = COUNTS.map((count) => formatCount(batch[count]));
+  return [
+    id,
+    name ?? UNKNOWN,
+    kind,
+    detail ? `${state} (${detail})` : state,
+    ...counts,
+    createdAt.toISOString(),
+  ];
+}
+
+export const batchShowCommand = command({
+  name: 'batch show',
+  summary: 'Shows the status of a batch or flow, and its failed members.',
+  details: ['Job arguments are not shown, and the worker has redacted sensitive values in the errors.'],
+  options: { ...options, ...pageOptions('failed members') },
+  async run({ id, limit, start }, context) {
+    const { terminal } = context;
+    const { connection, batch, status } = await find(id, context);
+    const { members, cursor } = await batch.failed({ limit, ...(start !== undefined && { cursor: start }) });
+    terminal.printJson({ connection, batch: status, failedMembers: members, cursor });
+    terminal.print(formatFields(status));
+    const rows = [['failed member', 'job', 'queue', 'attempts', 'error'], ...members.map(memberRowOf)];
+    if (members.length > 0) terminal.print(`\n${formatTable(rows, ['attempts'])}`);
+    if (!terminal.isJson && cursor !== null) terminal.note(`For the next page, add --cursor=${cursor}`);
+    return 0;
+  },
+});
+
+function memberRowOf({ id, name, node, queue, attempts, error }: FailedMember): string[] {
+  const [line = ''] = `${error.name}: ${error.message}`.split('\n');
+  const shown = line.length > MAX_ERROR_WIDTH ? `${line.slice(0, MAX_ERROR_WIDTH - 1)}…` : line;
+  return [id, node === null ? name : `${name} (${node})`, queue, formatCount(attempts), shown];
+}
+
+export const batchCancelCommand = command({
+  name: 'batch cancel',
+  summary: 'Cancels the unfinished members of a batch or flow.',
+  details: ['Waiting members do not run, the signals of running ones abort, and onFinish is pushed.'],
+  options,
+  async run({ id }, context) {
+    const { connection, batch, status: before } = await find(id, context);
+    await batch.cancel();
+    const status = (await batch.status()) ?? before;
+    if (status.state !== 'cancelled') {
+      throw new CommandRefusedException(
+        `The ${status.kind} was not cancelled, because it has ${status.state} and all its members have ended.`,
+      );
+    }
+    context.terminal.print(`${batch.id}: cancelled`);
+    context.terminal.printJson({ connection, batch: status });
+    return 0;
+  },
+});
+
+export const batchRetryCommand = command({
+  name: 'batch retry',
+  summary: 'Pushes the failed members of a batch or flow again.',
+  details: [
+    'The members get fresh attempts, and the deadline restarts. A flow continues with the jobs that it skipped.',
+  ],
+  options,
+  async run({ id }, context) {
+    const { connection, batch, status } = await find(id, context);
+    if (status.state === 'cancelled')
+      throw new CommandRefusedException(
+        `The ${status.kind} was cancelled, so it cannot be retried. Create a new one.`,
+      );
+    const retried = await batch.retry();
+    context.terminal.print(`${batch.id}: retried ${formatJobs(retried)}`);
+    context.terminal.printJson({ connection, id: batch.id, retried });
+    return 0;
+  },
+});
+
+async function open({ connections }: CommandContext): Promise<Queue> {
+  const queue = await connections.open();
+  queue.connection.state('`batch`');
+  return queue;
+}
+
+/** Rejects the command if there is no such batch. */
+async function find(flag: string | undefined, context: CommandContext) {
+  const id = required('id', flag);
+  const queue = await open(context);
+  const batch = queue.batch(id);
+  const status = await batch.status();
+  if (status !== null) return { connection: queue.name, batch, status };
+  throw new CommandRefusedException(
+    `The connection "${queue.name}" has no batch or flow with this id, or its retention has ended. Run \`batch list\` ` +
+      'to see the ids.',
+  );
+}
+
+/** For `doctor`: finds the batches that are unfinished after their deadline. */
+export async function checkBatches(queue: Queue, waitedSeconds: number): Promise<Finding[]> {
+  const { batches } = new QueueAdmin(queue);
+  // A batch is listed as running until a worker has handled its deadline, but its status already says that it has failed.
+  const running = (await batches.list({ state: 'running', limit: MAX_CHECKED })).batches;
+  const failed = (await batches.list({ state: 'failed', limit: MAX_CHECKED })).batches;
+  const findings = [...running, ...failed].filter(isOverdue).map((batch): Finding => {
+    const { id, name, kind, sealed, pending, deadlineAt } = batch;
+    const topic = `${kind} ${name ?? id}`;
+    const lateSeconds = Math.max((Date.now() - deadlineAt.getTime()) / 1_000, 0);
+    const problem = sealed ? `has ${formatJobs(pending)} pending` : 'was never sealed';
+    const message = `passed its deadline ${formatAge(lateSeconds)} ago and ${problem}`;
+    if (lateSeconds >= waitedSeconds && running.includes(batch)) {
+      const mend = `start a worker for the connection "${queue.name}", which pushes its callbacks`;
+      return { topic, level: 'problem', message: `${message}, and no worker has noticed`, mend };
+    }
+    const cause = sealed ? 'check that the queues of its jobs have workers' : 'call seal()';
+    return {
+      topic,
+      level: 'warning',
+      message,
+      mend: `${cause}, or run npx kinetis-queue batch cancel --id=${id}`,
+    };
+  });
+  const summary = (level: Finding['level'], message: string, mend: string | null = null): Finding => {
+    return { topic: 'batches', level, message, mend };
+  };
+  if (findings.length > MAX_FINDINGS) {
+    const message = `${formatCount(findings.length - MAX_FINDINGS)} more have passed their deadline`;
+    const level = findings.slice(MAX_FINDINGS).some((each) => each.level === 'problem')
+      ? 'problem'
+      : 'warning';
+    return [
+      ...findings.slice(0, MAX_FINDINGS),
+      summary(level, message, 'npx kinetis-queue batch list --state=failed'),
+    ];
+  }
+  if (findings.length > 0 || running.length === 0) return findings;
+  return [summary('ok', `no batch is overdue (${formatCount(running.length)} checked)`)];
+}
+
+function isOverdue({ reason }: BatchStatus): boolean {
+  return reason === 'deadline' || reason === 'never-sealed';
+}
