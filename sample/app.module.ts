@@ -4,6 +4,7 @@ import { sql } from '@kinetis/nestjs-queue/sql';
 import { DatabaseModule } from './database/database.module.js';
 import { HealthModule } from './health/health.module.js';
 import { HomeController } from './home.controller.js';
+import { ImportsModule } from './imports/imports.module.js';
 import { RegistrationsModule } from './registrations/registrations.module.js';
 import { ReportsModule } from './reports/reports.module.js';
 import { StatisticsModule } from './statistics/statistics.module.js';
@@ -11,10 +12,11 @@ import { StatisticsModule } from './statistics/statistics.module.js';
 @Module({
   imports: [
     DatabaseModule,
-    // Jobs are kept in the application's own database, over its own MikroORM. So are their statuses and the schedules.
+    // Jobs are kept in the application's own database, over its own MikroORM. So are statuses, batches and schedules.
     KinetisQueueModule.forRoot({ connections: { default: sql({ stateStore: true, track: true }) } }),
     RegistrationsModule,
     ReportsModule,
+    ImportsModule,
     StatisticsModule,
     HealthModule,
   ],

@@ -1,19 +1,7 @@
+import { pageHead } from '../page-head.js';
+
 /** Starts a report and shows its progress. The job's id is in the URL, so a reload continues to watch it. */
-export const REPORTS_PAGE = `<!doctype html>
-<html lang="en">
-<meta charset="utf-8">
-<meta name="viewport" content="width=device-width, initial-scale=1">
-<title>Monthly report</title>
-<link rel="icon" href="data:,">
-<style>
-  :root { color-scheme: light dark; accent-color: #0f766e; }
-  body { font: 16px/1.5 system-ui, sans-serif; max-width: 34rem; margin: 3rem auto; padding: 0 1rem; }
-  form, .row { display: flex; flex-wrap: wrap; gap: 0.75rem; align-items: center; }
-  input, button { font: inherit; padding: 0.35rem 0.8rem; }
-  section { margin: 1.5rem 0; padding: 0.25rem 1.25rem; border: 1px solid #8886; border-radius: 8px; }
-  progress { flex: 1; height: 1.5rem; }
-</style>
-<h1>Monthly report</h1>
+export const REPORTS_PAGE = `${pageHead('Monthly report')}
 <p>A worker in another process counts the registrations of a month. This page follows its progress.</p>
 <form>
   <label for="month">Month</label>

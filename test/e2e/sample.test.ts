@@ -61,6 +61,19 @@ test('npm start runs a web application and a worker, which sends the mail of a r
   await start.printed(/BuildReport/);
   expect(read('reports.log')).toMatch(new RegExp(`^${month}\\D+1\\D*$`));
 
+  expect((await post(`${address}/imports`, { lines: ' ' })).status).toBe(400);
+  const lines = 'Grace,grace@example.com\nno address\n\nEdsger,edsger@example.com';
+  const { batch } = (await (await post(`${address}/imports`, { lines })).json()) as { batch: string };
+  await start.printed(/ran SendImportSummary/);
+  expect(await (await fetch(`${address}/imports/${batch}`)).json()).toMatchObject({
+    state: 'failed',
+    total: 3,
+    succeeded: 2,
+    errors: [expect.stringContaining('Line 2')],
+  });
+  expect(read('outbox.log')).toContain('2 of 3');
+  expect(await statusOf(`${address}/imports/${job}`)).toBe(404);
+
   const token = /\b[0-9a-f]{32}\b/.exec(mail['text'] ?? '')?.[0];
   expect(token).toBeDefined();
   expect(start.output).not.toContain(token);
