@@ -7,6 +7,8 @@ import { startProfile } from './profile.mjs';
 
 const BULK = 1_000;
 const BULK_BYTES = 4_000_000;
+const PART = 5_000;
+const PARENT = -1;
 const now = () => performance.now();
 const payloads = (from, count, bytes) =>
   Array.from({ length: count }, (_, index) => payloadOf(from + index, bytes));
@@ -123,6 +125,30 @@ export const measurements = {
   async listen(library) {
     await library.work(1, ({ invoice }) => process.send({ started: invoice, at: monotonicMs() }));
     return null;
+  },
+
+  /** Creates one parent with `count` children, which the driver's `fanOut` gets in parts. Returns the time of the start. */
+  async fanOut(library, { count, bytes }) {
+    function* parts() {
+      for (let from = 0; from < count; from += PART)
+        yield payloads(from, Math.min(PART, count - from), bytes);
+    }
+    const at = monotonicMs();
+    await library.fanOut(parts(), payloadOf(PARENT, bytes));
+    return at;
+  },
+
+  /** Works, and notifies the parent process when the parent job of a `fanOut` starts. */
+  async awaitParents(library, { concurrency }) {
+    await library.work(concurrency, ({ invoice }) => {
+      if (invoice === PARENT) process.send({ started: invoice, at: monotonicMs() });
+    });
+    return null;
+  },
+
+  usage() {
+    const { userCPUTime, systemCPUTime, maxRSS } = process.resourceUsage();
+    return { cpuMicros: userCPUTime + systemCPUTime, peakRssMb: maxRSS / 1_024 };
   },
 
   /** Begins a profile of this process, which `endProfile` writes. */

@@ -59,10 +59,13 @@ async function connectionOf({ name, options }, features) {
   return { backend: () => store, isShared: true };
 }
 
-export async function open(where, { scoped = false, tracked = false }) {
+export async function open(where, { scoped = false, tracked = false, fanOut }) {
   const SendInvoice = jobOver(scoped ? Scoped : Static);
   const job = ({ invoice, address, at, note }) => new SendInvoice(invoice, address, at, note);
-  const { backend, isShared } = await connectionOf(where.ours, tracked ? TRACKED : {});
+  const { backend, isShared } = await connectionOf(
+    where.ours,
+    tracked ? TRACKED : fanOut ? { stateStore: true } : {},
+  );
 
   async function application(worker) {
     class BenchModule {}
@@ -79,6 +82,16 @@ export async function open(where, { scoped = false, tracked = false }) {
   return {
     push: (payload) => queue.push(job(payload)),
     pushMany: (payloads) => queue.pushMany(payloads.map(job)),
+    async fanOut(parts, parent) {
+      if (fanOut === 'flow') {
+        const children = Object.fromEntries([...parts].flat().map((each) => [each.invoice, job(each)]));
+        await queue.flow({ ...children, parent: { job: job(parent), after: Object.keys(children) } });
+        return;
+      }
+      const batch = await queue.batch([], { open: true, onSuccess: job(parent) });
+      for (const part of parts) await batch.add(part.map(job));
+      await batch.seal();
+    },
     async work(concurrency, onJob) {
       handled = onJob;
       if (!isShared) await app.close();

@@ -1,3 +1,4 @@
+import { setTimeout as pause } from 'node:timers/promises';
 import { esmPeer } from '../../peers.mjs';
 
 const { PgBoss } = await esmPeer('pg-boss');
@@ -6,7 +7,7 @@ export const how =
   'fetches in batches as large as the concurrency, without a pause while batches are full, and is woken ' +
   'by NOTIFY';
 
-export async function open({ url }) {
+export async function open({ url }, { fanOut }) {
   const boss = new PgBoss({ connectionString: url, max: 20, useListenNotify: true });
   boss.on('error', console.error);
   await boss.start();
@@ -18,17 +19,32 @@ export async function open({ url }) {
         'bench',
         payloads.map((data) => ({ data })),
       ),
+    fanOut(parts, parent) {
+      const children = [...parts].flat().map((data) => ({ ref: String(data.invoice), name: 'bench', data }));
+      return boss.flow([
+        ...children,
+        { ref: 'parent', name: 'bench', data: parent, dependsOn: children.map(({ ref }) => ref) },
+      ]);
+    },
     async work(concurrency, onJob) {
       // A batch of one is never "full": two is the smallest that does not pause between jobs.
       const options = {
         batchSize: Math.max(2, concurrency),
         burstWhenBatchFull: true,
         pollingIntervalSeconds: 0.5,
+        ...(fanOut && { notifyPollingIntervalSeconds: 0.5 }),
       };
-      await boss.work('bench', options, async (jobs) => {
+      const worker = await boss.work('bench', options, async (jobs) => {
         for (const { data } of jobs) onJob(data);
       });
+      if (fanOut) void resolveFlows(boss, worker);
     },
     close: () => boss.stop({ graceful: false }),
   };
+}
+
+/** pg-boss resolves dependencies once a second at most, and wakes no worker. Its public methods do both sooner. */
+async function resolveFlows(boss, worker) {
+  boss.on('flow', () => boss.notifyWorker(worker));
+  for (;;) await boss.resolveFlow().then(() => pause(50));
 }

@@ -1,6 +1,6 @@
 import { peer } from '../../peers.mjs';
 
-const { Queue, Worker } = peer('bullmq');
+const { FlowProducer, Queue, Worker } = peer('bullmq');
 
 export const how =
   'jobs are removed when they are done, as its documentation advises, unless they are compared with tracked jobs; concurrency is its own option';
@@ -11,9 +11,15 @@ export async function open({ redis: { host, port } }, { keepsJobs = false }) {
   const queue = new Queue('bench', { connection, defaultJobOptions });
   await queue.waitUntilReady();
   let worker = null;
+  let flows = null;
   return {
     push: (payload) => queue.add('invoice', payload),
     pushMany: (payloads) => queue.addBulk(payloads.map((payload) => ({ name: 'invoice', data: payload }))),
+    fanOut(parts, parent) {
+      const node = (data) => ({ name: 'invoice', queueName: 'bench', data, opts: defaultJobOptions });
+      flows ??= new FlowProducer({ connection });
+      return flows.add({ ...node(parent), children: [...parts].flat().map(node) });
+    },
     async work(concurrency, onJob) {
       const connected = { ...connection, maxRetriesPerRequest: null };
       worker = new Worker('bench', async (job) => onJob(job.data), { connection: connected, concurrency });
@@ -21,6 +27,7 @@ export async function open({ redis: { host, port } }, { keepsJobs = false }) {
     },
     async close() {
       await worker?.close();
+      await flows?.close();
       await queue.close();
     },
   };
