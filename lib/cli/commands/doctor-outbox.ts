@@ -1,6 +1,6 @@
 import type { Finding } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
-import type { Outbox } from '../../queue/index.js';
+import { LONGEST_RELAY_PAUSE_MS, type Outbox } from '../../queue/index.js';
 import { formatAge, formatJobs } from '../terminal.js';
 
 /** Finds an outbox that nothing relays, and jobs that its target rejected. `target` is the name of that connection. */
@@ -41,12 +41,11 @@ export async function checkOutbox(
 
 /** Relays do not register anywhere, but each try changes the first row, even if it fails. */
 async function isRelayed({ backend, queue }: Outbox, observeSeconds: number): Promise<boolean> {
-  const firstRow = async (): Promise<string> => {
-    const [row] = (await backend.listJobs({ queue, state: 'ready', limit: 1 })).jobs;
-    return `${row?.id} ${String(row?.header?.serial)}`;
-  };
+  const firstRow = async () => (await backend.listJobs({ queue, state: 'ready', limit: 1 })).jobs[0];
   const before = await firstRow();
   if ((await backend.count(queue)).reserved) return true;
-  await sleep(observeSeconds * 1_000);
-  return (await firstRow()) !== before;
+  // If the row was tried before, its relay may be pausing.
+  await sleep(observeSeconds * 1_000 + (before?.header?.serial ? LONGEST_RELAY_PAUSE_MS : 0));
+  const after = await firstRow();
+  return after?.id !== before?.id || after?.header?.serial !== before?.header?.serial;
 }

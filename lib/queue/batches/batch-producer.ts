@@ -55,6 +55,12 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
     if (index >= members.length || heldIndexes.has(index)) assertCanBeHeld(pushes[0]);
     else assertMember(pushes, transaction, request.deadlineSeconds);
     if (flow !== null) assertNoUniqueKey(pushes[0]);
+    if (pushes[0].uniqueKey !== null && connection.outbox?.takes(pushes, transaction)) {
+      throw new InvalidQueueArgumentException(
+        `${pushes[0].call}: a member with a uniqueKey cannot go through the outbox, which cannot report a duplicate. ` +
+          'Remove the key, or create the batch after the commit.',
+      );
+    }
   }
   if (transaction !== undefined && !connection.stateJoinsTransaction) {
     throw new InvalidQueueArgumentException(

@@ -32,8 +32,9 @@ const FIRST_BATCH_SIZE = 50;
 const MAX_BATCH_SIZE = 500;
 const LONGEST_WAIT_MS = 60_000;
 
-/** The pause of a relay that cannot reach the target or the outbox. */
-const OUTAGE_BACKOFF = { firstMs: 100, longestMs: 5_000, jitter: true };
+/** The longest pause of a relay that cannot reach the target or the outbox. */
+export const LONGEST_RELAY_PAUSE_MS = 5_000;
+const OUTAGE_BACKOFF = { firstMs: 100, longestMs: LONGEST_RELAY_PAUSE_MS, jitter: true };
 /** How long a job is set aside after the target did not take it. */
 const JOB_BACKOFF = { firstMs: 1_000, longestMs: 30_000 };
 /** The pause after a batch that was set aside entirely. It limits the writes to the outbox. */

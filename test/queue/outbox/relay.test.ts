@@ -185,6 +185,23 @@ it('one relay keeps the order, the priority and the group of its jobs', async ()
   expect(stored).toMatchObject(ids.map((id) => ({ id, group: 'tenant', header: { priority: 7 } })));
 });
 
+it('a batch commits with its members, and a member that the broker rejects fails it', async () => {
+  const intercept = rejecting(
+    ({ body }) => body.includes('poison') && new UnserializableJobException('too large'),
+  );
+  const fixture = new OutboxFixture(await memoryOutbox(), { intercept, stateStore: 'db' });
+  const unique = fixture.queue.batch([{ job: new LabelledJob('a'), uniqueKey: 'k' }], COMMITTED);
+  await expect(unique).rejects.toMatchObject({ code: 'INVALID_QUEUE_ARGUMENT' });
+  const batch = await fixture.queue.batch(jobs(['a', 'poison', 'b']), {
+    ...COMMITTED,
+    onFinish: new LabelledJob('end'),
+  });
+  fixture.start();
+  await pass(10);
+  expect(fixture.begun).toEqual(['a', 'b', 'end']);
+  expect(await batch.status()).toMatchObject({ state: 'failed', succeeded: 2, failed: 1 });
+});
+
 describe('a delay', () => {
   const limited = () => memoryOutbox({ maxPushDelaySeconds: 900 });
   /** Moves the clock without running each poll on the way. */
