@@ -93,8 +93,12 @@ const SITES: readonly (readonly [Name, Name])[] = [
  * Describes a suite for every state store, and for RabbitMQ and SQS with a SQL and a Redis store. The tests of a suite
  * share its servers, so each should use a queue of its own. `servers` is filled in before the first test.
  */
-export function describeOnEachSite(title: string, suite: (servers: Servers, backend: Name) => void): void {
-  for (const [jobs, state] of SITES) {
+export function describeOnEachSite(
+  title: string,
+  suite: (servers: Servers, backend: Name) => void,
+  includes: (backend: Name) => boolean = () => true,
+): void {
+  for (const [jobs, state] of SITES.filter(([backend]) => includes(backend))) {
     const where = jobs === state ? jobs : `${jobs} with ${state}`;
     describe.runIf(isTested(jobs) && isTested(state))(`${title} (${where})`, () => {
       const servers: Partial<Servers> = {};

@@ -109,8 +109,11 @@ export class Debouncer implements Feature {
     return updating.then(ignore, ignore);
   }
 
-  /** Returns the waiting job that is due first, with a function that pushes it even if it is not due. It is for tests. */
-  async next(): Promise<{ dueAt: number; isDue: boolean; push(): Promise<readonly string[]> } | null> {
+  /**
+   * Returns the waiting job that is due first, for the test helpers. `promote()` ends its wait, and returns false if an
+   * earlier job of its key still runs.
+   */
+  async next(): Promise<{ dueAt: number; isDue: boolean; promote(): Promise<boolean> } | null> {
     if (!this.#connection.tracker.hasStore) return null;
     const { now, records } = await this.#client.store.list(this.#connection.timers.kind, DEBOUNCE, {
       limit: 1,
@@ -118,7 +121,14 @@ export class Debouncer implements Feature {
     const [record = null] = records;
     const dueAt = decodeState(record).waiting?.dueAt;
     if (record === null || dueAt === undefined) return null;
-    return { dueAt, isDue: dueAt <= now, push: () => this.#fire(record.name, { record, now }, dueAt) };
+    const promote = async (): Promise<boolean> => {
+      await this.#fire(record.name, { record, now }, dueAt);
+      return (
+        (await this.#client.read(this.#connection.timers.kind, record.name)).record?.version !==
+        record.version
+      );
+    };
+    return { dueAt, isDue: dueAt <= now, promote };
   }
 
   get #client(): StateClient {

@@ -130,6 +130,12 @@ export class RecordedConnection extends QueueConnection {
     };
     super({ ...options, features: [learnClasses] });
     this.record = record;
+    // A debounced push stores no job yet, so it calls no hook.
+    const pushDebounced = this.debouncer.push.bind(this.debouncer);
+    this.debouncer.push = (request, debounce) => {
+      record.know(request.definition);
+      return pushDebounced(request, debounce);
+    };
   }
 
   static async open(

@@ -29,7 +29,7 @@ export interface DrainOptions {
   /** Runs only the jobs of this connection. Defaults to all connections. */
   readonly connection?: string;
   /**
-   * Also runs delayed jobs, including retries and deferrals, in order of due time and without waiting. On recorded queues
+   * Also runs delayed jobs, including retries, deferrals and debounced jobs, in order of due time and without waiting. On recorded queues
    * it also skips the wait for a rate limit or a timed pause. Defaults to false.
    */
   readonly delayed?: boolean;
@@ -82,7 +82,7 @@ export async function drain(app: ApplicationUnderTest, options: DrainOptions = {
       outcomes.push(next);
       if (outcomes.length > maxJobs) throw endless(outcomes, maxJobs);
     }
-    if (!delayed || !(await advanceToNext(connections))) return outcomes;
+    if (!(await advanceToNext(connections, Boolean(delayed)))) return outcomes;
   }
 }
 
@@ -184,22 +184,32 @@ async function advanceToLimit(connections: readonly QueueConnection[], latest: n
   return true;
 }
 
-/** Makes the next delayed or limited job ready. Returns false if there is none. */
-async function advanceToNext(connections: readonly QueueConnection[]): Promise<boolean> {
-  let next: { readonly connection: QueueConnection; readonly job: StoredJob } | null = null;
+/** A job that is not ready yet. `promote()` makes it ready, and returns false if it could not. */
+interface Upcoming {
+  readonly connection: QueueConnection;
+  readonly dueAt: number;
+  promote(): Promise<boolean> | boolean;
+}
+
+/** Makes the next delayed, debounced or limited job ready. Without `delayed`, that is only a debounced job that is due. */
+async function advanceToNext(connections: readonly QueueConnection[], delayed: boolean): Promise<boolean> {
+  const upcoming: Upcoming[] = [];
   for (const connection of connections) {
-    for (const job of await delayedJobs(connection)) {
-      if (next === null || dueMs(job) < dueMs(next.job)) next = { connection, job };
+    const { backend, debouncer } = connection;
+    const debounced = await debouncer.next();
+    if (debounced !== null && (delayed || debounced.isDue)) upcoming.push({ connection, ...debounced });
+    for (const job of delayed ? await delayedJobs(connection) : []) {
+      // The clock of a recorded queue makes the job ready.
+      const promote = () =>
+        connection instanceof RecordedConnection ||
+        (canBrowse(backend) && backend.promoteJob(job.queue, job.id));
+      upcoming.push({ connection, dueAt: dueMs(job), promote });
     }
   }
-  if (await advanceToLimit(connections, next === null ? Infinity : dueMs(next.job))) return true;
-  if (next === null) return false;
-  const { connection, job } = next;
-  if (connection instanceof RecordedConnection) {
-    connection.record.advanceTo(dueMs(job));
-    return true;
-  }
-  return canBrowse(connection.backend) && connection.backend.promoteJob(job.queue, job.id);
+  const [next] = upcoming.toSorted((a, b) => a.dueAt - b.dueAt);
+  if (delayed && (await advanceToLimit(connections, next?.dueAt ?? Infinity))) return true;
+  if (next?.connection instanceof RecordedConnection) next.connection.record.advanceTo(next.dueAt);
+  return next?.promote() ?? false;
 }
 
 function dueMs({ dueAt }: StoredJob): number {
