@@ -12,15 +12,14 @@ local has_limits = ARGV[4] ~= ''
 local limits = has_limits and cjson.decode(ARGV[4]) or {}
 local per_group = limits.perGroup or {}
 
-local function acknowledge_one(delivery)
-  if group_of(delivery) then return end_group_delivery(delivery, true) end
-  local was_running = redis.call('HDEL', RUNNING, delivery)
-  redis.call('ZREM', LEASED, delivery)
-  return was_running
-end
-
 local acknowledged = {}
-for i = 5, #ARGV do acknowledged[i - 4] = acknowledge_one(ARGV[i]) end
+for i = 5, #ARGV do
+  acknowledged[i - 4] = group_of(ARGV[i]) and stop_running(ARGV[i], true) or redis.call('HDEL', RUNNING, ARGV[i])
+end
+if #acknowledged > 0 then
+  free_permits(unpack(ARGV, 5))
+  redis.call('ZREM', LEASED, unpack(ARGV, 5))
+end
 
 local function with_acknowledgements(answer)
   for _, outcome in ipairs(acknowledged) do answer[#answer + 1] = outcome end
@@ -51,8 +50,8 @@ local function queue_allowance()
   if not has_limits then return math.huge, 0 end
   local starts, opens_at = allowance('', limits.rate)
   if not limits.concurrency then return starts, opens_at end
-  local free_permits = limits.concurrency - redis.call('HLEN', RUNNING) - redis.call('HLEN', GROUP_RUNNING)
-  return math.min(starts, free_permits), free_permits > 0 and opens_at or math.huge
+  local permits = limits.concurrency - redis.call('HLEN', RUNNING) - redis.call('HLEN', GROUP_RUNNING)
+  return math.min(starts, permits), permits > 0 and opens_at or math.huge
 end
 
 local function postpone_turn(group, turn, opens_at)
@@ -70,7 +69,7 @@ local function candidate_of(group, plain_jobs)
   end
   local concurrency = per_group.concurrency
   local permits = concurrency and concurrency - permits_of(group, per_group.ordered, concurrency) or math.huge
-  local entries = permits > 0 and ready_in(group, 0, 1) or {}
+  local entries = permits > 0 and ready_in(group, '0', '1') or {}
   if #entries > 0 then
     return { group = group, room = math.min(starts, permits), permits = permits, taken = 0, entries = entries }
   end

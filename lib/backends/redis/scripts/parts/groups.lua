@@ -39,7 +39,7 @@ end
 
 local function permits_of(group, with_holds, most)
   local after = '(' .. group .. (with_holds and '\v' or '\n')
-  return #redis.call('ZRANGE', GROUP_PERMITS, '[' .. group .. '\t', after, 'BYLEX', 'LIMIT', 0, most)
+  return #redis.call('ZRANGE', GROUP_PERMITS, '[' .. group .. '\t', after, 'BYLEX', 'LIMIT', '0', most)
 end
 
 -- Each turn is a microsecond later than the last. Giving a turn takes longer than that, so the next script has later ones.
@@ -65,7 +65,7 @@ local function put_in_group(group, rank, place, member, due)
     redis.call('ZADD', GROUP_DELAYED, due, entry)
   else
     offer_turn(group)
-    redis.call('ZADD', GROUP_READY, 0, entry)
+    redis.call('ZADD', GROUP_READY, '0', entry)
   end
 end
 
@@ -73,13 +73,13 @@ end
 local is_marked = false
 local function join_group(group, rank, member, due)
   if not is_marked then is_marked = redis.call('HSET', LIMITS, 'has-groups', 1) end
-  redis.call('ZADD', GROUP_SIZES, 'INCR', 1, group)
+  redis.call('ZADD', GROUP_SIZES, 'INCR', '1', group)
   put_in_group(group, rank_digits(rank), string.format('%013.0f', redis.call('INCR', PLACE)), member, due)
 end
 
 -- Call after a job has left its group. The size is for `stats`, so a wrong one must not cost a group its turn.
 local function leave_group(group)
-  if tonumber(redis.call('ZADD', GROUP_SIZES, 'INCR', -1, group)) <= 0 then
+  if tonumber(redis.call('ZADD', GROUP_SIZES, 'INCR', '-1', group)) <= 0 then
     redis.call('ZREM', GROUP_SIZES, group)
     if #ready_in(group, 0, 1) == 0 then return redis.call('ZREM', GROUP_TURNS, group) end
   end
@@ -113,11 +113,20 @@ local function discard_entry(entry)
   leave_group(group)
 end
 
--- The token leaves `group-leased` last, as in parts/delivery.lua. If the script stops earlier, a reclaim does the rest.
-local function end_group_delivery(token, leaves)
+-- The first step of ending a delivery. With `leaves`, its job leaves the group. Returns 1, or 0 if the token is stale.
+local function stop_running(token, leaves)
   local was_running = redis.call('HDEL', GROUP_RUNNING, token)
-  redis.call('ZREM', GROUP_PERMITS, token)
   if leaves and was_running == 1 then leave_group(group_of(token)) else offer_turn(group_of(token)) end
-  redis.call('ZREM', GROUP_LEASED, token)
   return was_running
+end
+
+-- The tokens leave `group-leased` last, as in parts/delivery.lua. If the script stops earlier, a reclaim does the rest.
+local function free_permits(...)
+  redis.call('ZREM', GROUP_PERMITS, ...)
+  redis.call('ZREM', GROUP_LEASED, ...)
+end
+
+local function end_group_delivery(token, leaves)
+  stop_running(token, leaves)
+  free_permits(token)
 end
