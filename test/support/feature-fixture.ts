@@ -62,6 +62,7 @@ export class FeatureFixture extends WorkerFixture<QueueBackend> {
 
   async stop(): Promise<void> {
     this.connection.tracker.close();
+    this.connection.batches.close();
     await Promise.all(this.#stops.splice(0).map((stop) => stop()));
   }
 }
