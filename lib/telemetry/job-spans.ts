@@ -11,10 +11,12 @@ import {
 import type { DeliveryOutcome, JobSpan, QueuedJob } from '../contract/index.js';
 import { failureOf } from '../queue/index.js';
 import {
+  BATCH_ID,
   ERROR_TYPE,
   errorTypeOf,
   failSpan,
   FAILURE_CAUSE,
+  FLOW_NODE,
   JOB_ATTEMPT,
   JOB_GROUP,
   JOB_NAME,
@@ -48,6 +50,7 @@ export function startJobSpan(
       [MESSAGE_ID]: job.id,
       [JOB_ATTEMPT]: job.attempts,
       ...scheduleAttributes(job),
+      ...batchAttributes(job),
       ...(job.body.group !== undefined && { [JOB_GROUP]: job.body.group }),
     },
     links: pushSpan === undefined ? [] : [{ context: pushSpan }],
@@ -86,6 +89,11 @@ export function startJobSpan(
 function scheduleAttributes({ body: { schedule } }: QueuedJob): Attributes {
   if (schedule === undefined) return {};
   return { [SCHEDULE_NAME]: schedule.name, [SCHEDULED_AT]: new Date(schedule.at).toISOString() };
+}
+
+function batchAttributes({ body: { batch } }: QueuedJob): Attributes {
+  if (batch === undefined) return {};
+  return { [BATCH_ID]: batch.id, ...(batch.name === undefined ? {} : { [FLOW_NODE]: batch.name }) };
 }
 
 function recordException(span: Span, error: unknown, secrets: readonly string[]): void {

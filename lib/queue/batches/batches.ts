@@ -139,6 +139,18 @@ export class Batches {
     await this.#enqueue(id, await this.#writeJournal(id, reports));
   }
 
+  /** Does the work that a worker's poll would find, and returns the ids of the pushed callbacks. It is for tests. */
+  async handleAllDue(): Promise<string[]> {
+    if (this.#records === null) return [];
+    // Without a lease, the timers of other features stay due.
+    const { now, records } = await this.#records.client.store.claimDue(this.#records.kind, {
+      limit: 1_000,
+      leaseMs: 0,
+    });
+    const due = records.filter(({ name }) => name.startsWith(timerName('batch', '')));
+    return (await Promise.all(due.map((record) => this.#handleDue(record.name, { now, record })))).flat();
+  }
+
   async #writeJournals(entries: Batch<Entry, void>): Promise<void> {
     const byBatch = new Map<string, Pending<Entry, void>[]>();
     for (const entry of entries)

@@ -167,9 +167,9 @@ function recording(
   const settling = store.settle.bind(store);
   record.keep(store);
   const add = (job: NewJob): void => {
-    const { schedule, job: name } = record.add(connection, job, false);
-    // A schedule pushes a job that is already serialized, so `beforePush` does not see its class.
-    const definition = schedule === undefined ? null : application.jobs.registry.find(name);
+    const { job: name } = record.add(connection, job, false);
+    // Schedules and batches push jobs that are already serialized, so `beforePush` does not see their classes.
+    const definition = record.definitionOf(name) ?? application.jobs.registry.find(name);
     if (definition !== null) record.know(definition);
   };
   return Object.assign(store, {

@@ -20,7 +20,8 @@ const DIAMOND = {
 /** Longer than the lease of a job, of a claim and of a due record. */
 const REPAIR_MS = 6_000;
 
-const withResults: Handler = async (delivery, { label }) => [label, ...Object.values(await delivery.results())].join('');
+const withResults: Handler = async (delivery, { label }) =>
+  [label, ...Object.values(await delivery.results())].join('');
 
 /** A process that survives, and one that is killed at the crash point. */
 async function open({ intercept }: CrashPoint) {
@@ -28,7 +29,8 @@ async function open({ intercept }: CrashPoint) {
   const servers = await memoryServers({ leaseSeconds: 1, clock: { now: () => Date.now() + skippedMs } });
   const survivor = new FeatureFixture(servers);
   // The idle polls of a worker would only add crash points at which nothing happens.
-  const skipsPolls: Interceptor = (name, call, args) => (/claimDue|trim|removeExpired/.test(name) ? call() : intercept(name, call, args));
+  const skipsPolls: Interceptor = (name, call, args) =>
+    /claimDue|trim|removeExpired/.test(name) ? call() : intercept(name, call, args);
   const doomed = new FeatureFixture(servers, { intercept: skipsPolls });
   const runAll = async (fixture: FeatureFixture): Promise<void> => {
     const worker = fixture.worker();
@@ -50,7 +52,8 @@ async function open({ intercept }: CrashPoint) {
       await Promise.all([survivor.stop(), doomed.stop()]);
     },
     /** The callbacks that succeeded, or were running when their process was killed. */
-    callbacks: () => [...new Set([...doomed.begun, ...survivor.begun])].filter((each) => each.startsWith('on')).sort(),
+    callbacks: () =>
+      [...new Set([...doomed.begun, ...survivor.begun])].filter((each) => each.startsWith('on')).sort(),
   };
 }
 
@@ -91,7 +94,8 @@ describe('a crash between any two calls', () => {
   it('of a worker leaves a failure that is listed and can be retried', async () => {
     await forEachCrashPoint(async (crash) => {
       const { survivor, doomed, runAll, recover, callbacks } = await open(crash);
-      survivor.handler = doomed.handler = (_, { label }) => label === 'b' && Promise.reject(new FailJobException('No.'));
+      survivor.handler = doomed.handler = (_, { label }) =>
+        label === 'b' && Promise.reject(new FailJobException('No.'));
       const flow = await survivor.queue.flow(DIAMOND, CALLBACKS);
       await crash.run(() => runAll(doomed));
       await recover();
@@ -105,7 +109,8 @@ describe('a crash between any two calls', () => {
     await forEachCrashPoint(async (crash) => {
       const { survivor, doomed, runAll, recover } = await open(crash);
       for (const fixture of [survivor, doomed])
-        fixture.handler = (delivery, { label }) => label === 'a' && fixture.queue.batch(delivery).add([job('b')]);
+        fixture.handler = (delivery, { label }) =>
+          label === 'a' && fixture.queue.batch(delivery).add([job('b')]);
       const batch = await survivor.queue.batch([job('a')]);
       await crash.run(() => runAll(doomed));
       await recover();
@@ -143,7 +148,10 @@ describe('a crash between any two calls', () => {
       await crash.run(() => end(doomed.queue.batch(batch.id)));
       await recover();
       const found = [(await batch.status())?.state, callbacks()];
-      expect([['running', []], [state, expected]]).toContainEqual(found);
+      expect([
+        ['running', []],
+        [state, expected],
+      ]).toContainEqual(found);
       expectNoRepeats(survivor);
     });
   });
