@@ -72,7 +72,7 @@ async function measure(testbed, library, { count, times = 1, workers = 1 }) {
       return at - from;
     };
     const usage = () => Promise.all(all.map((each) => each.ask('usage')));
-    for (let n = 0; n < 3; n += 1) await run(Math.min(count, SMALL));
+    for (let n = 0; n < 5 * workers; n += 1) await run(Math.min(count, SMALL));
     const before = await usage();
     let ms = 0;
     for (let n = 0; n < times; n += 1) ms += await run(count);

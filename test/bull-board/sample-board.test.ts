@@ -147,3 +147,29 @@ test(
     expect(web.output).not.toContain('QUEUE_CONNECTION_FAILED');
   },
 );
+
+test(
+  'in Chromium: an import shows its progress and its failed line, and is cancelled',
+  { tags: ['release'], timeout: 120_000 },
+  async () => {
+    const { env, read } = await sampleFolder();
+    const all = { ...env, SAMPLE_BOARD_PASSWORD: PASSWORD };
+    expect(await new SampleProcess(all, 'dist/migrate.js').exit()).toBe(0);
+    const { address } = await startWeb(all);
+    const worker = new SampleProcess(all, 'dist/worker.js');
+    const page = await openPage(address);
+
+    await page.goto(`${address}/imports`);
+    await page
+      .getByRole('textbox')
+      .fill(['Ada,ada@example.com', 'Grace', ...Array(300).fill('A,a@example.com')].join('\n'));
+    await page.getByRole('button', { name: 'Import' }).click();
+    await page.locator('progress:not([value="0"])').waitFor();
+    await page.getByRole('listitem').getByText('Line 2').waitFor();
+    await screenshot(page, 'import');
+    await page.getByRole('button', { name: 'Cancel' }).click();
+    await page.locator('#cancel:disabled').waitFor();
+    await worker.printed(/ran SendImportSummary/);
+    expect(read('outbox.log')).toContain('of 302');
+  },
+);

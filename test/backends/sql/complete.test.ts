@@ -317,6 +317,40 @@ function interruptionCases(): void {
     expect(crashes).toBeGreaterThan(8);
   });
 
+  it("passes a flow's result on, and counts the job once, after a crash between the commit and the ack", async () => {
+    const paid = deferred();
+    const crashed = open(async (delivery) => {
+      await pay(delivery, 'charge', { result: 7 });
+      await new Promise(() => paid.resolve());
+    });
+    const next = open(async (delivery) => pay(delivery, 'ship', { result: await delivery.results() }));
+    const flow = await next.queue.flow({
+      charge: new LabelledJob('charge'),
+      ship: { job: new LabelledJob('ship'), after: ['charge'] },
+    });
+    void crashed.runNext();
+    await paid.promise;
+    await expireLeases();
+    await next.runNext();
+    await next.runNext();
+    expect(await flow.wait()).toMatchObject({ state: 'succeeded', total: 2, succeeded: 2 });
+    expect(await flow.results()).toEqual({ charge: 7, ship: { charge: 7 } });
+    expect([await payments(), next.begun]).toEqual([['charge', 'ship'], ['ship']]);
+  });
+
+  it('counts a member of a batch by its transaction, and not by the end of its handler', async () => {
+    const app = open((delivery, { label }) =>
+      label === 'paid'
+        ? pay(delivery, label).then(rollBack)
+        : pay(delivery, label, { beforeCommit: rollBack }).catch(() => undefined),
+    );
+    const batch = await app.queue.batch([new LabelledJob('paid'), new LabelledJob('undone')]);
+    await app.runNext();
+    await app.runNext();
+    expect(await batch.wait()).toMatchObject({ succeeded: 1, failed: 1 });
+    expect((await batch.failed()).members).toMatchObject([{ id: batch.ids[1] }]);
+  });
+
   it('keeps the lease of a handler that continues after a rollback', async () => {
     let renewals = 0;
     const intercept: Interceptor = (name, call) =>

@@ -5,6 +5,7 @@ import { MailBridge } from './mail.bridge.js';
 import { MailWatch } from './mail-watch.js';
 import { Mailer } from './mailer.js';
 import { AnnounceArticle, Articles, Publishing, RenderArticle } from './publish-article.js';
+import { Publish, Render } from './publish-video.js';
 import { Registrations } from './registrations.js';
 import { SendWelcome } from './send-welcome.job.js';
 
@@ -29,7 +30,7 @@ import { SendWelcome } from './send-welcome.job.js';
     Mailer,
     Publishing,
     Registrations,
-    ...provideJobs(SendWelcome, RenderArticle, AnnounceArticle),
+    ...provideJobs(SendWelcome, RenderArticle, AnnounceArticle, Render, Publish),
   ],
 })
 export class AppModule {}

@@ -1,4 +1,5 @@
 import { Test, type TestingModule } from '@nestjs/testing';
+import { Queue } from '@kinetis/nestjs-queue';
 import { drain, recordQueues, type RecordedQueues } from '@kinetis/nestjs-queue/testing';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { AppModule } from './app.module.js';
@@ -6,6 +7,7 @@ import { MailBridge, type OldJob } from './mail.bridge.js';
 import { Mailer } from './mailer.js';
 import { MailWatch } from './mail-watch.js';
 import { Articles, Publishing } from './publish-article.js';
+import { publishVideo } from './publish-video.js';
 import { Registrations } from './registrations.js';
 import { SendWelcome } from './send-welcome.job.js';
 
@@ -54,6 +56,12 @@ test('a job that never succeeds emits one permanent failure', async () => {
   await drain(app, { delayed: true });
   expect(app.get(Mailer).sent).toEqual([]);
   expect(app.get(MailWatch).lines).toEqual(['SendWelcome failed: exhausted']);
+});
+
+test('the parent of a flow reads the results of its children', async () => {
+  const flow = await publishVideo(app.get(Queue), 5);
+  await drain(app);
+  expect(await flow.results()).toMatchObject({ publish: 'Video 5: /5.mp4, /5.jpg' });
 });
 
 test('a chain runs in order', async () => {
