@@ -8,6 +8,8 @@ import {
   hasStateStore,
   InvalidQueueArgumentException,
   LIMIT,
+  limitsOf,
+  type LimitStatus,
   MalformedJobSettledException,
   NAME,
   type NewJob,
@@ -27,6 +29,7 @@ import {
   type WaitOptions,
 } from '../contract/index.js';
 import { parseOptions } from '../internal/options.js';
+import { Batches } from './batches/batches.js';
 import { Chains } from './chains.js';
 import { Debouncer } from './debounce/debouncer.js';
 import type { Feature } from './feature.js';
@@ -79,6 +82,7 @@ export class QueueConnection implements ObservedConnection {
   readonly limits: ConnectionLimits;
   readonly tracker = new Tracker(this);
   readonly timers: Timers;
+  readonly batches: Batches;
   readonly debouncer: Debouncer;
   readonly #receiver: Receiver;
   #state: StateClient | null = null;
@@ -89,6 +93,7 @@ export class QueueConnection implements ObservedConnection {
     this.name = name;
     this.backend = backend;
     this.timers = new Timers(name);
+    this.batches = new Batches(this);
     this.settings = parseOptions(
       `connections.${name}: featureOptions`,
       FEATURE_SETTINGS,
@@ -223,6 +228,10 @@ export class QueueConnection implements ObservedConnection {
 
   async counts(queue: string): Promise<QueueCounts> {
     return this.backend.count(parseArgument('counts(): queue', NAME, queue));
+  }
+
+  async limitStatus(queue: string, largest: number): Promise<LimitStatus | null> {
+    return limitsOf(this.settings.limits, queue) === undefined ? null : this.limits.status(queue, largest);
   }
 
   async size(queue: string): Promise<number> {

@@ -7,6 +7,7 @@ import {
   parseArgument,
   type StoredJob,
 } from '../../contract/index.js';
+import { MemoryBackend } from '../../backends/memory/memory-backend.js';
 import { type EntriesOf, unknownOptions } from '../../internal/options.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import { InAppWorker } from '../../module/worker/in-app-worker.js';
@@ -28,7 +29,8 @@ export interface DrainOptions {
   /** Runs only the jobs of this connection. Defaults to all connections. */
   readonly connection?: string;
   /**
-   * Also runs delayed jobs, including retries and deferrals, in order of due time and without waiting. Defaults to false.
+   * Also runs delayed jobs, including retries, deferrals and debounced jobs, in order of due time and without waiting. On recorded queues
+   * it also skips the wait for a rate limit or a timed pause. Defaults to false.
    */
   readonly delayed?: boolean;
   /** More deliveries than this count as an endless loop. Defaults to 1,000. */
@@ -50,7 +52,7 @@ interface Drained {
 }
 
 /**
- * Runs every pushed job, one at a time, including the jobs and chain steps that they push. When no job is ready, it returns
+ * Runs every pushed job, one at a time, including the jobs, chain steps and callbacks that follow. When no job is ready, it returns
  * the outcome of each delivery, in order. A job that throws does not end it, so check the outcomes. It works with recorded
  * queues, and with backends that can list their queues, such as `memory()`.
  *
@@ -80,7 +82,7 @@ export async function drain(app: ApplicationUnderTest, options: DrainOptions = {
       outcomes.push(next);
       if (outcomes.length > maxJobs) throw endless(outcomes, maxJobs);
     }
-    if (!delayed || !(await advanceToNext(connections))) return outcomes;
+    if (!(await advanceToNext(connections, Boolean(delayed)))) return outcomes;
   }
 }
 
@@ -98,9 +100,10 @@ function connectionsOf(
 async function runNext(drained: readonly Drained[]): Promise<JobOutcome | null> {
   for (const { connection, worker } of drained) {
     await relayOutbox(connection);
-    const queue = await readyQueue(connection);
-    const outcome = queue === null ? null : await worker.next(queue);
-    if (outcome !== null) return outcome;
+    for await (const queue of readyQueues(connection)) {
+      const outcome = heldMs(connection, queue) > 0 ? null : await worker.next(queue);
+      if (outcome !== null) return outcome;
+    }
   }
   return null;
 }
@@ -152,32 +155,61 @@ function endless(outcomes: readonly JobOutcome[], maxJobs: number): AssertionErr
 
 const PAGE = 100;
 
-/** The first queue with a ready job, in alphabetical order with `default` last. */
-async function readyQueue(connection: QueueConnection): Promise<string | null> {
+/** The queues with a ready job, in alphabetical order with `default` last. */
+async function* readyQueues(connection: QueueConnection): AsyncGenerator<string> {
   const queues = await connection.queues();
   const ordered = queues.toSorted((a, b) => Number(a === 'default') - Number(b === 'default'));
   for (const queue of ordered) {
     const { ready, paused } = await connection.counts(queue);
-    if (ready > 0 && !paused) return queue;
+    if (ready > 0 && !paused) yield queue;
   }
-  return null;
 }
 
-/** Makes the next delayed job ready. Returns false if there is none. */
-async function advanceToNext(connections: readonly QueueConnection[]): Promise<boolean> {
-  let next: { readonly connection: QueueConnection; readonly job: StoredJob } | null = null;
+/** How long a limit holds back the ready jobs of a queue. On other backends than memory, only a poll can tell. */
+function heldMs({ backend }: QueueConnection, queue: string): number {
+  return backend instanceof MemoryBackend ? backend.msUntilDue([queue]) : 0;
+}
+
+/** Moves the recorded clock to when a limit next lets a job start, if that is before `latest`. */
+async function advanceToLimit(connections: readonly QueueConnection[], latest: number): Promise<boolean> {
+  const recorded = connections.filter((connection) => connection instanceof RecordedConnection);
+  const record = recorded[0]?.record;
+  if (record === undefined) return false;
+  let waitMs = Infinity;
+  for (const connection of recorded)
+    for await (const queue of readyQueues(connection)) waitMs = Math.min(waitMs, heldMs(connection, queue));
+  const time = record.clock.now() + Math.ceil(waitMs);
+  if (waitMs <= 0 || time >= latest) return false;
+  record.advanceTo(time);
+  return true;
+}
+
+/** A job that is not ready yet. `promote()` makes it ready, and returns false if it could not. */
+interface Upcoming {
+  readonly connection: QueueConnection;
+  readonly dueAt: number;
+  promote(): Promise<boolean> | boolean;
+}
+
+/** Makes the next delayed, debounced or limited job ready. Without `delayed`, that is only a debounced job that is due. */
+async function advanceToNext(connections: readonly QueueConnection[], delayed: boolean): Promise<boolean> {
+  const upcoming: Upcoming[] = [];
   for (const connection of connections) {
-    for (const job of await delayedJobs(connection)) {
-      if (next === null || dueMs(job) < dueMs(next.job)) next = { connection, job };
+    const { backend, debouncer } = connection;
+    const debounced = await debouncer.next();
+    if (debounced !== null && (delayed || debounced.isDue)) upcoming.push({ connection, ...debounced });
+    for (const job of delayed ? await delayedJobs(connection) : []) {
+      // The clock of a recorded queue makes the job ready.
+      const promote = () =>
+        connection instanceof RecordedConnection ||
+        (canBrowse(backend) && backend.promoteJob(job.queue, job.id));
+      upcoming.push({ connection, dueAt: dueMs(job), promote });
     }
   }
-  if (next === null) return false;
-  const { connection, job } = next;
-  if (connection instanceof RecordedConnection) {
-    connection.record.advanceTo(dueMs(job));
-    return true;
-  }
-  return canBrowse(connection.backend) && connection.backend.promoteJob(job.queue, job.id);
+  const [next] = upcoming.toSorted((a, b) => a.dueAt - b.dueAt);
+  if (delayed && (await advanceToLimit(connections, next?.dueAt ?? Infinity))) return true;
+  if (next?.connection instanceof RecordedConnection) next.connection.record.advanceTo(next.dueAt);
+  return next?.promote() ?? false;
 }
 
 function dueMs({ dueAt }: StoredJob): number {
