@@ -133,6 +133,11 @@ export interface InAppWorkerOptions {
   readonly queues?: readonly string[];
   /** How many jobs run at once. Defaults to 1, or to the sum of the concurrencies in `queues`. */
   readonly concurrency?: number;
+  /**
+   * How many jobs may be reserved beyond the free slots, which speeds up short jobs. If the process crashes, those jobs wait
+   * for their leases to expire and lose an attempt. Defaults to 0.
+   */
+  readonly prefetch?: number;
   /** The max attempts of a job that sets none. Defaults to 0, which means a single attempt. */
   readonly maxAttempts?: number;
   /** The longest wait of one poll. Defaults to 5 seconds. */

@@ -13,6 +13,8 @@ export interface WorkerOptions {
   readonly concurrency: number;
   /** The queues that have their own concurrency within the total. */
   readonly concurrencyByQueue?: ReadonlyMap<string, number>;
+  /** The most jobs that may be reserved beyond the free slots. */
+  readonly prefetch?: number;
   readonly maxAttempts: number;
   readonly pollTimeoutSeconds: number;
   readonly shutdownTimeoutSeconds: number;

@@ -10,14 +10,7 @@ import { inCleanContext } from '../internal/clean-context.js';
 import { endsWithin, LONGEST_TIMER_MS } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
-import {
-  BatchRuns,
-  DEFAULT_CONNECTION,
-  type Feature,
-  type ReserveAnswer,
-  TelemetryGuard,
-  TrackedRuns,
-} from '../queue/index.js';
+import { BatchRuns, DEFAULT_CONNECTION, type Feature, TelemetryGuard, TrackedRuns } from '../queue/index.js';
 import { skipCompleted } from './delivery/completion.js';
 import { Delivery, type DeliveryContext } from './delivery/delivery.js';
 import { SettlementSender } from './delivery/settlement.js';
@@ -31,8 +24,10 @@ import { relayOutbox } from './features/relay-outbox.js';
 import { sharedLimits } from './features/shared-limits.js';
 import { FetchLoop, resultOfError } from './fetch/fetch-loop.js';
 import { type FetchContext, QueueOrder } from './fetch/poller.js';
+import { whyNoPrefetch } from './fetch/prefetch.js';
 import { RunLimits } from './fetch/run-limits.js';
 import { Slots } from './fetch/slots.js';
+import { WaitingArea } from './fetch/waiting-area.js';
 import type { WorkerStatus } from './health-server.js';
 import type { WorkerDependencies, WorkerOptions, WorkerResult } from './options.js';
 import { errorFields, WorkerLog } from './report/log.js';
@@ -66,6 +61,7 @@ export class QueueWorker {
   readonly #stopping: AbortController;
   /** Aborts when `run()` resolves. */
   readonly #stopped = new AbortController();
+  #waiting: WaitingArea | null = null;
   #fetchLoop: FetchLoop | null = null;
   #result: Promise<WorkerResult> | null = null;
   /** The result of the first error that stopped the worker. */
@@ -76,10 +72,13 @@ export class QueueWorker {
   /** Ends the run while handlers are still running. */
   readonly #earlyResult = new Promise<WorkerResult>((resolve) => (this.#endEarly = resolve));
 
-  constructor(dependencies: WorkerDependencies, options: WorkerOptions) {
+  constructor(dependencies: WorkerDependencies, given: WorkerOptions) {
     const { connection, registry, logger, telemetry } = dependencies;
     const { backend } = connection;
-    const log = new WorkerLog(logger, connection.name, options.name);
+    const log = new WorkerLog(logger, connection.name, given.name);
+    const reason = given.prefetch ? whyNoPrefetch(connection, given) : null;
+    if (reason !== null) log.worker('warn', 'worker.prefetch-off', { reason });
+    const options = reason === null ? given : { ...given, prefetch: 0 };
     const expectsTrackedJobs =
       connection.settings.track ||
       registry
@@ -89,10 +88,8 @@ export class QueueWorker {
     this.#log = log;
     this.#order = new QueueOrder(connection, options.queues, options.queuesTakeTurns);
     this.#stopping = dependencies.stopping ?? new AbortController();
-    this.#slots = new Slots(backend, options, (delivery) => {
-      this.#deliver(delivery).catch(this.#context.onInternalError);
-    });
-    this.#watchdog = new Watchdog(() => this.#slots.all(), log);
+    this.#slots = new Slots(backend, options);
+    this.#watchdog = new Watchdog(() => this.#slots.all().concat(this.#waiting?.all() ?? []), log);
     this.#context = {
       ...dependencies,
       options,
@@ -223,22 +220,35 @@ export class QueueWorker {
   async #fetchAndDrain(): Promise<WorkerResult> {
     const { connection, options, features } = this.#context;
     const limits = new RunLimits(options);
+    const waiting = new WaitingArea(this.#slots, options, connection.backend.capabilities, {
+      run: (delivery) => {
+        limits.take();
+        this.#deliver(delivery).catch(this.#context.onInternalError);
+      },
+      requeue: (delivery, reason) => {
+        delivery.onFree?.();
+        return this.#background.track(this.#requeue(delivery, reason));
+      },
+    });
     const context: FetchContext = {
       connection,
       options,
       limits,
+      waiting,
       order: this.#order,
       slots: this.#slots,
       signal: this.#stopping.signal,
       start: (answer, reservedAt, onFree) => {
+        if (answer instanceof QueuedJob) return waiting.add(this.#receive(answer, reservedAt, onFree));
         limits.take();
-        this.#start(answer, reservedAt, onFree);
-      },
-      requeue: (job, reservedAt) => {
-        const delivery = new Delivery(this.#context, job, reservedAt);
-        void this.#background.track(this.#requeue(delivery, 'The worker stopped before the job started.'));
+        onFree?.();
+        // An internal error stops the worker, but the rest of its batch still runs.
+        if (answer instanceof DecodingDefectException)
+          this.#fail('the decoder had an internal error', answer);
+        else void this.#background.track(this.#reportMalformed(answer));
       },
     };
+    this.#waiting = waiting;
     this.#fetchLoop = new FetchLoop(context, this.#log, features);
     const startTasks = (): void => features.forEach((feature) => void this.#runTask(feature));
     const result = await this.#fetchLoop.run(startTasks);
@@ -264,14 +274,6 @@ export class QueueWorker {
         waitMs = backoffMs((failures += 1), TASK_BACKOFF);
       }
     } while (typeof waitMs === 'number' && (await sleep(Math.min(waitMs, LONGEST_TIMER_MS), signal)));
-  }
-
-  /** An internal error stops the worker, but the rest of its batch still runs. */
-  #start(answer: ReserveAnswer, reservedAt: number, onFree?: () => void): void {
-    if (answer instanceof QueuedJob) return this.#slots.admit(this.#receive(answer, reservedAt, onFree));
-    onFree?.();
-    if (answer instanceof DecodingDefectException) this.#fail('the decoder had an internal error', answer);
-    else void this.#background.track(this.#reportMalformed(answer));
   }
 
   #receive(job: QueuedJob, reservedAt: number, onFree?: () => void): Delivery {

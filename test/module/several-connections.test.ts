@@ -172,6 +172,7 @@ describe('a list of workers inside the application', () => {
     [[{}, { concurrency: 0 }], 'worker[1].concurrency'],
     [[{ queues: ['mail:0'] }], 'mail:0'],
     [[{}, { connection: 'leger' }], 'leger'],
+    [[{ prefetch: 10, crashAllowance: 0 }], 'crashAllowance'],
     [['ledger' as never], 'worker[0]'],
   ])('%j fails the boot', async (worker, fact) => {
     const booting = boot(worker);

@@ -163,6 +163,9 @@ describe('a job that a long poll receives when the slots are taken', () => {
     const fixture = new WorkerFixture(new ScriptedBackend(0.3));
     const { inner } = fixture.backend;
     const gate = deferred();
+    Object.defineProperty(fixture.backend, 'capabilities', {
+      value: { ...inner.capabilities, freeDeferral: false },
+    });
     fixture.backend.waitForWork = async (queues, options) => {
       await inner.waitForWork(queues, options);
       return options.signal.aborted ? [] : inner.reserve(queues, options.limit);

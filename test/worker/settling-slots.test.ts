@@ -58,6 +58,19 @@ test.each([
   await run;
 });
 
+test('several queues are fetched ahead if the backend keeps that order for all of them', async () => {
+  const { bench, gate, worker } = await benchWith(true, ['urgent', 'default']);
+  Object.assign(bench.backend, { settlesBeforeReserveOfAnyQueue: true });
+  bench.handler = (_, { label }) =>
+    label === 'a' ? bench.push('urgent', { queue: 'urgent' }) : gate.promise;
+  const run = worker.run();
+  await eventually('the next job', () => bench.begun.length === 2);
+  expect([bench.begun, bench.backend.applied]).toEqual([['a', 'urgent'], []]);
+  gate.resolve();
+  worker.stop();
+  await run;
+});
+
 test('no more handlers run than there are slots', async () => {
   const bench = await filledBench(50);
   let running = 0;

@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest';
+import { blockEventLoop } from '../support/time.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { describeOnEachSite } from '../support/feature-sites.js';
-import { WorkerFixture } from '../support/worker/worker-fixture.js';
+import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 
-describeOnEachSite('a worker of several queues', (servers) => {
+describeOnEachSite('a worker of several queues', (servers, backend) => {
   test('runs each at its own concurrency, and a full queue does not hold up the others', async () => {
     const fixture = new WorkerFixture(servers.jobs);
     const gates = { reports: deferred(), mail: deferred() };
@@ -36,4 +37,37 @@ describeOnEachSite('a worker of several queues', (servers) => {
     expect(await ended).toMatchObject({ exitCode: 0 });
     expect([...attempts]).toEqual([1]);
   });
+
+  test.runIf(backend !== 'sqs').each([[['one']], [['first', 'second', 'third']]])(
+    'prefetches from %j, and a stop leaves the rest to the next worker with its attempts unspent',
+    async (queues) => {
+      const fixture = new WorkerFixture(servers.jobs);
+      const attempts = new Set<number>();
+      const jobs = Array.from({ length: 300 }, (_, n) => new LabelledJob(String(n)));
+      await fixture.queue.pushMany(jobs, { queue: queues.at(-1) as string });
+      const first = fixture.worker({ queues, prefetch: 50 });
+      fixture.handler = (delivery) => {
+        attempts.add(delivery.attempts);
+        if (fixture.begun.length === 150) first.stop();
+      };
+      expect(await first.run()).toMatchObject({ exitCode: 0 });
+      const maxJobs = 300 - fixture.begun.length;
+      expect(await fixture.worker({ queues, prefetch: 50, maxJobs }).run()).toMatchObject({ exitCode: 0 });
+      expect(new Set(fixture.begun).size).toBe(300);
+      expect([...attempts]).toEqual([1]);
+      expect(await servers.jobs.count(queues.at(-1) as string)).toMatchObject({ ready: 0 });
+    },
+  );
+});
+
+test('prefetched jobs that never wait for I/O leave turns to the event loop', async () => {
+  const fixture = new WorkerFixture();
+  await fixture.queue.pushMany(Array.from({ length: 600 }, (_, n) => new LabelledJob(String(n))));
+  const worker = fixture.worker({ prefetch: 200 });
+  fixture.handler = (_, { label }) => {
+    if (label === '300') setTimeout(() => worker.stop(), 0);
+    if (Number(label) >= 300) blockEventLoop(11);
+  };
+  await worker.run();
+  expect(fixture.begun.length).toBeLessThan(305);
 });

@@ -63,6 +63,15 @@ export const WORKER_OPTIONS = {
     default: 1,
     defaultText: '1, or the sum of the concurrencies of the queues',
   },
+  prefetch: {
+    ...numeric(integer(0, 10_000)),
+    flag: 'prefetch',
+    variable: 'QUEUE_PREFETCH',
+    inModule: true,
+    summary:
+      'How many jobs may be reserved beyond the free slots. If the worker crashes, each loses an attempt.',
+    default: 0,
+  },
   maxAttempts: {
     ...numeric(integer(0)),
     flag: 'max-attempts',

@@ -53,6 +53,12 @@ export function planWorkers(application: QueueApplication, given: GivenWorkerOpt
       `--once runs a single job, so it cannot serve the connections ${quoted([...names])}. Run it for one at a time.`,
     );
   }
+  if (given.prefetch && given.crashAllowance === 0) {
+    throw new QueueConfigurationException(
+      'With prefetch and a crash allowance of 0, one crash would fail jobs that never ran. Raise crashAllowance or ' +
+        'QUEUE_CRASH_ALLOWANCE, or turn prefetch off.',
+    );
+  }
   return [...names].map((name) =>
     planWorker(
       application,

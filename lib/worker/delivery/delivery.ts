@@ -59,7 +59,7 @@ export class Delivery implements HeldDelivery {
   job: QueuedJob;
   readonly definition: JobDefinition | null;
   readonly maxAttempts: number;
-  /** When the delivery got its slot. */
+  /** When the delivery got its slot, or until then when it arrived. */
   startedAt = performance.now();
   /** Null on a backend without leases. */
   readonly lease: Lease | null = null;
@@ -69,6 +69,9 @@ export class Delivery implements HeldDelivery {
   trackedRun: unknown;
   /** Releases the permits with which the job was fetched. `Slots` calls it once. */
   onFree: (() => void) | undefined;
+  /** The place of the delivery in `Slots`, or -1 while it has none. */
+  slot = -1;
+  hasFreedSlot = false;
   readonly #context: DeliveryContext;
   readonly #abort: AbortState;
   #state: State = 'reserved';

@@ -68,7 +68,7 @@ export class Watchdog {
     this.#dueAt = Infinity;
     let next = Infinity;
     for (const delivery of this.#deliveries()) {
-      this.checkLag(delivery, lagMs);
+      if (delivery.slot >= 0) this.checkLag(delivery, lagMs);
       if (now >= this.#longRunAt(delivery)) this.#warnOfLongRun(delivery);
       delivery.check(now);
       next = Math.min(next, this.#dueAtOf(delivery, now));

@@ -1,41 +1,39 @@
-import { type Consumption, QueuedJob, QueueServerException } from '../../contract/index.js';
+import { type Consumption, QueueServerException } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { unlessAborted } from '../../internal/time.js';
 import type { ReserveAnswer } from '../../queue/index.js';
 import type { FetchContext } from './poller.js';
 
-interface Arrival {
-  readonly answer: ReserveAnswer;
-  readonly arrivedAt: number;
-}
-
 /**
- * Receives the deliveries that a broker pushes for one queue. The prefetch equals the concurrency.
+ * Receives the deliveries that a broker pushes for one queue. The broker sends as many unsettled jobs as the concurrency and
+ * the prefetch window allow. That number is fixed for the life of a consumer, so a large change replaces the consumer.
  *
  * The broker sends the next job as soon as one is settled, but that job's slot may be free only later, when its scope is
- * disposed or its timed-out handler ends. So arrivals wait here for a slot. A smaller prefetch would not help, because it
- * is fixed for the life of a consumer.
+ * disposed or its timed-out handler ends. So arrivals may have to wait even without prefetch.
  *
- * The broker must not send more jobs than the run may still take. So the consumer stops when no more than the prefetch
+ * The broker must not send more jobs than the run may still take. So the consumer stops when no more than the concurrency
  * remain, and polls fetch the rest. A run with `once` never opens a consumer.
  */
 export class Consumer {
   readonly #context: FetchContext;
   readonly #queue: string;
   readonly #onResponse: () => void;
-  readonly #arrivals: Arrival[] = [];
   #consumption: Consumption | null = null;
+  /** The prefetch window with which the consumer was opened. */
+  #window = 0;
+  #isOpening = false;
   #stopping: Promise<void> | null = null;
   #failure: Error | null = null;
-  /** What happens to arrivals after `close()`. */
-  #afterClose: 'start' | 'requeue' | null = null;
-  #waitsForSlot = false;
   #wake: (() => void) | undefined;
 
   constructor(context: FetchContext, queue: string, onResponse: () => void) {
     this.#context = context;
     this.#queue = queue;
     this.#onResponse = onResponse;
+    context.waiting.mayStart = () => this.#mayStart();
+    context.slots.onFree = () => {
+      if (this.#consumption === null) this.#wake?.();
+    };
     // At once, so that the broker does not respond to later settlements with more jobs.
     context.signal.addEventListener('abort', () => {
       void this.#stop();
@@ -45,35 +43,35 @@ export class Consumer {
 
   /** Polls fetch the rest of the run. */
   get isFinished(): boolean {
-    const isIdle = this.#consumption === null && this.#failure === null && this.#arrivals.length === 0;
+    const isIdle = this.#consumption === null && this.#failure === null && this.#context.waiting.size === 0;
     return isIdle && this.#isNearLimit;
   }
 
-  /** Opens or stops the consumer as needed, starts waiting jobs, and waits until there is more to do. */
+  /** Opens or stops the consumer as needed, and waits until there is more to do. */
   async next(): Promise<void> {
-    const { signal } = this.#context;
+    const { signal, waiting, options } = this.#context;
     // The worker may have stopped while the loop yielded.
     if (signal.aborted) return;
-    // The deliveries of a consumer that has ended stay valid unless their channel is lost. They need no new consumer.
-    this.#startWaiting();
     if (this.#failure !== null) await this.#rethrow(this.#failure);
-    if (this.#isNearLimit) await this.#stop();
-    else if (this.#consumption === null) await this.#open();
-    this.#startWaiting();
-    const expectsMore = this.#consumption !== null || this.#arrivals.length > 0;
-    if (expectsMore && this.#failure === null && !signal.aborted) await this.#wait();
+    if (this.#isNearLimit || this.#needsResizing) await this.#stop();
+    // A new consumer knows nothing of the prefetched jobs that are still here.
+    const hasRoom = !options.prefetch || waiting.size === 0;
+    if (this.#consumption === null && this.#failure === null && hasRoom && !this.#isNearLimit)
+      await this.#open();
+    const expectsMore = this.#consumption !== null || waiting.size > 0;
+    if (expectsMore && this.#failure === null && !signal.aborted && !waiting.isPaused) await this.#wait();
   }
 
-  /**
-   * Resolves when nothing more will arrive. With `start`, arrivals that find a slot still run. The others are requeued at
-   * once, because another worker may be idle. Rejects with an internal error.
-   */
-  async close(arrivals: 'start' | 'requeue'): Promise<void> {
-    this.#afterClose = arrivals;
-    for (const arrival of this.#arrivals.splice(0)) this.#receive(arrival);
+  /** Resolves when no more prefetched jobs can arrive. */
+  async endPrefetch(): Promise<void> {
+    if (this.#window > 0) await this.#stop();
+  }
+
+  /** Resolves when nothing more will arrive. Rejects with an internal error. */
+  async close(): Promise<void> {
     await this.#stop();
     // A consumer that was still being opened may deliver yet.
-    this.#afterClose = 'requeue';
+    this.#context.waiting.close('requeue');
     if (this.#failure !== null && !(this.#failure instanceof QueueServerException)) throw this.#failure;
   }
 
@@ -81,15 +79,38 @@ export class Consumer {
     return this.#context.limits.remaining <= this.#context.options.concurrency;
   }
 
-  get #hasSlot(): boolean {
-    return this.#context.slots.size < this.#context.options.concurrency;
+  /** Prefetch ends well before the run does, so that few jobs are left to requeue. */
+  get #wantedWindow(): number {
+    const { waiting, limits, options } = this.#context;
+    const { size } = waiting.prefetch;
+    return limits.remaining > 2 * (options.concurrency + size) ? size : 0;
+  }
+
+  get #needsResizing(): boolean {
+    const wanted = this.#wantedWindow;
+    if (wanted === this.#window || this.#consumption === null) return false;
+    const { prefetch, concurrency } = this.#context.options;
+    return wanted === prefetch || wanted >= 2 * this.#window + concurrency || wanted <= this.#window / 2;
+  }
+
+  /** Near the limit, a settlement would make an open consumer deliver a job too many. */
+  #mayStart(): boolean {
+    // A consumer cannot be stopped before it is open.
+    if (this.#isOpening) return false;
+    const isOpen = this.#consumption !== null;
+    if (this.#context.limits.reached() === null && !(isOpen && this.#isNearLimit)) return true;
+    this.#wake?.();
+    return false;
   }
 
   async #open(): Promise<void> {
-    const { connection, options, signal } = this.#context;
+    const { connection, options, signal, waiting } = this.#context;
+    if (signal.aborted) return;
+    this.#window = this.#wantedWindow;
+    this.#isOpening = true;
     const opening = connection.consume(this.#queue, {
-      prefetch: options.concurrency,
-      take: (answer, arrivedAt) => this.#receive({ answer, arrivedAt }),
+      prefetch: options.concurrency + this.#window,
+      take: (answer, arrivedAt) => this.#receive(answer, arrivedAt),
       ended: (error) => {
         this.#failure = error;
         this.#wake?.();
@@ -101,6 +122,9 @@ export class Consumer {
       // `ended` may have received the same error, which must be reported only once.
       this.#failure = null;
       throw error;
+    } finally {
+      this.#isOpening = false;
+      waiting.startWaiting();
     }
     if (this.#consumption === null) opening.then((late) => late.stop()).catch(() => undefined);
     else if (this.#failure === null) this.#onResponse();
@@ -121,60 +145,25 @@ export class Consumer {
       .then(() => {
         this.#consumption = null;
         this.#stopping = null;
+        // Its deliveries stay valid unless their channel is lost. They need no new consumer.
+        this.#context.waiting.startWaiting();
       }));
   }
 
-  #receive(arrival: Arrival): void {
-    const context = this.#context;
-    const { answer, arrivedAt } = arrival;
-    if (this.#afterClose === null) {
-      this.#arrivals.push(arrival);
-      // A job that has a slot starts at once. The loop is woken only for waiting jobs and for the end of the run.
-      const isOpen = this.#consumption !== null && this.#failure === null;
-      if (isOpen && !context.signal.aborted && context.limits.reached() === null) this.#startWaiting();
-      if (this.#arrivals.length > 0 || this.#isNearLimit) this.#wake?.();
-    } else if (!isLost(answer)) {
-      const mayStart = this.#afterClose === 'start' && this.#hasSlot;
-      if (answer instanceof QueuedJob && !mayStart) context.requeue(answer, arrivedAt);
-      else context.start(answer, arrivedAt);
-    }
-  }
-
-  /** Starts the waiting arrivals in order, while there are slots. */
-  #startWaiting(): void {
-    const context = this.#context;
-    for (let next = this.#arrivals[0]; next !== undefined; next = this.#arrivals[0]) {
-      const { answer, arrivedAt } = next;
-      if (answer instanceof QueuedJob && !isLost(answer)) {
-        const mayStillArrive = this.#consumption === null ? 0 : context.options.concurrency;
-        if (!this.#hasSlot || context.limits.remaining <= mayStillArrive) return;
-      }
-      this.#arrivals.shift();
-      if (!isLost(answer)) context.start(answer, arrivedAt);
-    }
+  /** The loop is woken only if the consumer must change. */
+  #receive(answer: ReserveAnswer, arrivedAt: number): void {
+    this.#context.start(answer, arrivedAt);
+    if (this.#isNearLimit || this.#context.waiting.isPaused || this.#needsResizing) this.#wake?.();
   }
 
   /** Also ends after the poll timeout, so that the loop checks its limits and the worker stays live. */
   #wait(): Promise<void> {
-    const { slots, limits } = this.#context;
-    if (this.#arrivals.length > 0 && !this.#waitsForSlot) {
-      this.#waitsForSlot = true;
-      void slots.changed().then(() => {
-        this.#waitsForSlot = false;
-        this.#wake?.();
-      });
-    }
     return new Promise((resolve) => {
-      const timer = setTimeout(resolve, Math.min(limits.pollMs, LONGEST_TIMER_MS));
+      const timer = setTimeout(resolve, Math.min(this.#context.limits.pollMs, LONGEST_TIMER_MS));
       this.#wake = () => {
         clearTimeout(timer);
         resolve();
       };
     });
   }
-}
-
-/** The broker redelivers a job whose channel has closed, so there is nothing to run or to settle. */
-function isLost(answer: ReserveAnswer): boolean {
-  return answer instanceof QueuedJob && answer.lost?.aborted === true;
 }

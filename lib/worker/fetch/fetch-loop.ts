@@ -42,6 +42,8 @@ export class FetchLoop {
     this.#lanes = lanes.hasLimits ? lanes : null;
     this.#consumer =
       consumes && !lanes.hasLimits ? new Consumer(context, queue, () => this.#responded()) : null;
+    // After the consumer's listener, which stops the broker from replacing the requeued jobs.
+    context.signal.addEventListener('abort', () => context.waiting.close('start'));
   }
 
   /** It is 0 while all slots are busy, however long that lasts. */
@@ -55,19 +57,22 @@ export class FetchLoop {
 
   /** Returns why the fetching ended. Jobs may still be running. */
   async run(onConnected: () => void): Promise<WorkerResult> {
+    const { waiting, signal } = this.#context;
     const result = await this.#loop(onConnected);
+    const closing = this.#consumer?.close();
+    waiting.close(this.#consumer === null || signal.aborted ? 'start' : 'requeue');
     try {
-      await (this.#lanes ?? this.#poller).close();
-      await this.#consumer?.close(this.#context.signal.aborted ? 'start' : 'requeue');
+      await Promise.all([(this.#lanes ?? this.#poller).close(), closing]);
       return result;
     } catch (error) {
       return result.exitCode !== 0 || error instanceof QueueServerException ? result : resultOfError(error);
     }
   }
 
-  /** Requeues the jobs that a broker has pushed or still pushes. Resolves when no more will arrive. */
+  /** Requeues the jobs that wait for a slot or still arrive. Resolves when a broker pushes no more. */
   async requeueArrivals(): Promise<void> {
-    await this.#consumer?.close('requeue');
+    this.#context.waiting.close('requeue');
+    await this.#consumer?.close();
   }
 
   /** Call when the worker's jobs have ended. */
@@ -111,12 +116,23 @@ export class FetchLoop {
 
   /** Returns why the run must end, or null. */
   async #fetch(): Promise<string | null> {
-    const { options, limits, slots } = this.#context;
+    const { options, limits, slots, waiting } = this.#context;
     const reached = limits.reached();
     if (reached !== null) return reached;
     await slots.beforePoll();
+    if (waiting.isPaused) return this.#resume();
     if (this.#consumer !== null && !this.#consumer.isFinished) await this.#consumer.next();
     else if ((await (this.#lanes ?? this.#poller).next()) && options.once) return 'there was no job (once)';
+    return null;
+  }
+
+  async #resume(): Promise<null> {
+    try {
+      await this.#consumer?.endPrefetch();
+      await this.#poller.endPrefetch();
+    } finally {
+      await this.#context.waiting.resume();
+    }
     return null;
   }
 

@@ -144,13 +144,13 @@ export class Lanes {
   }
 
   #offerSlots(): void {
-    const { slots, limits, options } = this.#context;
+    const { slots, waiting, limits, options } = this.#context;
     let expected = this.#lanes.reduce(
       (sum, lane) => sum + (lane.state === 'reserving' ? lane.claimed : 0),
       0,
     );
     for (const lane of this.#lanes) {
-      const free = Math.min(slots.free, limits.remaining) - expected;
+      const free = Math.min(slots.free, limits.remaining) - waiting.size - expected;
       if (free <= 0) return;
       if (lane.state === 'ready' && !lane.isBlocked) {
         void this.#inFlight.track(this.#poll(lane, free));

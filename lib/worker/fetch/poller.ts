@@ -1,8 +1,9 @@
-import { type QueuedJob, QueueServerException } from '../../contract/index.js';
+import { QueueServerException } from '../../contract/index.js';
 import type { PollOptions, PollResult, QueueConnection, ReserveAnswer } from '../../queue/index.js';
 import type { WorkerOptions } from '../options.js';
 import type { RunLimits } from './run-limits.js';
 import type { Slots } from './slots.js';
+import type { WaitingArea } from './waiting-area.js';
 
 /** What the fetch loop, the poller and the consumer of one run share. Times are from `performance.now()`. */
 export interface FetchContext {
@@ -10,30 +11,34 @@ export interface FetchContext {
   readonly options: WorkerOptions;
   readonly order: QueueOrder;
   readonly slots: Slots;
+  readonly waiting: WaitingArea;
   readonly limits: RunLimits;
-  /** Ends the fetching. Jobs that were reserved by then still start. */
+  /** Ends the fetching. Jobs that were reserved by then still start if they have a slot. */
   readonly signal: AbortSignal;
   /** Starts a delivery without waiting for it, as soon as it has a slot. `onFree` is called when it frees that slot. */
   start(answer: ReserveAnswer, reservedAt: number, onFree?: () => void): void;
-  /** Requeues a job that has not started, without waiting. */
-  requeue(job: QueuedJob, reservedAt: number): void;
 }
 
 interface Poll {
   readonly limit: number;
   /** Only one poll at a time waits for jobs. A second one returns at once. */
   readonly waits: boolean;
+  /** It may return more jobs than there are free slots. Such a poll never waits. */
+  readonly prefetches: boolean;
   readonly result: Promise<PollResult>;
 }
 
 const MAX_POLLS_IN_FLIGHT = 2;
 
-/** Polls the backend, never for more jobs than there are free slots. */
+/**
+ * Polls the backend for the free slots and the prefetch window. When fetching ahead, two polls are in flight, each for half
+ * of that room, so that the server fills one half while the other half runs.
+ */
 export class Poller {
   readonly #context: FetchContext;
   readonly #onResponse: () => void;
   #inFlight: readonly Poll[] = [];
-  /** The last poll was full, so the queue probably has more. */
+  /** The queue probably has more jobs. */
   #hasBacklog = false;
   #waitsForSlot = false;
 
@@ -68,7 +73,8 @@ export class Poller {
     }
     this.#onResponse();
     const count = result.answers.length;
-    this.#hasBacklog = count === poll.limit;
+    // A queue that keeps a prefetching worker busy rarely fills a whole poll.
+    this.#hasBacklog = count === poll.limit || (poll.prefetches && count > this.#context.options.concurrency);
     // The server works on the next poll while these jobs run.
     if (this.#hasBacklog && slots.fetchesAhead) this.#send(count);
     this.#start(result);
@@ -81,9 +87,14 @@ export class Poller {
     if (errors.length > 0) throw mostSerious(errors);
   }
 
-  async #finishPolls(): Promise<readonly unknown[]> {
-    const polls = this.#inFlight;
-    this.#inFlight = [];
+  /** Resolves when no more prefetched jobs can arrive. Rejects if a poll fails. */
+  async endPrefetch(): Promise<void> {
+    const errors = await this.#finishPolls(this.#inFlight.filter(({ prefetches }) => prefetches));
+    if (errors.length > 0) throw mostSerious([...errors, ...(await this.#finishPolls())]);
+  }
+
+  async #finishPolls(polls = this.#inFlight): Promise<readonly unknown[]> {
+    this.#inFlight = this.#inFlight.filter((poll) => !polls.includes(poll));
     this.#hasBacklog = false;
     const ends = await Promise.allSettled(polls.map(async ({ result }) => this.#start(await result)));
     return ends.flatMap((end): unknown[] => (end.status === 'rejected' ? [end.reason] : []));
@@ -96,15 +107,29 @@ export class Poller {
   /** Sends a poll if there is room for its jobs. `starting` jobs have arrived but do not have their slots yet. */
   #send(starting: number): void {
     if (this.#inFlight.length === MAX_POLLS_IN_FLIGHT) return;
-    const { order, slots, limits, signal } = this.#context;
+    const { order, waiting, limits, signal } = this.#context;
     const expected = this.#inFlight.reduce((sum, poll) => sum + poll.limit, starting);
-    const limit = Math.min(slots.pollSize(expected), limits.remaining - expected);
+    // Without a backlog, jobs are better spread over the idle workers.
+    const window = this.#hasBacklog ? waiting.prefetch.size : 0;
+    const limit = Math.min(this.#pollSize(window, expected), limits.remaining - waiting.size - expected);
     if (limit <= 0) return;
-    const waits = this.#inFlight.length === 0;
+    const prefetches = window > 0;
+    const waits = this.#inFlight.length === 0 && !prefetches;
     const result = order.poll({ limit, timeoutMs: waits ? limits.pollMs : 0, signal });
     // It may fail before a later call awaits it.
     if (expected > 0) result.catch(() => undefined);
-    this.#inFlight = [...this.#inFlight, { limit, waits, result }];
+    this.#inFlight = [...this.#inFlight, { limit, waits, prefetches, result }];
+  }
+
+  /** `expected` jobs are already on their way. */
+  #pollSize(window: number, expected: number): number {
+    const { slots, waiting, options, connection } = this.#context;
+    const room = slots.free + window - waiting.size - expected;
+    const half = Math.ceil((options.concurrency + window) / 2);
+    // While there are jobs to run, one large poll later costs less than many small ones now.
+    if (waiting.size > 0 && room < half) return 0;
+    if (!slots.fetchesAhead) return room;
+    return Math.min(room, Math.max(half, connection.backend.deliveriesPerRequest ?? 1));
   }
 }
 

@@ -6,29 +6,25 @@ import type { RunningJob } from '../health-server.js';
 import type { WorkerOptions } from '../options.js';
 
 /**
- * The deliveries that a worker holds, and how many more it may fetch.
+ * The deliveries that a worker has started, and how many more it may start.
  *
- * This is the only place above the backends that knows about fetching ahead (ADRs 0022 and 0024). If the backend applies a
- * settlement before any later reserve, a slot is free as soon as its settlement is sent. The worker then keeps two polls in
- * flight, each for half of the slots, so that the server fills one half while the other half runs.
+ * If the backend applies a settlement before any later reserve, a slot is free as soon as its settlement is sent. The worker
+ * then fetches ahead (ADRs 0022 and 0024). With prefetch, slots are freed that early on every backend.
  */
 export class Slots {
   readonly #backend: QueueBackend;
   readonly #options: WorkerOptions;
   /** Not a set: a set that grows and shrinks keeps finished deliveries alive through minor garbage collections. */
   readonly #held: Delivery[] = [];
-  /** The held deliveries whose slots are already free for a reserve. */
-  readonly #freedEarly: Delivery[] = [];
-  /** Deliveries that arrived without a free slot, in order. */
-  readonly #waiting: Delivery[] = [];
+  /** How many of the held deliveries have freed their slots already. */
+  #freedEarly = 0;
   readonly #listeners: (() => void)[] = [];
-  readonly #run: (delivery: Delivery) => void;
-  /** Called when a slot may have become free. */
+  /** Gives free slots to the jobs that wait for one. */
+  fill: (() => void) | undefined;
+  /** Called after `fill` when a slot may have become free. */
   onFree: (() => void) | undefined;
 
-  /** `run` must `add()` the delivery at once. */
-  constructor(backend: QueueBackend, options: WorkerOptions, run: (delivery: Delivery) => void) {
-    this.#run = run;
+  constructor(backend: QueueBackend, options: WorkerOptions) {
     this.#backend = backend;
     this.#options = options;
   }
@@ -41,16 +37,15 @@ export class Slots {
     return this.#held.filter(({ state }) => state === 'abandoned').length;
   }
 
-  /** How many more jobs could start now. At most one settlement for each slot may be unconfirmed. */
+  /** How many more jobs could start now. */
   get free(): number {
-    const { concurrency } = this.#options;
-    // If settlements stall, all of their jobs run again after a crash.
-    return concurrency - this.#held.length + Math.min(this.#freedEarly.length, concurrency);
+    const { concurrency, prefetch = 0 } = this.#options;
+    // Unconfirmed settlements are bounded. If they stall, all of their jobs run again after a crash.
+    return concurrency - this.#held.length + Math.min(this.#freedEarly, concurrency + prefetch);
   }
 
-  /** Includes the deliveries that wait for a slot. */
   all(): readonly Delivery[] {
-    return [...this.#held, ...this.#waiting];
+    return [...this.#held];
   }
 
   /** Returns a queue whose own slots are all held by abandoned handlers. */
@@ -70,19 +65,18 @@ export class Slots {
       });
   }
 
-  /** Runs the delivery now, or when a slot is free. */
-  admit(delivery: Delivery): void {
-    if (this.free > 0) this.#run(delivery);
-    else this.#waiting.push(delivery);
-  }
-
   add(delivery: Delivery): void {
-    this.#held.push(delivery);
+    delivery.slot = this.#held.push(delivery) - 1;
   }
 
+  /** Fills the gap with the last delivery, because prefetch may hold thousands. */
   remove(delivery: Delivery): void {
-    removeFrom(this.#held, delivery);
-    removeFrom(this.#freedEarly, delivery);
+    const last = this.#held.pop() as Delivery;
+    if (last !== delivery) {
+      this.#held[delivery.slot] = last;
+      last.slot = delivery.slot;
+    }
+    this.settlementFailed(delivery);
     this.#onFreed(delivery);
   }
 
@@ -110,45 +104,35 @@ export class Slots {
     return this.fetchesAhead ? new Promise((resolve) => process.nextTick(resolve)) : nextEventLoopTurn();
   }
 
-  /** Returns how many jobs the next poll may ask for, if `expected` jobs are already on their way. */
-  pollSize(expected: number): number {
-    const { concurrency } = this.#options;
-    const free = this.free - expected;
-    if (!this.fetchesAhead) return free;
-    return Math.min(free, Math.max(Math.ceil(concurrency / 2), this.#backend.deliveriesPerRequest ?? 1));
-  }
-
   /** A failure or an ack with follow-ups may take several requests, and a handler that timed out may still be running. */
   settlementSent(delivery: Delivery, verdict: Verdict): void {
-    if (!this.fetchesAhead || delivery.timeout !== null || verdict.action === 'fail') return;
+    if (delivery.timeout !== null || verdict.action === 'fail') return;
     // A job that is requeued before it started never had a slot.
     if (verdict.action === 'requeue' || 'followUps' in verdict) return;
-    this.#freedEarly.push(delivery);
+    // A redelivered job waits for its confirmation, because the next job may be the one that crashed its last worker.
+    const isEarly = this.#options.prefetch ? delivery.job.attempts === 1 : this.fetchesAhead;
+    if (!isEarly) return;
+    delivery.hasFreedSlot = true;
+    this.#freedEarly += 1;
     this.#onFreed(delivery);
   }
 
   /** The settlement will be repeated, so the delivery needs its slot again. */
   settlementFailed(delivery: Delivery): void {
-    removeFrom(this.#freedEarly, delivery);
+    if (delivery.hasFreedSlot) this.#freedEarly -= 1;
+    delivery.hasFreedSlot = false;
+  }
+
+  /** Call when more jobs may start or be fetched. */
+  wake(): void {
+    this.fill?.();
+    this.onFree?.();
+    if (this.#listeners.length > 0) for (const resolve of this.#listeners.splice(0)) resolve();
   }
 
   #onFreed(delivery: Delivery): void {
     delivery.onFree?.();
     delivery.onFree = undefined;
-    while (this.#waiting.length > 0 && this.free > 0) {
-      const next = this.#waiting.shift() as Delivery;
-      next.startedAt = performance.now();
-      // A forced stop may have requeued it.
-      if (next.state === 'reserved') this.#run(next);
-    }
-    this.onFree?.();
-    if (this.#listeners.length > 0) for (const resolve of this.#listeners.splice(0)) resolve();
+    this.wake();
   }
-}
-
-/** Fills the gap with the last element, which is faster than `splice()`. */
-function removeFrom(list: Delivery[], delivery: Delivery): void {
-  const index = list.indexOf(delivery);
-  const last = index < 0 ? undefined : list.pop();
-  if (last !== undefined && last !== delivery) list[index] = last;
 }

@@ -45,6 +45,7 @@ const WORKER_MESSAGES = {
   'worker.environment': 'The worker read its environment variables',
   'worker.health': 'The health port is open',
   'worker.started': 'The worker started',
+  'worker.prefetch-off': 'The worker does not prefetch',
   'worker.queues-paused': 'Some queues are paused',
   'worker.queues-unavailable': 'Some queues cannot be polled, and the worker continues with the others',
   'worker.unwatched-queues': 'Registered jobs use queues that this worker does not watch',

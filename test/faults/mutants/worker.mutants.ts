@@ -79,8 +79,8 @@ export const workerMutants: SourceMutants = {
     patches: [
       code(
         'queue-worker',
-        '        limits.take();\n',
-        '        if (this.stopping) return;\n        limits.take();\n',
+        'if (answer instanceof QueuedJob) return waiting',
+        'if (this.stopping) return;\n        if (answer instanceof QueuedJob) return waiting',
       ),
     ],
     caughtBy: caughtBy('stop', 'what a reserve in flight brings after a stop still runs'),
@@ -151,8 +151,8 @@ export const workerMutants: SourceMutants = {
     patches: [
       code(
         'fetch/consumer',
-        '    this.#startWaiting();\n    if (this.#failure !== null) await',
-        '    if (this.#failure !== null) this.#arrivals.length = 0;\n    if (this.#failure !== null) await',
+        'if (this.#failure !== null) await',
+        'if (this.#failure !== null) (waiting.all() as unknown[]).length = 0;\n    if (this.#failure !== null) await',
       ),
     ],
     caughtBy: caughtBy(
@@ -168,10 +168,7 @@ export const workerMutants: SourceMutants = {
     ),
   },
   'a worker runs more than it has slots for': {
-    patches: [
-      code('fetch/consumer', 'slots.size < this.#context', 'slots.size <= this.#context'),
-      code('fetch/slots', 'if (this.free > 0) this', 'if (this.free >= 0) this'),
-    ],
+    patches: [code('fetch/waiting-area', 'this.#slots.free > 0', 'this.#slots.free >= 0')],
     caughtBy: caughtBy(
       'consumer-slots',
       'an abandoned handler keeps its slot: what the server sends beyond that waits, and runs when one is free',
@@ -182,6 +179,13 @@ export const workerMutants: SourceMutants = {
     caughtBy: caughtBy(
       'crash-allowance',
       'a job whose leases ran out in worker after worker fails permanently',
+    ),
+  },
+  'a worker prefetches redelivered jobs next to one that crashes it': {
+    patches: [code('fetch/waiting-area', 'job.attempts > 1 &&', 'job.attempts < 0 &&')],
+    caughtBy: caughtBy(
+      'prefetch',
+      'a job that keeps crashing its worker costs the prefetched jobs one attempt (polling)',
     ),
   },
   'a worker retries a job without end': {

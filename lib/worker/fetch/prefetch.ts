@@ -1,0 +1,53 @@
+import { limitsOf } from '../../contract/index.js';
+import type { QueueConnection } from '../../queue/index.js';
+import type { WorkerOptions } from '../options.js';
+
+/** A worker prefetches no more jobs than it started in this time, so that each waits for about this long at most. */
+const PERIOD_MS = 1_000;
+
+/** Says why the worker cannot prefetch, or returns null. */
+export function whyNoPrefetch({ backend, settings }: QueueConnection, options: WorkerOptions): string | null {
+  if (!backend.capabilities.freeDeferral) return `requeueing a job spends an attempt on "${backend.driver}"`;
+  const limited = options.queues.find(
+    (queue) =>
+      limitsOf(settings.limits, queue) !== undefined ||
+      (options.concurrencyByQueue?.get(queue) ?? Infinity) < options.concurrency,
+  );
+  return limited === undefined ? null : `the queue "${limited}" has limits or its own concurrency`;
+}
+
+/** How many jobs a worker may reserve beyond its free slots. It follows the pace of the handlers, so slow ones get none. */
+export class PrefetchWindow {
+  readonly #max: number;
+  readonly #concurrency: number;
+  #periodEndsAt = 0;
+  #started = 0;
+  #startedBefore = 0;
+  /** The queue is delivering jobs that may crash the worker. */
+  isSuspended = false;
+
+  constructor({ prefetch = 0, concurrency }: WorkerOptions) {
+    this.#max = prefetch;
+    this.#concurrency = concurrency;
+  }
+
+  get size(): number {
+    if (this.#max === 0 || this.isSuspended) return 0;
+    this.#advance(performance.now());
+    // Filling the slots once says nothing about the pace.
+    const pace = Math.max(this.#started, this.#startedBefore) - this.#concurrency;
+    return Math.max(0, Math.min(this.#max, pace));
+  }
+
+  countStart(now: number): void {
+    this.#advance(now);
+    this.#started += 1;
+  }
+
+  #advance(now: number): void {
+    if (now < this.#periodEndsAt) return;
+    this.#startedBefore = now < this.#periodEndsAt + PERIOD_MS ? this.#started : 0;
+    this.#started = 0;
+    this.#periodEndsAt = now + PERIOD_MS;
+  }
+}

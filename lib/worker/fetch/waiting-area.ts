@@ -1,0 +1,183 @@
+import type { Capabilities } from '../../contract/index.js';
+import { inCleanContext } from '../../internal/clean-context.js';
+import type { Delivery } from '../delivery/delivery.js';
+import type { WorkerOptions } from '../options.js';
+import { PrefetchWindow } from './prefetch.js';
+import type { Slots } from './slots.js';
+
+/** A worker that prefetches requeues a job after this long without a slot, because another worker may be idle. */
+const LONGEST_WAIT_MS = 5_000;
+/** Prefetched jobs start for this long without a break. Then timers, signals and sockets get their turn. */
+const SLICE_MS = 10;
+
+const STOPPED = 'The worker stopped before the job started.';
+const WAITED_TOO_LONG = `The job was prefetched, but got no slot within ${LONGEST_WAIT_MS / 1_000} seconds.`;
+const REDELIVERED = 'The job was prefetched with other redelivered jobs, one of which may crash the worker.';
+
+interface Actions {
+  /** Must add the delivery to the slots at once. */
+  run(delivery: Delivery): void;
+  /** Never rejects. */
+  requeue(delivery: Delivery, reason: string): Promise<void>;
+}
+
+/**
+ * Every job that a run receives passes through here. It starts at once if a slot is free. Otherwise it waits, in the order of
+ * the worker's queues, and the watchdog renews its lease like that of a running job (ADR 0051).
+ */
+export class WaitingArea {
+  readonly prefetch: PrefetchWindow;
+  /** Lets a consumer keep jobs from starting. It must call `startWaiting()` when that is over. */
+  mayStart: () => boolean = () => true;
+  readonly #slots: Slots;
+  readonly #options: WorkerOptions;
+  readonly #capabilities: Capabilities;
+  readonly #actions: Actions;
+  readonly #prefetches: boolean;
+  /** Empty if the queues take turns. */
+  readonly #ranks: ReadonlyMap<string, number>;
+  #waiting: Delivery[] = [];
+  #isPaused = false;
+  #isStarting = false;
+  /** What happens to arrivals after `close()`. */
+  #afterClose: 'start' | 'requeue' | null = null;
+  #expiry: NodeJS.Timeout | undefined;
+  #sliceEndsAt: number | null = null;
+
+  constructor(slots: Slots, options: WorkerOptions, capabilities: Capabilities, actions: Actions) {
+    this.prefetch = new PrefetchWindow(options);
+    this.#slots = slots;
+    this.#options = options;
+    this.#capabilities = capabilities;
+    this.#actions = actions;
+    this.#prefetches = (options.prefetch ?? 0) > 0;
+    this.#ranks = new Map(options.queuesTakeTurns ? [] : options.queues.map((queue, rank) => [queue, rank]));
+    slots.fill = () => this.startWaiting();
+  }
+
+  get size(): number {
+    return this.#waiting.length;
+  }
+
+  /** A job has arrived that may crash the worker. No job starts until `resume()`. */
+  get isPaused(): boolean {
+    return this.#isPaused;
+  }
+
+  all(): readonly Delivery[] {
+    return this.#waiting;
+  }
+
+  add(delivery: Delivery): void {
+    if (this.#prefetches && this.#afterClose === null) {
+      if (this.#isSuspect(delivery)) this.#isPaused = true;
+      this.prefetch.isSuspended = this.#isPaused;
+    }
+    const waiting = this.#waiting;
+    const rank = this.#rankOf(delivery);
+    let index = waiting.length;
+    while (index > 0 && this.#rankOf(waiting[index - 1] as Delivery) > rank) index -= 1;
+    if (index === waiting.length) waiting.push(delivery);
+    else waiting.splice(index, 0, delivery);
+    this.startWaiting();
+    if (this.#waiting.length === 0) return;
+    if (this.#afterClose !== null) this.close(this.#afterClose);
+    else if (this.#prefetches && this.#expiry === undefined) this.#expire();
+  }
+
+  /** A job that a hook skips frees its slot synchronously, which must not lead to a deep recursion. */
+  startWaiting(): void {
+    if (this.#isStarting) return;
+    this.#isStarting = true;
+    this.#startWhileFree();
+    this.#isStarting = false;
+  }
+
+  #startWhileFree(): void {
+    while (this.#waiting.length > 0 && this.#slots.free > 0 && this.#afterClose !== 'requeue') {
+      const now = performance.now();
+      if (this.#afterClose === null && (this.#isPaused || !this.mayStart() || this.#mustYield(now))) return;
+      const delivery = this.#waiting.shift() as Delivery;
+      if (isLost(delivery)) continue;
+      // A handler may have blocked the event loop, and the watchdog with it.
+      if (now >= delivery.dueAt) delivery.check(now);
+      delivery.startedAt = now;
+      if (this.#prefetches) this.prefetch.countStart(now);
+      this.#actions.run(delivery);
+    }
+  }
+
+  /**
+   * Ends a pause. Call it when no more prefetched jobs can arrive. It keeps only as many redelivered jobs as there are slots,
+   * and waits until the others are safely back. So a crash hits no more of them than it would without prefetch.
+   */
+  async resume(): Promise<void> {
+    let suspects = 0;
+    const { concurrency } = this.#options;
+    await this.#requeue(REDELIVERED, (each) => this.#isSuspect(each) && (suspects += 1) > concurrency);
+    this.#isPaused = false;
+    this.startWaiting();
+  }
+
+  /**
+   * With `start`, jobs that find a slot still run, and the others are requeued at once. If that would spend an attempt, they
+   * keep waiting instead. With `requeue`, no job starts any more. The same holds for later arrivals.
+   */
+  close(arrivals: 'start' | 'requeue'): void {
+    if (this.#afterClose !== 'requeue') this.#afterClose = arrivals;
+    clearTimeout(this.#expiry);
+    this.startWaiting();
+    if (this.#afterClose === 'requeue' || this.#capabilities.freeDeferral)
+      void this.#requeue(STOPPED, () => true);
+  }
+
+  /** Until it has used up its attempts, a job that crashes its workers looks like any job that is retried. */
+  #isSuspect({ job }: Delivery): boolean {
+    return job.attempts > 1 && this.#capabilities.countsCrashes;
+  }
+
+  #rankOf({ job }: Delivery): number {
+    return this.#ranks.get(job.queue) ?? 0;
+  }
+
+  /** Jobs without I/O would otherwise start one after another until none is left. */
+  #mustYield(now: number): boolean {
+    if (!this.#prefetches) return false;
+    if (this.#sliceEndsAt !== null) return now >= this.#sliceEndsAt;
+    this.#sliceEndsAt = now + SLICE_MS;
+    inCleanContext(() =>
+      setImmediate(() => {
+        this.#sliceEndsAt = null;
+        if (this.#waiting.length > 0) this.#slots.wake();
+      }),
+    );
+    return false;
+  }
+
+  /** Requeues the jobs that have waited too long, and sets one timer for the rest. */
+  #expire(): void {
+    const arrivedBy = performance.now() - LONGEST_WAIT_MS;
+    void this.#requeue(WAITED_TOO_LONG, ({ startedAt }) => startedAt <= arrivedBy);
+    const oldest = this.#waiting.reduce((first, { startedAt }) => Math.min(first, startedAt), Infinity);
+    const again = (): void => {
+      this.#expire();
+      this.#slots.wake();
+    };
+    this.#expiry = oldest === Infinity ? undefined : setTimeout(again, Math.ceil(oldest - arrivedBy)).unref();
+  }
+
+  #requeue(reason: string, matches: (delivery: Delivery) => boolean): Promise<unknown> {
+    const leaving: Delivery[] = [];
+    const staying: Delivery[] = [];
+    for (const delivery of this.#waiting) {
+      if (!isLost(delivery)) (matches(delivery) ? leaving : staying).push(delivery);
+    }
+    this.#waiting = staying;
+    return Promise.all(leaving.map((delivery) => this.#actions.requeue(delivery, reason)));
+  }
+}
+
+/** The broker redelivers a job whose channel has closed, so there is nothing to run or to settle. */
+function isLost({ job }: Delivery): boolean {
+  return job.lost?.aborted === true;
+}
