@@ -118,8 +118,12 @@ function assertSupported(push: CheckedPush, backend: QueueBackend): void {
       `${push.call}: the backend "${driver}" does not support the ${option} option. ` +
         `${reason === undefined ? '' : `${reason} `}Remove the option, or use a connection that supports it.`,
     );
-  if (push.options.transaction !== undefined && !capabilities.transactionalPush && !hasOutbox)
-    throw unsupported('transaction', capabilities.delivers ? `It needs an outbox: ${ADD_OUTBOX}` : undefined);
+  if (push.options.transaction !== undefined && !capabilities.transactionalPush && !hasOutbox) {
+    if (!capabilities.delivers) throw unsupported('transaction');
+    throw new InvalidQueueArgumentException(
+      `${push.call}: the backend "${driver}" does not support the transaction option by itself. Remove it, or ${ADD_OUTBOX}`,
+    );
+  }
   // A backend that runs the job inside the push has nothing to delay, to order or to deduplicate.
   if (!capabilities.delivers) return;
   if (push.hasLongDelay && !hasOutbox) {

@@ -168,14 +168,15 @@ export class Relay {
       return jobs.map(ackOf);
     }
     return Promise.all(
-      jobs.map((job, index) =>
-        this.#settlementOf(job, outcomes[index] as StoreOutcome).catch((error: unknown) => {
+      jobs.map((job, index) => {
+        const outcome = outcomes[index] as StoreOutcome;
+        return this.#settlementOf(job, outcome).catch((error: unknown) => {
           this.#observer.failed(queue, error);
           // A job that is set aside does not hold up the jobs behind it. Without a connection, all of them have to wait.
-          const isOutage = error instanceof ConnectionFailed && 'error' in (outcomes[index] as StoreOutcome);
+          const isOutage = 'error' in outcome && outcome.error instanceof ConnectionFailed;
           return isOutage ? requeueOf(job.row.receipt) : setAside(job.row);
-        }),
-      ),
+        });
+      }),
     );
   }
 

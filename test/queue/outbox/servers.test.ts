@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import { Client } from 'pg';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { FeatureOptions } from '../../../lib/contract/index.js';
+import { rabbitmq } from '../../../lib/rabbitmq.js';
 import { redis } from '../../../lib/redis.js';
 import { migrateSqlQueue, type SqlConnectionOptions } from '../../../lib/sql.js';
 import { testBackendContext } from '../../../lib/testing.js';
@@ -11,6 +12,8 @@ import { waitFor } from '../../support/eventually.js';
 import { BACKENDS } from '../../support/feature-sites.js';
 import { TcpProxy } from '../../support/network/tcp-proxy.js';
 import { ProcessFixture } from '../../support/processes/process-fixture.js';
+import { LONG_TIMEOUTS } from '../../support/rabbitmq/queue.js';
+import { newVhost } from '../../support/rabbitmq/servers.js';
 import { deleteKeys, plainClient, redisTestUrl } from '../../support/redis/servers.js';
 import { LONG_TIMEOUT } from '../../support/redis/queue.js';
 import { isTested } from '../../support/servers.js';
@@ -179,6 +182,38 @@ for (const site of SITES) {
     },
   );
 }
+
+it.runIf(isTested('postgres') && isTested('rabbitmq'))(
+  'pushes succeed while the broker is down, and their jobs arrive afterwards',
+  async () => {
+    const connection = await newQueueDatabase(driverNamed('postgresql'));
+    const vhost = await newVhost();
+    onTestFinished(() => vhost.remove());
+    const proxy = await TcpProxy.open({ host: vhost.url.hostname, port: Number(vhost.url.port || 5672) });
+    onTestFinished(() => proxy.close());
+    const url = Object.assign(new URL(vhost.url), { port: String(proxy.port) }).href;
+    const broker = await rabbitmq({ url, ...LONG_TIMEOUTS })(testBackendContext());
+    onTestFinished(() => broker.close());
+    const fixture = new OutboxFixture({ broker, db: await openBackend({ connection }) });
+    const commit = async (label: string) => {
+      const { options, end } = await begin(connection);
+      await fixture.push(label, options);
+      await end('commit');
+    };
+    fixture.start();
+    await commit('before');
+    await fixture.ran(1);
+    proxy.down();
+    await commit('first');
+    await waitFor('a failed relay', () => fixture.logged('outbox.failing').length > 0);
+    await commit('second');
+    proxy.up();
+    await waitFor('both jobs', () => fixture.begun.includes('first') && fixture.begun.includes('second'));
+    await fixture.relayed();
+    expect(await fixture.outbox.counts()).toMatchObject({ failed: 0 });
+    expect(fixture.logged('outbox.failing')).toHaveLength(1);
+  },
+);
 
 it.runIf(isTested('postgres') && isTested('redis'))(
   'worker processes relay every job, although one is killed while its broker is silent',
