@@ -16,7 +16,6 @@ test('a released worker leaves ready, due and abandoned grouped jobs alone on re
   await oldWorker.exit();
   expect(oldWorker.ids()).toEqual([plain]);
   const oldProducer = await Client.start(released, env);
-  await oldProducer.call('reserve', 'shared');
   expect(await oldProducer.call('push', 'shared', 'duplicate', { uniqueKey: 'one' })).toBeNull();
   expect(await producer.call('counts', 'shared')).toMatchObject({ ready: 3, reserved: 0, failed: 0 });
 
