@@ -2,7 +2,6 @@ import * as v from 'valibot';
 import { describe } from '../internal/describe.js';
 import { BOOLEAN, type EntriesOf, integer, must, type Schema, strictOptions } from '../internal/options.js';
 import { isName, POSITIVE_SECONDS } from './checks.js';
-import type { QueueBackend } from './queue-backend.js';
 
 /**
  * How often jobs may start. Starts are spread evenly: in any period, at most `burst` more jobs start than the rate allows
@@ -183,18 +182,6 @@ export interface LimitStatus {
   readonly largestGroups: readonly GroupStatus[];
 }
 
-/**
- * A backend that applies `featureOptions.limits` inside `reserve()`, and keeps groups. Declared by `capabilities.groups`.
- *
- * - The groups of a queue take turns, one job each, also without limits. The jobs without a group share one turn. Ranks
- *   order the jobs within a group.
- * - A reservation is the permit of a concurrency limit until it is settled or reclaimed, even if its lease has expired.
- * - A job that waits for a limit is not reserved, and counts as ready. `waitForWork()` ends when a limit lets a job start.
- * - Every other method treats a grouped job like any job of its queue. A failed job may lose its group, and is then
- *   regrouped after its retry (see `ReturnSettlement.group`).
- */
-export interface GroupingBackend extends QueueBackend, Limiter {}
-
 /** Pauses and reports the limits of queues. */
 export interface Limiter {
   /**
@@ -204,9 +191,4 @@ export interface Limiter {
   pauseFor(queue: string, group: string | null, seconds: number): Promise<void>;
   /** `largest` is the most groups to list. */
   limitStatus(queue: string, largest: number): Promise<LimitStatus>;
-}
-
-/** A backend that was written for 0.1.0 may wrap a built-in one and copy its capabilities, but not these methods. */
-export function hasGroups(backend: QueueBackend): backend is GroupingBackend {
-  return backend.capabilities.groups === true && typeof Reflect.get(backend, 'limitStatus') === 'function';
 }

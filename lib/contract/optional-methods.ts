@@ -1,5 +1,6 @@
 import type { RawHeader } from './envelope.js';
 import { keepsFailedJobs } from './failed-jobs-backend.js';
+import type { Limiter } from './limits.js';
 import type { QueueBackend, ReservedItem } from './queue-backend.js';
 import type { StateStore } from './state-store.js';
 
@@ -143,6 +144,23 @@ export interface StateStoreBackend extends QueueBackend {
 /** A backend that was written for 0.1.0 may wrap a built-in one and copy its capabilities, but not this method. */
 export function hasStateStore(backend: QueueBackend): backend is StateStoreBackend {
   return backend.capabilities.stateStore === true && typeof Reflect.get(backend, 'stateStore') === 'function';
+}
+
+/**
+ * A backend that applies `featureOptions.limits` inside `reserve()`, and keeps groups. Declared by `capabilities.groups`.
+ *
+ * - The groups of a queue take turns, one job each, also without limits. The jobs without a group share one turn. Ranks
+ *   order the jobs within a group.
+ * - A reservation is the permit of a concurrency limit until it is settled or reclaimed, even if its lease has expired.
+ * - A job that waits for a limit is not reserved, and counts as ready. `waitForWork()` ends when a limit lets a job start.
+ * - Every other method treats a grouped job like any job of its queue. A failed job may lose its group, and is then
+ *   regrouped after its retry (see `ReturnSettlement.group`).
+ */
+export interface GroupingBackend extends QueueBackend, Limiter {}
+
+/** A backend that was written for 0.1.0 may wrap a built-in one and copy its capabilities, but not these methods. */
+export function hasGroups(backend: QueueBackend): backend is GroupingBackend {
+  return backend.capabilities.groups === true && typeof Reflect.get(backend, 'limitStatus') === 'function';
 }
 
 const REQUIRED_METHODS = ['connect', 'store', 'reserve', 'waitForWork', 'settle', 'count', 'close'];

@@ -1,4 +1,5 @@
 import {
+  type FeatureSettings,
   hasGroups,
   InvalidQueueArgumentException,
   type Limiter,
@@ -6,19 +7,25 @@ import {
   type LimitStatus,
   parseArgument,
   POSITIVE_SECONDS,
+  type QueueBackend,
   QueueConfigurationException,
 } from '../contract/index.js';
-import type { QueueConnection } from './queue-connection.js';
+
+interface Connection {
+  readonly backend: QueueBackend;
+  readonly settings: FeatureSettings;
+  readonly description: string;
+}
 
 const UNLIMITED: LimitStatus = { limits: null, heldBy: null, groups: 0, largestGroups: [] };
 
 /** The limits of one connection. A backend with groups applies them itself, and `fallback` serves the other backends. */
 export class ConnectionLimits {
-  readonly #connection: QueueConnection;
+  readonly #connection: Connection;
   readonly #fallback: Limiter | undefined;
 
   /** Throws if the backend cannot apply the connection's limits. */
-  constructor(connection: QueueConnection, fallback?: Limiter) {
+  constructor(connection: Connection, fallback?: Limiter) {
     this.#connection = connection;
     this.#fallback = fallback;
     const { backend, settings, description } = connection;

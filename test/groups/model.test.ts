@@ -1,3 +1,4 @@
+/* oxlint-disable vitest/no-standalone-expect -- a test calls these methods */
 import { expect, test } from 'vitest';
 import {
   type BrowsingBackend,

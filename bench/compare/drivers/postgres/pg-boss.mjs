@@ -7,7 +7,7 @@ export const how =
   'fetches in batches as large as the concurrency, without a pause while batches are full, and is woken ' +
   'by NOTIFY';
 
-export async function open({ url }, { fanOut }) {
+export async function open({ url }, { fanOut, groupOf }) {
   const boss = new PgBoss({ connectionString: url, max: 20, useListenNotify: true });
   boss.on('error', console.error);
   await boss.start();
@@ -17,7 +17,7 @@ export async function open({ url }, { fanOut }) {
     pushMany: (payloads) =>
       boss.insert(
         'bench',
-        payloads.map((data) => ({ data })),
+        payloads.map((data) => ({ data, ...(groupOf && { group: { id: groupOf(data) } }) })),
       ),
     fanOut(parts, parent) {
       const children = [...parts].flat().map((data) => ({ ref: String(data.invoice), name: 'bench', data }));
@@ -32,6 +32,7 @@ export async function open({ url }, { fanOut }) {
         batchSize: Math.max(2, concurrency),
         burstWhenBatchFull: true,
         pollingIntervalSeconds: 0.5,
+        ...(groupOf && { groupConcurrency: 1, notifyPollingIntervalSeconds: 0.5 }),
         ...(fanOut && { notifyPollingIntervalSeconds: 0.5 }),
       };
       const worker = await boss.work('bench', options, async (jobs) => {

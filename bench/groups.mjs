@@ -1,4 +1,4 @@
-// What groups and limits cost on Redis: a reserve by depth, a drain, and the share of a rate that a backlog gets.
+// What groups and limits cost on Redis or PostgreSQL: a reserve by depth, a drain, and the share of a rate that a backlog gets.
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
@@ -8,20 +8,28 @@ import { Redis } from 'ioredis';
 import { newHeader } from '../dist/lib/contract/index.js';
 import { Job, KinetisQueueModule, provideJobs, Queue } from '../dist/lib/index.js';
 import { redis } from '../dist/lib/redis.js';
+import { sql } from '../dist/lib/sql.js';
 import { testBackendContext } from '../dist/lib/testing.js';
-import { openTestbed } from './compare/testbeds/redis.mjs';
 
-const HELP = `Usage: npm run bench -- redis-groups [--scale=1] [--json]
+const HELP = `Usage: npm run bench -- groups <redis | postgres> [--scale=1] [--json]
 
-Starts a private Redis and measures three things:
-  - the server time of a reserve behind a million blocked jobs and among 100,000 groups, compared with 100 jobs in 10 groups;
-  - a drain of 1,000 groups at concurrency 100, compared with a plain drain;
+Starts a private server and measures three things:
+  - the time of a reserve behind a million blocked jobs and among 100,000 groups, compared with 100 jobs in 10 groups;
+  - a drain of 1,000 groups at concurrency 100, compared with a plain drain and, on PostgreSQL, with pg-boss;
   - the share of a rate of 100 per second that a backlog gets on four workers.
---scale multiplies the numbers of jobs.`;
+On Redis, the time of a reserve is the server's own. --scale multiplies the numbers of jobs.`;
 
-const { values: flags } = parseArgs({
+const {
+  values: flags,
+  positionals: [server],
+} = parseArgs({
+  allowPositionals: true,
   options: { scale: { type: 'string', default: '1' }, json: { type: 'boolean' }, help: { type: 'boolean' } },
 });
+const isRedis = server === 'redis';
+const backendOf = isRedis ? redis : sql;
+let testbed;
+let database;
 const scaled = (count) => Math.ceil(count * Number(flags.scale));
 const median = (values) => values.toSorted((a, b) => a - b)[values.length >> 1];
 const rounded = (value) => Number(value.toPrecision(3));
@@ -41,8 +49,13 @@ async function inChunks(count, itemOf, send) {
   }
 }
 
-/** Returns the microseconds that the server spends in scripts during `work`. */
-async function serverTime({ url }, work) {
+/** Returns the microseconds that `work` takes. On Redis, only the server's time in scripts counts. */
+async function microsecondsOf({ url }, work) {
+  if (!isRedis) {
+    const startedAt = performance.now();
+    await work();
+    return (performance.now() - startedAt) * 1_000;
+  }
   const client = new Redis(url);
   await client.config('RESETSTAT');
   await work();
@@ -55,7 +68,7 @@ function start(options, worker) {
   class AppModule {}
   Module({
     imports: [
-      KinetisQueueModule.forRoot({ connections: { default: redis(options) }, ...(worker && { worker }) }),
+      KinetisQueueModule.forRoot({ connections: { default: backendOf(options) }, ...(worker && { worker }) }),
     ],
     providers: provideJobs(Work),
   })(AppModule);
@@ -70,15 +83,16 @@ async function push(options, count, groupOf) {
     (jobs) => app.get(Queue).pushMany(jobs),
   );
   await app.close();
+  await testbed.filled?.(database);
 }
 
 /** The first job stays reserved, which blocks its group. Each other job is requeued, so that the depth stays. */
 async function reserveMicroseconds(options, count, groupOf) {
-  const backend = await redis({ ...options, limits: ONE_PER_GROUP })(testBackendContext());
+  const backend = await backendOf({ ...options, limits: ONE_PER_GROUP })(testBackendContext());
   const header = newHeader({ leaseSeconds: null, priority: 0, uniqueKey: null });
   const body = 'x'.repeat(200);
   const jobOf = (n) => ({
-    id: String(n),
+    id: String(n).padStart(32, '0'),
     queue: 'default',
     header,
     body,
@@ -86,11 +100,12 @@ async function reserveMicroseconds(options, count, groupOf) {
     group: groupOf(n),
   });
   await inChunks(count, jobOf, (jobs) => backend.store(jobs));
+  await testbed.filled?.(database);
   await backend.reserve(['default'], 1);
   const times = [];
   for (let round = 0; round < 200; round += 1) {
     let item;
-    times.push(await serverTime(options, async () => ([item] = await backend.reserve(['default'], 1))));
+    times.push(await microsecondsOf(options, async () => ([item] = await backend.reserve(['default'], 1))));
     await backend.settle([{ operation: 'release', receipt: item.receipt, changes: {}, delaySeconds: 0 }]);
   }
   await backend.close();
@@ -101,7 +116,7 @@ async function drain(options, groupOf) {
   const count = scaled(30_000);
   await push(options, count, groupOf);
   let [handled, startedAt, seconds] = [0, 0, 0];
-  const microseconds = await serverTime(options, async () => {
+  const microseconds = await microsecondsOf(options, async () => {
     const done = new Promise((resolve) => {
       onHandled = () => {
         if ((handled += 1) === 1) startedAt = performance.now();
@@ -115,8 +130,24 @@ async function drain(options, groupOf) {
   return { perSecond: count / seconds, serverMicroseconds: microseconds / count };
 }
 
-async function shareOfRate(server) {
-  const options = { ...server, limits: { default: { rate: { max: 100, perSeconds: 1 } } } };
+/** The drain is cut off after 10 seconds, because it may be slow. */
+async function drainPgBoss() {
+  const { open } = await import('./compare/drivers/postgres/pg-boss.mjs');
+  database = await testbed.fresh({ kind: 'peer' });
+  const boss = await open(database, { groupOf: ({ n }) => `group-${n % 1_000}` });
+  const count = scaled(30_000);
+  await inChunks(count, (n) => ({ n }), boss.pushMany);
+  await testbed.filled(database);
+  const times = [];
+  await boss.work(100, () => times.push(performance.now()));
+  const deadline = performance.now() + 10_000;
+  while (times.length < count && performance.now() < deadline) await sleep(50);
+  await boss.close();
+  return times.length / ((times.at(-1) - times[0]) / 1_000);
+}
+
+async function shareOfRate(connection) {
+  const options = { ...connection, limits: { default: { rate: { max: 100, perSeconds: 1 } } } };
   await push(options, 2_000, () => ({}));
   const apps = await Promise.all(
     [1, 2, 3, 4].map(() => start(options, { queues: ['default'], concurrency: 10 })),
@@ -130,7 +161,12 @@ async function shareOfRate(server) {
   return share;
 }
 
-async function measure(fresh) {
+async function fresh() {
+  database = await testbed.fresh({ kind: 'ours' });
+  return database.ours.options;
+}
+
+async function measure() {
   const blocked = scaled(1_000_000);
   const small = await reserveMicroseconds(await fresh(), 100, (n) => `group-${n % 10}`);
   const deep = await reserveMicroseconds(await fresh(), blocked + 1, (n) => (n < blocked ? 'a' : 'b'));
@@ -144,23 +180,31 @@ async function measure(fresh) {
   }
   const of = (runs, figure) => median(runs.map((run) => run[figure]));
   return {
-    'reserve among 10 groups, server µs': small,
+    'reserve among 10 groups, µs': small,
     'behind a blocked group / 10 groups (goal: at most 2)': deep / small,
     'among many groups / 10 groups (goal: at most 2)': wide / small,
     'plain drain, jobs per second': of(plain, 'perSecond'),
     'grouped drain / plain drain (goal: at least 0.5)': of(grouped, 'perSecond') / of(plain, 'perSecond'),
-    'plain drain, server µs per job': of(plain, 'serverMicroseconds'),
-    'grouped drain, server µs per job': of(grouped, 'serverMicroseconds'),
+    ...(isRedis
+      ? {
+          'plain drain, server µs per job': of(plain, 'serverMicroseconds'),
+          'grouped drain, server µs per job': of(grouped, 'serverMicroseconds'),
+        }
+      : {
+          'grouped drain / pg-boss with groups (goal: at least 2)':
+            of(grouped, 'perSecond') / (await drainPgBoss()),
+        }),
     'share of the rate (goal: at least 0.95)': await shareOfRate(await fresh()),
   };
 }
 
-if (flags.help) {
+if (flags.help || !['redis', 'postgres'].includes(server)) {
   console.log(HELP);
+  if (!flags.help) process.exitCode = 64;
 } else {
-  const testbed = await openTestbed();
+  testbed = await (await import(`./compare/testbeds/${server}.mjs`)).openTestbed();
   try {
-    const figures = await measure(async () => (await testbed.fresh()).ours.options);
+    const figures = await measure();
     if (flags.json) console.log(JSON.stringify(figures, null, 2));
     else for (const [name, value] of Object.entries(figures)) console.log(`${name}: ${rounded(value)}`);
   } finally {
