@@ -15,6 +15,7 @@ interface Connection {
   readonly backend: QueueBackend;
   readonly settings: FeatureSettings;
   readonly description: string;
+  readonly hasStateStore: boolean;
 }
 
 const UNLIMITED: LimitStatus = { limits: null, heldBy: null, groups: 0, largestGroups: [] };

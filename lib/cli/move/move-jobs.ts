@@ -37,6 +37,7 @@ export async function moveListed(
 ): Promise<void> {
   const skipped = new Set<string>();
   const target = tally.processed + limit;
+  const maxSkipped = state === 'ready' ? MAX_HELD : Infinity;
   const finish = async (
     job: Pick<NewJob, 'id' | 'queue'>,
     result: StoreResult | SkipReason,
@@ -55,7 +56,7 @@ export async function moveListed(
       tally.mayRunTwice += 1;
     }
   };
-  while (!stop.aborted && tally.processed < target && (state === 'delayed' || skipped.size < MAX_HELD)) {
+  while (!stop.aborted && tally.processed < target && skipped.size < maxSkipped) {
     // Always read the first page, because moved jobs are gone from it. Only the skipped ones remain.
     const { jobs } = await from.listJobs({
       queue: tally.queue,
