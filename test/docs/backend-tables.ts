@@ -42,6 +42,7 @@ const MEANINGS: { readonly [Name in keyof Capabilities]: string } = {
   atomicPushMany: '`pushMany()` is atomic',
   pushDelivery: 'The server pushes jobs to workers',
   stateStore: 'Can hold job status and schedules',
+  groups: 'Groups, and limits without a state store',
 };
 
 /** The rows of the short table. */
@@ -53,6 +54,7 @@ const FEATURES: Readonly<Record<string, keyof Capabilities>> = {
   'List and retry failed jobs': 'failedJobs',
   'Browse waiting jobs': 'browse',
   'Pause a queue': 'pause',
+  'Groups and limits per group': 'groups',
 };
 
 const PLAIN_WORDS: Readonly<Record<string, string>> = { full: 'yes', levels: '10 levels', none: 'no' };

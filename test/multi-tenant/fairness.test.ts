@@ -3,24 +3,14 @@ import { Test, type TestingModule } from '@nestjs/testing';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import {
-  Handle,
-  Job,
-  JobDeferred,
-  KinetisQueueModule,
-  memory,
-  OnJobEvent,
-  provideJobs,
-  Queue,
-} from '@kinetis/nestjs-queue';
+import { Handle, Job, KinetisQueueModule, memory, provideJobs, Queue } from '@kinetis/nestjs-queue';
 import { migrateSqlQueue } from '@kinetis/nestjs-queue/sql';
 import { drain } from '@kinetis/nestjs-queue/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { deferred, waitFor } from '../support/eventually.js';
-import { TENANT } from './current-tenant.js';
-import { ExportData, Exports, queueOf } from './exports.js';
+import { currentTenant } from './current-tenant.js';
+import { ExportData, queueOf } from './exports.js';
 import { Ledger } from './ledger.js';
-import { TenantSlots } from './tenant-slots.js';
 
 async function started(module: TestingModule): Promise<TestingModule> {
   module.useLogger(false);
@@ -28,39 +18,35 @@ async function started(module: TestingModule): Promise<TestingModule> {
   return module.init();
 }
 
-test('jobs of a tenant that has many come behind those of another on the same queue', async () => {
+test('a tenant does not wait for the backlog of another', async () => {
   const app = await started(
     await Test.createTestingModule({
       imports: [KinetisQueueModule.forRoot({ connections: { default: memory() } })],
-      providers: [Exports, Ledger, ...provideJobs(ExportData)],
+      providers: [Ledger, ...provideJobs(ExportData)],
     }).compile(),
   );
-  const small =
-    Array.from({ length: 50 }, (_, n) => `small-${n}`).find((t) => queueOf(t) === queueOf('big')) ?? '';
-  await app.get(Exports).request(
-    'big',
-    Array.from({ length: 120 }, (_, n) => `t${n}`),
-  );
-  await app.get(Queue).push(new ExportData(small, 'orders'), { queue: queueOf(small) });
+  await app.get(Queue).pushMany(Array.from({ length: 120 }, (_, n) => new ExportData('big', `t${n}`)));
+  await app.get(Queue).push(new ExportData('small', 'orders'));
   await drain(app);
-  const { lines } = app.get(Ledger);
-  expect(lines).toHaveLength(121);
-  expect(lines[0]).toBe(`${small} exported orders`);
+  expect(app.get(Ledger).lines.slice(0, 3)).toEqual([
+    'big exported t0',
+    'small exported orders',
+    'big exported t1',
+  ]);
+});
+
+test('tenants are spread over a fixed number of queues', () => {
+  const queues = new Set(Array.from({ length: 50 }, (_, n) => queueOf(`tenant-${n}`)));
+  expect([...queues].toSorted()).toEqual(['exports-0', 'exports-1', 'exports-2', 'exports-3']);
 });
 
 @Injectable()
 class Gate {
   readonly open = deferred();
   readonly started: string[] = [];
-  deferrals = 0;
-
-  @OnJobEvent(JobDeferred)
-  deferred(): void {
-    this.deferrals += 1;
-  }
 }
 
-@Job()
+@Job({ group: () => currentTenant.getStore() })
 class Wait {
   constructor(readonly name: string) {}
 
@@ -71,28 +57,27 @@ class Wait {
   }
 }
 
-test('a tenant gets no more than its slots of a worker, and the rest of its jobs spend no attempt', async () => {
+test('a tenant gets no more than its slots, and the rest of its jobs spend no attempt', async () => {
   const app = await started(
     await Test.createTestingModule({
       imports: [
         KinetisQueueModule.forRoot({
-          connections: { default: memory() },
-          middleware: [TenantSlots],
+          connections: { default: memory({ limits: { default: { perGroup: { concurrency: 2 } } } }) },
           worker: { concurrency: 10 },
         }),
       ],
-      providers: [Gate, TenantSlots, ...provideJobs(Wait)],
+      providers: [Gate, ...provideJobs(Wait)],
     }).compile(),
   );
   const gate = app.get(Gate);
   const queue = app.get(Queue);
   for (const name of ['a1', 'a2', 'a3', 'b1']) {
-    await queue.push(new Wait(name), { metadata: { [TENANT]: name.slice(0, 1) } });
+    await currentTenant.run(name.slice(0, 1), () => queue.push(new Wait(name)));
   }
-  await waitFor('the others', () => gate.started.length === 3 && gate.deferrals > 0);
+  await waitFor('the others', () => gate.started.length === 3);
   expect([...gate.started].sort()).toEqual(['a1', 'a2', 'b1']);
   gate.open.resolve();
-  await waitFor('the third of a', () => gate.started.includes('a3')); // has one attempt, and was deferred before
+  await waitFor('the third of a', () => gate.started.includes('a3'));
   expect((await queue.counts('default')).failed).toBe(0);
 });
 
