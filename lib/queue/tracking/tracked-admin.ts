@@ -55,10 +55,15 @@ export function trackingRemovals(backend: BrowsingBackend, records: JobRecords):
 }
 
 async function removeWithChain(records: JobRecords, backend: WaitingJobs, job: QueuedJob): Promise<boolean> {
-  await records.cancelLaterSteps(job.body);
-  const isRemoved = await backend.removeJob(job.queue, job.id);
-  if (isRemoved) await Promise.all([records.dequeued(job.id), records.onRemoved(job)]);
-  return isRemoved;
+  const isTracked = job.body.track !== undefined;
+  if (isTracked) await records.cancelLaterSteps(job.body);
+  if (!(await backend.removeJob(job.queue, job.id))) return false;
+  // No record stops an untracked job, so a worker could have taken it until now, and its chain would have gone on.
+  await Promise.all([
+    isTracked ? records.dequeued(job.id) : records.cancelLaterSteps(job.body),
+    records.onRemoved(job),
+  ]);
+  return true;
 }
 
 /** A retried job is waiting again. A forgotten job stays failed, and the rest of its chain is cancelled. */

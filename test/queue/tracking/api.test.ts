@@ -265,3 +265,17 @@ describe('an operator', () => {
     expect(second.cursor).toBeNull();
   });
 });
+
+it('a chain continues if a worker reserves its untracked first job during remove()', async () => {
+  const servers = await memoryServers();
+  const consumer = new QueueConsumer(new FeatureFixture(servers).queue);
+  const { queue, admin } = new FeatureFixture(servers, {
+    intercept: (name, call) => (name === 'removeJob' ? consumer.pop(1, ['default']).then(call) : call()),
+  });
+  const [first = '', second = ''] = await queue.chain([
+    new LabelledJob('a'),
+    { job: new LabelledJob('b'), track: true },
+  ]);
+  expect(await admin.browse.remove('default', first)).toBe(false);
+  expect(await queue.job(second).status()).toMatchObject({ state: 'waiting' });
+});
