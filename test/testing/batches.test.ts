@@ -44,7 +44,7 @@ test('drain() runs a flow to its end, and all its jobs are in one trace', async 
   expect(await drained()).toEqual(['Add', 'Add']);
   expect(await drained(true)).toEqual(['Add', 'Notify']);
   expect(await flow.results()).toEqual({ a: 1, b: 2, sum: 7 });
-  queues.assertPushed(Notify);
+  expect(queues.pushed(Notify).jobs).toEqual([new Notify()]);
 
   const [push, ...others] = bench.spans.filter(({ kind }) => kind === SpanKind.PRODUCER);
   const runs = bench.spans.filter(({ kind }) => kind === SpanKind.CONSUMER);

@@ -158,9 +158,8 @@ async function storeBatch(creation: Creation): Promise<readonly StoreOutcome[]> 
     const outcomes = await push(connection, queued, spans);
     assertWritten(outcomes);
     if (queued.length > 0) await batches.apply(id, reportsOf(queued, outcomes));
-    // Otherwise the batch has sealed itself.
-    if (!request.open && (queued.length === 0 || outcomes.some(({ status }) => status === 'duplicate')))
-      await batches.progress.update(id, (current) => ({ ...current, sealed: true }));
+    // The batch has usually sealed itself, but not if a number has no member, as after a duplicate.
+    if (!request.open) await batches.progress.update(id, (current) => ({ ...current, sealed: true }));
     return outcomes;
   } catch (error) {
     // The caller gets no id and may try again, so the members that were stored should not run.

@@ -4,7 +4,12 @@ import { type EntriesOf, must, oneOf, strictOptions } from '../../internal/optio
 import { NO_OPTIONS, parseDefaults, type PushManyOptions } from '../push-options.js';
 import type { QueueConnection } from '../queue-connection.js';
 import type { StateView } from '../state-client.js';
-import { RESULT_OPTIONS, type ResultOptions } from '../tracking/tracked-job.js';
+import {
+  RESULT_OPTIONS,
+  type ResultOptions,
+  WATCH_OPTIONS,
+  type WatchOptions,
+} from '../tracking/tracked-job.js';
 import { type BatchEntry, parseMembers } from './batch-options.js';
 import { addMembers, unknownBatch } from './batch-producer.js';
 import { PUSH_LIMIT } from './batch-progress.js';
@@ -31,6 +36,8 @@ export interface FailedMember {
   /** The member's name in its flow, or null in a batch. */
   readonly node: string | null;
   readonly queue: string;
+  /** The job's metadata, which can say what the member was for, such as a row's number. */
+  readonly metadata: Readonly<Record<string, string>>;
   readonly attempts: number;
   readonly error: { readonly name: string; readonly message: string };
   readonly failedAt: Date;
@@ -102,6 +109,22 @@ export class Batch {
     const batch = batchIn(await this.#records.poll.until(this.id, hasEnded, wait));
     if (batch === null) throw unknownBatch('wait()');
     return batchStatusOf(this.id, batch);
+  }
+
+  /**
+   * Yields the status now and after each change. It ends after a status that is not `running`, or
+   * when the signal aborts.
+   *
+   * @throws UnknownBatchException
+   */
+  async *watch(options: WatchOptions = {}): AsyncGenerator<BatchStatus, void, undefined> {
+    const { signal } = parseArgument('watch()', WATCH_OPTIONS, options);
+    for await (const view of this.#records.poll.changes(this.id, signal)) {
+      const batch = batchIn(view);
+      if (batch === null) throw unknownBatch('watch()');
+      yield batchStatusOf(this.id, batch);
+      if (batch.state !== 'running') return;
+    }
   }
 
   /**
@@ -189,6 +212,7 @@ export class Batch {
             name: body.class,
             node,
             queue,
+            metadata: body.metadata,
             attempts,
             error,
             failedAt: new Date(failedAt),
@@ -230,7 +254,10 @@ export class BatchList {
     this.#records = records;
   }
 
-  /** Returns a page, newest first. `cursor` is null on the last page, and an earlier page may be short. */
+  /**
+   * Returns a page, newest first. `cursor` is null on the last page, and an earlier page may be short. A batch stays among
+   * the running ones until a worker has noticed its deadline, although its status is already `failed`.
+   */
   async list(
     options: BatchListOptions = {},
   ): Promise<{ readonly batches: readonly BatchStatus[]; readonly cursor: string | null }> {

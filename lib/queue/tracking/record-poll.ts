@@ -111,6 +111,25 @@ export class RecordPoll {
     });
   }
 
+  /** Yields a record now and whenever its value has changed, until the signal aborts. A claim's renewal changes no value. */
+  async *changes(id: string, signal: AbortSignal | undefined): AsyncGenerator<StateView, void, undefined> {
+    let seen: string | undefined | null = null;
+    for (;;) {
+      let view: StateView;
+      try {
+        view = await this.until(id, ({ record }) => record?.value !== seen, {
+          signal,
+          readsNow: seen === null,
+        });
+      } catch (error) {
+        if (signal?.aborted === true) return;
+        throw error;
+      }
+      seen = view.record?.value;
+      yield view;
+    }
+  }
+
   close(reason: Error): void {
     this.#closedWith = reason;
     for (const watcher of [...this.#watched.values()].flatMap(({ watchers }) => watchers))

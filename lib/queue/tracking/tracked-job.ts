@@ -28,7 +28,7 @@ export interface ResultOptions extends WatchOptions {
 }
 
 const SIGNAL = v.optional(must('an AbortSignal', v.instance(AbortSignal)));
-const WATCH_OPTIONS = strictOptions({ signal: SIGNAL } satisfies EntriesOf<WatchOptions>);
+export const WATCH_OPTIONS = strictOptions({ signal: SIGNAL } satisfies EntriesOf<WatchOptions>);
 export const RESULT_OPTIONS = strictOptions({
   signal: SIGNAL,
   timeoutSeconds: v.optional(TIMEOUT_SECONDS, 300),
@@ -88,20 +88,7 @@ export class TrackedJob<Result = unknown> {
    */
   async *watch(options: WatchOptions = {}): AsyncGenerator<JobStatus<Result>, void, undefined> {
     const { signal } = parseArgument('watch()', WATCH_OPTIONS, options);
-    // The renewal of a claim changes a record's version, but not its value.
-    let seen: string | undefined | null = null;
-    for (;;) {
-      let view: StateView;
-      try {
-        view = await this.#records.poll.until(this.id, ({ record }) => record?.value !== seen, {
-          signal,
-          readsNow: seen === null,
-        });
-      } catch (error) {
-        if (signal?.aborted === true) return;
-        throw error;
-      }
-      seen = view.record?.value;
+    for await (const view of this.#records.poll.changes(this.id, signal)) {
       const status = this.#statusIn(view);
       yield status;
       if (isFinished(status.state)) return;

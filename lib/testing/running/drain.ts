@@ -82,6 +82,8 @@ export async function drain(app: ApplicationUnderTest, options: DrainOptions = {
       outcomes.push(next);
       if (outcomes.length > maxJobs) throw endless(outcomes, maxJobs);
     }
+    const pushed = await Promise.all(connections.map(({ batches }) => batches.handleAllDue()));
+    if (pushed.flat().length > 0) continue;
     if (!(await advanceToNext(connections, Boolean(delayed)))) return outcomes;
   }
 }

@@ -222,6 +222,37 @@ describe('a member', () => {
   });
 });
 
+describe('a batch', () => {
+  it('shows its progress to watch(), and the metadata of a failed member', async () => {
+    const { queue, fixture } = await open();
+    fixture.handler = (_, { label }) => label === 'b' && Promise.reject(new Error('No.'));
+    const batch = await queue.batch([job(), { job: job('b'), metadata: { row: '2' } }]);
+    const pending: number[] = [];
+    for await (const status of batch.watch()) {
+      pending.push(status.pending);
+      if (status.pending > 0) await fixture.worker().processNext(1);
+    }
+    expect(pending).toEqual([2, 1, 0]);
+    expect((await batch.failed()).members).toMatchObject([{ metadata: { row: '2' } }]);
+  });
+
+  it('is sealed if a member added a duplicate before batch() had returned', async () => {
+    let isFirst = true;
+    const { queue, fixture } = await open({
+      async intercept(name, call) {
+        const result = await call();
+        if (name !== 'store' || !isFirst) return result;
+        isFirst = false;
+        await fixture.worker().processNext(1);
+        return result;
+      },
+    });
+    fixture.handler = (delivery) => queue.batch(delivery).add([{ job: job(), uniqueKey: 'k' }]);
+    const batch = await queue.batch([{ job: job(), uniqueKey: 'k' }]);
+    expect(await batch.status()).toMatchObject({ state: 'succeeded', total: 1 });
+  });
+});
+
 describe('an outage', () => {
   it('of the state store delays the ack of a member, which does not run again', async () => {
     let isDown = false;
