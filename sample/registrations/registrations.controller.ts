@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { BadRequestException, Body, Controller, Post } from '@nestjs/common';
 import { MikroORM } from '@mikro-orm/core';
 import { Queue } from '@kinetis/nestjs-queue';
+import { CountRegistrations } from '../statistics/count-registrations.job.js';
 import { Registration } from './registration.entity.js';
 import { SendWelcomeEmail } from './send-welcome-email.job.js';
 
@@ -21,6 +22,11 @@ export class RegistrationsController {
     await em.persistAndFlush(registration);
     const token = randomBytes(16).toString('hex');
     const job = await this.queue.push(new SendWelcomeEmail(email, name, token, registration.registeredAt));
+    // A wave of registrations causes one recount, 10 seconds after the last of them.
+    const debounce = { key: 'recount', seconds: 10, maxWaitSeconds: 30 };
+    await this.queue.push(new CountRegistrations(new Date(registration.registeredAt.getTime() + 1)), {
+      debounce,
+    });
     return { registration: registration.id, job };
   }
 }

@@ -1,7 +1,15 @@
 import 'reflect-metadata';
 import { once } from 'node:events';
 import { Module } from '@nestjs/common';
-import { Handle, Job, JobDelivery, KinetisQueueModule, provideJobs, runWorker } from '@kinetis/nestjs-queue';
+import {
+  type BackendFactory,
+  Handle,
+  Job,
+  JobDelivery,
+  KinetisQueueModule,
+  provideJobs,
+  runWorker,
+} from '@kinetis/nestjs-queue';
 import { sql, type SqlConnectionOptions } from '@kinetis/nestjs-queue/sql';
 import { fixtureVariable } from './fixture-environment.js';
 
@@ -25,10 +33,23 @@ class Tracked {
 const connection = JSON.parse(fixtureVariable('DATABASE_CONNECTION')) as SqlConnectionOptions;
 const leaseSeconds = Number(fixtureVariable('LEASE_SECONDS'));
 
+/** With SHARED_LIMITS, it stands for a backend without groups, whose limits are kept in the state store. */
+const open: BackendFactory = async (context) => {
+  const backend = await sql({ connection, leaseSeconds, stateStore: true })(context);
+  const limits = process.env['SHARED_LIMITS'];
+  if (limits === undefined) return backend;
+  const capabilities = { ...backend.capabilities, groups: false };
+  const featureOptions = { stateStore: true, limits: JSON.parse(limits) as {} };
+  return Object.defineProperties(backend, {
+    capabilities: { value: capabilities },
+    featureOptions: { value: featureOptions },
+  });
+};
+
 @Module({
   imports: [
     KinetisQueueModule.forRoot({
-      connections: { default: sql({ connection, leaseSeconds, stateStore: true }) },
+      connections: { default: open },
     }),
   ],
   providers: provideJobs(Tracked),
