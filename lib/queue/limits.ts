@@ -50,11 +50,11 @@ export class ConnectionLimits {
 
   /** Pauses a group, or the whole queue if `group` is null. `call` begins an error message. */
   async pauseFor(call: string, queue: string, group: string | null, seconds: number): Promise<void> {
-    const { settings, description } = this.#connection;
+    const { backend, settings, description } = this.#connection;
     parseArgument(`${call}: seconds`, POSITIVE_SECONDS, seconds);
     const limiter = this.#limiter;
-    if (limiter !== undefined && (group !== null || limitsOf(settings.limits, queue) !== undefined))
-      return limiter.pauseFor(queue, group, seconds);
+    const isNoticed = group === null ? limitsOf(settings.limits, queue) !== undefined : hasGroups(backend);
+    if (limiter !== undefined && isNoticed) return limiter.pauseFor(queue, group, seconds);
     throw new InvalidQueueArgumentException(
       group === null
         ? `${call}: the queue "${queue}" is not in the limits of ${description}, so its workers would not notice the ` +

@@ -55,7 +55,7 @@ export class QueuePermits implements FetchLimit {
   #held = 0;
   /** The held permits whose jobs have not arrived yet. */
   #fetching = 0;
-  /** The last poll found fewer jobs than it had permits for. */
+  /** No job has arrived since the last permits were granted. */
   #isIdle = false;
   #startsAt = 0;
   #fetchesAt = 0;
@@ -89,10 +89,7 @@ export class QueuePermits implements FetchLimit {
 
   release(count: number, reason: 'unused' | 'finished'): void {
     this.#held -= count;
-    if (reason === 'unused') {
-      this.#fetching = Math.max(0, this.#fetching - count);
-      this.#isIdle = true;
-    }
+    if (reason === 'unused') this.#fetching = Math.max(0, this.#fetching - count);
     if (this.#grantsAt < Infinity) this.#requestIn(RELEASE_MS);
   }
 
@@ -161,11 +158,12 @@ export class QueuePermits implements FetchLimit {
       this.#grantsAt = limits.concurrency === undefined ? now : now + RECOVERY_MS;
     this.#held += permits;
     this.#fetching += permits;
+    this.#isIdle ||= permits > 0;
     for (const end of [...this.#waiting].slice(0, starts)) end();
 
     // At a high rate, a worker lets a part of the burst build up, so that one request starts several jobs.
     const spacingMs = limits.rate === undefined ? 0 : intervalMs(limits.rate);
-    const batchMs = Math.min(50, (((limits.rate?.burst ?? 1) - 1) * spacingMs) / 2);
+    const batchMs = Math.min(50, (((limits.rate?.burst ?? 1) - 1) * spacingMs) / 4);
     const isShort = starts < request.starts;
     if (waitMs > 0) this.#startsAt = now + Math.max(waitMs, batchMs);
     else this.#startsAt = isShort ? now + BLOCKED_POLL_MS : 0;
