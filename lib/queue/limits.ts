@@ -1,4 +1,5 @@
 import {
+  type FeatureSettings,
   hasGroups,
   InvalidQueueArgumentException,
   type Limiter,
@@ -6,19 +7,26 @@ import {
   type LimitStatus,
   parseArgument,
   POSITIVE_SECONDS,
+  type QueueBackend,
   QueueConfigurationException,
 } from '../contract/index.js';
-import type { QueueConnection } from './queue-connection.js';
+
+interface Connection {
+  readonly backend: QueueBackend;
+  readonly settings: FeatureSettings;
+  readonly description: string;
+  readonly hasStateStore: boolean;
+}
 
 const UNLIMITED: LimitStatus = { limits: null, heldBy: null, groups: 0, largestGroups: [] };
 
 /** The limits of one connection. A backend with groups applies them itself, and `fallback` serves the other backends. */
 export class ConnectionLimits {
-  readonly #connection: QueueConnection;
+  readonly #connection: Connection;
   readonly #fallback: Limiter | undefined;
 
   /** Throws if the backend cannot apply the connection's limits. */
-  constructor(connection: QueueConnection, fallback?: Limiter) {
+  constructor(connection: Connection, fallback?: Limiter) {
     this.#connection = connection;
     this.#fallback = fallback;
     const { backend, settings, description } = connection;
@@ -42,11 +50,11 @@ export class ConnectionLimits {
 
   /** Pauses a group, or the whole queue if `group` is null. `call` begins an error message. */
   async pauseFor(call: string, queue: string, group: string | null, seconds: number): Promise<void> {
-    const { settings, description } = this.#connection;
+    const { backend, settings, description } = this.#connection;
     parseArgument(`${call}: seconds`, POSITIVE_SECONDS, seconds);
     const limiter = this.#limiter;
-    if (limiter !== undefined && (group !== null || limitsOf(settings.limits, queue) !== undefined))
-      return limiter.pauseFor(queue, group, seconds);
+    const isNoticed = group === null ? limitsOf(settings.limits, queue) !== undefined : hasGroups(backend);
+    if (limiter !== undefined && isNoticed) return limiter.pauseFor(queue, group, seconds);
     throw new InvalidQueueArgumentException(
       group === null
         ? `${call}: the queue "${queue}" is not in the limits of ${description}, so its workers would not notice the ` +
