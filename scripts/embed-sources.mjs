@@ -46,11 +46,26 @@ const clocks = {
   mysql: "(timestampdiff(microsecond, '1970-01-01', utc_timestamp(3)) div 1000)",
 };
 
+/** The SQL for `kinetis_seq_is_given()`, which takes the values of `seqList()`. */
+const seqConditions = {
+  sqlite: 'seq in (select value from json_each(:given))',
+  postgresql: 'seq = any (:seqs::bigint[])',
+  mysql: 'seq in (:seqs)',
+};
+
+/** Matches a comment that begins with `if`, some dialects or `grouped`, and a colon. Its text is used only for those. */
+const CONDITIONAL = /\/\*if ([a-z ]+): ([\s\S]*?)\*\//g;
+
 /** Replaces named parameters (`:queue`) with the dialect's placeholders, and returns the names in binding order. */
-function compile(dialect, statement) {
+function compile(dialect, statement, variant) {
   const names = [];
   const sql = statement
+    .replace(CONDITIONAL, (_, when, text) => (when === variant || when.includes(dialect) ? text : ''))
     .replaceAll('kinetis_now()', () => clocks[dialect])
+    .replaceAll('kinetis_seq_is_given()', () => seqConditions[dialect])
+    // These are GROUP_READY and GROUP_TIMED of lib/backends/sql/groups/group-row.ts.
+    .replaceAll('kinetis_group_ready()', String(2e15))
+    .replaceAll('kinetis_group_timed()', String(4e15))
     .replace(/(?<![:\w]):([a-zA-Z]\w*)/g, (_, name) => {
       if (dialect !== 'postgresql') return names.push(name) && '?';
       if (!names.includes(name)) names.push(name);
@@ -98,15 +113,18 @@ function compileStatements(parent, dialect) {
     if (found.length !== 1) {
       throw new Error(`${dialect}/${file} must contain one statement, but has ${found.length}.`);
     }
-    statements[camelCase(basename(file, '.sql'))] = compile(dialect, found[0]);
+    const name = camelCase(basename(file, '.sql'));
+    statements[name] = compile(dialect, found[0]);
+    if (found[0].includes('/*if grouped:'))
+      statements[`${name}Grouped`] = compile(dialect, found[0], 'grouped');
   }
   return statements;
 }
 
-function embedStateStatements() {
-  const entries = Object.keys(clocks).map((dialect) => [dialect, compileStatements('state', dialect)]);
-  const source = `export const STATE_STATEMENTS = ${JSON.stringify(Object.fromEntries(entries), null, 2)} as const;\n`;
-  writeModule('statements.generated.ts', source, 'lib/backends/sql/state/', join(target, 'state'));
+function embedFeatureStatements(folder, name) {
+  const entries = Object.keys(clocks).map((dialect) => [dialect, compileStatements(folder, dialect)]);
+  const source = `export const ${name} = ${JSON.stringify(Object.fromEntries(entries), null, 2)} as const;\n`;
+  writeModule('statements.generated.ts', source, `lib/backends/sql/${folder}/`, join(target, folder));
 }
 
 function embedStatements(dialect) {
@@ -187,6 +205,7 @@ function embedLua() {
 }
 
 embedMigrations();
-embedStateStatements();
+embedFeatureStatements('state', 'STATE_STATEMENTS');
+embedFeatureStatements('groups', 'GROUP_STATEMENTS');
 embedLua();
 for (const dialect of Object.keys(clocks)) embedStatements(dialect);

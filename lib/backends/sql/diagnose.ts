@@ -2,7 +2,7 @@ import { clockFinding, type Finding } from '../../contract/index.js';
 import { DURABILITY, ok } from './dialects/findings.js';
 import { all, first, run } from './dialects/statement.js';
 import { schemaState } from './migrate.js';
-import { STATE_SCHEMA_VERSION } from './migrations.js';
+import { GROUPS_SCHEMA_VERSION } from './migrations.js';
 import { StatementFailed, translateError } from './server-errors.js';
 import type { SqlClient } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
@@ -22,6 +22,17 @@ const PERMISSIONS = [
   { role: 'operate', action: 'delete', table: 'paused_queues', statement: 'mayDeletePaused' },
 ] as const;
 
+/** What limits and groups need in addition. A producer needs only the first. */
+const GROUP_PERMISSIONS = [
+  { action: 'insert', table: 'group_arrivals', statement: 'mayAnnounce' },
+  { action: 'select', table: 'group_arrivals', statement: 'mayReadArrivals' },
+  { action: 'delete', table: 'group_arrivals', statement: 'mayDeleteArrivals' },
+  { action: 'select', table: 'groups', statement: 'mayRead' },
+  { action: 'insert', table: 'groups', statement: 'mayInsert' },
+  { action: 'update', table: 'groups', statement: 'mayUpdate' },
+  { action: 'delete', table: 'groups', statement: 'mayDelete' },
+] as const;
+
 const GRANT =
   "grant the permissions that docs/sql.md lists for the user's role, unless the user is meant to be limited";
 
@@ -30,6 +41,7 @@ export async function diagnoseSql(
   client: SqlClient,
   settings: SqlSettings,
   needed: number,
+  hasStateStore: boolean,
 ): Promise<readonly Finding[]> {
   try {
     const { present } = await schemaState(client, settings, needed);
@@ -40,7 +52,10 @@ export async function diagnoseSql(
     return [
       ok('schema', message),
       await checkGrants(client, settings.tables.prefix),
-      ...(needed < STATE_SCHEMA_VERSION ? [] : [await checkStateGrants(client, settings.tables.prefix)]),
+      ...(hasStateStore ? [await checkStateGrants(client, settings.tables.prefix)] : []),
+      ...(present < GROUPS_SCHEMA_VERSION
+        ? []
+        : await checkGroupGrants(client, settings.tables.prefix, needed)),
       ...(await checkServer(client)),
     ];
   } catch (error) {
@@ -62,15 +77,32 @@ async function checkGrants(client: SqlClient, prefix: string): Promise<Finding> 
   const allowed =
     roles.size === 0 ? 'the user cannot use the queue' : `the user may ${[...roles].join(', ')}`;
   if (missing.size === 0) return ok('grants', allowed);
-  const list = [...missing]
-    .map(([table, actions]) => `${actions.join(', ')} on ${prefix}${table}`)
-    .join('; ');
   return {
     topic: 'grants',
     level: roles.size === 0 ? 'problem' : 'warning',
-    message: `${allowed}; missing permissions: ${list}`,
+    message: `${allowed}; missing permissions: ${listOf(missing, prefix)}`,
     mend: GRANT,
   };
+}
+
+function listOf(missing: ReadonlyMap<string, readonly string[]>, prefix: string): string {
+  return [...missing].map(([table, actions]) => `${actions.join(', ')} on ${prefix}${table}`).join('; ');
+}
+
+/** Groups need no option, so an application without limits may use them or not. It is told only what it lacks. */
+async function checkGroupGrants(client: SqlClient, prefix: string, needed: number): Promise<Finding[]> {
+  const missing = new Map<string, string[]>();
+  for (const { action, table, statement } of GROUP_PERMISSIONS) {
+    const probe = client.session<unknown>((session, { groupSql }) =>
+      (action === 'select' ? all : run)(session, groupSql[statement]),
+    );
+    if (!(await isAllowed(probe))) missing.set(table, [...(missing.get(table) ?? []), action]);
+  }
+  const hasLimits = needed >= GROUPS_SCHEMA_VERSION;
+  if (missing.size === 0) return hasLimits ? [ok('grants', 'the user may use limits and groups')] : [];
+  const message = `missing permissions for limits and groups: ${listOf(missing, prefix)}`;
+  if (!hasLimits) return [ok('grants', `${message}; jobs without a group do not need them`)];
+  return [{ topic: 'grants', level: 'warning', message, mend: GRANT }];
 }
 
 async function checkStateGrants(client: SqlClient, prefix: string): Promise<Finding> {

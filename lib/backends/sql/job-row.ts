@@ -1,4 +1,5 @@
 import {
+  type ExtendSettlement,
   type FailureCause,
   type JobState,
   leaseSecondsOf,
@@ -11,6 +12,7 @@ import {
   type StoredJob,
 } from '../../contract/index.js';
 import type { SqlRow } from './executor/sql-executor.js';
+import { decodeGroup, encodeGroup, GROUP_READY, timedMs } from './groups/group-row.js';
 
 /** Identifies a delivery by its row and the random token that the reservation wrote there. */
 export class SqlReceipt {
@@ -18,6 +20,7 @@ export class SqlReceipt {
     readonly seq: number,
     readonly token: string,
     readonly queue: string,
+    readonly isGrouped = false,
   ) {}
 
   /** Two receipts have the same key only if they belong to the same delivery. */
@@ -54,8 +57,7 @@ export function columnsOf(job: NewJob, body = encodeStoredBody(job.body)): NewJo
   return {
     id,
     queue,
-    state: delayMs > 0 ? 1 : 0,
-    delayMs,
+    ...placeOf(delayMs, job.group),
     rank,
     v,
     serial,
@@ -67,6 +69,17 @@ export function columnsOf(job: NewJob, body = encodeStoredBody(job.body)): NewJo
     uniqueKey,
     body,
   };
+}
+
+function placeOf(delayMs: number, group: string | undefined): JobColumns {
+  const state = delayMs > 0 ? 1 : 0;
+  if (group === undefined) return { state, delayMs, groupName: null, groupState: null };
+  const groupName = encodeGroup(group);
+  return { state: 2, delayMs: state === 0 ? GROUP_READY : timedMs(delayMs), groupName, groupState: state };
+}
+
+export function hasGroup({ group }: NewJob): boolean {
+  return group !== undefined;
 }
 
 /** Returns the queues of the jobs that have no delay. */
@@ -83,16 +96,21 @@ export function queuesOf(rows: readonly SqlRow[]): string[] {
 }
 
 /** Returns the named values for a job that returns to its queue. A column that does not change is null. */
-export function returnOf({ changes, delaySeconds }: ReturnSettlement): JobColumns {
+export function returnOf({ changes, delaySeconds, receipt }: ReturnSettlement): JobColumns {
   const delayMs = delayMsOf(delaySeconds);
+  const place = { state: delayMs > 0 ? 1 : 0, delayMs };
   return {
-    state: delayMs > 0 ? 1 : 0,
-    delayMs,
+    ...(asSqlReceipt(receipt).isGrouped ? { state: 2, delayMs: timedMs(delayMs) } : place),
     attempts: changes.attempts ?? null,
     deferrals: changes.deferrals ?? null,
     graceRounds: changes.graceRounds ?? null,
     rank: changes.rank ?? null,
   };
+}
+
+/** Returns the milliseconds that an extension adds to the clock. */
+export function extensionMsOf({ seconds, receipt }: ExtendSettlement): number {
+  return asSqlReceipt(receipt).isGrouped ? timedMs(delayMsOf(seconds)) : delayMsOf(seconds);
 }
 
 /** Some drivers return a 64-bit integer column as a string. */
@@ -115,11 +133,12 @@ function rawHeaderOf(row: SqlRow, rank: unknown = row['priority']): RawHeader {
   };
 }
 
-const STATES: readonly JobState[] = ['ready', 'delayed', 'reserved'];
+/** The index of each state is its number in the table. */
+export const JOB_STATES: readonly JobState[] = ['ready', 'delayed', 'reserved'];
 
 /** The browse statements compute `state` from the current time. */
 export function storedJobOf(row: SqlRow): StoredJob {
-  const state = STATES[Number(row['state'])] ?? 'reserved';
+  const state = JOB_STATES[Number(row['state'])] ?? 'reserved';
   return {
     id: String(row['id']),
     queue: String(row['queue']),
@@ -150,9 +169,11 @@ export function storedFailedJobOf(row: SqlRow): StoredFailedJob {
 /** Validates nothing: the worker decides what to do with a malformed job. */
 export function reservedItemOf(row: SqlRow, token: string, defaultLeaseSeconds: number): ReservedItem {
   const queue = String(row['queue']);
+  const isGrouped = (row['group_name'] ?? null) !== null;
   return {
     queue,
-    receipt: new SqlReceipt(Number(row['seq']), token, queue),
+    ...(isGrouped && { group: decodeGroup(row['group_name']) }),
+    receipt: new SqlReceipt(Number(row['seq']), token, queue, isGrouped),
     header: rawHeaderOf(row),
     body: decodeStoredBody(row['body']),
     leaseSeconds: leaseSecondsOf(row['lease_seconds'], defaultLeaseSeconds),

@@ -3,8 +3,10 @@ import {
   SchemaOutdatedException,
   type SchemaState,
 } from '../../contract/index.js';
+import { all } from './dialects/statement.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
 import {
+  GROUPS_SCHEMA_VERSION,
   JOBS_SCHEMA_VERSION,
   pendingStatements,
   SCHEMA_VERSION,
@@ -43,8 +45,8 @@ const MIGRATION_SETTINGS = {
  * Creates the queue's tables or brings them up to date, and returns their version. It is safe to call at every start, and
  * from several processes at once. `database` is `{ url }`, `{ pool }`, a MikroORM, or the `connection` option of `sql()`.
  *
- * Only the state store needs version 2. If the tables have version 1 and the user may not create tables, it emits a warning
- * and returns 1.
+ * Only the state store needs version 2, and only limits and groups need version 3. If the tables exist and the user may not
+ * change them, it emits a warning and returns their version.
  *
  * Rejects with a `QueueServerException` if the database cannot be reached or stays locked, and with a
  * `QueueConfigurationException` if the schema does not exist.
@@ -81,21 +83,27 @@ export async function migrateTables(
   let present = 0;
   try {
     const { tables } = await client.database();
-    const { wasDropped } = await findTables(client);
+    const found = await findTables(client);
     return await client.session((session, dialect) =>
       dialect.exclusively(session, async () => {
-        present = wasDropped ? JOBS_SCHEMA_VERSION : await dialect.presentVersion(session);
-        for (const sql of pendingStatements(dialect.name, tables, present)) await session.run(sql);
+        present = found.wasDropped ? found.present : await dialect.presentVersion(session);
+        for (const sql of pendingStatements(dialect.name, tables, present)) {
+          await session.run(sql).catch(unlessColumnExists);
+        }
         return Math.max(present, SCHEMA_VERSION);
       }),
     );
   } catch (error) {
     const kind = error instanceof StatementFailed ? error.kind : null;
     // An application may migrate at every start as a limited user. A migration that it does not need must not stop it.
-    if (present >= needed && kind === 'forbidden') {
+    if (present >= needed && (kind === 'forbidden' || kind === 'locked')) {
+      const reason =
+        kind === 'locked'
+          ? 'another transaction keeps them locked'
+          : 'this database user may not create tables';
       context.warn(
-        `The queue's tables stay at version ${present}, because this database user may not create tables. Only the state ` +
-          `store needs version ${SCHEMA_VERSION}. To get it, run \`npx kinetis-queue migrate\` as the owner of the tables.`,
+        `The queue's tables stay at version ${present}, because ${reason}. Only the state store, limits and groups need ` +
+          `version ${SCHEMA_VERSION}. To get it, run \`npx kinetis-queue migrate\` as the owner of the tables.`,
       );
       return present;
     }
@@ -113,15 +121,34 @@ export async function migrateTables(
   }
 }
 
-/** An ORM's schema diff may have dropped the table of the state store. Its migration is then pending again. */
+/** SQLite and MySQL cannot add a column only if it is missing. The error ends neither the session nor its transaction. */
+function unlessColumnExists(error: unknown): void {
+  if (
+    !(error instanceof Error && /duplicate column name/i.test(error.message)) &&
+    Object(error).errno !== 1060
+  )
+    throw error;
+}
+
+/** An ORM's schema diff may have dropped the tables of a later version. Its migration is then pending again. */
 async function findTables(client: SqlClient): Promise<{ present: number; wasDropped: boolean }> {
   const present = await client.session((session, dialect) => dialect.presentVersion(session));
-  try {
-    if (present >= STATE_SCHEMA_VERSION) await probeStateTable(client, 'select');
-  } catch (error) {
-    const kind = error instanceof StatementFailed ? error.kind : null;
-    if (kind === 'schema') return { present: JOBS_SCHEMA_VERSION, wasDropped: true };
-    if (kind !== 'forbidden') throw error;
+  const probes = [
+    [STATE_SCHEMA_VERSION, () => probeStateTable(client, 'select')],
+    [GROUPS_SCHEMA_VERSION, () => client.session((session, { groupSql }) => all(session, groupSql.mayRead))],
+    [
+      GROUPS_SCHEMA_VERSION,
+      () => client.session((session, { groupSql }) => all(session, groupSql.mayReadArrivals)),
+    ],
+  ] as const;
+  for (const [version, probe] of probes) {
+    try {
+      if (present >= version) await probe();
+    } catch (error) {
+      const kind = error instanceof StatementFailed ? error.kind : null;
+      if (kind === 'schema') return { present: version - 1, wasDropped: true };
+      if (kind !== 'forbidden') throw error;
+    }
   }
   return { present, wasDropped: false };
 }

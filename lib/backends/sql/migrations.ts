@@ -13,9 +13,15 @@ export interface SqlMigration {
   readonly statements: readonly string[];
 }
 
-/** The version of the tables that jobs need, and the version that the state store needs. */
+/** The versions of the tables that jobs need, that the state store needs, and that limits and groups need. */
 export const JOBS_SCHEMA_VERSION = 1;
 export const STATE_SCHEMA_VERSION = 2;
+export const GROUPS_SCHEMA_VERSION = 3;
+
+const REASONS: Readonly<Record<number, string>> = {
+  [STATE_SCHEMA_VERSION]: ' for the state store',
+  [GROUPS_SCHEMA_VERSION]: ' for limits and groups',
+};
 
 /** The version of the newest migration. */
 export const SCHEMA_VERSION = Math.max(...MIGRATIONS.sqlite.map(({ version }) => version));
@@ -23,7 +29,7 @@ export const SCHEMA_VERSION = Math.max(...MIGRATIONS.sqlite.map(({ version }) =>
 /** Throws if the tables are older than needed. Newer ones are fine. */
 export function assertSchema(version: number, needed: number, connection: string): void {
   if (version >= needed) return;
-  const reason = needed === STATE_SCHEMA_VERSION ? ' for the state store' : '';
+  const reason = REASONS[needed] ?? '';
   throw new SchemaOutdatedException(
     `The queue's tables have version ${version}, but version ${needed} is needed${reason}. ${migrateHintFor(connection)}`,
   );
@@ -57,6 +63,7 @@ export function pendingStatements(dialect: SqlDialectName, tables: TableNames, p
 
 interface MigrationLike {
   addSql(sql: string): void;
+  execute?(sql: string): Promise<unknown>;
 }
 
 /** The class `Migration` of @mikro-orm/migrations 6 or 7. */
@@ -87,9 +94,16 @@ export function kinetisQueueMigrations<Base extends MigrationBase>(
 ): QueueMigration<Base>[] {
   const suffix = tablePrefix === DEFAULT_TABLE_PREFIX ? '' : `_${tablePrefix}`;
   const Migration = base as MigrationBase as new (...values: unknown[]) => MigrationLike;
-  return kinetisQueueSql(dialect, tablePrefix).map(({ name, statements }) => {
+  return kinetisQueueSql(dialect, tablePrefix).map(({ version, name, statements }) => {
     class KinetisQueueMigration extends Migration {
-      up(): void {
+      async up(): Promise<void> {
+        // `alter table` cannot be repeated on SQLite and MySQL, and `kinetis-queue migrate` may have run it.
+        if (statements.some((statement) => statement.startsWith('alter table'))) {
+          const rows = await this.execute?.(
+            `select version from ${tablePrefix}schema where version = ${version}`,
+          );
+          if (Array.isArray(rows) && rows.length > 0) return;
+        }
         for (const statement of statements) this.addSql(`${statement};`);
       }
     }

@@ -95,6 +95,15 @@ export function translateError(error: unknown, action: string): unknown {
   }
 }
 
+/** Returns the result of a request, or throws its error as `translateError()` does. */
+export async function translated<T>(action: string, request: Promise<T>): Promise<T> {
+  try {
+    return await request;
+  } catch (error) {
+    throw translateError(error, action);
+  }
+}
+
 /** For a settlement that found every connection in use. It was not applied, and may be tried again. */
 export function noFreeConnection(error: AcquireFailed, action: string): ServerRefused {
   return new ServerRefused(noConnection(error, action), { cause: error });

@@ -8,6 +8,7 @@ import { failedSettlement } from '../../contract/failed-outcomes.js';
 import { type Batch, requestsOf, resolveAll } from '../../internal/batcher.js';
 import type { FencedSettlement, AckAndReserve, ReserveRequest, SqlDialect } from './dialects/sql-dialect.js';
 import { type SqlRow, type SqlSession, waitedInVain } from './executor/sql-executor.js';
+import { returnsToGroup, settleWithGroups } from './groups/grouped-jobs.js';
 import { asSqlReceipt } from './job-row.js';
 import { Blocked, noFreeConnection, translateError } from './server-errors.js';
 import { SqlBatcher } from './sql-batcher.js';
@@ -23,9 +24,12 @@ export class SettleBatches {
   /** The unfinished settlements that may add a job to a queue, except those that wait for a lock. A reserve waits for them. */
   readonly #requeuing = new Set<FencedSettlement>();
   readonly #waitingReserves: (() => void)[] = [];
+  readonly #limitsConcurrency: (queue: string) => boolean;
 
-  constructor(client: SqlClient, acquireTimeoutMs: number) {
+  /** In a queue that limits its concurrency, a plain ack also lets a job start. */
+  constructor(client: SqlClient, acquireTimeoutMs: number, limitsConcurrency: (queue: string) => boolean) {
     this.#client = client;
+    this.#limitsConcurrency = limitsConcurrency;
     this.#batcher = new SqlBatcher({
       maxCount: MAX_BATCH,
       acquireTimeoutMs,
@@ -66,6 +70,11 @@ export class SettleBatches {
     }
   }
 
+  /** Resolves when the settlements that may let a job start have been applied. */
+  async applied(): Promise<void> {
+    while (this.#requeuing.size > 0) await new Promise<void>((wake) => this.#waitingReserves.push(wake));
+  }
+
   close(): void {
     this.#batcher.close();
   }
@@ -73,7 +82,8 @@ export class SettleBatches {
   #add(entry: FencedSettlement): Promise<SettleOutcome> {
     const { operation } = entry.settlement;
     const outcome = this.#batcher.add(entry).then(outcomeOf, (error) => notSettled(error, `${operation}()`));
-    if (isPlainAck(entry) || operation === 'extend') return outcome;
+    if (operation === 'extend') return outcome;
+    if (isPlainAck(entry) && !this.#limitsConcurrency(entry.receipt.queue)) return outcome;
     this.#requeuing.add(entry);
     return outcome.finally(() => this.#stopWaitingFor(entry));
   }
@@ -106,8 +116,19 @@ export class SettleBatches {
   }
 }
 
+function settle(
+  session: SqlSession,
+  dialect: SqlDialect,
+  entries: readonly FencedSettlement[],
+): Promise<readonly boolean[]> {
+  if (!entries.some(returnsToGroup)) return settleWithFollowUps(session, dialect, entries);
+  return session.atomically(() =>
+    settleWithGroups(session, dialect, entries, (given) => settleWithFollowUps(session, dialect, given)),
+  );
+}
+
 /** Settles, and stores the follow-ups of each applied ack in the same transaction. */
-async function settle(
+async function settleWithFollowUps(
   session: SqlSession,
   dialect: SqlDialect,
   entries: readonly FencedSettlement[],

@@ -12,6 +12,8 @@ import {
   type FailedJobsPage,
   type FailedJobsQuery,
   type Finding,
+  type GroupingBackend,
+  type LimitStatus,
   type ListingBackend,
   type MigratingBackend,
   type NewJob,
@@ -37,9 +39,11 @@ import {
 import { deleteInBatches } from '../../internal/batcher.js';
 import { randomText } from '../../internal/random.js';
 import { diagnoseSql } from './diagnose.js';
-import type { AckAndReserve } from './dialects/sql-dialect.js';
+import type { AckAndReserve, ReserveRequest } from './dialects/sql-dialect.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FAILED_BATCH_SIZE, FailedJobsPruner } from './failed-jobs-pruner.js';
+import { changeJob, findJob, listJobs } from './groups/grouped-jobs.js';
+import { SqlGroups } from './groups/sql-groups.js';
 import {
   asSqlReceipt,
   isStorableId,
@@ -49,9 +53,14 @@ import {
   storedJobOf,
 } from './job-row.js';
 import { migrateTables, schemaState } from './migrate.js';
-import { assertSchema, JOBS_SCHEMA_VERSION, STATE_SCHEMA_VERSION } from './migrations.js';
+import {
+  assertSchema,
+  GROUPS_SCHEMA_VERSION,
+  JOBS_SCHEMA_VERSION,
+  STATE_SCHEMA_VERSION,
+} from './migrations.js';
 import { Notifications } from './notifications.js';
-import { translateError } from './server-errors.js';
+import { translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
 import type { SqlClient, Work } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
@@ -85,6 +94,7 @@ export const SQL_CAPABILITIES: Capabilities = {
   atomicPushMany: true,
   pushDelivery: false,
   stateStore: true,
+  groups: true,
 };
 
 /** How often an idle worker polls, in case it missed a notification. */
@@ -103,6 +113,7 @@ export class SqlBackend
   implements
     ClearingBackend,
     CompletingBackend,
+    GroupingBackend,
     ListingBackend,
     PausingBackend,
     FailedJobsBackend,
@@ -120,6 +131,7 @@ export class SqlBackend
   readonly #notifications: Notifications;
   readonly #stores: StoreBatches;
   readonly #settlements: SettleBatches;
+  readonly #groups: SqlGroups;
   readonly #pruner: FailedJobsPruner | null;
   #stateStore: SqlStateStore | undefined;
 
@@ -133,7 +145,8 @@ export class SqlBackend
     this.#context = context;
     this.#notifications = new Notifications(client, settings.notify, warn);
     this.#stores = new StoreBatches(client, this.#notifications, settings);
-    this.#settlements = new SettleBatches(client, settings.acquireTimeoutMs);
+    this.#groups = new SqlGroups(client, settings, context.connection);
+    this.#settlements = new SettleBatches(client, settings.acquireTimeoutMs, this.#groups.limitsConcurrency);
     this.#pruner = failedJobs === null ? null : new FailedJobsPruner(client, failedJobs, warn);
   }
 
@@ -142,9 +155,9 @@ export class SqlBackend
     return this.#ackAndReserve !== null;
   }
 
-  /** A reserve on MySQL is a transaction of several round trips, whatever its size, so it is not worth splitting. */
+  /** A reserve on MySQL, or with limits or groups, is a transaction of several round trips, and not worth splitting. */
   get deliveriesPerRequest(): number {
-    return this.#client.opened?.dialect.name === 'mysql' ? Infinity : 1;
+    return this.#client.opened?.dialect.name === 'mysql' || this.#groups.isInUse ? Infinity : 1;
   }
 
   async connect(): Promise<void> {
@@ -153,11 +166,13 @@ export class SqlBackend
       advice: await dialect.checkSettings?.(session),
     }));
     assertSchema(found.version, this.#neededVersion, this.#context.connection);
+    await translated('connect()', this.#groups.connect(found.version));
     if (found.advice) this.#context.warn(`sql(): ${found.advice.message}. To fix it, ${found.advice.mend}.`);
   }
 
   async store(jobs: readonly NewJob[], options: StoreOptions = {}): Promise<readonly StoreOutcome[]> {
     for (const { header } of jobs) this.#client.noteLease(header.leaseSeconds);
+    if (this.#groups.mustCheckTables(jobs)) await this.#groups.checkTables();
     if (options.transaction !== undefined) {
       return storeInTransaction(this.#client, this.#settings, jobs, options.transaction, () =>
         this.#wake(jobs),
@@ -172,10 +187,13 @@ export class SqlBackend
     if (queues.length === 0 || limit < 1) return [];
     this.#notifications.local.beforePoll(queues);
     const request = { queues, limit, token: randomText(16, 'hex'), leaseSeconds: this.leaseSeconds };
-    const alone = (): Promise<readonly SqlRow[]> =>
-      this.#run('reserve()', (session, dialect) => dialect.reserve(session, request));
-    const next = queues.length === 1 ? this.#ackAndReserve : null;
-    const rows = await (next === null ? alone() : this.#settlements.reserve(next, request, alone));
+    const plain = (part: ReserveRequest): Promise<readonly SqlRow[]> => {
+      const alone = (): Promise<readonly SqlRow[]> =>
+        this.#run('reserve()', (session, dialect) => dialect.reserve(session, part));
+      const next = queues.length === 1 ? this.#ackAndReserve : null;
+      return next === null ? alone() : this.#settlements.reserve(next, part, alone);
+    };
+    const rows = await this.#groups.reserve(request, plain, () => this.#settlements.applied());
     const items = rows.map((row) => reservedItemOf(row, request.token, this.leaseSeconds));
     for (const item of items) this.#client.noteLease(item.leaseSeconds);
     return items;
@@ -184,7 +202,8 @@ export class SqlBackend
   async waitForWork(queues: readonly string[], options: WaitOptions): Promise<readonly ReservedItem[]> {
     this.#notifications.listen();
     const pollMs = this.#client.opened?.listen === null ? POLL_WITHOUT_NOTIFICATIONS_MS : POLL_MS;
-    await this.#notifications.local.wait(queues, Math.min(options.timeoutMs, pollMs), options.signal);
+    const timeoutMs = Math.min(options.timeoutMs, pollMs, this.#groups.wakeInMs(queues));
+    await this.#notifications.local.wait(queues, timeoutMs, options.signal);
     return [];
   }
 
@@ -193,12 +212,16 @@ export class SqlBackend
     const failedIn: string[] = [];
     for (const [index, settlement] of settlements.entries()) {
       if (outcomes[index]?.status !== 'applied') continue;
+      const { queue: settledIn } = asSqlReceipt(settlement.receipt);
+      if (settlement.operation !== 'extend' && this.#groups.limitsConcurrency(settledIn)) {
+        this.#notifications.notify(settledIn);
+      }
       if (settlement.operation === 'ack') {
         for (const queue of readyQueuesOf(settlement.followUps)) this.#notifications.notify(queue);
       } else if (settlement.operation === 'fail') {
-        failedIn.push(asSqlReceipt(settlement.receipt).queue);
+        failedIn.push(settledIn);
       } else if ('delaySeconds' in settlement && settlement.delaySeconds === 0) {
-        this.#notifications.notify(asSqlReceipt(settlement.receipt).queue);
+        this.#notifications.notify(settledIn);
       }
     }
     if (failedIn.length > 0) await this.#pruner?.prune(failedIn);
@@ -225,10 +248,19 @@ export class SqlBackend
     };
   }
 
-  clear(queue: string): Promise<number> {
-    return deleteInBatches(CLEAR_BATCH_SIZE, (limit) =>
+  async clear(queue: string): Promise<number> {
+    const plain = await deleteInBatches(CLEAR_BATCH_SIZE, (limit) =>
       this.#run('clear()', (session, dialect) => dialect.clear(session, queue, limit)),
     );
+    return plain + (await translated('clear()', this.#groups.clear(queue, CLEAR_BATCH_SIZE)));
+  }
+
+  pauseFor(queue: string, group: string | null, seconds: number): Promise<void> {
+    return translated('pauseFor()', this.#groups.pauseFor(queue, group, seconds));
+  }
+
+  limitStatus(queue: string, largest: number): Promise<LimitStatus> {
+    return translated('limitStatus()', this.#groups.status(queue, largest));
   }
 
   queues(): Promise<readonly string[]> {
@@ -299,28 +331,22 @@ export class SqlBackend
 
   async listJobs({ queue, state, limit, cursor }: BrowseQuery): Promise<BrowsePage> {
     const position = { queue, state, seq: placeOfCursor(cursor, 0), limit: limit + 1 };
-    const rows = await this.#run('browse()', (session, { browse }) => browse.list(session, position));
+    const rows = await this.#run('browse()', (session, dialect) => listJobs(session, dialect, position));
     return pageOf(rows, limit, storedJobOf, (row) => row['seq']);
   }
 
   async findJob(queue: string, id: string): Promise<StoredJob | null> {
     if (!isStorableId(id)) return null;
-    const row = await this.#run('browse()', (session, { browse }) => browse.find(session, queue, id));
+    const row = await this.#run('browse()', (session, dialect) => findJob(session, dialect, queue, id));
     return row === null ? null : storedJobOf(row);
   }
 
-  async removeJob(queue: string, id: string): Promise<boolean> {
-    if (!isStorableId(id)) return false;
-    return this.#run('remove()', (session, { browse }) => browse.remove(session, queue, id));
+  removeJob(queue: string, id: string): Promise<boolean> {
+    return this.#changeJob('remove', queue, id);
   }
 
-  async promoteJob(queue: string, id: string): Promise<boolean> {
-    if (!isStorableId(id)) return false;
-    const promoted = await this.#run('promote()', (session, { browse }) =>
-      browse.promote(session, queue, id),
-    );
-    if (promoted) this.#notifications.notify(queue);
-    return promoted;
+  promoteJob(queue: string, id: string): Promise<boolean> {
+    return this.#changeJob('promote', queue, id);
   }
 
   stateStore(): StateStore {
@@ -336,7 +362,7 @@ export class SqlBackend
   }
 
   diagnose(): Promise<readonly Finding[]> {
-    return diagnoseSql(this.#client, this.#settings, this.#neededVersion);
+    return diagnoseSql(this.#client, this.#settings, this.#neededVersion, this.#stateStore !== undefined);
   }
 
   async close(): Promise<void> {
@@ -351,6 +377,7 @@ export class SqlBackend
 
   /** The store is requested at boot by each connection that uses it, which need not be this one. */
   get #neededVersion(): number {
+    if (Object.keys(this.#settings.limits).length > 0) return GROUPS_SCHEMA_VERSION;
     return this.#stateStore === undefined ? JOBS_SCHEMA_VERSION : STATE_SCHEMA_VERSION;
   }
 
@@ -358,16 +385,22 @@ export class SqlBackend
     return this.#client.opened?.dialect.ackAndReserve ?? null;
   }
 
+  /** A removal can let a job start too, if the removed job held an ordered group. */
+  async #changeJob(change: 'remove' | 'promote', queue: string, id: string): Promise<boolean> {
+    if (!isStorableId(id)) return false;
+    const isChanged = await this.#run(`${change}()`, (session, dialect) =>
+      changeJob(session, dialect, change, { queue, id }),
+    );
+    if (isChanged && (change === 'promote' || this.#groups.isInUse)) this.#notifications.notify(queue);
+    return isChanged;
+  }
+
   /** Wakes the workers of this process. The transaction that stored the jobs has notified the others. */
   #wake(jobs: readonly NewJob[]): void {
     for (const queue of readyQueuesOf(jobs)) this.#notifications.local.notify(queue);
   }
 
-  async #run<T>(action: string, work: Work<T>): Promise<T> {
-    try {
-      return await this.#client.session(work);
-    } catch (error) {
-      throw translateError(error, action);
-    }
+  #run<T>(action: string, work: Work<T>): Promise<T> {
+    return translated(action, this.#client.session(work));
   }
 }

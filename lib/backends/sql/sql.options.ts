@@ -199,6 +199,7 @@ export function sqlSettings(options: SqlOptions, owner = 'sql()') {
     failedJobs,
     poolSize,
     notify,
+    limits: parsed.limits,
     acquireTimeoutMs: Math.min(parsed.acquireTimeoutMs, longestWaitMs(leaseSeconds)),
     commandTimeoutMs: Math.min(parsed.commandTimeoutMs, LONGEST_TIMER_MS),
     prepareStatements: parsed.prepareStatements ?? !isBehindPgbouncer,

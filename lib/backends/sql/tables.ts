@@ -9,7 +9,15 @@ export interface TableNames {
 }
 
 /** The names of the tables after their prefix. */
-export const TABLES = ['jobs', 'failed_jobs', 'paused_queues', 'schema', 'state_records'];
+export const TABLES = [
+  'jobs',
+  'failed_jobs',
+  'paused_queues',
+  'schema',
+  'state_records',
+  'groups',
+  'group_arrivals',
+];
 
 /** Matches the names in the SQL sources. An index name continues after its table's name, and takes no schema. */
 const NAMES = new RegExp(`\\b${DEFAULT_TABLE_PREFIX}(?:(${TABLES.join('|')})\\b)?`, 'g');

@@ -1,6 +1,6 @@
 import { type NewJob, UnserializableJobException } from '../../../contract/index.js';
 import type { SqlSession } from '../executor/sql-executor.js';
-import { columnsOf, type NewJobColumns } from '../job-row.js';
+import { columnsOf, hasGroup, type NewJobColumns } from '../job-row.js';
 import { classifyMysql } from './driver-errors.js';
 import { escapedBytesOf, type MysqlServer, type Packing } from './mysql-server.js';
 import { type CallersTransaction, uniqueKeyOf } from './sql-dialect.js';
@@ -15,7 +15,7 @@ const WITHOUT_WAITING = '/*M! set statement innodb_lock_wait_timeout = 0 for */ 
 const TEXTS: Packing<string> = { textOf: (text) => text, fixedBytes: 4 };
 
 const ROWS: Packing<NewJobColumns> = {
-  textOf: ({ body }) => body,
+  textOf: ({ body, groupName }) => body + (groupName ?? ''),
   fixedBytes: 800,
   oversized({ body }, limitBytes, roomBytes) {
     throw new UnserializableJobException(
@@ -59,7 +59,7 @@ export class MysqlInserter {
   ): Promise<ReadonlySet<unknown>> {
     const keyedIds = new Set<unknown>();
     if (jobs.length === 0) return keyedIds;
-    const { sql, names } = this.#server.sql.insert;
+    const { sql, names } = this.#server.sql[jobs.some(hasGroup) ? 'insertGrouped' : 'insert'];
     const start = sql.indexOf('(', sql.indexOf('\nvalues'));
     const [head, row] = [(mayWait ? '' : WITHOUT_WAITING) + sql.slice(0, start), sql.slice(start)];
     const rows = jobs.map((job) => columnsOf(job));

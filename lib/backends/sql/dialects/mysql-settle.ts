@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import type { FailSettlement } from '../../../contract/index.js';
 import type { SqlSession } from '../executor/sql-executor.js';
-import { delayMsOf, printable, returnOf } from '../job-row.js';
+import { extensionMsOf, printable, returnOf } from '../job-row.js';
 import type { MysqlServer, Packing } from './mysql-server.js';
 import { type FencedSettlement, groupsOf } from './sql-dialect.js';
 import { all, run, type Statement } from './statement.js';
@@ -45,7 +45,7 @@ export async function settleOnMysql(
     const returned = returns.map(({ settlement, receipt: { seq } }) => ({ seq, ...returnOf(settlement) }));
     const extended = extensions.map(({ settlement, receipt: { seq } }) => ({
       seq,
-      ms: delayMsOf(settlement.seconds),
+      ms: extensionMsOf(settlement),
     }));
     await runWithList(sql.fail, failed, shortened);
     await runWithList(sql.removeAll, sortedSeqs([...removals, ...failures]));

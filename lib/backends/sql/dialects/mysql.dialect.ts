@@ -1,5 +1,6 @@
 import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import { GROUP_STATEMENTS } from '../groups/statements.generated.js';
 import { queuesOf, seqsOf } from '../job-row.js';
 import { MYSQL_STATEMENTS } from '../mysql-statements.generated.js';
 import { quotedSchema, type TableNames, TABLES } from '../tables.js';
@@ -39,12 +40,17 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   readonly #keepsFailed: boolean;
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
-    super(statementsOn(MYSQL_STATEMENTS, quotedSchema(tables, '`')));
+    const quoted = quotedSchema(tables, '`');
+    super(statementsOn(MYSQL_STATEMENTS, quoted), statementsOn(GROUP_STATEMENTS.mysql, quoted));
     this.#tables = tables;
     this.#keepsFailed = retention !== null;
   }
 
-  insert(session: SqlSession, jobs: readonly NewJob[], options?: InsertOptions): Promise<readonly boolean[]> {
+  protected insertRows(
+    session: SqlSession,
+    jobs: readonly NewJob[],
+    options?: InsertOptions,
+  ): Promise<readonly boolean[]> {
     return this.#inserter.insert(session, jobs, options?.caller);
   }
 
@@ -56,8 +62,12 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
     const open: string[] = [];
     for (const queue of request.queues) {
       const probe = await first(session, this.sql.probe, { queue });
+      if (isTrue(probe?.['grouped'])) {
+        request.onGrouped?.(queue);
+        break;
+      }
       const isDue = isTrue(probe?.['due']);
-      if (isDue) await this.#promote(session, queue);
+      if (isDue) await this.promote(session, queue);
       if (!isTrue(probe?.['paused']) && (isDue || isTrue(probe?.['ready']))) open.push(queue);
     }
     if (open.length === 0) return [];
@@ -80,7 +90,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
       return { removed, rows };
     });
 
-  #promote(session: SqlSession, queue: string): Promise<void> {
+  promote(session: SqlSession, queue: string): Promise<void> {
     return session.atomically(async () => {
       const seqs: number[] = [];
       for (const state of [1, 2]) {

@@ -1,7 +1,16 @@
 import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import { areUniform } from '../../../contract/store.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { columnsOf, delayMsOf, encodeStoredBody, printable, queuesOf, returnOf } from '../job-row.js';
+import { GROUP_STATEMENTS } from '../groups/statements.generated.js';
+import {
+  columnsOf,
+  encodeStoredBody,
+  extensionMsOf,
+  hasGroup,
+  printable,
+  queuesOf,
+  returnOf,
+} from '../job-row.js';
 import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
 import { quotedSchema, type TableNames } from '../tables.js';
 import { classifyPostgresql } from './driver-errors.js';
@@ -37,13 +46,14 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   readonly #full = new FullQueues();
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
-    super(statementsOn(POSTGRESQL_STATEMENTS, quotedSchema(tables, '"')));
+    const quoted = quotedSchema(tables, '"');
+    super(statementsOn(POSTGRESQL_STATEMENTS, quoted), statementsOn(GROUP_STATEMENTS.postgresql, quoted));
     this.notificationChannel = `${tables.prefix}work`;
     this.#qualifiedPrefix = tables.schema === null ? tables.prefix : `"${tables.schema}".${tables.prefix}`;
     this.#keepsFailed = retention !== null;
   }
 
-  async insert(
+  protected async insertRows(
     session: SqlSession,
     jobs: readonly NewJob[],
     options: InsertOptions = {},
@@ -52,19 +62,27 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     const encoding = { asciiOnly: this.asciiOnly, without: SEPARATOR };
     const body = ['', ...jobs.map((job) => encodeStoredBody(job.body, encoding))].join(SEPARATOR);
     const shared = { body, notify: [...notify], channel: this.notificationChannel, lockWaitMs };
-    if (areUniform(jobs)) {
+    const isGrouped = jobs.some(hasGroup);
+    if (!isGrouped && areUniform(jobs)) {
       const id = jobs.map((job) => job.id);
       await all(session, this.sql.insertUniform, { ...columnsOf(jobs[0], body), ...shared, id });
       return jobs.map(() => true);
     }
     const lists = listsOf(jobs.map((job) => columnsOf(job, '')));
-    const rows = await all(session, this.sql.insert, { ...lists, ...shared });
+    const rows = await all(session, isGrouped ? this.sql.insertGrouped : this.sql.insert, {
+      ...lists,
+      ...shared,
+    });
     const stored = new Set(rows.map((row) => row['id']));
     return jobs.map(({ id }) => stored.has(id));
   }
 
-  async reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
-    const queues = await this.#promoteAndProbe(session, request.queues);
+  promote(session: SqlSession, queue: string): Promise<unknown> {
+    return run(session, this.sql.promote, { queues: [queue], limit: PROMOTION_BATCH_SIZE });
+  }
+
+  async reserve(session: SqlSession, { onGrouped, ...request }: ReserveRequest): Promise<readonly SqlRow[]> {
+    const queues = await this.#promoteAndProbe(session, request.queues, onGrouped);
     if (queues.length === 0) return [];
     let rows = await all(session, this.sql.reserve, { ...request, queues });
     // Locked rows are skipped, and other workers may have locked all of the first jobs.
@@ -73,9 +91,14 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     return inOrder(rows, request.queues);
   }
 
-  override readonly ackAndReserve: AckAndReserve = async (session, request, acks, committing) => {
+  override readonly ackAndReserve: AckAndReserve = async (
+    session,
+    { onGrouped, ...request },
+    acks,
+    committing,
+  ) => {
     const { queues } = request;
-    const [queue] = this.#full.has(queues) ? queues : await this.#promoteAndProbe(session, queues);
+    const [queue] = this.#full.has(queues) ? queues : await this.#promoteAndProbe(session, queues, onGrouped);
     committing();
     if (queue === undefined) return { rows: [], removed: await this.settle(session, acks) };
     const { seq, token: tokens } = receiptsOf(acks);
@@ -87,8 +110,19 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   };
 
   /** Makes due jobs ready, and returns the queues that have jobs to reserve. */
-  async #promoteAndProbe(session: SqlSession, queues: readonly string[]): Promise<readonly string[]> {
+  async #promoteAndProbe(
+    session: SqlSession,
+    queues: readonly string[],
+    onGrouped: ReserveRequest['onGrouped'],
+  ): Promise<readonly string[]> {
     const found = await all(session, this.sql.probe, { queues });
+    const grouped = queues.find((queue) =>
+      found.some((row) => row['queue'] === queue && isTrue(row['grouped'])),
+    );
+    if (grouped !== undefined) {
+      onGrouped?.(grouped);
+      queues = queues.slice(0, queues.indexOf(grouped));
+    }
     const due = queuesOf(found.filter((row) => isTrue(row['due'])));
     if (due.length > 0) await run(session, this.sql.promote, { queues: due, limit: PROMOTION_BATCH_SIZE });
     const open = new Set(
@@ -113,11 +147,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
         [this.sql.remove, removals, {}],
         [this.sql.fail, failures, listsOf(failureRows)],
         [this.sql.return, returns, listsOf(returns.map(({ settlement }) => returnOf(settlement)))],
-        [
-          this.sql.extend,
-          extensions,
-          { ms: extensions.map(({ settlement }) => delayMsOf(settlement.seconds)) },
-        ],
+        [this.sql.extend, extensions, { ms: extensions.map(({ settlement }) => extensionMsOf(settlement)) }],
       ] as const
     ).filter(([, group]) => group.length > 0);
     const applied = new Set<string>();
@@ -143,6 +173,8 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T> {
     return session.atomically(async () => {
       await all(session, this.sql.lockMigration);
+      // `alter table` waits behind a long transaction, and every push and reserve would wait behind it.
+      await session.run(`set local lock_timeout = '1s'`);
       // New tables go next to the existing ones, which may not be in the first schema of the search path.
       const schema = await this.schemaOfTables(session);
       if (schema !== null) await session.run(`set local search_path = ${schema}`);

@@ -8,13 +8,20 @@ import type {
   Settlement,
 } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { queuesOf, seqsOf, type SqlReceipt } from '../job-row.js';
+import { encodeGroup } from '../groups/group-row.js';
+import type { GROUP_STATEMENTS } from '../groups/statements.generated.js';
+import { hasGroup, queuesOf, seqsOf, type SqlReceipt } from '../job-row.js';
 import type { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import type { SqlFailure } from './driver-errors.js';
 import { all, first, isTrue, type NamedStatements, run, seqList } from './statement.js';
 
 /** The statements that every dialect has. */
 type CommonName = Exclude<keyof typeof SQLITE_STATEMENTS, `prune${string}`>;
+
+export type GroupStatements = NamedStatements<keyof typeof GROUP_STATEMENTS.sqlite>;
+
+/** The most groups that one statement announces. */
+const ANNOUNCE_BATCH_SIZE = 500;
 
 export interface ReserveRequest {
   /** Polled in this order. */
@@ -23,6 +30,8 @@ export interface ReserveRequest {
   readonly token: string;
   /** The lease of a job that has none of its own. */
   readonly leaseSeconds: number;
+  /** Called with the first queue in which a grouped job waits. Nothing is reserved from it or from later queues. */
+  readonly onGrouped?: (queue: string) => void;
 }
 
 /** A settlement whose receipt is known to come from this backend. */
@@ -73,17 +82,47 @@ export abstract class SqlDialect<Name extends string = never> {
   /** Set if the database's encoding lacks most characters. Text that is not ASCII is then stored as base64. */
   asciiOnly = false;
 
-  constructor(readonly sql: NamedStatements<CommonName | Name>) {}
+  constructor(
+    readonly sql: NamedStatements<CommonName | Name>,
+    readonly groupSql: GroupStatements,
+  ) {}
 
   /**
    * Stores jobs in order, and returns false for each whose unique key is held. Fails as `locked` instead of waiting long
    * for a key. Throws `UnserializableJobException`, and stores nothing, if a job is too large for the server.
    */
-  abstract insert(
+  insert(session: SqlSession, jobs: readonly NewJob[], options?: InsertOptions): Promise<readonly boolean[]> {
+    if (!jobs.some(hasGroup)) return this.insertRows(session, jobs, options);
+    return session.atomically(async () => {
+      const stored = await this.insertRows(session, jobs, options);
+      await this.announce(
+        session,
+        jobs.filter((job, index) => stored[index] && job.delaySeconds === 0),
+      );
+      return stored;
+    });
+  }
+
+  /** Records that the groups of these jobs have changed. It only inserts rows, so it never waits and blocks no one. */
+  async announce(session: SqlSession, jobs: readonly Pick<NewJob, 'queue' | 'group'>[]): Promise<void> {
+    const pairs = jobs.flatMap(({ queue, group }) =>
+      group === undefined ? [] : JSON.stringify([queue, encodeGroup(group)]),
+    );
+    for (const left = [...new Set(pairs)]; left.length > 0;) {
+      await run(session, this.groupSql.announce, {
+        given: `[${left.splice(0, ANNOUNCE_BATCH_SIZE).join()}]`,
+      });
+    }
+  }
+
+  protected abstract insertRows(
     session: SqlSession,
     jobs: readonly NewJob[],
     options?: InsertOptions,
   ): Promise<readonly boolean[]>;
+
+  /** Makes a bounded number of due jobs ready that have no group. */
+  abstract promote(session: SqlSession, queue: string): Promise<unknown>;
 
   /**
    * Makes a bounded number of due jobs ready, and leases up to `limit` ready jobs, queue by queue. If an error occurs
@@ -133,7 +172,8 @@ export abstract class SqlDialect<Name extends string = never> {
   }
 
   async count(session: SqlSession, queue: string) {
-    const row = (await first(session, this.sql.count, { queue })) ?? {};
+    let row = (await first(session, this.sql.count, { queue })) ?? {};
+    if (Number(row['grouped_jobs']) > 0) row = (await first(session, this.groupSql.count, { queue })) ?? {};
     return {
       ready: Number(row['ready_jobs']),
       delayed: Number(row['delayed_jobs']),

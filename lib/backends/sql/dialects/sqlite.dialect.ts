@@ -1,6 +1,7 @@
 import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { columnsOf, delayMsOf, queuesOf, returnOf } from '../job-row.js';
+import { GROUP_STATEMENTS } from '../groups/statements.generated.js';
+import { columnsOf, extensionMsOf, hasGroup, queuesOf, returnOf } from '../job-row.js';
 import { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import type { TableNames } from '../tables.js';
 import { classifySqlite } from './driver-errors.js';
@@ -25,13 +26,17 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
   readonly #keepsFailed: boolean;
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
-    super(statementsOn(SQLITE_STATEMENTS, tables));
+    super(statementsOn(SQLITE_STATEMENTS, tables), statementsOn(GROUP_STATEMENTS.sqlite, tables));
     this.#prefix = tables.prefix;
     this.#keepsFailed = retention !== null;
   }
 
-  insert(session: SqlSession, jobs: readonly NewJob[], { caller }: InsertOptions = {}): Promise<boolean[]> {
-    const { insert } = this.sql;
+  protected insertRows(
+    session: SqlSession,
+    jobs: readonly NewJob[],
+    { caller }: InsertOptions = {},
+  ): Promise<boolean[]> {
+    const insert = jobs.some(hasGroup) ? this.sql.insertGrouped : this.sql.insert;
     return eachAtomically(session, jobs, async (job) => {
       if (caller === undefined) return (await run(session, insert, columnsOf(job))) === 1;
       // RETURNING is slower, but not every client of an application reports how many rows changed.
@@ -45,9 +50,12 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     const rows: SqlRow[] = [];
     for (const queue of request.queues) {
       try {
-        rows.push(
-          ...(await this.#reserveFrom(session, queue, { ...request, limit: request.limit - rows.length })),
-        );
+        const found = await this.#reserveFrom(session, queue, {
+          ...request,
+          limit: request.limit - rows.length,
+        });
+        if (found === null) break;
+        rows.push(...found);
       } catch (error) {
         // The jobs of earlier queues are already leased and must be returned. The next poll gets the error again.
         if (rows.length === 0) throw error;
@@ -58,14 +66,23 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     return rows;
   }
 
+  promote(session: SqlSession, queue: string): Promise<unknown> {
+    return run(session, this.sql.promote, { queue, limit: PROMOTION_BATCH_SIZE });
+  }
+
+  /** Returns null if a grouped job waits. */
   async #reserveFrom(
     session: SqlSession,
     queue: string,
-    request: ReserveRequest,
-  ): Promise<readonly SqlRow[]> {
+    { onGrouped, ...request }: ReserveRequest,
+  ): Promise<readonly SqlRow[] | null> {
     const { sql } = this;
     const probe = await first(session, sql.probe, { queue });
-    if (probe?.['due'] === 1) await run(session, sql.promote, { queue, limit: PROMOTION_BATCH_SIZE });
+    if (probe?.['grouped'] === 1) {
+      onGrouped?.(queue);
+      return null;
+    }
+    if (probe?.['due'] === 1) await this.promote(session, queue);
     else if (probe?.['ready'] !== 1) return [];
     if (probe['paused'] === 1) return [];
     return inOrder(await all(session, sql.reserve, { ...request, queue }), [queue]);
@@ -93,7 +110,7 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
       case 'defer':
         return run(session, sql.return, { ...returnOf(settlement), seq, token });
       case 'extend':
-        return run(session, sql.extend, { ms: delayMsOf(settlement.seconds), seq, token });
+        return run(session, sql.extend, { ms: extensionMsOf(settlement), seq, token });
     }
   }
 

@@ -1,4 +1,5 @@
--- Checks, without a lock, whether each queue has work. Result: queue, ready, due, paused.
+-- Checks, without a lock, whether each queue has work. Result: queue, ready, due, grouped, paused.
+-- grouped: a job of a group is ready or due. It needs no column of version 3.
 -- The orders make the planner use the indexes. With `exists` alone, it would expect an early match in a table scan.
 -- The redundant ranges are explained in reserve.sql.
 select
@@ -19,5 +20,14 @@ select
     order by due_at
     limit 1
   ) is not null as due,
+  (
+    select true from kinetis_queue_jobs jobs
+    where
+      jobs.queue = wanted.queue and jobs.state > 0 and jobs.state <> 1
+      and due_at between (select kinetis_group_ready()) and (select kinetis_group_timed() + kinetis_now())
+      and jobs.queue between wanted.queue and wanted.queue
+    order by due_at
+    limit 1
+  ) is not null as grouped,
   exists (select 1 from kinetis_queue_paused_queues paused where paused.queue = wanted.queue) as paused
 from unnest(:queues::text[]) as wanted (queue);

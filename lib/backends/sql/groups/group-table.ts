@@ -1,0 +1,167 @@
+import type { LimitSettings } from '../../../contract/index.js';
+import type { GroupStatements, SqlDialect } from '../dialects/sql-dialect.js';
+import { all, first, isTrue, run, seqList } from '../dialects/statement.js';
+import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import { seqsOf } from '../job-row.js';
+import { type GroupRow, groupRowOf, numberOrNull, textOrNull, WHOLE_QUEUE } from './group-row.js';
+
+/** The row of the whole queue. */
+export interface QueueRow extends GroupRow {
+  /** The highest turn that a group has been given. */
+  lastTurn: number;
+  /** The limits that were applied last, as JSON. */
+  limits: string | null;
+}
+
+export type Survey = Awaited<ReturnType<GroupTable['survey']>>;
+
+/** The statements for the groups of one queue, on one connection. Only the holder of `lock()` may write. */
+export class GroupTable {
+  readonly #session: SqlSession;
+  readonly #dialect: SqlDialect;
+  readonly #sql: GroupStatements;
+  readonly #queue: string;
+
+  constructor(session: SqlSession, dialect: SqlDialect, queue: string) {
+    this.#session = session;
+    this.#dialect = dialect;
+    this.#sql = dialect.groupSql;
+    this.#queue = queue;
+  }
+
+  /**
+   * Runs work in a transaction that holds the queue's lock. Its statements see everything that the last holder wrote.
+   * PostgreSQL takes the lock away from a process that sends nothing for `idleMs`.
+   */
+  lock<T>(idleMs: number, work: () => Promise<T>): Promise<T> {
+    return this.#session.atomically(async () => {
+      await run(this.#session, this.#sql.lock, { queue: this.#queue, idleMs: String(Math.ceil(idleMs)) });
+      return work();
+    });
+  }
+
+  /** `running` is counted only if `limits` has a concurrency. */
+  async survey(limits: Pick<LimitSettings, 'concurrency'> | undefined) {
+    const counts = limits?.concurrency === undefined ? 0 : 1;
+    const row = (await first(this.#session, this.#sql.survey, { queue: this.#queue, counts })) ?? {};
+    const own: QueueRow = {
+      ...groupRowOf(WHOLE_QUEUE, row),
+      lastTurn: Number(row['last_turn'] ?? 0),
+      limits: textOrNull(row['limits']),
+    };
+    return {
+      now: Number(row['now']),
+      own,
+      hasOwnRow: row['turn'] !== null,
+      running: Number(row['running'] ?? 0),
+      isPaused: isTrue(row['paused']),
+      hasPlainReady: isTrue(row['plain_ready']),
+      hasPlainDue: isTrue(row['plain_due']),
+      hasArrivals: isTrue(row['has_arrivals']),
+      hasGroups: isTrue(row['has_groups']),
+      nextJobAt: numberOrNull(row['next_job_at']) ?? Infinity,
+      nextGroupAt: numberOrNull(row['next_group_at']) ?? Infinity,
+    };
+  }
+
+  /** Returns the next groups in line that are below their concurrency. */
+  candidates(now: number, concurrency: number | undefined, limit: number): Promise<readonly SqlRow[]> {
+    const values = { queue: this.#queue, now, concurrency: Math.min(concurrency ?? 0, 2 ** 31 - 1), limit };
+    return all(this.#session, this.#sql.candidates, values);
+  }
+
+  /** Returns the first `limit` ready jobs of each group, in the order of delivery. */
+  async firstJobs(names: readonly string[], limit: number): Promise<readonly SqlRow[]> {
+    const groups = names.filter((name) => name !== WHOLE_QUEUE);
+    const rows = groups.length === 0 ? [] : [...(await this.#firstGroupedJobs(groups, limit))];
+    if (groups.length < names.length) {
+      rows.push(...(await all(this.#session, this.#sql.firstPlainJobs, { queue: this.#queue, limit })));
+    }
+    return rows.sort((a, b) => Number(b['rank']) - Number(a['rank']) || Number(a['seq']) - Number(b['seq']));
+  }
+
+  async #firstGroupedJobs(groups: readonly string[], limit: number): Promise<readonly SqlRow[]> {
+    const [session, queue, { firstJobs }] = [this.#session, this.#queue, this.#sql];
+    switch (this.#dialect.name) {
+      case 'postgresql':
+        return all(session, firstJobs, { queue, groups, limit });
+      case 'mysql':
+        // MariaDB has no lateral join.
+        return session.all(
+          groups.map(() => `(${firstJobs.sql})`).join(' union all '),
+          groups.flatMap((group) => [queue, group, limit]),
+        );
+      case 'sqlite': {
+        const rows: SqlRow[] = [];
+        for (const group of groups) rows.push(...(await all(session, firstJobs, { queue, group, limit })));
+        return rows;
+      }
+    }
+  }
+
+  /** Returns the leased rows. A job is left out if it has just been removed, or another transaction has locked it. */
+  async lease(seqs: readonly number[], token: string, leaseSeconds: number): Promise<readonly SqlRow[]> {
+    const [session, { lease, pick }] = [this.#session, this.#sql];
+    if (seqs.length === 0) return [];
+    if (this.#dialect.name !== 'mysql') return all(session, lease, { ...seqList(seqs), token, leaseSeconds });
+    const rows = await all(session, pick, seqList(seqs));
+    if (rows.length > 0) await run(session, lease, { ...seqList(seqsOf(rows)), token, leaseSeconds });
+    return rows;
+  }
+
+  promotePlainJobs(): Promise<unknown> {
+    return this.#dialect.promote(this.#session, this.#queue);
+  }
+
+  /** Makes grouped jobs ready whose delay or lease has expired, and returns the group of each. */
+  async promoteGroupedJobs(limit: number): Promise<string[]> {
+    const [session, { findDue, pickDue, makeReady }] = [this.#session, this.#sql];
+    const due = await all(session, findDue, { queue: this.#queue, limit });
+    const rows = due.length === 0 ? [] : await all(session, pickDue, seqList(seqsOf(due)));
+    if (rows.length > 0) await run(session, makeReady, seqList(seqsOf(rows)));
+    return namesOf(rows);
+  }
+
+  /** Deletes the oldest arrivals, and returns the group of each. */
+  async takeArrivals(limit: number): Promise<string[]> {
+    const rows = await all(this.#session, this.#sql.arrivals, { queue: this.#queue, limit });
+    if (rows.length > 0) await run(this.#session, this.#sql.removeArrivals, seqList(seqsOf(rows)));
+    return namesOf(rows);
+  }
+
+  /** Puts groups at the end of the line, unless they are in it already. */
+  async wake(turns: readonly (readonly [name: string, turn: number])[], now: number): Promise<void> {
+    if (turns.length === 0) return;
+    await run(this.#session, this.#sql.wake, { queue: this.#queue, now, given: JSON.stringify(turns) });
+  }
+
+  async wakeAll(now: number): Promise<void> {
+    await run(this.#session, this.#sql.wakeAll, { queue: this.#queue, now });
+  }
+
+  async find(name: string): Promise<GroupRow> {
+    const values = { queue: this.#queue, group: name };
+    return groupRowOf(name, await first(this.#session, this.#sql.findGroup, values));
+  }
+
+  async save(rows: readonly (GroupRow & Partial<QueueRow>)[]): Promise<void> {
+    if (rows.length === 0) return;
+    const lists = rows.map(({ name, dueAt, turn, fullAt, pausedUntil, heldBy, lastTurn = 0, limits }) => {
+      return [name, dueAt, turn, fullAt, pausedUntil, heldBy, lastTurn, limits ?? null];
+    });
+    await run(this.#session, this.#sql.save, { queue: this.#queue, given: JSON.stringify(lists) });
+  }
+
+  async drop(groups: readonly string[]): Promise<void> {
+    if (groups.length === 0) return;
+    await run(this.#session, this.#sql.drop, { queue: this.#queue, groups, given: JSON.stringify(groups) });
+  }
+
+  largest(limit: number): Promise<readonly SqlRow[]> {
+    return all(this.#session, this.#sql.largest, { queue: this.#queue, limit });
+  }
+}
+
+function namesOf(rows: readonly SqlRow[]): string[] {
+  return rows.map((row) => String(row['group_name']));
+}

@@ -1,0 +1,129 @@
+import type { JobState, NewJob, ReturnSettlement, Settlement } from '../../../contract/index.js';
+import type { FencedSettlement, SqlDialect } from '../dialects/sql-dialect.js';
+import { all, first, run, seqList } from '../dialects/statement.js';
+import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
+import { decodeStoredBody, JOB_STATES } from '../job-row.js';
+import { decodeGroup, GROUP_READY } from './group-row.js';
+
+// The operations on the jobs of a queue that may have grouped jobs. Each uses the columns of groups only after it has found
+// such a job, so that all of them work on tables of version 1.
+
+export async function hasGroupedJobs(
+  session: SqlSession,
+  dialect: SqlDialect,
+  queue: string,
+): Promise<boolean> {
+  return (await first(session, dialect.groupSql.hasJobs, { queue })) !== null;
+}
+
+/** Returns the jobs after `seq`. */
+export async function listJobs(
+  session: SqlSession,
+  dialect: SqlDialect,
+  page: { queue: string; state: JobState; seq: number; limit: number },
+): Promise<readonly SqlRow[]> {
+  if (!(await hasGroupedJobs(session, dialect, page.queue))) return dialect.browse.list(session, page);
+  return all(session, dialect.groupSql.browse, { ...page, state: JOB_STATES.indexOf(page.state) });
+}
+
+export async function findJob(
+  session: SqlSession,
+  dialect: SqlDialect,
+  queue: string,
+  id: string,
+): Promise<SqlRow | null> {
+  const row = await dialect.browse.find(session, queue, id);
+  const isGrouped = Number(row?.['state']) === 2 && Number(row?.['due_at']) >= GROUP_READY;
+  return isGrouped ? first(session, dialect.groupSql.findJob, { queue, id }) : row;
+}
+
+/** Removes or promotes a job. The group of a removed job is woken, because the job may have held it. */
+export async function changeJob(
+  session: SqlSession,
+  dialect: SqlDialect,
+  change: 'remove' | 'promote',
+  { queue, id }: { readonly queue: string; readonly id: string },
+): Promise<boolean> {
+  if (await dialect.browse[change](session, queue, id)) return true;
+  const row = await findJob(session, dialect, queue, id);
+  if (row?.['group_name'] === undefined) return false;
+  const job = { seq: Number(row['seq']), id };
+  if (change === 'promote') return (await run(session, dialect.groupSql.promoteJob, job)) > 0;
+  return session.atomically(async () => {
+    if ((await run(session, dialect.groupSql.removeJob, job)) === 0) return false;
+    await dialect.announce(session, [{ queue, group: decodeGroup(row['group_name']) }]);
+    return true;
+  });
+}
+
+/** Deletes up to `limit` grouped jobs that are delayed or ready, and returns their number. */
+export async function clearGroupedJobs(
+  session: SqlSession,
+  { groupSql }: SqlDialect,
+  queue: string,
+  limit: number,
+): Promise<number> {
+  // Delayed jobs go first, because a reserve may make them ready in between.
+  const delayed = await run(session, groupSql.clear, { queue, state: 1, limit });
+  if (delayed >= limit) return delayed;
+  return delayed + (await run(session, groupSql.clear, { queue, state: 0, limit: limit - delayed }));
+}
+
+/** Whether the dialect's own statements are not enough for a settlement. */
+export function returnsToGroup({ settlement, receipt }: FencedSettlement): boolean {
+  return isReturn(settlement) && (receipt.isGrouped || settlement.group !== undefined);
+}
+
+/**
+ * Call inside a transaction. A plain job that joins a group is acked and stored again, which puts it at the end of the
+ * group. `settle` applies settlements with their follow-ups.
+ */
+export async function settleWithGroups(
+  session: SqlSession,
+  { groupSql }: SqlDialect,
+  entries: readonly FencedSettlement[],
+  settle: (entries: readonly FencedSettlement[]) => Promise<readonly boolean[]>,
+): Promise<readonly boolean[]> {
+  const joining = new Set(entries.filter((entry) => returnsToGroup(entry) && !entry.receipt.isGrouped));
+  const rows = joining.size === 0 ? [] : await all(session, groupSql.readJobs, seqListOf([...joining]));
+  const bySeq = new Map(rows.map((row) => [Number(row['seq']), row]));
+  const applied = await settle(
+    entries.map((entry) => {
+      const { settlement, receipt } = entry;
+      const row = bySeq.get(receipt.seq);
+      if (row === undefined || !joining.has(entry) || !isReturn(settlement)) return entry;
+      return { receipt, settlement: { operation: 'ack', receipt, followUps: [regrouped(row, settlement)] } };
+    }),
+  );
+  const returned = entries.filter(
+    (entry, index) => applied[index] === true && entry.receipt.isGrouped && returnsToGroup(entry),
+  );
+  if (returned.length > 0) await run(session, groupSql.markDelayed, seqListOf(returned));
+  return applied;
+}
+
+function isReturn(settlement: Settlement): settlement is ReturnSettlement {
+  return settlement.operation === 'release' || settlement.operation === 'defer';
+}
+
+function seqListOf(entries: readonly FencedSettlement[]) {
+  return seqList(entries.map(({ receipt }) => receipt.seq));
+}
+
+/** A worker regroups only a job that it has decoded, so the columns are valid. */
+function regrouped(row: SqlRow, { changes, delaySeconds, group }: ReturnSettlement): NewJob {
+  const { lease_seconds: leaseSeconds, unique_key: uniqueKey } = row;
+  const header = {
+    v: Number(row['v']),
+    serial: Number(row['serial']) + 1,
+    attempts: changes.attempts ?? Number(row['attempts']),
+    deferrals: changes.deferrals ?? Number(row['deferrals']),
+    graceRounds: changes.graceRounds ?? Number(row['grace_rounds']),
+    leaseSeconds: leaseSeconds === null ? null : Number(leaseSeconds),
+    priority: Number(row['priority']),
+    rank: changes.rank ?? Number(row['priority']),
+    uniqueKey: uniqueKey === null ? null : String(uniqueKey),
+  };
+  const body = String(decodeStoredBody(row['body']));
+  return { id: String(row['id']), queue: String(row['queue']), header, body, delaySeconds, group };
+}

@@ -1,0 +1,9 @@
+-- Deletes a batch of grouped jobs. state: 0 (ready) or 1 (delayed). The order makes the planner use the index.
+delete from kinetis_queue_jobs
+where seq = any (array(
+  select seq from kinetis_queue_jobs
+  where group_state = :state and queue = :queue
+  order by group_name, rank desc, seq
+  limit (select :limit::bigint)
+  for update skip locked
+));

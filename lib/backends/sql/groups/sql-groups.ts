@@ -1,0 +1,299 @@
+import {
+  type GroupStatus,
+  type JobBody,
+  type LimitSettings,
+  limitsOf,
+  type LimitStatus,
+  type NewJob,
+  SchemaOutdatedException,
+} from '../../../contract/index.js';
+import { deleteInBatches } from '../../../internal/batcher.js';
+import type { ReserveRequest } from '../dialects/sql-dialect.js';
+import { all } from '../dialects/statement.js';
+import type { SqlRow } from '../executor/sql-executor.js';
+import { queuesOf } from '../job-row.js';
+import { assertSchema, GROUPS_SCHEMA_VERSION } from '../migrations.js';
+import { Blocked, StatementFailed, translateError } from '../server-errors.js';
+import type { SqlClient } from '../sql-client.js';
+import type { SqlSettings } from '../sql.options.js';
+import { bounded, decodeGroup, encodeGroup, groupRowOf, numberOrNull, roomOf } from './group-row.js';
+import { GroupTable } from './group-table.js';
+import { clearGroupedJobs, hasGroupedJobs } from './grouped-jobs.js';
+import { Round, type RoundResult } from './round.js';
+
+/** How long a reserve works off arrivals and due jobs before it leases from the groups that it knows. */
+const LONGEST_CATCH_UP_MS = 2_000;
+
+/** How long a frozen process can keep the lock of a queue on PostgreSQL. */
+const LONGEST_IDLE_MS = 5_000;
+
+const BLOCKED: RoundResult = { rows: [], isBehind: false, wakeInMs: 0, isPlain: false };
+
+const NO_GROUPS: LimitStatus = { limits: null, heldBy: null, groups: 0, largestGroups: [] };
+
+/** What this connection knows about a queue that has limits or groups. */
+class Watched {
+  /** The last reserve in line. They would only wait for each other's lock, and use up the pool meanwhile. */
+  last: Promise<unknown> = Promise.resolve();
+  /** True if the last reserve found nothing. The next one then checks for work before it takes the lock. */
+  isIdle = true;
+  /** When a waiting worker must reserve again, on the clock of `performance.now()`. */
+  wakeAt = Infinity;
+}
+
+/** Applies limits and lets groups take turns. A queue that has neither keeps its plain reserve (ADR 0042). */
+export class SqlGroups {
+  readonly #client: SqlClient;
+  readonly #limits: SqlSettings['limits'];
+  readonly #idleMs: number;
+  readonly #connection: string;
+  readonly #watched = new Map<string, Watched>();
+  #hasTables = false;
+
+  constructor(client: SqlClient, settings: SqlSettings, connection: string) {
+    this.#client = client;
+    this.#limits = settings.limits;
+    this.#idleMs = Math.min(settings.commandTimeoutMs, LONGEST_IDLE_MS);
+    this.#connection = connection;
+    for (const queue of Object.keys(settings.limits)) this.#watch(queue);
+  }
+
+  /** True if this connection has limits, or has met a group. */
+  get isInUse(): boolean {
+    return this.#watched.size > 0;
+  }
+
+  /** Whether a job may be waiting for one of this queue's reservations to end. */
+  readonly limitsConcurrency = (queue: string): boolean => {
+    const limits = limitsOf(this.#limits, queue);
+    return (limits?.concurrency ?? limits?.perGroup?.concurrency) !== undefined;
+  };
+
+  /** Finds the rows that earlier workers left, so that they are removed even if their queue gets no grouped job again. */
+  async connect(version: number): Promise<void> {
+    if (version < GROUPS_SCHEMA_VERSION) return;
+    try {
+      const rows = await this.#client.session((session, { groupSql }) =>
+        all(session, groupSql.queuesWithRows),
+      );
+      for (const queue of queuesOf(rows)) this.#watch(queue);
+    } catch (error) {
+      // An application without limits need not have the tables or the permissions.
+      if (this.isInUse || !lacksTables(error)) throw error;
+    }
+  }
+
+  /** Throws if the tables are too old. A producer need not be able to read their version, so any other error is ignored. */
+  async checkTables(): Promise<void> {
+    await this.#assertTables().catch((error: unknown) => {
+      if (error instanceof SchemaOutdatedException) throw error;
+    });
+  }
+
+  /** A grouped job late in a chain would otherwise meet the old tables only when the job before it is acked. */
+  mustCheckTables(jobs: readonly NewJob[]): boolean {
+    return !this.#hasTables && jobs.some(hasGroupedStep);
+  }
+
+  /**
+   * Reserves queue by queue. `plain` gets the runs of queues without limits or groups, and stops at one in which it finds a
+   * grouped job. `settled` resolves when this connection's earlier settlements have been applied.
+   */
+  async reserve(
+    request: Omit<ReserveRequest, 'onGrouped'>,
+    plain: (request: ReserveRequest) => Promise<readonly SqlRow[]>,
+    settled: () => Promise<void>,
+  ): Promise<readonly SqlRow[]> {
+    const rows: SqlRow[] = [];
+    const isWatched = (queue: string): boolean => this.#watched.has(queue);
+    let { queues } = request;
+    try {
+      while (queues[0] !== undefined && rows.length < request.limit) {
+        const next = { ...request, limit: request.limit - rows.length, onGrouped: this.#watch };
+        const plainQueues = until(queues, isWatched);
+        if (plainQueues.length > 0) {
+          rows.push(...(await plain({ ...next, queues: plainQueues })));
+          queues = queues.slice(until(plainQueues, isWatched).length);
+        } else {
+          rows.push(...(await this.#reserveInLine(queues[0], next, settled)));
+          queues = queues.slice(1);
+        }
+      }
+    } catch (error) {
+      // The jobs of earlier queues are already leased and must be returned. The next poll gets the error again.
+      if (rows.length === 0) throw translateError(error, 'reserve()');
+    }
+    return rows;
+  }
+
+  /** Returns the milliseconds until a rate, a pause or a delay lets a job of these queues start. */
+  wakeInMs(queues: readonly string[]): number {
+    const wakeAt = Math.min(...queues.map((queue) => this.#watched.get(queue)?.wakeAt ?? Infinity));
+    return Math.ceil(wakeAt - performance.now());
+  }
+
+  async pauseFor(queue: string, group: string | null, seconds: number): Promise<void> {
+    await this.#assertTables();
+    await this.#locked(queue, async (table) => {
+      const { now, own } = await table.survey(undefined);
+      const row = group === null ? own : await table.find(encodeGroup(group));
+      row.pausedUntil = Math.max(row.pausedUntil, bounded(now + seconds * 1_000));
+      if (group !== null) row.dueAt = Math.max(row.dueAt, row.pausedUntil);
+      await table.save([row]);
+    });
+    this.#watch(queue);
+  }
+
+  async status(queue: string, largest: number): Promise<LimitStatus> {
+    const configured = limitsOf(this.#limits, queue);
+    if (configured !== undefined) await this.#assertTables();
+    else if ((await this.#version()) < GROUPS_SCHEMA_VERSION) return NO_GROUPS;
+    try {
+      return await this.#client.session((session, dialect) =>
+        statusOf(new GroupTable(session, dialect, queue), configured, largest),
+      );
+    } catch (error) {
+      if (configured !== undefined || !lacksTables(error)) throw error;
+      if (await this.#client.session((session, dialect) => hasGroupedJobs(session, dialect, queue)))
+        throw error;
+      return NO_GROUPS;
+    }
+  }
+
+  /** Deletes the grouped jobs that wait, and returns their number. It removes the empty groups, as no worker may follow. */
+  async clear(queue: string, batchSize: number): Promise<number> {
+    if (!(await this.#client.session((session, dialect) => hasGroupedJobs(session, dialect, queue))))
+      return 0;
+    const cleared = await deleteInBatches(batchSize, (limit) =>
+      this.#client.session((session, dialect) => clearGroupedJobs(session, dialect, queue, limit)),
+    );
+    await this.#locked(queue, async (table) => table.wakeAll((await table.survey(undefined)).now));
+    const batch = async (table: GroupTable): Promise<boolean> => {
+      // This may be a tool that does not know the limits, so it must not replace the stored ones.
+      const limits = storedLimits((await table.survey(undefined)).own.limits);
+      return (await Round.begin(table, limits)).tidy();
+    };
+    while (await this.#locked(queue, batch));
+    return cleared;
+  }
+
+  readonly #watch = (queue: string): Watched => {
+    const watched = this.#watched.get(queue) ?? new Watched();
+    this.#watched.set(queue, watched);
+    return watched;
+  };
+
+  #reserveInLine(
+    queue: string,
+    request: ReserveRequest,
+    settled: () => Promise<void>,
+  ): Promise<readonly SqlRow[]> {
+    const watched = this.#watch(queue);
+    const reserve = async (): Promise<readonly SqlRow[]> => {
+      await settled();
+      watched.wakeAt = Infinity;
+      const lateAt = performance.now() + LONGEST_CATCH_UP_MS;
+      let result: RoundResult;
+      for (let isLate = false; ; isLate = performance.now() > lateAt) {
+        result = await this.#round(queue, request, watched.isIdle, isLate);
+        watched.isIdle = result.rows.length === 0 && !result.isBehind;
+        if (!result.isBehind || isLate) break;
+      }
+      watched.wakeAt = performance.now() + (result.isBehind ? 0 : result.wakeInMs);
+      if (result.isPlain) this.#watched.delete(queue);
+      return result.rows;
+    };
+    return (watched.last = watched.last.then(reserve, reserve));
+  }
+
+  async #round(
+    queue: string,
+    request: ReserveRequest,
+    isIdle: boolean,
+    isLate: boolean,
+  ): Promise<RoundResult> {
+    const limits = limitsOf(this.#limits, queue);
+    try {
+      return await this.#client.sessionUnlessBlocked(async (session, dialect) => {
+        const table = new GroupTable(session, dialect, queue);
+        const idle = isIdle ? await (await Round.begin(table, limits)).idleResult() : null;
+        return (
+          idle ??
+          table.lock(this.#idleMs, async () => (await Round.begin(table, limits)).reserve(request, isLate))
+        );
+      });
+    } catch (error) {
+      // Another worker has kept the lock for a second. This one goes on with its other queues.
+      if (error instanceof Blocked) return BLOCKED;
+      throw error;
+    }
+  }
+
+  #locked<T>(queue: string, work: (table: GroupTable) => Promise<T>): Promise<T> {
+    return this.#client.session((session, dialect) => {
+      const table = new GroupTable(session, dialect, queue);
+      return table.lock(this.#idleMs, () => work(table));
+    });
+  }
+
+  async #assertTables(): Promise<void> {
+    assertSchema(await this.#version(), GROUPS_SCHEMA_VERSION, this.#connection);
+  }
+
+  async #version(): Promise<number> {
+    if (this.#hasTables) return GROUPS_SCHEMA_VERSION;
+    const version = await this.#client.session((session, dialect) => dialect.schemaVersion(session));
+    this.#hasTables = version >= GROUPS_SCHEMA_VERSION;
+    return version;
+  }
+}
+
+async function statusOf(
+  table: GroupTable,
+  configured: LimitSettings | undefined,
+  largest: number,
+): Promise<LimitStatus> {
+  const { now, own, running } = await table.survey({ concurrency: 1 });
+  const limits = configured ?? storedLimits(own.limits);
+  const rows = await table.largest(Math.max(largest, 1));
+  const groupOf = (row: SqlRow): GroupStatus => {
+    const { heldBy } = roomOf(groupRowOf('', row), limits?.perGroup, Number(row['running']), now);
+    const waitsForRetry = limits?.perGroup?.ordered === true && Number(row['holder_retry_in_ms']) > 0;
+    return {
+      group: decodeGroup(row['group_name']),
+      waiting: Number(row['waiting']),
+      running: Number(row['running']),
+      heldBy: heldBy !== 'paused' && waitsForRetry ? 'order' : heldBy,
+    };
+  };
+  return {
+    limits: limits ?? null,
+    heldBy: limits === undefined ? null : roomOf(own, limits, running, now).heldBy,
+    groups: numberOrNull(rows[0]?.['total']) ?? 0,
+    largestGroups: rows.slice(0, largest).map(groupOf),
+  };
+}
+
+function storedLimits(text: string | null): LimitSettings | undefined {
+  return text === null ? undefined : (JSON.parse(text) as LimitSettings);
+}
+
+function lacksTables(error: unknown): boolean {
+  return error instanceof StatementFailed && (error.kind === 'schema' || error.kind === 'forbidden');
+}
+
+/** Returns the queues before the first one that matches. */
+function until(queues: readonly string[], matches: (queue: string) => boolean): readonly string[] {
+  const index = queues.findIndex(matches);
+  return index === -1 ? queues : queues.slice(0, index);
+}
+
+/** Whether a later job of the chain has a group. Only a body that may have one is parsed. */
+function hasGroupedStep({ header, body }: NewJob): boolean {
+  if (header.v === 1 || !body.includes('"chain":[{') || !body.includes('"group":')) return false;
+  try {
+    return (JSON.parse(body) as JobBody).chain.some(({ group }) => group !== undefined);
+  } catch {
+    return false;
+  }
+}
