@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { SQL_CAPABILITIES } from '../../../lib/backends/sql/sql.backend.js';
 import { encodeStoredBody } from '../../../lib/backends/sql/job-row.js';
-import type { QueueBackend } from '../../../lib/contract/index.js';
+import type { FeatureOptions, QueueBackend } from '../../../lib/contract/index.js';
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
 import {
   type ConformanceHarness,
@@ -14,6 +14,7 @@ import { THROUGH_ORM } from '../servers.js';
 import { sqlRequests } from '../sql/requests.js';
 import { administer, type ServerDriver, type ServerOrm, urlOf } from '../sql/servers.js';
 import { headerColumns } from './header-columns.js';
+import { advanceStatements, RESET_STATEMENTS } from './sql-clock.js';
 import { TcpProxy } from '../network/tcp-proxy.js';
 
 /** What typed columns cannot hold: no header at all, and counters that are missing, null, or no whole number. */
@@ -44,8 +45,13 @@ export async function openSqlServerHarness(driver: ServerDriver): Promise<SqlSer
   const orm = THROUGH_ORM
     ? await driver.open({ dbName: database, host: '127.0.0.1', port: wire.port })
     : null;
-  const newBackend = async (leaseSeconds: number): Promise<QueueBackend> =>
-    sql({ ...(orm ? { orm } : { url }), leaseSeconds, acquireTimeoutMs: DEADLINE_MS })(testBackendContext());
+  const newBackend = async (
+    leaseSeconds: number,
+    limits: FeatureOptions['limits'] = {},
+  ): Promise<QueueBackend> =>
+    sql({ ...(orm ? { orm } : { url }), leaseSeconds, limits, acquireTimeoutMs: DEADLINE_MS })(
+      testBackendContext(),
+    );
   const execute = (text: string, values: readonly unknown[] = []): Promise<unknown> =>
     foreign.em.getConnection().execute(text, [...values], 'run');
   return {
@@ -53,32 +59,28 @@ export async function openSqlServerHarness(driver: ServerDriver): Promise<SqlSer
       name: driver.name,
       capabilities: SQL_CAPABILITIES,
       testsStateStore: true,
+      testsGroups: true,
       facilities: ['clock', 'storeRaw', 'second', 'silence', 'silenceAck'],
       cannotHold: malformedKinds.map(({ kind }) => kind).filter(isRefusedByTable),
-      async open({ leaseSeconds }) {
-        const backends = [await newBackend(leaseSeconds)];
+      async open({ leaseSeconds, limits }) {
+        const backends = [await newBackend(leaseSeconds, limits)];
         return {
           backend: backends[0] as QueueBackend,
-          // The server's clock cannot be advanced, so this moves every stored time back instead.
           async advance(seconds) {
-            const ms = Math.round(seconds * 1_000);
-            await execute('update kinetis_queue_jobs set due_at = due_at - ?, stored_at = stored_at - ?', [
-              ms,
-              ms,
-            ]);
+            for (const statement of advanceStatements(seconds)) await execute(statement);
           },
           storeRaw: (item) => insertRaw(foreign, item),
           async silence(part) {
             void wire.lose(part);
           },
           async second() {
-            const backend = await newBackend(leaseSeconds);
+            const backend = await newBackend(leaseSeconds, limits);
             backends.push(backend);
             return backend;
           },
           async close() {
             for (const backend of backends) await backend.close();
-            await execute('delete from kinetis_queue_jobs');
+            for (const statement of RESET_STATEMENTS) await execute(statement);
           },
         };
       },

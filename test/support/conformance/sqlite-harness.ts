@@ -4,7 +4,7 @@ import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SQL_CAPABILITIES } from '../../../lib/backends/sql/sql.backend.js';
-import type { QueueBackend } from '../../../lib/contract/index.js';
+import type { FeatureOptions, QueueBackend } from '../../../lib/contract/index.js';
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
 import {
   type ConformanceHarness,
@@ -15,6 +15,7 @@ import {
 import { DEADLINE_MS } from '../eventually.js';
 import { THROUGH_ORM } from '../servers.js';
 import { headerColumns } from './header-columns.js';
+import { advanceStatements, RESET_STATEMENTS } from './sql-clock.js';
 
 /** The part of better-sqlite3 that the harness uses; the package brings no types. */
 interface Database {
@@ -50,14 +51,6 @@ function insertRaw(database: Database, { queue, header, body }: RawItem): void {
     );
 }
 
-/** SQLite uses the machine's clock, so this moves every stored time back instead. */
-function advance(database: Database, seconds: number): void {
-  const ms = Math.round(seconds * 1_000);
-  database
-    .prepare('update kinetis_queue_jobs set due_at = due_at - ?, stored_at = stored_at - ?')
-    .run(ms, ms);
-}
-
 async function openOrm(dbName: string) {
   const { MikroORM } = await import('@mikro-orm/better-sqlite');
   return MikroORM.init({ dbName, entities: [], discovery: { warnWhenNoEntities: false } });
@@ -76,8 +69,13 @@ export async function openSqliteHarness(): Promise<SqliteHarness> {
   const url = `sqlite:${file}`;
   await migrateSqlQueue({ url });
   const orm = THROUGH_ORM ? await openOrm(file) : null;
-  const newBackend = async (leaseSeconds: number): Promise<QueueBackend> =>
-    sql({ ...(orm ? { orm } : { url }), leaseSeconds, acquireTimeoutMs: DEADLINE_MS })(testBackendContext());
+  const newBackend = async (
+    leaseSeconds: number,
+    limits: FeatureOptions['limits'] = {},
+  ): Promise<QueueBackend> =>
+    sql({ ...(orm ? { orm } : { url }), leaseSeconds, limits, acquireTimeoutMs: DEADLINE_MS })(
+      testBackendContext(),
+    );
   const database = new BetterSqlite(file);
   database.pragma('busy_timeout = 5000');
   return {
@@ -85,22 +83,25 @@ export async function openSqliteHarness(): Promise<SqliteHarness> {
       name: 'sqlite',
       capabilities: SQL_CAPABILITIES,
       testsStateStore: true,
+      testsGroups: true,
       facilities: ['clock', 'storeRaw', 'second'],
       cannotHold: malformedKinds.map(({ kind }) => kind).filter(isRefusedByTable),
-      async open({ leaseSeconds }) {
-        const backends = [await newBackend(leaseSeconds)];
+      async open({ leaseSeconds, limits }) {
+        const backends = [await newBackend(leaseSeconds, limits)];
         return {
           backend: backends[0] as QueueBackend,
-          advance: (seconds) => advance(database, seconds),
+          advance(seconds) {
+            for (const statement of advanceStatements(seconds)) database.prepare(statement).run();
+          },
           storeRaw: async (item) => insertRaw(database, item),
           async second() {
-            const backend = await newBackend(leaseSeconds);
+            const backend = await newBackend(leaseSeconds, limits);
             backends.push(backend);
             return backend;
           },
           async close() {
             for (const backend of backends) await backend.close();
-            database.prepare('delete from kinetis_queue_jobs').run();
+            for (const statement of RESET_STATEMENTS) database.prepare(statement).run();
           },
         };
       },

@@ -1,4 +1,5 @@
 import type { LimitSettings } from '../../../contract/index.js';
+import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import type { GroupStatements, SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first, isTrue, run, seqList } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
@@ -31,13 +32,22 @@ export class GroupTable {
 
   /**
    * Runs work in a transaction that holds the queue's lock. Its statements see everything that the last holder wrote.
-   * PostgreSQL takes the lock away from a process that sends nothing for `idleMs`.
+   * The server closes the connection of a process that sends nothing for `idleMs`, because the whole queue waits for it.
    */
-  lock<T>(idleMs: number, work: () => Promise<T>): Promise<T> {
-    return this.#session.atomically(async () => {
-      await run(this.#session, this.#sql.lock, { queue: this.#queue, idleMs: String(Math.ceil(idleMs)) });
-      return work();
-    });
+  async lock<T>(idleMs: number, work: () => Promise<T>): Promise<T> {
+    const [session, dialect] = [this.#session, this.#dialect];
+    // MariaDB has a timeout for idle transactions on every connection. MySQL has only one for idle connections.
+    const setsTimeout = dialect instanceof MysqlDialect && !(await dialect.server.isMariadb(session));
+    if (setsTimeout) await session.run(`set session wait_timeout = ${Math.ceil(idleMs / 1_000)}`);
+    try {
+      return await session.atomically(async () => {
+        await run(session, this.#sql.lock, { queue: this.#queue, idleMs: String(Math.ceil(idleMs)) });
+        return work();
+      });
+    } finally {
+      // A failure here has ended the connection, and must not hide the jobs that were leased.
+      if (setsTimeout) await session.run('set session wait_timeout = default').catch(() => undefined);
+    }
   }
 
   /** `running` is counted only if `limits` has a concurrency. */

@@ -24,7 +24,7 @@ import { Round, type RoundResult } from './round.js';
 /** How long a reserve works off arrivals and due jobs before it leases from the groups that it knows. */
 const LONGEST_CATCH_UP_MS = 2_000;
 
-/** How long a frozen process can keep the lock of a queue on PostgreSQL. */
+/** How long a frozen process can keep the lock of a queue on PostgreSQL and MySQL. */
 const LONGEST_IDLE_MS = 5_000;
 
 const BLOCKED: RoundResult = { rows: [], isBehind: false, wakeInMs: 0, isPlain: false };
