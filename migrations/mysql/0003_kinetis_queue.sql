@@ -1,13 +1,24 @@
 -- Kinetis Queue, schema version 3, MariaDB 10.6 and MySQL 8.0 or later. Only limits and groups need it.
--- Each statement is atomic, and may be run again. The exception is `alter table` on MySQL, which then fails and changes
--- nothing. Jobs can be pushed and reserved while the index is built. Group names are percent-encoded.
+-- The file may be run again: a second run changes nothing. Run its statements on one connection, because MySQL needs a
+-- variable to skip `alter table`. Jobs can be pushed and reserved while the index is built.
 
 -- Both columns are null for a job without a group. A grouped job always has state 2 and a due_at far in the future, so
--- that version 0.1.0 leaves it alone. Its real time is due_at modulo 2e15.
-alter table kinetis_queue_jobs
-  add column /*M! if not exists */ group_name varchar(1152) character set ascii collate ascii_bin,
-  add column /*M! if not exists */ group_state tinyint, -- 0 ready, 1 delayed, 2 reserved
-  add key /*M! if not exists */ kinetis_queue_jobs_group (group_state, queue, group_name, `rank` desc, seq);
+-- that version 0.1.0 leaves it alone. Its real time is due_at modulo 2e15. group_name is percent-encoded, and group_state
+-- is 0 (ready), 1 (delayed) or 2 (reserved).
+set @kinetis_change = if(
+  exists (select 1 from kinetis_queue_schema where version = 3),
+  'do 0',
+  'alter table kinetis_queue_jobs
+    add column /*M! if not exists */ group_name varchar(1152) character set ascii collate ascii_bin,
+    add column /*M! if not exists */ group_state tinyint,
+    add key /*M! if not exists */ kinetis_queue_jobs_group (group_state, queue, group_name, `rank` desc, seq)'
+);
+
+prepare kinetis_change from @kinetis_change;
+
+execute kinetis_change;
+
+deallocate prepare kinetis_change;
 
 -- One row for each group that has ready jobs, a rate or a pause. The row with an empty name stands for the whole queue.
 create table if not exists kinetis_queue_groups (
@@ -31,10 +42,6 @@ create table if not exists kinetis_queue_group_arrivals (
   group_name varchar(1152) character set ascii collate ascii_bin not null,
   key kinetis_queue_group_arrivals_queue (queue, seq)
 ) engine = InnoDB;
-
--- Finds the groups again if their tables were dropped.
-insert into kinetis_queue_group_arrivals (queue, group_name)
-select distinct queue, group_name from kinetis_queue_jobs where group_state = 0;
 
 insert into kinetis_queue_schema (version, applied_at)
 values (3, timestampdiff(microsecond, '1970-01-01', utc_timestamp(3)) div 1000)

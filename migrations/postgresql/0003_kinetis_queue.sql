@@ -5,7 +5,7 @@
 select pg_advisory_xact_lock(hashtext('kinetis_queue_schema'));
 
 -- Both columns are null for a job without a group. A grouped job always has state 2 and a due_at far in the future, so
--- that version 0.1.0 leaves it alone. Its real time is due_at modulo 2e15.
+-- that version 0.1.0 leaves it alone. Its real time is due_at modulo 2e15. group_name is percent-encoded.
 alter table kinetis_queue_jobs
   add column if not exists group_name text collate "C",
   add column if not exists group_state smallint; -- 0 ready, 1 delayed, 2 reserved
@@ -46,10 +46,6 @@ create table if not exists kinetis_queue_group_arrivals (
 
 create index if not exists kinetis_queue_group_arrivals_queue
   on kinetis_queue_group_arrivals (queue, seq);
-
--- Finds the groups again if their tables were dropped.
-insert into kinetis_queue_group_arrivals (queue, group_name)
-select distinct queue, group_name from kinetis_queue_jobs where group_state = 0;
 
 insert into kinetis_queue_schema (version, applied_at)
 values (3, (extract(epoch from statement_timestamp()) * 1000)::bigint)

@@ -1,14 +1,7 @@
 -- Kinetis Queue, schema version 3, SQLite 3.42 or later. Only limits and groups need it.
--- Every statement may be run again. The exception is `alter table`, which then fails and changes nothing.
-
--- Both columns are null for a job without a group. A grouped job always has state 2 and a due_at far in the future, so
--- that version 0.1.0 leaves it alone. Its real time is due_at modulo 2e15.
-alter table kinetis_queue_jobs add column group_name text;
-
-alter table kinetis_queue_jobs add column group_state integer; -- 0 ready, 1 delayed, 2 reserved
-
-create index if not exists kinetis_queue_jobs_group
-  on kinetis_queue_jobs (group_state, queue, group_name, rank desc, seq) where group_state is not null;
+-- Every statement may be run again: two processes that migrate at once, or a second run, change nothing.
+-- SQLite cannot add a column only if it is missing. The queue therefore adds group_name, group_state and their index to
+-- kinetis_queue_jobs by itself, when it migrates or first needs them. The file for PostgreSQL describes them.
 
 -- One row for each group that has ready jobs, a rate or a pause. The row with an empty name stands for the whole queue.
 create table if not exists kinetis_queue_groups (
@@ -36,10 +29,6 @@ create table if not exists kinetis_queue_group_arrivals (
 
 create index if not exists kinetis_queue_group_arrivals_queue
   on kinetis_queue_group_arrivals (queue, seq);
-
--- Finds the groups again if their tables were dropped.
-insert into kinetis_queue_group_arrivals (queue, group_name)
-select distinct queue, group_name from kinetis_queue_jobs where group_state = 0;
 
 insert into kinetis_queue_schema (version, applied_at)
 values (3, cast(round(unixepoch('subsec') * 1000) as integer))

@@ -3,7 +3,7 @@ import {
   SchemaOutdatedException,
   type SchemaState,
 } from '../../contract/index.js';
-import { all } from './dialects/statement.js';
+import { all, run } from './dialects/statement.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
 import {
   GROUPS_SCHEMA_VERSION,
@@ -90,6 +90,8 @@ export async function migrateTables(
         for (const sql of pendingStatements(dialect.name, tables, present)) {
           await session.run(sql).catch(unlessColumnExists);
         }
+        await dialect.addGroupColumns?.(session);
+        if (found.wasDropped) await run(session, dialect.groupSql.announceAll);
         return Math.max(present, SCHEMA_VERSION);
       }),
     );
@@ -121,13 +123,9 @@ export async function migrateTables(
   }
 }
 
-/** SQLite and MySQL cannot add a column only if it is missing. The error ends neither the session nor its transaction. */
+/** On MySQL, a migration that was interrupted may have added its columns without recording its version. */
 function unlessColumnExists(error: unknown): void {
-  if (
-    !(error instanceof Error && /duplicate column name/i.test(error.message)) &&
-    Object(error).errno !== 1060
-  )
-    throw error;
+  if (Object(error).errno !== 1060) throw error;
 }
 
 /** An ORM's schema diff may have dropped the tables of a later version. Its migration is then pending again. */

@@ -63,7 +63,6 @@ export function pendingStatements(dialect: SqlDialectName, tables: TableNames, p
 
 interface MigrationLike {
   addSql(sql: string): void;
-  execute?(sql: string): Promise<unknown>;
 }
 
 /** The class `Migration` of @mikro-orm/migrations 6 or 7. */
@@ -94,16 +93,9 @@ export function kinetisQueueMigrations<Base extends MigrationBase>(
 ): QueueMigration<Base>[] {
   const suffix = tablePrefix === DEFAULT_TABLE_PREFIX ? '' : `_${tablePrefix}`;
   const Migration = base as MigrationBase as new (...values: unknown[]) => MigrationLike;
-  return kinetisQueueSql(dialect, tablePrefix).map(({ version, name, statements }) => {
+  return kinetisQueueSql(dialect, tablePrefix).map(({ name, statements }) => {
     class KinetisQueueMigration extends Migration {
-      async up(): Promise<void> {
-        // `alter table` cannot be repeated on SQLite and MySQL, and `kinetis-queue migrate` may have run it.
-        if (statements.some((statement) => statement.startsWith('alter table'))) {
-          const rows = await this.execute?.(
-            `select version from ${tablePrefix}schema where version = ${version}`,
-          );
-          if (Array.isArray(rows) && rows.length > 0) return;
-        }
+      up(): void {
         for (const statement of statements) this.addSql(`${statement};`);
       }
     }

@@ -58,7 +58,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
 
   it('make this schema', async () => {
     const orm = await openServerOrm(driver, await newDatabase(driver));
-    expect(await migrateSqlQueue(orm)).toBe(2);
+    expect(await migrateSqlQueue(orm)).toBe(3);
     expect(await schemaLines(orm, dialect)).toMatchSnapshot();
   });
 
@@ -87,7 +87,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
     });
     await orm.getMigrator().up();
     expect(await schemaLines(orm, dialect)).toEqual(await schemaLines(plain, dialect));
-    expect(await migrateSqlQueue(orm)).toBe(2);
+    expect(await migrateSqlQueue(orm)).toBe(3);
     expect(await orm.getMigrator().getPendingMigrations()).toEqual([]);
     expect(await schemaLines(orm, dialect)).toEqual(await schemaLines(plain, dialect));
   });
@@ -118,7 +118,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
     for (const { statements } of kinetisQueueSql(dialect)) {
       for (const statement of statements) await orm.em.getConnection().execute(statement);
     }
-    expect(await migrateSqlQueue(orm)).toBe(2);
+    expect(await migrateSqlQueue(orm)).toBe(3);
     expect((await backend.count('mail')).ready).toBe(1);
     expect(await schemaLines(orm, dialect)).toEqual(before);
   });

@@ -18,7 +18,7 @@ import { all, first, isTrue, type NamedStatements, run, seqList } from './statem
 /** The statements that every dialect has. */
 type CommonName = Exclude<keyof typeof SQLITE_STATEMENTS, `prune${string}`>;
 
-export type GroupStatements = NamedStatements<keyof typeof GROUP_STATEMENTS.sqlite>;
+export type GroupStatements = NamedStatements<keyof typeof GROUP_STATEMENTS.postgresql>;
 
 /** The most groups that one statement announces. */
 const ANNOUNCE_BATCH_SIZE = 500;
@@ -94,6 +94,7 @@ export abstract class SqlDialect<Name extends string = never> {
   insert(session: SqlSession, jobs: readonly NewJob[], options?: InsertOptions): Promise<readonly boolean[]> {
     if (!jobs.some(hasGroup)) return this.insertRows(session, jobs, options);
     return session.atomically(async () => {
+      await this.addGroupColumns?.(session);
       const stored = await this.insertRows(session, jobs, options);
       await this.announce(
         session,
@@ -153,6 +154,9 @@ export abstract class SqlDialect<Name extends string = never> {
 
   /** Returns what must run once before any other statement. `owned` is false for the application's connection. */
   preparation?(owned: boolean): ((session: SqlSession) => Promise<void>) | null;
+
+  /** Adds the columns of version 3 if they are missing, where a migration could not do that and stay repeatable. */
+  addGroupColumns?(session: SqlSession): Promise<void>;
 
   /** Returns a warning about a setting that the application should change. */
   checkSettings?(session: SqlSession): Promise<Finding | null>;

@@ -13,7 +13,7 @@ import {
   type ReserveRequest,
   SqlDialect,
 } from './sql-dialect.js';
-import { all, first, run, statementsOn } from './statement.js';
+import { all, first, isTrue, type NamedStatements, run, statementsOn } from './statement.js';
 
 /** The most due jobs that one reserve makes ready. It is small because SQLite has a single writer. */
 const PROMOTION_BATCH_SIZE = 100;
@@ -23,6 +23,7 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
   readonly name = 'sqlite';
   readonly classify = classifySqlite;
   readonly #prefix: string;
+  declare readonly groupSql: NamedStatements<keyof typeof GROUP_STATEMENTS.sqlite>;
   readonly #keepsFailed: boolean;
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
@@ -129,6 +130,16 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
   async presentVersion(session: SqlSession): Promise<number> {
     const found = await first(session, this.sql.findSchema, { table: `${this.#prefix}schema` });
     return found === null ? 0 : this.schemaVersion(session);
+  }
+
+  override async addGroupColumns(session: SqlSession): Promise<void> {
+    const { hasColumns, addName, addState, addIndex } = this.groupSql;
+    const arePresent = async (): Promise<boolean> => isTrue((await first(session, hasColumns))?.['present']);
+    if (await arePresent()) return;
+    await session.atomically(async () => {
+      if (await arePresent()) return;
+      for (const statement of [addName, addState, addIndex]) await run(session, statement);
+    });
   }
 
   override preparation(owned: boolean): ((session: SqlSession) => Promise<void>) | null {

@@ -52,6 +52,7 @@ export class GroupTable {
 
   /** `running` is counted only if `limits` has a concurrency. */
   async survey(limits: Pick<LimitSettings, 'concurrency'> | undefined) {
+    await this.#dialect.addGroupColumns?.(this.#session);
     const counts = limits?.concurrency === undefined ? 0 : 1;
     const row = (await first(this.#session, this.#sql.survey, { queue: this.#queue, counts })) ?? {};
     const own: QueueRow = {
