@@ -92,6 +92,35 @@ test.for(BACKENDS.filter((backend) => backend !== 'rabbitmq'))(
 
 const SQL_BACKENDS = ['sqlite', 'postgres', 'mariadb'] as const;
 
+test.for(SQL_BACKENDS)(
+  'a released worker and released tools leave grouped jobs alone on %s',
+  async (backend) => {
+    const env = await newStore(backend);
+    const limited = { ...env, QUEUE_LIMITS: JSON.stringify({ shared: { perGroup: { concurrency: 1 } } }) };
+    await migrate(current, limited);
+    const [producer, oldTool] = [await Client.start(current, limited), await Client.start(released, env)];
+    const ids: string[] = [];
+    for (const delaySeconds of [0, 0, 3_600]) {
+      ids.push((await producer.call('push', 'shared', 'grouped', { group: 'a', delaySeconds })) as string);
+    }
+    // The first job's lease expires, so that the released worker would reclaim it if it could.
+    await producer.call('reserve', 'shared', 0.001);
+    const plain = await producer.call('push', 'shared', 'plain');
+    const oldWorker = new Worker(released, env, '--queue=shared', '--max-jobs=1');
+    await oldWorker.exit();
+    expect(oldWorker.ids()).toEqual([plain]);
+    for (const id of ids) expect(await oldTool.call('promote', 'shared', id)).toBe(false);
+    for (const id of ids) expect(await oldTool.call('remove', 'shared', id)).toBe(false);
+    expect(await oldTool.call('clear', 'shared')).toBe(0);
+    expect(await producer.call('counts', 'shared')).toMatchObject({ ready: 2, delayed: 1, reserved: 0 });
+
+    await producer.call('promote', 'shared', ids[2] as string);
+    const worker = new Worker(current, limited, '--queue=shared', '--max-jobs=3');
+    await worker.exit();
+    expect(worker.ids()).toEqual(ids);
+  },
+);
+
 test.for(SQL_BACKENDS)('both versions work before and after the second migration on %s', async (backend) => {
   const env = await newStore(backend);
   await migrate(released, env);

@@ -120,6 +120,21 @@ function sharedCases(): void {
     expect(await storedIds()).toEqual([]);
   });
 
+  it('stores grouped jobs with the commit, and none after a rollback', async () => {
+    const group = `? $1 :a ' " \\ 🐘 `;
+    const failed = client.transaction(async (transaction) => {
+      await queue.push(new BookOrder(), { transaction, group });
+      throw DECLINED;
+    });
+    await expect(failed).rejects.toBe(DECLINED);
+    await client.transaction(async (transaction) => {
+      await queue.pushMany([new BookOrder(), new BookOrder()], { transaction, group });
+      await queue.push(new BookOrder(), { transaction, group, delaySeconds: 100 });
+    });
+    expect(await backend.reserve(['orders'], 10)).toMatchObject([{ group }, { group }]);
+    expect(await backend.count('orders')).toMatchObject({ ready: 0, delayed: 1, reserved: 2 });
+  });
+
   it('stores a push, a bulk push and a chain with the commit, and not before', async () => {
     const ids = await client.transaction(async (transaction) => {
       await client.execute(transaction, 'insert into orders values (1)');

@@ -59,7 +59,7 @@ export class SettleBatches {
     request: ReserveRequest,
     reserveAlone: () => Promise<readonly SqlRow[]>,
   ): Promise<readonly SqlRow[]> {
-    while (this.#requeuing.size > 0) await this.applied();
+    if (this.#requeuing.size > 0) await this.applied();
     const acks = this.#batcher.take();
     const release = this.#batcher.hold();
     try {

@@ -44,6 +44,8 @@ describe('migrations of the sql backend', () => {
       },
     });
     await orm.getMigrator().up();
+    // The queue adds the columns of groups when it first needs them.
+    await (await openBackend({ orm })).limitStatus('mail', 1);
     expect(await schemaOf(orm)).toEqual(await schemaOf(plain));
     expect(await migrateSqlQueue(orm)).toBe(3);
     expect(await orm.getMigrator().getPendingMigrations()).toEqual([]);

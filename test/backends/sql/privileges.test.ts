@@ -90,8 +90,10 @@ async function granted(driver: ServerDriver) {
   const backendOf = (role: Role) => openBackend({ connection: connectionOf(role) });
   /** Leaves the tables as version 0.1.0 created them. */
   const undoMigration = async (): Promise<void> => {
-    await owner.em.getConnection().execute('drop table kinetis_queue_state_records');
-    await owner.em.getConnection().execute('delete from kinetis_queue_schema where version = 2');
+    for (const table of ['state_records', 'groups', 'group_arrivals']) {
+      await owner.em.getConnection().execute(`drop table kinetis_queue_${table}`);
+    }
+    await owner.em.getConnection().execute('delete from kinetis_queue_schema where version > 1');
   };
   return { ormOf, backendOf, connectionOf, grant, undoMigration, versions, family };
 }
@@ -189,6 +191,37 @@ describeOnEachServer('the grants of docs/sql.md', (driver) => {
     expect((await store.claimDue(KIND, { limit: 5, leaseMs: 1 })).records).toHaveLength(1);
     expect(await store.removeExpired(5)).toBe(1);
     expect(await store.trim(KIND, 'g', { keep: 0, limit: 5 })).toBe(1);
+  });
+
+  it('let each role use limits and groups, which plain jobs need no grant for', async () => {
+    const { backendOf, connectionOf, grant, family } = await granted(driver);
+    const limits = { mail: { concurrency: 5, perGroup: { concurrency: 1, ordered: true } } };
+    const worker = await openBackend({ connection: connectionOf('worker'), limits });
+    const grants = async () =>
+      (await worker.diagnose()).filter(({ message }) => message.includes('group_arrivals'));
+    const [pusher, monitor] = [await backendOf('pusher'), await backendOf('monitor')];
+    expect(await monitor.limitStatus('mail', 5)).toMatchObject({ groups: 0 });
+    await expectRefused('connect', worker.connect());
+    await expectPushRefused(pusher, { ...newJob(), group: 'a' });
+    expect(await grants()).toMatchObject([{ level: 'warning' }]);
+    await grant(`${family} groups`);
+    expect(await grants()).toEqual([]);
+
+    await workThrough(worker);
+    const jobs = [0, 0, 0, 100].map((delaySeconds) => ({ ...newJob({ delaySeconds }), group: 'a' }));
+    expect(await pusher.store(jobs)).toEqual(jobs.map(() => applied));
+    await worker.settle([
+      { operation: 'release', receipt: await nextOf(worker), changes: {}, delaySeconds: 100 },
+    ]);
+    await worker.pauseFor('mail', 'b', 1);
+    for (const backend of [monitor, await backendOf('reader')]) {
+      expect(await backend.count('mail')).toMatchObject({ ready: 2, delayed: 2 });
+      expect((await backend.limitStatus('mail', 5)).largestGroups).toMatchObject([
+        { waiting: 4, heldBy: 'order' },
+      ]);
+    }
+    expect(await worker.removeJob('mail', jobs[0]?.id ?? '')).toBe(true);
+    expect(await worker.clear('mail')).toBe(3);
   });
 
   it('let the pusher push, and neither read a body, reserve, nor settle', async () => {

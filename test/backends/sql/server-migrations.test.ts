@@ -66,7 +66,7 @@ describeOnEachServer('migrations of the sql backend', (driver) => {
     const database = await newDatabase(driver);
     const orms = await Promise.all([1, 2, 3].map(() => openServerOrm(driver, database)));
     const versions = await Promise.all(orms.map((orm) => migrateSqlQueue(orm)));
-    expect(versions).toEqual([2, 2, 2]);
+    expect(versions).toEqual([3, 3, 3]);
     const orm = await openServerOrm(driver, database);
     expect(await schemaLines(orm, dialect)).toEqual(await schemaLines(await migratedOrm(), dialect));
   });

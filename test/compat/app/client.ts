@@ -19,7 +19,11 @@ function entry(queue: string, label: string, behaviour: Behaviour = 'succeed') {
 }
 
 const operations = {
-  async push(queue: string, label: string, options: PushOptions & { behaviour?: Behaviour } = {}) {
+  async push(
+    queue: string,
+    label: string,
+    options: PushOptions & { behaviour?: Behaviour; group?: string } = {},
+  ) {
     const { behaviour, ...rest } = options;
     const { job, ...common } = entry(queue, label, behaviour);
     return queues.push(job, { ...common, ...rest });
@@ -49,6 +53,8 @@ const operations = {
   pause: (queue: string) => admin.pause(queue),
   resume: (queue: string) => admin.resume(queue),
   promote: (queue: string, id: string) => admin.browse.promote(queue, id),
+  remove: (queue: string, id: string) => admin.browse.remove(queue, id),
+  clear: (queue: string) => admin.clear(queue),
   retry: (queue: string, id: string) => admin.failed.retry(id, { queue }),
   counts: (queue: string) => queues.counts(queue),
   failed: async (queue: string) => (await admin.failed.list({ queue })).jobs,

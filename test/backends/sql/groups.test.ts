@@ -1,0 +1,198 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect, it } from 'vitest';
+import { GroupTable } from '../../../lib/backends/sql/groups/group-table.js';
+import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
+import {
+  type NewJob,
+  type QueueLimits,
+  type ReservedItem,
+  SchemaOutdatedException,
+} from '../../../lib/contract/index.js';
+import { migrateSqlQueue } from '../../../lib/sql.js';
+import { waitFor } from '../../support/eventually.js';
+import { newJob, type NewJobFields, openBackend, queryOnce } from '../../support/sql/files.js';
+import { openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
+import { databaseAt, describeOnEachDatabase } from '../../support/sql/state.js';
+
+const ONE_AT_A_TIME: QueueLimits = { perGroup: { concurrency: 1 } };
+
+function jobOf(group: string, fields?: NewJobFields): NewJob {
+  return { ...newJob(fields), group };
+}
+
+async function ack(backend: SqlBackend, items: readonly ReservedItem[]): Promise<void> {
+  const outcomes = await backend.settle(
+    items.map(({ receipt }) => ({ operation: 'ack', receipt, followUps: [] })),
+  );
+  expect(outcomes).toEqual(items.map(() => ({ status: 'applied' })));
+}
+
+async function groupsOf(backend: SqlBackend, limit = 10): Promise<unknown[]> {
+  return (await backend.reserve(['mail'], limit)).map(({ group }) => group);
+}
+
+async function setUp(driver: ServerDriver | null, limits?: QueueLimits, version = 3) {
+  const { connection, database, execute } = await databaseAt(version, driver);
+  const open = (more = {}) => openBackend({ connection, limits: limits ? { mail: limits } : {}, ...more });
+  const leftovers = () =>
+    queryOnce(
+      { connection },
+      "select queue from kinetis_queue_groups where group_name <> '' union all select queue from kinetis_queue_group_arrivals",
+    );
+  return { connection, database, execute, open, leftovers, backend: await open() };
+}
+
+/** Races each group's last ack, and the reserves that remove the group, against the next push to that group. */
+async function racePushesAgainstLastAcks(driver: ServerDriver | null, rounds: number): Promise<void> {
+  const { backend, open, leftovers } = await setUp(driver, ONE_AT_A_TIME);
+  const [producer, other] = [await open(), await open()];
+  const groups = Array.from({ length: 20 }, (_, index) => `g${index}`);
+  let running: readonly ReservedItem[] = [];
+  for (let round = 0; round < rounds; round += 1) {
+    const [, , ...reserved] = await Promise.all([
+      ack(backend, running),
+      Promise.all(
+        groups.map((group, index) => sleep((round + index) % 4).then(() => producer.store([jobOf(group)]))),
+      ),
+      backend.reserve(['mail'], 50),
+      sleep(round % 3).then(() => other.reserve(['mail'], 50)),
+    ]);
+    running = [...reserved.flat(), ...(await backend.reserve(['mail'], 50))];
+    expect(running.map(({ group }) => group).sort()).toEqual(groups.toSorted());
+  }
+  await ack(backend, running);
+  expect(await groupsOf(backend)).toEqual([]);
+  expect(await leftovers()).toEqual([]);
+}
+
+describeOnEachDatabase('groups on SQL', (driver) => {
+  it.each([1, 2])('need a migration from version %i, which plain jobs do without', async (version) => {
+    const { backend, open, connection } = await setUp(driver, undefined, version);
+    const limited = await open({ limits: { mail: ONE_AT_A_TIME } });
+    const [plain, removed] = [newJob(), newJob()];
+    await backend.connect();
+    await backend.store([plain, removed]);
+    expect(await backend.removeJob('mail', removed.id)).toBe(true);
+    expect(await backend.promoteJob('mail', plain.id)).toBe(false);
+    expect((await backend.listJobs({ queue: 'mail', state: 'ready', limit: 5 })).jobs).toHaveLength(1);
+    expect(await backend.clear('other')).toBe(0);
+    expect(await backend.limitStatus('mail', 5)).toMatchObject({ limits: null, groups: 0 });
+
+    const chain = newJob({ header: { v: 2 }, body: JSON.stringify({ chain: [{ group: 'a' }] }) });
+    for (const job of [jobOf('a'), jobOf('a', { delaySeconds: 5 }), chain]) {
+      await expect(backend.store([job])).rejects.toBeInstanceOf(SchemaOutdatedException);
+    }
+    await expect(backend.pauseFor('mail', 'a', 1)).rejects.toBeInstanceOf(SchemaOutdatedException);
+    await expect(limited.connect()).rejects.toBeInstanceOf(SchemaOutdatedException);
+    expect(await limited.schemaState()).toMatchObject({ present: version, needed: 3 });
+    expect(await limited.diagnose()).toMatchObject([{ topic: 'schema', level: 'problem' }]);
+
+    // A connection that was opened before the migration finds the groups without a restart.
+    await migrateSqlQueue(connection);
+    await limited.connect();
+    await limited.store([jobOf('a')]);
+    expect(await groupsOf(backend)).toEqual([undefined, 'a']);
+  });
+
+  it('leave plain jobs working when a schema diff drops their tables, and are found again by a migration', async () => {
+    const { backend, open, connection, execute } = await setUp(driver);
+    await backend.store([jobOf('a'), jobOf('a'), jobOf('a'), newJob({ queue: 'other' })]);
+    expect(await groupsOf(backend, 1)).toEqual(['a']);
+    for (const table of ['groups', 'group_arrivals']) await execute(`drop table kinetis_queue_${table}`);
+    const restarted = await open();
+    await restarted.connect();
+    expect(await restarted.reserve(['other'], 5)).toHaveLength(1);
+    await expect(groupsOf(restarted)).rejects.toBeInstanceOf(SchemaOutdatedException);
+    expect(await restarted.schemaState()).toMatchObject({ present: 2 });
+    await migrateSqlQueue(connection);
+    expect(await groupsOf(restarted)).toEqual(['a', 'a']);
+  });
+
+  it('strand no job when pushes race with the last acks', () => racePushesAgainstLastAcks(driver, 15));
+
+  it('strand no job in thousands of those races', { tags: ['release'], timeout: 300_000 }, () =>
+    racePushesAgainstLastAcks(driver, 250),
+  );
+
+  it('serve a new group at once behind thousands of separate pushes to a blocked one', async () => {
+    const { backend, execute } = await setUp(driver, ONE_AT_A_TIME);
+    await backend.store([jobOf('a'), jobOf('a')]);
+    expect(await groupsOf(backend)).toEqual(['a']);
+    const arrivals = Array.from({ length: 2_500 }, () => "('mail', 'a')").join();
+    await execute(`insert into kinetis_queue_group_arrivals (queue, group_name) values ${arrivals}`);
+    await backend.store([jobOf('b')]);
+    expect(await groupsOf(backend)).toEqual(['b']);
+  });
+
+  it('leave no row after a clear, or after a pause that outlives the worker', async () => {
+    const { backend, open, leftovers } = await setUp(driver);
+    await backend.store(Array.from({ length: 1_500 }, (_, index) => jobOf(`g${index}`)));
+    await ack(backend, await backend.reserve(['mail'], 1));
+    expect(await backend.clear('mail')).toBe(1_499);
+    expect(await leftovers()).toEqual([]);
+
+    await backend.pauseFor('mail', 'a', 0.05);
+    await backend.close();
+    const restarted = await open();
+    await restarted.connect();
+    await waitFor('the row to be removed', async () => {
+      await groupsOf(restarted);
+      return (await leftovers()).length === 0;
+    });
+  });
+
+  it('are open to a tool without limits, which a slow rate would otherwise hide them from', async () => {
+    const { backend, open } = await setUp(driver, { perGroup: { rate: { max: 1, perSeconds: 3_600 } } });
+    await backend.store([jobOf('a'), jobOf('a'), jobOf('a')]);
+    expect(await groupsOf(backend)).toEqual(['a']);
+    expect(await groupsOf(await open({ limits: {} }), 1)).toEqual(['a']);
+    expect(await groupsOf(backend)).toEqual([]);
+  });
+
+  it('follow tablePrefix', async () => {
+    const { open, connection, backend } = await setUp(driver, ONE_AT_A_TIME);
+    const tablePrefix = 'p'.repeat(32);
+    await migrateSqlQueue(connection, { tablePrefix });
+    const prefixed = await open({ tablePrefix });
+    await prefixed.store([jobOf('a'), jobOf('a')]);
+    expect(await groupsOf(backend)).toEqual([]);
+    expect(await groupsOf(prefixed)).toEqual(['a']);
+  });
+
+  it.runIf(driver !== null)('go on during a long transaction, and get its job when it commits', async () => {
+    if (driver === null) return;
+    const { backend, connection, leftovers } = await setUp(driver, ONE_AT_A_TIME);
+    const { em } = await openServerOrm(driver, 'database' in connection ? (connection.database ?? '') : '');
+    const late = jobOf('a');
+    await backend.store([jobOf('a')]);
+    await em.transactional(async (transaction) => {
+      await backend.store([late], { transaction });
+      await em.fork().transactional((second) => backend.store([jobOf('a')], { transaction: second }));
+      await backend.store([jobOf('a')]);
+      for (let count = 0; count < 3; count += 1) {
+        const items = await backend.reserve(['mail'], 5);
+        expect(items).toHaveLength(1);
+        await ack(backend, items);
+      }
+      expect(await groupsOf(backend)).toEqual([]);
+      expect(await leftovers()).toEqual([]);
+    });
+    expect(await backend.reserve(['mail'], 5)).toMatchObject([{ group: 'a', body: late.body }]);
+  });
+
+  // MariaDB ends the transaction after commandTimeoutMs, as it does for any other one.
+  it.runIf(driver !== null && driver.server !== 'mariadb')(
+    'go on after a worker froze with the lock',
+    async () => {
+      const { backend, database } = await setUp(driver, ONE_AT_A_TIME);
+      await backend.store([jobOf('a')]);
+      const frozen = database.executor.session({ acquireTimeoutMs: 45_000 }, (session) =>
+        new GroupTable(session, database.dialect, 'mail').lock(1_000, () =>
+          waitFor('the job', async () => (await groupsOf(backend)).includes('a')),
+        ),
+      );
+      await expect(frozen).rejects.toThrow();
+      expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 1 });
+    },
+  );
+});
