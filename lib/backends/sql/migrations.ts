@@ -13,9 +13,15 @@ export interface SqlMigration {
   readonly statements: readonly string[];
 }
 
-/** The version of the tables that jobs need, and the version that the state store needs. */
+/** The versions of the tables that jobs need, that the state store needs, and that limits and groups need. */
 export const JOBS_SCHEMA_VERSION = 1;
 export const STATE_SCHEMA_VERSION = 2;
+export const GROUPS_SCHEMA_VERSION = 3;
+
+const REASONS: Readonly<Record<number, string>> = {
+  [STATE_SCHEMA_VERSION]: ' for the state store',
+  [GROUPS_SCHEMA_VERSION]: ' for limits and groups',
+};
 
 /** The version of the newest migration. */
 export const SCHEMA_VERSION = Math.max(...MIGRATIONS.sqlite.map(({ version }) => version));
@@ -23,7 +29,7 @@ export const SCHEMA_VERSION = Math.max(...MIGRATIONS.sqlite.map(({ version }) =>
 /** Throws if the tables are older than needed. Newer ones are fine. */
 export function assertSchema(version: number, needed: number, connection: string): void {
   if (version >= needed) return;
-  const reason = needed === STATE_SCHEMA_VERSION ? ' for the state store' : '';
+  const reason = REASONS[needed] ?? '';
   throw new SchemaOutdatedException(
     `The queue's tables have version ${version}, but version ${needed} is needed${reason}. ${migrateHintFor(connection)}`,
   );

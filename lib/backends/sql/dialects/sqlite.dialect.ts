@@ -1,6 +1,7 @@
 import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { columnsOf, delayMsOf, queuesOf, returnOf } from '../job-row.js';
+import { GROUP_STATEMENTS } from '../groups/statements.generated.js';
+import { columnsOf, extensionMsOf, hasGroup, queuesOf, returnOf } from '../job-row.js';
 import { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import type { TableNames } from '../tables.js';
 import { classifySqlite } from './driver-errors.js';
@@ -12,7 +13,7 @@ import {
   type ReserveRequest,
   SqlDialect,
 } from './sql-dialect.js';
-import { all, first, run, statementsOn } from './statement.js';
+import { all, first, isTrue, type NamedStatements, run, statementsOn } from './statement.js';
 
 /** The most due jobs that one reserve makes ready. It is small because SQLite has a single writer. */
 const PROMOTION_BATCH_SIZE = 100;
@@ -22,16 +23,21 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
   readonly name = 'sqlite';
   readonly classify = classifySqlite;
   readonly #prefix: string;
+  declare readonly groupSql: NamedStatements<keyof typeof GROUP_STATEMENTS.sqlite>;
   readonly #keepsFailed: boolean;
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
-    super(statementsOn(SQLITE_STATEMENTS, tables));
+    super(statementsOn(SQLITE_STATEMENTS, tables), statementsOn(GROUP_STATEMENTS.sqlite, tables));
     this.#prefix = tables.prefix;
     this.#keepsFailed = retention !== null;
   }
 
-  insert(session: SqlSession, jobs: readonly NewJob[], { caller }: InsertOptions = {}): Promise<boolean[]> {
-    const { insert } = this.sql;
+  protected insertRows(
+    session: SqlSession,
+    jobs: readonly NewJob[],
+    { caller }: InsertOptions = {},
+  ): Promise<boolean[]> {
+    const insert = jobs.some(hasGroup) ? this.sql.insertGrouped : this.sql.insert;
     return eachAtomically(session, jobs, async (job) => {
       if (caller === undefined) return (await run(session, insert, columnsOf(job))) === 1;
       // RETURNING is slower, but not every client of an application reports how many rows changed.
@@ -45,9 +51,12 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     const rows: SqlRow[] = [];
     for (const queue of request.queues) {
       try {
-        rows.push(
-          ...(await this.#reserveFrom(session, queue, { ...request, limit: request.limit - rows.length })),
-        );
+        const found = await this.#reserveFrom(session, queue, {
+          ...request,
+          limit: request.limit - rows.length,
+        });
+        if (found === null) break;
+        rows.push(...found);
       } catch (error) {
         // The jobs of earlier queues are already leased and must be returned. The next poll gets the error again.
         if (rows.length === 0) throw error;
@@ -58,14 +67,23 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     return rows;
   }
 
+  promote(session: SqlSession, queue: string): Promise<unknown> {
+    return run(session, this.sql.promote, { queue, limit: PROMOTION_BATCH_SIZE });
+  }
+
+  /** Returns null if a grouped job waits. */
   async #reserveFrom(
     session: SqlSession,
     queue: string,
-    request: ReserveRequest,
-  ): Promise<readonly SqlRow[]> {
+    { onGrouped, ...request }: ReserveRequest,
+  ): Promise<readonly SqlRow[] | null> {
     const { sql } = this;
     const probe = await first(session, sql.probe, { queue });
-    if (probe?.['due'] === 1) await run(session, sql.promote, { queue, limit: PROMOTION_BATCH_SIZE });
+    if (probe?.['grouped'] === 1) {
+      onGrouped?.(queue);
+      return null;
+    }
+    if (probe?.['due'] === 1) await this.promote(session, queue);
     else if (probe?.['ready'] !== 1) return [];
     if (probe['paused'] === 1) return [];
     return inOrder(await all(session, sql.reserve, { ...request, queue }), [queue]);
@@ -93,7 +111,7 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
       case 'defer':
         return run(session, sql.return, { ...returnOf(settlement), seq, token });
       case 'extend':
-        return run(session, sql.extend, { ms: delayMsOf(settlement.seconds), seq, token });
+        return run(session, sql.extend, { ms: extensionMsOf(settlement), seq, token });
     }
   }
 
@@ -112,6 +130,16 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
   async presentVersion(session: SqlSession): Promise<number> {
     const found = await first(session, this.sql.findSchema, { table: `${this.#prefix}schema` });
     return found === null ? 0 : this.schemaVersion(session);
+  }
+
+  override async addGroupColumns(session: SqlSession): Promise<void> {
+    const { hasColumns, addName, addState, addIndex } = this.groupSql;
+    const arePresent = async (): Promise<boolean> => isTrue((await first(session, hasColumns))?.['present']);
+    if (await arePresent()) return;
+    await session.atomically(async () => {
+      if (await arePresent()) return;
+      for (const statement of [addName, addState, addIndex]) await run(session, statement);
+    });
   }
 
   override preparation(owned: boolean): ((session: SqlSession) => Promise<void>) | null {
