@@ -36,8 +36,8 @@ export function pushConsumption(
     }
   };
   const pumping = pump().finally(() => channel.listeners.delete(settled));
-  channel.lost.addEventListener('abort', () => {
-    if (!stop.signal.aborted) onLost(channel.lost.reason as QueueServerException);
+  channel.lost.addEventListener('abort', () => onLost(channel.lost.reason as QueueServerException), {
+    signal: stop.signal,
   });
   return {
     async stop() {
