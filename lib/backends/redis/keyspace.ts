@@ -61,6 +61,12 @@ export class Keyspace {
     return runScript(this.#connection, script, keys, args);
   }
 
+  /** Runs a script that takes the key `pending` of each queue. A cluster rejects it. */
+  runOnMany<Reply>(name: ScriptName, queues: readonly string[], args: readonly Argument[]): Promise<Reply> {
+    const keys = queues.map((queue) => queueKey(this.#prefix, queue, 'pending'));
+    return runScript(this.#connection, SCRIPTS[name], keys, args);
+  }
+
   /** Adds queues to the registry. Call it before anything is written to them. */
   async register(queues: readonly string[]): Promise<void> {
     const now = performance.now();

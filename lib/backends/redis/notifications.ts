@@ -1,19 +1,12 @@
 import type { Redis } from 'ioredis';
 import { NotificationThrottle, Notifier } from '../../internal/notifier.js';
+import { Standby } from '../../internal/standby.js';
 import type { RedisConnection } from './connection.js';
 
-/** How often an idle worker polls, in case it missed a notification. */
-export const POLL_MS = 1_000;
-
-/** A subscription can be lost unnoticed, for example with a half-open connection, so it is renewed. */
+/** A subscription can be lost unnoticed, for example with a half-open connection, so it is renewed this often at most. */
 const RENEW_MS = 10_000;
 const RETRY_MS = 1_000;
 const RESTART_MS = 250;
-
-/** Whether idle workers must be notified of a job, because it is due before their next poll. */
-export function isDueSoon({ delaySeconds }: { readonly delaySeconds: number }): boolean {
-  return delaySeconds * 1_000 < POLL_MS;
-}
 
 /** Wakes the idle workers of all processes when a queue has new jobs. A lost notification delays a job until the next poll. */
 export class Notifications {
@@ -22,14 +15,18 @@ export class Notifications {
   /** Wakes the workers of other processes. */
   readonly remote: NotificationThrottle;
   readonly channel: string;
+  /** How often an idle worker polls, in case it missed a notification. */
+  readonly pollMs: number;
   readonly #connection: RedisConnection;
+  readonly #standby = new Standby((queue) => this.local.notify(queue));
   #subscriber: Redis | undefined;
   #restartTimer: NodeJS.Timeout | undefined;
   #renewAt = 0;
   #isListening = false;
   #isClosed = false;
 
-  constructor(connection: RedisConnection, channel: string) {
+  constructor(connection: RedisConnection, channel: string, pollMs: number) {
+    this.pollMs = pollMs;
     this.#connection = connection;
     this.channel = channel;
     this.remote = new NotificationThrottle((queue) => connection.send('publish', [channel, queue]), 2);
@@ -38,6 +35,17 @@ export class Notifications {
   notify(queue: string): void {
     this.local.notify(queue);
     this.remote.notify(queue);
+  }
+
+  /** Whether idle workers must be notified of a job, because it is due before their next poll. */
+  isDueSoon({ delaySeconds }: { readonly delaySeconds: number }): boolean {
+    return delaySeconds * 1_000 < this.pollMs;
+  }
+
+  /** Returns the argument that scripts/parts/claim.lua reads, which is empty unless one of the queues was notified. */
+  claimOf(queues: readonly string[]): string {
+    const claim = this.#standby.claimOf(queues);
+    return claim === null ? '' : `${this.pollMs} ${this.channel} ${claim}`;
   }
 
   /** Starts to listen in the background, or renews the subscription. Call it before each wait. */
@@ -58,6 +66,7 @@ export class Notifications {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.local.close();
+    this.#standby.close();
     clearTimeout(this.#restartTimer);
     this.#subscriber?.disconnect();
     await this.remote.close();
@@ -69,7 +78,7 @@ export class Notifications {
     if (subscriber === undefined || this.#isClosed) return this.#restartSoon();
     this.#subscriber = subscriber;
     subscriber.on('error', () => undefined);
-    subscriber.on('message', (_channel: string, queue: string) => this.local.notify(queue));
+    subscriber.on('message', (_channel: string, message: string) => this.#standby.receive(message));
     subscriber.on('ready', () => this.#subscribe(subscriber));
     subscriber.once('end', () => this.#restartSoon());
     subscriber.connect().catch(() => undefined);
@@ -81,7 +90,7 @@ export class Notifications {
   }
 
   #subscribe(subscriber: Redis): void {
-    this.#renewAt = performance.now() + RENEW_MS;
+    this.#renewAt = performance.now() + Math.max(RENEW_MS, this.pollMs);
     subscriber.subscribe(this.channel).then(
       // Notifications may have been missed until now.
       () => this.local.notifyAll(),

@@ -41,11 +41,13 @@ import { findJob, listJobs } from './job-browser.js';
 import { Keyspace, notificationChannel, queueKey } from './keyspace.js';
 import { readLimitStatus } from './limit-status.js';
 import { delayMsOf } from './member.js';
-import { isDueSoon, Notifications, POLL_MS } from './notifications.js';
+import { Notifications } from './notifications.js';
 import { importIoRedis } from './open-client.js';
 import { type RedisOptions, type RedisSettings, redisSettings } from './redis.options.js';
 import { isFromReplica, translated } from './server-errors.js';
-import { Deliveries, receiptOf } from './deliveries.js';
+import { receiptOf } from './receipt.js';
+import { Reserves } from './reserves.js';
+import { SettleBatches } from './settle-batches.js';
 import { SizeLimit } from './size-limit.js';
 import { RedisStateStore } from './state/redis-state-store.js';
 import { Shards } from './state/shards.js';
@@ -115,8 +117,10 @@ export class RedisBackend
 {
   readonly driver = 'redis';
   readonly settlesBeforeReserve = true;
+  readonly settlesBeforeReserveOfAnyQueue = true;
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number;
+  readonly idlePollSeconds: number;
   readonly #prefix: string;
   readonly #limits: RedisSettings['limits'];
   readonly #warn: (message: string) => void;
@@ -125,12 +129,14 @@ export class RedisBackend
   readonly #notifications: Notifications;
   readonly #retention: RetentionWarnings;
   readonly #stores: StoreBatches;
-  readonly #deliveries: Deliveries;
+  readonly #settlements: SettleBatches;
+  readonly #reserves: Reserves;
   readonly #failed: FailedJobs;
   readonly #state: RedisStateStore;
 
   constructor(settings: RedisSettings, warn: (message: string) => void) {
     this.leaseSeconds = settings.leaseSeconds;
+    this.idlePollSeconds = settings.idlePollSeconds;
     const keepsFailed = settings.failedJobs !== null;
     this.capabilities = keepsFailed ? REDIS_CAPABILITIES : { ...REDIS_CAPABILITIES, failedJobs: 'no' };
     this.#prefix = settings.prefix;
@@ -142,10 +148,15 @@ export class RedisBackend
     });
     const sizeLimit = new SizeLimit(this.#connection, settings);
     this.#keyspace = new Keyspace(this.#connection, settings.prefix);
-    this.#notifications = new Notifications(this.#connection, notificationChannel(settings.prefix));
+    this.#notifications = new Notifications(
+      this.#connection,
+      notificationChannel(settings.prefix),
+      settings.idlePollSeconds * 1_000,
+    );
     this.#retention = new RetentionWarnings(warn);
     this.#stores = new StoreBatches(this.#keyspace, this.#notifications, sizeLimit);
-    this.#deliveries = new Deliveries(this.#keyspace, settings, sizeLimit, this.#retention);
+    this.#settlements = new SettleBatches(this.#keyspace, settings, sizeLimit, this.#retention);
+    this.#reserves = new Reserves(this.#keyspace, settings, this.#settlements.batchers, this.#notifications);
     this.#failed = new FailedJobs(this.#keyspace, (queue) => this.#notifications.notify(queue));
     this.#state = new RedisStateStore(new Shards(this.#connection, settings));
   }
@@ -162,23 +173,28 @@ export class RedisBackend
 
   reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
     this.#notifications.local.beforePoll(queues);
-    return this.#deliveries.reserve(queues, limit);
+    return this.#reserves.reserve(queues, limit);
   }
 
   async waitForWork(queues: readonly string[], options: WaitOptions): Promise<readonly ReservedItem[]> {
     this.#notifications.listen();
-    const waitMs = Math.min(options.timeoutMs, POLL_MS, Math.max(1, this.#deliveries.untilDueMs(queues)));
+    const waitMs = Math.min(
+      options.timeoutMs,
+      this.#notifications.pollMs,
+      Math.max(1, this.#reserves.untilDueMs(queues)),
+    );
     await this.#notifications.local.wait(queues, waitMs, options.signal);
     return [];
   }
 
   async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
-    const outcomes = await this.#deliveries.settle(settlements);
+    const outcomes = await this.#settlements.settle(settlements);
     for (const [index, settlement] of settlements.entries()) {
       if (outcomes[index]?.status !== 'applied') continue;
       if (settlement.operation === 'ack') {
-        for (const job of settlement.followUps) if (isDueSoon(job)) this.#notifications.notify(job.queue);
-      } else if ('delaySeconds' in settlement && isDueSoon(settlement)) {
+        for (const job of settlement.followUps)
+          if (this.#notifications.isDueSoon(job)) this.#notifications.notify(job.queue);
+      } else if ('delaySeconds' in settlement && this.#notifications.isDueSoon(settlement)) {
         this.#notifications.notify(receiptOf(settlement).queue);
       }
       if (this.#freesPermit(settlement)) this.#notifications.notify(receiptOf(settlement).queue);

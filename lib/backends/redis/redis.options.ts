@@ -63,6 +63,11 @@ export interface RedisOptions extends FeatureOptions {
   readonly failedJobs?: FailedJobsOption;
   /** The longest wait for a connection and a response together, in milliseconds. Defaults to 5,000. */
   readonly commandTimeoutMs?: number;
+  /**
+   * How often an idle worker polls, in seconds. A push wakes it at once, so this only bounds the wait after a lost
+   * notification. Use the same value in producers and workers. Defaults to 1.
+   */
+  readonly idlePollSeconds?: number;
 }
 
 export type RedisSource =
@@ -148,6 +153,7 @@ const OPTIONS = v.object({
   leaseSeconds: v.nullish(positive('seconds'), 90),
   failedJobs: FAILED_JOBS,
   commandTimeoutMs: v.nullish(positive('milliseconds', LONGEST_TIMER_MS), 5_000),
+  idlePollSeconds: v.nullish(positive('seconds', 3_600), 1),
   ...FEATURE_OPTIONS,
 } satisfies EntriesOf<RedisOptions>);
 
@@ -162,13 +168,14 @@ export function redisSettings(given: RedisOptions) {
   const input = Object.fromEntries(Object.keys(OPTIONS.entries).map((key) => [key, Reflect.get(given, key)]));
   for (const key of SERVER_KEYS) if (!isUsed(given, key, warnings)) input[key] = undefined;
   const parsed = parseOptions('redis()', OPTIONS, input, QueueConfigurationException);
-  const { prefix, leaseSeconds, failedJobs, commandTimeoutMs, limits } = parsed;
+  const { prefix, leaseSeconds, failedJobs, commandTimeoutMs, idlePollSeconds, limits } = parsed;
   return {
     source: sourceOf(parsed, warnings),
     prefix,
     leaseSeconds,
     failedJobs,
     commandTimeoutMs,
+    idlePollSeconds,
     limits,
     warnings,
   };

@@ -4,7 +4,7 @@ import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/store.js';
 import { Batchers } from '../../internal/batcher.js';
 import type { Keyspace } from './keyspace.js';
 import { argumentsOf, plainArgumentsOf } from './member.js';
-import { isDueSoon, type Notifications } from './notifications.js';
+import type { Notifications } from './notifications.js';
 import { replyCodeOf, translateError } from './server-errors.js';
 import type { SizeLimit } from './size-limit.js';
 
@@ -73,7 +73,7 @@ export class StoreBatches {
 
   async #send(queue: string, jobs: Jobs, whenFull: boolean): Promise<Outcomes> {
     const { local, remote, channel } = this.#notifications;
-    const isSoon = jobs.some(isDueSoon);
+    const isSoon = jobs.some((job) => this.#notifications.isDueSoon(job));
     const scriptNotifies = isSoon && remote.claim([queue]).has(queue);
     const notification = [scriptNotifies ? channel : '', queue];
     try {

@@ -1,7 +1,7 @@
 import { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { queueKey } from '../../../lib/backends/redis/keyspace.js';
-import { RedisReceipt } from '../../../lib/backends/redis/deliveries.js';
+import { RedisReceipt } from '../../../lib/backends/redis/receipt.js';
 import type { Receipt, SettleOutcome } from '../../../lib/contract/index.js';
 import { newJob, newPrefix } from '../../support/redis/queue.js';
 import { openRecordedRedis, type ScriptCall } from '../../support/redis/recording.js';

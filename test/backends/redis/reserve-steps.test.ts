@@ -13,7 +13,6 @@ describe.runIf(isTested('redis'))('a reserve of thousands', () => {
     const ran = recordScripts();
     const items = await backend.reserve(['mail', 'other'], 2 * JOBS);
     expect(items.map(idOf)).toEqual(jobs.map(({ id }) => id));
-    // Three of this queue, one of the other.
-    expect(ran()).toHaveLength(4);
+    expect(ran()).toHaveLength(3);
   });
 });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { queueKey } from '../../../lib/backends/redis/keyspace.js';
-import { RedisReceipt } from '../../../lib/backends/redis/deliveries.js';
+import { RedisReceipt } from '../../../lib/backends/redis/receipt.js';
 import { SCRIPTS } from '../../../lib/backends/redis/scripts.generated.js';
 import type { Receipt, ReservedItem, Settlement } from '../../../lib/contract/index.js';
 import { waitFor } from '../../support/eventually.js';

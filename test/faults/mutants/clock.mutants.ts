@@ -18,7 +18,7 @@ export const clockMutants: SourceMutants = {
         replace: "local token, clock_here = string.match(ARGV[3], '(.*)@(.*)')\nnow = tonumber(clock_here)",
       },
       {
-        file: 'lib/backends/redis/deliveries.ts',
+        file: 'lib/backends/redis/reserves.ts',
         find: "const token = randomText(12, 'base64url');",
         replace: "const token = `${randomText(12, 'base64url')}@${Date.now()}`;",
       },

@@ -156,8 +156,8 @@ export const redisMutants: SourceMutants = {
     patches: [
       script(
         'reserve',
-        'if PAUSED_SIZE > 0 then return acknowledge(4, answer) end',
-        'if PAUSED_SIZE > 0 then for i = 4, #ARGV do answer[#answer + 1] = 1 end return answer end',
+        'if PAUSED_SIZE > 0 then return acknowledge(5, answer) end',
+        'if PAUSED_SIZE > 0 then for i = 5, #ARGV do answer[#answer + 1] = 1 end return answer end',
       ),
     ],
     caughtBy: ackedWithReserve('acknowledge on a paused queue'),
@@ -165,8 +165,8 @@ export const redisMutants: SourceMutants = {
   'redis takes the acks of a reserve that was refused for applied': {
     patches: [
       {
-        file: 'lib/backends/redis/deliveries.ts',
-        find: 'this.#batchers.of(queue).putBack(acks);',
+        file: 'lib/backends/redis/reserves.ts',
+        find: 'this.#settlements.of(queue).putBack(acks);',
         replace: "for (const { resolve } of acks) resolve({ status: 'applied' });",
       },
     ],

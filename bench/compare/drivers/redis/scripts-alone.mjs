@@ -23,7 +23,7 @@ export async function open({ redis }, { parked = false }) {
   async function loop(limit, onJob) {
     for (let [turn, ended] = [0, []]; ; turn += 1) {
       const hint = new Promise((resolve) => (woken = resolve));
-      const answer = await reserve(limit, 90_000, turn, ...ended);
+      const answer = await reserve(limit, 90_000, turn, '', ...ended);
       const end = answer.length - ended.length;
       ended = [];
       for (let at = 1; at < end; at += 3) {

@@ -2,17 +2,20 @@
 -- deliveries.
 -- KEYS: pending, delayed, leased, running, prioritized, bodies, place, paused, limits
 -- ARGV: limit (at most 1000, because a command in Lua takes at most 8000 arguments), default lease in ms, token of this
--- reserve, then the tokens to acknowledge. Those come last in the script, so an error means that none was acknowledged.
+-- reserve, a claim (or empty), then the tokens to acknowledge. Those come last in the script, so an error means that none
+-- was acknowledged.
 -- Result: ms until the next delay or lease ends (-1 if there is none, or jobs were found), or 'limited' if the queue needs
 -- reserve-limited.lua. Then three values for each job (see parts/lease.lua). Then 1 for each acknowledgement, or 0 if it
 -- is stale.
 -- @types-first
--- @include now, member, ready, delivery, lease, acknowledge, when-full
+-- @include now, member, ready, delivery, lease, claim, acknowledge, when-full
 run_when_full()
 local answer = { '-1' }
-if PAUSED_SIZE > 0 then return acknowledge(4, answer) end
-if LIMITS_SIZE > 0 then return acknowledge(4, { 'limited' }) end
+if PAUSED_SIZE > 0 then return acknowledge(5, answer) end
+if LIMITS_SIZE > 0 then return acknowledge(5, { 'limited' }) end
 
-lease_plain(tonumber(ARGV[1]), recover(), answer)
+local limit = tonumber(ARGV[1])
+lease_plain(limit, recover(), answer)
+if ARGV[4] ~= '' and #answer <= 3 * limit then publish_claim(first_score(DELAYED)) end
 if #answer == 1 then answer[1] = wait_until(math.min(first_score(DELAYED), first_score(LEASED))) end
-return acknowledge(4, answer)
+return acknowledge(5, answer)

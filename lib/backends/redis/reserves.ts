@@ -1,0 +1,198 @@
+import { failedSettlement } from '../../contract/failed-outcomes.js';
+import {
+  leaseSecondsOf,
+  limitsOf,
+  type ReservedItem,
+  type Settlement,
+  type SettleOutcome,
+} from '../../contract/index.js';
+import { type Batch, type Batchers, requestsOf, resolveAll } from '../../internal/batcher.js';
+import { randomText } from '../../internal/random.js';
+import type { Argument } from './connection.js';
+import type { Keyspace } from './keyspace.js';
+import { readMember } from './member.js';
+import type { Notifications } from './notifications.js';
+import { isGrouped, outcomeOf, RedisReceipt, tokenOf } from './receipt.js';
+import type { RedisSettings } from './redis.options.js';
+import { isReply, NoResponse, translateError } from './server-errors.js';
+
+/** The most reservations in one script. The server does nothing else while it runs. */
+const MAX_RESERVE_BATCH = 1_000;
+
+/** A sharded server that looks like a single one rejects a script for several queues with one of these. */
+const ONE_QUEUE_PER_SCRIPT = /CROSSSLOT|undeclared key/;
+
+type Acks = Batch<Settlement, SettleOutcome>;
+
+/** The result of scripts/reserve-many.lua. */
+type ManyReply = [waitMs: Buffer, stoppedAt: number, outcomes: number[][], jobs: [number, ...Buffer[]][]];
+
+/** Reserves jobs, from several queues in one request if the server allows it. A reserve carries the plain acks (ADR 0022). */
+export class Reserves {
+  readonly #keyspace: Keyspace;
+  readonly #settings: RedisSettings;
+  readonly #settlements: Batchers<Settlement, SettleOutcome>;
+  readonly #notifications: Notifications;
+  /** For each queue that was found empty, when its next delay or lease ends, by `performance.now()`. */
+  readonly #nextDueAt = new Map<string, number>();
+  /** The queues in which a reserve has found groups or limits. They stay with the script that handles every queue. */
+  readonly #limited = new Set<string>();
+  #isSharded: boolean;
+
+  constructor(
+    keyspace: Keyspace,
+    settings: RedisSettings,
+    settlements: Batchers<Settlement, SettleOutcome>,
+    notifications: Notifications,
+  ) {
+    this.#keyspace = keyspace;
+    this.#settings = settings;
+    this.#settlements = settlements;
+    this.#notifications = notifications;
+    const { source } = settings;
+    this.#isSharded = source.kind === 'cluster' || (source.kind === 'client' && source.client.isCluster);
+  }
+
+  /** The milliseconds until a delay or a lease ends in one of the queues, as of their last reserve. */
+  untilDueMs(queues: readonly string[]): number {
+    return Math.min(...queues.map((queue) => this.#nextDueAt.get(queue) ?? Infinity)) - performance.now();
+  }
+
+  async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
+    // A worker is about to reserve again, and then takes the acks that arrive meanwhile.
+    const releases = queues.map((queue) => this.#settlements.of(queue).hold());
+    const items: ReservedItem[] = [];
+    try {
+      for (let rest = queues; rest.length > 0 && items.length < limit;) {
+        const count = Math.min(limit - items.length, MAX_RESERVE_BATCH);
+        const fullAt = items.length + count;
+        const served = await (rest.length === 1 || this.#isSharded
+          ? this.#reserveFrom(rest[0] as string, count, items)
+          : this.#reserveFromMany(rest, count, items));
+        if (items.length < fullAt) rest = rest.slice(served);
+      }
+    } catch (error) {
+      // Jobs that are leased already must reach the caller. The next reserve meets the error again.
+      if (items.length === 0) throw translateError(error, 'reserve()');
+    } finally {
+      for (const release of releases) release();
+    }
+    return items;
+  }
+
+  /** Adds jobs to `items`, and returns 1 for the queue that it has served. */
+  async #reserveFrom(queue: string, limit: number, items: ReservedItem[]): Promise<number> {
+    const acks = this.#takeAcks(queue);
+    const limits = this.#limitsAsJson(queue);
+    const isLimited = limits !== '' || this.#limited.has(queue) || requestsOf(acks).some(isGrouped);
+    const args = this.#argumentsOf(limit, isLimited ? limits : this.#notifications.claimOf([queue]));
+    args.push(...requestsOf(acks).map(tokenOf));
+    let reply: unknown[];
+    try {
+      reply = await this.#keyspace.run(isLimited ? 'reserveLimited' : 'reserve', queue, args);
+    } catch (error) {
+      this.#settleWithoutReserve(queue, acks, error);
+      throw error;
+    }
+    const end = reply.length - acks.length;
+    resolveAll(acks, reply.slice(end).map(outcomeOf));
+    if (Number.isNaN(Number(reply[0]))) {
+      this.#limited.add(queue);
+      return this.#reserveFrom(queue, limit, items);
+    }
+    this.#setDue([queue], reply[0]);
+    this.#readItems(queue, reply, end, items);
+    return 1;
+  }
+
+  /** Adds jobs to `items`, and returns how many of the queues it has served. */
+  async #reserveFromMany(queues: readonly string[], limit: number, items: ReservedItem[]): Promise<number> {
+    const args = this.#argumentsOf(limit, this.#notifications.claimOf(queues));
+    args.push(this.#limitsByIndex(queues));
+    const carried: { readonly queue: string; readonly acks: Acks }[] = [];
+    queues.forEach((queue, index) => {
+      const acks = this.#takeAcks(queue);
+      if (acks.length === 0) return;
+      carried.push({ queue, acks });
+      args.push(index + 1, acks.length, ...requestsOf(acks).map(tokenOf));
+    });
+    let reply: ManyReply;
+    try {
+      reply = await this.#keyspace.runOnMany('reserveMany', queues, args);
+    } catch (error) {
+      for (const { queue, acks } of carried) this.#settleWithoutReserve(queue, acks, error);
+      if (!isReply(error)) throw error;
+      this.#isSharded ||= ONE_QUEUE_PER_SCRIPT.test(error.message);
+      // The error may concern only a later queue, as a missing permission does.
+      return this.#reserveFrom(queues[0] as string, limit, items);
+    }
+    const [waitMs, stoppedAt, outcomes, jobs] = reply;
+    carried.forEach(({ queue, acks }, index) => {
+      if (outcomes[index]?.length === acks.length) resolveAll(acks, outcomes[index].map(outcomeOf));
+      else this.#settleWithoutReserve(queue, acks, null);
+    });
+    const before = items.length;
+    for (const values of jobs) this.#readItems(queues[values[0] - 1] as string, values, values.length, items);
+    if (jobs.length === 0) this.#setDue(queues, waitMs);
+    if (stoppedAt === 0) return queues.length;
+    // The queue's own script reports the error.
+    await this.#reserveFrom(queues[stoppedAt - 1] as string, limit - (items.length - before), items);
+    return stoppedAt;
+  }
+
+  /** The other settlements of the queue are sent first, because they may requeue jobs. */
+  #takeAcks(queue: string): Acks {
+    const batcher = this.#settlements.of(queue);
+    const acks = batcher.take();
+    batcher.flush();
+    return acks;
+  }
+
+  /** Every reserve script begins with these arguments. */
+  #argumentsOf(limit: number, fourth: string): Argument[] {
+    const token = randomText(12, 'base64url');
+    return [limit, this.#settings.leaseSeconds * 1_000, token, fourth];
+  }
+
+  #limitsAsJson(queue: string): string {
+    const limits = limitsOf(this.#settings.limits, queue);
+    return limits === undefined ? '' : JSON.stringify(limits);
+  }
+
+  #limitsByIndex(queues: readonly string[]): string {
+    if (Object.keys(this.#settings.limits).length === 0) return '';
+    const entries = queues.map((queue, index) => [index + 1, this.#limitsAsJson(queue)]);
+    return JSON.stringify(Object.fromEntries(entries.filter(([, json]) => json !== '')));
+  }
+
+  #setDue(queues: readonly string[], waitMs: unknown): void {
+    const dueAt = Number(waitMs) < 0 ? Infinity : performance.now() + Number(waitMs);
+    for (const queue of queues) this.#nextDueAt.set(queue, dueAt);
+  }
+
+  /** Reads three values for each job, from the second value up to `end`. */
+  #readItems(queue: string, values: readonly unknown[], end: number, items: ReservedItem[]): void {
+    for (let index = 1; index < end; index += 3) {
+      const { header, body } = readMember(values[index + 1] as Buffer, values[index + 2]);
+      const receipt = new RedisReceipt(queue, String(values[index]));
+      items.push({
+        queue,
+        receipt,
+        header,
+        body,
+        leaseSeconds: leaseSecondsOf(header?.leaseSeconds, this.#settings.leaseSeconds),
+        ...(receipt.group !== undefined && { group: receipt.group }),
+      });
+    }
+  }
+
+  /** The error of a reserve script may not concern the acks, so they are sent again on their own. */
+  #settleWithoutReserve(queue: string, acks: Acks, error: unknown): void {
+    if (error instanceof NoResponse) {
+      for (const { resolve } of acks) resolve(failedSettlement(translateError(error, 'ack()')));
+    } else {
+      this.#settlements.of(queue).putBack(acks);
+      this.#settlements.of(queue).flush();
+    }
+  }
+}

@@ -1,0 +1,66 @@
+-- Acknowledges deliveries of several queues, and then leases jobs from the queues in order. It cannot run on a cluster.
+-- KEYS: pending
+-- There is one such key for each queue. A queue is named by the index of its key.
+-- ARGV: limit, default lease in ms, token of this reserve, a claim (or empty), a JSON object that has the limits of queues
+-- as JSON strings by index (or empty). Then for each queue with acknowledgements: its index, their number, and the tokens.
+-- Result: ms to wait as in reserve.lua. The index of the queue at which an error stopped the reserve (or 0). A list for each
+-- queue with acknowledgements, which has 1 or 0 for each, and is empty after an error. A list for each queue with jobs,
+-- which has its index and three values for each job.
+-- @include queue-keys, now, member, ready, delivery, lease, groups, timers, limited, claim, when-full
+select_queue(1)
+run_when_full()
+local left = tonumber(ARGV[1])
+local limits_by_index = ARGV[5] ~= '' and cjson.decode(ARGV[5])
+local due_at, wakes_at = math.huge, math.huge
+
+-- An error in one queue must not lose what the script has done in the others, so each is served in a protected call.
+local acknowledged, at = {}, 6
+while at <= #ARGV do
+  local last = at + 1 + ARGV[at + 1]
+  select_queue(tonumber(ARGV[at]))
+  select_other_keys()
+  local is_done, outcomes = pcall(acknowledge_any, at + 2, last)
+  acknowledged[#acknowledged + 1] = is_done and outcomes or {}
+  at = last + 1
+end
+
+local function lease_from(index, jobs)
+  select_other_keys()
+  read_sizes()
+  local json = limits_by_index and limits_by_index[tostring(index)] or ''
+  if json ~= '' or LIMITS_SIZE > 0 then
+    read_group_sizes()
+    wakes_at = math.min(wakes_at, lease_limited(left, json, jobs))
+    -- A rate may let a job start at any time, and the other workers must poll to learn when.
+    due_at = 0
+  elseif PAUSED_SIZE == 0 then
+    lease_plain(left, recover(), jobs)
+    if #jobs > 3 * left then return end
+    local next_due = first_score(DELAYED)
+    due_at, wakes_at = math.min(due_at, next_due), math.min(wakes_at, next_due, first_score(LEASED))
+  end
+end
+
+-- `limits` stays while a queue with limits is empty, so there the field for its groups decides.
+local function has_jobs()
+  local found = redis.call('EXISTS', PENDING, PRIORITIZED, DELAYED, LEASED, RUNNING, LIMITS)
+  return found > 1 or found == 1 and (redis.call('EXISTS', LIMITS) == 0 or redis.call('HEXISTS', LIMITS, 'has-groups') == 1)
+end
+
+local function serve(index, leased)
+  select_queue(index)
+  if not has_jobs() then return end
+  local jobs = { index }
+  lease_from(index, jobs)
+  if #jobs == 1 then return end
+  leased[#leased + 1] = jobs
+  left = left - (#jobs - 1) / 3
+end
+
+local leased = {}
+for index = 1, #KEYS do
+  if not pcall(serve, index, leased) then return { '-1', index, acknowledged, leased } end
+  if left < 1 then break end
+end
+if ARGV[4] ~= '' and left > 0 then publish_claim(due_at) end
+return { wait_until(wakes_at), 0, acknowledged, leased }

@@ -1,0 +1,60 @@
+import { randomText } from './random.js';
+
+/** A worker on standby delays a notification by a random time in this range, so that one of them reacts first. */
+const SHORTEST_DELAY_MS = 5;
+const LONGEST_DELAY_MS = 30;
+
+/** No topic begins with this, so older versions ignore a claim. */
+const CLAIM = '@';
+
+/**
+ * Keeps a notification from making every idle worker poll (ADR 0050). A worker that empties a notified queue publishes a
+ * claim on the same channel. The last worker that claimed a queue reacts to its notifications at once. The others are on
+ * standby: they react after a short delay, unless a claim shows by then that the queue is empty.
+ */
+export class Standby {
+  readonly #id = `${CLAIM}${randomText(6, 'base64url')}`;
+  readonly #notify: (topic: string) => void;
+  /** The topics that were notified after their last claim. */
+  readonly #unclaimed = new Set<string>();
+  /** The topics that another worker claimed last, each with the timer of a delayed notification if there is one. */
+  readonly #onStandby = new Map<string, NodeJS.Timeout | undefined>();
+
+  constructor(notify: (topic: string) => void) {
+    this.#notify = notify;
+  }
+
+  /** Call with each message of the channel, in order. A message is a topic or a claim. */
+  receive(message: string): void {
+    if (message.startsWith(CLAIM)) return this.#receiveClaim(message);
+    this.#unclaimed.add(message);
+    if (!this.#onStandby.has(message)) return this.#notify(message);
+    if (this.#onStandby.get(message) !== undefined) return;
+    const delayMs = SHORTEST_DELAY_MS + Math.random() * (LONGEST_DELAY_MS - SHORTEST_DELAY_MS);
+    const takeOver = (): void => {
+      this.#onStandby.delete(message);
+      this.#notify(message);
+    };
+    this.#onStandby.set(message, setTimeout(takeOver, delayMs).unref());
+  }
+
+  /** Returns the message to publish atomically with a poll that leaves the topics empty, or null if none is needed. */
+  claimOf(topics: readonly string[]): string | null {
+    const notified = topics.filter((topic) => this.#unclaimed.has(topic));
+    return notified.length === 0 ? null : `${this.#id} ${notified.join(' ')}`;
+  }
+
+  close(): void {
+    for (const timer of this.#onStandby.values()) clearTimeout(timer);
+  }
+
+  #receiveClaim(message: string): void {
+    const [id, ...topics] = message.split(' ');
+    for (const topic of topics) {
+      this.#unclaimed.delete(topic);
+      clearTimeout(this.#onStandby.get(topic));
+      if (id === this.#id) this.#onStandby.delete(topic);
+      else this.#onStandby.set(topic, undefined);
+    }
+  }
+}

@@ -1,0 +1,57 @@
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { Standby } from '../../lib/internal/standby.js';
+
+/** Twenty workers on one channel. `woken` lists the workers that were notified, in order. */
+function channelOfWorkers() {
+  const woken: number[] = [];
+  const workers = Array.from({ length: 20 }, (_, index) => new Standby(() => woken.push(index)));
+  const publish = (message: string): void => workers.forEach((worker) => worker.receive(message));
+  const claim = (index: number): void => publish(String(workers[index]?.claimOf(['mail'])));
+  publish('mail');
+  expect(woken.splice(0)).toHaveLength(20);
+  claim(7);
+  return { woken, workers, publish, claim };
+}
+
+describe('workers on standby', () => {
+  beforeEach(() => {
+    vi.useFakeTimers();
+    onTestFinished(() => void vi.useRealTimers());
+  });
+
+  it('leave each job to the last claimant, which is woken at once', () => {
+    const { woken, publish, claim } = channelOfWorkers();
+    for (let job = 0; job < 3; job += 1) {
+      publish('mail');
+      expect(woken.splice(0)).toEqual([7]);
+      claim(7);
+      vi.runAllTimers();
+    }
+    expect(woken).toEqual([]);
+  });
+
+  it('are all woken within 30 ms if no claim follows, however many notifications do', () => {
+    const { woken, publish } = channelOfWorkers();
+    for (let ms = 0; ms < 30; ms += 1) {
+      publish('mail');
+      vi.advanceTimersByTime(1);
+    }
+    expect(new Set(woken).size).toBe(20);
+  });
+
+  it('follow the worker that takes over', () => {
+    const { woken, publish, claim } = channelOfWorkers();
+    publish('mail');
+    claim(3);
+    vi.runAllTimers();
+    publish('mail');
+    expect(woken).toEqual([7, 3]);
+  });
+
+  it('react at once to another queue, and claim only queues that were notified', () => {
+    const { woken, workers, publish } = channelOfWorkers();
+    expect(workers[7]?.claimOf(['mail'])).toBeNull();
+    publish('other');
+    expect(woken).toHaveLength(20);
+  });
+});
