@@ -1,7 +1,8 @@
-import type { GroupLimits, LimitReason, LimitStatus } from '../contract/index.js';
-import type { Queue } from '../queue/index.js';
+import { type GroupLimits, hasGroups, type LimitReason, type LimitStatus } from '../contract/index.js';
+import { errorText, type Queue } from '../queue/index.js';
+import type { Connections } from './connections.js';
 import type { NamedCounts } from './queue-counts.js';
-import { formatCount, formatTable } from './terminal.js';
+import { formatCount, formatTable, type Terminal } from './terminal.js';
 
 const LARGEST_GROUPS = 5;
 
@@ -15,10 +16,24 @@ const REASONS: Record<LimitReason, string> = {
 /** The status is absent for a queue that has neither limits nor groups. */
 export type LimitedCounts = NamedCounts & { readonly limitStatus?: LimitStatus };
 
-export async function withLimits(
-  { connection }: Queue,
-  rows: readonly NamedCounts[],
-): Promise<LimitedCounts[]> {
+/** Returns a function that adds the limits to counts. A broker's counts are shown even if its state store fails. */
+export async function openLimits(
+  queue: Queue,
+  connections: Pick<Connections, 'openStateStore'>,
+  terminal: Terminal,
+): Promise<(rows: readonly NamedCounts[]) => Promise<readonly LimitedCounts[]>> {
+  if (hasGroups(queue.connection.backend)) return (rows) => withLimits(queue, rows);
+  const note = (error: unknown): void =>
+    terminal.note(`The limits are not shown. ${errorText(error).message}`);
+  await connections.openStateStore(queue.connection).catch(note);
+  return (rows) =>
+    withLimits(queue, rows).catch((error: unknown) => {
+      note(error);
+      return rows;
+    });
+}
+
+async function withLimits({ connection }: Queue, rows: readonly NamedCounts[]): Promise<LimitedCounts[]> {
   const result: LimitedCounts[] = [];
   for (const row of rows) {
     const status = await connection.limits.status(row.queue, LARGEST_GROUPS);

@@ -3,7 +3,7 @@ import { sleep } from '../../internal/time.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { COUNT, SECONDS, SWITCH } from '../../module/configuration/option.js';
 import { command } from '../command.js';
-import { limitReport, withLimits } from '../limit-report.js';
+import { limitReport, openLimits } from '../limit-report.js';
 import { CONNECTION, queuesOption } from '../options.js';
 import { countQueues, type NamedCounts, waitingJobs } from '../queue-counts.js';
 import { formatAge, formatCount, formatTable, type Terminal, UNKNOWN } from '../terminal.js';
@@ -58,8 +58,9 @@ export const statsCommand = command({
     }
     const queue = await connections.openJobs();
     const source = await connections.openOutbox(queue.connection);
+    const withLimits = await openLimits(queue, connections, terminal);
     const takeSample = async (): Promise<Sample> => ({
-      ...sampleOf(await withLimits(queue, await countQueues(queue, queues))),
+      ...sampleOf(await withLimits(await countQueues(queue, queues))),
       outbox:
         source === null
           ? undefined

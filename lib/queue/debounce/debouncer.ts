@@ -8,7 +8,7 @@ import {
 import { Batcher } from '../../internal/batcher.js';
 import { errorText } from '../failure-of.js';
 import type { Feature, HeldDelivery, Verdict } from '../feature.js';
-import { type CheckedPush, type PushRequest } from '../prepare-push.js';
+import type { CheckedPush, PushRequest } from '../prepare-push.js';
 import type { DebounceOptions } from '../push-options.js';
 import type { Pusher } from '../pusher.js';
 import type { StateClient, StateView } from '../state-client.js';

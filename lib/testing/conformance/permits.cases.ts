@@ -9,6 +9,7 @@ import {
   type StateStore,
   statusOfPermits,
 } from '../../contract/index.js';
+import { sleep } from '../../internal/time.js';
 import { type ConformanceCase, topic } from './conformance-case.js';
 import { at, expectSame } from './expect.js';
 import type { Session } from './session.js';
@@ -50,6 +51,11 @@ class Limit {
   }
 }
 
+/** A harness may advance only the times of its jobs, so the time also really passes. */
+async function pass(session: Session, seconds: number): Promise<void> {
+  await Promise.all([session.pass(seconds), sleep(seconds * 1_000)]);
+}
+
 function permitCase(
   title: string,
   limits: LimitSettings,
@@ -84,10 +90,10 @@ export const permitCases: readonly ConformanceCase[] = [
     'a permit expires unless it is renewed, and its job then cannot start',
     { concurrency: 2 },
     async (limit, session) => {
-      await limit.expect('renewed', { permits: 1, leaseMs: 1_000 }, { permits: 1 });
+      await limit.expect('renewed', { permits: 1, leaseMs: 100 }, { permits: 1 });
       await limit.acquire('renewed', { running: 1 });
       await limit.expect('frozen', { permits: 1, leaseMs: 100 }, { permits: 1 });
-      await session.pass(1.1);
+      await pass(session, 0.2);
       await limit.expect('next', { permits: 2 }, { permits: 1 });
       await limit.expect('next', { waiting: 1, starts: 1 }, { starts: 1 });
       await limit.expect('frozen', { waiting: 1, starts: 1 }, { starts: 0 });
@@ -118,7 +124,7 @@ export const permitCases: readonly ConformanceCase[] = [
     await limit.expect('a', { waiting: 3, starts: 3 }, { starts: 3 });
     const limits = { rate: { max: 30, perSeconds: 1, burst: 2 } };
     await limit.acquire('a', { limits });
-    await session.pass(0.2);
+    await pass(session, 0.2);
     await limit.expect('a', { limits, waiting: 9, starts: 9 }, { starts: 2 });
   }),
   permitCase(
@@ -126,7 +132,7 @@ export const permitCases: readonly ConformanceCase[] = [
     { concurrency: 9 },
     async (limit, session) => {
       await limit.acquire('', { limits: null, pauseMs: 100 });
-      await session.pass(0.2);
+      await pass(session, 0.2);
       await limit.expect('a', { permits: 1 }, { permits: 1 });
       await limit.acquire('', { limits: null, pauseMs: HOUR_MS });
       await limit.acquire('', { limits: null, pauseMs: 1 });

@@ -154,7 +154,7 @@ it.each<[string, object]>([
   expect(await fireAfter(10)).toEqual([]);
 });
 
-it.each(['pushMany', 'chain'] as const)('is rejected by %s()', async (method) => {
+it.each(['pushMany', 'chain', 'batch'] as const)('is rejected by %s()', async (method) => {
   const { queue } = (await open()).fixture;
   const job = new LabelledJob('a');
   for (const pushing of [
