@@ -4,6 +4,7 @@ import type { JobTemplate } from '../timers.js';
 import type { Tracker } from '../tracking/tracker.js';
 import { batchIn, type BatchRecord, type Callback, dueCallbacks } from './batch-record.js';
 import { assertWritten, type BatchRecords, type MemberFailure, type MemberResult } from './batch-records.js';
+import { storeResults } from './flow-results.js';
 import { chunkOf, MEMBER, type MemberState, type MemberStates, type Tally } from './member-states.js';
 
 /** Held jobs are read and pushed in groups of this many, which bounds the memory for them. */
@@ -78,17 +79,20 @@ export class BatchProgress {
     return this.#pushCallbacks(id, due, view);
   }
 
-  /** A result is stored before its member counts as succeeded, so that its dependents find it. The first result wins. */
+  /** A result is stored before its member counts as succeeded, so that its dependents find it. */
   async #storeDetails(id: string, batch: BatchRecord, reports: readonly MemberReport[]): Promise<void> {
     const records = this.#records;
-    const results = reports.flatMap(({ index, result }) =>
-      result ? records.client.write(records.partCreation(id, batch, 'result', index, result)) : [],
+    const results = reports.flatMap(({ index, result }) => (result ? [[index, result] as const] : []));
+    // A member's latest failure replaces the one before it.
+    const failures = new Map(
+      reports.flatMap(({ index, failure }) => (failure ? [[index, failure] as const] : [])),
     );
-    const failures = reports.flatMap(({ index, failure }) =>
-      failure ? records.putFailure(id, batch, index, failure) : [],
-    );
-    const [outcomes] = await Promise.all([Promise.all(results), Promise.all(failures)]);
-    assertWritten(outcomes);
+    await Promise.all([
+      storeResults(records, id, batch, results),
+      ...[...failures].map(([index, failure]) =>
+        records.updatePart(id, batch, 'failure', index, () => failure),
+      ),
+    ]);
   }
 
   async #updateChunk(

@@ -1,11 +1,4 @@
-import {
-  type StateOutcome,
-  type StatePut,
-  type StateWrite,
-  type StoreOutcome,
-  UnserializableResultException,
-  type WireValue,
-} from '../../contract/index.js';
+import type { StateOutcome, StatePut, StateWrite, StoreOutcome, WireValue } from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
 import type { StateClient, StateView } from '../state-client.js';
 import { type JobTemplate, TIMER_LEASE_MS, timerName } from '../timers.js';
@@ -47,10 +40,12 @@ export interface MemberResult {
   readonly problem?: string | undefined;
 }
 
-/** The records that belong to a batch, besides its own. They are numbered by member, or by chunk for `states`. */
+/** The records that belong to a batch, besides its own. They are numbered by member, by chunk or by page. */
 interface Parts {
   readonly held: HeldJob;
   readonly failure: MemberFailure;
+  /** By member. Null stands for a large result, which is a `result` of its own. */
+  readonly results: Readonly<Record<number, MemberResult | null>>;
   readonly result: MemberResult;
   readonly graph: readonly (readonly [index: number, runAnyway: number, ...after: number[]])[];
   readonly states: string;
@@ -133,7 +128,7 @@ export class BatchRecords {
 
   /** The batch's own record goes last, so that it is due again after a crash. */
   async remove(id: string, known: StateView): Promise<void> {
-    for (const part of ['held', 'failure', 'result'] as const) {
+    for (const part of ['held', 'failure'] as const) {
       await deleteInBatches(DELETE_LIMIT, (limit) =>
         this.client.store.trim(PART_KIND, groupOf(id, part), { keep: 0, limit }),
       );
@@ -146,11 +141,28 @@ export class BatchRecords {
     return record && (JSON.parse(record.value) as Parts[Name]);
   }
 
-  /** Returns a page of the parts of one sort, in the order of their members. */
-  async listParts<Name extends 'failure' | 'result'>(id: string, part: Name, limit: number, cursor?: string) {
+  /** `change` is called again whenever another writer came first. */
+  async updatePart<Name extends 'failure' | 'results'>(
+    id: string,
+    batch: BatchRecord,
+    part: Name,
+    key: number,
+    change: (stored: Parts[Name] | null) => Parts[Name],
+  ): Promise<void> {
+    await this.client.update(PART_KIND, nameOf(id, part, key), ({ record }) => {
+      const value = JSON.stringify(change(record && (JSON.parse(record.value) as Parts[Name])));
+      return value === record?.value ? undefined : partContent(id, batch, part, key, value);
+    });
+  }
+
+  /** Returns a page of the failures, in the order of their members. */
+  async listFailures(id: string, limit: number, cursor?: string) {
     const query = cursor === undefined ? { limit } : { limit, cursor };
-    const page = await this.client.store.list(PART_KIND, groupOf(id, part), query);
-    return { parts: page.records.map(({ value }) => JSON.parse(value) as Parts[Name]), cursor: page.cursor };
+    const page = await this.client.store.list(PART_KIND, groupOf(id, 'failure'), query);
+    return {
+      failures: page.records.map(({ value }) => JSON.parse(value) as MemberFailure),
+      cursor: page.cursor,
+    };
   }
 
   /** The write that creates a part, unless it exists. */
@@ -177,12 +189,6 @@ export class BatchRecords {
   async readGraph(id: string): Promise<Dependent[]> {
     const lists = (await this.readPart(id, 'graph', 0)) ?? [];
     return lists.map(([index, runAnyway, ...after]) => ({ index, runAnyway: runAnyway === 1, after }));
-  }
-
-  /** Replaces the failure of an earlier attempt. */
-  async putFailure(id: string, batch: BatchRecord, index: number, failure: MemberFailure): Promise<void> {
-    const content = partContent(id, batch, 'failure', index, JSON.stringify(failure));
-    await this.client.update(PART_KIND, nameOf(id, 'failure', index), () => content, ABSENT);
   }
 
   async readStates(id: string, chunk: number): Promise<MemberStates> {
@@ -229,9 +235,9 @@ function nameOf(id: string, part: Part, key: PartKey): string {
   return `${id}:${part}:${key}`;
 }
 
-/** Only failures and results are listed. The other parts share a group, through which they are removed. */
+/** Only failures are listed. The other parts share a group, through which they are removed. */
 function groupOf(id: string, part: Part): string {
-  return part === 'failure' || part === 'result' ? `${id}:${part}` : id;
+  return part === 'failure' ? `${id}:${part}` : id;
 }
 
 function partContent(id: string, batch: BatchRecord, part: Part, key: PartKey, value: string) {
@@ -242,11 +248,4 @@ function partContent(id: string, batch: BatchRecord, part: Part, key: PartKey, v
 function creationOf(id: string, batch: BatchRecord, part: Part, key: PartKey, value: string): StateWrite {
   const put = { version: 'new', ...partContent(id, batch, part, key, value) };
   return { kind: PART_KIND, name: nameOf(id, part, key), ifVersion: null, put };
-}
-
-/** Returns the results of a flow's jobs by name. Throws if one of them could not be stored. */
-export function resultsByName(results: readonly (MemberResult | null)[]): Record<string, unknown> {
-  const problem = results.find((each) => each?.problem !== undefined)?.problem;
-  if (problem !== undefined) throw new UnserializableResultException(problem);
-  return Object.fromEntries(results.flatMap((each) => (each ? [[each.name, each.result]] : [])));
 }

@@ -6,8 +6,8 @@ import { finished, waitingRecord } from '../tracking/job-record.js';
 import { POLL_MS, type RecordWatcher } from '../tracking/record-poll.js';
 import { OUTAGE_DELAY_SECONDS, SHORT_PATIENCE_MS, type TrackedRuns } from '../tracking/tracked-runs.js';
 import { batchIn } from './batch-record.js';
-import { resultsByName } from './batch-records.js';
 import type { MemberOutcome } from './batches.js';
+import { readResults } from './flow-results.js';
 import { chunkOf, MEMBER, type MemberStates } from './member-states.js';
 
 /** How long the outcome of a member is retried before the member is requeued, which runs it again. */
@@ -184,7 +184,7 @@ export class BatchRuns {
   async #resultsFor(id: string, index: number): Promise<Record<string, unknown>> {
     const records = this.#connection.batches.records();
     const after = (await records.readGraph(id)).find((dependent) => dependent.index === index)?.after ?? [];
-    return resultsByName(await Promise.all(after.map((each) => records.readPart(id, 'result', each))));
+    return readResults(records, id, after);
   }
 }
 

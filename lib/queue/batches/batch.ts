@@ -21,7 +21,8 @@ import {
   batchStatusOf,
   countsOf,
 } from './batch-record.js';
-import { type BatchRecords, lifetimeMs, type MemberResult, resultsByName } from './batch-records.js';
+import { type BatchRecords, lifetimeMs } from './batch-records.js';
+import { readResults } from './flow-results.js';
 import { chunkOf, MEMBER, type MemberStates } from './member-states.js';
 
 /** After a retry, a batch has at least this long between its deadline and its expiry, so that its callbacks are pushed. */
@@ -199,8 +200,8 @@ export class Batch {
     if ((await this.status()) === null) return { members, cursor: null };
     const chunks = new Map<number, MemberStates>();
     for (let cursor = start; ;) {
-      const page = await this.#records.listParts(this.id, 'failure', limit, cursor);
-      for (const { queue, body, attempts, error, failedAt } of page.parts) {
+      const page = await this.#records.listFailures(this.id, limit, cursor);
+      for (const { queue, body, attempts, error, failedAt } of page.failures) {
         const { index = 0, name: node = null } = body.batch ?? {};
         const states =
           chunks.get(chunkOf(index)) ?? (await this.#records.readStates(this.id, chunkOf(index)));
@@ -229,15 +230,10 @@ export class Batch {
    * @throws UnknownBatchException, or UnserializableResultException if a result could not be stored
    */
   async results<Results extends object = Record<string, unknown>>(): Promise<Results> {
-    if ((await this.status()) === null) throw unknownBatch('results()');
-    const results: MemberResult[] = [];
-    let cursor: string | null | undefined;
-    do {
-      const page = await this.#records.listParts(this.id, 'result', 1_000, cursor ?? undefined);
-      results.push(...page.parts);
-      cursor = page.cursor;
-    } while (cursor !== null);
-    return resultsByName(results) as Results;
+    const batch = batchIn(await this.#records.read(this.id));
+    if (batch === null) throw unknownBatch('results()');
+    const indexes = Array.from({ length: batch.kind === 'flow' ? batch.numbered : 0 }, (_, index) => index);
+    return (await readResults(this.#records, this.id, indexes)) as Results;
   }
 }
 

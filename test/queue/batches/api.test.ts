@@ -3,7 +3,7 @@ import { FailJobException, ServerRefused } from '../../../lib/contract/index.js'
 import { Job } from '../../../lib/jobs/index.js';
 import { type Queue, QueueConsumer } from '../../../lib/queue/index.js';
 import { schedulerOf } from '../../../lib/schedules/index.js';
-import { eventually } from '../../support/eventually.js';
+import { deferred, eventually } from '../../support/eventually.js';
 import { FeatureFixture, type FeatureFixtureOptions, memoryServers } from '../../support/feature-fixture.js';
 import { useVirtualTime } from '../../support/time.js';
 import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
@@ -303,6 +303,22 @@ describe('an outage', () => {
     await expect(batch.add([job()])).rejects.toMatchObject({ code: 'PUSH_MANY' });
     await batch.seal();
     expect(await batch.status()).toMatchObject({ state: 'succeeded', total: 0 });
+  });
+});
+
+describe('a wide flow', () => {
+  it('gives the parent the result of every child, whether it is small or large', async () => {
+    const { queue, fixture } = await open();
+    const resultOf = (label: string) => label + '€'.repeat(Number(label) % 50 === 0 ? 80_000 : 3_900);
+    const seen = deferred<unknown>();
+    fixture.handler = async (delivery, { label }) =>
+      label === 'parent' ? seen.resolve(await delivery.results()) : resultOf(label);
+    const names = Object.keys(named(200));
+    const flow = await queue.flow<string>({ ...named(200), parent: { job: job('parent'), after: names } });
+    fixture.start({ concurrency: 100 });
+    const expected = Object.fromEntries(names.map((name) => [name, resultOf(name)]));
+    expect(await seen.promise).toEqual(expected);
+    expect(await flow.results()).toEqual(expected);
   });
 });
 

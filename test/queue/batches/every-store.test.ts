@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { expect, it, type TestContext } from 'vitest';
-import { FailJobException, isClearing, type NewJob } from '../../../lib/contract/index.js';
+import { FailJobException, isClearing, type NewJob, type StateWrite } from '../../../lib/contract/index.js';
 import { type BatchOptions, QueueConsumer } from '../../../lib/queue/index.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import { FeatureFixture, type FeatureFixtureOptions } from '../../support/feature-fixture.js';
@@ -124,10 +124,13 @@ describeOnEachSite('batches and flows', (servers, backend) => {
     let isDead = false;
     const doomed = worker(failing(), {
       // After the outcome is written, the process reaches the state store no more.
-      intercept(method, call) {
+      intercept(method, call, [writes]) {
         if (!method.startsWith('state.')) return call();
         if (isDead) return new Promise(() => undefined);
         isDead = method === 'state.write' && members().length > 0;
+        // This spares the test the wait for the repair.
+        if (isDead)
+          for (const { put } of writes as StateWrite[]) Object.assign(put ?? {}, { due: { inMs: 0 } });
         return call();
       },
     });

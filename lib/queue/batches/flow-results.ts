@@ -1,0 +1,56 @@
+import { UnserializableResultException } from '../../contract/index.js';
+import type { BatchRecord } from './batch-record.js';
+import { assertWritten, type BatchRecords, type MemberResult } from './batch-records.js';
+
+/** The results of this many neighbouring jobs share a record, so that a wide flow does not need one for each job. */
+const PAGE_SIZE = 64;
+/** A longer result has a record of its own. A character has at most three bytes, so a full page fits into a record. */
+const MAX_SHARED_CHARACTERS = 4_000;
+
+/** Stores the results of a flow's jobs, by their numbers. The first result of a job wins, so it is safe to repeat. */
+export async function storeResults(
+  records: BatchRecords,
+  id: string,
+  batch: BatchRecord,
+  results: readonly (readonly [index: number, result: MemberResult])[],
+): Promise<void> {
+  const pages = new Map<number, Record<number, MemberResult | null>>();
+  const writes = [];
+  for (const [index, result] of results) {
+    const isLarge = JSON.stringify(result).length > MAX_SHARED_CHARACTERS;
+    if (isLarge) writes.push(records.client.write(records.partCreation(id, batch, 'result', index, result)));
+    const page = pages.get(pageOf(index)) ?? {};
+    pages.set(pageOf(index), page);
+    if (!(index in page)) page[index] = isLarge ? null : result;
+  }
+  assertWritten(await Promise.all(writes));
+  await Promise.all(
+    [...pages].map(([key, page]) =>
+      records.updatePart(id, batch, 'results', key, (stored) => ({ ...page, ...stored })),
+    ),
+  );
+}
+
+/** Returns the results of the given jobs by name. Throws if one of them could not be stored. */
+export async function readResults(
+  records: BatchRecords,
+  id: string,
+  indexes: readonly number[],
+): Promise<Record<string, unknown>> {
+  const pages = await Promise.all(
+    [...new Set(indexes.map(pageOf))].map((key) => records.readPart(id, 'results', key)),
+  );
+  const shared: Record<number, MemberResult | null> = Object.assign({}, ...pages);
+  const large = indexes.filter((index) => shared[index] === null);
+  await Promise.all(
+    large.map(async (index) => (shared[index] = await records.readPart(id, 'result', index))),
+  );
+  const results = indexes.flatMap((index) => shared[index] ?? []);
+  const problem = results.find((each) => each.problem !== undefined)?.problem;
+  if (problem !== undefined) throw new UnserializableResultException(problem);
+  return Object.fromEntries(results.map(({ name, result }) => [name, result]));
+}
+
+function pageOf(index: number): number {
+  return Math.floor(index / PAGE_SIZE);
+}
