@@ -9,6 +9,7 @@ import {
 import { testBackendContext } from '../../lib/testing.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
 import { sleep } from '../../lib/internal/time.js';
+import { newJob } from '../support/backends/jobs.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { useVirtualTime } from '../support/time.js';
 import { type Handler, LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
@@ -224,3 +225,16 @@ describeOnEachStore('workers with groups', (open) => {
     expect(errors).toEqual(Array(4).fill(expect.any(InvalidQueueArgumentException)));
   });
 });
+
+test(
+  'a job behind a million jobs of a blocked group comes in the next reserve',
+  { tags: ['release'] },
+  async () => {
+    const backend = await memory({ limits: ONE_PER_GROUP })(testBackendContext());
+    const job = { ...newJob(), queue: 'default', group: 'a' };
+    await backend.store(Array.from({ length: 1_000_000 }, () => job));
+    await backend.reserve(['default'], 1);
+    await backend.store([{ ...job, group: 'b' }]);
+    expect(await backend.reserve(['default'], 10)).toMatchObject([{ group: 'b' }]);
+  },
+);
