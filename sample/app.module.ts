@@ -13,7 +13,16 @@ import { StatisticsModule } from './statistics/statistics.module.js';
   imports: [
     DatabaseModule,
     // Jobs are kept in the application's own database, over its own MikroORM. So are statuses, batches and schedules.
-    KinetisQueueModule.forRoot({ connections: { default: sql({ stateStore: true, track: true }) } }),
+    KinetisQueueModule.forRoot({
+      connections: {
+        default: sql({
+          stateStore: true,
+          track: true,
+          // However many workers run, they send at most 10 emails a second, and build each month's report once at a time.
+          limits: { mail: { rate: { max: 10, perSeconds: 1 } }, reports: { perGroup: { concurrency: 1 } } },
+        }),
+      },
+    }),
     RegistrationsModule,
     ReportsModule,
     ImportsModule,

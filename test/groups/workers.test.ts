@@ -19,11 +19,10 @@ type Fixture = WorkerFixture<QueueBackend>;
 
 const ONE_PER_GROUP = { default: { perGroup: { concurrency: 1 } } };
 
-/** Short polls let a worker notice that the test has moved the store's clock. */
 function start(backend: QueueBackend, handler: Handler, options: Partial<WorkerOptions> = {}): Fixture {
   const fixture = new WorkerFixture(backend);
   fixture.handler = handler;
-  const worker = fixture.worker({ concurrency: 20, pollTimeoutSeconds: 0.1, ...options });
+  const worker = fixture.worker({ concurrency: 20, ...options });
   const result = worker.run();
   onTestFinished(async () => void (await worker.forceStop().then(() => result)));
   return fixture;
@@ -50,8 +49,7 @@ const drained = ({ queue }: Fixture) =>
 async function startsOnFourWorkers(backends: readonly QueueBackend[], jobs: number): Promise<number[]> {
   const starts: number[] = [];
   await push(new WorkerFixture(backends[0] as QueueBackend), numbered('a', jobs));
-  for (const backend of backends)
-    start(backend, () => starts.push(performance.now()), { pollTimeoutSeconds: 5 });
+  for (const backend of backends) start(backend, () => starts.push(performance.now()));
   await eventually('all starts', () => starts.length === jobs);
   return starts;
 }
@@ -83,8 +81,9 @@ describe('in virtual time', () => {
   );
 });
 
-describeOnEachStore('workers with groups', (open) => {
-  for (const [scope, limits] of RATE_LIMITS) {
+describeOnEachStore('workers with groups', (open, name) => {
+  // The clock of the memory store stands still, so its rate is tested above.
+  for (const [scope, limits] of name === 'memory' ? [] : RATE_LIMITS) {
     test(
       `four workers use the rate of a ${scope}, and exceed it in no window`,
       { tags: ['release'] },
@@ -154,8 +153,8 @@ describeOnEachStore('workers with groups', (open) => {
     });
     await push(frozen, ['a0', 'a1'], 3);
     await begins(frozen, 'a0');
-    const other = start(await store.second(), (_, { label }) => label === 'a0' && finish.promise);
     await store.advance(LEASE_SECONDS + 1);
+    const other = start(await store.second(), (_, { label }) => label === 'a0' && finish.promise);
     await begins(other, 'a0');
     thaw.resolve();
     await eventually('the late ack', () => frozen.disposed === 1);
@@ -176,7 +175,9 @@ describeOnEachStore('workers with groups', (open) => {
     await waitFor('the deferral', async () => (await worker.queue.counts()).delayed === 1);
     await push(worker, ['b0']);
     await begins(worker, 'b0');
-    await store.advance(101);
+    const { browse } = new QueueAdmin(worker.queue);
+    const { jobs } = await browse.list({ queue: 'default', state: 'delayed' });
+    await browse.promote('default', String(jobs[0]?.id));
     await drained(worker);
     expect(worker.begun).toEqual(['a0', 'a0', 'b0', 'a0', 'a1']);
   });

@@ -19,6 +19,16 @@ export const memoryMutants: SourceMutants = {
     ],
     caughtBy: caughtBy('stale: ack after a reclaim is stale and changes nothing'),
   },
+  'memory lets a job pass one that holds its ordered group': {
+    patches: [code('memory-groups', 'group.holder = entry;', 'group.holder = null;')],
+    caughtBy: caughtBy(
+      'limits: with strict order, a job holds its group until it succeeds or fails permanently',
+    ),
+  },
+  'memory forgets the pause of an empty group': {
+    patches: [code('memory-groups', 'group.limit.expiresAt > now', 'false')],
+    caughtBy: caughtBy('groups: a pause outlives the last job of its group'),
+  },
   'memory drops jobs that fall due': {
     patches: [code('memory-queue', '      this.#ready.push(due);\n', '')],
     caughtBy: caughtBy('delays: a delayed job comes when its delay is over, and not before'),

@@ -13,6 +13,8 @@ import {
   isClearing,
   keepsFailedJobs,
   type ListingBackend,
+  type GroupingBackend,
+  type LimitStatus,
   type NewJob,
   type PausingBackend,
   type QueueBackend,
@@ -127,6 +129,14 @@ export class ForwardingBackend
 
   promoteJob(queue: string, id: string): Promise<boolean> {
     return this.inner.promoteJob(queue, id);
+  }
+
+  pauseFor(queue: string, group: string | null, seconds: number): Promise<void> {
+    return (this.inner as GroupingBackend).pauseFor(queue, group, seconds);
+  }
+
+  limitStatus(queue: string, largest: number): Promise<LimitStatus> {
+    return (this.inner as GroupingBackend).limitStatus(queue, largest);
   }
 
   stateStore() {
