@@ -67,12 +67,14 @@ export class Keyspace {
     return runScript(this.#connection, SCRIPTS[name], keys, args);
   }
 
+  isRegistered(queue: string): boolean {
+    return (this.#registeredAt.get(queue) ?? -Infinity) >= performance.now() - REGISTER_EVERY_MS;
+  }
+
   /** Adds queues to the registry. Call it before anything is written to them. */
   async register(queues: readonly string[]): Promise<void> {
     const now = performance.now();
-    const due = queues.filter(
-      (queue) => (this.#registeredAt.get(queue) ?? -Infinity) < now - REGISTER_EVERY_MS,
-    );
+    const due = queues.filter((queue) => !this.isRegistered(queue));
     if (due.length === 0) return;
     const key = registryKey(this.#prefix);
     try {

@@ -36,7 +36,17 @@ export class StoreBatches {
     this.#sizeLimit = sizeLimit;
   }
 
-  async store(jobs: Jobs, areFollowUps: boolean): Promise<Outcomes> {
+  store(jobs: Jobs, areFollowUps: boolean): Promise<Outcomes> {
+    const [job] = jobs;
+    // The usual push needs none of the steps before the batch.
+    if (job !== undefined && jobs.length === 1 && !areFollowUps) {
+      if (this.#keyspace.isRegistered(job.queue) && !this.#sizeLimit.needsCheck(job))
+        return this.#batchers.of(job.queue).add(jobs);
+    }
+    return this.#storeByQueue(jobs, areFollowUps);
+  }
+
+  async #storeByQueue(jobs: Jobs, areFollowUps: boolean): Promise<Outcomes> {
     const byQueue = new Map<string, NewJob[]>();
     for (const job of jobs) {
       if (!byQueue.has(job.queue)) byQueue.set(job.queue, []);

@@ -2,13 +2,14 @@
 -- KEYS: pending
 -- ARGV: notification channel (empty for none), queue, the part of each member before its id, then strings with two
 -- lines for each job: its id and its body.
--- Result: the number of jobs. All are stored.
--- @types-first
--- @include now
+-- Result: the number of jobs. All are stored. LPUSH is the first write, so it is the check of the key's type.
 -- A command in Lua takes at most 8000 arguments.
 local MOST = 4000
-local head, since = ARGV[3], '|' .. ms(now) .. '|||'
 local find, sub = string.find, string.sub
+-- The time in ms, as parts/now.lua writes it. Joining its digits is faster than formatting a number.
+local clock = redis.call('TIME')
+local micros = sub('00000' .. clock[2], -6)
+local head, since = ARGV[3], '|' .. clock[1] .. sub(micros, 1, 3) .. '.' .. sub(micros, 4) .. '|||'
 local members = {}
 for i = 4, #ARGV do
   local lines, at = ARGV[i], 1
