@@ -6,7 +6,7 @@ import {
 } from '../../lib/contract/index.js';
 import { ConnectionDirectory, Queue, QueueConnection, QueueConsumer } from '../../lib/queue/index.js';
 import { testBackendContext } from '../../lib/testing/conformance/harness.js';
-import { type DirectQueue, FAULT_QUEUE, type Leftovers } from './target.js';
+import { type DirectQueue, FAULT_QUEUES, type Leftovers } from './target.js';
 
 /** Creates a `Queue` on a backend without a Nest application. */
 export function directQueueOver(backend: QueueBackend): DirectQueue {
@@ -26,12 +26,15 @@ const MANY = 1_000;
 
 /** Counts the remaining jobs on a backend whose counts are exact. */
 export async function leftoversOf(backend: QueueBackend): Promise<Leftovers> {
-  const { ready, delayed, reserved, failed } = await backend.count(FAULT_QUEUE);
+  const counts = await Promise.all(FAULT_QUEUES.map((queue) => backend.count(queue)));
+  const sum = (state: 'ready' | 'delayed' | 'reserved' | 'failed'): number =>
+    counts.reduce((total, each) => total + (each[state] ?? 0), 0);
+  const failed = counts.some((each) => each.failed === null) ? null : sum('failed');
   const failedIds = keepsFailedJobs(backend) ? await failedIdsOf(backend) : null;
-  return { ready, delayed: delayed ?? 0, reserved: reserved ?? 0, failed, failedIds };
+  return { ready: sum('ready'), delayed: sum('delayed'), reserved: sum('reserved'), failed, failedIds };
 }
 
 async function failedIdsOf(backend: FailedJobsBackend): Promise<readonly string[]> {
-  const { jobs } = await backend.listFailed({ queue: FAULT_QUEUE, limit: MANY });
-  return jobs.map(({ id }) => id);
+  const pages = await Promise.all(FAULT_QUEUES.map((queue) => backend.listFailed({ queue, limit: MANY })));
+  return pages.flatMap(({ jobs }) => jobs.map(({ id }) => id));
 }

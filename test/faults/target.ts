@@ -87,6 +87,8 @@ export interface DirectQueue {
 
 /** The queue that every run uses. */
 export const FAULT_QUEUE = 'faults';
+/** The queues of a run that uses three, in the order in which its workers watch them. */
+export const FAULT_QUEUES = ['faults-first', 'faults-second', FAULT_QUEUE] as const;
 
 /** An empty, isolated backend for one run. */
 export interface FaultTarget {

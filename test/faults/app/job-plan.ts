@@ -26,6 +26,8 @@ export interface JobPlan {
   readonly kind: JobKind;
   readonly durationMs: number;
   readonly payloadBytes: number;
+  /** Defaults to the queue of the job's class. */
+  readonly queue?: string;
 }
 
 /** The file in the run's folder that holds the plans of all jobs. */

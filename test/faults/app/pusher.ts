@@ -64,8 +64,11 @@ async function isPushed(plan: JobPlan): Promise<boolean> {
   }
 }
 
-function push({ job, kind, durationMs, payloadBytes }: JobPlan): Promise<string> {
+function push({ job, kind, durationMs, payloadBytes, queue: name }: JobPlan): Promise<string> {
   if (kind === 'unknown-class') return queue.push(new UnregisteredJob(job));
   const options = { throws: { maxAttempts: 2 }, exits: { maxAttempts: 1 } }[kind as string] ?? {};
-  return queue.push(new FaultJob(job, kind, durationMs, payloadOf(job, payloadBytes)), options);
+  return queue.push(new FaultJob(job, kind, durationMs, payloadOf(job, payloadBytes)), {
+    ...options,
+    ...(name === undefined ? {} : { queue: name }),
+  });
 }

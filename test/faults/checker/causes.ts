@@ -27,7 +27,8 @@ export function causeBetween(evidence: Evidence, earlier: Delivery, later: Deliv
 }
 
 function causeBeforeSettling(evidence: Evidence, earlier: Delivery, later: Delivery): Cause | null {
-  const early = Math.min(earlier.fromUs, later.fromUs) - LATE_US;
+  const waitedUs = evidence.facts.prefetches === true ? leaseUs(evidence) : 0;
+  const early = Math.min(earlier.fromUs, later.fromUs) - waitedUs - LATE_US;
   const late = Math.max(earlier.fromUs, later.fromUs);
   const hits = evidence.faults.filter(
     (span) => touches(span, earlier.process) && overlaps(span, early, late),
@@ -41,13 +42,20 @@ function causeBeforeSettling(evidence: Evidence, earlier: Delivery, later: Deliv
   // An untouched lease cannot expire early. The delivery that was reserved first may still start second.
   if (
     earlier.fromUs <= later.fromUs &&
-    later.fromUs < earlier.fromUs + leaseUs(evidence) - LATE_US - lagAround(evidence, earlier)
+    later.fromUs <
+      earlier.fromUs + leaseLeftUs(evidence, earlier, hits) - LATE_US - lagAround(evidence, earlier)
   )
     return null;
   if (ofProcess.some(endsProcess)) return 'worker-died';
   if (wasFrozen(evidence, earlier.process, early - leaseUs(evidence), late)) return 'lease-ended';
   if (hits.some((span) => reachesWire(span) || endsLease(span, earlier))) return 'lease-ended';
   return null;
+}
+
+/** How much of a lease is certainly left when its handler starts. A fault may have kept a waiting job from being renewed. */
+function leaseLeftUs(evidence: Evidence, { fromUs }: Delivery, hits: readonly FaultSpan[]): number {
+  if (evidence.facts.prefetches !== true) return leaseUs(evidence);
+  return hits.some((span) => span.fromUs < fromUs) ? 0 : LOSABLE_PART * leaseUs(evidence);
 }
 
 /**

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { TARGET_NAMES } from '../target.js';
 import { SCENARIOS } from '../scenarios/index.js';
-import { matrixOptions, USAGE } from './matrix-options.js';
+import { type MatrixOptions, matrixOptions, USAGE, variantOf } from './matrix-options.js';
 
 describe('the options of a run of the matrix', () => {
   it('are every scenario on every target, once, when nothing is said', () => {
@@ -30,10 +30,22 @@ describe('the options of a run of the matrix', () => {
     expect(matrixOptions(['--release', '--minutes=60'])?.minutes).toBe(60);
   });
 
+  it.each([
+    [[], 4],
+    [['--prefetch=on'], 2],
+    [['--prefetch=off', '--queues=3'], 1],
+  ])('%j leave %i variants to four consecutive seeds', (argv, count) => {
+    const options = matrixOptions(argv) as MatrixOptions;
+    const variants = [5, 6, 7, 8].map((seed) => variantOf(options, 'worker-killed', 'redis', seed));
+    expect(new Set(variants.map((variant) => JSON.stringify(variant))).size).toBe(count);
+    for (const variant of variants) expect(variant).toMatchObject(options.forced);
+  });
+
   it('name the value that is wrong', () => {
     expect(() => matrixOptions(['--only=nosuch'])).toThrow('nosuch');
     expect(() => matrixOptions(['--seed=0'])).toThrow('--seed');
     expect(() => matrixOptions(['--trials=many'])).toThrow('--trials');
+    expect(() => matrixOptions(['--queues=2'])).toThrow('--queues');
     expect(() => matrixOptions(['--nosuch'])).toThrow(/nosuch/);
   });
 

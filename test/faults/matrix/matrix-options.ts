@@ -1,5 +1,6 @@
 import { parseArgs } from 'node:util';
 import { TARGET_NAMES, type TargetName } from '../target.js';
+import type { Variant } from '../run/execute.js';
 import { SCENARIOS } from '../scenarios/index.js';
 
 /** The command line options of the fault matrix. */
@@ -9,6 +10,8 @@ export interface MatrixOptions {
   /** The seed of the first run of a scenario. Each further run adds 1. */
   readonly seed: number;
   readonly runs: number;
+  /** What every run must use. The rest varies between runs. */
+  readonly forced: Partial<Variant>;
   /** The number of concurrent runs. They spend most of their time waiting. */
   readonly parallel: number;
   /** No run starts after this many minutes. Infinity means no limit. */
@@ -24,6 +27,8 @@ const OPTIONS = {
   parallel: { type: 'string' },
   minutes: { type: 'string' },
   only: { type: 'string', multiple: true },
+  prefetch: { type: 'string' },
+  queues: { type: 'string' },
   json: { type: 'string' },
   'write-docs': { type: 'boolean' },
   help: { type: 'boolean' },
@@ -40,6 +45,8 @@ recorded history. It needs the same servers as npm run test:servers.
   --trials=<number>  runs each scenario this many times
   --seed=<number>    the seed of the first run; defaults to the current time, and is printed
   --only=<names>     only these scenarios and targets, separated by commas; may be repeated
+  --prefetch=on|off  whether the workers prefetch; by default it varies between runs
+  --queues=1|3       how many queues the jobs use; by default it varies between runs
   --parallel=<n>     the number of concurrent runs; defaults to 3
   --minutes=<n>      starts no run after this time; each round runs every scenario once
   --json=<file>      writes every verdict to a file
@@ -73,9 +80,39 @@ export function matrixOptions(argv: readonly string[]): MatrixOptions | null {
         : count('--trials', values.trials),
     parallel: values.parallel === undefined ? 3 : count('--parallel', values.parallel),
     minutes: values.minutes === undefined ? Infinity : count('--minutes', values.minutes),
+    forced: {
+      ...(values.prefetch !== undefined && {
+        prefetch: choice('--prefetch', values.prefetch, { on: true, off: false }),
+      }),
+      ...(values.queues !== undefined && {
+        queues: choice<1 | 3>('--queues', values.queues, { 1: 1, 3: 3 }),
+      }),
+    },
     json: values.json ?? null,
     writesDocs: values['write-docs'] === true,
   };
+}
+
+/** Four consecutive seeds cover every variant of a scenario on a target, and so does one seed across the matrix. */
+export function variantOf(
+  { forced }: MatrixOptions,
+  scenario: string,
+  target: TargetName,
+  seed: number,
+): Variant {
+  const turn = seed + SCENARIOS.findIndex(({ name }) => name === scenario) + TARGET_NAMES.indexOf(target);
+  return { prefetch: turn % 2 === 1, queues: turn % 4 < 2 ? 1 : 3, ...forced };
+}
+
+/** The flags that force a variant. */
+export function flagsOf({ prefetch, queues }: Partial<Variant>): string {
+  const flag = prefetch === undefined ? '' : ` --prefetch=${prefetch ? 'on' : 'off'}`;
+  return queues === undefined ? flag : `${flag} --queues=${queues}`;
+}
+
+function choice<Value>(option: string, text: string, values: Readonly<Record<string, Value>>): Value {
+  if (Object.hasOwn(values, text)) return values[text] as Value;
+  throw new Error(`${option}: expected ${Object.keys(values).join(' or ')}, but got "${text}".`);
 }
 
 function isTarget(name: string): name is TargetName {

@@ -1,16 +1,17 @@
 import type { RunResult } from '../run/execute.js';
 import { explainedOf, type Field, isClean, sumOf } from './field.js';
+import { flagsOf } from './matrix-options.js';
 
 const SHOWN_LINES = 12;
 const SHOWN_VIOLATIONS = 5;
 
 /** Prints one line for a run, then its violations and the command that repeats it. */
 export function printRun(result: RunResult): void {
-  const { scenario, target, seed, verdict, durationMs, folder } = result;
+  const { scenario, target, seed, variant, verdict, durationMs, folder } = result;
   const { accepted, lost, duplicated, recovered } = verdict.counts;
   const seconds = (durationMs / 1_000).toFixed(1);
   console.log(
-    `${isClean(result) ? 'ok    ' : 'FAILED'} ${scenario} on ${target}, seed ${seed}: ${accepted} accepted, ${lost} lost, ` +
+    `${isClean(result) ? 'ok    ' : 'FAILED'} ${scenario} on ${target}, seed ${seed}${flagsOf(variant)}: ${accepted} accepted, ${lost} lost, ` +
       `${duplicated} duplicated (${causesOf(result)}), ${recovered} recovered, ${seconds} s`,
   );
   for (const { promise, rule, text, lines } of verdict.violations.slice(0, SHOWN_VIOLATIONS)) {
@@ -21,7 +22,7 @@ export function printRun(result: RunResult): void {
   if (more > 0) console.log(`       and ${more} more`);
   if (folder !== null) {
     console.log(
-      `       to repeat: npm run test:faults -- --only=${scenario},${target} --seed=${seed}; history: ${folder}`,
+      `       to repeat: npm run test:faults -- --only=${scenario},${target} --seed=${seed}${flagsOf(variant)}; history: ${folder}`,
     );
   }
 }

@@ -21,7 +21,15 @@ function result(seed: number, violations: readonly Violation[] = []): RunResult 
     recovered: 1,
   };
   const verdict = { counts, causes: { returned: 2 }, violations };
-  return { scenario: 'c', target: 'memory', seed, verdict, durationMs: 1, folder: null };
+  return {
+    scenario: 'c',
+    target: 'memory',
+    seed,
+    variant: { prefetch: false, queues: 1 },
+    verdict,
+    durationMs: 1,
+    folder: null,
+  };
 }
 
 function fieldOf(results: RunResult[], reason: string | null = null, errors: string[] = []): Field {

@@ -1,6 +1,6 @@
 import { cpus } from 'node:os';
 import { explainedOf, type Field, isClean, sumOf } from './field.js';
-import type { MatrixOptions } from './matrix-options.js';
+import { flagsOf, type MatrixOptions } from './matrix-options.js';
 
 /** The report of one run of the matrix, as docs/reliability.md shows it. */
 export function reliabilityPage(fields: readonly Field[], options: MatrixOptions): string {
@@ -10,7 +10,7 @@ export function reliabilityPage(fields: readonly Field[], options: MatrixOptions
   const errors = held.reduce((sum, field) => sum + field.errors.length, 0);
   return `# Fault testing
 
-This page is the report of \`npm run test:faults -- --seed=${options.seed} --trials=${options.runs} --write-docs\`, on
+This page is the report of \`npm run test:faults -- --seed=${options.seed} --trials=${options.runs}${flagsOf(options.forced)} --write-docs\`, on
 Node ${process.versions.node} and ${cpus().length} cores (${cpus()[0]?.model.trim()}).
 
 <!-- prettier-ignore-start -->
@@ -18,7 +18,8 @@ Node ${process.versions.node} and ${cpus().length} cores (${cpus()[0]?.model.tri
 Each run pushes 200 jobs and runs them in three worker processes while one fault is injected. The servers are real, except
 that SQS is an emulator. Every process records its pushes, deliveries and settlements. A checker then compares these
 histories with the delivery guarantees: no job is lost or invented, and every second delivery has a known cause. A run
-whose fault hit nothing is repeated with another seed, at most twice, and then counts as failed.
+whose fault hit nothing is repeated with another seed, at most twice, and then counts as failed. Unless the command says
+otherwise, half of the runs use prefetch, and half use three queues.
 
 - Runs: ${results.length + errors}. Passed: ${clean}. Failed: ${results.length - clean}. Could not start: ${errors}.
 - Jobs accepted: ${sumOf(results, 'accepted')}. Lost: ${sumOf(results, 'lost')}. Run without being pushed: ${sumOf(results, 'unexpected')}.

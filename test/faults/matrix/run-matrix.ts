@@ -1,9 +1,9 @@
 import { writeFileSync } from 'node:fs';
 import { TARGETS } from '../targets/index.js';
-import { executeRun, type RunResult } from '../run/execute.js';
+import { executeRun, type RunResult, type Variant } from '../run/execute.js';
 import { SCENARIOS } from '../scenarios/index.js';
 import type { Field } from './field.js';
-import type { MatrixOptions } from './matrix-options.js';
+import { type MatrixOptions, variantOf } from './matrix-options.js';
 import { printRun } from './print.js';
 
 /** How often a run is repeated when its fault hits nothing. */
@@ -15,6 +15,7 @@ const OTHER_SEED = 1_000_003;
 interface PlannedRun {
   readonly field: Field;
   readonly seed: number;
+  readonly variant: Variant;
 }
 
 /** Executes all requested runs, several at a time. */
@@ -47,9 +48,14 @@ function fieldsOf({ scenarios, targets }: MatrixOptions): readonly Field[] {
 }
 
 /** Orders runs by round, so that every field is covered even if time runs out. */
-function planRuns(fields: readonly Field[], { runs, seed }: MatrixOptions): PlannedRun[] {
-  return Array.from({ length: runs }, (_, round) =>
-    fields.filter(({ reason }) => reason === null).map((field) => ({ field, seed: seed + round })),
+function planRuns(fields: readonly Field[], options: MatrixOptions): PlannedRun[] {
+  return Array.from({ length: options.runs }, (_, round) =>
+    fields
+      .filter(({ reason }) => reason === null)
+      .map((field) => {
+        const seed = options.seed + round;
+        return { field, seed, variant: variantOf(options, field.scenario.name, field.target.name, seed) };
+      }),
   ).flat();
 }
 
@@ -61,11 +67,11 @@ async function takeTurns(turns: PlannedRun[], until: number): Promise<void> {
   }
 }
 
-async function hold({ field, seed }: PlannedRun): Promise<void> {
+async function hold({ field, seed, variant }: PlannedRun): Promise<void> {
   const { scenario, target, results, errors } = field;
   try {
     for (let next = seed; ; next += OTHER_SEED) {
-      const result = await executeRun({ scenario, target, seed: next });
+      const result = await executeRun({ scenario, target, seed: next, variant });
       // On a busy machine a fault can miss. That proves nothing, so repeat the run with different timing.
       const isLast = next >= seed + MISSES * OTHER_SEED;
       if (!missed(result) || isLast) {
@@ -96,7 +102,12 @@ function summaryOf(fields: readonly Field[], { seed, runs }: MatrixOptions): obj
       target: target.name,
       reason,
       errors,
-      results: results.map(({ seed, durationMs, verdict }) => ({ seed, durationMs, ...verdict })),
+      results: results.map(({ seed, variant, durationMs, verdict }) => ({
+        seed,
+        variant,
+        durationMs,
+        ...verdict,
+      })),
     })),
   };
 }

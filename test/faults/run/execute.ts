@@ -7,9 +7,9 @@ import { checkHistory } from '../checker/checker.js';
 import type { RunFacts } from '../checker/evidence.js';
 import type { Verdict } from '../checker/verdict.js';
 import type { Scenario } from '../scenario.js';
-import type { TargetKind } from '../target.js';
+import { FAULT_QUEUES, type TargetKind } from '../target.js';
 import { drain, holdsJobs, countLeftovers, stopAll } from './drain.js';
-import { FaultRun } from './fault-run.js';
+import { FaultRun, type StartWorkerOptions } from './fault-run.js';
 
 export const LANES = 4;
 const PAUSE_MS = 24;
@@ -32,10 +32,34 @@ export function planJobs(scenario: Scenario, random: Random, count: number): Pus
   return { jobs, lanes: LANES, pauseMs: PAUSE_MS, pushFaults: scenario.pushFaults ?? 0 };
 }
 
+/** How the workers of a run fetch their jobs. */
+export interface Variant {
+  readonly prefetch: boolean;
+  readonly queues: 1 | 3;
+}
+
+const PLAIN: Variant = { prefetch: false, queues: 1 };
+const PREFETCH = 20;
+
+/** Moves a quarter of the jobs to the first two queues. */
+function overThreeQueues(plan: PushPlan): PushPlan {
+  const jobs = plan.jobs.map((each) => ({ ...each, queue: FAULT_QUEUES[each.job % 8] ?? FAULT_QUEUES[2] }));
+  return { ...plan, jobs };
+}
+
+function workersOf({ workers = {} }: Scenario, { prefetch, queues }: Variant): StartWorkerOptions {
+  const args = [...(workers.args ?? [])];
+  if (prefetch) args.push(`--prefetch=${PREFETCH}`);
+  if (queues === 3) args.push(`--queue=${FAULT_QUEUES.join(',')}`);
+  return { ...workers, args };
+}
+
 export interface ExecuteOptions {
   readonly scenario: Scenario;
   readonly target: TargetKind;
   readonly seed: number;
+  /** Defaults to one queue without prefetch. */
+  readonly variant?: Variant;
   /** Defaults to 200. */
   readonly jobs?: number;
   /** Defaults to 2. */
@@ -52,6 +76,7 @@ export interface RunResult {
   readonly scenario: string;
   readonly target: string;
   readonly seed: number;
+  readonly variant: Variant;
   readonly verdict: Verdict;
   readonly durationMs: number;
   /** The folder with the history and the output of each process. Null for a clean run. */
@@ -68,6 +93,7 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
     scenario,
     target: kind,
     seed,
+    variant = PLAIN,
     jobs = 200,
     leaseSeconds = 2,
     drainDeadlineMs = 45_000,
@@ -77,18 +103,20 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
   const random = new Random(seed);
   const folder = mkdtempSync(join(tmpdir(), 'kinetis-queue-test-run-'));
   const target = await kind.open({ needs: scenario.needs, leaseSeconds });
-  const { workers = {}, pusherEnvironment = {} } = scenario;
+  const { pusherEnvironment = {} } = scenario;
+  const workers = workersOf(scenario, variant);
   const run = new FaultRun({ target, random, jobs, folder, workers, pusherEnvironment, preload });
   const facts: RunFacts = {
     jobs,
     leaseSeconds,
+    prefetches: variant.prefetch,
     rules: kind.rules,
     expectedHits: scenario.expectedHits,
     leftovers: null,
   };
   try {
     if (scenario.inProcess === true) await recordingErrors(run, () => scenario.inject(run));
-    else await withProcesses(run, scenario, facts, drainDeadlineMs);
+    else await withProcesses(run, scenario, variant, facts, drainDeadlineMs);
     const found = checkHistory(run.history.entries(), { ...facts, leftovers: await countLeftovers(run) });
     const violations = found.violations.filter(({ rule }) => options.rules?.includes(rule) ?? true);
     const verdict = { ...found, violations };
@@ -96,6 +124,7 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
       scenario: scenario.name,
       target: kind.name,
       seed,
+      variant,
       verdict,
       durationMs: performance.now() - startedAt,
       folder: verdict.violations.length === 0 ? null : keep(run),
@@ -110,13 +139,14 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
 async function withProcesses(
   run: FaultRun,
   scenario: Scenario,
+  variant: Variant,
   facts: RunFacts,
   deadlineMs: number,
 ): Promise<void> {
   const plan = planJobs(scenario, run.random, run.jobs);
   run.slowJobs = new Set(plan.jobs.filter(({ durationMs }) => durationMs >= SLOW_MS).map(({ job }) => job));
   for (let count = 0; count < WORKERS; count += 1) run.startWorker();
-  run.startPusher(plan);
+  run.startPusher(variant.queues === 3 ? overThreeQueues(plan) : plan);
   await recordingErrors(run, () => scenario.inject(run));
   await drain(run, facts, deadlineMs);
   await stopAll(run);

@@ -9,7 +9,7 @@ import { newPrivateRabbitmq } from '../../support/rabbitmq/private-server.js';
 import { started } from '../../support/processes/private-server.js';
 import { declare } from '../../support/rabbitmq/queue.js';
 import { rabbitmqTestUrl } from '../../support/rabbitmq/servers.js';
-import { type DeliveryRules, FAULT_QUEUE, type OpenTargetOptions, type TargetKind } from '../target.js';
+import { type DeliveryRules, FAULT_QUEUES, type OpenTargetOptions, type TargetKind } from '../target.js';
 import { FENCED_LEASES } from './delivery-rules.js';
 import { faultEnvironment } from './fault-environment.js';
 import type { Address, Protocol } from './fault-wire.js';
@@ -78,8 +78,8 @@ async function open(
     proxies: routes.proxies,
     async remove() {
       await routes.close();
-      if (server === null) await deleteQueues(url, workQueueName(queuePrefix, FAULT_QUEUE));
-      else await server.remove();
+      if (server !== null) await server.remove();
+      else for (const queue of FAULT_QUEUES) await deleteQueues(url, workQueueName(queuePrefix, queue));
     },
   });
 }
@@ -92,12 +92,11 @@ async function declareLongAgo(url: URL, topology: TopologyOptions): Promise<void
   const connection = await connect(url.href);
   const channel = await connection.createChannel();
   const settings = rabbitMqSettings(topology);
-  await declare(channel, workTopology(settings, FAULT_QUEUE));
-  // The delay queue for released jobs.
-  await declare(
-    channel,
-    ladderTopology(workQueueName(settings.queuePrefix, FAULT_QUEUE), settings.queueType, 0),
-  );
+  for (const queue of FAULT_QUEUES) {
+    await declare(channel, workTopology(settings, queue));
+    // The delay queue for released jobs.
+    await declare(channel, ladderTopology(workQueueName(settings.queuePrefix, queue), settings.queueType, 0));
+  }
   await connection.close();
   await sleep(DIRECTORY_WRITTEN_MS);
 }
