@@ -158,6 +158,7 @@ export type {
   ListingBackend,
   MigratingBackend,
   Membership,
+  MultiConsumingBackend,
   NewJob,
   ObservedConnection,
   PausingBackend,

@@ -69,6 +69,16 @@ export function canConsume(backend: QueueBackend): backend is ConsumingBackend {
   return backend.capabilities.pushDelivery;
 }
 
+/** A consuming backend on which one worker may have a consumer for each of its queues, and poll them too. */
+export interface MultiConsumingBackend extends ConsumingBackend {
+  /** Whether the queue has ready items that the server has not sent to a consumer. It reserves nothing. */
+  hasReadyJobs(queue: string): Promise<boolean>;
+}
+
+export function canConsumeSeveral(backend: QueueBackend): backend is MultiConsumingBackend {
+  return canConsume(backend) && typeof Reflect.get(backend, 'hasReadyJobs') === 'function';
+}
+
 /** The state of a job. A due delayed job and an expired reservation count as ready. */
 export type JobState = 'ready' | 'delayed' | 'reserved';
 

@@ -51,6 +51,11 @@ export interface QueueBackend {
    * asks for this many in each, as far as it has free slots.
    */
   readonly deliveriesPerRequest?: number;
+  /**
+   * `waitForWork()` is a long poll: it receives from one queue, and also returns items that were ready before it began. A
+   * worker then waits on each of its empty queues separately.
+   */
+  readonly longPolls?: boolean;
   /** The longest wait of `waitForWork()` in seconds. A worker's default poll timeout is at least this long. */
   readonly idlePollSeconds?: number;
   /** The features that the application turned on for this connection. The connection implements them, not the backend. */

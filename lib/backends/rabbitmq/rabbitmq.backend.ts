@@ -2,13 +2,13 @@ import type {
   Capabilities,
   ClearingBackend,
   ConsumeOptions,
-  ConsumingBackend,
   Consumption,
   DiagnosingBackend,
   FailedJobsBackend,
   FailedJobsPage,
   FailedJobsQuery,
   Finding,
+  MultiConsumingBackend,
   NewJob,
   QueueBackend,
   QueueCounts,
@@ -31,7 +31,7 @@ import { RabbitMqFailedJobs } from './failed-jobs.js';
 import { messageOf, sendMessage } from './publish.js';
 import { clearQueue, countQueue } from './queue-counts.js';
 import type { RabbitMqSettings } from './rabbitmq.options.js';
-import { openConsumer, reserveJobs, withWorkQueue } from './receive.js';
+import { hasReadyJobs, openConsumer, reserveJobs, withWorkQueue } from './receive.js';
 import { asRabbitMqReceipt, Settler } from './settle.js';
 
 /** A polling worker finds a job from another process within this time. */
@@ -42,7 +42,7 @@ const POLL_INTERVAL_MS = 1_000;
  * reading from a connection that publishes. The other one can still send the acks that free up space.
  */
 export class RabbitMqBackend
-  implements ClearingBackend, FailedJobsBackend, ConsumingBackend, DiagnosingBackend
+  implements ClearingBackend, FailedJobsBackend, MultiConsumingBackend, DiagnosingBackend
 {
   readonly driver = 'rabbitmq';
   readonly capabilities: Capabilities;
@@ -110,6 +110,11 @@ export class RabbitMqBackend
   consume(queue: string, options: ConsumeOptions): Promise<Consumption> {
     const opening = withWorkQueue(this.#receiving, queue, (session) => openConsumer(session, queue, options));
     return translateErrors('consume()', opening);
+  }
+
+  hasReadyJobs(queue: string): Promise<boolean> {
+    const checking = withWorkQueue(this.#receiving, queue, (session) => hasReadyJobs(session, queue));
+    return translateErrors('hasReadyJobs()', checking);
   }
 
   count(queue: string): Promise<QueueCounts> {

@@ -58,6 +58,16 @@ async function poll(session: Session, queue: string, limit: number, items: Reser
   }
 }
 
+export async function hasReadyJobs(session: Session, queue: string): Promise<boolean> {
+  const { queuePrefix, confirmTimeoutMs } = session.settings;
+  const { channel } = await session.pollChannel(queue);
+  const { messageCount } = await within(
+    confirmTimeoutMs,
+    channel.checkQueue(workQueueName(queuePrefix, queue)),
+  );
+  return messageCount > 0;
+}
+
 /** Starts a consumer on its own channel. */
 export async function openConsumer(
   session: Session,

@@ -69,11 +69,13 @@ export class Receiver {
     { timeoutMs, limit, signal }: WaitOptions,
   ): Promise<readonly ReservedItem[]> {
     if (signal.aborted) return [];
-    const { waitTimeSeconds, leaseSeconds } = this.#queues.settings;
+    const { waitTimeSeconds, idlePollSeconds, leaseSeconds } = this.#queues.settings;
+    // Jobs on the other queues are not seen during the wait.
+    const longest = queues.length === 1 ? (idlePollSeconds ?? waitTimeSeconds) : waitTimeSeconds;
     // The lease is counted from when the receive was sent, so the wait must leave most of it.
     const waitSeconds = Math.max(
       1,
-      Math.min(Math.ceil(timeoutMs / 1_000), waitTimeSeconds, Math.floor(leaseSeconds / 3)),
+      Math.min(Math.ceil(timeoutMs / 1_000), longest, Math.floor(leaseSeconds / 3)),
     );
     let rejection: ServerRefused | null = null;
     for (const queue of someOrAll(queues, (name) => !this.#rejecting.has(name))) {

@@ -50,8 +50,11 @@ export class SqsBackend implements DiagnosingBackend {
   readonly driver = 'sqs';
   readonly capabilities = SQS_CAPABILITIES;
   readonly settlesBeforeReserve = true;
+  readonly settlesBeforeReserveOfAnyQueue = true;
+  readonly longPolls = true;
   readonly deliveriesPerRequest = BATCH_ENTRIES;
   readonly leaseSeconds: number;
+  readonly idlePollSeconds: number;
   readonly keepsFailedElsewhere: boolean;
   readonly whyNot = {
     clear:
@@ -69,6 +72,7 @@ export class SqsBackend implements DiagnosingBackend {
   /** `now` returns the milliseconds of a monotonic clock. */
   constructor(settings: SqsSettings, warn: (message: string) => void, now = (): number => performance.now()) {
     this.leaseSeconds = settings.leaseSeconds;
+    this.idlePollSeconds = settings.idlePollSeconds ?? settings.waitTimeSeconds;
     this.keepsFailedElsewhere = settings.deadLetterQueue !== undefined;
     this.#queues = new SqsQueues(settings);
     const batches = new SettlementBatches(this.#queues, now);

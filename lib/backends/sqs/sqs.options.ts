@@ -32,6 +32,11 @@ export interface SqsOptions extends FeatureOptions {
   readonly leaseSeconds?: number;
   /** The long-poll time in whole seconds, from 1 to 5. Graceful shutdown waits for the poll. Defaults to 5 seconds. */
   readonly waitTimeSeconds?: number;
+  /**
+   * A longer long poll for idle workers, in whole seconds up to 20. It saves requests and delays no job, but graceful
+   * shutdown waits for it. Defaults to `waitTimeSeconds`.
+   */
+  readonly idlePollSeconds?: number;
   /** The largest size in bytes of a message with its attributes, and of a batch. Defaults to 1,048,576. */
   readonly maxMessageBytes?: number;
   /** How many milliseconds to wait for a response, in addition to the long poll. Defaults to 10,000. */
@@ -44,6 +49,8 @@ export interface SqsOptions extends FeatureOptions {
 }
 
 const MAX_WAIT_SECONDS = 5;
+/** The longest long poll that SQS allows. */
+const MAX_IDLE_POLL_SECONDS = 20;
 
 const ENDPOINT = must(
   'a URL such as https://sqs.eu-central-1.amazonaws.com',
@@ -80,6 +87,7 @@ export const SQS_OPTIONS = v.object({
   ),
   leaseSeconds: v.nullish(integer(1, MAX_VISIBILITY_SECONDS), 90),
   waitTimeSeconds: v.nullish(integer(1, MAX_WAIT_SECONDS), MAX_WAIT_SECONDS),
+  idlePollSeconds: v.nullish(integer(1, MAX_IDLE_POLL_SECONDS)),
   maxMessageBytes: v.nullish(integer(1), BATCH_BYTES),
   requestTimeoutMs: v.nullish(integer(1, LONGEST_TIMER_MS - MAX_WAIT_SECONDS * 1_000), 10_000),
   retrySends: v.optional(BOOLEAN, false),

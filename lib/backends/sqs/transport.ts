@@ -1,7 +1,7 @@
 import { setMaxListeners } from 'node:events';
 import type * as Sdk from '@aws-sdk/client-sqs';
 import { QueueUnavailableException } from '../../contract/index.js';
-import { DeadlineExceeded, within } from '../../internal/deadline.js';
+import { DeadlineExceeded, LONGEST_TIMER_MS, within } from '../../internal/deadline.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { notPrepared } from './errors.js';
@@ -84,7 +84,7 @@ export class Transport {
       disableRetries(command, () => (stage = 'sent'));
       // The signal alone would not end the wait for a credential provider.
       const sending = client.send(command, { abortSignal: abort.signal });
-      return await within(waitMs + this.#settings.requestTimeoutMs, sending);
+      return await within(Math.min(waitMs + this.#settings.requestTimeoutMs, LONGEST_TIMER_MS), sending);
     } catch (error) {
       if (error instanceof DeadlineExceeded) abort.abort(error);
       throw error instanceof RequestFailed ? error : new RequestFailed(stage, error);

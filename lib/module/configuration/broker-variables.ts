@@ -89,6 +89,12 @@ export const SQS_OPTIONS = {
     variable: 'QUEUE_SQS_<NAME>_DEAD_LETTER_QUEUE',
     summary: 'The queue for failed jobs, without the prefix. If it is unset, failed jobs are deleted.',
   },
+  idlePollSeconds: {
+    ...numeric(integer(1, 20)),
+    variable: 'QUEUE_SQS_<NAME>_IDLE_POLL_SECONDS',
+    summary: 'The long poll of an idle worker, from 1 to 20 seconds.',
+    defaultText: '5',
+  },
   maxMessageBytes: {
     ...numeric(integer(1_024)),
     variable: 'QUEUE_SQS_<NAME>_MAX_MESSAGE_BYTES',

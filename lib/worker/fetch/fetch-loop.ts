@@ -1,5 +1,6 @@
 import {
   canConsume,
+  canConsumeSeveral,
   QueueConfigurationException,
   QueueServerException,
   QueueUnavailableException,
@@ -11,7 +12,9 @@ import type { Feature } from '../../queue/index.js';
 import type { WorkerResult } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { Consumer } from './consumer.js';
+import { Consumers } from './consumers.js';
 import { Lanes } from './lanes.js';
+import { LongPolls } from './long-polls.js';
 import { type FetchContext, Poller } from './poller.js';
 
 const RECONNECT_BACKOFF = { firstMs: 100, longestMs: 10_000, jitter: true };
@@ -22,26 +25,26 @@ export class FetchLoop {
   readonly #log: WorkerLog;
   readonly #features: readonly Feature[];
   readonly #poller: Poller;
-  /** Replaces the poller and the consumer if a queue has a limit. */
+  /** Replaces the poller if a queue has a limit. */
   readonly #lanes: Lanes | null;
-  /** Only for a single queue, because a broker that pushes cannot keep the order of several. */
-  readonly #consumer: Consumer | null;
+  readonly #longPolls: LongPolls | null;
+  /** Fetches until the run is near its end, if the broker pushes. */
+  readonly #consumer: Consumer | Consumers | null;
   #iteratedAt = performance.now();
   #isConnected = false;
   #failures = 0;
   #failingSince = 0;
 
   constructor(context: FetchContext, log: WorkerLog, features: readonly Feature[]) {
-    const [queue, ...others] = context.options.queues;
-    const consumes = queue !== undefined && others.length === 0 && canConsume(context.connection.backend);
+    const responded = (): void => this.#responded();
+    const lanes = new Lanes(context, log, features, responded);
     this.#context = context;
     this.#log = log;
     this.#features = features;
-    this.#poller = new Poller(context, () => this.#responded());
-    const lanes = new Lanes(context, log, features, () => this.#responded());
     this.#lanes = lanes.hasLimits ? lanes : null;
-    this.#consumer =
-      consumes && !lanes.hasLimits ? new Consumer(context, queue, () => this.#responded()) : null;
+    this.#longPolls = context.connection.backend.longPolls === true ? new LongPolls(context) : null;
+    this.#poller = new Poller(context, this.#longPolls ?? context.order, responded);
+    this.#consumer = consumerFor(context, lanes, responded);
     // After the consumer's listener, which stops the broker from replacing the requeued jobs.
     context.signal.addEventListener('abort', () => context.waiting.close('start'));
   }
@@ -62,7 +65,7 @@ export class FetchLoop {
     const closing = this.#consumer?.close();
     waiting.close(this.#consumer === null || signal.aborted ? 'start' : 'requeue');
     try {
-      await Promise.all([(this.#lanes ?? this.#poller).close(), closing]);
+      await Promise.all([(this.#lanes ?? this.#poller).close(), this.#longPolls?.close(), closing]);
       return result;
     } catch (error) {
       return result.exitCode !== 0 || error instanceof QueueServerException ? result : resultOfError(error);
@@ -157,6 +160,20 @@ export class FetchLoop {
     this.#log.worker('log', 'worker.connection-restored', { failures: this.#failures, outageMs });
     this.#failures = 0;
   }
+}
+
+function consumerFor(
+  context: FetchContext,
+  lanes: Lanes,
+  onResponse: () => void,
+): Consumer | Consumers | null {
+  const { backend } = context.connection;
+  const { queues, once } = context.options;
+  const [queue, ...others] = queues;
+  if (queue === undefined || !canConsume(backend)) return null;
+  if (others.length === 0 && !lanes.hasLimits) return new Consumer(context, queue, onResponse);
+  if (once || queues.every((each) => lanes.withSharedLimits(each) !== undefined)) return null;
+  return canConsumeSeveral(backend) ? new Consumers(context, backend, lanes, onResponse) : null;
 }
 
 /** Returns the result for an error that is not transient. An operator can fix tables, options and missing packages. */

@@ -11,7 +11,7 @@ import { type FetchContext, QueueOrder } from './poller.js';
 const REST_MS = 1_000;
 
 /** Queues that are polled together: one queue with limits, or neighbours without any. */
-class Lane {
+export class Lane {
   readonly queues: string[];
   readonly limits: readonly FetchLimit[];
   order: QueueOrder | undefined;
@@ -33,8 +33,34 @@ class Lane {
     this.limits = features.flatMap((feature) => feature.fetchLimit?.(queue, () => this.#wake()) ?? []);
   }
 
+  /** How long it sleeps while its queue is empty, or Infinity if it may wait on the backend. */
+  get idlePollMs(): number {
+    return Math.min(...this.limits.map(({ idlePollMs = Infinity }) => idlePollMs));
+  }
+
+  /** Sends a request with permits, and starts its jobs. Returns how many came, or null if no permit was granted. */
+  async fetch(
+    context: FetchContext,
+    wanted: number,
+    request: (limit: number) => Promise<PollResult>,
+  ): Promise<number | null> {
+    this.claimed = wanted;
+    try {
+      await this.#acquire();
+      if (this.claimed === 0) return null;
+      const { answers, requestedAt } = await request(this.claimed);
+      this.claimed -= answers.length;
+      const onFree = (): void => this.#release(1, 'finished');
+      for (const answer of answers) context.start(answer, requestedAt, onFree);
+      return answers.length;
+    } finally {
+      this.#release(this.claimed, 'unused');
+      this.claimed = 0;
+    }
+  }
+
   /** Lowers `claimed` to what every limit grants. It is synchronous up to the first limit that is not. */
-  async acquire(): Promise<void> {
+  async #acquire(): Promise<void> {
     const wanted = this.claimed;
     const wakes = this.#wakes;
     for (const [index, limit] of this.limits.entries()) {
@@ -49,7 +75,7 @@ class Lane {
     this.isBlocked = this.claimed < wanted && wakes === this.#wakes;
   }
 
-  release(count: number, reason: 'unused' | 'finished'): void {
+  #release(count: number, reason: 'unused' | 'finished'): void {
     if (count === 0) return;
     for (const limit of this.limits) limit.release(count, reason);
     this.#wake();
@@ -86,7 +112,9 @@ export class Lanes {
     for (const queue of options.queues) {
       const lane = new Lane(queue, features, () => this.#wake?.());
       const neighbours = options.queuesTakeTurns ? this.#lanes : this.#lanes.slice(-1);
-      const plain = lane.limits.length === 0 && neighbours.find(({ limits }) => limits.length === 0);
+      // A long poll covers only one queue.
+      const mayJoin = lane.limits.length === 0 && context.connection.backend.longPolls !== true;
+      const plain = mayJoin && neighbours.find(({ limits }) => limits.length === 0);
       if (plain) plain.queues.push(queue);
       else this.#lanes.push(lane);
     }
@@ -96,6 +124,16 @@ export class Lanes {
 
   get hasLimits(): boolean {
     return this.#lanes.some(({ limits }) => limits.length > 0);
+  }
+
+  /** Returns the lane of a queue whose permits other workers need too. */
+  withSharedLimits(queue: string): Lane | undefined {
+    return this.#lanes.find((lane) => lane.idlePollMs < Infinity && lane.queues.includes(queue));
+  }
+
+  /** Until the first `next()`, calls back when a lane may have permits again. */
+  onWake(listener: () => void): void {
+    this.#wake = listener;
   }
 
   /** Sends the polls that have room, and waits until more may have. Returns true if `once` has found no job in time. */
@@ -144,13 +182,13 @@ export class Lanes {
   }
 
   #offerSlots(): void {
-    const { slots, waiting, limits, options } = this.#context;
+    const { slots, waiting, options } = this.#context;
     let expected = this.#lanes.reduce(
       (sum, lane) => sum + (lane.state === 'reserving' ? lane.claimed : 0),
       0,
     );
     for (const lane of this.#lanes) {
-      const free = Math.min(slots.free, limits.remaining) - waiting.size - expected;
+      const free = Math.min(slots.free - waiting.size - expected, this.#unclaimed);
       if (free <= 0) return;
       if (lane.state === 'ready' && !lane.isBlocked) {
         void this.#inFlight.track(this.#poll(lane, free));
@@ -169,7 +207,9 @@ export class Lanes {
     const order = (lane.order ??= new QueueOrder(connection, lane.queues, options.queuesTakeTurns));
     try {
       lane.state = 'reserving';
-      const count = await this.#fetch(lane, free, (limit) => order.poll({ limit, timeoutMs: 0, signal }));
+      const count = await lane.fetch(this.#context, free, (limit) =>
+        order.poll({ limit, timeoutMs: 0, signal }),
+      );
       if (count !== null) {
         lane.failures = 0;
         this.#onResponse();
@@ -189,37 +229,33 @@ export class Lanes {
    * Its job may therefore have to wait for one.
    */
   async #rest(lane: Lane): Promise<void> {
-    const { connection, limits, options } = this.#context;
+    const { connection, limits, slots, options } = this.#context;
     const { signal } = this.#closed;
-    const intervals = lane.limits.map(({ idlePollMs = Infinity }) => idlePollMs);
-    // With `once`, the waits of two lanes must not both receive a job.
-    const sleepMs = Math.min(...intervals, options.once ? REST_MS : Infinity);
-    const timeoutMs = Math.max(limits.pollMs, 1);
+    const longPolls = connection.backend.longPolls === true;
+    // Near the end of a run, the waits of several lanes must not receive more jobs than it may take.
+    const mayWait = (): boolean => !options.once && (!longPolls || this.#unclaimed >= this.#lanes.length);
+    const pollMs = Math.max(limits.pollMs, 1);
+    const sleepMs = Math.min(lane.idlePollMs, mayWait() ? Infinity : REST_MS);
+    const wait = (limit: number): Promise<PollResult> =>
+      connection.wait(lane.queues, { limit, timeoutMs: longPolls ? limits.longPollMs : pollMs, signal });
     this.#enter(lane, 'resting');
     if (signal.aborted) return;
-    if (sleepMs < Infinity) await sleep(Math.min(sleepMs, timeoutMs), signal);
-    else await this.#fetch(lane, 1, (limit) => connection.wait(lane.queues, { limit, timeoutMs, signal }));
+    if (sleepMs < Infinity) return void (await sleep(Math.min(sleepMs, pollMs), signal));
+    while ((await lane.fetch(this.#context, 1, wait)) === 0) {
+      // A long poll that found nothing needs no reserve after it.
+      if (!longPolls || slots.free <= 0 || !mayWait() || signal.aborted) return;
+    }
   }
 
-  /** Sends a request with permits, and starts its jobs. Returns how many came, or null if no permit was granted. */
-  async #fetch(
-    lane: Lane,
-    wanted: number,
-    request: (limit: number) => Promise<PollResult>,
-  ): Promise<number | null> {
-    lane.claimed = wanted;
-    try {
-      await lane.acquire();
-      if (lane.claimed === 0) return null;
-      const { answers, requestedAt } = await request(lane.claimed);
-      lane.claimed -= answers.length;
-      const onFree = (): void => lane.release(1, 'finished');
-      for (const answer of answers) this.#context.start(answer, requestedAt, onFree);
-      return answers.length;
-    } finally {
-      lane.release(lane.claimed, 'unused');
-      lane.claimed = 0;
-    }
+  /** How many more jobs the run may take, if every request in flight returns all that it may. */
+  get #unclaimed(): number {
+    const { connection, limits, waiting } = this.#context;
+    const receives = (lane: Lane): boolean =>
+      lane.state === 'reserving' || connection.backend.longPolls === true;
+    return this.#lanes.reduce(
+      (left, lane) => left - (receives(lane) ? lane.claimed : 0),
+      limits.remaining - waiting.size,
+    );
   }
 
   #enter(lane: Lane, state: Lane['state']): void {

@@ -36,14 +36,16 @@ const MAX_POLLS_IN_FLIGHT = 2;
  */
 export class Poller {
   readonly #context: FetchContext;
+  readonly #source: Pick<QueueOrder, 'poll'>;
   readonly #onResponse: () => void;
   #inFlight: readonly Poll[] = [];
   /** The queue probably has more jobs. */
   #hasBacklog = false;
   #waitsForSlot = false;
 
-  constructor(context: FetchContext, onResponse: () => void) {
+  constructor(context: FetchContext, source: Pick<QueueOrder, 'poll'>, onResponse: () => void) {
     this.#context = context;
+    this.#source = source;
     this.#onResponse = onResponse;
   }
 
@@ -107,7 +109,7 @@ export class Poller {
   /** Sends a poll if there is room for its jobs. `starting` jobs have arrived but do not have their slots yet. */
   #send(starting: number): void {
     if (this.#inFlight.length === MAX_POLLS_IN_FLIGHT) return;
-    const { order, waiting, limits, signal } = this.#context;
+    const { waiting, limits, signal } = this.#context;
     const expected = this.#inFlight.reduce((sum, poll) => sum + poll.limit, starting);
     // Without a backlog, jobs are better spread over the idle workers.
     const window = this.#hasBacklog ? waiting.prefetch.size : 0;
@@ -115,7 +117,7 @@ export class Poller {
     if (limit <= 0) return;
     const prefetches = window > 0;
     const waits = this.#inFlight.length === 0 && !prefetches;
-    const result = order.poll({ limit, timeoutMs: waits ? limits.pollMs : 0, signal });
+    const result = this.#source.poll({ limit, timeoutMs: waits ? limits.pollMs : 0, signal });
     // It may fail before a later call awaits it.
     if (expected > 0) result.catch(() => undefined);
     this.#inFlight = [...this.#inFlight, { limit, waits, prefetches, result }];

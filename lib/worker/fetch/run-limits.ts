@@ -1,5 +1,8 @@
 import type { WorkerOptions } from '../options.js';
 
+/** A long poll ends this long before a stop would be forced, so that its job can still run. It may always last this long. */
+const LONG_POLL_MARGIN_MS = 5_000;
+
 /** The limits that end a run: `once`, `maxJobs`, `maxTimeSeconds` and `maxMemoryMb`. */
 export class RunLimits {
   readonly #options: WorkerOptions;
@@ -24,6 +27,12 @@ export class RunLimits {
   /** How long the next poll may wait. */
   get pollMs(): number {
     return Math.min(this.#options.pollTimeoutSeconds * 1_000, this.#endsAt - performance.now());
+  }
+
+  /** How long a poll may wait that a stop cannot cancel. */
+  get longPollMs(): number {
+    const beforeForcedStopMs = this.#options.shutdownTimeoutSeconds * 1_000 - LONG_POLL_MARGIN_MS;
+    return Math.max(1, Math.min(this.pollMs, Math.max(beforeForcedStopMs, LONG_POLL_MARGIN_MS)));
   }
 
   /** Describes the limit that was reached, or returns null. */

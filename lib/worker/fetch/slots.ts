@@ -44,6 +44,16 @@ export class Slots {
     return concurrency - this.#held.length + Math.min(this.#freedEarly, concurrency + prefetch);
   }
 
+  /** How many more jobs of the queue its own concurrency allows. */
+  roomFor(queue: string): number {
+    const own = this.#options.concurrencyByQueue?.get(queue) ?? Infinity;
+    if (own >= this.#options.concurrency) return Infinity;
+    return this.#held.reduce(
+      (room, each) => (each.job.queue === queue && !each.hasFreedSlot ? room - 1 : room),
+      own,
+    );
+  }
+
   all(): readonly Delivery[] {
     return [...this.#held];
   }

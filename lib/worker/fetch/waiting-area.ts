@@ -11,7 +11,7 @@ const LONGEST_WAIT_MS = 5_000;
 const SLICE_MS = 10;
 
 const STOPPED = 'The worker stopped before the job started.';
-const WAITED_TOO_LONG = `The job was prefetched, but got no slot within ${LONGEST_WAIT_MS / 1_000} seconds.`;
+const WAITED_TOO_LONG = 'The job waited too long for a slot, and another worker may be idle.';
 const REDELIVERED = 'The job was prefetched with other redelivered jobs, one of which may crash the worker.';
 
 interface Actions {
@@ -28,7 +28,9 @@ interface Actions {
 export class WaitingArea {
   readonly prefetch: PrefetchWindow;
   /** Lets a consumer keep jobs from starting. It must call `startWaiting()` when that is over. */
-  mayStart: () => boolean = () => true;
+  mayStart: (delivery: Delivery) => boolean = () => true;
+  /** A job is requeued after this long without a slot. If it is null, the job keeps waiting. */
+  longestWaitMs: number | null;
   readonly #slots: Slots;
   readonly #options: WorkerOptions;
   readonly #capabilities: Capabilities;
@@ -51,6 +53,7 @@ export class WaitingArea {
     this.#capabilities = capabilities;
     this.#actions = actions;
     this.#prefetches = (options.prefetch ?? 0) > 0;
+    this.longestWaitMs = this.#prefetches ? LONGEST_WAIT_MS : null;
     this.#ranks = new Map(options.queuesTakeTurns ? [] : options.queues.map((queue, rank) => [queue, rank]));
     slots.fill = () => this.startWaiting();
   }
@@ -62,6 +65,11 @@ export class WaitingArea {
   /** A job has arrived that may crash the worker. No job starts until `resume()`. */
   get isPaused(): boolean {
     return this.#isPaused;
+  }
+
+  /** The job that gets the next slot. */
+  get next(): Delivery | undefined {
+    return this.#waiting.find(this.#hasRoom);
   }
 
   all(): readonly Delivery[] {
@@ -82,7 +90,7 @@ export class WaitingArea {
     this.startWaiting();
     if (this.#waiting.length === 0) return;
     if (this.#afterClose !== null) this.close(this.#afterClose);
-    else if (this.#prefetches && this.#expiry === undefined) this.#expire();
+    else if (this.longestWaitMs !== null && this.#expiry === undefined) this.#expire(this.longestWaitMs);
   }
 
   /** A job that a hook skips frees its slot synchronously, which must not lead to a deep recursion. */
@@ -96,9 +104,13 @@ export class WaitingArea {
   #startWhileFree(): void {
     while (this.#waiting.length > 0 && this.#slots.free > 0 && this.#afterClose !== 'requeue') {
       const now = performance.now();
-      if (this.#afterClose === null && (this.#isPaused || !this.mayStart() || this.#mustYield(now))) return;
-      const delivery = this.#waiting.shift() as Delivery;
-      if (isLost(delivery)) continue;
+      const delivery = this.next;
+      if (delivery === undefined) return;
+      if (this.#afterClose === null && (this.#isPaused || !this.mayStart(delivery) || this.#mustYield(now)))
+        return;
+      if (delivery === this.#waiting[0]) this.#waiting.shift();
+      else this.#waiting.splice(this.#waiting.indexOf(delivery), 1);
+      if (dropIfLost(delivery)) continue;
       // A handler may have blocked the event loop, and the watchdog with it.
       if (now >= delivery.dueAt) delivery.check(now);
       delivery.startedAt = now;
@@ -136,6 +148,8 @@ export class WaitingArea {
     return job.attempts > 1 && this.#capabilities.countsCrashes;
   }
 
+  readonly #hasRoom = ({ job }: Delivery): boolean => this.#slots.roomFor(job.queue) > 0;
+
   #rankOf({ job }: Delivery): number {
     return this.#ranks.get(job.queue) ?? 0;
   }
@@ -155,12 +169,12 @@ export class WaitingArea {
   }
 
   /** Requeues the jobs that have waited too long, and sets one timer for the rest. */
-  #expire(): void {
-    const arrivedBy = performance.now() - LONGEST_WAIT_MS;
+  #expire(longestWaitMs: number): void {
+    const arrivedBy = performance.now() - longestWaitMs;
     void this.#requeue(WAITED_TOO_LONG, ({ startedAt }) => startedAt <= arrivedBy);
     const oldest = this.#waiting.reduce((first, { startedAt }) => Math.min(first, startedAt), Infinity);
     const again = (): void => {
-      this.#expire();
+      this.#expire(longestWaitMs);
       this.#slots.wake();
     };
     this.#expiry = oldest === Infinity ? undefined : setTimeout(again, Math.ceil(oldest - arrivedBy)).unref();
@@ -170,7 +184,7 @@ export class WaitingArea {
     const leaving: Delivery[] = [];
     const staying: Delivery[] = [];
     for (const delivery of this.#waiting) {
-      if (!isLost(delivery)) (matches(delivery) ? leaving : staying).push(delivery);
+      if (!dropIfLost(delivery)) (matches(delivery) ? leaving : staying).push(delivery);
     }
     this.#waiting = staying;
     return Promise.all(leaving.map((delivery) => this.#actions.requeue(delivery, reason)));
@@ -178,6 +192,8 @@ export class WaitingArea {
 }
 
 /** The broker redelivers a job whose channel has closed, so there is nothing to run or to settle. */
-function isLost({ job }: Delivery): boolean {
-  return job.lost?.aborted === true;
+function dropIfLost({ job, onFree }: Delivery): boolean {
+  if (job.lost?.aborted !== true) return false;
+  onFree?.();
+  return true;
 }
