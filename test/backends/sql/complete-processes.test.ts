@@ -52,7 +52,7 @@ describeOnEachServer('complete()', (driver) => {
 
       const isDrained = async (): Promise<boolean> => {
         const { ready, reserved } = await queue.counts('default');
-        return ready + reserved! === 0;
+        return ready === 0 && reserved === 0;
       };
       await waitFor('the queue to drain', () => sleep(200).then(isDrained), 200_000);
       expect(await paid()).toEqual({ rows: JOBS, labels: JOBS });
