@@ -52,10 +52,10 @@ export interface QueueBackend {
    */
   readonly deliveriesPerRequest?: number;
   /**
-   * `waitForWork()` is a long poll: it receives from one queue, and also returns items that were ready before it began. A
-   * worker then waits on each of its empty queues separately.
+   * Set it if `waitForWork()` is a long poll, which receives from one queue and also returns items that were ready before it
+   * began. A worker of at most this many queues then waits on each of its empty queues separately.
    */
-  readonly longPolls?: boolean;
+  readonly maxLongPolls?: number;
   /** The longest wait of `waitForWork()` in seconds. A worker's default poll timeout is at least this long. */
   readonly idlePollSeconds?: number;
   /** The features that the application turned on for this connection. The connection implements them, not the backend. */

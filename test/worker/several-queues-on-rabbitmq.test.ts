@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { JobDeferred } from '../../lib/events/index.js';
+import { ServerRefused } from '../../lib/contract/index.js';
 import type { Feature } from '../../lib/queue/index.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
@@ -47,7 +47,7 @@ describe.runIf(isTested('rabbitmq')).each(['classic', 'quorum'] as const)(
           return counts.reduce((sum, each) => sum + each) === count;
         });
       const start = (options: Partial<WorkerOptions> = {}) => {
-        const worker = fixture.worker({ queues: QUEUES, ...options }, [JobDeferred]);
+        const worker = fixture.worker({ queues: QUEUES, ...options });
         onTestFinished(() => worker.forceStop());
         return { worker, run: worker.run() };
       };
@@ -185,6 +185,20 @@ describe.runIf(isTested('rabbitmq')).each(['classic', 'quorum'] as const)(
       await begun(3);
       await ready(3);
       expect(fixture.begun).toEqual(['low 0', ...labels('high', 2)]);
+    });
+
+    it('reports one outage while a later queue keeps failing', async () => {
+      const { backend, fixture, consumers, start } = await open();
+      const reserve = backend.reserve.bind(backend);
+      let failures = 0;
+      vi.spyOn(backend, 'reserve').mockImplementation((queues, limit) =>
+        queues.includes('low') && (failures += 1) <= 2
+          ? Promise.reject(new ServerRefused('The node of the queue is down.'))
+          : reserve(queues, limit),
+      );
+      start();
+      await consumers(1, 1, 1);
+      expect(fixture.logged('worker.connection-lost').length).toBe(1);
     });
 
     it('reports a lost connection once, and consumes again', async () => {

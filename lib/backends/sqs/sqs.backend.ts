@@ -51,7 +51,8 @@ export class SqsBackend implements DiagnosingBackend {
   readonly capabilities = SQS_CAPABILITIES;
   readonly settlesBeforeReserve = true;
   readonly settlesBeforeReserveOfAnyQueue = true;
-  readonly longPolls = true;
+  /** The SDK has 50 sockets by default, and pushes and settlements must not wait for one behind long polls. */
+  readonly maxLongPolls = 32;
   readonly deliveriesPerRequest = BATCH_ENTRIES;
   readonly leaseSeconds: number;
   readonly idlePollSeconds: number;

@@ -206,6 +206,7 @@ export class Consumers {
     if (busy !== undefined && this.#isQuick(busy)) await this.#open([...empty, busy]);
     else if ((busy === undefined && slots.free > 0) || this.#queues.some(({ hasConsumer }) => hasConsumer))
       await this.#open(empty);
+    this.#onResponse();
   }
 
   /** Polls the queue. One with a consumer is only asked, because a polled job could overtake those that are on their way. */
@@ -220,7 +221,8 @@ export class Consumers {
     const size = this.#pollSize(queue);
     const poll = async (limit: number): Promise<PollResult> => {
       const result = await connection.next([queue.name], { limit, timeoutMs: 0, signal });
-      this.#onResponse();
+      // An empty queue does not end the outage of a later one.
+      if (result.answers.length > 0) this.#onResponse();
       return result;
     };
     if (lane !== undefined) {

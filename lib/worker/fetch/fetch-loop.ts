@@ -14,7 +14,7 @@ import { errorFields, type WorkerLog } from '../report/log.js';
 import { Consumer } from './consumer.js';
 import { Consumers } from './consumers.js';
 import { Lanes } from './lanes.js';
-import { LongPolls } from './long-polls.js';
+import { LongPolls, longPollsEveryQueue } from './long-polls.js';
 import { type FetchContext, Poller } from './poller.js';
 
 const RECONNECT_BACKOFF = { firstMs: 100, longestMs: 10_000, jitter: true };
@@ -42,7 +42,7 @@ export class FetchLoop {
     this.#log = log;
     this.#features = features;
     this.#lanes = lanes.hasLimits ? lanes : null;
-    this.#longPolls = context.connection.backend.longPolls === true ? new LongPolls(context) : null;
+    this.#longPolls = longPollsEveryQueue(context) ? new LongPolls(context) : null;
     this.#poller = new Poller(context, this.#longPolls ?? context.order, responded);
     this.#consumer = consumerFor(context, lanes, responded);
     // After the consumer's listener, which stops the broker from replacing the requeued jobs.

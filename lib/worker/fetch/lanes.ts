@@ -5,6 +5,7 @@ import { InFlight } from '../../internal/in-flight.js';
 import { sleep } from '../../internal/time.js';
 import type { Feature, FetchLimit, PollResult } from '../../queue/index.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
+import { longPollsEveryQueue } from './long-polls.js';
 import { type FetchContext, QueueOrder } from './poller.js';
 
 /** How long a lane rests after an error, or when it cannot wait on the backend. */
@@ -113,7 +114,7 @@ export class Lanes {
       const lane = new Lane(queue, features, () => this.#wake?.());
       const neighbours = options.queuesTakeTurns ? this.#lanes : this.#lanes.slice(-1);
       // A long poll covers only one queue.
-      const mayJoin = lane.limits.length === 0 && context.connection.backend.longPolls !== true;
+      const mayJoin = lane.limits.length === 0 && !longPollsEveryQueue(context);
       const plain = mayJoin && neighbours.find(({ limits }) => limits.length === 0);
       if (plain) plain.queues.push(queue);
       else this.#lanes.push(lane);
@@ -231,7 +232,7 @@ export class Lanes {
   async #rest(lane: Lane): Promise<void> {
     const { connection, limits, slots, options } = this.#context;
     const { signal } = this.#closed;
-    const longPolls = connection.backend.longPolls === true;
+    const longPolls = longPollsEveryQueue(this.#context);
     // Near the end of a run, the waits of several lanes must not receive more jobs than it may take.
     const mayWait = (): boolean => !options.once && (!longPolls || this.#unclaimed >= this.#lanes.length);
     const pollMs = Math.max(limits.pollMs, 1);
@@ -249,9 +250,9 @@ export class Lanes {
 
   /** How many more jobs the run may take, if every request in flight returns all that it may. */
   get #unclaimed(): number {
-    const { connection, limits, waiting } = this.#context;
+    const { limits, waiting } = this.#context;
     const receives = (lane: Lane): boolean =>
-      lane.state === 'reserving' || connection.backend.longPolls === true;
+      lane.state === 'reserving' || longPollsEveryQueue(this.#context);
     return this.#lanes.reduce(
       (left, lane) => left - (receives(lane) ? lane.claimed : 0),
       limits.remaining - waiting.size,

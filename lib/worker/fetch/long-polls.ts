@@ -8,6 +8,10 @@ import type { FetchContext } from './poller.js';
 /** Requests are billed, so a queue that rejected a long poll rests for this long. */
 const REST_MS = 5_000;
 
+export function longPollsEveryQueue({ connection, options }: FetchContext): boolean {
+  return options.queues.length <= (connection.backend.maxLongPolls ?? 0);
+}
+
 /**
  * Polls a backend whose wait receives from one queue and cannot be cancelled (ADR 0052). Every empty queue has a long poll for
  * one job, and reserves skip such a queue. That job claims no slot, so it may have to wait for one.

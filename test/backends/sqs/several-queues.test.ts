@@ -98,6 +98,16 @@ describe.runIf(isTested('sqs'))('a worker of several SQS queues', () => {
     expect(waits(high).length).toBeLessThan(10);
   });
 
+  it('leaves sockets for its settlements when it has very many queues', async () => {
+    const { low, queues, start, waits, fill, total } = await open({ idlePollSeconds: 20 });
+    const many = Array.from({ length: 60 }, newQueueName);
+    await Promise.all(many.map((queue) => emulator.createQueue(queue)));
+    await fill(low, 1);
+    start({ queues: [...many, ...queues], pollTimeoutSeconds: 1 });
+    await waitFor('the ack', async () => (await total('ready')) + (await total('inflight')) === 0);
+    expect(many.filter((queue) => waits(queue).some(Boolean)).length).toBeLessThan(50);
+  });
+
   it('lets the queues take turns if it has no list', async () => {
     const { queues, fixture, start, fill, begun } = await open();
     await Promise.all(queues.map((queue) => fill(queue, 5)));
