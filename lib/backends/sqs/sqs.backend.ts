@@ -50,8 +50,12 @@ export class SqsBackend implements DiagnosingBackend {
   readonly driver = 'sqs';
   readonly capabilities = SQS_CAPABILITIES;
   readonly settlesBeforeReserve = true;
+  readonly settlesBeforeReserveOfAnyQueue = true;
+  /** The SDK has 50 sockets by default, and pushes and settlements must not wait for one behind long polls. */
+  readonly maxLongPolls = 32;
   readonly deliveriesPerRequest = BATCH_ENTRIES;
   readonly leaseSeconds: number;
+  readonly idlePollSeconds: number;
   readonly keepsFailedElsewhere: boolean;
   readonly whyNot = {
     clear:
@@ -69,6 +73,7 @@ export class SqsBackend implements DiagnosingBackend {
   /** `now` returns the milliseconds of a monotonic clock. */
   constructor(settings: SqsSettings, warn: (message: string) => void, now = (): number => performance.now()) {
     this.leaseSeconds = settings.leaseSeconds;
+    this.idlePollSeconds = settings.idlePollSeconds ?? settings.waitTimeSeconds;
     this.keepsFailedElsewhere = settings.deadLetterQueue !== undefined;
     this.#queues = new SqsQueues(settings);
     const batches = new SettlementBatches(this.#queues, now);
