@@ -1,5 +1,6 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { FailJobException, ServerRefused } from '../../../lib/contract/index.js';
+import { FailJobException, type NewJob, ServerRefused } from '../../../lib/contract/index.js';
+import { sleep } from '../../../lib/internal/time.js';
 import { Job } from '../../../lib/jobs/index.js';
 import { type Queue, QueueConsumer } from '../../../lib/queue/index.js';
 import { schedulerOf } from '../../../lib/schedules/index.js';
@@ -177,6 +178,37 @@ describe('a member', () => {
     expect(await runAll()).toEqual(['running']);
     expect(await queue.job(batch.ids[0] as string).status()).toMatchObject({ state: 'cancelled' });
     expect(await fixture.admin.history.counts('default')).toEqual({ succeeded: 0, failed: 0, cancelled: 3 });
+  });
+
+  it('fails at the crash limit', async () => {
+    const { queue, fixture, skip } = await open();
+    const batch = await queue.batch([job()]);
+    await new QueueConsumer(queue).pop(1, ['default']);
+    await skip(3_600_000);
+    await fixture.worker({ crashAllowance: 0 }).processNext(1);
+    expect((await batch.failed()).members).toMatchObject([
+      { error: { name: 'MaxAttemptsExceededException' } },
+    ]);
+  });
+
+  it('does not run again once it has been counted as succeeded', async () => {
+    const stored: NewJob[] = [];
+    const { servers, queue, runAll } = await open({
+      intercept: (name, call, [jobs]) => (name === 'store' && stored.push(...(jobs as NewJob[])), call()),
+    });
+    await queue.batch([job()]);
+    await runAll();
+    await servers.jobs.store(stored);
+    expect(await runAll()).toEqual(['a']);
+  });
+
+  it('is counted before its worker stops', async () => {
+    const { queue, fixture } = await open({
+      intercept: (name, call) => (name.startsWith('state.') ? sleep(10).then(call) : call()),
+    });
+    await queue.batch([job()], { onSuccess: job('onSuccess') });
+    await fixture.worker({ maxJobs: 1 }).run();
+    expect(await queue.size()).toBe(1);
   });
 
   it('is counted when QueueConsumer settles it', async () => {

@@ -28,7 +28,9 @@ describeOnEachSite('batches and flows', (servers, backend) => {
       const fixture = new FeatureFixture(servers, {
         ...options,
         intercept(method, call, args) {
-          if (method === 'store') stored.push(...(args[0] as NewJob[]));
+          // A worker also pushes the callbacks of other tests, when their deadlines come.
+          if (method === 'store')
+            stored.push(...(args[0] as NewJob[]).filter((each) => each.queue.startsWith(name)));
           return intercept?.(method, call, args) ?? call();
         },
       });
