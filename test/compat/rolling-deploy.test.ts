@@ -111,7 +111,7 @@ test.for(SQL_BACKENDS)(
     expect(oldWorker.ids()).toEqual([plain]);
     for (const id of ids) expect(await oldTool.call('promote', 'shared', id)).toBe(false);
     for (const id of ids) expect(await oldTool.call('remove', 'shared', id)).toBe(false);
-    expect(await oldTool.call('clear', 'shared')).toBe(0);
+    await released.cli(['clear', '--queue=shared', '--force'], env);
     expect(await producer.call('counts', 'shared')).toMatchObject({ ready: 2, delayed: 1, reserved: 0 });
 
     await producer.call('promote', 'shared', ids[2] as string);

@@ -131,6 +131,10 @@ describeOnEachDatabase('groups on SQL', (driver) => {
     expect(await backend.clear('mail')).toBe(1_499);
     expect(await leftovers()).toEqual([]);
 
+    await backend.store([jobOf('never reserved')]);
+    expect(await backend.clear('mail')).toBe(1);
+    expect(await leftovers()).toEqual([]);
+
     await backend.pauseFor('mail', 'a', 0.05);
     await backend.close();
     const restarted = await open();

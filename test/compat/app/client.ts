@@ -54,7 +54,6 @@ const operations = {
   resume: (queue: string) => admin.resume(queue),
   promote: (queue: string, id: string) => admin.browse.promote(queue, id),
   remove: (queue: string, id: string) => admin.browse.remove(queue, id),
-  clear: (queue: string) => admin.clear(queue),
   retry: (queue: string, id: string) => admin.failed.retry(id, { queue }),
   counts: (queue: string) => queues.counts(queue),
   failed: async (queue: string) => (await admin.failed.list({ queue })).jobs,

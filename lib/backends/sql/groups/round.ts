@@ -85,8 +85,9 @@ export class Round {
   /** Needs the lock. Deletes a batch of empty groups. Returns true if there may be more. */
   async tidy(): Promise<boolean> {
     if (await this.#takeNews()) return true;
-    const lanes = await this.#lanes(BATCH_SIZE);
-    await this.#write();
+    const round = await Round.begin(this.#table, this.#limits);
+    const lanes = await round.#lanes(BATCH_SIZE);
+    await round.#write();
     return lanes === null;
   }
 
