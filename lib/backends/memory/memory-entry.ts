@@ -6,7 +6,7 @@ export interface MemoryEntry {
   readonly id: string;
   readonly queue: string;
   readonly body: string;
-  group: string | undefined;
+  group?: string | undefined;
   seq: number;
   /** Null when the header is unreadable, which only a test can cause. */
   header: JobHeader | null;

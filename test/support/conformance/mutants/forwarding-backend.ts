@@ -30,7 +30,12 @@ import {
   type WaitOptions,
 } from '../../../../lib/contract/index.js';
 
-type EveryPart = ClearingBackend & ListingBackend & PausingBackend & FailedJobsBackend & BrowsingBackend;
+type EveryPart = GroupingBackend &
+  ClearingBackend &
+  ListingBackend &
+  PausingBackend &
+  FailedJobsBackend &
+  BrowsingBackend;
 
 function hasEveryPart(backend: QueueBackend): backend is EveryPart {
   return [isClearing, canListQueues, canPause, keepsFailedJobs, canBrowse].every((has) => has(backend));
@@ -132,11 +137,11 @@ export class ForwardingBackend
   }
 
   pauseFor(queue: string, group: string | null, seconds: number): Promise<void> {
-    return (this.inner as GroupingBackend).pauseFor(queue, group, seconds);
+    return this.inner.pauseFor(queue, group, seconds);
   }
 
   limitStatus(queue: string, largest: number): Promise<LimitStatus> {
-    return (this.inner as GroupingBackend).limitStatus(queue, largest);
+    return this.inner.limitStatus(queue, largest);
   }
 
   stateStore() {
