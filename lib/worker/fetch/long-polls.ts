@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events';
 import { QueueServerException, ServerRefused } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { InFlight } from '../../internal/in-flight.js';
@@ -32,6 +33,7 @@ export class LongPolls {
   constructor(context: FetchContext) {
     this.#context = context;
     this.#queues = context.options.queues;
+    setMaxListeners(0, this.#closed.signal);
     context.signal.addEventListener('abort', () => this.#stop());
   }
 
