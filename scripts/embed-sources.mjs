@@ -168,7 +168,7 @@ function withoutComments(text) {
 }
 
 /**
- * Builds a Lua script from a local for each key in its `KEYS:` comment, the parts that it includes, and its own text.
+ * Builds a Lua script from a local for each key in its `KEYS:` comment and its text, with `@include` replaced by parts.
  * With `@types-first`, it checks the type of each key before any write, so that it cannot fail halfway. The checks store
  * the sizes in locals such as `LEASED_SIZE`.
  */
@@ -176,6 +176,7 @@ function compileLua(folder, file) {
   const text = readFileSync(join(folder, file), 'utf8');
   const keys = listOf(text, 'KEYS:');
   const locals = keys.map((key) => key.toUpperCase().replace('-', '_'));
+  const readPart = (part) => readFileSync(join(folder, 'parts', `${part}.lua`), 'utf8');
   const places = keys.map((_, index) => `KEYS[${index + 1}]`);
   const source = [
     `local ${locals.join(', ')} = ${places.join(', ')}\n`,
@@ -184,10 +185,9 @@ function compileLua(folder, file) {
           (key, index) => `local ${locals[index]}_SIZE = redis.call('${probes[key]}', ${locals[index]})\n`,
         )
       : []),
-    ...listOf(text, '@include').map((part) =>
-      withoutComments(readFileSync(join(folder, 'parts', `${part}.lua`), 'utf8')),
+    withoutComments(
+      text.replace(/^ *-- @include (.*)\n/gm, (_, parts) => parts.split(', ').map(readPart).join('')),
     ),
-    withoutComments(text),
   ].join('');
   return { keys, sha: createHash('sha1').update(source).digest('hex'), source };
 }

@@ -6,31 +6,49 @@
 -- Result: ms to wait as in reserve.lua. The index of the queue at which an error stopped the reserve (or 0). A list for each
 -- queue with acknowledgements, which has 1 or 0 for each, and is empty after an error. A list for each queue with jobs,
 -- which has its index and three values for each job.
--- @include queue-keys, now, member, ready, delivery, lease, groups, timers, limited, claim, when-full
+-- @include queue-keys, now, member, ready, delivery, lease, claim, when-full
 select_queue(1)
 run_when_full()
 local left = tonumber(ARGV[1])
 local limits_by_index = ARGV[5] ~= '' and cjson.decode(ARGV[5])
 local due_at, wakes_at = math.huge, math.huge
 
+-- Lua creates every function anew in each run, so those for groups and limits wait until a queue needs them.
+local limited
+local function use_limited()
+  select_group_keys()
+  if not limited then
+    -- @include groups, timers, limited
+    limited = { acknowledge = acknowledge_any, lease = lease_limited }
+  end
+  return limited
+end
+
+local function acknowledge(first, last)
+  if string.find(table.concat(ARGV, '', first, last), '\t', 1, true) then return use_limited().acknowledge(first, last) end
+  local outcomes = {}
+  for i = first, last do outcomes[#outcomes + 1] = redis.call('HDEL', RUNNING, ARGV[i]) end
+  redis.call('ZREM', LEASED, unpack(ARGV, first, last))
+  return outcomes
+end
+
 -- An error in one queue must not lose what the script has done in the others, so each is served in a protected call.
 local acknowledged, at = {}, 6
 while at <= #ARGV do
   local last = at + 1 + ARGV[at + 1]
   select_queue(tonumber(ARGV[at]))
-  select_other_keys()
-  local is_done, outcomes = pcall(acknowledge_any, at + 2, last)
+  local is_done, outcomes = pcall(acknowledge, at + 2, last)
   acknowledged[#acknowledged + 1] = is_done and outcomes or {}
   at = last + 1
 end
 
 local function lease_from(index, jobs)
-  select_other_keys()
   read_sizes()
   local json = limits_by_index and limits_by_index[tostring(index)] or ''
   if json ~= '' or LIMITS_SIZE > 0 then
+    local lease = use_limited().lease
     read_group_sizes()
-    wakes_at = math.min(wakes_at, lease_limited(left, json, jobs))
+    wakes_at = math.min(wakes_at, lease(left, json, jobs))
     -- A rate may let a job start at any time, and the other workers must poll to learn when.
     due_at = 0
   elseif PAUSED_SIZE == 0 then

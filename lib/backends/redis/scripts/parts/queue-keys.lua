@@ -14,14 +14,15 @@ local function select_queue(index)
   PRIORITIZED, LIMITS = base .. 'prioritized', base .. 'limits'
 end
 
-local function select_other_keys()
-  BODIES, PLACE, PAUSED, TIMERS = base .. 'bodies', base .. 'place', base .. 'paused', base .. 'timers'
+local function select_group_keys()
+  TIMERS = base .. 'timers'
   GROUP_READY, GROUP_DELAYED, GROUP_LEASED = base .. 'group-ready', base .. 'group-delayed', base .. 'group-leased'
   GROUP_RUNNING, GROUP_PERMITS = base .. 'group-running', base .. 'group-permits'
   GROUP_TURNS, GROUP_SIZES = base .. 'group-turns', base .. 'group-sizes'
 end
 
 local function read_sizes()
+  BODIES, PLACE, PAUSED = base .. 'bodies', base .. 'place', base .. 'paused'
   redis.call('LLEN', PENDING)
   redis.call('HLEN', BODIES)
   redis.call('STRLEN', PLACE)
