@@ -65,6 +65,11 @@ describe('a server that the environment describes', () => {
       },
       { options: { host: 'h', port: 6380, username: 'u', password: 'p://w', db: 0, tls: {} } },
     ],
+    [
+      'the idle poll',
+      { REDIS_URL: 'redis://h', REDIS_IDLE_POLL_SECONDS: '30' },
+      { url: 'redis://h', idlePollSeconds: 30 },
+    ],
     ['no TLS', { REDIS_HOST: '::1', REDIS_TLS: 'FALSE' }, { options: { host: '::1' } }],
     ['a URL as it is', { REDIS_URL: 'redis://u:p@h/1?family=6' }, { url: 'redis://u:p@h/1?family=6' }],
     [

@@ -43,11 +43,22 @@ export const REDIS_OPTIONS = {
     summary: "Use TLS and verify the server's certificate.",
     defaultText: 'true for `rediss://` URLs',
   },
+  idlePollSeconds: {
+    ...numeric(integer(1, 3_600)),
+    variable: 'REDIS_<NAME>_IDLE_POLL_SECONDS',
+    summary: 'How often an idle worker polls, from 1 to 3600 seconds.',
+    defaultText: '1',
+  },
 } satisfies OptionTable;
 
-/** Returns the options of `redis()` that name the server. They are empty for the default server on localhost. */
+/** Returns the options of `redis()` that the Redis variables set. */
 export function readRedis(variables: Variables) {
-  const { url, ...parts } = variables.readAll(REDIS_OPTIONS, REDIS_OPTIONS.url);
+  const { idlePollSeconds, ...server } = variables.readAll(REDIS_OPTIONS, REDIS_OPTIONS.url);
+  return { ...serverOptions(variables, server), ...(idlePollSeconds !== undefined && { idlePollSeconds }) };
+}
+
+/** They are empty for the default server on localhost. */
+function serverOptions(variables: Variables, { url, ...parts }: Given<typeof REDIS_OPTIONS>) {
   if (url === undefined) {
     const { tls = false, ...others } = parts;
     const options = { ...others, ...(tls && { tls: {} }) };
