@@ -113,8 +113,8 @@ describe('a database that the environment describes', () => {
     ],
     [
       "switches for the application's MikroORM",
-      { QUEUE_DB_NOTIFY: 'false', QUEUE_DB_PREPARE_STATEMENTS: 'false' },
-      { notify: false, prepareStatements: false },
+      { QUEUE_DB_NOTIFY: 'false', QUEUE_DB_PREPARE_STATEMENTS: 'false', QUEUE_DB_IDLE_POLL_SECONDS: '30' },
+      { notify: false, prepareStatements: false, idlePollSeconds: 30 },
     ],
     [
       'a switch and a URL',

@@ -1,13 +1,23 @@
 import { endsWithin } from '../../internal/deadline.js';
 import { NotificationThrottle, Notifier } from '../../internal/notifier.js';
+import { Standby } from '../../internal/standby.js';
 import type { SqlClient } from './sql-client.js';
+import type { SqlSettings } from './sql.options.js';
+
+/** How often an idle worker polls by default, in case it missed a notification. */
+const POLL_SECONDS = 1;
+/** The same on a database without notifications. A poll of an empty queue reads one index entry. */
+const POLL_WITHOUT_NOTIFICATIONS_SECONDS = 0.1;
+
+/** So many queue names fit into the 8,000 bytes of a notification. */
+const MAX_CLAIMED_QUEUES = 90;
 
 /** How long `close()` waits for the last notifications to be sent. */
 const CLOSE_TIMEOUT_MS = 1_000;
 
 const UNDELIVERABLE =
   'sql(): notifications do not reach this worker, probably because it connects through a pooler in transaction mode. It ' +
-  'polls every second instead. Connect it directly to PostgreSQL for faster pickup, or set `notify: false` ' +
+  'polls instead. Connect it directly to PostgreSQL for faster pickup, or set `notify: false` ' +
   '(QUEUE_DB_NOTIFY=false) to turn this warning off.';
 
 type Listener = { close(): Promise<void> } | undefined;
@@ -23,13 +33,43 @@ export class Notifications {
   readonly #throttle = new NotificationThrottle((queue) => this.#send(queue), 10);
   readonly #client: SqlClient;
   readonly #warn: (message: string) => void;
+  readonly #idlePollSeconds: number | undefined;
+  readonly #standby = new Standby((queue) => this.local.notify(queue));
+  /** The number of messages received so far, and what it was after the last notification of each unclaimed queue. */
+  #received = 0;
+  readonly #notifiedAt = new Map<string, number>();
+  /** The last claim of this worker until it comes back, and the value of `#received` before its poll. */
+  #claim: { readonly text: string; readonly since: number } | undefined;
   #isEnabled: boolean;
   #listening: Promise<Listener> | undefined;
 
-  constructor(client: SqlClient, isEnabled: boolean, warn: (message: string) => void) {
+  constructor(client: SqlClient, settings: SqlSettings, warn: (message: string) => void) {
     this.#client = client;
-    this.#isEnabled = isEnabled;
+    this.#isEnabled = settings.notify;
+    this.#idlePollSeconds = settings.idlePollSeconds;
     this.#warn = warn;
+  }
+
+  /** The longest time between two polls of an idle worker. */
+  get pollSeconds(): number {
+    const hasNotifications = this.#client.opened?.listen !== null;
+    return this.#idlePollSeconds ?? (hasNotifications ? POLL_SECONDS : POLL_WITHOUT_NOTIFICATIONS_SECONDS);
+  }
+
+  /** Returns a function to call if the poll leaves the queues empty. It tells other idle workers not to poll (ADR 0053). */
+  beforePoll(queues: readonly string[]): () => void {
+    this.local.beforePoll(queues);
+    const since = this.#received;
+    return () => {
+      if (this.#claim !== undefined) return;
+      const covered = queues
+        .filter((queue) => (this.#notifiedAt.get(queue) ?? Infinity) <= since)
+        .slice(0, MAX_CLAIMED_QUEUES);
+      const text = this.#standby.claimOf(covered);
+      if (text === null) return;
+      this.#claim = { text, since };
+      this.#send(text).catch(() => (this.#claim = undefined));
+    };
   }
 
   /** Starts to listen in the background, unless it has started. */
@@ -57,19 +97,36 @@ export class Notifications {
   async close(): Promise<void> {
     const stopped = this.#listening?.then((listener) => listener?.close());
     await endsWithin(CLOSE_TIMEOUT_MS, Promise.all([this.#throttle.close(), stopped]));
+    this.#standby.close();
   }
 
-  async #send(queue: string): Promise<void> {
+  /** A message is a queue's name or a claim. Null means that messages may have been missed. */
+  #receive(message: string | null): void {
+    const claim = this.#claim;
+    if (message === null || message === claim?.text) this.#claim = undefined;
+    if (message === null) return this.local.notifyAll();
+    this.#received += 1;
+    const claimed = message.split(' ').slice(1);
+    if (claimed.length === 0) this.#notifiedAt.set(message, this.#received);
+    this.#standby.receive(message);
+    for (const queue of claimed) {
+      // This worker's claim has made the others drop a notification that came after its poll, so that is sent again.
+      if (message === claim?.text && (this.#notifiedAt.get(queue) ?? 0) > claim.since) this.notify(queue);
+      if (this.#claim === undefined) this.#notifiedAt.delete(queue);
+    }
+  }
+
+  async #send(message: string): Promise<void> {
     const { dialect } = await this.#client.database();
     if (dialect.notify === undefined) this.#isEnabled = false;
-    else await this.#client.session(async (session) => dialect.notify?.(session, queue));
+    else await this.#client.session(async (session) => dialect.notify?.(session, message));
   }
 
   async #startListening(): Promise<Listener> {
     try {
       const { listen } = await this.#client.database();
       return listen?.(
-        (queue) => (queue === null ? this.local.notifyAll() : this.local.notify(queue)),
+        (message) => this.#receive(message),
         () => this.#warn(UNDELIVERABLE),
       );
     } catch {

@@ -24,8 +24,8 @@ import { openSqliteFile, watchSqlite } from './executor/sqlite.executor.js';
 import type { SqlSettings } from './sql.options.js';
 import type { TableNames } from './tables.js';
 
-/** Called with the queue that has new jobs, or with null when any queue may have some. */
-type OnWork = (queue: string | null) => void;
+/** Called with the queue that has new jobs, with a worker's claim, or with null when any queue may have jobs. */
+type OnWork = (message: string | null) => void;
 
 export interface SqlDatabase {
   readonly executor: SqlExecutor;
@@ -88,7 +88,7 @@ function openSqlite({ tables, failedJobs }: SqlSettings, open: () => SqlExecutor
 }
 
 function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Connect): SqlDatabase {
-  const { tables, failedJobs, prepareStatements, commandTimeoutMs } = settings;
+  const { tables, failedJobs, prepareStatements, commandTimeoutMs, idlePollSeconds = 0 } = settings;
   const dialect = new (isPostgresql ? PostgresqlDialect : MysqlDialect)(tables, failedJobs);
   const protocol = isPostgresql
     ? pgProtocol(prepareStatements, commandTimeoutMs)
@@ -97,7 +97,15 @@ function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Conne
   const channel = dialect.notificationChannel;
   if (channel === null) return { executor, dialect, tables, listen: null };
   const listen: SqlDatabase['listen'] = (onWork, onUndeliverable) =>
-    listenToPostgres({ connect, executor, commandTimeoutMs, channel, onWork, onUndeliverable });
+    listenToPostgres({
+      connect,
+      executor,
+      commandTimeoutMs,
+      idlePollSeconds,
+      channel,
+      onWork,
+      onUndeliverable,
+    });
   return { executor, dialect, tables, listen };
 }
 

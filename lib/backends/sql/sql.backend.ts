@@ -97,11 +97,6 @@ export const SQL_CAPABILITIES: Capabilities = {
   groups: true,
 };
 
-/** How often an idle worker polls, in case it missed a notification. */
-const POLL_MS = 1_000;
-/** The same on a database without notifications. A poll of an empty queue reads one index entry. */
-const POLL_WITHOUT_NOTIFICATIONS_MS = 100;
-
 /** The most rows that one statement of `clear()` deletes. SQLite has one writer, and its statements block this process. */
 const CLEAR_BATCH_SIZE = 1_000;
 
@@ -125,6 +120,7 @@ export class SqlBackend
   readonly driver = 'sql';
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number;
+  readonly settlesBeforeReserveOfAnyQueue = true;
   readonly #settings: SqlSettings;
   readonly #client: SqlClient;
   readonly #context: BackendContext;
@@ -143,7 +139,7 @@ export class SqlBackend
     this.#settings = settings;
     this.#client = client;
     this.#context = context;
-    this.#notifications = new Notifications(client, settings.notify, warn);
+    this.#notifications = new Notifications(client, settings, warn);
     this.#stores = new StoreBatches(client, this.#notifications, settings);
     this.#groups = new SqlGroups(client, settings, context.connection);
     this.#settlements = new SettleBatches(client, settings.acquireTimeoutMs, this.#groups.limitsConcurrency);
@@ -153,6 +149,10 @@ export class SqlBackend
   /** False until the database has been opened. */
   get settlesBeforeReserve(): boolean {
     return this.#ackAndReserve !== null;
+  }
+
+  get idlePollSeconds(): number {
+    return this.#notifications.pollSeconds;
   }
 
   /** A reserve on MySQL, or with limits or groups, is a transaction of several round trips, and not worth splitting. */
@@ -185,15 +185,17 @@ export class SqlBackend
 
   async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
     if (queues.length === 0 || limit < 1) return [];
-    this.#notifications.local.beforePoll(queues);
+    const claimEmpty = this.#notifications.beforePoll(queues);
     const request = { queues, limit, token: randomText(16, 'hex'), leaseSeconds: this.leaseSeconds };
     const plain = (part: ReserveRequest): Promise<readonly SqlRow[]> => {
       const alone = (): Promise<readonly SqlRow[]> =>
         this.#run('reserve()', (session, dialect) => dialect.reserve(session, part));
-      const next = queues.length === 1 ? this.#ackAndReserve : null;
+      const next = this.#ackAndReserve;
       return next === null ? alone() : this.#settlements.reserve(next, part, alone);
     };
     const rows = await this.#groups.reserve(request, plain, () => this.#settlements.applied());
+    // With limits or groups, each worker must poll to learn when to wake.
+    if (rows.length < limit && !this.#groups.isInUse) claimEmpty();
     const items = rows.map((row) => reservedItemOf(row, request.token, this.leaseSeconds));
     for (const item of items) this.#client.noteLease(item.leaseSeconds);
     return items;
@@ -201,8 +203,11 @@ export class SqlBackend
 
   async waitForWork(queues: readonly string[], options: WaitOptions): Promise<readonly ReservedItem[]> {
     this.#notifications.listen();
-    const pollMs = this.#client.opened?.listen === null ? POLL_WITHOUT_NOTIFICATIONS_MS : POLL_MS;
-    const timeoutMs = Math.min(options.timeoutMs, pollMs, this.#groups.wakeInMs(queues));
+    const timeoutMs = Math.min(
+      options.timeoutMs,
+      this.idlePollSeconds * 1_000,
+      this.#groups.wakeInMs(queues),
+    );
     await this.#notifications.local.wait(queues, timeoutMs, options.signal);
     return [];
   }

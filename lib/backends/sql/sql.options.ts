@@ -110,9 +110,14 @@ export interface SqlOptions extends FeatureOptions {
   readonly commandTimeoutMs?: number;
   /**
    * Wakes idle workers when another process pushes a job: at once on PostgreSQL, and within 20 ms on SQLite. Without
-   * notifications, workers poll every second. MySQL and MariaDB are always polled every 100 ms. Defaults to true.
+   * notifications, as on MySQL and MariaDB, a job waits for the next poll. Defaults to true.
    */
   readonly notify?: boolean;
+  /**
+   * How often an idle worker polls, in seconds. A delayed job, a retry, an expired lease or a job without a notification
+   * can wait this long. Defaults to 1, and to 0.1 on MySQL and MariaDB.
+   */
+  readonly idlePollSeconds?: number;
   /**
    * Uses named prepared statements on PostgreSQL. The queue stops using them if a pooler rejects one. Defaults to true,
    * or to false if the URL has `pgbouncer=true`.
@@ -167,6 +172,7 @@ const OPTIONS = v.object({
   poolSize: v.nullish(integer(1), 4),
   commandTimeoutMs: v.nullish(positive('milliseconds'), 30_000),
   notify: v.nullish(BOOLEAN, true),
+  idlePollSeconds: v.nullish(positive('seconds', 3_600)),
   prepareStatements: v.nullish(BOOLEAN),
   ...FEATURE_OPTIONS,
 } satisfies EntriesOf<SqlOptions>);
@@ -199,6 +205,7 @@ export function sqlSettings(options: SqlOptions, owner = 'sql()') {
     failedJobs,
     poolSize,
     notify,
+    idlePollSeconds: parsed.idlePollSeconds ?? undefined,
     limits: parsed.limits,
     acquireTimeoutMs: Math.min(parsed.acquireTimeoutMs, longestWaitMs(leaseSeconds)),
     commandTimeoutMs: Math.min(parsed.commandTimeoutMs, LONGEST_TIMER_MS),

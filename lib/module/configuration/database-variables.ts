@@ -1,12 +1,14 @@
 import * as v from 'valibot';
 import { readServerUrl, readUrl } from '../../backends/sql/database-url.js';
 import type { SqlOptions } from '../../backends/sql/sql.options.js';
+import { positive } from '../../internal/options.js';
 import { DEFAULT_CONNECTION } from '../../queue/index.js';
 import { CONNECTION_OPTIONS, DATABASE_SPELLINGS } from './connection-options.js';
 import {
   choiceOf,
   type Given,
   matching,
+  numeric,
   type Option,
   type OptionTable,
   PORT,
@@ -84,6 +86,12 @@ const SWITCHES = {
     summary:
       "Wake idle workers when another process pushes a job. Also applies to the application's MikroORM.",
     defaultText: 'true',
+  },
+  idlePollSeconds: {
+    ...numeric(positive('seconds', 3_600), 'seconds'),
+    variable: 'QUEUE_<NAME>_DB_IDLE_POLL_SECONDS',
+    summary: "How often an idle worker polls. Also applies to the application's MikroORM.",
+    defaultText: '1, or 0.1 on MySQL and MariaDB',
   },
   prepareStatements: {
     ...TRUE_OR_FALSE,

@@ -36,7 +36,7 @@ export const postgresqlMutants: SourceMutants = {
     caughtBy: ackedWithReserve('each get their own outcome'),
   },
   'postgresql waits for what another reserve has in hand': {
-    patches: [statement('next', '    for update of waiting skip locked\n', '')],
+    patches: [statement('next', '      for update of waiting skip locked\n', '')],
     caughtBy: caughtWhileHeld('is passed over by a reserve that is asked for together with an ack'),
   },
   'sql lets acks overtake a release': {

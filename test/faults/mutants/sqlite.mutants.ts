@@ -54,9 +54,9 @@ export const sqliteMutants: SourceMutants = {
       statement('promote', ' and due_at <= kinetis_now()', ''),
       {
         file: 'lib/backends/sql/dialects/sqlite.dialect.ts',
-        find: "if (probe?.['due'] === 1) await this.promote(session, queue);",
+        find: 'if (probe.due.includes(queue)) await this.promote(session, queue);',
         replace:
-          "if (probe?.['due'] === 1) {\n    for (;;) {\n      try {\n        await run(session, sql.promote, { queue, limit: PROMOTION_BATCH_SIZE });\n        break;\n      } catch {\n        await new Promise((resolve) => setTimeout(resolve, 1));\n      }\n    }\n  }",
+          'if (probe.due.includes(queue)) {\n    for (;;) {\n      try {\n        await run(session, sql.promote, { queue, limit: PROMOTION_BATCH_SIZE });\n        break;\n      } catch {\n        await new Promise((resolve) => setTimeout(resolve, 1));\n      }\n    }\n  }',
       },
     ],
     caughtBy: {

@@ -9,10 +9,10 @@ import { publicGrantFindings } from './findings.js';
 import { MysqlInserter } from './mysql-insert.js';
 import { MysqlServer } from './mysql-server.js';
 import { settleOnMysql } from './mysql-settle.js';
+import { type Probe, probeOf, RecentProbes } from './probe.js';
 import {
   type AckAndReserve,
   type FencedSettlement,
-  FullQueues,
   type InsertOptions,
   type ReserveRequest,
   SqlDialect,
@@ -35,7 +35,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   readonly classify = classifyMysql;
   readonly server = new MysqlServer(this.sql);
   readonly #inserter = new MysqlInserter(this.server);
-  readonly #full = new FullQueues();
+  readonly #probes = new RecentProbes();
   readonly #tables: TableNames;
   readonly #keepsFailed: boolean;
 
@@ -59,23 +59,15 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   }
 
   async reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
-    const open: string[] = [];
-    for (const queue of request.queues) {
-      const probe = await first(session, this.sql.probe, { queue });
-      if (isTrue(probe?.['grouped'])) {
-        request.onGrouped?.(queue);
-        break;
-      }
-      const isDue = isTrue(probe?.['due']);
-      if (isDue) await this.promote(session, queue);
-      if (!isTrue(probe?.['paused']) && (isDue || isTrue(probe?.['ready']))) open.push(queue);
-    }
+    const probe = await this.#probe(session, request);
+    for (const queue of probe.due) await this.promote(session, queue);
+    this.#probes.probed(probe);
+    const { open } = probe;
     if (open.length === 0) return [];
-    this.#full.probed(request.queues);
     let rows = await this.#lease(session, { ...request, queues: open });
     // Locked rows are skipped, and other workers may have locked all of the first jobs.
     if (rows.length === 0) rows = await this.#lease(session, { ...request, queues: open });
-    this.#full.reserved(request, rows);
+    this.#probes.reserved(request, rows);
     return rows;
   }
 
@@ -83,9 +75,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
     session.atomically(async () => {
       // The acks may wait for a lock, so they come first, while the transaction has locked no ready job.
       const removed = await this.settle(session, acks);
-      const skipsProbe = this.#full.has(request.queues);
-      const rows = await (skipsProbe ? this.#lease(session, request) : this.reserve(session, request));
-      this.#full.reserved(request, rows);
+      const rows = await this.#reserveFromBacklog(session, request);
       committing();
       return { removed, rows };
     });
@@ -101,12 +91,47 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
     });
   }
 
-  #lease(session: SqlSession, { queues, limit, token, leaseSeconds }: ReserveRequest): Promise<SqlRow[]> {
+  /** The statement names only one queue with due jobs and one with grouped jobs, so it is repeated for the others. */
+  async #probe(session: SqlSession, request: ReserveRequest): Promise<Probe> {
+    const found: SqlRow[] = [];
+    for (let { queues } = request; queues.length > 0;) {
+      const rows = await all(session, this.sql.probe, { queues, given: JSON.stringify(queues) });
+      found.push(...rows);
+      const probe = probeOf(rows, queues);
+      if (probe.due.length === 0 && probe.queues.length === queues.length) break;
+      queues = probe.queues.filter((queue) => !probe.due.includes(queue));
+    }
+    return probeOf(found, request.queues, request.onGrouped);
+  }
+
+  /** Skips the probe if the queue that had a backlog still fills the batch, and no earlier queue has a ready job. */
+  async #reserveFromBacklog(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
+    const { queues, limit } = request;
+    const queue = this.#probes.firstWithJobs(queues);
+    if (queue === undefined) return this.reserve(session, request);
+    const place = queues.indexOf(queue);
+    const rows = await this.#lease(session, { ...request, queues: [queue] }, queues.slice(0, place));
+    if (rows.length === limit) return rows;
+    this.#probes.reserved({ queues: [queue], limit }, rows);
+    const others = rows.length === 0 ? queues : queues.slice(place + 1);
+    return [
+      ...rows,
+      ...(await this.reserve(session, { ...request, queues: others, limit: limit - rows.length })),
+    ];
+  }
+
+  /** Leases nothing if one of the `earlier` queues has a ready job. */
+  #lease(session: SqlSession, request: ReserveRequest, earlier: readonly string[] = []): Promise<SqlRow[]> {
+    const { queues, limit, token, leaseSeconds } = request;
+    // A list in SQL cannot be empty.
+    const values = { earlier: earlier.length === 0 ? null : earlier };
     return session.atomically(async () => {
       const rows: SqlRow[] = [];
       for (const queue of queues) {
         if (rows.length >= limit) break;
-        rows.push(...(await all(session, this.sql.pickReady, { queue, limit: limit - rows.length })));
+        rows.push(
+          ...(await all(session, this.sql.pickReady, { ...values, queue, limit: limit - rows.length })),
+        );
       }
       if (rows.length === 0) return rows;
       await run(session, this.sql.reserve, { seqs: seqsOf(rows), token, leaseSeconds });

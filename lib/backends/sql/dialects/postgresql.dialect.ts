@@ -15,17 +15,17 @@ import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
 import { quotedSchema, type TableNames } from '../tables.js';
 import { classifyPostgresql } from './driver-errors.js';
 import { oldSnapshotFindings, publicGrantFindings } from './findings.js';
+import { probeOf, RecentProbes } from './probe.js';
 import {
   type AckAndReserve,
   type FencedSettlement,
-  FullQueues,
   groupsOf,
   inOrder,
   type InsertOptions,
   type ReserveRequest,
   SqlDialect,
 } from './sql-dialect.js';
-import { all, first, isTrue, listsOf, run, statementsOn } from './statement.js';
+import { all, first, listsOf, run, statementsOn } from './statement.js';
 
 /** The most due jobs of a queue that one reserve makes ready. */
 const PROMOTION_BATCH_SIZE = 500;
@@ -43,7 +43,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   override readonly notificationChannel: string;
   readonly #qualifiedPrefix: string;
   readonly #keepsFailed: boolean;
-  readonly #full = new FullQueues();
+  readonly #probes = new RecentProbes();
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
     const quoted = quotedSchema(tables, '"');
@@ -87,8 +87,9 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     let rows = await all(session, this.sql.reserve, { ...request, queues });
     // Locked rows are skipped, and other workers may have locked all of the first jobs.
     if (rows.length === 0) rows = await all(session, this.sql.reserve, { ...request, queues });
-    this.#full.reserved(request, rows);
-    return inOrder(rows, request.queues);
+    rows = inOrder(rows, queues);
+    this.#probes.reserved(request, rows);
+    return rows;
   }
 
   override readonly ackAndReserve: AckAndReserve = async (
@@ -97,16 +98,21 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     acks,
     committing,
   ) => {
-    const { queues } = request;
-    const [queue] = this.#full.has(queues) ? queues : await this.#promoteAndProbe(session, queues, onGrouped);
+    const skipsProbe = this.#probes.firstWithJobs(request.queues) !== undefined;
+    const queues = skipsProbe
+      ? request.queues
+      : await this.#promoteAndProbe(session, request.queues, onGrouped);
     committing();
-    if (queue === undefined) return { rows: [], removed: await this.settle(session, acks) };
+    if (queues.length === 0) return { rows: [], removed: await this.settle(session, acks) };
     const { seq, token: tokens } = receiptsOf(acks);
-    const found = await all(session, this.sql.next, { ...request, queue, seq, tokens });
-    const rows = found.filter((row) => row['removed'] === null);
-    this.#full.reserved(request, rows);
+    const found = await all(session, this.sql.next, { ...request, queues, seq, tokens });
+    const rows = inOrder(
+      found.filter((row) => row['removed'] === null),
+      queues,
+    );
+    this.#probes.reserved(request, rows);
     const keys = new Set(String(found.find((row) => row['removed'] !== null)?.['removed'] ?? '').split(','));
-    return { rows: inOrder(rows, queues), removed: acks.map(({ receipt }) => keys.has(receipt.key)) };
+    return { rows, removed: acks.map(({ receipt }) => keys.has(receipt.key)) };
   };
 
   /** Makes due jobs ready, and returns the queues that have jobs to reserve. */
@@ -115,21 +121,11 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     queues: readonly string[],
     onGrouped: ReserveRequest['onGrouped'],
   ): Promise<readonly string[]> {
-    const found = await all(session, this.sql.probe, { queues });
-    const grouped = queues.find((queue) =>
-      found.some((row) => row['queue'] === queue && isTrue(row['grouped'])),
-    );
-    if (grouped !== undefined) {
-      onGrouped?.(grouped);
-      queues = queues.slice(0, queues.indexOf(grouped));
-    }
-    const due = queuesOf(found.filter((row) => isTrue(row['due'])));
-    if (due.length > 0) await run(session, this.sql.promote, { queues: due, limit: PROMOTION_BATCH_SIZE });
-    const open = new Set(
-      queuesOf(found.filter((row) => !isTrue(row['paused']) && (isTrue(row['ready']) || isTrue(row['due'])))),
-    );
-    if (open.size > 0) this.#full.probed(queues);
-    return queues.filter((queue) => open.has(queue));
+    const probe = probeOf(await all(session, this.sql.probe, { queues }), queues, onGrouped);
+    if (probe.due.length > 0)
+      await run(session, this.sql.promote, { queues: probe.due, limit: PROMOTION_BATCH_SIZE });
+    this.#probes.probed(probe);
+    return probe.open;
   }
 
   async settle(session: SqlSession, entries: readonly FencedSettlement[]): Promise<readonly boolean[]> {

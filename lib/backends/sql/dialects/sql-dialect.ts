@@ -41,7 +41,7 @@ export interface FencedSettlement<Kind extends Settlement = Settlement> {
 }
 
 /**
- * Acks deliveries and reserves jobs of one queue in one transaction. `removed` has an entry for each ack, like `settle()`.
+ * Acks deliveries and reserves jobs in one transaction. `removed` has an entry for each ack, like `settle()`.
  * It calls `committing` before it sends the commit. A failure before that call has acked nothing.
  */
 export type AckAndReserve = (
@@ -306,26 +306,4 @@ export function groupsOf(entries: readonly FencedSettlement[], keepsFailed: bool
     else removals.push(entry);
   }
   return { removals, failures, returns, extensions };
-}
-
-/** How long a probe stays valid. A job that becomes due meanwhile is made ready up to that much later. */
-const PROBE_VALID_MS = 50;
-
-/** Remembers the queues whose last reserve got a full batch, so that the next reserve can skip the probe. */
-export class FullQueues {
-  readonly #probedAt = new Map<string, number>();
-
-  /** Always false for several queues, because their order depends on what is due. */
-  has([queue, ...others]: readonly string[]): boolean {
-    if (queue === undefined || others.length > 0) return false;
-    return performance.now() - (this.#probedAt.get(queue) ?? -Infinity) < PROBE_VALID_MS;
-  }
-
-  probed([queue, ...others]: readonly string[]): void {
-    if (queue !== undefined && others.length === 0) this.#probedAt.set(queue, performance.now());
-  }
-
-  reserved({ queues, limit }: ReserveRequest, rows: readonly SqlRow[]): void {
-    if (rows.length < limit) for (const queue of queues) this.#probedAt.delete(queue);
-  }
 }

@@ -6,6 +6,7 @@ import { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import type { TableNames } from '../tables.js';
 import { classifySqlite } from './driver-errors.js';
 import { warning } from './findings.js';
+import { probeOf } from './probe.js';
 import {
   type FencedSettlement,
   inOrder,
@@ -47,16 +48,23 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     });
   }
 
-  async reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
+  async reserve(
+    session: SqlSession,
+    { queues, onGrouped, ...request }: ReserveRequest,
+  ): Promise<readonly SqlRow[]> {
+    const { sql } = this;
+    const probe = probeOf(
+      await all(session, sql.probe, { given: JSON.stringify(queues) }),
+      queues,
+      onGrouped,
+    );
     const rows: SqlRow[] = [];
-    for (const queue of request.queues) {
+    for (const queue of probe.queues) {
       try {
-        const found = await this.#reserveFrom(session, queue, {
-          ...request,
-          limit: request.limit - rows.length,
-        });
-        if (found === null) break;
-        rows.push(...found);
+        if (probe.due.includes(queue)) await this.promote(session, queue);
+        if (!probe.open.includes(queue)) continue;
+        const limit = request.limit - rows.length;
+        rows.push(...inOrder(await all(session, sql.reserve, { ...request, queue, limit }), [queue]));
       } catch (error) {
         // The jobs of earlier queues are already leased and must be returned. The next poll gets the error again.
         if (rows.length === 0) throw error;
@@ -69,24 +77,6 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
 
   promote(session: SqlSession, queue: string): Promise<unknown> {
     return run(session, this.sql.promote, { queue, limit: PROMOTION_BATCH_SIZE });
-  }
-
-  /** Returns null if a grouped job waits. */
-  async #reserveFrom(
-    session: SqlSession,
-    queue: string,
-    { onGrouped, ...request }: ReserveRequest,
-  ): Promise<readonly SqlRow[] | null> {
-    const { sql } = this;
-    const probe = await first(session, sql.probe, { queue });
-    if (probe?.['grouped'] === 1) {
-      onGrouped?.(queue);
-      return null;
-    }
-    if (probe?.['due'] === 1) await this.promote(session, queue);
-    else if (probe?.['ready'] !== 1) return [];
-    if (probe['paused'] === 1) return [];
-    return inOrder(await all(session, sql.reserve, { ...request, queue }), [queue]);
   }
 
   settle(session: SqlSession, entries: readonly FencedSettlement[]): Promise<boolean[]> {

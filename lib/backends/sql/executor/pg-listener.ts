@@ -22,6 +22,8 @@ interface ListenerOptions {
   /** Sends the test notification over another connection. */
   readonly executor: SqlExecutor;
   readonly commandTimeoutMs: number;
+  /** The connection is not checked more often than this. */
+  readonly idlePollSeconds: number;
   readonly channel: string;
   /** Called with each payload. It gets null when listening starts, because earlier notifications were missed. */
   onWork(payload: string | null): void;
@@ -61,7 +63,8 @@ export function listenToPostgres(options: ListenerOptions): { close(): Promise<v
     failures = 0;
     options.onWork(null);
     // To listen again changes nothing, so it serves as the heartbeat.
-    const timer = setInterval(() => void subscribe().catch(() => connection.destroy()), HEARTBEAT_MS).unref();
+    const intervalMs = Math.max(HEARTBEAT_MS, options.idlePollSeconds * 1_000);
+    const timer = setInterval(() => void subscribe().catch(() => connection.destroy()), intervalMs).unref();
     await connection.lost;
     clearInterval(timer);
   }

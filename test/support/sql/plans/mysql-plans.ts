@@ -13,11 +13,11 @@ const given = (values: object): PlanValues => ({
 
 /** The statements whose cost must not grow with the backlog, with the values that differ from the common ones. */
 export const MYSQL_PLANS: { readonly [Name in StatementName]?: PlanValues } = {
-  probe: {},
+  probe: { queues: ['none', 'q1', 'q3'], given: JSON.stringify(['none', 'q1', 'q3']) },
   findDue: { limit: 500 },
   pickDue: { seqs: PROMOTED.slice(500) },
   promote: { seqs: PROMOTED },
-  pickReady: {},
+  pickReady: { earlier: ['none', 'empty'] },
   reserve: { seqs: HELD },
   pickHeld: { given: JSON.stringify(HELD) },
   remove: { seq: 100, token: 't100' },

@@ -1,4 +1,4 @@
--- Does the work of remove.sql and of reserve.sql for one queue in a single statement. The two never touch the same row.
+-- Does the work of remove.sql and of reserve.sql in a single statement. The two never touch the same row.
 -- Some values are subqueries, which hide them from the planner. Otherwise it would sort all ready rows when it estimates that
 -- they are few, and would plan again for each single ack.
 -- The conditions that look redundant are explained in remove.sql and reserve.sql.
@@ -14,14 +14,19 @@ with
     returning seq || ':' || token as receipt
   ),
   picked as materialized (
-    select seq from kinetis_queue_jobs as waiting
-    where
-      queue = (select :queue) and state = 0
-      and queue between (select :queue) and (select :queue) and rank between (select -2147483648) and (select 2147483647)
-      and not exists (select 1 from kinetis_queue_paused_queues paused where paused.queue = (select :queue))
-    order by rank desc, seq
+    select jobs.seq
+    from unnest((select :queues::text[])) as wanted (queue)
+    cross join lateral (
+      select seq from kinetis_queue_jobs as waiting
+      where
+        queue = wanted.queue and state = 0
+        and queue between wanted.queue and wanted.queue and rank between (select -2147483648) and (select 2147483647)
+        and not exists (select 1 from kinetis_queue_paused_queues paused where paused.queue = wanted.queue)
+      order by rank desc, seq
+      limit (select :limit::bigint)
+      for update of waiting skip locked
+    ) as jobs
     limit (select :limit::bigint)
-    for update of waiting skip locked
   ),
   taken as (
     update kinetis_queue_jobs

@@ -1,15 +1,18 @@
--- Checks, without the write lock, whether a queue has work. Result: ready, due, grouped, paused (0 or 1).
--- grouped: a job of a group is ready or due. It needs no column of version 3.
+-- Checks, without the write lock, whether each queue has work. Result: queue, ready, due, grouped, paused (0 or 1).
+-- given: the queues as JSON. grouped: a job of a group is ready or due. It needs no column of version 3.
 select
-  exists (select 1 from kinetis_queue_jobs where queue = :queue and state = 0) as ready,
+  wanted.value as queue,
+  exists (select 1 from kinetis_queue_jobs where queue = wanted.value and state = 0) as ready,
   exists (
     select 1 from kinetis_queue_jobs
-    where queue = :queue and state > 0 and due_at <= kinetis_now()
+    where queue = wanted.value and state > 0 and due_at <= kinetis_now()
   ) as due,
   exists (
     select 1 from kinetis_queue_jobs
     where
-      queue = :queue and state > 0 and state = 2
+      queue = wanted.value and state > 0 and state = 2
       and due_at between kinetis_group_ready() and kinetis_group_timed() + kinetis_now()
   ) as grouped,
-  exists (select 1 from kinetis_queue_paused_queues where queue = :queue) as paused;
+  exists (select 1 from kinetis_queue_paused_queues where queue = wanted.value) as paused
+from json_each(:given) as wanted
+where ready or due or grouped;
