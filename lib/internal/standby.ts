@@ -1,8 +1,7 @@
 import { randomText } from './random.js';
 
 /** A worker on standby delays a notification by a random time in this range, so that one of them reacts first. */
-const SHORTEST_DELAY_MS = 5;
-const LONGEST_DELAY_MS = 30;
+const DELAY = { shortestMs: 5, longestMs: 30 };
 
 /** No topic begins with this, so older versions ignore a claim. */
 const CLAIM = '@';
@@ -15,13 +14,16 @@ const CLAIM = '@';
 export class Standby {
   readonly #id = `${CLAIM}${randomText(6, 'base64url')}`;
   readonly #notify: (topic: string) => void;
+  readonly #delay: typeof DELAY;
   /** The topics that were notified after their last claim. */
   readonly #unclaimed = new Set<string>();
   /** The topics that another worker claimed last, each with the timer of a delayed notification if there is one. */
   readonly #onStandby = new Map<string, NodeJS.Timeout | undefined>();
 
-  constructor(notify: (topic: string) => void) {
+  /** The shortest delay must leave time for another worker's poll and claim. */
+  constructor(notify: (topic: string) => void, delay = DELAY) {
     this.#notify = notify;
+    this.#delay = delay;
   }
 
   /** Call with each message of the channel, in order. A message is a topic or a claim. */
@@ -30,7 +32,8 @@ export class Standby {
     this.#unclaimed.add(message);
     if (!this.#onStandby.has(message)) return this.#notify(message);
     if (this.#onStandby.get(message) !== undefined) return;
-    const delayMs = SHORTEST_DELAY_MS + Math.random() * (LONGEST_DELAY_MS - SHORTEST_DELAY_MS);
+    const { shortestMs, longestMs } = this.#delay;
+    const delayMs = shortestMs + Math.random() * (longestMs - shortestMs);
     const takeOver = (): void => {
       this.#onStandby.delete(message);
       this.#notify(message);

@@ -53,11 +53,14 @@ export interface NewJobColumns extends JobColumns {
 export function columnsOf(job: NewJob, body = encodeStoredBody(job.body)): NewJobColumns {
   const { id, queue, delaySeconds, header } = job;
   const { rank, v, serial, attempts, deferrals, graceRounds, leaseSeconds, priority, uniqueKey } = header;
-  const delayMs = delayMsOf(delaySeconds);
+  const { state, delayMs, groupName, groupState } = placeOf(delayMsOf(delaySeconds), job.group);
   return {
     id,
     queue,
-    ...placeOf(delayMs, job.group),
+    state,
+    delayMs,
+    groupName,
+    groupState,
     rank,
     v,
     serial,
@@ -71,7 +74,7 @@ export function columnsOf(job: NewJob, body = encodeStoredBody(job.body)): NewJo
   };
 }
 
-function placeOf(delayMs: number, group: string | undefined): JobColumns {
+function placeOf(delayMs: number, group: string | undefined) {
   const state = delayMs > 0 ? 1 : 0;
   if (group === undefined) return { state, delayMs, groupName: null, groupState: null };
   const groupName = encodeGroup(group);
@@ -84,7 +87,9 @@ export function hasGroup({ group }: NewJob): boolean {
 
 /** Returns the queues of the jobs that have no delay. */
 export function readyQueuesOf(jobs: readonly NewJob[]): ReadonlySet<string> {
-  return new Set(jobs.filter(({ delaySeconds }) => delaySeconds === 0).map(({ queue }) => queue));
+  const queues = new Set<string>();
+  for (const { queue, delaySeconds } of jobs) if (delaySeconds === 0) queues.add(queue);
+  return queues;
 }
 
 export function seqsOf(rows: readonly SqlRow[]): number[] {

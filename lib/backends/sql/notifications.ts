@@ -9,6 +9,9 @@ const POLL_SECONDS = 1;
 /** The same on a database without notifications. A poll of an empty queue reads one index entry. */
 const POLL_WITHOUT_NOTIFICATIONS_SECONDS = 0.1;
 
+/** A claim follows a probe and a reserve, whose commit waits for the disk. */
+const STANDBY_DELAY = { shortestMs: 25, longestMs: 100 };
+
 /** So many queue names fit into the 8,000 bytes of a notification. */
 const MAX_CLAIMED_QUEUES = 90;
 
@@ -34,7 +37,7 @@ export class Notifications {
   readonly #client: SqlClient;
   readonly #warn: (message: string) => void;
   readonly #idlePollSeconds: number | undefined;
-  readonly #standby = new Standby((queue) => this.local.notify(queue));
+  readonly #standby = new Standby((queue) => this.local.notify(queue), STANDBY_DELAY);
   /** The number of messages received so far, and what it was after the last notification of each unclaimed queue. */
   #received = 0;
   readonly #notifiedAt = new Map<string, number>();

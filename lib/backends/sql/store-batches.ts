@@ -28,7 +28,8 @@ export class StoreBatches {
       longestLockWaitMs: () => settings.commandTimeoutMs,
       isSuspect: (jobs) => jobs.some(({ header }) => header.uniqueKey !== null),
       async run(pushes, timeoutMs, wasBlocked) {
-        const jobs = pushes.flat();
+        // flat() is many times slower.
+        const jobs = ([] as NewJob[]).concat(...pushes);
         const queues = readyQueuesOf(jobs);
         const claimed = notifications.claim(queues);
         // Many pushes may be blocked, and each wait would delay the search for those that are not.

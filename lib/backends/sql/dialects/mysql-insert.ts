@@ -1,16 +1,27 @@
 import { type NewJob, UnserializableJobException } from '../../../contract/index.js';
-import type { SqlSession } from '../executor/sql-executor.js';
-import { columnsOf, hasGroup, type NewJobColumns } from '../job-row.js';
+import { areUniform } from '../../../contract/store.js';
+import type { SqlSession, SqlValue } from '../executor/sql-executor.js';
+import {
+  columnsOf,
+  delayMsOf,
+  encodeStoredBody,
+  hasGroup,
+  type JobColumns,
+  type NewJobColumns,
+} from '../job-row.js';
 import { classifyMysql } from './driver-errors.js';
 import { escapedBytesOf, type MysqlServer, type Packing } from './mysql-server.js';
 import { type CallersTransaction, uniqueKeyOf } from './sql-dialect.js';
-import { all } from './statement.js';
+import { all, first, type Statement } from './statement.js';
 
 /** Skips a row whose unique key is held. It cannot assign `seq`: MySQL rejects that for a row of the same statement (1869). */
 const UNLESS_HELD = '\non duplicate key update id = id';
 
 /** Makes MariaDB fail at once instead of waiting for a lock. MySQL has no such clause, and skips the comment. */
 const WITHOUT_WAITING = '/*M! set statement innodb_lock_wait_timeout = 0 for */ ';
+
+/** From this many jobs, reading the clock first costs less than computing the time in each row. */
+const MANY_JOBS = 50;
 
 const TEXTS: Packing<string> = { textOf: (text) => text, fixedBytes: 4 };
 
@@ -28,6 +39,19 @@ const ROWS: Packing<NewJobColumns> = {
 
 function keyOf({ queue, header }: NewJob): string | null {
   return uniqueKeyOf({ queue, unique_key: header.uniqueKey });
+}
+
+/** Writes shared numbers into a statement, so that the driver need not format them for each row. */
+function withNumbers({ sql, names }: Statement, shared: JobColumns): Statement {
+  const isOpen = (name: string): boolean => typeof shared[name] === 'string';
+  let place = 0;
+  return {
+    sql: sql.replaceAll('?', () => {
+      const name = names[place++] ?? '';
+      return isOpen(name) ? '?' : String(shared[name]);
+    }),
+    names: names.filter(isOpen),
+  };
 }
 
 /** Stores jobs on MySQL and MariaDB, with many rows in each statement. */
@@ -59,20 +83,18 @@ export class MysqlInserter {
   ): Promise<ReadonlySet<unknown>> {
     const keyedIds = new Set<unknown>();
     if (jobs.length === 0) return keyedIds;
-    const { sql, names } = this.#server.sql[jobs.some(hasGroup) ? 'insertGrouped' : 'insert'];
+    const { sql, names, rows } = await this.#statementFor(session, jobs);
     const start = sql.indexOf('(', sql.indexOf('\nvalues'));
     const [head, row] = [(mayWait ? '' : WITHOUT_WAITING) + sql.slice(0, start), sql.slice(start)];
-    const rows = jobs.map((job) => columnsOf(job));
     const chunks = await this.#server.split(session, rows, ROWS);
     const hasKeys = jobs.some(({ header }) => header.uniqueKey !== null);
     const storeChunks = async (): Promise<ReadonlySet<unknown>> => {
       for (const chunk of chunks) {
         const keyed = chunk.filter(({ uniqueKey }) => uniqueKey !== null);
         if (keyed.length > 0 && !mayWait) await this.#failIfKeyIsLocked(session, keyed);
-        await session.run(
-          head + chunk.map(() => row).join(', ') + (hasKeys ? UNLESS_HELD : ''),
-          chunk.flatMap((columns) => names.map((name) => columns[name] ?? null)),
-        );
+        const values: SqlValue[] = [];
+        for (const columns of chunk) for (const name of names) values.push(columns[name] ?? null);
+        await session.run(head + chunk.map(() => row).join(', ') + (hasKeys ? UNLESS_HELD : ''), values);
         // No other connection sees these rows before the commit, so the rows that exist now are those that were stored.
         const ids = keyed.map(({ id }) => String(id));
         for (const id of await this.#existing(session, ids)) keyedIds.add(id);
@@ -80,6 +102,23 @@ export class MysqlInserter {
       return keyedIds;
     };
     return chunks.length === 1 && !hasKeys ? storeChunks() : session.atomically(storeChunks);
+  }
+
+  async #statementFor(
+    session: SqlSession,
+    jobs: readonly NewJob[],
+  ): Promise<Statement & { readonly rows: readonly NewJobColumns[] }> {
+    const { sql } = this.#server;
+    const isGrouped = jobs.some(hasGroup);
+    if (jobs.length < MANY_JOBS || isGrouped || !areUniform(jobs)) {
+      return { ...(isGrouped ? sql.insertGrouped : sql.insert), rows: jobs.map((job) => columnsOf(job)) };
+    }
+    const now = Number((await first(session, sql.now))?.['now']);
+    const shared = { ...columnsOf(jobs[0]), now, dueAt: now + delayMsOf(jobs[0].delaySeconds) };
+    return {
+      ...withNumbers(sql.insertUniform, shared),
+      rows: jobs.map(({ id, queue, body }) => ({ id, queue, uniqueKey: null, body: encodeStoredBody(body) })),
+    };
   }
 
   async #existing(session: SqlSession, ids: readonly string[]): Promise<unknown[]> {

@@ -1,7 +1,8 @@
 import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
+import { areUniform } from '../../../contract/store.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { GROUP_STATEMENTS } from '../groups/statements.generated.js';
-import { columnsOf, extensionMsOf, hasGroup, queuesOf, returnOf } from '../job-row.js';
+import { columnsOf, encodeStoredBody, extensionMsOf, hasGroup, queuesOf, returnOf } from '../job-row.js';
 import { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import type { TableNames } from '../tables.js';
 import { classifySqlite } from './driver-errors.js';
@@ -18,6 +19,9 @@ import { all, first, isTrue, type NamedStatements, run, statementsOn } from './s
 
 /** The most due jobs that one reserve makes ready. It is small because SQLite has a single writer. */
 const PROMOTION_BATCH_SIZE = 100;
+
+/** The jobs in one statement of a large push. It is fixed, because each text is prepared and kept. */
+const JOBS_PER_INSERT = 50;
 
 /** SQLite 3.42 or later. It uses the machine's clock, which all processes on one file share. */
 export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
@@ -37,6 +41,31 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     session: SqlSession,
     jobs: readonly NewJob[],
     { caller }: InsertOptions = {},
+  ): Promise<boolean[]> {
+    if (jobs.length < JOBS_PER_INSERT || jobs.some(hasGroup) || !areUniform(jobs)) {
+      return this.#insertEach(session, jobs, caller);
+    }
+    const { sql, names } = this.sql.insertUniform;
+    const text = sql.replace('(?, ?)', Array(JOBS_PER_INSERT).fill('(?, ?)').join());
+    const columns = columnsOf(jobs[0]);
+    const shared = names.slice(0, -2).map((name) => columns[name] ?? null);
+    return session.atomically(async () => {
+      let next = 0;
+      while (next + JOBS_PER_INSERT <= jobs.length) {
+        const values = [...shared];
+        for (const { id, body } of jobs.slice(next, (next += JOBS_PER_INSERT)))
+          values.push(id, encodeStoredBody(body));
+        await session.run(text, values);
+      }
+      await this.#insertEach(session, jobs.slice(next), caller);
+      return jobs.map(() => true);
+    });
+  }
+
+  #insertEach(
+    session: SqlSession,
+    jobs: readonly NewJob[],
+    caller: InsertOptions['caller'],
   ): Promise<boolean[]> {
     const insert = jobs.some(hasGroup) ? this.sql.insertGrouped : this.sql.insert;
     return eachAtomically(session, jobs, async (job) => {
@@ -151,7 +180,7 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
   }
 }
 
-/** SQLite runs in this process, so a loop of small statements costs no more than one large statement. */
+/** SQLite runs in this process, so a loop of small statements costs little more than one large statement. */
 function eachAtomically<Entry>(
   session: SqlSession,
   entries: readonly Entry[],

@@ -25,6 +25,8 @@ const CLOSE_GRACE_MS = 5_000;
 
 /** How long a connection keeps its plans, in milliseconds. */
 const PLAN_LIFETIME_MS = 1_000;
+/** It also keeps them for this many uses, so that not every poll of an idle worker costs a second request. */
+const PLAN_LIFETIME_USES = 5;
 
 /** How often work runs at most when its transaction keeps expiring. */
 const MAX_ATTEMPTS = 3;
@@ -53,14 +55,15 @@ export function serverExecutor(
     for (const sql of protocol.setUp) await run(raw, sql);
     return raw;
   });
-  const plannedAt = new WeakMap<PooledConnection, number>();
+  const plans = new WeakMap<PooledConnection, { since: number; uses: number }>();
 
   /** The caller already has its result, and does not wait for this. */
   async function release(connection: PooledConnection): Promise<void> {
     const { discardPlans } = protocol;
-    const since = plannedAt.get(connection) ?? connection.openedAt;
-    if (discardPlans !== undefined && performance.now() - since > PLAN_LIFETIME_MS) {
-      plannedAt.set(connection, performance.now());
+    const { since, uses } = plans.get(connection) ?? { since: connection.openedAt, uses: 0 };
+    const areOld = uses + 1 >= PLAN_LIFETIME_USES && performance.now() - since > PLAN_LIFETIME_MS;
+    plans.set(connection, areOld ? { since: performance.now(), uses: 0 } : { since, uses: uses + 1 });
+    if (discardPlans !== undefined && areOld) {
       try {
         await within(commandTimeoutMs, run(connection.raw, discardPlans));
       } catch {
