@@ -46,6 +46,20 @@ export async function countingWire(
   };
 }
 
+/** `requests()` returns how often the clients have sent something. */
+export async function countRequests(
+  direct: SqlServerConnectionOptions,
+): Promise<SqlWire & { readonly requests: () => number }> {
+  let requests = 0;
+  const wire = await openWire(direct, {
+    reader: () => () => {
+      requests += 1;
+      return { writes: false, commits: false };
+    },
+  });
+  return { ...wire, requests: () => requests };
+}
+
 /** Keeps the first commit from the server. `held` resolves then, with a function that sends the commit on. */
 export async function holdingWire(
   direct: SqlServerConnectionOptions,
