@@ -149,8 +149,8 @@ describe('decoding version 2', () => {
 
   it.each([
     [{ requires: ['undefinedArgs'], undefinedArgs: ['note'] }, 'job'],
-    [{ requires: ['undefinedArgs', 'batch'] }, 'newer'],
-    [{ requires: ['batch'], args: 'in another format' }, 'newer'],
+    [{ requires: ['undefinedArgs', 'aFutureFeature'] }, 'newer'],
+    [{ requires: ['aFutureFeature'], args: 'in another format' }, 'newer'],
     [{ requires: 'undefinedArgs' }, 'malformed'],
     [{ undefinedArgs: 'note' }, 'malformed'],
     [{ undefinedArgs: [1] }, 'malformed'],

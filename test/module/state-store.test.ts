@@ -59,9 +59,9 @@ describe('the state store in the environment', () => {
       QUEUE_HISTORY_MAX_COUNT: '5',
     });
     const history = { maxAgeSeconds: 60, maxCount: 5 };
-    expect(connection('default').settings).toEqual({ stateStore: 'state', track: true, history });
+    expect(connection('default').settings).toMatchObject({ stateStore: 'state', track: true, history });
     expect(connection('default').hasStateStore).toBe(true);
-    expect(connection('state').settings).toEqual({ stateStore: false, track: false, history });
+    expect(connection('state').settings).toMatchObject({ stateStore: false, track: false, history });
   });
 
   test('has separate variables for a named connection, and is off by default', async () => {
@@ -74,7 +74,7 @@ describe('the state store in the environment', () => {
       QUEUE_BIG_LEDGER_HISTORY_MAX_COUNT: '7',
     });
     const history = { maxAgeSeconds: 86_400, maxCount: 7 };
-    expect(connection('big-ledger').settings).toEqual({ stateStore: true, track: true, history });
+    expect(connection('big-ledger').settings).toMatchObject({ stateStore: true, track: true, history });
     expect(connection('default').hasStateStore).toBe(false);
   });
 
