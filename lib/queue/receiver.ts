@@ -7,6 +7,7 @@ import {
   hasGroups,
   MalformedJobSettledException,
   type QueueBackend,
+  QueueConfigurationException,
   type QueuedJob,
   type ReservedItem,
   type Settlement,
@@ -50,12 +51,18 @@ export interface ConsumerOptions {
 const NEWER_VERSION_DELAY_SECONDS = 30;
 
 /** A grouped job can be in the plain queue after it failed and was retried. It must not run outside its group's limits. */
-type Sorted = Decoded | { readonly kind: 'misplaced'; readonly group: string };
+type Sorted = Decoded | { readonly kind: 'misplaced'; readonly group: string; readonly job: QueuedJob };
+
+/** How many regrouped jobs are remembered. One that returns is enough to show that the backend drops groups. */
+const MOST_REGROUPED = 1_000;
 
 /** Reserves items and decodes them. It settles those that are not jobs, so that they never block a queue or a batch. */
 export class Receiver {
   readonly #backend: QueueBackend;
   readonly #warn: (message: string) => void;
+  /** The serials at which jobs were moved to their groups, by id. */
+  readonly #regrouped = new Map<string, number>();
+  #dropsGroups = false;
 
   constructor(backend: QueueBackend, warn: (message: string) => void) {
     this.#backend = backend;
@@ -90,6 +97,7 @@ export class Receiver {
   /** Reserves without waiting. It reserves again if it only moved jobs to their groups, because those are still ready. */
   async reserve(queues: readonly string[], limit: number, signal?: AbortSignal): Promise<ReserveAnswer[]> {
     for (;;) {
+      if (this.#dropsGroups) throw droppedGroups(this.#backend);
       const items = await this.#backend.reserve(queues, limit);
       const answers = await this.accept(items);
       if (answers.length > 0 || signal?.aborted === true) return answers;
@@ -134,6 +142,7 @@ export class Receiver {
       if (decoded.kind === 'job') answers.push(decoded.job);
       else if (decoded.kind === 'defect') answers.push(decoded.error);
       else if (decoded.kind === 'newer') this.#warn(newerVersionWarning(queue, decoded.version));
+      else if (decoded.kind === 'misplaced') this.#noteRegrouped(decoded.job, outcomes[index]);
       else if (decoded.kind === 'malformed')
         answers.push(this.#malformed(queue, decoded.error, outcomes[index]));
     });
@@ -142,8 +151,20 @@ export class Receiver {
 
   #sort(item: ReservedItem): Sorted {
     const decoded = decodeItem(item);
-    const group = decoded.kind === 'job' && item.group === undefined ? decoded.job.body.group : undefined;
-    return group !== undefined && hasGroups(this.#backend) ? { kind: 'misplaced', group } : decoded;
+    if (decoded.kind !== 'job' || item.group !== undefined) return decoded;
+    const { job } = decoded;
+    const { group } = job.body;
+    return group !== undefined && hasGroups(this.#backend) ? { kind: 'misplaced', group, job } : decoded;
+  }
+
+  /**
+   * A regrouped job needs four transitions to be misplaced again: the release, a reserve, a retry and a reserve. If it is back
+   * sooner, it would be regrouped forever.
+   */
+  #noteRegrouped({ id, header: { serial } }: QueuedJob, outcome?: SettleOutcome): void {
+    if (serial < (this.#regrouped.get(id) ?? -Infinity) + 4) this.#dropsGroups = true;
+    const hasRoom = this.#regrouped.size < MOST_REGROUPED || this.#regrouped.has(id);
+    if (outcome?.status === 'applied' && hasRoom) this.#regrouped.set(id, serial);
   }
 
   /** Returns the outcomes at the indexes of their items. */
@@ -183,6 +204,13 @@ export class Receiver {
       return new MalformedJobSettledException(queue, 'failed-store', cause);
     return new MalformedJobSettledException(queue, keepsFailedElsewhere ? 'dead-letter' : 'removed', cause);
   }
+}
+
+function droppedGroups({ driver }: QueueBackend): QueueConfigurationException {
+  return new QueueConfigurationException(
+    `The ${driver} backend declares groups, but returns grouped jobs without their group. They stay in their queue. If ` +
+      'it wraps another backend, pass on the field `group` of new jobs, reserved items and settlements.',
+  );
 }
 
 function newerVersionWarning(queue: string, version: number): string {

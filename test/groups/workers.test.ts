@@ -5,6 +5,7 @@ import {
   memory,
   type QueueBackend,
   QueueAdmin,
+  QueueConfigurationException,
 } from '../../lib/index.js';
 import { testBackendContext } from '../../lib/testing.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
@@ -180,6 +181,41 @@ describeOnEachStore('workers with groups', (open, name) => {
     await browse.promote('default', String(jobs[0]?.id));
     await drained(worker);
     expect(worker.begun).toEqual(['a0', 'a0', 'b0', 'a0', 'a1']);
+  });
+
+  test('with strict order, a failed job frees its group, and its retry waits for the running job', async () => {
+    const store = await open({ default: { perGroup: { concurrency: 1, ordered: true } } });
+    const finish = deferred();
+    const worker: Fixture = start(store.backend, (_, { label }) => {
+      if (worker.begun.length === 1) throw new Error('failed');
+      return label === 'a1' && finish.promise;
+    });
+    await push(worker, ['a0', 'a1', 'a2']);
+    await begins(worker, 'a1');
+    const admin = new QueueAdmin(worker.queue);
+    await admin.failed.retryAll();
+    await waitFor('the retried job to be in its group', async () => {
+      return (await admin.limits('default')).largestGroups[0]?.waiting === 2;
+    });
+    expect(worker.begun).toEqual(['a0', 'a1']);
+    finish.resolve();
+    await drained(worker);
+    expect(worker.begun).toEqual(['a0', 'a1', 'a2', 'a0']);
+  });
+
+  test('a wrapper that drops the group of reserved jobs is reported, and loses no job', async () => {
+    const store = await open(ONE_PER_GROUP);
+    const reserve = store.backend.reserve.bind(store.backend);
+    let reserves = 0;
+    store.backend.reserve = async (queues, limit) => {
+      if ((reserves += 1) > 20) throw new RangeError('The worker is in a loop.');
+      return (await reserve(queues, limit)).map((item) => ({ ...item, group: undefined }));
+    };
+    const fixture = new WorkerFixture(store.backend);
+    await push(fixture, ['a0', 'b0']);
+    const result = await fixture.worker().run();
+    expect(result).toMatchObject({ exitCode: 64, error: expect.any(QueueConfigurationException) });
+    expect(await fixture.queue.counts()).toMatchObject({ ready: 2, reserved: 0, failed: 0 });
   });
 
   test.each(['pauseGroup', 'pauseQueue'] as const)(
