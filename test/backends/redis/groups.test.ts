@@ -169,6 +169,23 @@ describe.runIf(isTested('redis'))('groups and limits on Redis', () => {
     }
   });
 
+  it.each([
+    ['group-delayed', 'a stranger'],
+    ['group-delayed', '\twithout a group, but long enough'],
+    ['group-delayed', 'a\tshort'],
+    ['group-ready', 'a\tshort'],
+  ])('serve a queue whose %s has the malformed entry %j', async (key, entry) => {
+    const { prefix, client } = newPrefix();
+    const backend = await openRedis({ prefix });
+    await backend.store([inGroup('a'), newJob()]);
+    await client.zadd(`${prefix}:{mail}:${key}`, 0, entry);
+    expect((await backend.listJobs({ queue: 'mail', state: 'ready', limit: 9 })).jobs).toHaveLength(3);
+    const items = await backend.reserve(['mail'], 9);
+    expect(items.map(({ header }) => header === null).toSorted()).toEqual([false, false, true]);
+    await ack(backend, items);
+    expect(await keysLeft(client, prefix)).toEqual([]);
+  });
+
   it('report the limits that a worker applied last to a connection without limits', async () => {
     const { prefix } = newPrefix();
     const [worker, tool] = [

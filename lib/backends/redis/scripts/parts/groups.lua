@@ -14,9 +14,11 @@ local function group_of(text)
   return tab and string.sub(text, 1, tab - 1)
 end
 
--- Returns the group, the rank, the place and the member.
+-- Returns the group, the rank, the place and the member. A malformed entry is all member, so it fails instead of blocking
+-- its queue.
 local function split_entry(entry)
-  local group, rank, place, rest = string.match(entry, '^([^\t]*)\t(....)(.............)()')
+  local group, rank, place, rest = string.match(entry, '^([^\t]+)\t(....)(.............)()')
+  if not group then return string.match(entry, '^([^\t]+)\t') or 'malformed', '1001', '0000000000000', entry end
   return group, rank, place, string.sub(entry, rest)
 end
 
