@@ -49,6 +49,7 @@ export class QueueGauges {
   async #measure(connection: ObservedConnection, result: BatchObservableResult): Promise<void> {
     if (this.#busy.has(connection)) return;
     this.#busy.add(connection);
+    const readyByQueue = new Map<string, number>();
     try {
       for (const queue of this.#queuesOf(connection)) {
         // The connection may have closed while the previous queue was read.
@@ -59,6 +60,12 @@ export class QueueGauges {
         // An unknown age is not reported, because 0 would look like a real age.
         const age = ready === 0 ? 0 : oldestReadySeconds;
         if (age !== null) result.observe(this.#instruments.oldest, age, attributes);
+        readyByQueue.set(queue, ready);
+      }
+      // The limits come last. A broker keeps them on another server, whose outage must not hide the counts.
+      for (const [queue, ready] of readyByQueue) {
+        if (this.#queuesOf(connection).size === 0) return;
+        const attributes = queueAttributes(connection.name, queue);
         const status = await connection.limitStatus?.(queue, LARGEST_GROUPS);
         if (status) this.#observeLimits(result, ready > 0 ? status : { ...status, heldBy: null }, attributes);
       }

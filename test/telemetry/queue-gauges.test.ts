@@ -115,6 +115,14 @@ test('of jobs whose age the backend cannot know no age is told', async () => {
   expect(await byQueue(bench, OLDEST)).toEqual({});
 });
 
+test('every queue is counted while the store of the limits is down', async () => {
+  const bench = new TelemetryBench(AggregationTemporality.DELTA);
+  const limitStatus = () => Promise.reject(new RangeError('down'));
+  const connection = Object.assign(new Connection('default', async () => COUNTS), { limitStatus });
+  gaugesOf(bench).observe(connection, ['mail', 'bulk']);
+  expect(await byQueue(bench, WAITING)).toEqual({ mail: 3, bulk: 3 });
+});
+
 afterEach(() => diag.disable());
 
 test('a server that fails, or never answers, costs its own queues only, and is not asked twice at a time', async () => {
