@@ -102,11 +102,10 @@ it.each([[['default']], [['default', 'other']]])(
     await started(500);
     // The 11 jobs of the burst start at once.
     expect(((starts[499] as number) - (starts[20] as number)) / 479).toBeLessThan(10 / 0.95);
-    // A start is granted one round trip before its handler runs, which is less than one more job.
     const excess = starts.flatMap((from, first) =>
       starts.slice(first).map((to, index) => index + 1 - (to - from) / 10),
     );
-    expect(excess.reduce((a, b) => Math.max(a, b))).toBeLessThanOrEqual(11 + 1);
+    expect(excess.reduce((a, b) => Math.max(a, b))).toBeLessThanOrEqual(11);
   },
 );
 
