@@ -91,6 +91,18 @@ describe.runIf(isTested('redis'))('the token of a delivery', () => {
     expect(await backend.count('mail')).toMatchObject({ ready: 3, reserved: 2 });
   });
 
+  it('of a grouped job is not handed out again if the server gets the same request twice', async () => {
+    const { prefix, client } = newPrefix();
+    const { backend, recordScripts } = await openRecordedRedis(prefix);
+    const jobs = [newJob(), newJob()].map((job) => ({ ...job, group: 'a' }));
+    await backend.store(jobs);
+    const ran = recordScripts();
+    await backend.reserve(['mail'], 1);
+    const { sha, keys, args } = ran().at(-1) ?? expect.unreachable('The reserve called no script.');
+    await client.evalsha(sha, keys.length, ...keys, ...args);
+    for (const { id } of jobs) expect(await backend.findJob('mail', id)).not.toBeNull();
+  });
+
   it('is all that an ack sends', async () => {
     const { backend, recordScripts } = await openRecordedRedis(newPrefix().prefix);
     await backend.store([newJob(), newJob()]);

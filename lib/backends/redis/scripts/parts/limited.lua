@@ -126,7 +126,8 @@ local function lease_grouped(candidates)
       taken[n] = candidate.entries[i]
       local group, rank, place, member = split_entry(taken[n])
       local led, own, holds, body = lead_out(member)
-      local delivery = group .. '\t' .. token .. '.' .. n .. holds
+      -- The time keeps a request that arrives twice from replacing its own deliveries.
+      local delivery = group .. '\t' .. token .. string.format('.%.0f', next_turn()) .. holds
       leases[2 * n - 1], leases[2 * n] = end_of(own), delivery
       deliveries[2 * n - 1], deliveries[2 * n] = delivery, entry_of(group, per_group.ordered and STARTED or rank, place, led)
       permits[2 * n - 1], permits[2 * n] = '0', delivery
