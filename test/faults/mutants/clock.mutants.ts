@@ -34,8 +34,8 @@ export const clockMutants: SourceMutants = {
       },
       {
         file: 'lib/backends/sql/dialects/postgresql.dialect.ts',
-        find: '{ queues: due, limit: PROMOTION_BATCH_SIZE }',
-        replace: '{ queues: due, limit: PROMOTION_BATCH_SIZE, now: Date.now() }',
+        find: '{ queues: probe.due, limit: PROMOTION_BATCH_SIZE }',
+        replace: '{ queues: probe.due, limit: PROMOTION_BATCH_SIZE, now: Date.now() }',
       },
     ],
     caughtBy: caughtBy('postgres'),
