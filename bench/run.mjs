@@ -9,7 +9,7 @@ const names = readdirSync(folder)
   .filter((file) => file.endsWith('.mjs') && !['run.mjs', 'compare.mjs'].includes(file))
   .map((file) => file.replace('.mjs', ''));
 // A backend name runs the comparison with other libraries.
-const backends = Object.keys(comparisons);
+const backends = ['all', ...Object.keys(comparisons)];
 const usage = `Usage: npm run bench -- <${[...backends, ...names].join(' | ')}> [options]; --help after a name shows its options.`;
 
 const [name, ...args] = process.argv.slice(2);

@@ -1,18 +1,21 @@
-// The child process of one library. It opens the driver, runs the parent's commands and returns the measurements.
+// The process of one library. It runs the parent's commands on the driver that was opened last.
 import { measurements } from './measurements.mjs';
 
-const { driver, where, options } = JSON.parse(process.argv[2]);
-const { open, how } = await import(driver);
-const library = await open(where, options);
+const { open } = await import(process.argv[2]);
+let library;
 
-async function measure({ call, command, args }) {
-  try {
-    process.send({ call, answer: await measurements[command](library, args) });
-  } catch (error) {
-    process.send({ call, error: String(error?.stack ?? error) });
-  }
+async function run(command, args) {
+  if (command !== 'open') return measurements[command](library, args);
+  process.env.KINETIS_BENCH_LIBRARY = args.name;
+  library = await open(args.where, args.options);
+  return null;
 }
 
-process.on('message', (message) => void measure(message));
+process.on('message', ({ call, command, args }) => {
+  run(command, args).then(
+    (answer) => process.send({ call, answer }),
+    (error) => process.send({ call, error: String(error?.stack ?? error) }),
+  );
+});
 process.on('disconnect', () => process.exit());
-process.send({ call: 'ready', answer: how });
+process.send({ call: 'ready' });

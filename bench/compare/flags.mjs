@@ -1,54 +1,39 @@
 // Parses the command line of compare.mjs. Invalid input exits with code 64.
+import { existsSync } from 'node:fs';
 import { parseArgs } from 'node:util';
-import { comparisons } from './libraries.mjs';
+import { comparisons, node24 } from './libraries.mjs';
+import { scenarios } from './scenarios.mjs';
 
 const names = Object.keys(comparisons);
-const USAGE = `Usage: npm run bench -- <${names.join(' | ')}> [options]
-  --peers=<a,b>    only these of the peers (none: none)
-  --only=<a,b>     these measurements: enqueue, drain, latency, or one of them, such as drain.c100; or scales: our own drain
-                   by payload, worker processes and backlog (enqueue,drain,latency)
-  --rounds=3       how often each library is measured, in turn
-  --warm=2         seconds before a drain counts, half of them before pushes do: a new process runs code that is not compiled yet
-  --seconds=1.5    how long one measurement counts
-  --samples=200    pushes to an idle worker in a round, fewer where it is slow
-  --bytes=200      length of a payload
-  --json           the figures as JSON, nothing else
-  --write-docs     saves the results in docs/performance/ and rebuilds docs/performance.md and its chart
-  --remake-docs    rebuilds the page and the chart from the saved results, without measuring
-Peers are installed by: npm ci --prefix bench/peers && npm ci --prefix bench/runtime`;
-
-const MEASUREMENT =
-  /^(enqueue(\.(one|inFlight100|bulk))?|drain(\.c10{0,2})?|latency|scales(\.(payload|processes|backlog))?)$/;
+const USAGE = `Usage: npm run bench -- <all | ${names.join(' | ')}>… [options]
+  --only=<a,b>    Takes only these measurements. The part before a dot selects a group, such as drain.
+                  ${Object.keys(scenarios).join(', ')}
+  --peers=<a,b>   Compares only with these libraries, or with none. "bare" is a minimal queue on the client library.
+  --rounds=3      How often each measurement is taken.
+  --warm=0.25     The seconds before a measurement starts to count.
+  --seconds=0.75  The seconds for which it counts.
+  --bytes=200     The size of a payload.
+  --json          Prints one line of JSON for each backend.
+  --write-docs    Saves the results in docs/performance/, and updates the performance page and the README.
+  --remake-docs   Updates the same pages from the saved results, without measuring.`;
 
 const text = (value) => ({ type: 'string', default: value });
-const yes = { type: 'boolean', default: false };
 const options = {
+  only: { type: 'string' },
   peers: { type: 'string' },
-  only: text('enqueue,drain,latency'),
   rounds: text('3'),
-  warm: text('2'),
-  seconds: text('1.5'),
-  samples: text('200'),
+  warm: text('0.25'),
+  seconds: text('0.75'),
   bytes: text('200'),
-  json: yes,
-  'write-docs': yes,
-  'remake-docs': yes,
-  help: yes,
+  json: { type: 'boolean' },
+  'write-docs': { type: 'boolean' },
+  'remake-docs': { type: 'boolean' },
+  help: { type: 'boolean' },
 };
 
-export function refuse(message) {
+function refuse(message) {
   console.error(`${message}\n${USAGE}`);
   process.exit(64);
-}
-
-/** Only a whole comparison or a whole set of scaling results can be saved. */
-function refuseParts(only, peers) {
-  if (peers !== undefined)
-    refuse('--peers cannot be used with --write-docs, because the page shows all peers.');
-  const whole = ['enqueue,drain,latency', 'scales', 'enqueue,drain,latency,scales'];
-  if (!whole.includes(only)) {
-    refuse(`With --write-docs, --only must be one of ${whole.join(' | ')}, but got "${only}".`);
-  }
 }
 
 function parsed() {
@@ -59,41 +44,47 @@ function parsed() {
   }
 }
 
+function scenariosOf(part) {
+  const found = Object.keys(scenarios).filter((name) => `${name}.`.startsWith(`${part}.`));
+  return found.length > 0 ? found : refuse(`Expected --only to name measurements, but got "${part}".`);
+}
+
+function peersOf(list, backends) {
+  const peers = list?.split(',').filter((name) => name !== 'none');
+  const known = backends.flatMap((backend) => comparisons[backend].libraries.map(({ name }) => name));
+  const unknown = peers?.find((name) => !known.includes(name));
+  if (unknown !== undefined)
+    refuse(`Expected --peers to be among ${known.join(', ')}, but got "${unknown}".`);
+  return peers;
+}
+
 export function readFlags() {
   const { values: flags, positionals } = parsed();
-  const [backend] = positionals;
   if (flags.help) {
     console.log(USAGE);
     process.exit(0);
   }
-  if (!names.includes(backend)) refuse(`Expected a backend, but got ${backend ?? 'none'}.`);
-  for (const name of ['rounds', 'warm', 'seconds', 'samples', 'bytes']) {
-    if (!(Number(flags[name]) > 0))
-      refuse(`Expected --${name} to be a number above 0, but got "${flags[name]}".`);
+  if (flags['remake-docs']) return { backends: [], writeDocs: true };
+  const backends = positionals.includes('all') ? names : positionals;
+  if (backends.length === 0 || backends.some((name) => !names.includes(name)))
+    refuse(`Expected backends, but got "${backends.join(' ')}".`);
+  for (const name of ['rounds', 'warm', 'seconds', 'bytes']) {
+    if (!(Number(flags[name]) > 0)) refuse(`Expected --${name} to be above 0, but got "${flags[name]}".`);
   }
-  for (const part of flags.only.split(',')) {
-    if (!MEASUREMENT.test(part)) refuse(`Expected --only to name measurements, but got "${part}".`);
-  }
-  if (flags['write-docs']) refuseParts(flags.only, flags.peers);
-  const wanted = flags.peers?.split(',').filter((name) => name !== 'none');
-  const known = comparisons[backend].libraries.filter(({ kind }) => kind === 'peer').map(({ name }) => name);
-  for (const name of wanted ?? []) {
-    if (!known.includes(name))
-      refuse(`Expected --peers to be of ${known.join(', ') || 'none'}, but got "${name}".`);
-  }
+  if (flags['write-docs'] && (flags.only ?? flags.peers) !== undefined)
+    refuse('The page shows whole comparisons, so --write-docs cannot be used with --only or --peers.');
+  const needsNode24 = backends.some((backend) => comparisons[backend].needsNode24);
+  if (!existsSync(new URL('../peers/node_modules', import.meta.url)) || (needsNode24 && !existsSync(node24)))
+    refuse(
+      'The peers are not installed. Run `npm ci --prefix bench/peers && npm ci --prefix bench/runtime`.',
+    );
   return {
-    backend,
-    wanted,
-    only: flags.only.split(','),
+    backends,
+    peers: peersOf(flags.peers, backends),
+    only: flags.only?.split(',').flatMap(scenariosOf) ?? Object.keys(scenarios),
     rounds: Number(flags.rounds),
-    effort: {
-      warmMs: Number(flags.warm) * 1_000,
-      ms: Number(flags.seconds) * 1_000,
-      samples: Number(flags.samples),
-      bytes: Number(flags.bytes),
-    },
+    effort: { warmMs: flags.warm * 1_000, ms: flags.seconds * 1_000, bytes: Number(flags.bytes) },
     json: flags.json,
     writeDocs: flags['write-docs'],
-    remakeDocs: flags['remake-docs'],
   };
 }

@@ -1,82 +1,126 @@
-// The libraries to measure on each backend. The first two are this package, and `bare` is the plain client library.
+// The libraries to compare on each backend.
+//
+// - `only` lists the measurements that a library takes.
+// - `against` names the setup of this package that a peer is compared with. It defaults to "ours".
+// - A library without a `title` has no row in the main table of the performance page.
+// - Libraries with the same `process` are setups of one library, and they share a warmed-up process.
+// - An `optional` library runs only if --peers names it.
 import { fileURLToPath } from 'node:url';
 
-const at = (path) => new URL(`drivers/${path}.mjs`, import.meta.url).href;
-const ours = [
-  { name: 'ours', kind: 'ours', driver: at('ours') },
-  { name: 'ours, request-scoped', kind: 'scoped', driver: at('ours'), options: { scoped: true } },
-];
-/** `package` is the npm name, if it differs from `name`. */
-const peer = (backend, name, more = {}) => ({
+const DRAINS = ['drain.c1', 'drain.c10', 'drain.c100'];
+const PUSHES = ['enqueue.one', 'enqueue.inFlight100', 'enqueue.bulk'];
+const ALL_DRAINS = [...DRAINS, 'slowHandler', 'slowNetwork'];
+const PEER = [...ALL_DRAINS, ...PUSHES, 'latency', 'idle'];
+/** Both this package and Graphile Worker may prefetch this many jobs. */
+const PREFETCH = 500;
+
+const driverAt = (path) => new URL(`drivers/${path}.mjs`, import.meta.url).href;
+const setup = (name, options, only, more) => ({
   name,
-  kind: 'peer',
-  package: name,
-  driver: at(`${backend}/${name}`),
+  kind: 'ours',
+  driver: driverAt('ours'),
+  process: 'ours',
+  options,
+  only,
   ...more,
 });
-const bare = (backend, library = null) => ({
-  name: 'bare',
-  kind: 'bare',
-  driver: at(`${backend}/bare`),
-  package: library,
+const peer = (backend, name, title, more) => ({
+  name,
+  title,
+  kind: 'peer',
+  package: name,
+  driver: driverAt(`${backend}/${name}`),
+  process: name,
+  only: PEER,
+  ...more,
 });
+const bare = (backend, more) =>
+  peer(backend, 'bare', 'Bare client', {
+    kind: 'bare',
+    package: undefined,
+    only: [...DRAINS, ...PUSHES],
+    optional: true,
+    ...more,
+  });
 
-const tracked = { ...ours[0], options: { tracked: true } };
+const ours = [
+  setup('ours', {}, PEER, { title: 'Kinetis Queue' }),
+  setup('three-queues', { queues: 3 }, ['drain.c10', 'drain.c100', 'latency']),
+  setup('ten-queues', { queues: 10 }, ['idle'], { process: 'ten-queues' }),
+];
+const prefetch = setup('prefetch', { prefetch: PREFETCH }, ALL_DRAINS, { title: 'with prefetch' });
+const hundredQueues = setup('hundred-queues', { queues: 100 }, ['requestsPerJob']);
+const tracked = setup('tracked', { tracked: true }, ['drain.c100'], { process: 'tracked' });
+const scoped = setup('request-scoped', { scoped: true }, ['drain.c100'], { process: 'request-scoped' });
 
 /** Some peers need Node 24. The libraries that they are compared with then run on it too. */
 export const node24 = fileURLToPath(new URL('../runtime/node_modules/node/bin/node', import.meta.url));
 
-/** `backlog` is the number of waiting jobs before a drain at concurrency 1, 10 and 100. `testbed` defaults to the key. */
 export const comparisons = {
   redis: {
-    libraries: [...ours, peer('redis', 'bullmq'), peer('redis', 'bee-queue'), bare('redis', 'ioredis')],
-    backlog: { c1: 40_000, c10: 120_000, c100: 200_000 },
+    title: 'Redis',
+    libraries: [
+      ...ours,
+      prefetch,
+      peer('redis', 'bee-queue', 'Bee-Queue'),
+      peer('redis', 'bullmq', 'BullMQ'),
+      peer('redis', 'bullmq', undefined, {
+        name: 'bullmq-keeping-jobs',
+        options: { keepsJobs: true },
+        only: ['drain.c100'],
+      }),
+      tracked,
+      hundredQueues,
+      bare('redis'),
+    ],
   },
   postgres: {
+    title: 'PostgreSQL',
     needsNode24: true,
     libraries: [
       ...ours,
-      peer('postgres', 'graphile-worker'),
-      peer('postgres', 'pg-boss'),
-      peer('postgres', 'bullmq-postgres', { package: 'bullmq', slow: true }),
-      bare('postgres', 'pg'),
+      prefetch,
+      peer('postgres', 'graphile-worker', 'Graphile Worker with local queue', {
+        name: 'graphile-local-queue',
+        options: { localQueue: PREFETCH },
+        only: ALL_DRAINS,
+        against: 'prefetch',
+      }),
+      peer('postgres', 'graphile-worker', 'Graphile Worker'),
+      peer('postgres', 'bullmq-postgres', 'BullMQ', { package: 'bullmq' }),
+      peer('postgres', 'pg-boss', 'pg-boss'),
+      tracked,
+      hundredQueues,
+      bare('postgres'),
     ],
-    backlog: { c1: 20_000, c10: 40_000, c100: 100_000 },
-  },
-  'redis-tracked': {
-    testbed: 'redis',
-    libraries: [tracked, peer('redis', 'bullmq', { options: { keepsJobs: true } })],
-    backlog: { c1: 30_000, c10: 80_000, c100: 150_000 },
-  },
-  'postgres-tracked': {
-    testbed: 'postgres',
-    needsNode24: true,
-    libraries: [tracked, peer('postgres', 'pg-boss')],
-    backlog: { c1: 10_000, c10: 30_000, c100: 80_000 },
   },
   mariadb: {
-    libraries: [...ours, bare('mariadb', 'mariadb')],
-    backlog: { c1: 10_000, c10: 50_000, c100: 100_000 },
+    title: 'MariaDB',
+    libraries: [...ours, prefetch, hundredQueues, bare('mariadb', { optional: false })],
   },
   sqlite: {
-    libraries: [...ours, peer('sqlite', 'plainjob'), bare('sqlite', 'better-sqlite3')],
-    backlog: { c1: 30_000, c10: 80_000, c100: 160_000 },
+    title: 'SQLite',
+    libraries: [...ours, prefetch, peer('sqlite', 'plainjob', 'plainjob'), bare('sqlite')],
   },
   rabbitmq: {
+    title: 'RabbitMQ',
     libraries: [
       ...ours,
-      peer('rabbitmq', 'golevelup', { package: '@golevelup/nestjs-rabbitmq' }),
-      bare('rabbitmq', 'amqplib'),
+      prefetch,
+      peer('rabbitmq', 'golevelup', 'golevelup', { package: '@golevelup/nestjs-rabbitmq' }),
+      bare('rabbitmq'),
     ],
-    backlog: { c1: 20_000, c10: 50_000, c100: 80_000 },
   },
   sqs: {
+    title: 'SQS',
     needsNode24: true,
-    libraries: [...ours, peer('sqs', 'sqs-consumer'), bare('sqs', '@aws-sdk/client-sqs')],
-    backlog: { c1: 6_000, c10: 20_000, c100: 30_000 },
+    libraries: [...ours, peer('sqs', 'sqs-consumer', 'sqs-consumer'), bare('sqs')],
   },
-  memory: {
-    libraries: [...ours, bare('memory')],
-    backlog: { c1: 200_000, c10: 300_000, c100: 300_000 },
-  },
+  memory: { title: 'Memory', libraries: [...ours, scoped] },
 };
+
+/** The queues that a worker watches. All jobs are on the last one. */
+export const queueNames = (count = 1) => [
+  ...Array.from({ length: count - 1 }, (_, index) => `empty${index}`),
+  'default',
+];

@@ -1,5 +1,5 @@
 // The measurements that a library's process can take. A driver is { push(payload), pushMany(payloads), work(concurrency,
-// onJob), close() }, where the job handler calls onJob with the payload.
+// onJob), close() }, where the job handler calls onJob with the payload and awaits its result.
 import { setTimeout as pause } from 'node:timers/promises';
 import { monotonicMs } from './monotonic-ms.mjs';
 import { payloadOf } from './payload.mjs';
@@ -13,8 +13,12 @@ const now = () => performance.now();
 const payloads = (from, count, bytes) =>
   Array.from({ length: count }, (_, index) => payloadOf(from + index, bytes));
 
-let worked = null;
-let endProfile = null;
+const closings = new WeakMap();
+
+function close(library) {
+  if (!closings.has(library)) closings.set(library, library.close());
+  return closings.get(library);
+}
 
 /** Pushes for `ms`, after a warm-up of `warmMs`. */
 async function pushFor({ push, loops, step, warmMs, ms }) {
@@ -34,7 +38,7 @@ async function pushFor({ push, loops, step, warmMs, ms }) {
   await Promise.all(Array.from({ length: loops }, loop));
   const perSecond = (counted / (now() - from)) * 1_000;
   await stopProfile();
-  return { perSecond };
+  return perSecond;
 }
 
 export const measurements = {
@@ -46,84 +50,60 @@ export const measurements = {
     return pushFor({ push: many, loops: 1, step: BULK, warmMs, ms });
   },
 
-  /**
-   * Pushes a backlog from `inFlight` loops, in batches of up to a thousand jobs or a few megabytes. Reports each batch
-   * to the parent.
-   */
-  async fill(library, { count, bytes, inFlight = 1 }) {
+  /** Pushes `count` jobs, or as many as it can in `ms`, but at least `least`. Returns their number. */
+  async fill(library, { least, count, bytes, ms }) {
     const step = Math.max(1, Math.min(BULK, Math.floor(BULK_BYTES / bytes)));
-    let next = 0;
-    const loop = async () => {
-      while (next < count) {
-        const from = next;
-        const pushed = Math.min(count - from, step);
-        next += pushed;
-        await library.pushMany(payloads(from, pushed, bytes));
-        process.send({ pushed });
-      }
-    };
-    await Promise.all(Array.from({ length: inFlight }, loop));
-    return null;
+    const until = now() + ms;
+    let pushed = 0;
+    for (; pushed < least || (pushed < count && now() < until); pushed += step)
+      await library.pushMany(payloads(pushed, step, bytes));
+    return pushed;
   },
 
   /**
-   * Measures the drain rate of `count` jobs. It starts counting `warmMs` after the first job or after `warmJobs` jobs
-   * (by default half of the backlog), and stops at the last job or when the time is up.
+   * Measures the rate at which handlers start. It counts from `warmMs` after the first job, or from a quarter of the
+   * backlog if that is sooner, until `ms` have passed or the backlog is empty.
    */
-  async drain(library, { concurrency, count, warmMs, warmJobs = count / 2, ms }) {
-    let done = 0;
-    let [first, from, doneFrom, at] = [0, 0, 0, 0];
-    let cpu = null;
-    const finished = withResolvers();
+  async drain(library, { name, concurrency, handlerMs, count, warmMs, ms }) {
+    let [jobs, firstAt] = [0, 0];
+    let from = null;
+    let finish;
+    const finished = new Promise((resolve) => (finish = resolve));
+    const mark = (at) => ({ at, jobs, cpu: process.cpuUsage(from?.cpu) });
     const onJob = () => {
-      done += 1;
-      if (done > count) return;
-      at = now();
-      if (first === 0) first = at;
-      else if (from === 0 && (at - first >= warmMs || done > warmJobs)) {
-        [from, doneFrom] = [at, done];
-        cpu = process.cpuUsage();
+      jobs += 1;
+      const at = now();
+      firstAt ||= at;
+      if (from === null) {
+        if (at - firstAt >= warmMs || jobs > count / 4) from = mark(at);
+      } else if (finish !== null && (jobs === count || at - from.at >= ms)) {
+        finish(mark(at));
+        finish = null;
       }
-      if (done === count || (from > 0 && at - from >= ms)) finished.resolve();
+      return handlerMs === undefined ? undefined : pause(handlerMs);
     };
-    const stopProfile = await startProfile(`drain.c${concurrency}`);
+    const stopProfile = await startProfile(name);
     await library.work(concurrency, onJob);
-    await Promise.race([finished.promise, pause(ms + warmMs + 20_000, null, { ref: false })]);
-    const [to, doneTo] = [at, done];
-    if (from === 0) throw new Error(`drained ${done} of ${count} before ${warmMs} ms were over`);
-    const { user, system } = process.cpuUsage(cpu);
+    const to = await finished;
+    const rssMb = process.memoryUsage().rss / 2 ** 20;
     await stopProfile();
-    const jobs = doneTo - doneFrom;
+    // A synchronous library would not see the parent's command before its backlog is empty. That command reports any error.
+    close(library).catch(() => {});
+    const counted = to.jobs - from.jobs;
     return {
-      perSecond: (jobs / (to - from)) * 1_000,
-      cpuMicrosPerJob: (user + system) / jobs,
-      rssMb: process.memoryUsage().rss / 2 ** 20,
+      jobs,
+      perSecond: (counted / (to.at - from.at)) * 1_000,
+      cpuMicrosPerJob: (to.cpu.user + to.cpu.system) / counted,
+      rssMb,
     };
   },
 
-  /** Keeps working, so that `countBetween` can be called. */
-  async work(library, { concurrency }) {
-    worked = { from: Infinity, to: 0, jobs: 0, lastAt: 0 };
-    await library.work(concurrency, () => {
-      const at = monotonicMs();
-      if (at < worked.from || at >= worked.to) return;
-      worked.jobs += 1;
-      worked.lastAt = at;
-    });
-    return null;
-  },
-
-  /** Counts the jobs between two times of the shared monotonic clock, and returns the time of the last one. */
-  async countBetween(_library, { from, to }) {
-    if (monotonicMs() >= from) throw new Error('the time to count had begun when it was told');
-    Object.assign(worked, { from, to });
-    await pause(to - monotonicMs() + 20);
-    return { jobs: worked.jobs, lastAt: worked.lastAt };
-  },
-
-  /** Works at concurrency 1 and notifies the parent when each job starts. */
-  async listen(library) {
-    await library.work(1, ({ invoice }) => process.send({ started: invoice, at: monotonicMs() }));
+  /** Works, and notifies the parent when each job starts. */
+  async listen(library, { concurrency = 1 }) {
+    await library.work(
+      concurrency,
+      ({ invoice }) => void process.send({ started: invoice, at: monotonicMs() }),
+    );
     return null;
   },
 
@@ -151,27 +131,15 @@ export const measurements = {
     return { cpuMicros: userCPUTime + systemCPUTime, peakRssMb: maxRSS / 1_024 };
   },
 
-  /** Begins a profile of this process, which `endProfile` writes. */
-  async beginProfile(_library, { name }) {
-    endProfile = await startProfile(name);
-  },
-
-  endProfile: () => endProfile(),
-
-  async ping(library, { n, bytes }) {
+  /** Pushes one job, and returns the time just before. */
+  async ping(library, { bytes }) {
     const at = monotonicMs();
-    await library.push(payloadOf(n, bytes));
+    await library.push(payloadOf(0, bytes));
     return at;
   },
 
   async close(library) {
-    await library.close();
+    await close(library);
     return null;
   },
 };
-
-function withResolvers() {
-  let resolve;
-  const promise = new Promise((done) => (resolve = done));
-  return { promise, resolve };
-}

@@ -1,15 +1,23 @@
 // The parent's side of a library's process.
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
-import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 
 const script = fileURLToPath(new URL('child.mjs', import.meta.url));
 const CLOSE_MS = 10_000;
 
+/** Rejects if the promise has not settled in time. */
+export function within(ms, promise) {
+  let timer;
+  const late = new Promise((_, reject) => {
+    timer = setTimeout(() => reject(new Error(`It did not finish within ${ms / 1_000} s.`)), ms);
+  });
+  return Promise.race([promise, late]).finally(() => clearTimeout(timer));
+}
+
 export class LibraryProcess {
   static #running = new Set();
-  static #stopped = false;
+  static isStopped = false;
 
   #child;
   #calls = new Map();
@@ -17,19 +25,16 @@ export class LibraryProcess {
   #ended = null;
   /** Called when a listening process starts a job. */
   onStarted = () => {};
-  /** Called with the size of each batch that a filling process pushes. */
-  onPushed = () => {};
   /** Called when the process ends by itself. */
   onFailed = () => {};
 
-  /** Starts a process; `library.how` then says how its driver is set. */
+  /** Starts a process, and opens the library in it if `where` is given. */
   static async start(library, where) {
-    if (LibraryProcess.#stopped) throw new Error('the run is being stopped');
-    const { name, driver, options = {}, node } = library;
+    if (LibraryProcess.isStopped) throw new Error('The run is being stopped.');
+    const { name, driver, node } = library;
     const started = new LibraryProcess();
-    const child = fork(script, [JSON.stringify({ driver, where, options })], {
+    const child = fork(script, [driver], {
       execPath: node ?? process.execPath,
-      env: { ...process.env, KINETIS_BENCH_LIBRARY: name },
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
     });
     started.#child = child;
@@ -40,14 +45,19 @@ export class LibraryProcess {
       LibraryProcess.#running.delete(started);
       started.#failAll(new Error(`the process of ${name} ended with ${code ?? signal}`));
     });
-    library.how = await started.#answer('ready');
+    await started.#answer('ready');
+    if (where !== undefined) await started.open(library, where);
     return started;
   }
 
   /** Ends all processes, and starts no more. */
   static async stopAll() {
-    LibraryProcess.#stopped = true;
+    LibraryProcess.isStopped = true;
     await Promise.all([...LibraryProcess.#running].map((running) => running.end({ kill: true })));
+  }
+
+  open({ name, options = {} }, where) {
+    return this.ask('open', { name, options, where });
   }
 
   ask(command, args = {}) {
@@ -60,7 +70,7 @@ export class LibraryProcess {
 
   /** Ends the process. `kill` skips the rest of a backlog. */
   async end({ kill = false } = {}) {
-    if (!kill) await Promise.race([this.ask('close').catch(() => {}), pause(CLOSE_MS, null, { ref: false })]);
+    if (!kill) await within(CLOSE_MS, this.ask('close')).catch(() => {});
     const { pid, exitCode, signalCode } = this.#child;
     if (pid === undefined || exitCode !== null || signalCode !== null) return;
     const exit = once(this.#child, 'exit');
@@ -74,7 +84,6 @@ export class LibraryProcess {
 
   #receive(message) {
     if (message.started !== undefined) return this.onStarted(message);
-    if (message.pushed !== undefined) return this.onPushed(message.pushed);
     const waiting = this.#calls.get(message.call);
     this.#calls.delete(message.call);
     if (message.error === undefined) waiting?.resolve(message.answer);

@@ -3,7 +3,7 @@ import { Session } from 'node:inspector/promises';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 
-/** Starts to profile; answers how to stop, which writes `<library> <name>.cpuprofile`. */
+/** Starts a profile. Returns a function that stops it and writes `<library> <name>.cpuprofile`. */
 export async function startProfile(name, folder = process.env.KINETIS_BENCH_PROFILE) {
   if (folder === undefined) return async () => {};
   await mkdir(folder, { recursive: true });

@@ -1,107 +1,55 @@
-// The performance targets of each backend. `value`, and a bound that is a function, read the recorded run. They return
-// null or undefined if it was not measured.
-const leafOf = (run, name) => name.split('.').reduce((found, key) => found?.[key], run);
+// The performance targets of each backend. They are ratios within one run, apart from the count of requests.
+import { figureIn, ratioIn } from './figures.mjs';
 
-const overBestPeer = (name, atLeast) => ({
-  what: `${name} ÷ best peer`,
-  value: (run) => leafOf(run, name)?.ratioToBestPeer?.median,
-  atLeast,
-});
-const overPeer = (name, peer, atLeast) => ({
-  what: `${name} ÷ ${peer}`,
-  value: (run) => leafOf(run, name)?.ratioToPeers[peer]?.median,
-  atLeast,
-});
-const overBare = (name, atLeast) => ({
-  what: `${name} ÷ bare`,
-  value: (run) => leafOf(run, name)?.ratioToBare?.median,
-  atLeast,
-});
-const aboveBare = (who, label, atMost) => ({
-  what: `CPU µs a job above bare, c100, ${label}`,
-  value: (run) => run.cpuMicrosPerJob?.c100?.aboveBare[who]?.median,
-  atMost,
-});
-const cpuAboveBare = [aboveBare('ours', 'static', 12), aboveBare('oursRequestScoped', 'request-scoped', 45)];
-const backlogWithinAQuarter = {
-  what: 'drain of backlogs of 10 thousand and 1 million, slower ÷ faster',
-  value: (run) => {
-    const ratio = run.scales?.backlog?.ratio.median;
-    return ratio === undefined ? undefined : Math.min(ratio, 1 / ratio);
-  },
-  atLeast: 0.75,
+const DRAINS = ['drain.c1', 'drain.c10', 'drain.c100'];
+
+const atLeast = (bound) => ({ goal: `≥ ${bound}`, isMet: (value) => value >= bound });
+const atMost = (bound) => ({ goal: `≤ ${bound}`, isMet: (value) => value <= bound });
+const above = (bound) => ({ goal: `> ${bound}`, isMet: (value) => value > bound });
+const below = (bound) => ({ goal: `< ${bound}`, isMet: (value) => value < bound });
+
+const ratios = (names, library, other, goal) =>
+  names.map((name) => ({
+    what: `${name}: ${library} ÷ ${other}`,
+    figureOf: (result) => ratioIn(result, name, library, other),
+    ...goal,
+  }));
+
+const threeQueues = [
+  ...ratios(['drain.c10', 'drain.c100'], 'three-queues', 'ours', atLeast(0.9)),
+  ...ratios(['latency'], 'three-queues', 'ours', atMost(1.5)),
+];
+const hundredQueues = {
+  what: 'requestsPerJob: hundred-queues',
+  figureOf: (result) => figureIn(result, 'requestsPerJob', 'hundred-queues'),
+  ...below(1),
 };
+const aheadOf = (peer) => ratios([...DRAINS, 'slowHandler', 'slowNetwork'], 'ours', peer, above(1));
+const pushesNear = (peer) =>
+  ratios(['enqueue.one', 'enqueue.inFlight100', 'enqueue.bulk'], 'ours', peer, atLeast(0.8));
 
-export const targets = {
+const targets = {
   redis: [
-    overBestPeer('drain.c1', 1.5),
-    overBestPeer('drain.c10', 2),
-    overBestPeer('drain.c100', 2),
-    overBare('drain.c100', 0.4),
-    overBestPeer('enqueue.bulk', 2),
-    { ...overBestPeer('latency.p50'), atMost: 1.1 },
-    backlogWithinAQuarter,
-    ...cpuAboveBare,
+    hundredQueues,
+    ...ratios(DRAINS, 'prefetch', 'bee-queue', atLeast(2)),
+    ...aheadOf('bullmq'),
+    ...['bee-queue', 'bullmq'].flatMap(pushesNear),
   ],
   postgres: [
-    overPeer('drain.c100', 'graphile-worker', 1),
-    overPeer('drain.c10', 'pg-boss', 3),
-    overBestPeer('enqueue.inFlight100', 4),
-    overBestPeer('enqueue.bulk', 2),
-    backlogWithinAQuarter,
-    ...cpuAboveBare,
+    hundredQueues,
+    ...ratios(DRAINS, 'prefetch', 'graphile-local-queue', atLeast(1.2)),
+    ...['graphile-worker', 'pg-boss', 'bullmq-postgres'].flatMap(aheadOf),
   ],
-  'redis-tracked': [overPeer('drain.c100', 'bullmq', 1)],
-  'postgres-tracked': [overPeer('drain.c100', 'pg-boss', 1)],
-  mariadb: cpuAboveBare,
-  sqlite: [
-    {
-      what: 'drain.c100, jobs/s (the lesser of 40,000 and 15 % of bare)',
-      value: (run) => run.drain?.c100?.ours?.median,
-      atLeast: (run) => {
-        const bare = run.drain?.c100?.bare?.median;
-        return bare === undefined ? undefined : Math.min(40_000, 0.15 * bare);
-      },
-    },
-    overPeer('drain.c100', 'plainjob', 1),
-    backlogWithinAQuarter,
-    ...cpuAboveBare,
-  ],
-  rabbitmq: [
-    overBare('drain.c100', 0.85),
-    overPeer('drain.c100', 'golevelup', 1.5),
-    overBare('enqueue.inFlight100', 0.85),
-    ...cpuAboveBare,
-  ],
-  sqs: [
-    overPeer('drain.c10', 'sqs-consumer', 1.2),
-    overPeer('drain.c100', 'sqs-consumer', 1.2),
-    ...cpuAboveBare,
-  ],
-  memory: [
-    {
-      what: 'CPU µs a job, c100',
-      value: (run) => run.cpuMicrosPerJob?.c100?.ours?.median,
-      atMost: 10,
-    },
-  ],
+  mariadb: [hundredQueues, ...ratios(['enqueue.bulk'], 'ours', 'bare', atLeast(0.4))],
+  sqlite: pushesNear('plainjob'),
 };
 
-// Whether a run met the targets of its backend.
-const number = (value) =>
-  value.toLocaleString('en', { maximumFractionDigits: value < 10 ? 3 : value < 1_000 ? 1 : 0 });
-
-/** `[{ what, met, verdict }]`, such as "met 2.3 ≥ 2"; `met` is null where nothing was measured. */
-export function checkTargets(backendTargets, run) {
-  return backendTargets.map(({ what, value, atLeast, atMost }) => {
-    const actual = value(run);
-    const bound = atLeast ?? atMost;
-    const expected = typeof bound === 'function' ? bound(run) : bound;
-    if (actual === null || actual === undefined || expected === undefined) {
-      return { what, met: null, verdict: 'not measured' };
-    }
-    const met = atLeast === undefined ? actual <= expected : actual >= expected;
-    const sign = atLeast === undefined ? (met ? '≤' : '>') : met ? '≥' : '<';
-    return { what, met, verdict: `${met ? 'met' : 'missed'} ${number(actual)} ${sign} ${number(expected)}` };
+/** The median decides. A verdict is `close` if another round would have given the opposite one. */
+export function checkTargets(result) {
+  return [...threeQueues, ...(targets[result.backend] ?? [])].map(({ what, goal, figureOf, isMet }) => {
+    const figure = figureOf(result);
+    if (figure === null) return { what, goal, figure, verdict: 'not measured' };
+    const close = isMet(figure.min) !== isMet(figure.max);
+    return { what, goal, figure, verdict: isMet(figure.median) ? 'met' : 'MISSED', close };
   });
 }

@@ -1,16 +1,22 @@
 // docs/performance/drain.svg: jobs per second by concurrency, with one panel for each backend.
-import { libraryName, titleOf } from './titles.mjs';
+import { figureIn } from '../figures.mjs';
+import { comparisons } from '../libraries.mjs';
 
 const PANEL = { width: 480, height: 280 };
 const COLUMNS = 2;
 const MARGIN = 20;
 const TITLE = 44;
-const PLOT = { left: 18, top: 72, width: 444, height: 168 };
-const COLOURS = { ours: '#1d4ed8', bare: '#9ca3af', peers: ['#ea580c', '#0d9488', '#9333ea', '#ca8a04'] };
-const CONCURRENCIES = { c1: 'concurrency 1', c10: '10', c100: '100' };
+const PLOT = { left: 18, top: 86, width: 444, height: 160 };
+const COLOURS = {
+  ours: ['#1d4ed8', '#60a5fa'],
+  bare: ['#9ca3af'],
+  peer: ['#ea580c', '#ca8a04', '#0d9488', '#9333ea'],
+};
+const CONCURRENCIES = { 'drain.c1': 'concurrency 1', 'drain.c10': '10', 'drain.c100': '100' };
 const GROUP = PLOT.width / Object.keys(CONCURRENCIES).length;
 const BOTTOM = PLOT.top + PLOT.height;
-const HEADING = 'Jobs processed per second by one worker (higher is better; each panel has its own scale)';
+const HEADING =
+  'Jobs per second for one worker: median and range of the rounds (each panel has its own scale)';
 
 const escape = (text) => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;');
 const round = (value) => Math.round(value * 10) / 10;
@@ -22,58 +28,54 @@ function short(value) {
   return `${scaled < 9.95 ? scaled.toFixed(1) : Math.round(scaled)}${unit}`;
 }
 
-function seriesOf({ drain }) {
-  const leaves = Object.keys(CONCURRENCIES).map((name) => drain[name] ?? null);
-  const peers = [...new Set(leaves.flatMap((leaf) => Object.keys(leaf?.peers ?? {})))];
-  const series = (name, colour, of) => ({
-    name,
-    colour,
-    values: leaves.map((leaf) => (leaf === null ? null : (of(leaf)?.median ?? null))),
-  });
-  return [
-    series('ours', COLOURS.ours, (leaf) => leaf.ours),
-    ...peers.map((peer, n) =>
-      series(peer, COLOURS.peers[n % COLOURS.peers.length], (leaf) => leaf.peers[peer]),
-    ),
-    series('bare', COLOURS.bare, (leaf) => leaf.bare),
-  ].filter(({ values }) => values.some((value) => value !== null));
+function seriesOf(result) {
+  const colours = structuredClone(COLOURS);
+  return comparisons[result.backend].libraries
+    .filter(({ name, title }) => title !== undefined && figureIn(result, 'drain.c100', name) !== null)
+    .map(({ name, title, kind }) => ({
+      title,
+      colour: colours[kind].shift(),
+      figures: Object.keys(CONCURRENCIES).map((drain) => figureIn(result, drain, name)),
+    }));
 }
 
 function legend(series) {
-  let x = PLOT.left;
-  return series.map(({ name, colour }) => {
-    const entry = `<rect x="${x}" y="38" width="11" height="11" fill="${colour}" /><text x="${x + 16}" y="48" font-size="12">${escape(libraryName(name))}</text>`;
-    // An estimate: the width of a text is unknown until it is drawn.
-    x += 16 + libraryName(name).length * 6 + 20;
+  let [x, y] = [PLOT.left, 38];
+  return series.map(({ title, colour }) => {
+    // This is an estimate, because the width of a text is unknown until it is drawn.
+    const width = 30 + title.length * 6;
+    if (x + width > PANEL.width) [x, y] = [PLOT.left, y + 17];
+    const entry = `<rect x="${x}" y="${y}" width="11" height="11" fill="${colour}" /><text x="${x + 16}" y="${y + 10}" font-size="12">${escape(title)}</text>`;
+    x += width;
     return entry;
   });
 }
 
 function bars(series) {
-  const highest = Math.max(...series.flatMap(({ values }) => values.map((value) => value ?? 0)));
-  const width = Math.min(34, (GROUP - 16) / series.length);
-  return series.flatMap(({ name, colour, values }, index) =>
-    values.flatMap((value, n) => {
-      if (value === null) return [];
-      const height = Math.max(1, (value / highest) * PLOT.height);
+  const highest = Math.max(...series.flatMap(({ figures }) => figures.map((figure) => figure?.max ?? 0)));
+  const yOf = (value) => round(BOTTOM - Math.max(1, (value / highest) * PLOT.height));
+  const width = Math.min(34, (GROUP - 10) / series.length);
+  return series.flatMap(({ colour, figures }, index) =>
+    figures.flatMap((figure, n) => {
+      if (figure === null) return [];
       const x = PLOT.left + GROUP * n + (GROUP - width * series.length) / 2 + width * index;
-      const top = round(BOTTOM - height);
-      const weight = name === 'ours' ? ' font-weight="700"' : '';
+      const [middle, top] = [round(x + width / 2), yOf(figure.median)];
       return [
-        `<rect x="${round(x + 1)}" y="${top}" width="${round(width - 2)}" height="${round(height)}" fill="${colour}" />`,
-        `<text x="${round(x + width / 2)}" y="${round(top - 4)}" font-size="10" text-anchor="middle"${weight}>${short(value)}</text>`,
+        `<rect x="${round(x + 1)}" y="${top}" width="${round(width - 2)}" height="${round(BOTTOM - top)}" fill="${colour}" />`,
+        `<path d="M ${middle} ${yOf(figure.min)} V ${yOf(figure.max)}" stroke="#111827" />`,
+        `<text x="${middle}" y="${round(yOf(figure.max) - 4)}" font-size="9" text-anchor="middle">${short(figure.median)}</text>`,
       ];
     }),
   );
 }
 
-function panel(run, index) {
+function panel(result, index) {
   const x = MARGIN + (index % COLUMNS) * PANEL.width;
   const y = TITLE + Math.floor(index / COLUMNS) * PANEL.height;
-  const series = seriesOf(run);
+  const series = seriesOf(result);
   return [
     `<g transform="translate(${x} ${y})">`,
-    `<text x="${PLOT.left}" y="26" font-size="15" font-weight="600">${escape(titleOf(run.backend))}</text>`,
+    `<text x="${PLOT.left}" y="26" font-size="15" font-weight="600">${escape(comparisons[result.backend].title)}</text>`,
     ...legend(series),
     ...bars(series),
     `<path d="M ${PLOT.left} ${BOTTOM} H ${PLOT.left + PLOT.width}" stroke="#4b5563" />`,
@@ -85,9 +87,9 @@ function panel(run, index) {
   ];
 }
 
-/** Draws the runs that measured a drain. */
-export function chartOf(runs) {
-  const drained = runs.filter(({ drain }) => drain !== undefined);
+/** The memory backend has no panel, because it is compared with nothing. */
+export function chartOf(results) {
+  const drained = results.filter(({ backend }) => backend !== 'memory');
   const width = 2 * MARGIN + COLUMNS * PANEL.width;
   const height = TITLE + Math.ceil(drained.length / COLUMNS) * PANEL.height + MARGIN / 2;
   return [

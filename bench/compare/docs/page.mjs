@@ -1,96 +1,181 @@
-// Builds docs/performance.md from the saved results and the notes in docs/performance/.
-import { figure } from '../report.mjs';
-import { libraryName, titleOf } from './titles.mjs';
+// The parts of the docs that are computed from saved results. Each replaces the text after `<!-- measured: name -->`.
+import { figureIn, figureOf, numberText, quantile, ratioIn, spreadText } from '../figures.mjs';
+import { comparisons } from '../libraries.mjs';
 
-/** Each column of a backend's table: heading, group and keys in the saved result, and decimal places. */
-const COLUMNS = [
-  ['Drain 1', 'drain', 'c1'],
-  ['Drain 10', 'drain', 'c10'],
-  ['Drain 100', 'drain', 'c100'],
-  ['Push 1', 'enqueue', 'one'],
-  ['Push 100', 'enqueue', 'inFlight100'],
-  ['Bulk', 'enqueue', 'bulk'],
-  ['Latency', 'latency', ['p50', 'p99'], 1],
-  ['CPU', 'cpuMicrosPerJob', 'c100'],
-  ['RSS', 'rssMb', 'c100'],
-];
+/** The timed columns of the main table. */
+const TIMED = {
+  'drain.c1': 'Drain 1',
+  'drain.c10': 'Drain 10',
+  'drain.c100': 'Drain 100',
+  slowHandler: 'Handler',
+  slowNetwork: 'Network',
+  'enqueue.one': 'Push 1',
+  'enqueue.inFlight100': 'Push 100',
+  'enqueue.bulk': 'Bulk',
+  latency: 'Latency',
+};
+const COLUMNS = { ...TIMED, idle: 'Idle', rssMb: 'MB' };
 
-/** A Markdown table. Every column but the first is right-aligned. */
-function table([head, ...rows]) {
-  const rule = head.map((_, n) => (n === 0 ? '---' : '---:'));
+const list = (items) => new Intl.ListFormat('en-GB').format(items);
+const unique = (items) => [...new Set(items)];
+const titleOf = ({ backend }) => comparisons[backend].title;
+const text = (result, name, library) => numberText(figureIn(result, name, library));
+
+/** The libraries that have a row in the main table. */
+const shownIn = (result) =>
+  comparisons[result.backend].libraries.filter(
+    ({ name, title }) => title !== undefined && Object.values(result.figures).some((all) => name in all),
+  );
+const peersIn = (result) => shownIn(result).filter(({ kind }) => kind === 'peer');
+
+/** A Markdown table. The first `left` columns are aligned to the left. */
+function table([head, ...rows], left = 1) {
+  const rule = head.map((_, n) => (n < left ? '---' : '---:'));
   return [head, rule, ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }
 
-function comparison(run) {
-  if (run.drain === undefined) return [];
-  const { ours, oursRequestScoped, bare } = run.drain.c100;
-  // No other library compares with the memory backend, and its baseline is a plain array.
-  if (run.backend === 'memory') {
-    return [`Drain 100 is ${figure(ours)}, or ${figure(oursRequestScoped)} with a request-scoped provider.`];
-  }
-  const row = (name, valueOf) => [
-    name,
-    ...COLUMNS.map(([, group, keys, digits]) =>
-      [keys]
-        .flat()
-        .map((key) => figure(valueOf(run[group]?.[key] ?? {}), { digits }))
-        .join('/'),
-    ),
-  ];
-  const peerRow = (peer) =>
-    row(`${libraryName(peer)} ${run.versions[peer].split(' ').at(-1)}`, (leaf) => leaf.peers?.[peer]);
-  return [
-    table([
-      ['Library', ...COLUMNS.map(([heading]) => heading)],
-      row(`**${libraryName('ours')}**`, (leaf) => leaf.ours),
-      ...Object.keys(run.drain.c100.peers).map(peerRow),
-      ...(bare ? [row(libraryName('bare'), (leaf) => leaf.bare)] : []),
+function mainTable(results) {
+  const rows = results.flatMap((result) =>
+    shownIn(result).map(({ name, title }, index) => [
+      index === 0 ? `**${titleOf(result)}**` : '',
+      title,
+      ...Object.keys(COLUMNS).map((column) => text(result, column, name).replace('–', '')),
     ]),
-    oursRequestScoped ? `With a request-scoped provider, Drain 100 is ${figure(oursRequestScoped)}.` : '',
-  ];
+  );
+  return table([['Backend', 'Library', ...Object.values(COLUMNS)], ...rows], 2);
 }
 
-function backendSection(run, notes) {
+/** How many times as fast as this package the peer is, for each measurement in which it leads. */
+function leadsOf(result, { name, against = 'ours' }) {
+  return Object.entries(TIMED).flatMap(([column, heading]) => {
+    const [first, second] = column === 'latency' ? [against, name] : [name, against];
+    const lead = ratioIn(result, column, first, second);
+    if (lead === null || lead.median <= 1) return [];
+    return `${heading} (${lead.median.toFixed(2)}${lead.min < 1 ? '\\*' : ''})`;
+  });
+}
+
+function fasterPeers(results) {
+  const pairs = results.flatMap((result) => peersIn(result).map((peer) => ({ result, peer })));
+  const lines = pairs.flatMap(({ result, peer }) => {
+    const leads = leadsOf(result, peer);
+    return leads.length === 0
+      ? []
+      : `- On ${titleOf(result)}, **${peer.title}** is faster in ${list(leads)}.`;
+  });
+  const lower = (column, claim) => {
+    const compared = pairs.filter(({ result, peer }) => figureIn(result, column, peer.name) !== null);
+    const better = compared.filter(
+      ({ result, peer }) =>
+        figureIn(result, column, peer.name).median < figureIn(result, column, 'ours')?.median,
+    );
+    if (better.length === 0) return [];
+    const names = better.map(({ result, peer }) =>
+      peer.package === 'bullmq' ? `${peer.title} on ${titleOf(result)}` : peer.title,
+    );
+    return `- ${claim} ${better.length === compared.length ? 'every other library' : list(names)}.`;
+  };
   return [
-    `## ${titleOf(run.backend)}`,
-    `${run.machine}; ${run.server}.`,
-    ...comparison(run),
-    notes[run.backend] ?? '',
-  ];
+    lines,
+    lower('idle', 'An idle Kinetis Queue worker sends more requests than'),
+    lower('rssMb', 'Kinetis Queue uses more memory than'),
+  ]
+    .flat()
+    .join('\n');
 }
 
-/** A row for each backend that has saved scaling results, and a column for each size. */
-function scalingTable(runs) {
-  const count = (value) => value.toLocaleString('en');
-  const cellsOf = ({ payload, processes, backlog }) => [
-    ...payload.map((row) => [row.bytes < 1_000 ? `${row.bytes} B` : `${row.bytes / 1_000} KB`, row]),
-    ...processes.map((row) => [`${row.processes} worker${row.processes === 1 ? '' : 's'}`, row]),
-    ...(backlog ? [backlog.small, backlog.large] : []).map((row) => [`${count(row.jobs)} waiting`, row]),
-  ];
-  const rows = runs.filter((run) => run.scales).map((run) => [run.backend, new Map(cellsOf(run.scales))]);
-  const headings = [...new Set(rows.flatMap(([, cells]) => [...cells.keys()]))];
+function prefetchTable(results) {
+  const drains = ['drain.c1', 'drain.c10', 'drain.c100'];
+  const rows = results.flatMap((result) =>
+    peersIn(result)
+      .filter(({ name, against }) => against === 'prefetch' || name === 'bee-queue')
+      .map(({ name, title }) => [
+        title,
+        ...drains.map((drain) => spreadText(ratioIn(result, drain, 'prefetch', name))),
+      ]),
+  );
+  return table([['Compared with', ...drains.map((drain) => TIMED[drain])], ...rows]);
+}
+
+function queuesTable(results) {
+  const compared = ['drain.c10', 'drain.c100', 'latency'];
   return table([
-    ['Backend', ...headings],
-    ...rows.map(([backend, cells]) => [
-      titleOf(backend),
-      ...headings.map((heading) => figure(cells.get(heading)?.perSecond)),
+    ['Backend', ...compared.map((name) => TIMED[name]), 'Idle, ten queues', 'Requests per job, 100 queues'],
+    ...results.map((result) => [
+      titleOf(result),
+      ...compared.map((name) => spreadText(ratioIn(result, name, 'three-queues', 'ours'))),
+      text(result, 'idle', 'ten-queues').replace('–', ''),
+      text(result, 'requestsPerJob', 'hundred-queues').replace('–', ''),
     ]),
   ]);
 }
 
-/** `runs` are the saved results. `notes` maps the name of each `<name>.notes.md` file to its text. */
-export function pageOf(runs, notes) {
-  return [
-    '# Performance',
-    '<!-- Built from docs/performance/. See bench/README.md before you edit this page. -->',
-    notes.introduction,
-    ...runs.flatMap((run) => backendSection(run, notes)),
-    '## Payload size, worker processes and backlog',
-    notes.scaling,
-    scalingTable(runs),
-    '## Large backlogs on SQL',
-    notes['sql-depth'],
-    '## Soak test',
-    notes.soak,
-  ].join('\n\n');
+function features(results) {
+  const tracked = { redis: ['bullmq-keeping-jobs', 'BullMQ'], postgres: ['pg-boss', 'pg-boss'] };
+  return results
+    .flatMap((result) => {
+      if (result.backend === 'memory') {
+        const cpu = (library) => text(result, 'cpuMicrosPerJob', library);
+        return `- A job in memory takes ${cpu('ours')} µs of CPU time, or ${cpu('request-scoped')} µs with a request-scoped provider.`;
+      }
+      if (!(result.backend in tracked)) return [];
+      const [peer, title] = tracked[result.backend];
+      const ratio = spreadText(ratioIn(result, 'drain.c100', 'tracked', peer));
+      return `- [Tracked jobs](job-status.md) on ${titleOf(result)} drain at ${text(result, 'drain.c100', 'tracked')} per second, ${ratio} times the rate of ${title} keeping its finished jobs.`;
+    })
+    .join('\n');
 }
+
+/** Half of the range of the rounds, as a share of their median. */
+function spreadOf(results) {
+  const shares = results
+    .flatMap(({ figures }) => Object.keys(TIMED).flatMap((name) => Object.values(figures[name] ?? {})))
+    .map((values) => figureOf(values))
+    .map(({ median, min, max }) => (max - min) / median / 2);
+  const [half, most, all] = [0.5, 0.9, 1].map((share) => `±${Math.round(100 * quantile(shares, share))}%`);
+  return `Between rounds, half of the timings stayed within ${half}, nine in ten within ${most}, and all within ${all}.`;
+}
+
+function setup(results) {
+  const all = (valueOf) => list(unique(results.map(valueOf)));
+  const runs = unique(results.map(({ startedAt }) => startedAt)).length;
+  const versions = Object.entries(Object.assign({}, ...results.map((result) => result.versions)));
+  const nodes = unique(results.map(({ node }) => node)).map(
+    (node) => `${node} (${list(results.filter((result) => result.node === node).map(titleOf))})`,
+  );
+  const failures = results.flatMap((result) =>
+    result.failures.map(({ library, measurement }) => `${library} on ${titleOf(result)} (${measurement})`),
+  );
+  return [
+    `The figures come from ${runs === 1 ? 'one run' : `${runs} runs`} on ${all(({ startedAt }) => startedAt.slice(0, 10))}, on ${all(({ machine }) => machine)} that the workers shared with the servers.`,
+    `Each is the median of ${all(({ rounds }) => String(rounds))} rounds, which count for ${all(({ effort }) => String(effort.ms))} ms after a warm-up, with payloads of ${all(({ effort }) => String(effort.bytes))} bytes.`,
+    spreadOf(results),
+    ...(failures.length === 0 ? [] : [`These measurements failed: ${list(failures)}.`]),
+    '',
+    `- Servers: ${list(results.filter(({ backend }) => backend !== 'memory').map(({ server }) => server))}.`,
+    `- Libraries: ${list(versions.map((entry) => entry.join(' ')))}.`,
+    `- Node: ${list(nodes)}.`,
+  ].join('\n');
+}
+
+function headline(results) {
+  const lines = results
+    .filter(({ backend }) => backend === 'redis' || backend === 'postgres')
+    .map((result) => {
+      const rate = (library) => text(result, 'drain.c10', library);
+      const peers = peersIn(result).map(({ name, title }) => `${title} does ${rate(name)}`);
+      return `- **${titleOf(result)}:** ${rate('ours')}, or ${rate('prefetch')} with [prefetch](docs/workers.md#prefetch).\n  ${list(peers)}.`;
+    });
+  return `These are jobs per second for one worker process at concurrency 10, with empty handlers:\n\n${lines.join('\n')}`;
+}
+
+export const parts = {
+  chart: () => '![Jobs per second for each library at concurrency 1, 10 and 100](performance/drain.svg)',
+  results: mainTable,
+  'faster-peers': fasterPeers,
+  prefetch: prefetchTable,
+  queues: queuesTable,
+  features,
+  setup,
+  headline,
+};

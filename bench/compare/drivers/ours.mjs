@@ -1,21 +1,22 @@
+// The whole package: a Nest application, a job class with an injected provider, a listener for each success, and log
+// lines that are built and discarded.
 import 'reflect-metadata';
 import { Injectable, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import * as lib from '../../../dist/lib/index.js';
-
-export const how =
-  'the whole package: module, job class with an injected provider, serializer, worker, a listener of each success, log lines made and discarded; ' +
-  'request-scoped: the provider is made for each delivery';
+import { queueNames } from '../libraries.mjs';
 
 const { Job, Handle, JobSucceeded, KinetisQueueModule, OnJobEvent, provideJobs, Queue } = lib;
-const SILENT = { log() {}, warn: console.warn, error: console.error, fatal: console.error };
+/** The Redis server of the comparison has no persistence on purpose. */
+const warn = (message) => String(message).includes('appendonly') || console.warn(message);
+const SILENT = { log() {}, warn, error: console.error, fatal: console.error };
 /** The peers keep every finished job, so the history has no lower limit than the backlog. */
 const TRACKED = { stateStore: true, track: true, history: { maxCount: 10_000_000 } };
 
 let handled = () => {};
 class Static {
   handled(payload) {
-    handled(payload);
+    return handled(payload);
   }
 }
 Injectable()(Static);
@@ -41,13 +42,15 @@ function jobOver(provider) {
     }
 
     async handle(mailer) {
-      mailer.handled(this);
+      return mailer.handled(this);
     }
   }
   Job({ name: 'bench.invoice', inject: [provider] })(SendInvoice);
   Handle()(SendInvoice.prototype, 'handle', Object.getOwnPropertyDescriptor(SendInvoice.prototype, 'handle'));
   return SendInvoice;
 }
+
+const JOBS = { static: jobOver(Static), scoped: jobOver(Scoped) };
 
 /** A memory backend lives in one process, so the pushing application stays open and shares it with the worker. */
 async function connectionOf({ name, options }, features) {
@@ -59,8 +62,8 @@ async function connectionOf({ name, options }, features) {
   return { backend: () => store, isShared: true };
 }
 
-export async function open(where, { scoped = false, tracked = false, fanOut }) {
-  const SendInvoice = jobOver(scoped ? Scoped : Static);
+export async function open(where, { scoped = false, tracked = false, queues, prefetch, fanOut }) {
+  const SendInvoice = scoped ? JOBS.scoped : JOBS.static;
   const job = ({ invoice, address, at, note }) => new SendInvoice(invoice, address, at, note);
   const { backend, isShared } = await connectionOf(
     where.ours,
@@ -77,8 +80,8 @@ export async function open(where, { scoped = false, tracked = false, fanOut }) {
     return NestFactory.createApplicationContext(module, { logger: SILENT });
   }
 
-  let app = await application();
-  const queue = app.get(Queue);
+  const apps = [await application()];
+  const queue = apps[0].get(Queue);
   return {
     push: (payload) => queue.push(job(payload)),
     pushMany: (payloads) => queue.pushMany(payloads.map(job)),
@@ -94,9 +97,11 @@ export async function open(where, { scoped = false, tracked = false, fanOut }) {
     },
     async work(concurrency, onJob) {
       handled = onJob;
-      if (!isShared) await app.close();
-      app = await application({ concurrency, queues: ['default'] });
+      if (!isShared) await apps.pop().close();
+      apps.unshift(await application({ concurrency, prefetch, queues: queueNames(queues) }));
     },
-    close: () => app.close(),
+    async close() {
+      for (const app of apps) await app.close();
+    },
   };
 }

@@ -17,14 +17,15 @@ export async function openTestbed() {
     if (database !== null) await admin.query(`drop database ${database}`);
   };
   return {
-    settings: `MariaDB ${version}, innodb_flush_log_at_trx_commit ${flush}`,
+    settings: `MariaDB ${version.split('-')[0]} (innodb_flush_log_at_trx_commit=${flush})`,
+    address: { protocol: 'mysql', host, port: server.port },
     async fresh({ kind }) {
       await drop();
       measurements += 1;
       database = `kinetis_test_bench_${process.pid}_${measurements}`;
       await admin.query(`create database ${database}`);
       const connection = { driver: 'mariadb', url, database };
-      if (kind === 'ours' || kind === 'scoped') await migrateSqlQueue(connection);
+      if (kind === 'ours' || kind === 'all') await migrateSqlQueue(connection);
       return { server: { ...server, database }, ours: { name: 'sql', options: { connection } } };
     },
     async close() {

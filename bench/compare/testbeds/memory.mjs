@@ -1,7 +1,7 @@
 // No server: each process is its own store.
 export async function openTestbed() {
   return {
-    settings: 'in one process',
+    settings: 'memory',
     inProcess: true,
     fresh: async () => ({ ours: { name: 'memory', options: {} } }),
     close: async () => {},

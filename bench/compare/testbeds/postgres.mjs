@@ -56,16 +56,15 @@ async function connected(connectionString) {
       await client.connect();
       return client;
     } catch (error) {
-      // 57P03: it listens, and is still starting.
+      // 57P03: the server is still starting.
       if (error.code !== '57P03' || attempt === 50) throw error;
       await pause(100);
     }
   }
 }
 
-const SETTINGS = `
-  select name, current_setting(name)
-  from unnest(array['server_version', 'fsync', 'synchronous_commit', 'autovacuum', 'shared_buffers']) as name`;
+const SETTINGS = `select current_setting('server_version') as version, current_setting('fsync') as fsync`;
+const SESSIONS = `select from pg_stat_activity where datname = $1 and backend_type = 'client backend'`;
 
 export async function openTestbed() {
   const { migrateSqlQueue } = await import('../../../dist/lib/sql.js');
@@ -75,24 +74,31 @@ export async function openTestbed() {
     await end();
     throw error;
   });
-  const { rows } = await admin.query({ text: SETTINGS, rowMode: 'array' });
-  const [version, ...values] = rows.map(([name, value]) => `${name} ${value}`);
-  const settings = [version.replace('server_version', 'PostgreSQL'), ...values].join(', ');
+  const [{ version, fsync }] = (await admin.query(SETTINGS)).rows;
+  const { hostname, port } = new URL(url);
   let database = null;
+  let belongsToPeer = false;
   const drop = async () => {
-    if (database !== null) await admin.query(`drop database ${database} with (force)`);
+    if (database === null) return;
+    // Graphile Worker closes its connections after it has stopped, and crashes if the server ends them first.
+    const until = performance.now() + (belongsToPeer ? 3_000 : 0);
+    while (performance.now() < until && (await admin.query(SESSIONS, [database])).rowCount > 0)
+      await pause(10);
+    await admin.query(`drop database ${database} with (force)`);
   };
   let measurements = 0;
   return {
-    settings: `${settings}; each backlog is analyzed before it is drained`,
+    settings: `PostgreSQL ${version.split(' ')[0]} (fsync ${fsync})`,
+    address: { protocol: 'postgres', host: hostname, port: Number(port || 5432) },
     async fresh({ kind }) {
       await drop();
+      belongsToPeer = kind !== 'ours';
       measurements += 1;
       database = `kinetis_test_bench_${process.pid}_${measurements}`;
       await admin.query(`create database ${database}`);
       const address = Object.assign(new URL(url), { pathname: `/${database}` }).href;
       const connection = { driver: 'postgresql', url: address, database };
-      if (kind === 'ours' || kind === 'scoped') await migrateSqlQueue(connection);
+      if (kind === 'ours' || kind === 'all') await migrateSqlQueue(connection);
       return { url: address, ours: { name: 'sql', options: { connection } } };
     },
     // Otherwise the query plan of a library's reserve would depend on whether autovacuum has run yet.

@@ -16,7 +16,8 @@ export async function openTestbed() {
   const admin = new Redis({ port, host: '127.0.0.1' });
   const [, version] = /redis_version:(\S+)/.exec(await admin.info('server')) ?? [];
   return {
-    settings: `Redis ${version}, no persistence (save "", appendonly no), over 127.0.0.1`,
+    settings: `Redis ${version} (no persistence)`,
+    address: { protocol: 'redis', host: '127.0.0.1', port },
     async fresh() {
       await admin.flushall();
       const redis = { host: '127.0.0.1', port };

@@ -8,13 +8,13 @@ export async function openTestbed() {
   const folder = await mkdtemp(join(tmpdir(), 'kinetis-queue-bench-'));
   let measurements = 0;
   return {
-    settings: 'SQLite files, WAL, synchronous = normal',
+    settings: 'SQLite (WAL, synchronous=normal)',
     async fresh({ kind }) {
       await rm(join(folder, `${measurements}.sqlite`), { force: true });
       measurements += 1;
       const file = join(folder, `${measurements}.sqlite`);
       const connection = { driver: 'sqlite', file };
-      if (kind === 'ours' || kind === 'scoped') await migrateSqlQueue(connection);
+      if (kind === 'ours') await migrateSqlQueue(connection);
       return { file, ours: { name: 'sql', options: { connection } } };
     },
     close: () => rm(folder, { recursive: true, force: true }),

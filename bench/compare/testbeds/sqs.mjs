@@ -2,6 +2,7 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
+import { queueNames } from '../libraries.mjs';
 import { peer } from '../peers.mjs';
 
 const { SQSClient, CreateQueueCommand } = peer('@aws-sdk/client-sqs');
@@ -14,11 +15,16 @@ export async function openTestbed() {
   const sqs = new SQSClient(client);
   let measurements = 0;
   return {
-    settings: 'fauxqs 1.9.2, an emulator of SQS, in a process of its own',
-    async fresh() {
+    settings: 'the SQS emulator fauxqs',
+    address: { protocol: 'http', host: '127.0.0.1', port },
+    hasLongPolls: true,
+    async fresh({ options }) {
       measurements += 1;
       const prefix = `measurement${measurements}-`;
-      const { QueueUrl } = await sqs.send(new CreateQueueCommand({ QueueName: `${prefix}default` }));
+      let QueueUrl;
+      for (const queue of queueNames(options?.queues)) {
+        ({ QueueUrl } = await sqs.send(new CreateQueueCommand({ QueueName: `${prefix}${queue}` })));
+      }
       return {
         client,
         queueUrl: QueueUrl,

@@ -1,9 +1,6 @@
+// A minimal queue on the MariaDB client. It reserves as many rows as the concurrency, and deletes them in one statement.
 import { setTimeout as pause } from 'node:timers/promises';
 import { createPool } from 'mariadb';
-
-export const how =
-  'the client alone: rows reserved in a transaction as many at a time as the concurrency says, and ' +
-  'deleted in one statement';
 
 export async function open({ server }) {
   const pool = createPool({ ...server, connectionLimit: 5, bulk: true, insertIdAsNumber: true });
@@ -11,6 +8,7 @@ export async function open({ server }) {
     'create table if not exists jobs (id bigint auto_increment primary key, payload longtext, reserved tinyint not null default 0, key ready (reserved, id))',
   );
   const row = (payload) => [JSON.stringify(payload)];
+  const closing = new AbortController();
   return {
     push: (payload) => pool.query('insert into jobs (payload) values (?)', row(payload)),
     pushMany: (payloads) => pool.batch('insert into jobs (payload) values (?)', payloads.map(row)),
@@ -18,7 +16,7 @@ export async function open({ server }) {
       const connection = await pool.getConnection();
       await connection.query('set session transaction isolation level read committed');
       const loop = async () => {
-        for (;;) {
+        while (!closing.signal.aborted) {
           await connection.beginTransaction();
           const rows = await connection.query(
             'select id, payload from jobs where reserved = 0 order by id limit ? for update skip locked',
@@ -32,8 +30,11 @@ export async function open({ server }) {
           else await pause(1);
         }
       };
-      loop().catch(() => {});
+      void loop().finally(() => connection.release());
     },
-    close: () => pool.end(),
+    close() {
+      closing.abort();
+      return pool.end();
+    },
   };
 }

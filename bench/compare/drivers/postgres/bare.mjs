@@ -1,10 +1,7 @@
+// A minimal queue on pg. It reserves as many rows as the concurrency, and deletes them in one statement.
 import { peer } from '../../peers.mjs';
 
 const { Pool } = peer('pg');
-
-export const how =
-  'pg alone: a table with a state, reserved as many at a time as the concurrency says, and deleted in ' +
-  'one statement; nine connections at a concurrency of 100';
 
 const RESERVE = {
   name: 'reserve',
@@ -51,6 +48,9 @@ export async function open({ url }) {
       };
       for (let n = 0; n < (concurrency === 100 ? 9 : 1); n += 1) loop().catch(() => {});
     },
-    close: () => pool.end(),
+    close() {
+      listener?.release(true);
+      return pool.end();
+    },
   };
 }

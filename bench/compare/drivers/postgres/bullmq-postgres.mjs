@@ -1,9 +1,8 @@
+// BullMQ on its PostgreSQL backend. Finished jobs are removed.
 import { peer } from '../../peers.mjs';
 
 const { createPostgresBackend, withBackend } = peer('bullmq');
 const { Queue, Worker } = withBackend(createPostgresBackend);
-
-export const how = 'BullMQ over its PostgreSQL backend; jobs are removed when they are done';
 
 export async function open({ url }) {
   const connection = { connectionString: url, migrate: true };

@@ -1,12 +1,9 @@
+// Graphile Worker with the batched completions that its performance page advises, with or without its local queue.
 import { peer } from '../../peers.mjs';
 
 const { Logger, makeWorkerUtils, run } = peer('graphile-worker');
 
-export const how =
-  'as its page on performance advises for throughput: a local queue of 500 jobs, completions in ' +
-  'batches, a pool that is larger than the concurrency';
-
-export async function open({ url }) {
+export async function open({ url }, { localQueue = -1 }) {
   const logger = new Logger(() => (level, message) => {
     if (level === 'error') console.error(message);
   });
@@ -25,8 +22,9 @@ export async function open({ url }) {
           worker: {
             connectionString: url,
             concurrentJobs: concurrency,
-            maxPoolSize: Math.min(concurrency + 1, 25),
-            localQueue: { size: 500 },
+            // Never below its default of 10, so that fetches and completions do not wait for each other.
+            maxPoolSize: Math.min(Math.max(concurrency + 2, 10), 25),
+            localQueue: { size: localQueue },
             completeJobBatchDelay: 0,
             failJobBatchDelay: 0,
           },

@@ -1,11 +1,8 @@
+// pg-boss is woken by NOTIFY. It fetches batches as large as the concurrency, and does not pause while they are full.
 import { setTimeout as pause } from 'node:timers/promises';
 import { esmPeer } from '../../peers.mjs';
 
 const { PgBoss } = await esmPeer('pg-boss');
-
-export const how =
-  'fetches in batches as large as the concurrency, without a pause while batches are full, and is woken ' +
-  'by NOTIFY';
 
 export async function open({ url }, { fanOut, groupOf }) {
   const boss = new PgBoss({ connectionString: url, max: 20, useListenNotify: true });
@@ -36,7 +33,7 @@ export async function open({ url }, { fanOut, groupOf }) {
         ...(fanOut && { notifyPollingIntervalSeconds: 0.5 }),
       };
       const worker = await boss.work('bench', options, async (jobs) => {
-        for (const { data } of jobs) onJob(data);
+        await Promise.all(jobs.map(({ data }) => onJob(data)));
       });
       if (fanOut) void resolveFlows(boss, worker);
     },

@@ -1,10 +1,7 @@
+// A minimal queue on amqplib, with a confirm channel and a consumer whose prefetch is the concurrency.
 import { peer } from '../../peers.mjs';
 
 const amqp = peer('amqplib');
-
-export const how =
-  'amqplib alone: a confirm channel, a consumer whose prefetch is the concurrency, each delivery ' +
-  'acknowledged by itself';
 
 export async function open({ url, queue }) {
   const connection = await amqp.connect(url);

@@ -1,12 +1,10 @@
+// @golevelup/nestjs-rabbitmq in a Nest application. It runs every message that it holds, so its prefetch is the concurrency.
 import 'reflect-metadata';
+import { setTimeout as pause } from 'node:timers/promises';
 import { esmPeer, peer } from '../../peers.mjs';
 
 const { NestFactory } = await esmPeer('@nestjs/core');
 const { RabbitMQModule, AmqpConnection } = peer('@golevelup/nestjs-rabbitmq');
-
-export const how =
-  '@golevelup/nestjs-rabbitmq in a Nest application: its confirm channel, a subscriber with its own ' +
-  'channel whose prefetch is the concurrency';
 
 export async function open({ url, queue }) {
   class BenchModule {}
@@ -30,6 +28,7 @@ export async function open({ url, queue }) {
   await connection.managedChannel.waitForConnect();
   await connection.channel.assertQueue(queue, { durable: true });
   const push = (payload) => connection.publish('', queue, payload, { persistent: true, mandatory: true });
+  let subscriber = null;
   return {
     push,
     pushMany: (payloads) => Promise.all(payloads.map(push)),
@@ -37,12 +36,16 @@ export async function open({ url, queue }) {
       await app.close();
       app = await start(concurrency);
       connection = app.get(AmqpConnection);
-      await connection.createSubscriber(
-        async (payload) => void onJob(payload),
+      subscriber = await connection.createSubscriber(
+        async (payload) => void (await onJob(payload)),
         { queue, createQueueIfNotExists: false, queueOptions: { durable: true } },
         'bench',
       );
     },
-    close: () => app.close(),
+    async close() {
+      // A handler that ends after its channel has closed crashes the process.
+      if (subscriber !== null) await connection.cancelConsumer(subscriber.consumerTag).then(() => pause(50));
+      await app.close();
+    },
   };
 }

@@ -1,10 +1,7 @@
+// A minimal queue on ioredis. One script acknowledges a job and takes the next, in one loop for each slot.
 import { peer } from '../../peers.mjs';
 
 const { Redis } = peer('ioredis');
-
-export const how =
-  'ioredis alone: a list, and a sorted set of what is reserved; one script acknowledges a job and takes ' +
-  'the next, in as many loops as the concurrency says';
 
 const NEXT = `if ARGV[1] ~= '' then redis.call('zrem', KEYS[2], ARGV[1]) end
 local member = redis.call('rpop', KEYS[1])

@@ -1,10 +1,7 @@
+// Bee-Queue as its README advises for throughput: without events, and without keeping jobs in the process or in Redis.
 import { peer } from '../../peers.mjs';
 
 const BeeQueue = peer('bee-queue');
-
-export const how =
-  'events off, jobs neither stored in the process nor kept when they succeeded, as its README advises ' +
-  'for throughput';
 
 export async function open({ redis }) {
   const settings = { redis, getEvents: false, sendEvents: false, storeJobs: false, removeOnSuccess: true };

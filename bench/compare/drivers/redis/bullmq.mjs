@@ -1,9 +1,7 @@
+// BullMQ removes finished jobs, as its documentation advises, unless it is compared with tracked jobs.
 import { peer } from '../../peers.mjs';
 
 const { FlowProducer, Queue, Worker } = peer('bullmq');
-
-export const how =
-  'jobs are removed when they are done, as its documentation advises, unless they are compared with tracked jobs; concurrency is its own option';
 
 export async function open({ redis: { host, port } }, { keepsJobs = false }) {
   const connection = { host, port };

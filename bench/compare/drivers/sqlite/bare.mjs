@@ -1,10 +1,8 @@
+// A minimal queue on better-sqlite3. It reserves as many rows as the concurrency, and deletes them in one statement.
 import { setTimeout as pause } from 'node:timers/promises';
 import { peer } from '../../peers.mjs';
 
 const Database = peer('better-sqlite3');
-
-export const how =
-  'better-sqlite3 alone: one statement reserves as many as the concurrency says, another removes them';
 
 export async function open({ file }) {
   const database = new Database(file, { timeout: 5_000 });

@@ -1,11 +1,8 @@
+// plainjob with one worker for each slot, its shortest polling interval, and the same durability as the others.
 import { peer } from '../../peers.mjs';
 
 const Database = peer('better-sqlite3');
 const { better, defineQueue, defineWorker } = peer('plainjob');
-
-export const how =
-  'over better-sqlite3, with the journal and durability of the others; it has one job at a time a ' +
-  'worker: as many workers as the concurrency, and its shortest polling interval';
 
 const silent = { error: console.error, warn() {}, info() {}, debug() {} };
 
@@ -14,7 +11,7 @@ export async function open({ file }) {
   database.pragma('journal_mode = wal');
   database.pragma('synchronous = normal');
   const queue = defineQueue({ connection: better(database), logger: silent });
-  const workers = [];
+  const [workers, running] = [[], []];
   return {
     push: async (payload) => queue.add('invoice', payload),
     pushMany: async (payloads) => queue.addMany('invoice', payloads),
@@ -25,12 +22,12 @@ export async function open({ file }) {
           logger: silent,
           pollIntervall: 1,
         });
-        worker.start().catch(console.error);
+        running.push(worker.start().catch(console.error));
         workers.push(worker);
       }
     },
     async close() {
-      await Promise.all(workers.map((worker) => worker.stop()));
+      await Promise.all([...workers.map((worker) => worker.stop()), ...running]);
       queue.close();
     },
   };

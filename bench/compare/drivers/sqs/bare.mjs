@@ -1,19 +1,19 @@
+// A minimal queue on the SDK, with one receive of ten messages for every ten slots.
 import { peer } from '../../peers.mjs';
 import { sqsPusher } from './pusher.mjs';
 
 const { DeleteMessageBatchCommand, ReceiveMessageCommand } = peer('@aws-sdk/client-sqs');
 
-export const how = 'the SDK alone: batches of ten, as many receives in flight as the concurrency has tens';
-
 export async function open({ client, queueUrl: QueueUrl }) {
   const { sqs, push, pushMany } = sqsPusher(client, QueueUrl);
+  const closing = new AbortController();
   return {
     push,
     pushMany,
     async work(concurrency, onJob) {
       const MaxNumberOfMessages = Math.min(10, concurrency);
       const loop = async () => {
-        for (;;) {
+        while (!closing.signal.aborted) {
           const receive = new ReceiveMessageCommand({ QueueUrl, MaxNumberOfMessages, WaitTimeSeconds: 5 });
           const { Messages = [] } = await sqs.send(receive);
           for (const { Body } of Messages) onJob(JSON.parse(Body));
@@ -23,6 +23,9 @@ export async function open({ client, queueUrl: QueueUrl }) {
       };
       for (let started = 0; started < concurrency; started += 10) loop().catch(() => {});
     },
-    close: async () => sqs.destroy(),
+    async close() {
+      closing.abort();
+      sqs.destroy();
+    },
   };
 }

@@ -1,11 +1,8 @@
+// sqs-consumer with one consumer of ten messages for every ten slots. It only consumes, so the SDK pushes.
 import { esmPeer } from '../../peers.mjs';
 import { sqsPusher } from './pusher.mjs';
 
 const { Consumer } = await esmPeer('sqs-consumer');
-
-export const how =
-  'consumers that receive batches of ten, as many of them as the concurrency has tens; one receives one ' +
-  'at a time at a concurrency of 1; pushes go by the SDK, as the library consumes only';
 
 export async function open({ client, queueUrl }) {
   const { sqs, push, pushMany } = sqsPusher(client, queueUrl);
@@ -20,9 +17,9 @@ export async function open({ client, queueUrl }) {
           queueUrl,
           sqs,
           batchSize,
-          waitTimeSeconds: 5,
+          waitTimeSeconds: 20,
           handleMessageBatch: async (messages) => {
-            for (const { Body } of messages) onJob(JSON.parse(Body));
+            await Promise.all(messages.map(({ Body }) => onJob(JSON.parse(Body))));
             return messages;
           },
         });

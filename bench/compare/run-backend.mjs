@@ -1,0 +1,162 @@
+// Takes all measurements on one backend. Every library takes a measurement before any takes the next, and the order is
+// reversed in every other round, so that a change in the machine's load affects all of them alike.
+import { execFileSync } from 'node:child_process';
+import { existsSync, readFileSync } from 'node:fs';
+import { cpus } from 'node:os';
+import { comparisons, node24 } from './libraries.mjs';
+import { LibraryProcess, within } from './process.mjs';
+import { scenarios, warmUp } from './scenarios.mjs';
+
+const MEASUREMENT_MS = 30_000;
+const CLOSE_MS = 5_000;
+
+class Run {
+  /** The values of each round, by figure and library. A round that failed leaves a gap. */
+  figures = {};
+  failures = [];
+  /** The jobs per second of each process during its warm-up. */
+  warmUpRates = new Map();
+  #processes = new Map();
+  #open = new Set();
+  #warm = new Set();
+  #failed = new Set();
+  #round = 0;
+
+  constructor(backend, testbed, effort) {
+    Object.assign(this, { backend, testbed, effort });
+  }
+
+  /** Opens the library in its process for a role. A backend in memory has one process for both roles. */
+  async open(role, library, where) {
+    const key = `${library.process} ${this.testbed.inProcess ? '' : role}`;
+    if (!this.#processes.has(key)) this.#processes.set(key, await LibraryProcess.start(library));
+    const child = this.#processes.get(key);
+    if (!this.#open.has(child)) await child.open(library, where);
+    this.#open.add(child);
+    return child;
+  }
+
+  async close(child) {
+    this.#open.delete(child);
+    const closed = child.ask('close');
+    // A worker waits for its long polls when it stops. They use no CPU, so the next measurement can begin.
+    if (this.testbed.hasLongPolls) await within(200, closed).catch(() => {});
+    else await within(CLOSE_MS, closed);
+  }
+
+  closeAll() {
+    return Promise.all([...this.#open].map((child) => this.close(child)));
+  }
+
+  latest(name, library) {
+    return this.figures[name]?.[library.name]?.at(-1);
+  }
+
+  async measure(name, libraries, round) {
+    this.#round = round;
+    const { take, takeAll } = scenarios[name];
+    if (takeAll !== undefined) {
+      const outcomes = await within(2 * MEASUREMENT_MS, takeAll(this, libraries)).catch((reason) =>
+        libraries.map(() => ({ reason })),
+      );
+      for (const [index, { value, reason }] of outcomes.entries()) {
+        if (value === undefined) await this.#fail(name, libraries[index], reason);
+        else this.#keep(libraries[index], value);
+      }
+      return;
+    }
+    for (const library of libraries) {
+      if (!this.#warm.has(library.process) && !this.#failed.has(`${library.name} ${name}`)) {
+        this.#warm.add(library.process);
+        await this.#attempt(name, library, warmUp);
+      }
+      await this.#attempt(name, library, take);
+    }
+  }
+
+  /** Ends the processes of one library, or of all. */
+  async endProcesses(library) {
+    for (const [key, child] of this.#processes) {
+      if (library !== undefined && !key.startsWith(`${library.process} `)) continue;
+      this.#processes.delete(key);
+      this.#open.delete(child);
+      await child.end({ kill: true });
+    }
+  }
+
+  /** A measurement that has failed is not repeated, because each failure can take until the time limit. */
+  async #attempt(name, library, take) {
+    if (this.#failed.has(`${library.name} ${name}`)) return;
+    try {
+      const limitMs = MEASUREMENT_MS + 5 * (this.effort.warmMs + this.effort.ms);
+      this.#keep(library, await within(limitMs, take(this, library)));
+      await this.closeAll();
+    } catch (error) {
+      await this.#fail(name, library, error);
+    }
+  }
+
+  #keep(library, values) {
+    for (const [figure, value] of Object.entries(values)) {
+      const rounds = ((this.figures[figure] ??= {})[library.name] ??= []);
+      rounds[this.#round] = Number(value.toPrecision(4));
+    }
+  }
+
+  async #fail(name, library, error) {
+    if (LibraryProcess.isStopped) throw error;
+    console.error(`${this.backend}: ${library.name} failed in ${name}: ${error.message}`);
+    this.failures.push({ library: library.name, measurement: name });
+    this.#failed.add(`${library.name} ${name}`);
+    this.#warm.delete(library.process);
+    await this.endProcesses(library);
+  }
+}
+
+function versionsOf(libraries) {
+  const versions = {};
+  for (const { package: name } of libraries) {
+    const file = new URL(`../peers/node_modules/${name}/package.json`, import.meta.url);
+    if (existsSync(file)) versions[name] = JSON.parse(readFileSync(file)).version;
+  }
+  return versions;
+}
+
+export async function runBackend(backend, { peers, only, rounds, effort }) {
+  const began = performance.now();
+  const seconds = () => Math.round((performance.now() - began) / 1_000);
+  const node = comparisons[backend].needsNode24 ? node24 : process.execPath;
+  const libraries = comparisons[backend].libraries
+    .filter(({ kind, name, optional }) => kind === 'ours' || (peers?.includes(name) ?? !optional))
+    .map((library) => ({ ...library, node }));
+  const testbed = await (await import(`./testbeds/${backend}.mjs`)).openTestbed();
+  const run = new Run(backend, testbed, effort);
+  try {
+    for (let round = 0; round < rounds; round += 1) {
+      for (const name of only) {
+        const { needsNetwork, once } = scenarios[name];
+        if ((needsNetwork && testbed.address === undefined) || (once && round > 0)) continue;
+        const takers = libraries.filter((library) => library.only.includes(name));
+        console.error(`${backend}, ${seconds()} s: round ${round + 1} of ${rounds}, ${name}`);
+        await run.measure(name, round % 2 === 0 ? takers : takers.toReversed(), round);
+      }
+    }
+  } finally {
+    await run.endProcesses();
+    await within(15_000, testbed.close()).catch((error) => {
+      console.error(`The testbed of ${backend} was not closed: ${error.message}`);
+    });
+  }
+  return {
+    backend,
+    machine: `${cpus().length} cores of ${cpus()[0].model}`,
+    node: execFileSync(node, ['--version'], { encoding: 'utf8' }).trim().slice(1),
+    server: testbed.settings,
+    versions: versionsOf(libraries),
+    rounds,
+    effort,
+    seconds: seconds(),
+    figures: run.figures,
+    failures: run.failures,
+  };
+}
