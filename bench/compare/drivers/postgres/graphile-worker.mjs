@@ -1,4 +1,5 @@
 // Graphile Worker with the batched completions that its performance page advises, with or without its local queue.
+import { setTimeout as pause } from 'node:timers/promises';
 import { peer } from '../../peers.mjs';
 
 const { Logger, makeWorkerUtils, run } = peer('graphile-worker');
@@ -10,6 +11,18 @@ export async function open({ url }, { localQueue = -1 }) {
   const utils = await makeWorkerUtils({ connectionString: url, logger, maxPoolSize: 20 });
   await utils.migrate();
   let runner = null;
+  let started = 0;
+
+  /** Version 0.18 fails to stop, and leaks its connections, while its local queue holds jobs. */
+  async function emptyLocalQueue() {
+    await utils.withPgClient((client) => client.query('truncate graphile_worker._private_jobs'));
+    let before;
+    do {
+      before = started;
+      await pause(50);
+    } while (started > before);
+  }
+
   return {
     push: (payload) => utils.addJob('invoice', payload),
     pushMany: (payloads) => utils.addJobs(payloads.map((payload) => ({ identifier: 'invoice', payload }))),
@@ -17,7 +30,12 @@ export async function open({ url }, { localQueue = -1 }) {
       runner = await run({
         logger,
         noHandleSignals: true,
-        taskList: { invoice: async (payload) => onJob(payload) },
+        taskList: {
+          async invoice(payload) {
+            started += 1;
+            await onJob(payload);
+          },
+        },
         preset: {
           worker: {
             connectionString: url,
@@ -32,6 +50,7 @@ export async function open({ url }, { localQueue = -1 }) {
       });
     },
     async close() {
+      if (runner !== null && localQueue > 0) await emptyLocalQueue();
       await runner?.stop();
       await utils.release();
     },
