@@ -112,7 +112,7 @@ export const comparisons = {
     ],
   },
   sqs: {
-    title: 'SQS',
+    title: 'Emulated SQS',
     needsNode24: true,
     libraries: [...ours, peer('sqs', 'sqs-consumer', 'sqs-consumer'), bare('sqs')],
   },
