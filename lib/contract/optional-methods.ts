@@ -108,6 +108,12 @@ export interface BrowsingBackend extends QueueBackend {
   removeJob(queue: string, id: string): Promise<boolean>;
   /** Makes a delayed job ready. Returns false if there is no such job. */
   promoteJob(queue: string, id: string): Promise<boolean>;
+  /**
+   * Returns the id of the job that holds a unique key. It is for a backend whose `findJob()` can miss a job that moves.
+   *
+   * @internal
+   */
+  uniqueKeyHolder?(queue: string, uniqueKey: string): Promise<string | null>;
 }
 
 export function canBrowse(backend: QueueBackend): backend is BrowsingBackend {

@@ -53,8 +53,11 @@ export async function storeEach(to: QueueBackend, jobs: readonly NewJob[]): Prom
 }
 
 /** Whether the job is known to be in its queue. After `duplicate`, that means that it holds its unique key itself. */
-export async function isQueued(backend: QueueBackend, { queue, id }: NewJob): Promise<boolean> {
-  return canBrowse(backend) && (await backend.findJob(queue, id)) !== null;
+export async function isQueued(backend: QueueBackend, { queue, id, header }: NewJob): Promise<boolean> {
+  if (!canBrowse(backend)) return false;
+  if (header.uniqueKey !== null && backend.uniqueKeyHolder !== undefined)
+    return (await backend.uniqueKeyHolder(queue, header.uniqueKey)) === id;
+  return (await backend.findJob(queue, id)) !== null;
 }
 
 /** Sends settlements, and retries those that the server rejected. Returns how many are not known to be applied. */

@@ -262,6 +262,12 @@ export class RedisBackend
     return (await translated('browse()', findJob(this.#keyspace, queue, id)))?.job ?? null;
   }
 
+  async uniqueKeyHolder(queue: string, uniqueKey: string): Promise<string | null> {
+    const reading = this.#connection.send('hget', [queueKey(this.#prefix, queue, 'unique'), uniqueKey]);
+    const id = (await translated('browse()', reading)) as Buffer | null;
+    return id === null ? null : String(id);
+  }
+
   async removeJob(queue: string, id: string): Promise<boolean> {
     const found = await translated('remove()', findJob(this.#keyspace, queue, id));
     if (found === null || found.key.endsWith('leased')) return false;

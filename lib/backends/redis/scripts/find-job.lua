@@ -1,4 +1,5 @@
--- Searches a range of one key for a job id.
+-- Searches a range of one key for a job id. The offset counts from the end at which jobs join, so it stays valid while
+-- workers take jobs from the other end.
 -- KEYS: pending, delayed, leased, running, prioritized, bodies, group-ready, group-delayed, group-leased, group-running
 -- ARGV: name of the key, id, offset, number of members to search.
 -- Result: empty past the end of the key, or 0 if the job is not in the range. Otherwise 1, the member, its score (empty
@@ -9,8 +10,8 @@ local places = {
   ['group-ready'] = GROUP_READY, ['group-delayed'] = GROUP_DELAYED, ['group-leased'] = GROUP_LEASED,
 }
 local name, id, from, count = ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4])
-local range = name == 'pending' and 'LRANGE' or 'ZRANGE'
-local found = redis.call(range, places[name], from, from + count - 1)
+local found = name == 'pending' and redis.call('LRANGE', PENDING, from, from + count - 1)
+  or redis.call('ZRANGE', places[name], -from - count, -from - 1)
 if #found == 0 then return {} end
 for _, entry in ipairs(found) do
   local member = member_in(places[name], entry)
