@@ -35,7 +35,6 @@ import { Debouncer } from './debounce/debouncer.js';
 import type { Feature } from './feature.js';
 import { ConnectionLimits } from './limits.js';
 import { Outbox } from './outbox/outbox.js';
-import { isOutboxQueue } from './outbox/outbox-row.js';
 import { type CaptureMetadata, Pusher } from './pusher.js';
 import {
   type ConsumerOptions,
@@ -84,6 +83,8 @@ export class QueueConnection implements ObservedConnection {
   readonly timers: Timers;
   readonly batches: Batches;
   readonly debouncer: Debouncer;
+  /** The queues of this connection that are the outboxes of others. */
+  readonly heldOutboxes = new Set<string>();
   readonly #receiver: Receiver;
   #state: StateClient | null = null;
   #outbox: Outbox | null = null;
@@ -128,7 +129,7 @@ export class QueueConnection implements ObservedConnection {
   }
 
   /** Call this once, with the connection that `settings.outbox` names, before anything is pushed. */
-  useOutbox({ name, backend, description }: QueueConnection): void {
+  useOutbox({ name, backend, description, heldOutboxes }: QueueConnection): void {
     if (name === this.name || !backend.capabilities.transactionalPush || !canBrowse(backend)) {
       throw new QueueConfigurationException(
         `The outbox of ${this.description} cannot be ${description}. Set outbox or ` +
@@ -136,6 +137,7 @@ export class QueueConnection implements ObservedConnection {
       );
     }
     this.#outbox = new Outbox({ name, backend }, this);
+    heldOutboxes.add(this.#outbox.queue);
   }
 
   /** Whether the state store is in the database whose transactions a push accepts, so that it can write in them too. */
@@ -241,7 +243,7 @@ export class QueueConnection implements ObservedConnection {
 
   async queues(): Promise<readonly string[]> {
     if (canListQueues(this.backend))
-      return (await this.backend.queues()).filter((name) => !isOutboxQueue(name));
+      return (await this.backend.queues()).filter((name) => !this.heldOutboxes.has(name));
     throw new QueueNotAdministrableException(
       `queues(): ${this.description} cannot list its queues. Call counts() with the name of each queue.`,
     );

@@ -10,7 +10,7 @@ import {
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { SECONDS } from '../../module/configuration/option.js';
-import { isOutboxQueue, type Queue, type QueueConnection } from '../../queue/index.js';
+import { isNamedLikeOutbox, type Queue, type QueueConnection } from '../../queue/index.js';
 import { QueueSchedules } from '../../schedules/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
 import { CONNECTION, queuesOption } from '../options.js';
@@ -228,14 +228,14 @@ function backlogFindings(before: NamedCounts, after: QueueCounts): Finding[] {
     after.ready < ready ||
     (after.oldestReadySeconds ?? 0) < (oldestReadySeconds ?? 0);
   if (!isMoving) {
-    const fix = isOutboxQueue(queue)
+    const fix = isNamedLikeOutbox(queue)
       ? 'start a worker for the connection whose outbox this is'
       : `start a worker for it: node dist/worker --queue=${queue}`;
     return [finding(topic, 'problem', `${backlog}, and no worker is fetching them`, fix)];
   }
   // If the backend cannot report ages, a queue that moves counts as healthy.
   if (oldestReadySeconds === null) return [];
-  const fix = isOutboxQueue(queue)
+  const fix = isNamedLikeOutbox(queue)
     ? 'run doctor for the connection whose outbox this is'
     : `add workers for --queue=${queue}, or raise their --concurrency`;
   return [finding(topic, 'warning', `${backlog}, and its workers are behind`, fix)];

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { canBrowse, canPause, NAME, type QueueBackend, type QueueCounts } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
-import { isOutboxQueue, type Queue } from '../../queue/index.js';
+import { hasOutboxRows, type Queue } from '../../queue/index.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { Destination } from '../move/destination.js';
 import { moveAllReady, moveListed } from '../move/move-jobs.js';
@@ -39,7 +39,10 @@ export const moveCommand = command({
       );
     }
     const counted = await countQueues(source, queues);
-    const rows = counted.filter((row) => !isOutboxQueue(row.queue));
+    const isOutbox = await Promise.all(
+      counted.map((row) => hasOutboxRows(source.connection.backend, row.queue)),
+    );
+    const rows = counted.filter((_, index) => !isOutbox[index]);
     if (rows.length < counted.length)
       terminal.note('An outbox is not moved. The workers of its connection relay it.');
     if (source.connection.settings.outbox !== undefined) {

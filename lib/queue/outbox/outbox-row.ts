@@ -1,11 +1,13 @@
 import { createHash } from 'node:crypto';
 import * as v from 'valibot';
 import {
+  canBrowse,
   FEATURES_VERSION,
   isName,
   NAME,
   newHeader,
   type NewJob,
+  type QueueBackend,
   type ReservedItem,
 } from '../../contract/index.js';
 
@@ -52,8 +54,19 @@ export function outboxQueueOf(connection: string): string {
   return isName(name) ? name : `${(QUEUE_PREFIX + connection).slice(0, 63)}-${hash()}`;
 }
 
-export function isOutboxQueue(queue: string): boolean {
+/** The name is not proof, because an application may have given it to a queue of its own. */
+export function isNamedLikeOutbox(queue: string): boolean {
   return queue.startsWith(QUEUE_PREFIX);
+}
+
+/** Whether a queue has rows of an outbox. It is for tools, which may not know the connection that owns it. */
+export async function hasOutboxRows(backend: QueueBackend, queue: string): Promise<boolean> {
+  if (!isNamedLikeOutbox(queue) || !canBrowse(backend)) return false;
+  for (const state of ['ready', 'delayed', 'reserved'] as const) {
+    const { jobs } = await backend.listJobs({ queue, state, limit: 1 });
+    if (jobs.some((row) => entryOf(row) !== null)) return true;
+  }
+  return false;
 }
 
 /** Wraps a job in a row of the outbox queue. The row has no unique key, because only the target can decide about that. */

@@ -89,6 +89,8 @@ export class Relay {
         storing = Promise.resolve(0);
         if (pauseMs > 0 || stop.aborted) {
           await this.#settle(rows.map(({ receipt }) => requeueOf(receipt)));
+          // Until the rows are back in their places, a reserve would take later ones first.
+          await this.#settling;
           await sleep(pauseMs, stop);
         } else if (rows.length > 0) {
           storing = this.#relay(rows);
@@ -184,8 +186,8 @@ export class Relay {
   async #settlementOf(job: RelayedJob, outcome: StoreOutcome): Promise<Settlement> {
     if (outcome.status === 'applied') return ackOf(job);
     if (outcome.status === 'duplicate') {
-      // The key may belong to a copy that an earlier relay stored. The search can miss that copy, so the status becomes
-      // `failed`, which a delivery overrides. `cancelled` would drop the job.
+      // The key may belong to a copy that an earlier relay stored. That cannot always be ruled out, so the status
+      // becomes `failed`, which a delivery overrides. `cancelled` would drop the job.
       const hasStatus = this.#target.hasStateStore && job.header.v >= FEATURES_VERSION;
       if (hasStatus && !(await isQueued(this.#target.backend, job)))
         await this.#recordFailure(job, duplicateError());

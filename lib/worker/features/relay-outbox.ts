@@ -1,11 +1,5 @@
 import { QueueConfigurationException, QueueServerException } from '../../contract/index.js';
-import {
-  type Feature,
-  isOutboxQueue,
-  type QueueConnection,
-  Relay,
-  type RelayObserver,
-} from '../../queue/index.js';
+import { type Feature, type QueueConnection, Relay, type RelayObserver } from '../../queue/index.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 
 /** Failures of the relay are logged at most this often. */
@@ -16,7 +10,7 @@ export function relayOutbox(connection: QueueConnection, queues: readonly string
   const { outbox } = connection;
   return {
     async beforeStart() {
-      const reserved = queues.find(isOutboxQueue);
+      const reserved = queues.find((queue) => connection.heldOutboxes.has(queue));
       if (reserved !== undefined) {
         throw new QueueConfigurationException(
           `The queue "${reserved}" is an outbox, so no worker can run its jobs. Start a worker for the connection that ` +

@@ -16,13 +16,14 @@ import {
 } from '../../../lib/index.js';
 import { outboxQueueOf } from '../../../lib/queue/index.js';
 import { migrateSqlQueue, sql } from '../../../lib/sql.js';
-import { drain, recordQueues } from '../../../lib/testing.js';
+import { drain, recordQueues, testBackendContext } from '../../../lib/testing.js';
 import { commandLine, jsonOf } from '../../cli/support/command-line.js';
 import { findingsOf } from '../../cli/support/findings.js';
 import { sqliteStore } from '../../cli/support/sqlite-store.js';
 import { resultsOf } from '../../health/results-of.js';
 import { waitFor } from '../../support/eventually.js';
 import { temporaryFile } from '../../support/sql/files.js';
+import { WorkerFixture } from '../../support/worker/worker-fixture.js';
 import { TelemetryBench } from '../../telemetry/support/telemetry-bench.js';
 import { OutboxFixture } from './outbox-fixture.js';
 
@@ -76,6 +77,14 @@ it.for([
 it('connections with the longest names have outbox queues of their own', () => {
   const queues = ['a', 'b'].map((last) => outboxQueueOf('c'.repeat(79) + last));
   expect(new Set(queues.filter(isName)).size).toBe(2);
+});
+
+it('an application without an outbox can use the name of one', async () => {
+  const fixture = new WorkerFixture(await memory()(testBackendContext()));
+  await fixture.push('a', { queue: OUTBOX });
+  expect(await fixture.queue.queues()).toEqual([OUTBOX]);
+  expect(await fixture.worker({ queues: [OUTBOX], maxJobs: 1 }).run()).toMatchObject({ exitCode: 0 });
+  expect(fixture.begun).toEqual(['a']);
 });
 
 it('drain() relays the outbox', async () => {
@@ -145,6 +154,14 @@ describe('the CLI', () => {
       total: { ready: 0 },
       outbox: { connection: 'db', queue: OUTBOX, ready: 1, oldestReadySeconds: expect.any(Number) },
     });
+  });
+
+  it('moves a queue that is only named like an outbox', async () => {
+    const [from, to] = [await sqliteStore(), await sqliteStore('db')];
+    await new WorkerFixture(from.backend).push('a', { queue: OUTBOX });
+    const env = { ...from.env, ...to.env, QUEUE_CONNECTIONS: 'default,db' };
+    expect(await commandLine(['move', '--from=default', '--to=db'], { env })).toMatchObject({ code: 0 });
+    expect(await to.backend.count(OUTBOX)).toMatchObject({ ready: 1 });
   });
 
   it('has doctor report an outbox that nothing relays', async () => {

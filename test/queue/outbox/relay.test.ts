@@ -8,12 +8,12 @@ import {
   UnserializableJobException,
 } from '../../../lib/contract/index.js';
 import { sleep } from '../../../lib/internal/time.js';
-import { Relay } from '../../../lib/queue/index.js';
+import { QueueConnection, Relay } from '../../../lib/queue/index.js';
 import { forEachCrashPoint } from '../../support/crash-points.js';
 import { deferred, waitFor } from '../../support/eventually.js';
 import type { Interceptor } from '../../support/feature-fixture.js';
 import { useVirtualTime } from '../../support/time.js';
-import { LabelledJob } from '../../support/worker/worker-fixture.js';
+import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
 import { COMMITTED, memoryOutbox, OutboxFixture } from './outbox-fixture.js';
 
 useVirtualTime();
@@ -316,7 +316,7 @@ describe('the outbox queue', () => {
     expect(await fixture.outbox.counts()).toMatchObject({ ready: 0 });
   });
 
-  it('is not listed, stops a worker that watches it, and keeps its rows from a consumer', async () => {
+  it('is not listed, and keeps its rows from a consumer', async () => {
     const fixture = new OutboxFixture(await memoryOutbox());
     const { queue } = fixture.outbox;
     await fixture.push('a', COMMITTED);
@@ -325,11 +325,17 @@ describe('the outbox queue', () => {
     expect((await fixture.outbox.backend.listJobs({ queue, state: 'ready', limit: 1 })).jobs).toMatchObject([
       { header: { v: 2 } },
     ]);
-    expect(await fixture.worker({ queues: [queue] }).run()).toMatchObject({ exitCode: 64 });
     expect(await fixture.db.reserve([queue], 10)).toEqual([]);
     fixture.start();
     await pass(31);
     expect(fixture.begun).toEqual(['a']);
+  });
+
+  it('stops a worker that watches it', async () => {
+    const { broker, db } = await memoryOutbox();
+    const holder = new WorkerFixture(db);
+    new QueueConnection({ name: 'broker', backend: broker, reporter: console }).useOutbox(holder.connection);
+    expect(await holder.worker({ queues: ['kinetis-outbox-broker'] }).run()).toMatchObject({ exitCode: 64 });
   });
 
   it('fails a row that is not from an outbox, and keeps one from a newer version', async () => {

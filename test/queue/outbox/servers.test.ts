@@ -3,7 +3,8 @@ import mysql from 'mysql2/promise';
 import { readFileSync } from 'node:fs';
 import { Client } from 'pg';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import type { FeatureOptions } from '../../../lib/contract/index.js';
+import { ConnectionFailed, type FeatureOptions, type NewJob } from '../../../lib/contract/index.js';
+import { sleep } from '../../../lib/internal/time.js';
 import { rabbitmq } from '../../../lib/rabbitmq.js';
 import { redis } from '../../../lib/redis.js';
 import { migrateSqlQueue, type SqlConnectionOptions } from '../../../lib/sql.js';
@@ -117,6 +118,40 @@ for (const site of SITES) {
         await first.end('commit');
         expect(await fixture.ran(2)).toEqual(['row 2', 'row 1']);
       });
+
+      it.runIf(target === 'redis')(
+        'keeps the order with one relay, through an outage and a restart',
+        async () => {
+          const { servers, fixture, begin } = await open(site);
+          const ids: (string | null)[] = [];
+          for (let commit = 0; commit < 3; commit += 1) {
+            const { options, end } = await begin();
+            const jobs = Array.from({ length: 450 }, () => new LabelledJob('a'));
+            ids.push(...(await fixture.queue.pushMany(jobs, { ...options, group: 'north' })));
+            await end('commit');
+          }
+          const stored: string[] = [];
+          let calls = 0;
+          const relay = new OutboxFixture(servers, {
+            async intercept(name, call, [batch]) {
+              // The return of rows takes longer than the relay's first pause.
+              if (name === 'db.settle' && calls === 1) await sleep(150);
+              if (name !== 'store') return call();
+              calls += 1;
+              const error = new ConnectionFailed('down');
+              if (calls === 1) return (batch as NewJob[]).map(() => ({ status: 'refused', error }));
+              if (calls === 2) first.stop();
+              stored.push(...(batch as NewJob[]).map(({ id }) => id));
+              return call();
+            },
+          });
+          const first = relay.startRelay();
+          await first.run();
+          relay.startRelay();
+          await relay.relayed();
+          expect(stored).toEqual(ids);
+        },
+      );
 
       it('commits the status of a tracked job with it, and can cancel it in the outbox', async () => {
         const { fixture, begin } = await open(site, { stateStore: 'db', track: true });
