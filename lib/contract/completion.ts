@@ -1,4 +1,6 @@
+import { decodeItem } from './decode.js';
 import { QueueException } from './exceptions.js';
+import { canBrowse } from './optional-methods.js';
 import type { QueueBackend } from './queue-backend.js';
 import type { QueuedJob } from './queued-job.js';
 
@@ -11,7 +13,7 @@ import type { QueuedJob } from './queued-job.js';
  */
 export type CompletionState = 'committed' | 'rolled-back' | 'open' | 'lost';
 
-/** A backend whose jobs can be marked as completed in a transaction of the application (ADR 0049). */
+/** A backend whose jobs can be marked as completed in a transaction of the application (ADR 0049). It is not a public API. */
 export interface CompletingBackend extends QueueBackend {
   /**
    * Replaces the job's body in the transaction, and sets its envelope version to 2. The job stays reserved. Returns false,
@@ -24,6 +26,14 @@ export interface CompletingBackend extends QueueBackend {
 
 export function canComplete(backend: QueueBackend): backend is CompletingBackend {
   return typeof Reflect.get(backend, 'markCompleted') === 'function';
+}
+
+/** Whether a stored job has committed `complete()`, and only waits for its ack. */
+export async function isCompleted(backend: QueueBackend, queue: string, id: string): Promise<boolean> {
+  const stored = canComplete(backend) && canBrowse(backend) ? await backend.findJob(queue, id) : null;
+  if (stored === null) return false;
+  const decoded = decodeItem({ ...stored, receipt: null, leaseSeconds: null });
+  return decoded.kind === 'job' && decoded.job.body.completed !== undefined;
 }
 
 /**

@@ -87,6 +87,8 @@ export interface HeldDelivery {
   readonly scope: DeliveryScope | null;
   /** The call of `handle()`, or null if there was none. */
   readonly handling: Promise<unknown> | null;
+  /** The job has committed `JobDelivery.complete()`. A commit in this delivery is known from `afterRun` on. */
+  readonly isCompleted: boolean;
   /** Receives the values of `JobDelivery.progress()`. */
   onProgress: ((value: unknown) => Promise<void>) | undefined;
   /** Answers `JobDelivery.results()`. */

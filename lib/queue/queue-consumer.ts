@@ -1,4 +1,4 @@
-import type { QueuedJob } from '../contract/index.js';
+import { QueuedJob } from '../contract/index.js';
 import type { QueueConnection } from './queue-connection.js';
 import type { Queue } from './queue.js';
 import type { ReserveAnswer } from './receiver.js';
@@ -6,7 +6,8 @@ import type { DelayOption } from './settler.js';
 
 /**
  * Fetches and settles jobs without a worker, for tests, migrations and tools. Settle every job that you fetch. An
- * unsettled job is redelivered when its lease expires, and settling it after that throws `StaleJobHandleException`.
+ * unsettled job is redelivered when its lease expires, and settling it after that throws `StaleJobHandleException`. A job
+ * that has committed `delivery.complete()` is acked and not returned.
  *
  * @publicApi
  */
@@ -22,17 +23,30 @@ export class QueueConsumer {
    * Returns the next job from the first of `queues` that has one. Waits up to `timeoutSeconds`, or forever if it is 0.
    * Returns null on timeout or when the signal aborts. Throws `MalformedJobSettledException` if an item is not a job.
    */
-  pop(
+  async pop(
     timeoutSeconds: number,
     queues: readonly string[],
     options: { readonly signal?: AbortSignal } = {},
   ): Promise<QueuedJob | null> {
-    return this.#connection.pop(timeoutSeconds, queues, options.signal ?? new AbortController().signal);
+    const signal = options.signal ?? new AbortController().signal;
+    const start = performance.now();
+    for (let seconds = timeoutSeconds; ;) {
+      const job = await this.#connection.pop(seconds, queues, signal);
+      if (!isCompletedJob(job)) return job;
+      await this.ack(job);
+      if (timeoutSeconds > 0) seconds = Math.max(timeoutSeconds - (performance.now() - start) / 1_000, 0.001);
+    }
   }
 
   /** Reserves up to `limit` items without waiting. An item that is not a job appears in the result as an exception. */
-  reserve(queues: readonly string[], limit: number): Promise<ReserveAnswer[]> {
-    return this.#connection.reserve(queues, limit);
+  async reserve(queues: readonly string[], limit: number): Promise<ReserveAnswer[]> {
+    for (;;) {
+      const answers = await this.#connection.reserve(queues, limit);
+      const others = answers.filter((answer) => !isCompletedJob(answer));
+      // A job whose ack fails returns after its lease. The caller must still get the others.
+      await Promise.allSettled(answers.map(async (answer) => isCompletedJob(answer) && this.ack(answer)));
+      if (others.length > 0 || answers.length === 0) return others;
+    }
   }
 
   /** Removes a job that succeeded, and stores the next job of its chain. */
@@ -61,4 +75,8 @@ export class QueueConsumer {
   extend(job: QueuedJob, options: { readonly seconds: number }): Promise<void> {
     return this.#connection.settler.extend(job, options);
   }
+}
+
+function isCompletedJob(answer: ReserveAnswer | null): answer is QueuedJob & { body: { completed: object } } {
+  return answer instanceof QueuedJob && answer.body.completed !== undefined;
 }

@@ -5,6 +5,7 @@ import {
   type FailedJobsBackend,
   type Failure,
   InvalidQueueArgumentException,
+  isCompleted,
   JOB_ID,
   type JobState,
   LIMIT,
@@ -212,10 +213,13 @@ export class JobBrowser {
     return stored === null ? null : browsedJobOf(stored);
   }
 
-  /** Deletes a ready or delayed job, and cancels it if it is tracked. Returns false if the job does not exist or is reserved. */
+  /**
+   * Deletes a ready or delayed job, and cancels it if it is tracked. Returns false if the job does not exist, is reserved, or
+   * has committed `delivery.complete()`.
+   */
   async remove(queue: string, id: string): Promise<boolean> {
     parseArgument('browse.remove()', ONE_JOB, { queue, id });
-    return this.#removal.removeJob(queue, id);
+    return !(await isCompleted(this.#backend, queue, id)) && this.#removal.removeJob(queue, id);
   }
 
   /** Makes a delayed job ready now. Returns false if there is no such delayed job. */

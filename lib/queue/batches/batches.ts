@@ -119,9 +119,11 @@ export class Batches {
 
   /** Records that `QueueConsumer` is about to ack a job, or to fail it with `thrown.error`. */
   async settling(job: QueuedJob, thrown?: { readonly error: unknown }): Promise<void> {
-    await this.record(job, thrown ? { state: 'failed', error: thrown.error } : { state: 'succeeded' })?.then(
-      () => this.idle(),
-    );
+    const { batch, completed } = job.body;
+    const outcome: MemberOutcome = thrown
+      ? { state: 'failed', error: thrown.error }
+      : { state: 'succeeded', ...(batch?.name && completed && { result: completed.result }) };
+    await this.record(job, outcome)?.then(() => this.idle());
   }
 
   /** Records that a job was removed from its queue. */

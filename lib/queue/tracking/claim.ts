@@ -70,9 +70,10 @@ export class Claim implements RecordWatcher {
     const record = await this.#update((stored, view) => {
       const fresh = waitingRecord(job.body, job.queue);
       const found = view.record?.version === FIRST_VERSION ? fresh : stored;
-      if (found?.state === 'succeeded' || found?.state === 'cancelled' || this.owns(found)) return undefined;
-      if (claimLeftMs(found, view) > 0) return undefined;
       const { completed } = job.body;
+      const isCancelled = found?.state === 'cancelled' && completed === undefined;
+      if (found?.state === 'succeeded' || isCancelled || this.owns(found)) return undefined;
+      if (claimLeftMs(found, view) > 0) return undefined;
       // This delivery only records the end of an earlier attempt.
       if (completed !== undefined) this.#progress = found?.progress;
       return {
@@ -134,10 +135,14 @@ export class Claim implements RecordWatcher {
     this.#records.poll.remove(this.#delivery.job.id, this);
   }
 
-  /** Ends the claim with `outcome`, unless the job was cancelled or another run has it. Returns the record. */
+  /**
+   * Ends the claim with `outcome`, unless the job was cancelled or another run has it. A cancellation cannot undo a
+   * committed `complete()`. Returns the record.
+   */
   end(outcome: (running: JobRecord) => JobRecord): Promise<JobRecord | null> {
     return this.#update((stored) => {
-      const running = this.#running(stored);
+      const isTooLate = stored?.state === 'cancelled' && this.#delivery.isCompleted;
+      const running = isTooLate ? { ...stored, isQueued: undefined } : this.#running(stored);
       return running && { ...outcome(running), claimMs: undefined };
     });
   }

@@ -28,7 +28,8 @@ export async function removeCancelled(
   { queue, id }: JobStatus,
 ): Promise<void> {
   const job = trackedJobOf(await backend.findJob(queue, id));
-  if (job !== null) await removeWithChain(records, backend, job);
+  // The worker that gets a completed job corrects its status and continues its chain.
+  if (job !== null && job.body.completed === undefined) await removeWithChain(records, backend, job);
 }
 
 /** Removing a tracked job cancels it. */

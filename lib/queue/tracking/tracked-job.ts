@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import {
+  isCompleted,
   JobCancelledException,
   JobFailedException,
   parseArgument,
@@ -10,7 +11,7 @@ import {
 } from '../../contract/index.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import type { StateView } from '../state-client.js';
-import { finished, isFinished, type JobStatus, statusOf } from './job-record.js';
+import { finished, isFinished, type JobRecord, type JobStatus, statusOf } from './job-record.js';
 import { type JobRecords, recordIn } from './job-records.js';
 import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
@@ -97,20 +98,33 @@ export class TrackedJob<Result = unknown> {
 
   /**
    * Cancels the job, and the rest of its chain. A waiting job never runs. The signal of a running job aborts, its outcome
-   * is ignored, and it is not retried. Returns false if the job is unknown or had already finished.
+   * is ignored, and it is not retried. Returns false if the job is unknown, had already finished, or has committed
+   * `delivery.complete()`.
    */
   async cancel(): Promise<boolean> {
+    const known = await this.#records.read(this.id);
+    if (await this.#isCompleted(recordIn(known))) return false;
     let before = null as JobStatus['state'] | null;
-    const view = await this.#records.update(this.id, (record) => {
-      before = record?.state ?? null;
-      if (record === null || isFinished(record.state)) return undefined;
-      return { ...finished(record, 'cancelled'), isQueued: true };
-    });
+    const view = await this.#records.update(
+      this.id,
+      (record) => {
+        before = record?.state ?? null;
+        if (record === null || isFinished(record.state)) return undefined;
+        return { ...finished(record, 'cancelled'), isQueued: true };
+      },
+      known,
+    );
     for (const place of before === 'waiting' ? this.#tracker.waitingPlaces : []) {
       // This frees the job's unique key now. If it fails, a worker drops the job when it is due.
       await removeCancelled(this.#records, place, this.#statusIn(view)).catch(() => undefined);
     }
     return before !== null && !isFinished(before);
+  }
+
+  /** If this misses a commit, the job's worker corrects the status. */
+  async #isCompleted(record: JobRecord | null): Promise<boolean> {
+    if (record?.startedAt === undefined || isFinished(record.state)) return false;
+    return isCompleted(this.#tracker.backend, record.queue, this.id).catch(() => false);
   }
 
   #statusIn(view: StateView): JobStatus<Result> {

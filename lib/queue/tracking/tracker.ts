@@ -14,6 +14,7 @@ import type { Feature } from '../feature.js';
 import type { CheckedPush } from '../prepare-push.js';
 import type { JobStore } from '../pusher.js';
 import type { StateClient } from '../state-client.js';
+import { isQueued } from '../transfer.js';
 import {
   claimLeftMs,
   finished,
@@ -134,7 +135,7 @@ export class Tracker implements Feature {
         const outcome = (isNew[index] && stored.shift()) || { status: 'applied' };
         // The unique key may be held by this very job, if an earlier call stored it.
         const mayBeOwnKey = outcome.status === 'duplicate' && created[index]?.status === 'conflict';
-        return mayBeOwnKey && (await this.#isQueued(job)) ? { status: 'applied' } : outcome;
+        return mayBeOwnKey && (await this.#wasStored(job)) ? { status: 'applied' } : outcome;
       }),
     );
     await this.#withdraw(
@@ -153,17 +154,24 @@ export class Tracker implements Feature {
     const error = failure && { name: failure.error, message: failure.message };
     await this.records().update(job.id, (stored, view) => {
       const record = stored ?? waitingRecord(job.body, job.queue);
-      if (record.state === 'succeeded' || record.state === 'cancelled') return undefined;
+      if (record.state === 'succeeded') return undefined;
+      const unclaimed = { ...record, run: undefined, claimMs: undefined, isQueued: undefined };
+      // The commit of `complete()` decides, whatever the record says.
+      const { completed } = job.body;
+      if (completed !== undefined)
+        return { ...finished(unclaimed, 'succeeded'), ...completed, error: undefined };
+      if (record.state === 'cancelled') return undefined;
       // A job that is claimed belongs to a worker, and this delivery is stale or a duplicate.
       if (claimLeftMs(record, view) > 0) return undefined;
-      const unclaimed = { ...record, run: undefined, claimMs: undefined };
       return { ...finished(unclaimed, error ? 'failed' : 'succeeded'), attempts: job.attempts, error };
     });
   }
 
-  async #isQueued({ queue, id }: NewJob): Promise<boolean> {
-    const { backend } = this;
-    return canBrowse(backend) && (await backend.findJob(queue, id)) !== null;
+  /** A job that has left its queue has changed its record before, so the record is read second. */
+  async #wasStored(job: NewJob): Promise<boolean> {
+    if (await isQueued(this.backend, job)) return true;
+    const { record } = await this.records().read(job.id);
+    return record !== null && record.version !== FIRST_VERSION;
   }
 
   async #create(created: readonly NewRecord[]): Promise<readonly StateOutcome[]> {

@@ -38,6 +38,7 @@ interface Completed extends HeldDelivery {
   readonly lease: Lease | null;
   readonly state: string;
   readonly isForcedToStop: boolean;
+  isCompleted: boolean;
   handling: Promise<unknown> | null;
   verdictOn(error: unknown): Verdict;
 }
@@ -100,6 +101,7 @@ export class Completion {
       new JobNotCompletedException(`${describeJob(job)} called complete(), but ${problem}`);
     switch (state) {
       case 'committed':
+        delivery.isCompleted = true;
         if (!hasReturned || this.#result !== undefined) delivery.handling = Promise.resolve(this.#result);
         if (!hasReturned) {
           const fields = errorFields(error, secretsOf(definition, job.args));

@@ -64,6 +64,7 @@ export class Delivery implements HeldDelivery {
   /** Null on a backend without leases. */
   readonly lease: Lease | null = null;
   handling: Promise<unknown> | null = null;
+  isCompleted: boolean;
   onProgress: HeldDelivery['onProgress'];
   readResults: HeldDelivery['readResults'];
   trackedRun: unknown;
@@ -86,6 +87,7 @@ export class Delivery implements HeldDelivery {
     this.definition = registry.find(job.class);
     this.maxAttempts = job.maxAttempts ?? options.maxAttempts;
     this.#abort = new AbortState(job);
+    this.isCompleted = job.body.completed !== undefined;
     if (job.body.completed !== undefined) this.handling = Promise.resolve(job.body.completed.result);
     if (!connection.backend.capabilities.extend || job.leaseSeconds === null) return;
     this.lease = new Lease(job, job.leaseSeconds * 1_000, reservedAt, {
