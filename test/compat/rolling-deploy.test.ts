@@ -121,6 +121,62 @@ test.for(SQL_BACKENDS)(
   },
 );
 
+test.for(SQL_BACKENDS)(
+  'a released worker does not run a job that has committed complete() on %s',
+  async (backend) => {
+    const env = await newStore(backend);
+    await migrate(released, env);
+    const producer = await Client.start(released, env);
+    const id = (await producer.call('push', 'shared', 'paid', { behaviour: 'complete-and-exit' })) as string;
+    await new Worker(current, { ...env, QUEUE_VISIBILITY_TIMEOUT_SECONDS: '5' }, '--queue=shared').exit();
+
+    const oldWorker = new Worker(released, env, '--queue=shared');
+    await oldWorker.untilRequeued(1);
+    await oldWorker.kill();
+    expect(await producer.call('promote', 'shared', id)).toBe(true);
+    const worker = new Worker(current, env, '--queue=shared', '--max-jobs=1');
+    await worker.exit();
+    expect([oldWorker.messages, worker.messages]).toEqual([[], []]);
+    expect(await producer.call('counts', 'shared')).toMatchObject({
+      ready: 0,
+      delayed: 0,
+      reserved: 0,
+      failed: 0,
+    });
+  },
+);
+
+test.for(SQL_BACKENDS)(
+  'a released worker and released tools keep the rows of an outbox on %s',
+  async (backend) => {
+    const [env, broker] = [await newStore(backend), await newStore('redis')];
+    const withOutbox = {
+      ...env,
+      QUEUE_CONNECTIONS: 'default,broker',
+      QUEUE_BROKER_CONNECTION: 'redis',
+      REDIS_BROKER_URL: String(broker['REDIS_URL']),
+      QUEUE_BROKER_PREFIX: String(broker['QUEUE_PREFIX']),
+      QUEUE_BROKER_OUTBOX: 'default',
+    };
+    const outbox = 'kinetis-outbox-broker';
+    await migrate(released, env);
+    const producer = await Client.start(current, withOutbox);
+    const id = (await producer.call('pushInTransaction', 'broker', 'shared', 'relayed')) as string;
+    await released.cli(['stats'], env);
+    const oldWorker = new Worker(released, env, `--queue=${outbox}`);
+    await oldWorker.untilRequeued(1);
+    await oldWorker.kill();
+    expect(oldWorker.messages).toEqual([]);
+    expect(await producer.call('promote', outbox, id)).toBe(true);
+
+    // The relayed job is a plain one, which a released worker of the broker runs.
+    void new Worker(current, withOutbox, '--connection=broker', '--queue=idle');
+    const brokerWorker = new Worker(released, broker, '--queue=shared', '--max-jobs=1');
+    await brokerWorker.exit();
+    expect(brokerWorker.ids()).toEqual([id]);
+  },
+);
+
 test.for(SQL_BACKENDS)('both versions work before and after the second migration on %s', async (backend) => {
   const env = await newStore(backend);
   await migrate(released, env);

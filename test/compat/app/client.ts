@@ -1,8 +1,8 @@
 // A producer and operator. The test calls its operations by message.
 import 'reflect-metadata';
 import { NestFactory } from '@nestjs/core';
-import { type PushOptions, Queue, QueueAdmin, QueueConsumer } from '@kinetis/nestjs-queue';
-import { AppModule, type Behaviour, Report } from './app.module.js';
+import { getQueueToken, type PushOptions, Queue, QueueAdmin, QueueConsumer } from '@kinetis/nestjs-queue';
+import { AppModule, type Behaviour, committed, Report } from './app.module.js';
 import { PAYLOAD } from './payload.js';
 
 const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error'] });
@@ -29,6 +29,12 @@ const operations = {
     return queues.push(job, { ...common, ...rest });
   },
   chain: (queue: string, labels: string[]) => queues.chain(labels.map((label) => entry(queue, label))),
+  async pushInTransaction(connection: string, queue: string, label: string) {
+    const { job, ...common } = entry(queue, label);
+    return committed((transaction) =>
+      app.get<Queue>(getQueueToken(connection)).push(job, { ...common, transaction }),
+    );
+  },
   /** Pushes a job with an undefined argument, and a chain in which only the second job has one. */
   async pushUndefined(queue: string) {
     const omitting = (label: string) => ({
