@@ -19,6 +19,23 @@ export async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): P
   }
 }
 
+/** A wait that other code can end early. A call of `wake()` while nothing waits has no effect. */
+export class Wakeup {
+  #end: (() => void) | undefined;
+
+  readonly wake = (): void => this.#end?.();
+
+  wait(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, Math.min(ms, LONGEST_TIMER_MS));
+      this.#end = () => {
+        clearTimeout(timer);
+        resolve();
+      };
+    });
+  }
+}
+
 export interface BackoffOptions {
   readonly firstMs: number;
   readonly longestMs: number;

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import type { ReservedItem } from '../../lib/contract/index.js';
+import { ConnectionFailed, type ReservedItem } from '../../lib/contract/index.js';
 import { sleep } from '../../lib/internal/time.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
 import { ScriptedBackend } from '../support/backends/scripted-backend.js';
@@ -102,6 +102,14 @@ describe.each([...POLLED, ['consuming', () => new SendingBackend()] as const])(
       expect([...attempts]).toEqual([1]);
     });
 
+    test('requeues its jobs at a forced stop', async () => {
+      const { fixture, gate, ready, worker, ended } = await stuck(backendOf());
+      await worker.forceStop();
+      expect(await ended).toMatchObject({ exitCode: 1 });
+      expect([await ready(), fixture.begun.length]).toEqual([100, 101]);
+      gate.resolve();
+    });
+
     test('takes nothing for slow handlers', async () => {
       const fixture = await filled(backendOf(), 50);
       fixture.handler = () => sleep(1_100);
@@ -171,6 +179,22 @@ test.each(POLLED)('prefetched leases are renewed (%s)', async (_, backendOf) => 
   await eventually('all acks', () => acks(fixture) === 200);
   await stop();
   expect([...attempts]).toEqual([1]);
+});
+
+test.each(POLLED)('a job whose lease expired in an outage does not start (%s)', async (_, backendOf) => {
+  const { fixture, gate, stop } = await stuck(backendOf(0.3));
+  const { backend } = fixture;
+  const settle = backend.settle.bind(backend);
+  backend.serverDown = new ConnectionFailed('down');
+  backend.settle = async (all) => all.map(() => ({ status: 'unknown', error: new ConnectionFailed('down') }));
+  await sleep(500);
+  gate.resolve();
+  await sleep(500);
+  expect(fixture.begun).toHaveLength(101);
+  backend.serverDown = null;
+  backend.settle = settle;
+  await eventually('all acks', () => acks(fixture) === 200);
+  await stop();
 });
 
 test.each(POLLED)('reserves are large, and a slot does not wait for its ack (%s)', async (_, backendOf) => {
@@ -250,6 +274,7 @@ test.each([
     { capabilities: { ...polling().capabilities, freeDeferral: false } },
     {},
   ],
+  ['leases that are not renewed', {}, { renewLeases: false }],
   ['a queue with a limit', { featureOptions: { limits: { default: { concurrency: 50 } } } }, {}],
   [
     'a queue with a limit per group',

@@ -142,6 +142,31 @@ describe.runIf(isTested('rabbitmq')).each(['classic', 'quorum'] as const)(
       await ready(60 - count);
     });
 
+    it.each([false, true])(
+      'prefetches, and runs every job after a lost connection (queues take turns: %s)',
+      async (queuesTakeTurns) => {
+        const wire = await openWire(vhost.url);
+        const { fixture, fill, ready, start } = await open([], new URL(wire.through(vhost.url)));
+        const consume = vi.spyOn(fixture.backend, 'consume');
+        const isPrefetching = (): boolean => consume.mock.calls.some(([, { prefetch }]) => prefetch > 2);
+        let running = 0;
+        let most = 0;
+        fixture.handler = async () => {
+          most = Math.max(most, (running += 1));
+          if (fixture.begun.length === 200) wire.cut();
+          await sleep(1);
+          running -= 1;
+        };
+        await Promise.all(QUEUES.map((queue) => fill(queue, 100)));
+        const { worker, run } = start({ concurrency: 2, prefetch: 60, queuesTakeTurns });
+        await eventually('every job', () => new Set(fixture.begun).size === 300);
+        await ready(0);
+        worker.stop();
+        expect(await run).toMatchObject({ exitCode: 0 });
+        expect([most, isPrefetching()]).toEqual([2, true]);
+      },
+    );
+
     it('keeps the concurrency of a queue, and goes on with the others', async () => {
       const { fixture, consumers, fill, start, begun } = await open();
       const gate = deferred();

@@ -1,6 +1,5 @@
 import { type Consumption, QueueServerException } from '../../contract/index.js';
-import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
-import { unlessAborted } from '../../internal/time.js';
+import { unlessAborted, Wakeup } from '../../internal/time.js';
 import type { ReserveAnswer } from '../../queue/index.js';
 import type { FetchContext } from './poller.js';
 
@@ -24,7 +23,7 @@ export class Consumer {
   #isOpening = false;
   #stopping: Promise<void> | null = null;
   #failure: Error | null = null;
-  #wake: (() => void) | undefined;
+  readonly #wakeup = new Wakeup();
 
   constructor(context: FetchContext, queue: string, onResponse: () => void) {
     this.#context = context;
@@ -32,12 +31,12 @@ export class Consumer {
     this.#onResponse = onResponse;
     context.waiting.mayStart = () => this.#mayStart();
     context.slots.onFree = () => {
-      if (this.#consumption === null) this.#wake?.();
+      if (this.#consumption === null) this.#wakeup.wake();
     };
     // At once, so that the broker does not respond to later settlements with more jobs.
     context.signal.addEventListener('abort', () => {
       void this.#stop();
-      this.#wake?.();
+      this.#wakeup.wake();
     });
   }
 
@@ -49,7 +48,7 @@ export class Consumer {
 
   /** Opens or stops the consumer as needed, and waits until there is more to do. */
   async next(): Promise<void> {
-    const { signal, waiting, options } = this.#context;
+    const { signal, waiting, options, limits } = this.#context;
     // The worker may have stopped while the loop yielded.
     if (signal.aborted) return;
     if (this.#failure !== null) await this.#rethrow(this.#failure);
@@ -59,7 +58,9 @@ export class Consumer {
     if (this.#consumption === null && this.#failure === null && hasRoom && !this.#isNearLimit)
       await this.#open();
     const expectsMore = this.#consumption !== null || waiting.size > 0;
-    if (expectsMore && this.#failure === null && !signal.aborted && !waiting.isPaused) await this.#wait();
+    // The wait has a timeout, so that the loop checks its limits and the worker stays live.
+    if (expectsMore && this.#failure === null && !signal.aborted && !waiting.isPaused)
+      await this.#wakeup.wait(limits.pollMs);
   }
 
   /** Resolves when no more prefetched jobs can arrive. */
@@ -99,7 +100,7 @@ export class Consumer {
     if (this.#isOpening) return false;
     const isOpen = this.#consumption !== null;
     if (this.#context.limits.reached() === null && !(isOpen && this.#isNearLimit)) return true;
-    this.#wake?.();
+    this.#wakeup.wake();
     return false;
   }
 
@@ -113,7 +114,7 @@ export class Consumer {
       take: (answer, arrivedAt) => this.#receive(answer, arrivedAt),
       ended: (error) => {
         this.#failure = error;
-        this.#wake?.();
+        this.#wakeup.wake();
       },
     });
     try {
@@ -153,17 +154,6 @@ export class Consumer {
   /** The loop is woken only if the consumer must change. */
   #receive(answer: ReserveAnswer, arrivedAt: number): void {
     this.#context.start(answer, arrivedAt);
-    if (this.#isNearLimit || this.#context.waiting.isPaused || this.#needsResizing) this.#wake?.();
-  }
-
-  /** Also ends after the poll timeout, so that the loop checks its limits and the worker stays live. */
-  #wait(): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = setTimeout(resolve, Math.min(this.#context.limits.pollMs, LONGEST_TIMER_MS));
-      this.#wake = () => {
-        clearTimeout(timer);
-        resolve();
-      };
-    });
+    if (this.#isNearLimit || this.#context.waiting.isPaused || this.#needsResizing) this.#wakeup.wake();
   }
 }

@@ -1,5 +1,5 @@
 import { type MultiConsumingBackend, QueueServerException } from '../../contract/index.js';
-import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
+import { Wakeup } from '../../internal/time.js';
 import type { Delivery } from '../delivery/delivery.js';
 import type { PollResult } from '../../queue/index.js';
 import type { Lanes } from './lanes.js';
@@ -35,7 +35,7 @@ export class Consumers {
   #startedJobAt = 0;
   #isFinished = false;
   #failure: Error | null = null;
-  #wake: (() => void) | undefined;
+  readonly #wakeup = new Wakeup();
   #wakesAt = 0;
 
   constructor(context: FetchContext, backend: MultiConsumingBackend, lanes: Lanes, onResponse: () => void) {
@@ -58,7 +58,7 @@ export class Consumers {
     // At once, so that the broker does not respond to later settlements with more jobs.
     signal.addEventListener('abort', () => {
       void this.#stop(this.#queues);
-      this.#wake?.();
+      this.#wakeup.wake();
     });
   }
 
@@ -73,6 +73,8 @@ export class Consumers {
     try {
       await this.#stop(this.#unwantedConsumers());
       if (this.#failure !== null) throw this.#failure;
+      // The other consumers kept delivering meanwhile.
+      if (this.#isNearLimit && this.#hasConsumers) return;
       this.#isFinished = this.#isNearLimit && waiting.size === 0;
       if (signal.aborted || this.#isFinished || waiting.isPaused) return;
       const now = performance.now();
@@ -98,6 +100,10 @@ export class Consumers {
     if (this.#failure !== null && !(this.#failure instanceof QueueServerException)) throw this.#failure;
   }
 
+  get #hasConsumers(): boolean {
+    return this.#queues.some(({ hasConsumer }) => hasConsumer);
+  }
+
   get #isNearLimit(): boolean {
     return this.#context.limits.remaining <= this.#context.options.concurrency;
   }
@@ -110,7 +116,7 @@ export class Consumers {
   #mayStart(delivery: Delivery): boolean {
     if (this.#isFinished) return true;
     if (this.#context.limits.reached() !== null) {
-      this.#wake?.();
+      this.#wakeup.wake();
       return false;
     }
     const now = performance.now();
@@ -175,7 +181,7 @@ export class Consumers {
     // The consumers of other queues may never leave a slot free, so a job of this queue waits in line with theirs.
     const joinsLine =
       options.queuesTakeTurns === true &&
-      this.#queues.some(({ hasConsumer }) => hasConsumer) &&
+      this.#hasConsumers &&
       !waiting.all().some(({ job }) => job.queue === queue.name);
     const free = Math.max(slots.free, joinsLine ? 1 : 0);
     return Math.min(free, slots.roomFor(queue.name), limits.remaining, POLL_SIZE);
@@ -204,8 +210,7 @@ export class Consumers {
     if (busy !== undefined && options.queuesTakeTurns)
       this.#queues = [...this.#queues.filter((queue) => queue !== busy), busy];
     if (busy !== undefined && this.#isQuick(busy)) await this.#open([...empty, busy]);
-    else if ((busy === undefined && slots.free > 0) || this.#queues.some(({ hasConsumer }) => hasConsumer))
-      await this.#open(empty);
+    else if ((busy === undefined && slots.free > 0) || this.#hasConsumers) await this.#open(empty);
     this.#onResponse();
   }
 
@@ -257,7 +262,7 @@ export class Consumers {
         take: (answer, arrivedAt) => {
           queue.markActive();
           this.#context.start(answer, arrivedAt, queue.markActive);
-          if (this.#isNearLimit || waiting.isPaused) this.#wake?.();
+          if (this.#isNearLimit || waiting.isPaused) this.#wakeup.wake();
           else this.#wakeBy(arrivedAt + CHECK_MS);
         },
         ended: (error) => this.#fail(error),
@@ -274,29 +279,23 @@ export class Consumers {
   /** An internal error stops the worker, so a transient error must not hide it. */
   #fail(error: Error): void {
     if (this.#failure === null || this.#failure instanceof QueueServerException) this.#failure = error;
-    this.#wake?.();
+    this.#wakeup.wake();
   }
 
   /** Ends the wait, unless it ends by that time anyway. */
   #wakeBy(time: number): void {
-    if (this.#wakesAt > time) this.#wake?.();
+    if (this.#wakesAt > time) this.#wakeup.wake();
   }
 
   /** Also ends after the poll timeout, so that the loop checks its limits and the worker stays live. */
   async #wait(now: number): Promise<void> {
     const { slots, waiting, limits } = this.#context;
     if (limits.reached() !== null) return;
-    const mustCheck = slots.size + waiting.size > 0 && this.#queues.some(({ hasConsumer }) => hasConsumer);
-    const waitMs = Math.min(limits.pollMs, mustCheck ? CHECK_MS : LONGEST_TIMER_MS);
+    const mustCheck = slots.size + waiting.size > 0 && this.#hasConsumers;
+    const waitMs = Math.min(limits.pollMs, mustCheck ? CHECK_MS : Infinity);
     const times = [this.#nextRoundAt, ...this.#queues.map(({ restsUntil }) => restsUntil)];
     this.#wakesAt = Math.min(now + waitMs, ...times.filter((time) => time > now));
-    await new Promise<void>((resolve) => {
-      const timer = setTimeout(resolve, this.#wakesAt - now);
-      this.#wake = () => {
-        clearTimeout(timer);
-        resolve();
-      };
-    });
+    await this.#wakeup.wait(this.#wakesAt - now);
     this.#wakesAt = 0;
   }
 }

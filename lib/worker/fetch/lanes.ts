@@ -1,8 +1,7 @@
 import { setMaxListeners } from 'node:events';
 import { QueueServerException } from '../../contract/index.js';
-import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { InFlight } from '../../internal/in-flight.js';
-import { sleep } from '../../internal/time.js';
+import { sleep, Wakeup } from '../../internal/time.js';
 import type { Feature, FetchLimit, PollResult } from '../../queue/index.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { longPollsEveryQueue } from './long-polls.js';
@@ -99,11 +98,14 @@ export class Lanes {
   readonly #onResponse: () => void;
   readonly #inFlight = new InFlight();
   readonly #closed = new AbortController();
+  /** Ends the waits on the backend, at a stop or when the run has fewer jobs left than lanes. */
+  readonly #waitsEnded = new AbortController();
   readonly #startedAt = performance.now();
   #lanes: Lane[] = [];
   /** An internal error, or the error of a server on which every lane has failed. */
   #failure: { readonly error: unknown } | null = null;
-  #wake: (() => void) | undefined;
+  readonly #wakeup = new Wakeup();
+  #onWake: (() => void) | undefined;
 
   constructor(context: FetchContext, log: WorkerLog, features: readonly Feature[], onResponse: () => void) {
     const { options, signal } = context;
@@ -111,7 +113,7 @@ export class Lanes {
     this.#log = log;
     this.#onResponse = onResponse;
     for (const queue of options.queues) {
-      const lane = new Lane(queue, features, () => this.#wake?.());
+      const lane = new Lane(queue, features, () => this.#onWake?.());
       const neighbours = options.queuesTakeTurns ? this.#lanes : this.#lanes.slice(-1);
       // A long poll covers only one queue.
       const mayJoin = lane.limits.length === 0 && !longPollsEveryQueue(context);
@@ -119,7 +121,7 @@ export class Lanes {
       if (plain) plain.queues.push(queue);
       else this.#lanes.push(lane);
     }
-    setMaxListeners(0, this.#closed.signal);
+    setMaxListeners(0, this.#closed.signal, this.#waitsEnded.signal);
     signal.addEventListener('abort', () => this.#stop());
   }
 
@@ -134,7 +136,7 @@ export class Lanes {
 
   /** Until the first `next()`, calls back when a lane may have permits again. */
   onWake(listener: () => void): void {
-    this.#wake = listener;
+    this.#onWake = listener;
   }
 
   /** Sends the polls that have room, and waits until more may have. Returns true if `once` has found no job in time. */
@@ -148,15 +150,10 @@ export class Lanes {
       for (const lane of this.#lanes) lane.failures = 0;
       throw failure.error;
     }
-    await new Promise<void>((resolve) => {
-      const timer = setTimeout(resolve, Math.min(limits.pollMs, LONGEST_TIMER_MS));
-      this.#wake = () => {
-        clearTimeout(timer);
-        resolve();
-      };
-      slots.onFree = this.#wake;
-      this.#offerSlots();
-    });
+    const woken = this.#wakeup.wait(limits.pollMs);
+    slots.onFree = this.#onWake = this.#wakeup.wake;
+    this.#offerSlots();
+    await woken;
     if (!options.once || limits.remaining <= 0 || this.#failure !== null) return false;
     const deadline = this.#startedAt + options.pollTimeoutSeconds * 1_000;
     return (
@@ -179,11 +176,13 @@ export class Lanes {
 
   #stop(): void {
     this.#closed.abort();
-    this.#wake?.();
+    this.#waitsEnded.abort();
+    this.#wakeup.wake();
   }
 
   #offerSlots(): void {
-    const { slots, waiting, options } = this.#context;
+    const { slots, waiting, limits, options } = this.#context;
+    if (limits.remaining - waiting.size < this.#lanes.length) this.#waitsEnded.abort();
     let expected = this.#lanes.reduce(
       (sum, lane) => sum + (lane.state === 'reserving' ? lane.claimed : 0),
       0,
@@ -231,38 +230,32 @@ export class Lanes {
    */
   async #rest(lane: Lane): Promise<void> {
     const { connection, limits, slots, options } = this.#context;
-    const { signal } = this.#closed;
+    const { signal } = this.#waitsEnded;
     const longPolls = longPollsEveryQueue(this.#context);
     // Near the end of a run, the waits of several lanes must not receive more jobs than it may take.
-    const mayWait = (): boolean => !options.once && (!longPolls || this.#unclaimed >= this.#lanes.length);
+    const mayWait = (): boolean => !options.once && !signal.aborted && this.#unclaimed >= this.#lanes.length;
     const pollMs = Math.max(limits.pollMs, 1);
     const sleepMs = Math.min(lane.idlePollMs, mayWait() ? Infinity : REST_MS);
     const wait = (limit: number): Promise<PollResult> =>
       connection.wait(lane.queues, { limit, timeoutMs: longPolls ? limits.longPollMs : pollMs, signal });
     this.#enter(lane, 'resting');
-    if (signal.aborted) return;
-    if (sleepMs < Infinity) return void (await sleep(Math.min(sleepMs, pollMs), signal));
+    if (sleepMs < Infinity) return void (await sleep(Math.min(sleepMs, pollMs), this.#closed.signal));
     while ((await lane.fetch(this.#context, 1, wait)) === 0) {
       // A long poll that found nothing needs no reserve after it.
-      if (!longPolls || slots.free <= 0 || !mayWait() || signal.aborted) return;
+      if (!longPolls || slots.free <= 0 || !mayWait()) return;
     }
   }
 
   /** How many more jobs the run may take, if every request in flight returns all that it may. */
   get #unclaimed(): number {
     const { limits, waiting } = this.#context;
-    const receives = (lane: Lane): boolean =>
-      lane.state === 'reserving' || longPollsEveryQueue(this.#context);
-    return this.#lanes.reduce(
-      (left, lane) => left - (receives(lane) ? lane.claimed : 0),
-      limits.remaining - waiting.size,
-    );
+    return this.#lanes.reduce((left, { claimed }) => left - claimed, limits.remaining - waiting.size);
   }
 
   #enter(lane: Lane, state: Lane['state']): void {
     lane.state = state;
     if (state === 'resting') lane.restedAt = performance.now();
-    this.#wake?.();
+    this.#wakeup.wake();
   }
 
   #failed(lane: Lane, error: unknown): void {

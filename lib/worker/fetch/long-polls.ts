@@ -1,16 +1,16 @@
 import { setMaxListeners } from 'node:events';
 import { QueueServerException, ServerRefused } from '../../contract/index.js';
-import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { InFlight } from '../../internal/in-flight.js';
-import { sleep } from '../../internal/time.js';
+import { sleep, Wakeup } from '../../internal/time.js';
 import type { PollOptions, PollResult } from '../../queue/index.js';
 import type { FetchContext } from './poller.js';
 
 /** Requests are billed, so a queue that rejected a long poll rests for this long. */
 const REST_MS = 5_000;
 
-export function longPollsEveryQueue({ connection, options }: FetchContext): boolean {
-  return options.queues.length <= (connection.backend.maxLongPolls ?? 0);
+/** With several long polls, a job may have to wait for a slot, and its lease must be renewed meanwhile. */
+export function longPollsEveryQueue({ connection, options: { queues, renewLeases } }: FetchContext): boolean {
+  return queues.length <= (connection.backend.maxLongPolls ?? 0) && (renewLeases || queues.length === 1);
 }
 
 /**
@@ -28,7 +28,7 @@ export class LongPolls {
   /** How many jobs the reserves in flight may return. */
   #reserving = 0;
   #failure: { readonly error: unknown } | null = null;
-  #wake: (() => void) | undefined;
+  readonly #wakeup = new Wakeup();
 
   constructor(context: FetchContext) {
     this.#context = context;
@@ -115,24 +115,18 @@ export class LongPolls {
       else if (this.#failure === null || !(error instanceof QueueServerException)) this.#failure = { error };
     }
     this.#watched.delete(queue);
-    this.#wake?.();
+    this.#wakeup.wake();
   }
 
   /** Returns at once if a queue has neither a long poll nor a reason to have none. */
   async #wait(timeoutMs: number, isFullyClaimed: boolean): Promise<void> {
     const isCovered = this.#watched.size === this.#queues.length || isFullyClaimed || this.#isNearLimit;
     if (timeoutMs <= 0 || !isCovered || this.#watched.size === 0 || this.#closed.signal.aborted) return;
-    await new Promise<void>((resolve) => {
-      const timer = setTimeout(resolve, Math.min(timeoutMs, LONGEST_TIMER_MS));
-      this.#wake = () => {
-        clearTimeout(timer);
-        resolve();
-      };
-    });
+    await this.#wakeup.wait(timeoutMs);
   }
 
   #stop(): void {
     this.#closed.abort();
-    this.#wake?.();
+    this.#wakeup.wake();
   }
 }

@@ -8,6 +8,7 @@ const PERIOD_MS = 1_000;
 /** Says why the worker cannot prefetch, or returns null. */
 export function whyNoPrefetch({ backend, settings }: QueueConnection, options: WorkerOptions): string | null {
   if (!backend.capabilities.freeDeferral) return `requeueing a job spends an attempt on "${backend.driver}"`;
+  if (backend.capabilities.extend && !options.renewLeases) return 'the worker does not renew leases';
   const limited = options.queues.find(
     (queue) =>
       limitsOf(settings.limits, queue) !== undefined ||

@@ -7,6 +7,8 @@ import type { Slots } from './slots.js';
 
 /** A worker that prefetches requeues a job after this long without a slot, because another worker may be idle. */
 const LONGEST_WAIT_MS = 5_000;
+/** The same limit where a requeue spends an attempt. */
+const LONGEST_COSTLY_WAIT_MS = 30_000;
 /** Prefetched jobs start for this long without a break. Then timers, signals and sockets get their turn. */
 const SLICE_MS = 10;
 
@@ -30,7 +32,7 @@ export class WaitingArea {
   /** Lets a consumer keep jobs from starting. It must call `startWaiting()` when that is over. */
   mayStart: (delivery: Delivery) => boolean = () => true;
   /** A job is requeued after this long without a slot. If it is null, the job keeps waiting. */
-  longestWaitMs: number | null;
+  longestWaitMs: number | null = null;
   readonly #slots: Slots;
   readonly #options: WorkerOptions;
   readonly #capabilities: Capabilities;
@@ -53,7 +55,8 @@ export class WaitingArea {
     this.#capabilities = capabilities;
     this.#actions = actions;
     this.#prefetches = (options.prefetch ?? 0) > 0;
-    this.longestWaitMs = this.#prefetches ? LONGEST_WAIT_MS : null;
+    if (this.#prefetches) this.longestWaitMs = LONGEST_WAIT_MS;
+    else if (!capabilities.freeDeferral) this.longestWaitMs = LONGEST_COSTLY_WAIT_MS;
     this.#ranks = new Map(options.queuesTakeTurns ? [] : options.queues.map((queue, rank) => [queue, rank]));
     slots.fill = () => this.startWaiting();
   }
@@ -88,9 +91,9 @@ export class WaitingArea {
     if (index === waiting.length) waiting.push(delivery);
     else waiting.splice(index, 0, delivery);
     this.startWaiting();
-    if (this.#waiting.length === 0) return;
     if (this.#afterClose !== null) this.close(this.#afterClose);
-    else if (this.longestWaitMs !== null && this.#expiry === undefined) this.#expire(this.longestWaitMs);
+    if (this.#waiting.length > 0 && this.longestWaitMs !== null && this.#expiry === undefined)
+      this.#expire(this.longestWaitMs);
   }
 
   /** A job that a hook skips frees its slot synchronously, which must not lead to a deep recursion. */
@@ -137,10 +140,10 @@ export class WaitingArea {
    */
   close(arrivals: 'start' | 'requeue'): void {
     if (this.#afterClose !== 'requeue') this.#afterClose = arrivals;
-    clearTimeout(this.#expiry);
     this.startWaiting();
-    if (this.#afterClose === 'requeue' || this.#capabilities.freeDeferral)
-      void this.#requeue(STOPPED, () => true);
+    if (this.#afterClose === 'start' && !this.#capabilities.freeDeferral) return;
+    clearTimeout(this.#expiry);
+    void this.#requeue(STOPPED, () => true);
   }
 
   /** Until it has used up its attempts, a job that crashes its workers looks like any job that is retried. */

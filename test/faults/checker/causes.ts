@@ -27,7 +27,7 @@ export function causeBetween(evidence: Evidence, earlier: Delivery, later: Deliv
 }
 
 function causeBeforeSettling(evidence: Evidence, earlier: Delivery, later: Delivery): Cause | null {
-  const waitedUs = evidence.facts.prefetches === true ? leaseUs(evidence) : 0;
+  const waitedUs = evidence.facts.jobsWait === true ? leaseUs(evidence) : 0;
   const early = Math.min(earlier.fromUs, later.fromUs) - waitedUs - LATE_US;
   const late = Math.max(earlier.fromUs, later.fromUs);
   const hits = evidence.faults.filter(
@@ -53,9 +53,12 @@ function causeBeforeSettling(evidence: Evidence, earlier: Delivery, later: Deliv
 }
 
 /** How much of a lease is certainly left when its handler starts. A fault may have kept a waiting job from being renewed. */
-function leaseLeftUs(evidence: Evidence, { fromUs }: Delivery, hits: readonly FaultSpan[]): number {
-  if (evidence.facts.prefetches !== true) return leaseUs(evidence);
-  return hits.some((span) => span.fromUs < fromUs) ? 0 : LOSABLE_PART * leaseUs(evidence);
+function leaseLeftUs(evidence: Evidence, delivery: Delivery, hits: readonly FaultSpan[]): number {
+  if (evidence.facts.jobsWait !== true) return leaseUs(evidence);
+  const before = hits.filter(({ fromUs }) => fromUs < delivery.fromUs);
+  if (before.some((span) => endsLease(span, delivery))) return 0;
+  const unrenewedUs = Math.max(0, ...before.map(({ fromUs }) => delivery.fromUs - fromUs));
+  return LOSABLE_PART * leaseUs(evidence) - unrenewedUs;
 }
 
 /**

@@ -19,8 +19,8 @@ export interface RunFacts {
   /** The number of jobs to push. They are numbered from 0. */
   readonly jobs: number;
   readonly leaseSeconds: number;
-  /** The workers prefetch, so a lease may have begun well before its handler. */
-  readonly prefetches?: boolean;
+  /** Jobs may wait for a slot in the workers, so a lease may have begun well before its handler. */
+  readonly jobsWait?: boolean;
   readonly rules: DeliveryRules;
   readonly expectedHits: readonly ExpectedHit[];
   /** The backend's counts after draining, or null if it did not respond. */

@@ -141,6 +141,13 @@ describe('the checker rejects, under P4,', () => {
     expect(run.pass(0.5).deliver('worker-2', 0, 2).broken()).toEqual(['unexplained-duplicate']);
   });
 
+  it.each([false, true])('the same for a job that may have waited (short freeze before: %s)', (froze) => {
+    const run = twoDone({ jobsWait: true });
+    if (froze) run.fault('stopped', 'worker-1').pass(0.1).healed();
+    run.start('worker-1', 0).fault('killed', 'worker-1').exit('worker-1', null, 'SIGKILL');
+    expect(run.pass(0.5).deliver('worker-2', 0, 2).broken()).toEqual(['unexplained-duplicate']);
+  });
+
   it('two further deliveries of which only one has a cause', () => {
     const run = twoDone().start('worker-1', 0).fault('killed', 'worker-1').exit('worker-1', null, 'SIGKILL');
     run.pass(2).start('worker-2', 0, 2).deliver('worker-3', 0, 3).end('worker-2', 0, 2);

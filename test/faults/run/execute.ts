@@ -109,7 +109,8 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
   const facts: RunFacts = {
     jobs,
     leaseSeconds,
-    prefetches: variant.prefetch,
+    // SQS is the backend that redelivers, and its long polls can return a job when no slot is free.
+    jobsWait: variant.prefetch || (variant.queues > 1 && kind.rules.redelivers),
     rules: kind.rules,
     expectedHits: scenario.expectedHits,
     leftovers: null,
