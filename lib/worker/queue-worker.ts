@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events';
 import {
   DecodingDefectException,
   InvalidQueueArgumentException,
@@ -88,6 +89,8 @@ export class QueueWorker {
     this.#log = log;
     this.#order = new QueueOrder(connection, options.queues, options.queuesTakeTurns);
     this.#stopping = dependencies.stopping ?? new AbortController();
+    // Each queue with limits listens to both, and each poll that waits listens to the first.
+    setMaxListeners(0, this.#stopping.signal, this.#stopped.signal);
     this.#slots = new Slots(backend, options);
     this.#watchdog = new Watchdog(() => this.#slots.all().concat(this.#waiting?.all() ?? []), log);
     this.#context = {

@@ -1,4 +1,3 @@
-import { setMaxListeners } from 'node:events';
 import type { WorkerStatus } from './health-server.js';
 import type { WorkerResult } from './options.js';
 import type { QueueWorker } from './queue-worker.js';
@@ -12,10 +11,7 @@ export class WorkerGroup {
 
   /** `build` must give `stopping` to every worker. */
   constructor(build: (stopping: AbortController) => readonly QueueWorker[]) {
-    const stopping = new AbortController();
-    // Every worker listens to it several times.
-    setMaxListeners(0, stopping.signal);
-    this.#workers = build(stopping);
+    this.#workers = build(new AbortController());
   }
 
   /** The group is as healthy as its least healthy worker. */

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { blockEventLoop } from '../support/time.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { describeOnEachSite } from '../support/feature-sites.js';
@@ -70,4 +70,12 @@ test('prefetched jobs that never wait for I/O leave turns to the event loop', as
   };
   await worker.run();
   expect(fixture.begun.length).toBeLessThan(305);
+});
+
+test('a worker with many listeners for its stop causes no warning about a leak', async () => {
+  const warn = vi.spyOn(process, 'emitWarning');
+  onTestFinished(() => warn.mockRestore());
+  const worker = new WorkerFixture().worker();
+  await Promise.all(Array.from({ length: 12 }, (_, n) => worker.processNext(0.05, [`queue-${n}`])));
+  expect(warn).not.toHaveBeenCalled();
 });

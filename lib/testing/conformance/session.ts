@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
+import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type {
   QueueBackend,
@@ -24,6 +25,8 @@ import { Note } from './fixtures.js';
 const DEFAULT_PATIENCE_MS = 3_000;
 
 const NEVER = new AbortController().signal;
+// Cases that run at the same time all wait on it.
+setMaxListeners(0, NEVER);
 
 /** The most jobs that earlier runs may have left on a shared queue. */
 const MOST_LEFTOVERS = 100;
