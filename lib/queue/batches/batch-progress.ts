@@ -43,7 +43,7 @@ export class BatchProgress {
   async apply(id: string, reports: readonly MemberReport[], isRepair: boolean): Promise<void> {
     const view = await this.#records.read(id);
     const before = batchIn(view);
-    if (before === null) return;
+    if (before === null || before.state === 'succeeded') return;
     const [graph] = await Promise.all([
       before.kind === 'flow' ? this.#records.readGraph(id) : [],
       this.#storeDetails(id, before, reports),
@@ -170,7 +170,9 @@ export class BatchProgress {
   }
 }
 
+/** The counts of a batch that succeeded are final, although a job of an interrupted `add()` can still end later. */
 function withTallies(batch: BatchRecord, chunks: readonly Due[]): BatchRecord {
+  if (batch.state === 'succeeded') return batch;
   const tallies = { ...batch.tallies };
   for (const { chunk, tally } of chunks)
     if (tally.revision > (tallies[chunk]?.revision ?? 0)) tallies[chunk] = tally;

@@ -19,6 +19,7 @@ const PART_KIND = 'batch-part';
 /** A batch that did not succeed can be retried, and keeps cancelled members from running, this long after its deadline. */
 const KEPT_MS = 30 * 24 * 3_600_000;
 const DELETE_LIMIT = 1_000;
+const MAX_CACHED_GRAPHS = 16;
 const ABSENT: StateView = { now: 0, record: null };
 
 /** A callback or a job of a flow that has not been pushed yet. */
@@ -70,6 +71,8 @@ export class BatchRecords {
   readonly kind: string;
   readonly poll = new RecordPoll((id) => this.read(id));
   readonly #retentionMs: number;
+  /** By flow. The one that was used last comes last. */
+  readonly #graphs = new Map<string, Promise<readonly Dependent[]>>();
 
   constructor(client: StateClient, kind: string, retentionSeconds: number) {
     this.client = client;
@@ -186,9 +189,19 @@ export class BatchRecords {
     return creationOf(id, batch, 'graph', 0, JSON.stringify(lists));
   }
 
-  async readGraph(id: string): Promise<Dependent[]> {
-    const lists = (await this.readPart(id, 'graph', 0)) ?? [];
-    return lists.map(([index, runAnyway, ...after]) => ({ index, runAnyway: runAnyway === 1, after }));
+  /** A graph never changes. Without the cache, each job of a flow would read a record that grows with the flow. */
+  readGraph(id: string): Promise<readonly Dependent[]> {
+    const graphs = this.#graphs;
+    const graph =
+      graphs.get(id) ??
+      this.readPart(id, 'graph', 0).then((lists) =>
+        (lists ?? []).map(([index, runAnyway, ...after]) => ({ index, runAnyway: runAnyway === 1, after })),
+      );
+    graph.catch(() => graphs.delete(id));
+    graphs.delete(id);
+    graphs.set(id, graph);
+    if (graphs.size > MAX_CACHED_GRAPHS) graphs.delete(graphs.keys().next().value as string);
+    return graph;
   }
 
   async readStates(id: string, chunk: number): Promise<MemberStates> {

@@ -197,7 +197,7 @@ export class Batch {
   ): Promise<{ readonly members: readonly FailedMember[]; readonly cursor: string | null }> {
     const { limit, cursor: start } = parseArgument('failed()', PAGE_OPTIONS, options);
     const members: FailedMember[] = [];
-    if ((await this.status()) === null) return { members, cursor: null };
+    if (!(await this.status())?.failed) return { members, cursor: null };
     const chunks = new Map<number, MemberStates>();
     for (let cursor = start; ;) {
       const page = await this.#records.listFailures(this.id, limit, cursor);

@@ -22,6 +22,7 @@ import { MEMBER } from './member-states.js';
 
 /** A journal stays below the limit of a record. */
 const MAX_JOURNAL_BYTES = 900_000;
+const JOURNAL_MS = lifetimeMs({ deadlineSeconds: 0 });
 /** Enough for a report without a failure or a result. */
 const REPORT_BYTES = 40;
 /** A busy process waits this many times as long as it took to apply its reports, so that processes rarely collide. */
@@ -52,7 +53,7 @@ interface Entry {
 /** Reports that wait for their turn, with the journal that holds them. */
 interface Update {
   readonly reports: readonly MemberReport[];
-  readonly journal?: string;
+  readonly journal?: { readonly name: string; readonly version: string };
   readonly isRepair?: boolean;
 }
 
@@ -176,10 +177,10 @@ export class Batches {
   async #writeJournal(id: string, reports: readonly MemberReport[]): Promise<Update> {
     const { client, kind } = this.records();
     const name = timerName('batch', `${id}:${randomText(9, 'base64url')}`);
-    const expires = { inMs: lifetimeMs({ deadlineSeconds: 0 }) };
+    const expires = { inMs: JOURNAL_MS };
     const put = { version: 'new', value: JSON.stringify(reports), due: { inMs: TIMER_LEASE_MS }, expires };
     assertWritten([await client.write({ kind, name, ifVersion: null, put })]);
-    return { reports, journal: name };
+    return { reports, journal: { name, version: put.version } };
   }
 
   #enqueue(id: string, request: Update): Promise<void> {
@@ -224,7 +225,8 @@ export class Batches {
     // A journal that is not deleted is applied again, which changes nothing.
     await Promise.allSettled(
       updates.map(
-        ({ journal }) => journal && client.write({ kind, name: journal, ifVersion: 'new', put: null }),
+        ({ journal }) =>
+          journal && client.write({ kind, name: journal.name, ifVersion: journal.version, put: null }),
       ),
     );
   }
@@ -232,8 +234,16 @@ export class Batches {
   async #handleDue(name: string, view: StateView): Promise<readonly string[]> {
     const [, , id = '', journal] = name.split(':');
     if (journal === undefined) return this.progress.handleDue(id, view);
-    const reports = JSON.parse(view.record?.value ?? '[]') as MemberReport[];
-    await this.#enqueue(id, { reports, journal: name, isRepair: true });
+    const { client, kind } = this.records();
+    // The new version keeps a writer that is only slow from deleting the journal before this repair has pushed its jobs.
+    const takeOver = ({ record }: StateView) =>
+      record?.version === 'new'
+        ? { value: record.value, due: { inMs: TIMER_LEASE_MS }, expires: { inMs: JOURNAL_MS } }
+        : undefined;
+    const { record } = await client.update(kind, name, takeOver, view);
+    if (record === null) return [];
+    const reports = JSON.parse(record.value) as MemberReport[];
+    await this.#enqueue(id, { reports, journal: { name, version: record.version }, isRepair: true });
     return [];
   }
 }

@@ -11,6 +11,8 @@ const UNUSED_MS = 30 * 24 * 3_600_000;
 /** The job that collects the pushes of a key. Times are milliseconds since 1970 on the store's clock. */
 export interface WaitingJob {
   readonly template: JobTemplate;
+  /** Identifies the push that wrote the template. */
+  readonly pushId: string;
   readonly firstPushAt: number;
   readonly dueAt: number;
 }

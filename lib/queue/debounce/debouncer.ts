@@ -6,6 +6,7 @@ import {
   type StoreOutcome,
 } from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
+import { sleep } from '../../internal/time.js';
 import { errorText } from '../failure-of.js';
 import type { Feature, HeldDelivery, Verdict } from '../feature.js';
 import type { CheckedPush, PushRequest } from '../prepare-push.js';
@@ -17,6 +18,7 @@ import { type JobTemplate, pushTemplates, templateOf, TIMER_LEASE_MS, type Timer
 import { claimLeftMs, finished, isFinished, statusOf, waitingRecord } from '../tracking/job-record.js';
 import { FIRST_VERSION, JOB_KIND, recordIn } from '../tracking/job-records.js';
 import { removeCancelled } from '../tracking/tracked-admin.js';
+import { OUTAGE_DELAY_SECONDS } from '../tracking/tracked-runs.js';
 import type { Tracker } from '../tracking/tracker.js';
 import {
   DEBOUNCE,
@@ -30,7 +32,11 @@ import {
 
 /** The longest time for which a job is requeued while an earlier job of its key runs. */
 const LONGEST_REQUEUE_SECONDS = 60;
-const OUTAGE_DELAY_SECONDS = 5;
+/**
+ * Pushes without a pause would defeat every conditional write of a worker. While a busy key needs a worker, all producers
+ * therefore leave it alone at the start of each period on the store's clock.
+ */
+const QUIET = { periodMs: 1_000, lengthMs: 200 };
 
 /** What debouncing needs of its `QueueConnection`. */
 interface Connection {
@@ -79,7 +85,8 @@ export class Debouncer implements Feature {
     try {
       const hash = hashOfKey(push.queue, options.key);
       const id = await this.#batcherOf(hash).add({ hash, template: templateOf(push, spans.shared), options });
-      spans.end(undefined, [{ status: 'applied' }]);
+      // A push that joins a burst creates no job with the id of its span, like one with a duplicate unique key.
+      spans.end(undefined, [{ status: id === push.id ? 'applied' : 'duplicate' }]);
       return id;
     } catch (error) {
       spans.end(error, null);
@@ -101,7 +108,10 @@ export class Debouncer implements Feature {
     const hasEnded = action === 'succeed' || action === 'fail' || action === 'discard';
     // A cancelled job may not have started, and has then not replaced the earlier ones.
     const ended = new Set(hasEnded ? [job.id, ...(action === 'discard' ? [] : debounce.replaces)] : []);
+    let tries = 0;
     const updating = this.#update(recordName(debounce.key), (state) => {
+      // The write that came first has made the waiting job due again, and the end of that wait drops the ended ids.
+      if ((tries += 1) > 1 && state.waiting !== null) return undefined;
       const jobIds = state.jobIds.filter((id) => !ended.has(id));
       if (state.waiting === null && jobIds.length === state.jobIds.length) return undefined;
       return { ...state, jobIds, pending: state.pending?.template.body.id === job.id ? null : state.pending };
@@ -159,8 +169,18 @@ export class Debouncer implements Feature {
     let created = null as string | null;
     let cancelled = null as string | null;
     let id = '';
-    await this.#update(recordName(hash), async (state, now) => {
+    const name = recordName(hash);
+    const first = await this.#client.read(this.#connection.timers.kind, name);
+    const before = decodeState(first.record);
+    const pauseMs = quietMs(before, first);
+    if (pauseMs > 0) await sleep(pauseMs);
+    const change = async (state: DebounceState, now: number): Promise<DebounceState | undefined> => {
       const waitingId = state.waiting?.template.body.id;
+      // A push that was stored during this one counts as the later of the two, so that no producer keeps losing.
+      if (waitingId !== undefined && state.waiting?.pushId !== before.waiting?.pushId) {
+        [id, cancelled] = [waitingId, null];
+        return undefined;
+      }
       const joins = waitingId !== undefined && recordIn(await records.read(waitingId))?.state === 'waiting';
       if (!joins) created ??= await this.#createStatus(template, seconds);
       cancelled = joins ? null : (waitingId ?? null);
@@ -168,8 +188,10 @@ export class Debouncer implements Feature {
       const firstPushAt = (joins ? state.waiting?.firstPushAt : undefined) ?? now;
       const dueAt = Math.ceil(Math.min(now + seconds * 1_000, firstPushAt + maxWaitSeconds * 1_000));
       const body = { ...template.body, id, debounce: { key: hash, replaces: [] } };
-      return { ...state, waiting: { template: { ...template, body }, firstPushAt, dueAt } };
-    });
+      const pushId = template.body.id;
+      return { ...state, waiting: { template: { ...template, body }, pushId, firstPushAt, dueAt } };
+    };
+    await this.#update(name, change, first);
     // If one of these fails, the status expires.
     if (created !== null && created !== id)
       await this.#client.write({ kind: JOB_KIND, name: created, ifVersion: FIRST_VERSION, put: null });
@@ -294,6 +316,13 @@ export class Debouncer implements Feature {
 }
 
 function ignore(): void {}
+
+/** Returns how long a push must wait before it writes the record. */
+function quietMs({ waiting, pending }: DebounceState, { record, now }: StateView): number {
+  const needsWorker = pending !== null || (waiting !== null && waiting.dueAt <= now);
+  const isBusy = record !== null && now - record.updatedAt < QUIET.lengthMs;
+  return needsWorker && isBusy ? QUIET.lengthMs - (now % QUIET.periodMs) : 0;
+}
 
 function assertDebounceable({ call, options, uniqueKey }: CheckedPush): void {
   const conflicts = [

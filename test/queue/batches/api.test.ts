@@ -1,11 +1,11 @@
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { FailJobException, type NewJob, ServerRefused } from '../../../lib/contract/index.js';
+import { describe, expect, it, vi } from 'vitest';
+import { FailJobException, type NewJob } from '../../../lib/contract/index.js';
 import { sleep } from '../../../lib/internal/time.js';
 import { Job } from '../../../lib/jobs/index.js';
 import { type Queue, QueueConsumer } from '../../../lib/queue/index.js';
-import { schedulerOf } from '../../../lib/schedules/index.js';
-import { deferred, eventually } from '../../support/eventually.js';
-import { FeatureFixture, type FeatureFixtureOptions, memoryServers } from '../../support/feature-fixture.js';
+import { open } from '../../support/batch-fixture.js';
+import { deferred } from '../../support/eventually.js';
+import { memoryServers } from '../../support/feature-fixture.js';
 import { useVirtualTime } from '../../support/time.js';
 import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
 
@@ -18,34 +18,6 @@ const DAY_MS = 24 * 3_600_000;
 const job = (label = 'a') => new LabelledJob(label);
 const many = (count: number) => Array.from({ length: count }, (_, index) => job(String(index)));
 const named = (count: number) => Object.fromEntries(many(count).map((each) => [each.label, each]));
-const refusal = () => Promise.reject(new ServerRefused('The server is full.'));
-
-async function open(options: FeatureFixtureOptions = {}) {
-  let skippedMs = 0;
-  const servers = await memoryServers({ clock: { now: () => Date.now() + skippedMs } });
-  const calls: string[] = [];
-  const fixture = new FeatureFixture(servers, {
-    ...options,
-    intercept: (name, call, args) => (calls.push(name), options.intercept?.(name, call, args) ?? call()),
-  });
-  onTestFinished(() => fixture.stop());
-  return {
-    servers,
-    fixture,
-    calls,
-    queue: fixture.queue,
-    admin: fixture.admin,
-    async runAll(): Promise<string[]> {
-      const worker = fixture.worker({ schemaGraceSeconds: 0 });
-      while ((await servers.jobs.count('default')).ready > 0) await worker.processNext(1);
-      return fixture.begun;
-    },
-    async skip(ms: number): Promise<void> {
-      skippedMs += ms;
-      await schedulerOf(fixture.connection).fireDue();
-    },
-  };
-}
 
 describe('invalid input', () => {
   const after = (...names: string[]) => ({ job: job(), after: names });
@@ -285,60 +257,22 @@ describe('a batch', () => {
   });
 });
 
-describe('an outage', () => {
-  it('of the state store delays the ack of a member, which does not run again', async () => {
-    let isDown = false;
-    const { queue, fixture } = await open({
-      intercept: (name, call) => (isDown && name.startsWith('state.') ? refusal() : call()),
-    });
-    fixture.handler = () => void (isDown = true);
-    const batch = await queue.batch([job()]);
-    fixture.start();
-    await eventually('the warning', () => fixture.logged('job.status-unavailable').length > 0);
-    expect(await queue.counts()).toMatchObject({ reserved: 1 });
-    const waiting = batch.wait();
-    isDown = false;
-    expect(await waiting).toMatchObject({ state: 'succeeded' });
-    expect(fixture.begun).toEqual(['a']);
-  });
-
-  it('of the queue delays a released job and a callback', async () => {
-    let isDown = false;
-    const { queue, fixture, runAll, skip } = await open({
-      intercept: (name, call) => (isDown && name === 'store' ? refusal() : call()),
-    });
-    fixture.handler = () => void (isDown = true);
-    await queue.flow({ a: job(), b: { job: job('b'), after: ['a'] } }, { onSuccess: job('onSuccess') });
-    for (const expected of [['a'], ['a', 'b'], ['a', 'b', 'onSuccess']]) {
-      expect(await runAll()).toEqual(expected);
-      isDown = false;
-      await skip(6_000);
-    }
-  });
-
-  it('during batch() cancels the members that were stored, without a callback', async () => {
-    let stores = 0;
-    const { queue, admin, runAll } = await open({
-      intercept: (name, call) => (name === 'store' && (stores += 1) === 2 ? refusal() : call()),
-    });
-    const large = many(15).map(() => job('x'.repeat(200_000)));
-    await expect(queue.batch(large, { onFinish: job() })).rejects.toBeInstanceOf(ServerRefused);
-    expect(await runAll()).toEqual([]);
-    expect((await admin.batches.list({ state: 'cancelled' })).batches).toMatchObject([
-      { reason: 'not-stored' },
-    ]);
-  });
-
-  it('during add() leaves out the members that were not stored', async () => {
-    const { queue } = await open({ intercept: (name, call) => (name === 'store' ? refusal() : call()) });
-    const batch = await queue.batch([], { open: true });
-    await expect(batch.add([job()])).rejects.toMatchObject({ code: 'PUSH_MANY' });
-    await batch.seal();
-    expect(await batch.status()).toMatchObject({ state: 'succeeded', total: 0 });
-  });
-});
-
 describe('a wide flow', () => {
+  it('does not read its graph again for each job', async () => {
+    let reads = 0;
+    const { queue, fixture, runAll } = await open({
+      intercept(name, call, [, names]) {
+        if (name === 'state.read') reads += (names as string[]).filter((each) => /graph/.test(each)).length;
+        return call();
+      },
+    });
+    fixture.handler = (delivery) => delivery.results();
+    const children = many(50).map((child) => [child.label, { job: child, after: ['root'] }]);
+    await queue.flow<string>({ root: job(), ...Object.fromEntries(children) });
+    expect(await runAll()).toHaveLength(51);
+    expect(reads).toBeLessThan(5);
+  });
+
   it('gives the parent the result of every child, whether it is small or large', async () => {
     const { queue, fixture } = await open();
     const resultOf = (label: string) => label + '€'.repeat(Number(label) % 50 === 0 ? 80_000 : 3_900);

@@ -72,7 +72,7 @@ it('continues the trace of the last push in the handler', async () => {
   const telemetry: QueueTelemetry = {
     startPush: () => ({
       carrier: { traceparent: `push ${ended.length + 1}` },
-      end: (error) => void ended.push(error),
+      end: (error, outcomes) => void ended.push(error ?? outcomes?.[0]?.status),
     }),
   };
   const { app, queue } = await boot({ telemetry });
@@ -80,5 +80,5 @@ it('continues the trace of the last push in the handler', async () => {
   const id = await queue.push(new Reindex(2), { debounce });
   await drain(app, { delayed: true });
   expect(await queue.job(id).result()).toEqual({ revision: 2, traceparent: 'push 2' });
-  expect(ended).toEqual([undefined, undefined]);
+  expect(ended).toEqual(['applied', 'duplicate']);
 });

@@ -177,6 +177,28 @@ it('needs a state store, except on sync(), which runs the job at once', async ()
 describe('in a running worker', () => {
   useVirtualTime();
 
+  it('keeps the maximum wait, and serves a distant producer, while other producers push without a pause', async () => {
+    const servers = await memoryServers({ clock: { now: () => Date.now() } });
+    const atDistance = (ms: number) =>
+      new FeatureFixture(servers, { intercept: (_, call) => sleep(ms).then(call) });
+    const worker = atDistance(20);
+    const producers = [atDistance(2), atDistance(3), atDistance(20)];
+    const end = Date.now() + 7_000;
+    worker.start();
+    const counts = await Promise.all(
+      producers.map(async (producer) => {
+        let count = 0;
+        for (; Date.now() < end; count += 1)
+          await producer.push('a', { debounce: { ...debounce, maxWaitSeconds: 1 } });
+        return count;
+      }),
+    );
+    const runs = worker.begun.length;
+    await worker.stop();
+    expect(runs).toBeGreaterThanOrEqual(2);
+    expect(Math.min(...counts)).toBeGreaterThan(30);
+  });
+
   it('starts each job when it is due, and the next one within a second of a run', async () => {
     const fixture = new FeatureFixture(await memoryServers({ clock: { now: () => Date.now() } }));
     const start = Date.now();
