@@ -101,6 +101,24 @@ describe.runIf(isTested('postgres'))('a session that a pooler shares between cli
     expect(await backend.count('other')).toMatchObject({ ready: 2 });
   });
 
+  it('may lack a statement of a reserve with limits, which then leases each job once', async () => {
+    const { database = '' } = await newQueueDatabase(driver);
+    const sessions: { query(sql: string): Promise<unknown> }[] = [];
+    const afterCreate = (session: (typeof sessions)[number], done: () => void): void => {
+      sessions.push(session);
+      done();
+    };
+    const orm = await openServerOrm(driver, database, { pool: { min: 1, max: 1, afterCreate } });
+    const backend = await openBackend({ orm, poolSize: 1, limits: { mail: { concurrency: 5 } } });
+    const jobs = ['a', 'b', 'c'].map((group) => ({ ...newJob(), group }));
+    await backend.store(jobs);
+    for (const { group } of jobs) {
+      expect(await backend.reserve(['mail'], 1)).toMatchObject([{ group }]);
+      for (const session of sessions) await session.query('deallocate all');
+    }
+    expect(await backend.count('mail')).toMatchObject({ ready: 0, reserved: 3 });
+  });
+
   it('is not used for LISTEN if it gets no notifications, and the worker warns', async () => {
     const connection = await through(await newQueueDatabase(driver), (message) =>
       message.toString('latin1', 0, 1) === 'A' ? null : withOtherPid(message),

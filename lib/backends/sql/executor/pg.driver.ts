@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { endsPostgresqlConnection, isNameMismatch } from '../dialects/driver-errors.js';
 import type { ServerProtocol } from './server.executor.js';
-import type { SqlRow } from './sql-executor.js';
+import type { SqlRow, SqlSession } from './sql-executor.js';
 import type { Statements } from './transaction.js';
 
 interface PgClient {
@@ -30,6 +30,20 @@ function statementName(text: string): string | undefined {
   return name;
 }
 
+const REPEATABLE = '/* repeatable */ ';
+
+/**
+ * Returns a session whose statements are prepared in a transaction too, with plans of their own. The caller must repeat the
+ * transaction after an error for which `isNameMismatch()` is true.
+ */
+export function preparingInTransactions(session: SqlSession): SqlSession {
+  return {
+    run: (sql, values) => session.run(REPEATABLE + sql, values),
+    all: (sql, values) => session.all(REPEATABLE + sql, values),
+    atomically: (work) => session.atomically(work),
+  };
+}
+
 /** `prepare` names the statements that have values, until the server shows that a pooler shares its sessions. */
 export function pgProtocol(prepare: boolean, idleTimeoutMs: number): ServerProtocol {
   return {
@@ -42,13 +56,15 @@ export function pgProtocol(prepare: boolean, idleTimeoutMs: number): ServerProto
     statements: (raw, isInTransaction) =>
       pgStatements(raw, async (text, values) => {
         // In a transaction, a rejected name would abort it, so the statement could not be sent again.
-        const name = prepare && !isInTransaction() ? statementName(text) : undefined;
+        const mayName = !isInTransaction() || text.startsWith(REPEATABLE);
+        const name = prepare && mayName ? statementName(text) : undefined;
         if (name !== undefined) {
           try {
             return await (raw as PgClient).query({ text, values, name });
           } catch (error) {
             if (!isNameMismatch(error)) throw error;
             prepare = false;
+            if (isInTransaction()) throw error;
           }
         }
         return (raw as PgClient).query({ text, values });

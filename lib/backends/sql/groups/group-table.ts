@@ -1,7 +1,9 @@
 import type { LimitSettings } from '../../../contract/index.js';
+import { isNameMismatch } from '../dialects/driver-errors.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import type { GroupStatements, SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first, isTrue, run, seqList } from '../dialects/statement.js';
+import { preparingInTransactions } from '../executor/pg.driver.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { seqsOf } from '../job-row.js';
 import { type GroupRow, groupRowOf, numberOrNull, textOrNull, WHOLE_QUEUE } from './group-row.js';
@@ -34,16 +36,23 @@ export class GroupTable {
    * Runs work in a transaction that holds the queue's lock. Its statements see everything that the last holder wrote.
    * The server closes the connection of a process that sends nothing for `idleMs`, because the whole queue waits for it.
    */
-  async lock<T>(idleMs: number, work: () => Promise<T>): Promise<T> {
+  async lock<T>(idleMs: number, work: (locked: GroupTable) => Promise<T>): Promise<T> {
     const [session, dialect] = [this.#session, this.#dialect];
     // MariaDB has a timeout for idle transactions on every connection. MySQL has only one for idle connections.
     const setsTimeout = dialect instanceof MysqlDialect && !(await dialect.server.isMariadb(session));
     if (setsTimeout) await session.run(`set session wait_timeout = ${Math.ceil(idleMs / 1_000)}`);
-    try {
-      return await session.atomically(async () => {
-        await run(session, this.#sql.lock, { queue: this.#queue, idleMs: String(Math.ceil(idleMs)) });
-        return work();
+    const inside = dialect.name === 'postgresql' ? preparingInTransactions(session) : session;
+    const attempt = (): Promise<T> =>
+      session.atomically(async () => {
+        await run(inside, this.#sql.lock, { queue: this.#queue, idleMs: String(Math.ceil(idleMs)) });
+        return work(new GroupTable(inside, dialect, this.#queue));
       });
+    try {
+      return await attempt();
+    } catch (error) {
+      // A pooler shares its sessions. The transaction was rolled back, and no statement gets a name from now on.
+      if (isNameMismatch(error)) return await attempt();
+      throw error;
     } finally {
       // A failure here has ended the connection, and must not hide the jobs that were leased.
       if (setsTimeout) await session.run('set session wait_timeout = default').catch(() => undefined);

@@ -219,7 +219,9 @@ export class SqlGroups {
         const idle = isIdle ? await (await Round.begin(table, limits)).idleResult() : null;
         return (
           idle ??
-          table.lock(this.#idleMs, async () => (await Round.begin(table, limits)).reserve(request, isLate))
+          table.lock(this.#idleMs, async (locked) =>
+            (await Round.begin(locked, limits)).reserve(request, isLate),
+          )
         );
       });
     } catch (error) {
@@ -230,10 +232,9 @@ export class SqlGroups {
   }
 
   #locked<T>(queue: string, work: (table: GroupTable) => Promise<T>): Promise<T> {
-    return this.#client.session((session, dialect) => {
-      const table = new GroupTable(session, dialect, queue);
-      return table.lock(this.#idleMs, () => work(table));
-    });
+    return this.#client.session((session, dialect) =>
+      new GroupTable(session, dialect, queue).lock(this.#idleMs, work),
+    );
   }
 
   async #assertTables(): Promise<void> {
