@@ -15,7 +15,8 @@ const HELP = `Usage: npm run bench -- groups <redis | postgres> [--scale=1] [--j
 
 Starts a private server and measures three things:
   - the time of a reserve behind a million blocked jobs and among 100,000 groups, compared with 100 jobs in 10 groups;
-  - a drain of 1,000 groups at concurrency 100, compared with a plain drain and, on PostgreSQL, with pg-boss;
+  - a drain of 1,000 groups at concurrency 100, compared with a plain drain and, on PostgreSQL, with pg-boss.
+    That comparison is made twice: with the groups' jobs interleaved, and with each group's jobs pushed together;
   - the share of a rate of 100 per second that a backlog gets on four workers.
 On Redis, the time of a reserve is the server's own. --scale multiplies the numbers of jobs.`;
 
@@ -34,6 +35,9 @@ const scaled = (count) => Math.ceil(count * Number(flags.scale));
 const median = (values) => values.toSorted((a, b) => a - b)[values.length >> 1];
 const rounded = (value) => Number(value.toPrecision(3));
 const ONE_PER_GROUP = { default: { perGroup: { concurrency: 1 } } };
+
+const interleaved = (n) => `group-${n % 1_000}`;
+const together = (n) => `group-${Math.floor(n / scaled(30))}`;
 
 let onHandled = () => {};
 class Work {
@@ -130,17 +134,20 @@ async function drain(options, groupOf) {
   return { perSecond: count / seconds, serverMicroseconds: microseconds / count };
 }
 
-/** The drain is cut off after 10 seconds, because it may be slow. */
-async function drainPgBoss() {
+/**
+ * pg-boss has the same limit of one job per group, but takes no lock for it. The limit holds here because one worker makes one
+ * fetch at a time. The drain is cut off after `seconds`, because it may be slow.
+ */
+async function drainPgBoss(groupOf, seconds) {
   const { open } = await import('./compare/drivers/postgres/pg-boss.mjs');
   database = await testbed.fresh({ kind: 'peer' });
-  const boss = await open(database, { groupOf: ({ n }) => `group-${n % 1_000}` });
+  const boss = await open(database, { groupOf: ({ n }) => groupOf(n) });
   const count = scaled(30_000);
   await inChunks(count, (n) => ({ n }), boss.pushMany);
   await testbed.filled(database);
   const times = [];
   await boss.work(100, () => times.push(performance.now()));
-  const deadline = performance.now() + 10_000;
+  const deadline = performance.now() + seconds * 1_000;
   while (times.length < count && performance.now() < deadline) await sleep(50);
   await boss.close();
   return times.length / ((times.at(-1) - times[0]) / 1_000);
@@ -166,6 +173,10 @@ async function fresh() {
   return database.ours.options;
 }
 
+async function drainGroups(groupOf) {
+  return drain({ ...(await fresh()), limits: ONE_PER_GROUP }, (n) => ({ group: groupOf(n) }));
+}
+
 async function measure() {
   const blocked = scaled(1_000_000);
   const small = await reserveMicroseconds(await fresh(), 100, (n) => `group-${n % 10}`);
@@ -174,9 +185,7 @@ async function measure() {
   const [plain, grouped] = [[], []];
   for (let round = 0; round < 3; round += 1) {
     plain.push(await drain(await fresh(), () => ({})));
-    grouped.push(
-      await drain({ ...(await fresh()), limits: ONE_PER_GROUP }, (n) => ({ group: `group-${n % 1_000}` })),
-    );
+    grouped.push(await drainGroups(interleaved));
   }
   const of = (runs, figure) => median(runs.map((run) => run[figure]));
   return {
@@ -192,7 +201,9 @@ async function measure() {
         }
       : {
           'grouped drain / pg-boss with groups (goal: at least 2)':
-            of(grouped, 'perSecond') / (await drainPgBoss()),
+            of(grouped, 'perSecond') / (await drainPgBoss(interleaved, 10)),
+          'the same, with each group pushed together':
+            (await drainGroups(together)).perSecond / (await drainPgBoss(together, 3)),
         }),
     'share of the rate (goal: at least 0.95)': await shareOfRate(await fresh()),
   };
