@@ -23,7 +23,8 @@ export class SettleBatches {
   readonly #batcher: SqlBatcher<FencedSettlement, boolean>;
   /** The unfinished settlements that may add a job to a queue, except those that wait for a lock. A reserve waits for them. */
   readonly #requeuing = new Set<FencedSettlement>();
-  readonly #waitingReserves: (() => void)[] = [];
+  /** The waiting reserves, each with the settlements that it still waits for. */
+  readonly #waitingReserves = new Map<() => void, Set<FencedSettlement>>();
   readonly #limitsConcurrency: (queue: string) => boolean;
 
   /** In a queue that limits its concurrency, a plain ack also lets a job start. */
@@ -70,9 +71,10 @@ export class SettleBatches {
     }
   }
 
-  /** Resolves when the settlements that may let a job start have been applied. */
+  /** Resolves when the earlier settlements that may let a job start have been applied. A busy worker always has later ones. */
   async applied(): Promise<void> {
-    while (this.#requeuing.size > 0) await new Promise<void>((wake) => this.#waitingReserves.push(wake));
+    if (this.#requeuing.size === 0) return;
+    await new Promise<void>((wake) => this.#waitingReserves.set(wake, new Set(this.#requeuing)));
   }
 
   close(): void {
@@ -90,7 +92,12 @@ export class SettleBatches {
 
   #stopWaitingFor(entry: FencedSettlement): void {
     this.#requeuing.delete(entry);
-    if (this.#requeuing.size === 0) for (const wake of this.#waitingReserves.splice(0)) wake();
+    for (const [wake, awaited] of this.#waitingReserves) {
+      awaited.delete(entry);
+      if (awaited.size > 0) continue;
+      this.#waitingReserves.delete(wake);
+      wake();
+    }
   }
 
   /** The acks get an outcome even if the reserve fails. */

@@ -94,6 +94,24 @@ describeOnEachDatabase('groups on SQL', (driver) => {
     expect(await groupsOf(backend)).toEqual([undefined, 'a']);
   });
 
+  it.runIf(driver !== null)('let pushes through while their migration waits for a transaction', async () => {
+    if (driver === null) return;
+    const { backend, connection } = await setUp(driver, undefined, 2);
+    const { em } = await openServerOrm(driver, 'database' in connection ? (connection.database ?? '') : '');
+    const waiting =
+      driver.server === 'postgres'
+        ? "select 1 from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'"
+        : "select 1 from information_schema.processlist where db = database() and state like '%metadata lock'";
+    const { migrated } = await em.transactional(async (transaction) => {
+      await backend.store([newJob()], { transaction });
+      const migration = migrateSqlQueue(connection);
+      await waitFor('the migration', async () => (await queryOnce({ connection }, waiting)).length > 0);
+      expect(await backend.store([newJob()])).toEqual([{ status: 'applied' }]);
+      return { migrated: migration };
+    });
+    expect(await migrated).toBeGreaterThanOrEqual(3);
+  });
+
   it('leave plain jobs working when a schema diff drops their tables, and are found again by a migration', async () => {
     const { backend, open, connection, execute } = await setUp(driver);
     await backend.store([jobOf('a'), jobOf('a'), jobOf('a'), newJob({ queue: 'other' })]);
@@ -122,6 +140,26 @@ describeOnEachDatabase('groups on SQL', (driver) => {
     await execute(`insert into kinetis_queue_group_arrivals (queue, group_name) values ${arrivals}`);
     await backend.store([jobOf('b')]);
     expect(await groupsOf(backend)).toEqual(['b']);
+  });
+
+  it.runIf(driver !== null)('are reserved while acks keep coming', async () => {
+    const { backend } = await setUp(driver, { concurrency: 10 });
+    await backend.store([jobOf('a'), jobOf('b')]);
+    const [item] = (await backend.reserve(['mail'], 1)) as [ReservedItem];
+    const acks: Promise<unknown>[] = [];
+    const reserve = { isDone: false };
+    const ackAgain = () =>
+      acks.push(backend.settle([{ operation: 'ack', receipt: item.receipt, followUps: [] }]));
+    ackAgain();
+    const reserved = groupsOf(backend).finally(() => (reserve.isDone = true));
+    // Two acks are unfinished at all times, as in a busy worker.
+    for (let index = 0; index < 2_000 && !reserve.isDone; index += 1) {
+      ackAgain();
+      await acks[index];
+    }
+    expect(reserve.isDone).toBe(true);
+    expect(await reserved).toEqual(['b']);
+    await Promise.all(acks);
   });
 
   it('leave no row after a clear, or after a pause that outlives the worker', async () => {

@@ -43,8 +43,8 @@ export const postgresqlMutants: SourceMutants = {
     patches: [
       {
         file: 'lib/backends/sql/settle-batches.ts',
-        find: 'while (this.#requeuing.size > 0)',
-        replace: 'while (false)',
+        find: 'if (this.#requeuing.size === 0) return;',
+        replace: 'if (true) return;',
       },
     ],
     caughtBy: ackedWithReserve('do not include a release, and the reserve waits for it'),

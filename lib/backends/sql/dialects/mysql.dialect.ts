@@ -167,6 +167,8 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
       throw Object.assign(error, { errno: 1205, sqlState: 'HY000', code: 'ER_LOCK_WAIT_TIMEOUT' });
     }
     try {
+      // `alter table` waits behind a long transaction, and every push and reserve would wait behind it.
+      await session.run('set session lock_wait_timeout = 1');
       return await work();
     } finally {
       await all(session, this.sql.unlockMigration, { name });
