@@ -169,16 +169,19 @@ export class BatchRuns {
     }
   }
 
-  /** The status of a tracked job has its result, also if an earlier delivery ran the handler. */
+  /** The status of a tracked job has its result, also if the handler succeeded in another delivery and not in this one. */
   async #resultOf({
     job,
     handling,
+    signal,
   }: HeldDelivery): Promise<{ result: unknown; problem?: string | undefined }> {
     // A middleware may have swallowed the handler's error.
-    if (handling !== null || job.body.track === undefined)
-      return { result: await handling?.catch(() => undefined) };
-    const status = await this.#connection.tracker.status(job.id);
-    return { result: status?.result, problem: status?.error?.message };
+    if (job.body.track === undefined) return { result: await handling?.catch(() => undefined) };
+    const stored = async () => {
+      const status = await this.#connection.tracker.status(job.id);
+      return { result: status?.result, problem: status?.error?.message };
+    };
+    return handling === null || signal.aborted ? stored() : handling.then((result) => ({ result }), stored);
   }
 
   async #resultsFor(id: string, index: number): Promise<Record<string, unknown>> {

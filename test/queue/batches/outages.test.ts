@@ -110,3 +110,29 @@ describe('an outage', () => {
     expect(await batch.status()).toMatchObject({ state: 'succeeded', total: 0 });
   });
 });
+
+it('passes on the result of the delivery that succeeded, if an earlier one fails afterwards', async () => {
+  const { servers, queue, fixture, skip } = await open();
+  const [started, killed] = [deferred(), deferred()];
+  const doomed = new FeatureFixture(servers, {
+    intercept(name, call, [writes]) {
+      if (name !== 'state.write' || !JSON.stringify(writes).includes('kinetis:batch:')) return call();
+      killed.resolve();
+      return new Promise(() => undefined);
+    },
+  });
+  doomed.handler = () => 'result';
+  fixture.handler = async () => {
+    started.resolve();
+    await killed.promise;
+    throw new Error('Too late.');
+  };
+  const flow = await queue.flow({ a: job() }, { track: true });
+  const running = fixture.worker({ renewLeases: false }).processNext(1);
+  await started.promise;
+  await skip(3_600_000);
+  void doomed.worker().processNext(1);
+  await running;
+  expect(await flow.status()).toMatchObject({ state: 'succeeded' });
+  expect(await flow.results()).toEqual({ a: 'result' });
+});

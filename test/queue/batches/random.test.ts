@@ -10,7 +10,7 @@ import { type Handler, LabelledJob } from '../../support/worker/worker-fixture.j
 
 useVirtualTime();
 
-const SEEDS = Array.from({ length: Number(process.env.SEEDS ?? 30) }, (_, index) => index + 1);
+const SEEDS = Array.from({ length: 30 }, (_, index) => index + 1);
 /** Longer than the lease of a job, of a claim and of a due record. */
 const REPAIR_MS = 6_000;
 
