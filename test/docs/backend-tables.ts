@@ -41,13 +41,13 @@ const MEANINGS: { readonly [Name in keyof Capabilities]: string } = {
   atomicFollowUps: 'A chain’s next job is stored atomically with the ack',
   atomicPushMany: '`pushMany()` is atomic',
   pushDelivery: 'The server pushes jobs to workers',
-  stateStore: 'Can hold job status and schedules',
+  stateStore: 'Can hold a state store',
   groups: 'Groups, and limits without a state store',
 };
 
 /** The rows of the short table. */
 const FEATURES: Readonly<Record<string, keyof Capabilities>> = {
-  'Transactional push': 'transactionalPush',
+  'Transactional push without an outbox': 'transactionalPush',
   Deduplication: 'unique',
   Priorities: 'priorityLevels',
   'Longest delay': 'maxPushDelaySeconds',
