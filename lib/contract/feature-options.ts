@@ -10,8 +10,8 @@ import { LIMITS, type QueueLimits } from './limits.js';
  */
 export interface FeatureOptions {
   /**
-   * Where job status and schedules are kept: `true` for this connection's own server, or the name of another connection.
-   * RabbitMQ and SQS must name another connection. Defaults to false, which turns those features off.
+   * Where job status, schedules, batches and debounced jobs are kept: `true` for this connection's own server, or the
+   * name of another connection. RabbitMQ and SQS must name one. Defaults to false, which turns those features off.
    */
   readonly stateStore?: boolean | string;
   /**

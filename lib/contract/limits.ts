@@ -72,7 +72,7 @@ const GROUP_LIMITS = v.pipe(
 );
 
 const QUEUE_LIMITS = v.pipe(
-  plainObject('an object such as { concurrency: 10 }'),
+  plainObject('the limits of the queue of that name, as in `limits: { mail: { concurrency: 10 } }`'),
   strictOptions({
     concurrency: v.optional(integer(1)),
     rate: v.optional(RATE),

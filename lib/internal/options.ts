@@ -95,9 +95,9 @@ function entriesOf(schema: object, input: unknown): Record<string, v.GenericSche
 export function strictOptions<const Entries extends v.ObjectEntries>(
   entries: Entries,
 ): v.StrictObjectSchema<Entries, v.ErrorMessage<v.StrictObjectIssue>> {
-  return v.strictObject(entries, ({ input, path }) =>
-    path === undefined
-      ? `expects an object of options, but got ${describeType(input)}.`
-      : `is an unknown option. The options are ${Object.keys(entries).join(', ')}.`,
-  );
+  return v.strictObject(entries, ({ input, path, expected }) => {
+    if (path === undefined) return `expects an object of options, but got ${describeType(input)}.`;
+    const problem = expected === 'never' ? 'is an unknown option' : 'is required';
+    return `${problem}. The options are ${Object.keys(entries).join(', ')}.`;
+  });
 }

@@ -29,7 +29,7 @@ import { type DeclaredSchedule, schedulerOf } from '../schedules/index.js';
 import { InlineRunner, type JobEventListener } from '../worker/index.js';
 import { assertBackend, assertConnectionNames, assertFactories, quoted } from './connections.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
-import { applicationReader } from './environment-connections.js';
+import { applicationReader, environmentNames } from './environment-connections.js';
 import { discoverListeners, findMiddleware } from './discovery.js';
 import { type DeliveryContext, mikroOrmContext } from './mikro-orm-context.js';
 import { discoverSchedules } from './provide-schedules.js';
@@ -212,7 +212,9 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
   #logEnvironment(): void {
     const { connections, fromEnvironment } = this.settings;
     const { hasMikroOrm } = applicationReader(this.#modules);
-    const { used, warnings, ignored } = inspectEnvironment(process.env, connections, hasMikroOrm);
+    // An application with connections in code may still describe them in the environment, for the CLI.
+    const names = fromEnvironment ? connections : [...connections, ...environmentNames(process.env)];
+    const { used, warnings, ignored } = inspectEnvironment(process.env, names, hasMikroOrm);
     if (fromEnvironment) this.#logger.log(`Read the connections from the environment: ${used.join(', ')}.`);
     for (const warning of warnings) this.#logger.warn(warning);
     if (ignored.length > 0)

@@ -141,14 +141,7 @@ export function parsePushOptions(call: string, options: PushOptions, otherKey?: 
     const message = `${call}: options must be an object, but got ${describe(options)}.`;
     throw new InvalidQueueArgumentException(message);
   }
-  // `v.strictObject()` would also reject inherited keys.
-  const unknown = Object.keys(options).find((key) => key !== otherKey && !OPTION_NAMES.includes(key));
-  if (unknown !== undefined) {
-    throw new InvalidQueueArgumentException(
-      `${call}: the option "${unknown}" is unknown.${didYouMean(unknown, OPTION_NAMES)} ` +
-        `The options are ${OPTION_NAMES.join(', ')}.`,
-    );
-  }
+  assertKnownOptions(call, options, OPTION_NAMES, otherKey);
   const parsed = parseArgument(call, PUSH_OPTIONS, options) as PushOptions;
   if (parsed.runAt === undefined || parsed.delaySeconds === undefined) return parsed;
   throw new InvalidQueueArgumentException(
@@ -177,6 +170,20 @@ export function parseEntryOptions(call: string, entry: JobEntry, defaults: PushO
   if (own.metadata !== undefined) options['metadata'] = mergeMetadata(call, defaults.metadata, own.metadata);
   if (defaults.transaction !== undefined) assertSameTransaction(call, options, defaults.transaction);
   return options;
+}
+
+/** `v.strictObject()` would also reject inherited keys. */
+export function assertKnownOptions(
+  call: string,
+  options: object,
+  known: readonly string[],
+  otherKey?: string,
+): void {
+  const unknown = Object.keys(options).find((key) => key !== otherKey && !known.includes(key));
+  if (unknown === undefined) return;
+  throw new InvalidQueueArgumentException(
+    `${call}: the option "${unknown}" is unknown.${didYouMean(unknown, known)} The options are ${known.join(', ')}.`,
+  );
 }
 
 /** The result is validated, because the parts may be too large only together. */

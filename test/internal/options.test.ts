@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { expect, it, onTestFinished } from 'vitest';
 import { FAILED_JOBS } from '../../lib/contract/index.js';
-import { integer, must, parseOptions, unknownOptions } from '../../lib/internal/options.js';
+import { integer, must, parseOptions, strictOptions, unknownOptions } from '../../lib/internal/options.js';
 
 const OPTIONS = v.object({
   url: must('a URL', v.pipe(v.string(), v.url()), { secret: true }),
@@ -11,6 +11,12 @@ const OPTIONS = v.object({
 });
 const parse = (options) => parseOptions('backend()', OPTIONS, options, RangeError);
 const warningsOf = (options) => unknownOptions('backend()', OPTIONS, options);
+
+it('tells a missing option from an unknown one', () => {
+  const schema = strictOptions({ max: integer(1) });
+  expect(() => parseOptions('rate', schema, {}, RangeError)).toThrow(/max is required/);
+  expect(() => parseOptions('rate', schema, { max: 1, ttl: 1 }, RangeError)).toThrow(/ttl is an unknown/);
+});
 
 it('accepts known keys, and keys without a value', () => {
   expect(warningsOf({ url: 'x', failedJobs: false, other: undefined })).toEqual([]);

@@ -1,7 +1,13 @@
 import { Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { getQueueToken, KinetisQueueModule, Queue, QueueConfigurationException } from '../../lib/index.js';
+import {
+  getQueueToken,
+  KinetisQueueModule,
+  memory,
+  Queue,
+  QueueConfigurationException,
+} from '../../lib/index.js';
 import { environmentNames } from '../../lib/module/environment-connections.js';
 import { readWorkerEnvironment } from '../../lib/module/configuration/worker-options.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';
@@ -196,6 +202,20 @@ describe('the report on the environment', () => {
   test.each(['ARCHIVE', 'A'])('a connection %s that is described and not listed is warned about', (word) => {
     expect(remarks({ [`QUEUE_${word}_CONNECTION`]: 'sql' }).warnings).toEqual([
       expect.stringMatching(mentions(`QUEUE_${word}_CONNECTION`, 'QUEUE_CONNECTIONS')),
+    ]);
+  });
+
+  test('a listed connection is not warned about if the connections are in code', async () => {
+    stub({ QUEUE_CONNECTIONS: 'default,archive', QUEUE_ARCHIVE_CONNECTION: 'sql', QUEUE_CONCURENCY: '1' });
+    const warn = vi.fn();
+    const imports = [KinetisQueueModule.forRoot({ connections: { default: memory() } })];
+    const app = await Test.createTestingModule({ imports })
+      .setLogger({ log() {}, error() {}, warn })
+      .compile();
+    await app.init();
+    await app.close();
+    expect(warn.mock.calls.map(([message]) => message)).toEqual([
+      expect.stringContaining('QUEUE_CONCURENCY'),
     ]);
   });
 

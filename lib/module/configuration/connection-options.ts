@@ -50,7 +50,7 @@ export const CONNECTION_OPTIONS = {
     schema: FEATURE_OPTIONS.stateStore.wrapped,
     variable: 'QUEUE_<NAME>_STATE_STORE',
     summary:
-      "Where job status and schedules are kept: `true` for the connection's own server, or the name of another connection.",
+      "Where job status, schedules, batches and debounced jobs are kept: `true` for the connection's own server, or the name of another connection.",
     defaultText: 'false',
   },
   outbox: {

@@ -5,6 +5,7 @@ import { didYouMean } from '../../internal/near-miss.js';
 import { BOOLEAN, must, positive } from '../../internal/options.js';
 import { definitionOfPushed, type PushRequest } from '../prepare-push.js';
 import {
+  assertKnownOptions,
   hasOptions,
   type JobEntry,
   OPTION_NAMES,
@@ -145,13 +146,7 @@ function parseBatchOptions(call: string, options: BatchOptions) {
   if (typeof options !== 'object' || options === null)
     throw invalid(`${call}: options must be an object, but got ${describeType(options)}.`);
   const own = ['name', 'deadlineSeconds', ...CALLBACKS, ...(call === 'batch()' ? ['open'] : [])];
-  const known = [...own, ...OPTION_NAMES];
-  const unknown = Object.keys(options).find((key) => !known.includes(key));
-  if (unknown !== undefined) {
-    throw invalid(
-      `${call}: the option "${unknown}" is unknown.${didYouMean(unknown, known)} The options are ${known.join(', ')}.`,
-    );
-  }
+  assertKnownOptions(call, options, [...own, ...OPTION_NAMES]);
   const { name = null, open, deadlineSeconds } = parseArgument(call, OWN_OPTIONS, options);
   const defaults = parseDefaults(
     call,
@@ -197,6 +192,8 @@ function isChain(entry: unknown): entry is ChainEntry {
   return typeof entry === 'object' && entry !== null && 'chain' in entry && !('handle' in entry);
 }
 
+const NODE_OPTIONS = ['after', 'runAnyway', ...OPTION_NAMES];
+
 interface FlowNode {
   readonly name: string;
   readonly entry: BatchEntry;
@@ -208,6 +205,7 @@ function parseNode(name: string, given: FlowEntry): FlowNode {
   parseArgument('flow(): the name of a job', LABEL, name);
   if (!isChain(given) && !hasOptions(given)) return { name, entry: given, after: [], runAnyway: false };
   const { after: _, runAnyway: __, ...entry } = given as (JobEntry | ChainEntry) & FlowDependencies;
+  if (!isChain(entry)) assertKnownOptions(`flow().${name}`, entry, NODE_OPTIONS, 'job');
   const { after, runAnyway } = parseArgument(`flow().${name}`, DEPENDENCIES, given);
   return { name, entry, after: [...new Set(after)], runAnyway };
 }

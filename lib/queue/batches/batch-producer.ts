@@ -64,8 +64,9 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
   }
   if (transaction !== undefined && !connection.stateJoinsTransaction) {
     throw new InvalidQueueArgumentException(
-      `${call}: the state store of ${connection.description} is not in the transaction's database. Keep it in that ` +
-        'database, or push a job in the transaction that creates the batch.',
+      `${call}: the state store of ${connection.description} is not in the transaction's database. Set ` +
+        '`stateStore` to the SQL connection of that database, or push one job in the transaction and let its handler ' +
+        'create the batch.',
     );
   }
   const id = newId();

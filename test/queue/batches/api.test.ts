@@ -61,6 +61,12 @@ describe('invalid input', () => {
     expect(calls).toEqual([]);
   });
 
+  it('names the options of a flow when one is unknown', async () => {
+    const { queue } = await open();
+    const b = { job: job(), dependsOn: ['a'] };
+    await expect(queue.flow({ a: job(), b })).rejects.toThrow(/dependsOn.*after, runAnyway/);
+  });
+
   it('is rejected before any request: a member that is too large', async () => {
     const { queue, calls } = await open();
     await expect(queue.batch([job(), job('ü'.repeat(140_000))])).rejects.toMatchObject({
