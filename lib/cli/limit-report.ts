@@ -5,6 +5,7 @@ import type { NamedCounts } from './queue-counts.js';
 import { formatCount, formatTable, type Terminal } from './terminal.js';
 
 const LARGEST_GROUPS = 5;
+const CHECKED_GROUPS = 100;
 
 const REASONS: Record<LimitReason, string> = {
   concurrency: 'concurrency limit',
@@ -43,6 +44,20 @@ async function withLimits({ connection }: Queue, rows: readonly NamedCounts[]): 
     result.push(isPlain ? row : { ...row, limitStatus: { ...status, heldBy } });
   }
   return result;
+}
+
+/** Names the limit that holds back the ready jobs of a queue, if one does. Of many groups, only the largest are checked. */
+export async function limitHolding(
+  { connection }: Queue,
+  { queue, ready }: NamedCounts,
+): Promise<string | null> {
+  const { heldBy, groups, largestGroups } = await connection.limits.status(queue, CHECKED_GROUPS);
+  if (heldBy !== null) return `its ${REASONS[heldBy]}`;
+  const grouped = largestGroups.reduce((sum, { waiting }) => sum + waiting, 0);
+  const areHeld = largestGroups.every((group) => group.heldBy !== null || group.waiting === 0);
+  return areHeld && (grouped >= ready || groups > CHECKED_GROUPS)
+    ? 'the limits or pauses of their groups'
+    : null;
 }
 
 /** Returns a paragraph for each queue with limits or groups, to follow the table of counts. */

@@ -45,6 +45,21 @@ describe.each(STORES)('the CLI on %s', (_, open) => {
     expect((await commandLine(['stats'], { env })).out).toMatch(/y +2 +1 +concurrency/);
   });
 
+  test.for([
+    ['the queue', null, ['x1', '-'], 'warning'],
+    ['its only group', 'x', ['x1'], 'warning'],
+    ['one of two groups', 'x', ['x1', 'y1'], 'problem'],
+    ['a group next to plain jobs', 'x', ['x1', '-'], 'problem'],
+  ] as const)('doctor tells a timed pause of %s from a missing worker', async ([, group, labels, level]) => {
+    const store = await open();
+    await filled(store, ...labels);
+    await (store.backend as GroupingBackend).pauseFor('default', group, 600);
+    const env = { ...store.env, QUEUE_LIMITS: '{"default":{}}' };
+    expect((await jsonOf(['doctor', '--waited=0.000001', '--observe=0.01'], { env })).json).toMatchObject({
+      findings: expect.arrayContaining([expect.objectContaining({ topic: 'queue default', level })]),
+    });
+  });
+
   test('move keeps groups and their order, also for jobs that limits hold back', async () => {
     const [source, target] = [await open(), await sqliteStore('target')];
     const queue = await filled(source, 'a1', 'a2', 'a3', 'b1', 'b2', '-');
@@ -62,6 +77,17 @@ describe.each(STORES)('the CLI on %s', (_, open) => {
     while (await moved.worker().processNext(0.01));
     expect(moved.begun.filter((label) => label.startsWith('a'))).toEqual(['a1', 'a2', 'a3']);
   });
+});
+
+test('the advice of doctor names a connection other than the default one', async () => {
+  const store = await sqliteStore('target');
+  await filled(store, '-');
+  const env = { QUEUE_CONNECTIONS: 'default,target', QUEUE_CONNECTION: 'memory', ...store.env };
+  const { out } = await commandLine(
+    ['doctor', '--connection=target', '--waited=0.000001', '--observe=0.01'],
+    { env },
+  );
+  expect(out).toContain('dist/worker --connection=target --queue=default');
 });
 
 test('move leaves grouped jobs and chains at the source if the destination has no groups', async () => {

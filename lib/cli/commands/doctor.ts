@@ -10,9 +10,15 @@ import {
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { SECONDS } from '../../module/configuration/option.js';
-import { isNamedLikeOutbox, type Queue, type QueueConnection } from '../../queue/index.js';
+import {
+  DEFAULT_CONNECTION,
+  isNamedLikeOutbox,
+  type Queue,
+  type QueueConnection,
+} from '../../queue/index.js';
 import { QueueSchedules } from '../../schedules/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
+import { limitHolding } from '../limit-report.js';
 import { CONNECTION, queuesOption } from '../options.js';
 import { countQueues, type NamedCounts, waitingJobs } from '../queue-counts.js';
 import { formatAge, formatJobs, formatTable } from '../terminal.js';
@@ -169,12 +175,18 @@ async function checkQueues(
     return [finding('queues', 'warning', message, 'name them, as in --queue=mail,default')];
   }
   const rows = await countQueues(queue, names);
-  const findings = rows.filter(({ paused }) => paused).map(pausedFinding);
+  const flagsOf = (row: NamedCounts): string =>
+    `${queue.name === DEFAULT_CONNECTION ? '' : `--connection=${queue.name} `}--queue=${row.queue}`;
+  const findings = rows.filter(({ paused }) => paused).map((row) => pausedFinding(row, flagsOf(row)));
   const late = rows.filter(
     (row) => row.ready > 0 && !row.paused && (row.oldestReadySeconds ?? Infinity) >= waitedSeconds,
   );
   if (late.length > 0) await sleep(observeSeconds * 1_000);
-  for (const before of late) findings.push(...backlogFindings(before, await queue.counts(before.queue)));
+  for (const before of late) {
+    // A state store that fails has its own finding.
+    const limit = await limitHolding(queue, before).catch(() => null);
+    findings.push(...backlogFindings(before, await queue.counts(before.queue), limit, flagsOf(before)));
+  }
   if (findings.length > 0) return findings;
   return [
     finding(
@@ -206,22 +218,31 @@ async function checkSchedules(queue: Queue, waitedSeconds: number): Promise<Find
   return [finding('schedules', 'ok', `no schedule is failing or overdue (${checked})`)];
 }
 
-function pausedFinding(row: NamedCounts): Finding {
+function pausedFinding(row: NamedCounts, flags: string): Finding {
   const waiting = waitingJobs(row);
   return finding(
     `queue ${row.queue}`,
     waiting === 0 ? 'ok' : 'warning',
     `is paused, with ${formatJobs(waiting)} waiting`,
-    `to resume it, run npx kinetis-queue resume --queue=${row.queue}`,
+    `to resume it, run npx kinetis-queue resume ${flags}`,
   );
 }
 
 /** Workers do not register anywhere, so the only sign of one is that jobs are being fetched. */
-function backlogFindings(before: NamedCounts, after: QueueCounts): Finding[] {
+function backlogFindings(
+  before: NamedCounts,
+  after: QueueCounts,
+  limit: string | null,
+  flags: string,
+): Finding[] {
   const { queue, ready, oldestReadySeconds } = before;
   const topic = `queue ${queue}`;
   const age = oldestReadySeconds === null ? '' : `, the oldest for ${formatAge(oldestReadySeconds)}`;
   const backlog = `has ${formatJobs(ready)} waiting${age}`;
+  if (limit !== null) {
+    const fix = `to see the limits, run npx kinetis-queue stats ${flags}`;
+    return [finding(topic, 'warning', `${backlog}, held back by ${limit}`, fix)];
+  }
   const isMoving =
     (before.reserved ?? 0) > 0 ||
     (after.reserved ?? 0) > 0 ||
@@ -230,13 +251,13 @@ function backlogFindings(before: NamedCounts, after: QueueCounts): Finding[] {
   if (!isMoving) {
     const fix = isNamedLikeOutbox(queue)
       ? 'start a worker for the connection whose outbox this is'
-      : `start a worker for it: node dist/worker --queue=${queue}`;
+      : `start a worker for it: node dist/worker ${flags}`;
     return [finding(topic, 'problem', `${backlog}, and no worker is fetching them`, fix)];
   }
   // If the backend cannot report ages, a queue that moves counts as healthy.
   if (oldestReadySeconds === null) return [];
   const fix = isNamedLikeOutbox(queue)
     ? 'run doctor for the connection whose outbox this is'
-    : `add workers for --queue=${queue}, or raise their --concurrency`;
+    : `add workers for ${flags}, or raise their --concurrency`;
   return [finding(topic, 'warning', `${backlog}, and its workers are behind`, fix)];
 }
