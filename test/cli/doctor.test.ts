@@ -156,6 +156,7 @@ test.runIf(isTested('postgres'))(
           level: 'warning',
           message: expect.stringMatching(mentions('select', 'update', 'insert', 'delete', ...tables)),
         },
+        { level: 'ok', message: expect.stringContaining('kinetis_queue_groups') },
       ]);
     } finally {
       await administer(driver, `drop owned by ${role}; drop role ${role}`, database);
