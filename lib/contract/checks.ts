@@ -5,6 +5,9 @@ import { InvalidQueueArgumentException } from './exceptions.js';
 /** The rule of SQS standard queues. It is the strictest of all backends, so a valid name is portable. */
 export const NAME_PATTERN = /^[A-Za-z0-9_-]{1,80}$/;
 
+/** The id of a job or a batch. */
+export const ID_PATTERN = /^[0-9a-f]{32}$/;
+
 export const MIN_PRIORITY = -100;
 export const MAX_PRIORITY = 100;
 const MAX_UNIQUE_KEY_LENGTH = 255;

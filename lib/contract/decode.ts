@@ -1,5 +1,5 @@
 import { MAX_BODY_LEVELS, MAX_STORED_BODY_LENGTH, nestsDeeperThan } from './body-limits.js';
-import { isName, MAX_PRIORITY, MIN_PRIORITY } from './checks.js';
+import { ID_PATTERN, isName, MAX_PRIORITY, MIN_PRIORITY } from './checks.js';
 import { DecodingDefectException, MalformedQueuedJobDataException } from './exceptions.js';
 import {
   type ChainStep,
@@ -28,7 +28,6 @@ export type Decoded =
 
 type Fields = { readonly [field: string]: unknown };
 
-const ID = /^[0-9a-f]{32}$/;
 const SHA256 = /^[0-9a-f]{64}$/;
 /** RFC 3339 in UTC, to the millisecond or finer. */
 const PUSHED_AT = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?Z$/;
@@ -96,7 +95,7 @@ function decodeHeader(raw: Fields, v: number): JobHeader {
 function decodeBody(body: Fields, version: number): JobBody {
   const pushedAt = decodePushedAt(body);
   const decoded = {
-    id: matching(body, 'id', ID, 'body'),
+    id: matching(body, 'id', ID_PATTERN, 'body'),
     pushedAt,
     class: nonEmpty(body, 'class', 'body'),
     args: record(body['args'], 'body.args') as WireObject,
@@ -172,7 +171,7 @@ function decodeMembership(
   const fields = record(batch, at);
   const index = fields['index'] === undefined ? undefined : integer(fields, 'index', 0, 2 ** 31, at);
   const name = fields['name'] === undefined ? undefined : nonEmpty(fields, 'name', at);
-  return { batch: { id: matching(fields, 'id', ID, at), index, name } };
+  return { batch: { id: matching(fields, 'id', ID_PATTERN, at), index, name } };
 }
 
 /** Every scheduled job is tracked. Another producer may use a field of this name on a plain job. */
@@ -199,7 +198,7 @@ function decodeStep(value: unknown, at: string, version: number): ChainStep {
     throw malformed(`${at}.delaySeconds`, 'a number of 0 or more');
   }
   const decoded = {
-    id: matching(step, 'id', ID, at),
+    id: matching(step, 'id', ID_PATTERN, at),
     queue: step['queue'],
     class: nonEmpty(step, 'class', at),
     args: record(step['args'], `${at}.args`) as WireObject,

@@ -1,5 +1,6 @@
 import type { Message } from 'amqplib';
 import {
+  ID_PATTERN,
   OutcomeUnknown,
   PublishNotConfirmedException,
   type Receipt,
@@ -176,7 +177,7 @@ function replacementsOf(
   if (settlement.operation === 'fail') {
     if (!failedJobs) return [];
     const storedId = String(headers?.['id']);
-    const id = /^[0-9a-f]{32}$/.test(storedId) ? storedId : randomText(16, 'hex');
+    const id = ID_PATTERN.test(storedId) ? storedId : randomText(16, 'hex');
     const dead = deadHeaders(headers, queueType, {
       queue,
       id,

@@ -1,4 +1,11 @@
-import type { StateOutcome, StatePut, StateWrite, StoreOutcome, WireValue } from '../../contract/index.js';
+import {
+  ID_PATTERN,
+  type StateOutcome,
+  type StatePut,
+  type StateWrite,
+  type StoreOutcome,
+  type WireValue,
+} from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
 import type { StateClient, StateView } from '../state-client.js';
 import { type JobTemplate, TIMER_LEASE_MS, timerName } from '../timers.js';
@@ -82,7 +89,7 @@ export class BatchRecords {
 
   /** An id may come from a URL. One that no batch can have is not sent to the store, where it could fail other reads. */
   async read(id: string): Promise<StateView> {
-    return /^[0-9a-f]{32}$/.test(id) ? this.client.read(this.kind, timerName('batch', id)) : ABSENT;
+    return ID_PATTERN.test(id) ? this.client.read(this.kind, timerName('batch', id)) : ABSENT;
   }
 
   /** The write that creates a batch. */

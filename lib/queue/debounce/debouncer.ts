@@ -16,7 +16,7 @@ import type { StateClient, StateView } from '../state-client.js';
 import type { TelemetryGuard } from '../telemetry.js';
 import { type JobTemplate, pushTemplates, templateOf, TIMER_LEASE_MS, type Timers } from '../timers.js';
 import { claimLeftMs, finished, isFinished, statusOf, waitingRecord } from '../tracking/job-record.js';
-import { FIRST_VERSION, JOB_KIND, recordIn } from '../tracking/job-records.js';
+import { NEW_RECORD_VERSION, JOB_KIND, recordIn } from '../tracking/job-records.js';
 import { removeCancelled } from '../tracking/tracked-admin.js';
 import { OUTAGE_DELAY_SECONDS } from '../tracking/tracked-runs.js';
 import type { Tracker } from '../tracking/tracker.js';
@@ -194,7 +194,7 @@ export class Debouncer implements Feature {
     await this.#update(name, change, first);
     // If one of these fails, the status expires.
     if (created !== null && created !== id)
-      await this.#client.write({ kind: JOB_KIND, name: created, ifVersion: FIRST_VERSION, put: null });
+      await this.#client.write({ kind: JOB_KIND, name: created, ifVersion: NEW_RECORD_VERSION, put: null });
     if (cancelled !== null) await records.dequeued(cancelled).catch(ignore);
     return id;
   }

@@ -5,7 +5,7 @@ import { secretsOf } from '../../jobs/index.js';
 import type { HeldDelivery } from '../feature.js';
 import type { StateView } from '../state-client.js';
 import { claimLeftMs, type JobRecord, waitingRecord } from './job-record.js';
-import { FIRST_VERSION, type JobRecords, recordIn } from './job-records.js';
+import { NEW_RECORD_VERSION, type JobRecords, recordIn } from './job-records.js';
 import { POLL_MS, type RecordWatcher } from './record-poll.js';
 import { reportedValue } from './reported-value.js';
 
@@ -53,7 +53,7 @@ export class Claim implements RecordWatcher {
     this.#records = records;
     this.#delivery = delivery;
     this.#options = options;
-    this.#view = { now: 0, record: { name: id, version: FIRST_VERSION, value: '', updatedAt: 0 } };
+    this.#view = { now: 0, record: { name: id, version: NEW_RECORD_VERSION, value: '', updatedAt: 0 } };
   }
 
   get view(): StateView {
@@ -69,7 +69,7 @@ export class Claim implements RecordWatcher {
     const { job } = this.#delivery;
     const record = await this.#update((stored, view) => {
       const fresh = waitingRecord(job.body, job.queue);
-      const found = view.record?.version === FIRST_VERSION ? fresh : stored;
+      const found = view.record?.version === NEW_RECORD_VERSION ? fresh : stored;
       const { completed } = job.body;
       const isCancelled = found?.state === 'cancelled' && completed === undefined;
       if (found?.state === 'succeeded' || isCancelled || this.owns(found)) return undefined;

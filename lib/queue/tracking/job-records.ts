@@ -1,6 +1,7 @@
 import {
   ConnectionFailed,
   type FeatureSettings,
+  ID_PATTERN,
   type JobBody,
   type QueuedJob,
   type StatePut,
@@ -22,7 +23,7 @@ import { RecordPoll } from './record-poll.js';
 export const JOB_KIND = 'job';
 
 /** Every push writes this version, so a worker can claim a new job without reading its record. */
-export const FIRST_VERSION = 'new';
+export const NEW_RECORD_VERSION = 'new';
 
 /** The record of a job that never finishes is kept this long after its last write and its delay. */
 const UNFINISHED_SECONDS = 30 * 24 * 3_600;
@@ -72,7 +73,7 @@ export class JobRecords {
 
   /** An id may come from a URL. One that no job can have is not sent to the store, where it could fail a whole batch. */
   async read(id: string): Promise<StateView> {
-    return /^[0-9a-f]{32}$/.test(id) ? this.client.read(JOB_KIND, id) : { now: 0, record: null };
+    return ID_PATTERN.test(id) ? this.client.read(JOB_KIND, id) : { now: 0, record: null };
   }
 
   /** See `StateClient.update()`. The watchers of this process see the result at once. */
@@ -94,7 +95,7 @@ export class JobRecords {
 
   /** The write that creates a record, unless it exists. */
   creationOf({ id, record }: NewRecord): StateWrite {
-    const put = { ...this.#contentOf(record), version: FIRST_VERSION };
+    const put = { ...this.#contentOf(record), version: NEW_RECORD_VERSION };
     return { kind: JOB_KIND, name: id, ifVersion: null, put };
   }
 

@@ -24,7 +24,7 @@ import {
   statusOf,
   waitingRecord,
 } from './job-record.js';
-import { FIRST_VERSION, JOB_KIND, JobRecords, recordIn } from './job-records.js';
+import { NEW_RECORD_VERSION, JOB_KIND, JobRecords, recordIn } from './job-records.js';
 import type { WaitingJobs } from './tracked-admin.js';
 
 /** What tracking needs of its `QueueConnection`. */
@@ -126,7 +126,8 @@ export class Tracker implements Feature {
     }));
     const created = await this.#create(records);
     const isNew = created.map(
-      (each) => each.status !== 'conflict' || (each.current?.version ?? FIRST_VERSION) === FIRST_VERSION,
+      (each) =>
+        each.status !== 'conflict' || (each.current?.version ?? NEW_RECORD_VERSION) === NEW_RECORD_VERSION,
     );
     const fresh = jobs.filter((_, index) => isNew[index]);
     const stored = fresh.length === 0 ? [] : [...(await this.#connection.store(fresh))];
@@ -171,7 +172,7 @@ export class Tracker implements Feature {
   async #wasStored(job: NewJob): Promise<boolean> {
     if (await isQueued(this.backend, job)) return true;
     const { record } = await this.records().read(job.id);
-    return record !== null && record.version !== FIRST_VERSION;
+    return record !== null && record.version !== NEW_RECORD_VERSION;
   }
 
   async #create(created: readonly NewRecord[]): Promise<readonly StateOutcome[]> {
@@ -195,7 +196,9 @@ export class Tracker implements Feature {
     const { client } = this.records();
     const unused = byJob.filter((_, index) => isNotStored(outcomes[index])).flat();
     await Promise.allSettled(
-      unused.map(({ id }) => client.write({ kind: JOB_KIND, name: id, ifVersion: FIRST_VERSION, put: null })),
+      unused.map(({ id }) =>
+        client.write({ kind: JOB_KIND, name: id, ifVersion: NEW_RECORD_VERSION, put: null }),
+      ),
     );
   }
 }
