@@ -94,7 +94,7 @@ function decodeHeader(raw: Fields, v: number): JobHeader {
 
 function decodeBody(body: Fields, version: number): JobBody {
   const pushedAt = decodePushedAt(body);
-  const decoded = {
+  const plain = {
     id: matching(body, 'id', ID_PATTERN, 'body'),
     pushedAt,
     class: nonEmpty(body, 'class', 'body'),
@@ -104,12 +104,16 @@ function decodeBody(body: Fields, version: number): JobBody {
     chain: list(body['chain'], 'body.chain').map((step, index) =>
       decodeStep(step, `body.chain[${index}]`, version),
     ),
+  };
+  if (version < FEATURES_VERSION) return withFeatures(plain, body, 'body');
+  const decoded = {
+    ...plain,
     ...decodeTracking(body, 'body', version),
-    ...decodeSchedule(body, version),
-    ...decodeCompletion(body, version),
+    ...decodeSchedule(body),
+    ...decodeCompletion(body),
     ...decodeGroup(body, 'body', version),
     ...decodeMembership(body, 'body', version),
-    ...decodeDebounce(body, version),
+    ...decodeDebounce(body),
   };
   return withFeatures(decoded, body, 'body');
 }
@@ -149,8 +153,8 @@ function decodeGroup({ group }: Fields, at: string, version: number): { readonly
   return { group };
 }
 
-function decodeDebounce({ debounce }: Fields, version: number): Pick<JobBody, 'debounce'> | undefined {
-  if (version < FEATURES_VERSION || debounce === undefined) return undefined;
+function decodeDebounce({ debounce }: Fields): Pick<JobBody, 'debounce'> | undefined {
+  if (debounce === undefined) return undefined;
   const at = 'body.debounce';
   const fields = record(debounce, at);
   return {
@@ -175,16 +179,15 @@ function decodeMembership(
 }
 
 /** Every scheduled job is tracked. Another producer may use a field of this name on a plain job. */
-function decodeSchedule(body: Fields, version: number): Pick<JobBody, 'schedule'> | undefined {
-  if (version < FEATURES_VERSION || body['track'] === undefined || body['schedule'] === undefined)
-    return undefined;
+function decodeSchedule(body: Fields): Pick<JobBody, 'schedule'> | undefined {
+  if (body['track'] === undefined || body['schedule'] === undefined) return undefined;
   const at = 'body.schedule';
   const fields = record(body['schedule'], at);
   return { schedule: { name: nonEmpty(fields, 'name', at), at: integer(fields, 'at', 0, 8e15, at) } };
 }
 
-function decodeCompletion({ completed }: Fields, version: number): Pick<JobBody, 'completed'> | undefined {
-  if (version < FEATURES_VERSION || completed === undefined) return undefined;
+function decodeCompletion({ completed }: Fields): Pick<JobBody, 'completed'> | undefined {
+  if (completed === undefined) return undefined;
   const fields = record(completed, 'body.completed');
   const attempts = integer(fields, 'attempts', 1, Number.MAX_SAFE_INTEGER, 'body.completed');
   return { completed: { attempts, result: (fields as WireObject)['result'] } };

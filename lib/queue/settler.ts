@@ -46,7 +46,7 @@ export class Settler {
   }
 
   /** Translates a verdict for the backend. `secrets` are removed from a stored error. */
-  settlementOf(job: QueuedJob, verdict: Verdict, secrets: readonly string[] = []): Settlement {
+  settlementOf(job: QueuedJob, verdict: Verdict, secrets?: readonly string[]): Settlement {
     const { handle: receipt, header } = job;
     switch (verdict.action) {
       case 'succeed':
@@ -73,18 +73,16 @@ export class Settler {
    * Sends a settlement once. Follow-ups are stored atomically with the ack if the backend can. Otherwise they are stored
    * first, so they may run twice but are never lost, and `stored` is called in between.
    */
-  async attempt(job: QueuedJob, settlement: Settlement, stored?: () => void): Promise<SettleOutcome> {
+  attempt(job: QueuedJob, settlement: Settlement, stored?: () => void): Promise<SettleOutcome> {
     if (settlement.operation === 'ack' && !this.#isAtomic(job, settlement.followUps)) {
       return this.#storeThenAck(job, settlement, stored);
     }
-    let outcome: SettleOutcome | undefined;
+    // It is not an async method, because every job would pay for that.
     try {
-      [outcome] = await this.#backend.settle([settlement]);
+      return Promise.resolve(this.#backend.settle([settlement])).then(onlyOutcome, failedSettlement);
     } catch (error) {
-      return failedSettlement(error);
+      return Promise.reject(error).catch(failedSettlement);
     }
-    if (outcome === undefined) throw new TypeError("The backend's settle() returned no outcome.");
-    return outcome;
   }
 
   /** `followUps` defaults to the next job of the chain. */
@@ -174,6 +172,11 @@ export class Settler {
       ? new StaleJobHandleException(settlement.operation, job.queue, job.id)
       : outcome.error;
   }
+}
+
+function onlyOutcome(outcomes: readonly SettleOutcome[]): SettleOutcome {
+  if (outcomes[0] === undefined) throw new TypeError("The backend's settle() returned no outcome.");
+  return outcomes[0];
 }
 
 function releaseOf(job: QueuedJob, delaySeconds: number, changes: HeaderChanges): Settlement {

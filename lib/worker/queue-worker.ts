@@ -13,9 +13,9 @@ import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
 import { BatchRuns, DEFAULT_CONNECTION, type Feature, TelemetryGuard, TrackedRuns } from '../queue/index.js';
 import { skipCompleted } from './delivery/completion.js';
-import { Delivery, type DeliveryContext } from './delivery/delivery.js';
+import { byHook, Delivery, type DeliveryContext } from './delivery/delivery.js';
 import { SettlementSender } from './delivery/settlement.js';
-import { Watchdog } from './delivery/watchdog.js';
+import { leaseOptions, Watchdog } from './delivery/watchdog.js';
 import { crashLimit } from './features/crash-limit.js';
 import { failedJobHook } from './features/failed-job-hook.js';
 import { fireSchedules } from './features/fire-schedules.js';
@@ -93,38 +93,41 @@ export class QueueWorker {
     setMaxListeners(0, this.#stopping.signal, this.#stopped.signal);
     this.#slots = new Slots(backend, options);
     this.#watchdog = new Watchdog(() => this.#slots.all().concat(this.#waiting?.all() ?? []), log);
+    const features: readonly Feature[] = [
+      queueConcurrency(options),
+      sharedLimits(connection, options, log, {
+        stopping: this.#stopping.signal,
+        stopped: this.#stopped.signal,
+      }),
+      ...new BatchRuns(
+        connection,
+        new TrackedRuns(connection.tracker, {
+          ...options,
+          log,
+          expectsTrackedJobs,
+          stopped: this.#stopped.signal,
+        }),
+      ).features,
+      ...connection.features,
+      ...(dependencies.features ?? []),
+      skipCompleted(log),
+      crashLimit(options.crashAllowance, backend.capabilities, log),
+      failedJobHook(log),
+      fireSchedules(connection, log),
+      relayOutbox(connection, options.queues, log),
+      pausedQueues(backend, options.queues, log),
+    ];
     this.#context = {
       ...dependencies,
       options,
       log,
-      features: [
-        queueConcurrency(options),
-        sharedLimits(connection, options, log, {
-          stopping: this.#stopping.signal,
-          stopped: this.#stopped.signal,
-        }),
-        ...new BatchRuns(
-          connection,
-          new TrackedRuns(connection.tracker, {
-            ...options,
-            log,
-            expectsTrackedJobs,
-            stopped: this.#stopped.signal,
-          }),
-        ).features,
-        ...connection.features,
-        ...(dependencies.features ?? []),
-        skipCompleted(log),
-        crashLimit(options.crashAllowance, backend.capabilities, log),
-        failedJobHook(log),
-        fireSchedules(connection, log),
-        relayOutbox(connection, options.queues, log),
-        pausedQueues(backend, options.queues, log),
-      ],
+      features,
+      having: byHook(features),
       telemetry: new TelemetryGuard(telemetry, connection.name, (...args) => log.observerFailed(...args)),
       reporter: new Reporter(dependencies, options.name, log),
       sender: new SettlementSender(connection, log),
       watchdog: this.#watchdog,
+      leases: leaseOptions(connection.settler, options.renewLeases, log, this.#watchdog),
       slots: this.#slots,
       onAbandoned: () => this.#checkAbandoned(),
       onInternalError: (error) => this.#fail('a settlement had an internal error', error),

@@ -45,7 +45,7 @@ import { Notifications } from './notifications.js';
 import { importIoRedis } from './open-client.js';
 import { type RedisOptions, type RedisSettings, redisSettings } from './redis.options.js';
 import { isFromReplica, translated } from './server-errors.js';
-import { receiptOf } from './receipt.js';
+import { receiptOf, RedisReceipt } from './receipt.js';
 import { Reserves } from './reserves.js';
 import { SettleBatches } from './settle-batches.js';
 import { SizeLimit } from './size-limit.js';
@@ -187,7 +187,16 @@ export class RedisBackend
     return [];
   }
 
-  async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
+  settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
+    const only = settlements.length === 1 ? settlements[0] : undefined;
+    const isPlain =
+      only?.operation === 'ack' && only.followUps.length === 0 && only.receipt instanceof RedisReceipt;
+    return isPlain && !this.#freesPermit(only)
+      ? this.#settlements.ackAlone(only)
+      : this.#settleAndNotify(settlements);
+  }
+
+  async #settleAndNotify(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
     const outcomes = await this.#settlements.settle(settlements);
     for (const [index, settlement] of settlements.entries()) {
       if (outcomes[index]?.status !== 'applied') continue;

@@ -55,6 +55,14 @@ export class SettleBatches {
     );
   }
 
+  /** The short path for the way most jobs end: an ack that stores nothing. */
+  ackAlone(ack: Settlement): Promise<readonly SettleOutcome[]> {
+    return this.batchers
+      .of(receiptOf(ack).queue)
+      .add(ack)
+      .then((outcome) => [outcome]);
+  }
+
   async #sendSettlements(queue: string, settlements: readonly Settlement[]): Promise<SettleOutcome[]> {
     const { failedJobs } = this.#settings;
     const retention =

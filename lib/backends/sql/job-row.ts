@@ -120,6 +120,8 @@ export function extensionMsOf({ seconds, receipt }: ExtendSettlement): number {
 
 /** Some drivers return a 64-bit integer column as a string. */
 function numeric(value: unknown): unknown {
+  // Most columns are 0, and this runs seven times for each job.
+  if (value === '0') return 0;
   return typeof value === 'string' && /^-?\d{1,16}$/.test(value) ? Number(value) : value;
 }
 
@@ -175,14 +177,14 @@ export function storedFailedJobOf(row: SqlRow): StoredFailedJob {
 export function reservedItemOf(row: SqlRow, token: string, defaultLeaseSeconds: number): ReservedItem {
   const queue = String(row['queue']);
   const isGrouped = (row['group_name'] ?? null) !== null;
-  return {
+  const item = {
     queue,
-    ...(isGrouped && { group: decodeGroup(row['group_name']) }),
     receipt: new SqlReceipt(Number(row['seq']), token, queue, isGrouped),
     header: rawHeaderOf(row),
     body: decodeStoredBody(row['body']),
     leaseSeconds: leaseSecondsOf(row['lease_seconds'], defaultLeaseSeconds),
   };
+  return isGrouped ? { ...item, group: decodeGroup(row['group_name']) } : item;
 }
 
 /**

@@ -9,7 +9,7 @@ import { type Batch, requestsOf, resolveAll } from '../../internal/batcher.js';
 import type { FencedSettlement, AckAndReserve, ReserveRequest, SqlDialect } from './dialects/sql-dialect.js';
 import { type SqlRow, type SqlSession, waitedInVain } from './executor/sql-executor.js';
 import { returnsToGroup, settleWithGroups } from './groups/grouped-jobs.js';
-import { asSqlReceipt } from './job-row.js';
+import { asSqlReceipt, SqlReceipt } from './job-row.js';
 import { Blocked, noFreeConnection, translateError } from './server-errors.js';
 import { SqlBatcher } from './sql-batcher.js';
 import type { SqlClient } from './sql-client.js';
@@ -49,6 +49,15 @@ export class SettleBatches {
       receipt: asSqlReceipt(settlement.receipt),
     }));
     return Promise.all(entries.map((entry) => this.#add(entry)));
+  }
+
+  /** Returns null unless this is a single ack that lets no job start. That is how most jobs end, so it has a shorter path. */
+  settlePlainAck(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> | null {
+    const settlement = settlements[0];
+    if (settlements.length !== 1 || !(settlement?.receipt instanceof SqlReceipt)) return null;
+    const entry = { settlement, receipt: settlement.receipt };
+    if (!isPlainAck(entry) || this.#limitsConcurrency(entry.receipt.queue)) return null;
+    return this.#batcher.add(entry).then(outcomesOfAck, failureOfAck);
   }
 
   /**
@@ -160,6 +169,9 @@ function followUpsOf({ settlement }: FencedSettlement): readonly NewJob[] {
 function outcomeOf(applied: boolean): SettleOutcome {
   return { status: applied ? 'applied' : 'stale' };
 }
+
+const outcomesOfAck = (applied: boolean): SettleOutcome[] => [outcomeOf(applied)];
+const failureOfAck = (error: unknown): SettleOutcome[] => [notSettled(error, 'ack()')];
 
 function notSettled(error: unknown, action: string): SettleOutcome {
   if (error instanceof UnserializableJobException) return { status: 'refused', error };

@@ -212,7 +212,11 @@ export class SqlBackend
     return [];
   }
 
-  async settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
+  settle(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
+    return this.#settlements.settlePlainAck(settlements) ?? this.#settleAndNotify(settlements);
+  }
+
+  async #settleAndNotify(settlements: readonly Settlement[]): Promise<readonly SettleOutcome[]> {
     const outcomes = await this.#settlements.settle(settlements);
     const failedIn: string[] = [];
     for (const [index, settlement] of settlements.entries()) {

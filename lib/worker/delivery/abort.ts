@@ -22,7 +22,7 @@ export class AbortState {
       this.#controller = new AbortController();
       if (this.#reason !== null) this.#controller.abort(this.#reason);
       // Not for every delivery, because adding a listener scans all the others.
-      else this.#lost?.addEventListener('abort', this.#noteLoss);
+      else this.#lost?.addEventListener('abort', this);
     }
     return this.#controller.signal;
   }
@@ -54,18 +54,23 @@ export class AbortState {
   /** Call when the delivery has ended, because the channel's signal outlives it. */
   stopListening(): void {
     this.#noteLoss();
-    if (this.#controller !== null) this.#lost?.removeEventListener('abort', this.#noteLoss);
+    if (this.#controller !== null) this.#lost?.removeEventListener('abort', this);
     this.#lost = null;
   }
 
-  readonly #noteLoss = (): void => {
+  /** Makes this object the listener of the channel's signal, which saves a function for each delivery. */
+  handleEvent(): void {
+    this.#noteLoss();
+  }
+
+  #noteLoss(): void {
     if (this.#lost?.aborted !== true) return;
     const cause: unknown = this.#lost.reason;
     this.#lost = null;
     const detail = cause instanceof Error ? ` (${cause.message})` : '';
     const message = `${describeJob(this.#job)} lost its delivery${detail}. Another worker may run it, so stop the handler.`;
     this.abort(new LeaseLostException(message, { cause }));
-  };
+  }
 }
 
 /** The timeout of a job with its middleware, and the grace period after it. The watchdog drives it through `check()`. */
@@ -94,22 +99,21 @@ export class TimeLimit {
     return this.#error;
   }
 
-  /** Returns whether the grace period ends before the attempt does. */
+  /** Returns whether the grace period ends before the attempt does. The end of the attempt cancels the limit. */
   endsBefore(attempt: Promise<unknown>): Promise<boolean> {
     return new Promise((resolve) => {
       this.#onGraceOver = () => resolve(true);
-      void attempt.then(() => resolve(false));
+      void attempt.then(() => {
+        this.#dueAt = Infinity;
+        resolve(false);
+      });
     });
-  }
-
-  cancel(): void {
-    this.#dueAt = Infinity;
   }
 
   check(now: number): void {
     if (now < this.#dueAt) return;
     if (this.#error !== null) {
-      this.cancel();
+      this.#dueAt = Infinity;
       this.#onGraceOver?.();
       return;
     }

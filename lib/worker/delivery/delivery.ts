@@ -17,7 +17,7 @@ import { errorFields, type WorkerLog } from '../report/log.js';
 import { endSpan, type Reporter } from '../report/reporter.js';
 import { AbortState, TimeLimit } from './abort.js';
 import { Completion } from './completion.js';
-import { Lease } from './lease.js';
+import { Lease, type LeaseOptions } from './lease.js';
 import { throughMiddleware } from './middleware.js';
 import type { SettlementResult, SettlementSender } from './settlement.js';
 import { fail, readable, rebuild, requeue, SUCCEED, verdictOnError } from './verdict.js';
@@ -36,15 +36,27 @@ type State =
 /** What the job's code threw, which may be `undefined`. Null if it returned. */
 type Thrown = { readonly error: unknown } | null;
 
+const threw = (error: unknown): Thrown => ({ error });
+const didNotThrow = (): Thrown => null;
+
+/** Lists the features that have each hook, so that a job does not visit the others. */
+export function byHook(features: readonly Feature[]) {
+  const having = (hook: keyof Feature): readonly Feature[] =>
+    features.filter((each) => each[hook] !== undefined);
+  return { beforeRun: having('beforeRun'), afterRun: having('afterRun'), afterSettle: having('afterSettle') };
+}
+
 /** What the deliveries of one worker share. */
 export interface DeliveryContext extends Omit<WorkerDependencies, 'telemetry'> {
   readonly options: WorkerOptions;
   readonly features: readonly Feature[];
+  readonly having: ReturnType<typeof byHook>;
   readonly telemetry: TelemetryGuard;
   readonly log: WorkerLog;
   readonly reporter: Reporter;
   readonly sender: SettlementSender;
   readonly watchdog: { watch(delivery: Delivery): void; checkLag(delivery: Delivery): void };
+  readonly leases: LeaseOptions<Delivery>;
   readonly slots: {
     settlementSent(delivery: Delivery, verdict: Verdict): void;
     settlementFailed(delivery: Delivery): void;
@@ -62,7 +74,7 @@ export class Delivery implements HeldDelivery {
   /** When the delivery got its slot, or until then when it arrived. */
   startedAt = performance.now();
   /** Null on a backend without leases. */
-  readonly lease: Lease | null = null;
+  readonly lease: Lease<Delivery> | null = null;
   handling: Promise<unknown> | null = null;
   isCompleted: boolean;
   onProgress: HeldDelivery['onProgress'];
@@ -84,7 +96,7 @@ export class Delivery implements HeldDelivery {
 
   /** `reservedAt` is the earliest `performance.now()` time at which the lease may have begun. */
   constructor(context: DeliveryContext, job: QueuedJob, reservedAt: number) {
-    const { connection, registry, options, log, watchdog } = context;
+    const { connection, registry, options } = context;
     this.#context = context;
     this.job = job;
     this.definition = registry.find(job.class);
@@ -93,23 +105,13 @@ export class Delivery implements HeldDelivery {
     this.isCompleted = job.body.completed !== undefined;
     if (job.body.completed !== undefined) this.handling = Promise.resolve(job.body.completed.result);
     if (!connection.backend.capabilities.extend || job.leaseSeconds === null) return;
-    this.lease = new Lease(job, job.leaseSeconds * 1_000, reservedAt, {
-      settler: connection.settler,
-      renews: options.renewLeases,
-      onLost: (reason) => {
-        log.job('warn', 'job.lease-lost', job, this.durationMs, { error: reason.message });
-        this.abort(reason);
-      },
-      onRenewalFailed: (error) =>
-        log.job('warn', 'job.renewal-failed', job, this.durationMs, errorFields(error)),
-      onRescheduled: () => watchdog.watch(this),
-    });
+    this.lease = new Lease(this, job.leaseSeconds * 1_000, reservedAt, context.leases);
   }
 
   /** Resolves when the handler has ended, whatever it did. Rejects only with an internal error. */
   async run(): Promise<void> {
     const { job } = this;
-    const { features, log } = this.#context;
+    const { having, log } = this.#context;
     if (job.lost?.aborted === true) {
       // The server redelivers the job, so there is nothing to run or to settle.
       const error = new StaleJobHandleException('release', job.queue, job.id);
@@ -118,8 +120,8 @@ export class Delivery implements HeldDelivery {
     try {
       let verdict: Verdict | undefined;
       // Hooks use index loops, because `for…of` around an `await` allocates for every job.
-      for (let index = 0; index < features.length && verdict === undefined; index += 1) {
-        const returned = features[index]?.beforeRun?.(this);
+      for (let index = 0; index < having.beforeRun.length && verdict === undefined; index += 1) {
+        const returned = having.beforeRun[index]?.beforeRun?.(this);
         verdict = returned instanceof Promise ? await returned : returned;
         // While the hook waited, the lease may have been lost or the worker forced to stop.
         if (this.#abort.interruption !== null) verdict ??= requeue(this.signal.reason);
@@ -135,9 +137,11 @@ export class Delivery implements HeldDelivery {
       else await this.#conclude(await attempt);
     } finally {
       this.#abort.stopListening();
-      await this.#scope?.dispose().catch((error: unknown) => {
+      try {
+        await this.#scope?.dispose();
+      } catch (error) {
         log.job('error', 'job.disposal-failed', job, null, errorFields(error));
-      });
+      }
     }
   }
 
@@ -160,22 +164,22 @@ export class Delivery implements HeldDelivery {
   }
 
   /** Runs the middleware, and the handler inside it. Never rejects. */
-  async #attempt(view: JobDelivery, scopeFailure: Thrown): Promise<Thrown> {
+  #attempt(view: JobDelivery, scopeFailure: Thrown): Promise<Thrown> {
     const scope = this.#scope;
+    const { middleware } = this.#context;
     try {
-      if (scope === null) {
-        await this.#reportStart();
-        return scopeFailure;
-      }
-      const handle = (): Promise<unknown> => this.#handle(scope);
-      const start = (): Promise<unknown> => this.#reportStart()?.then(handle) ?? handle();
-      await throughMiddleware(this.#context.middleware ?? [], scope, view, start);
-      return null;
+      if (scope === null) return Promise.resolve(this.#reportStart()).then(() => scopeFailure, threw);
+      const running = middleware?.length
+        ? throughMiddleware(middleware, scope, view, () => this.#start(scope))
+        : this.#start(scope);
+      return running.then(didNotThrow, threw);
     } catch (error) {
-      return { error };
-    } finally {
-      this.#timeLimit?.cancel();
+      return Promise.resolve({ error });
     }
+  }
+
+  #start(scope: DeliveryScope): Promise<unknown> {
+    return this.#reportStart()?.then(() => this.#handle(scope)) ?? this.#handle(scope);
   }
 
   #reportStart(): Promise<void> | undefined {
@@ -244,9 +248,9 @@ export class Delivery implements HeldDelivery {
   }
 
   async #send(verdict: Verdict): Promise<void> {
-    const { features, reporter, sender, slots } = this.#context;
-    for (let index = 0; index < features.length; index += 1) {
-      const returned = features[index]?.afterRun?.(this, verdict);
+    const { having, reporter, sender, slots } = this.#context;
+    for (let index = 0; index < having.afterRun.length; index += 1) {
+      const returned = having.afterRun[index]?.afterRun?.(this, verdict);
       verdict = (returned instanceof Promise ? await returned : returned) ?? verdict;
     }
     reporter.decided(this, verdict);
@@ -261,8 +265,8 @@ export class Delivery implements HeldDelivery {
     const listeners = this.#report(verdict, result);
     if (listeners !== undefined) await listeners;
     if (result.status !== 'applied') return;
-    for (let index = 0; index < features.length; index += 1) {
-      const returned = features[index]?.afterSettle?.(this, verdict);
+    for (let index = 0; index < having.afterSettle.length; index += 1) {
+      const returned = having.afterSettle[index]?.afterSettle?.(this, verdict);
       if (returned instanceof Promise) await returned;
     }
   }

@@ -13,24 +13,25 @@ const RENEW_AFTER = 1 / 3;
 const RETRY_AFTER = 1 / 10;
 const LONGEST_RETRY_MS = 5_000;
 
-interface LeaseOptions {
+/** The leases of a worker share these. */
+export interface LeaseOptions<Holder> {
   readonly settler: Settler;
   readonly renews: boolean;
   /** Called once, when another worker may have the job. */
-  onLost(reason: LeaseLostException): void;
-  onRenewalFailed(error: unknown): void;
+  onLost(holder: Holder, reason: LeaseLostException): void;
+  onRenewalFailed(holder: Holder, error: unknown): void;
   /** `dueAt` has changed. */
-  onRescheduled(): void;
+  onRescheduled(holder: Holder): void;
 }
 
 /**
  * The lease of one delivery. Renewals and the handler's own `extend()` calls are sent one at a time, so that none
  * overtakes another. All times are from `performance.now()`.
  */
-export class Lease {
+export class Lease<Holder extends { readonly job: QueuedJob } = { readonly job: QueuedJob }> {
   readonly lengthMs: number;
-  readonly #job: QueuedJob;
-  readonly #options: LeaseOptions;
+  readonly #holder: Holder;
+  readonly #options: LeaseOptions<Holder>;
   #endsAt: number;
   #renewAt: number;
   #inFlight: Promise<void> | undefined;
@@ -38,8 +39,8 @@ export class Lease {
   #isLost = false;
   #suspensions = 0;
 
-  constructor(job: QueuedJob, lengthMs: number, reservedAt: number, options: LeaseOptions) {
-    this.#job = job;
+  constructor(holder: Holder, lengthMs: number, reservedAt: number, options: LeaseOptions<Holder>) {
+    this.#holder = holder;
     this.lengthMs = lengthMs;
     this.#options = options;
     this.#endsAt = reservedAt + lengthMs;
@@ -91,7 +92,11 @@ export class Lease {
     const isDue = this.#suspensions === 1 && !this.#hasEnded && performance.now() >= this.#nextRenewal;
     if (isDue) await this.#renew();
     this.#suspensions -= 1;
-    if (!this.#hasEnded) this.#options.onRescheduled();
+    if (!this.#hasEnded) this.#options.onRescheduled(this.#holder);
+  }
+
+  get #job(): QueuedJob {
+    return this.#holder.job;
   }
 
   get #nextRenewal(): number {
@@ -109,7 +114,7 @@ export class Lease {
 
   async #renew(): Promise<void> {
     const outcome = await this.#send(this.lengthMs / 1_000);
-    if ('error' in outcome && !this.#hasEnded) this.#options.onRenewalFailed(outcome.error);
+    if ('error' in outcome && !this.#hasEnded) this.#options.onRenewalFailed(this.#holder, outcome.error);
   }
 
   #send(seconds: number): Promise<SettleOutcome> {
@@ -139,7 +144,7 @@ export class Lease {
       this.#endsAt = Math.min(this.#endsAt, endsAt);
       this.#renewAt = performance.now() + Math.min(this.lengthMs * RETRY_AFTER, LONGEST_RETRY_MS);
     }
-    if (!this.#hasEnded) this.#options.onRescheduled();
+    if (!this.#hasEnded) this.#options.onRescheduled(this.#holder);
   }
 
   #lose(reason: string, cause?: Error): void {
@@ -148,7 +153,7 @@ export class Lease {
     const message =
       `${describeJob(this.#job)} lost its lease, because ${reason}. Another worker may run the job, so the handler ` +
       'should stop. If this happens often, raise leaseSeconds.';
-    this.#options.onLost(new LeaseLostException(message, { cause }));
+    this.#options.onLost(this.#holder, new LeaseLostException(message, { cause }));
   }
 
   #staleError(): Error {

@@ -5,6 +5,8 @@ import {
   type QueuedJob,
   QueueServerException,
   ServerRefused,
+  type Settlement,
+  type SettleOutcome,
   StaleJobHandleException,
   UnserializableJobException,
 } from '../../contract/index.js';
@@ -26,6 +28,13 @@ export type SettlementResult =
 type SendResult = SettlementResult | { readonly status: 'rejected'; readonly error: Error };
 
 type Leased = HeldDelivery & { readonly lease: Lease | null };
+
+interface Repeats {
+  /** The outcome of the attempt that was already made. */
+  readonly first: SettleOutcome;
+  readonly stored: (() => void) | undefined;
+  readonly onRepeat: () => void;
+}
 
 export const APPLIED: SettlementResult = { status: 'applied' };
 
@@ -55,22 +64,41 @@ export class SettlementSender {
 
   /** Never rejects. The first attempt starts synchronously, and `onRepeat` is called before each later one. */
   send(delivery: Leased, verdict: Verdict, onRepeat: () => void): Promise<SendResult> {
-    const sending = this.#repeat(delivery, verdict, onRepeat).catch(internalError);
+    const sending = this.#send(delivery, verdict, onRepeat);
     const followUps = followUpsOf(verdict);
     return followUps === undefined ? sending : sending.then((result) => endFollowUps(followUps, result));
   }
 
-  async #repeat(delivery: Leased, verdict: Verdict, onRepeat: () => void): Promise<SettlementResult> {
-    const { job, definition, lease } = delivery;
+  /** Nearly every first attempt is applied, so it costs one promise and not an async function. */
+  #send(delivery: Leased, verdict: Verdict, onRepeat: () => void): Promise<SettlementResult> {
+    const { job, definition } = delivery;
+    const { settler } = this.#connection;
+    const stored = followUpsOf(verdict)?.end;
+    try {
+      const secrets = verdict.action === 'fail' ? secretsOf(definition, job.args) : undefined;
+      const settlement = settler.settlementOf(job, verdict, secrets);
+      return settler.attempt(job, settlement, stored).then((first) => {
+        if (first.status === 'applied') return APPLIED;
+        return this.#repeat(delivery, settlement, { first, stored, onRepeat }).catch(internalError);
+      }, internalError);
+    } catch (error) {
+      return Promise.resolve(internalError(error));
+    }
+  }
+
+  async #repeat(
+    delivery: Leased,
+    settlement: Settlement,
+    { first, stored, onRepeat }: Repeats,
+  ): Promise<SettlementResult> {
+    const { job, lease } = delivery;
     const { settler, backend } = this.#connection;
-    const secrets = verdict.action === 'fail' ? secretsOf(definition, job.args) : undefined;
-    const settlement = settler.settlementOf(job, verdict, secrets);
     const { operation } = settlement;
     /** The error of the first attempt that may have been applied. */
     let unconfirmed: QueueServerException | null = null;
     let repeatUntil: number | undefined;
     for (let repeats = 0; ; repeats += 1) {
-      const outcome = await settler.attempt(job, settlement, followUpsOf(verdict)?.end);
+      const outcome = repeats === 0 ? first : await settler.attempt(job, settlement, stored);
       if (outcome.status === 'applied') return APPLIED;
       if (outcome.status === 'stale') {
         if (unconfirmed === null) {

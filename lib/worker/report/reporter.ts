@@ -34,8 +34,8 @@ const PUBLIC_NAMES = {
 type Settled = Exclude<SettlementResult, { status: 'internal-error' }>;
 
 /**
- * Writes the log entries of deliveries and emits their events. A method returns a promise only if there are listeners to
- * wait for. That promise never rejects.
+ * Writes the log entries of deliveries and emits their events. A method returns a promise only if a listener
+ * returned one. That promise never rejects.
  */
 export class Reporter {
   readonly #listeners = new Map<unknown, JobEventListener[]>();
@@ -142,29 +142,46 @@ export class Reporter {
     return { id, class: job.class, queue, connection: this.#connection, attempts, worker: this.#worker };
   }
 
-  #emit(event: AnyJobEvent, delivery: HeldDelivery | null): Promise<void> | undefined {
-    return this.#listeners.has(event.constructor) ? this.#callListeners(event, delivery) : undefined;
+  /** Calls the listeners one after another, from the index `from` on. Most only count or log, and those cost no promise. */
+  #emit(event: AnyJobEvent, delivery: HeldDelivery | null, from = 0): Promise<void> | undefined {
+    const listener = this.#listeners.get(event.constructor)?.[from];
+    if (listener === undefined) return undefined;
+    try {
+      const returned = this.#call(listener, event, delivery);
+      if (returned !== undefined) {
+        return Promise.resolve(returned)
+          .catch((error: unknown) => this.#listenerFailed(listener, error, delivery))
+          .then(() => this.#emit(event, delivery, from + 1));
+      }
+    } catch (error) {
+      this.#listenerFailed(listener, error, delivery);
+    }
+    return this.#emit(event, delivery, from + 1);
   }
 
-  async #callListeners(event: AnyJobEvent, delivery: HeldDelivery | null): Promise<void> {
-    for (const { provider, method } of this.#listeners.get(event.constructor) ?? []) {
-      try {
-        const instance =
-          this.#scopes.staticInstance?.(provider) ?? (await delivery?.scope?.resolve(provider));
-        if (instance === undefined) {
-          throw new TypeError(
-            `${provider.name} is created for each delivery, but this event has no delivery scope. Listen for the event ` +
-              'in a provider of the default scope.',
-          );
-        }
-        const returned: unknown = Reflect.apply(Reflect.get(instance, method), instance, [event]);
-        // Most listeners only count or log, and a needless await would be paid for every job.
-        if (returned !== undefined) await returned;
-      } catch (error) {
-        this.#log.observerFailed(`${provider.name}.${String(method)}`, error, delivery?.job ?? null);
-      }
+  #call({ provider, method }: JobEventListener, event: AnyJobEvent, delivery: HeldDelivery | null): unknown {
+    const instance = this.#scopes.staticInstance?.(provider);
+    if (instance !== undefined) return callMethod(instance, method, event);
+    if (delivery?.scope == null) {
+      throw new TypeError(
+        `${provider.name} is created for each delivery, but this event has no delivery scope. Listen for the event ` +
+          'in a provider of the default scope.',
+      );
     }
+    return delivery.scope.resolve(provider).then((resolved) => callMethod(resolved, method, event));
   }
+
+  #listenerFailed(
+    { provider, method }: JobEventListener,
+    error: unknown,
+    delivery: HeldDelivery | null,
+  ): void {
+    this.#log.observerFailed(`${provider.name}.${String(method)}`, error, delivery?.job ?? null);
+  }
+}
+
+function callMethod(instance: object, method: JobEventListener['method'], event: AnyJobEvent): unknown {
+  return Reflect.apply(Reflect.get(instance, method), instance, [event]);
 }
 
 /** Ends the span of a delivery with the job's error if the job failed, and otherwise with the settlement's. */

@@ -119,7 +119,7 @@ export const workerMutants: SourceMutants = {
     ),
   },
   'a worker does not abort a handler whose lease is lost': {
-    patches: [code('delivery/delivery', '        this.abort(reason);\n', '')],
+    patches: [code('delivery/watchdog', '      delivery.abort(reason);\n', '')],
     caughtBy: caughtBy(
       'lease-renewal',
       'a renewal that is stale aborts the signal at once; the outcome still goes to the backend',

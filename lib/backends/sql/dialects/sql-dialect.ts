@@ -284,11 +284,16 @@ function oldestOfEachKey(failed: readonly SqlRow[]): readonly SqlRow[] {
 /** Sorts reserved rows into the order of delivery. */
 export function inOrder(rows: readonly SqlRow[], queues: readonly string[]): readonly SqlRow[] {
   const place = new Map(queues.map((queue, index) => [queue, index]));
-  const placeOf = (row: SqlRow): number => place.get(String(row['queue'])) ?? 0;
-  return rows.toSorted(
-    (a, b) =>
-      placeOf(a) - placeOf(b) || Number(b['rank']) - Number(a['rank']) || Number(a['seq']) - Number(b['seq']),
-  );
+  // Some drivers return the numbers as strings, so each is converted once and not in every comparison.
+  return rows
+    .map((row) => ({
+      row,
+      place: place.get(String(row['queue'])) ?? 0,
+      rank: Number(row['rank']),
+      seq: Number(row['seq']),
+    }))
+    .toSorted((a, b) => a.place - b.place || b.rank - a.rank || a.seq - b.seq)
+    .map(({ row }) => row);
 }
 
 /** Groups settlements by what happens to their rows. No receipt appears twice, so the groups can run in any order. */
