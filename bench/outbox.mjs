@@ -59,7 +59,9 @@ async function open(description, options) {
 async function measurePickup(descriptions) {
   const sides = [];
   for (const [name, description] of Object.entries(descriptions)) {
-    const worker = fork(fileURLToPath(new URL('./support/ping-worker.mjs', import.meta.url)), [JSON.stringify(description)]);
+    const worker = fork(fileURLToPath(new URL('./support/ping-worker.mjs', import.meta.url)), [
+      JSON.stringify(description),
+    ]);
     await once(worker, 'message');
     sides.push({ name, worker, millis: [], ...(await open(description)) });
   }
@@ -116,7 +118,9 @@ async function rateOf(description, worker, done) {
   while ((await done(queue)) < jobs) await sleep(10);
   const perSecond = jobs / ((performance.now() - startedAt) / 1_000);
   const { user, system } = process.cpuUsage(cpu);
-  console.error(`${description.outbox ? 'relay' : 'drain'}: ${Math.round(perSecond)} jobs/s, ${Math.round((user + system) / jobs)} µs of CPU per job`);
+  console.error(
+    `${description.outbox ? 'relay' : 'drain'}: ${Math.round(perSecond)} jobs/s, ${Math.round((user + system) / jobs)} µs of CPU per job`,
+  );
   await working.app.close();
   await app.close();
   return perSecond;
@@ -129,7 +133,8 @@ function median(values) {
 function report(pickupMs, jobsPerSecond) {
   const throughputRatio = jobsPerSecond.relay / jobsPerSecond.drain;
   const latencyRatio = pickupMs.outbox / (pickupMs.postgres + pickupMs.redis);
-  if (flags.json) return console.log(JSON.stringify({ jobsPerSecond, throughputRatio, pickupMs, latencyRatio }));
+  if (flags.json)
+    return console.log(JSON.stringify({ jobsPerSecond, throughputRatio, pickupMs, latencyRatio }));
   const ms = (name) => `${pickupMs[name].toFixed(2)} ms`;
   return console.log(
     `relay: ${Math.round(jobsPerSecond.relay)} jobs/s, PostgreSQL drain at concurrency 100: ${Math.round(jobsPerSecond.drain)} jobs/s, ` +
