@@ -211,10 +211,12 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
     if (backend === 'rabbitmq') await duplicate();
     worker(async (delivery) => {
       await delivery.progress('new');
-      thawed.resolve();
       await finish.promise;
       return 'new';
     });
+    // Writes of progress are throttled, so the value may be stored after the call has returned.
+    for await (const { progress } of job.watch()) if (progress === 'new') break;
+    thawed.resolve();
     await eventually('the end of the zombie', () => zombie.disposed > 0);
     expect(await job.status()).toMatchObject({ state: 'running', progress: 'new' });
     finish.resolve();
