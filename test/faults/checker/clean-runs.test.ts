@@ -218,6 +218,15 @@ describe('the checker accepts a run', () => {
     expect(run.end('worker-3', 0).settle('worker-3', 0).verdict()).toMatchObject({ violations: [] });
   });
 
+  it('in which a worker prefetched and requeued the same job twice, which no other worker does', () => {
+    const brokenRules = (jobsWait: boolean) => {
+      const run = twoDone({ jobsWait }).settle('worker-1', 0, { operation: 'defer' }).pass(0.5);
+      return run.settle('worker-1', 0, { operation: 'defer' }).deliver('worker-2', 0).broken();
+    };
+    expect(brokenRules(true)).toEqual([]);
+    expect(brokenRules(false)).toContain('settled-twice');
+  });
+
   it('in which a second signal made a worker requeue its job', () => {
     const run = twoDone().start('worker-1', 0).fault('sigterm', 'worker-1');
     run.fault('second-sigterm', 'worker-1').settle('worker-1', 0, { operation: 'defer' }).exit('worker-1', 1);

@@ -39,11 +39,12 @@ function settledTwice(evidence: Evidence, deliveries: readonly Delivery[]): read
   return [violation(evidence, 'settled-twice', text, deliveries)];
 }
 
-/** A forced stop may requeue a job that the worker has just received again and not yet started. */
-function isSettledAgain({ faults }: Evidence, { process, settled, again }: Delivery): boolean {
+/** A forced stop, or a worker whose jobs wait for a slot, may requeue a job that it has received again and not yet started. */
+function isSettledAgain({ facts, faults }: Evidence, { process, settled, again }: Delivery): boolean {
   if (settled?.kind !== 'settle-ok') return false;
   const isForced = faults.some(({ line }) => line.fault === 'second-sigterm' && line.of === process);
-  return again.some(({ kind, operation }) => kind === 'settle-ok' && !(isForced && operation === 'defer'));
+  const mayRequeue = isForced || facts.jobsWait === true;
+  return again.some(({ kind, operation }) => kind === 'settle-ok' && !(mayRequeue && operation === 'defer'));
 }
 
 /** Finds a settlement that was applied although another delivery had started before it was sent. */
