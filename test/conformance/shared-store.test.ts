@@ -13,7 +13,8 @@ async function sharedHarness(): Promise<{ store: OpenedStore; harness: Conforman
     await sleep(5);
     return { ...store, backend: new ForwardingBackend(store.backend), close: async () => {} };
   };
-  return { store, harness: { ...memoryHarness, name: 'memory, shared', open } };
+  // The cases of groups need a backend with limits of their own.
+  return { store, harness: { ...memoryHarness, name: 'memory, shared', testsGroups: false, open } };
 }
 
 /** Goes away at its first settlement, as a run that is killed does. */
