@@ -87,7 +87,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     let rows = await all(session, this.sql.reserve, { ...request, queues });
     // Locked rows are skipped, and other workers may have locked all of the first jobs.
     if (rows.length === 0) rows = await all(session, this.sql.reserve, { ...request, queues });
-    rows = inOrder(rows, queues);
+    rows = leasedRows(rows, queues);
     this.#probes.reserved(request, rows);
     return rows;
   }
@@ -106,12 +106,9 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     if (queues.length === 0) return { rows: [], removed: await this.settle(session, acks) };
     const { seq, token: tokens } = receiptsOf(acks);
     const found = await all(session, this.sql.next, { ...request, queues, seq, tokens });
-    const rows = inOrder(
-      found.filter((row) => row['removed'] === null),
-      queues,
-    );
+    const rows = leasedRows(found, queues);
     this.#probes.reserved(request, rows);
-    const keys = new Set(String(found.find((row) => row['removed'] !== null)?.['removed'] ?? '').split(','));
+    const keys = new Set(String(found.find((row) => row['numbers'] === null)?.['body'] ?? '').split(','));
     return { rows, removed: acks.map(({ receipt }) => keys.has(receipt.key)) };
   };
 
@@ -204,6 +201,17 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
       ...publicGrantFindings(await all(session, this.sql.publicGrants)),
     ];
   }
+}
+
+/** Unpacks and sorts the jobs that reserve.sql or next.sql has returned. */
+function leasedRows(found: readonly SqlRow[], queues: readonly string[]): readonly SqlRow[] {
+  const rows: SqlRow[] = [];
+  for (const { numbers, queue, lease_seconds, unique_key, body } of found) {
+    if (typeof numbers !== 'string') continue;
+    const [seq, rank, v, serial, attempts, deferrals, grace_rounds, priority] = numbers.split(' ').map(Number);
+    rows.push({ seq, rank, v, serial, attempts, deferrals, grace_rounds, priority, queue, lease_seconds, unique_key, body });
+  }
+  return inOrder(rows, queues);
 }
 
 function receiptsOf(group: readonly FencedSettlement[]): { seq: number[]; token: string[] } {

@@ -3,7 +3,7 @@
 -- they are few, and would plan again for each single ack.
 -- The conditions that look redundant are explained in remove.sql and reserve.sql.
 -- leaseSeconds: the lease of a job that has none of its own.
--- Result: the leased rows in any order, and one row whose `removed` lists `seq:token` of the deleted jobs.
+-- Result: the rows of reserve.sql, and one row without `numbers` whose `body` lists `seq:token` of the deleted jobs.
 with
   gone as (
     delete from kinetis_queue_jobs
@@ -34,15 +34,14 @@ with
       state = 2,
       token = :token,
       serial = case when serial between 0 and 9007199254740990 then serial + 1 else serial end,
-      due_at = kinetis_now() + round(
+      due_at = (select kinetis_now()) + round(
         1000 * case when lease_seconds > 0 and lease_seconds < 1e12 then lease_seconds else :leaseSeconds end
       )::bigint
     where seq = any (array(select seq from picked))
     returning
-      seq, queue, id, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body
+      concat_ws(' ', seq, rank, v, serial, attempts, deferrals, grace_rounds, priority) as numbers,
+      queue, lease_seconds, unique_key, body
   )
-select taken.*, null as removed from taken
+select * from taken
 union all
-select
-  null, null, null, null, null, null, null, null, null, null, null, null, null, coalesce(string_agg(receipt, ','), '')
-from gone;
+select null, null, null, null, string_agg(receipt, ',') from gone;

@@ -4,6 +4,7 @@
 -- The two ranges exclude nothing. After a vacuum under an old snapshot has recorded the table as empty but large, they
 -- keep the ordered index scan cheaper for the planner than reading and sorting the whole queue.
 -- leaseSeconds: the lease of a job that has none of its own. Result: the leased rows, in any order.
+-- The integers share the column `numbers`, because each column of a row costs both the server and the driver time.
 with picked as materialized (
   select jobs.seq
   from unnest(:queues::text[]) as wanted (queue)
@@ -24,9 +25,10 @@ set
   state = 2,
   token = :token,
   serial = case when serial between 0 and 9007199254740990 then serial + 1 else serial end,
-  due_at = kinetis_now() + round(
+  due_at = (select kinetis_now()) + round(
     1000 * case when lease_seconds > 0 and lease_seconds < 1e12 then lease_seconds else :leaseSeconds end
   )::bigint
 where seq = any (array(select seq from picked))
 returning
-  seq, queue, id, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key, body;
+  concat_ws(' ', seq, rank, v, serial, attempts, deferrals, grace_rounds, priority) as numbers,
+  queue, lease_seconds, unique_key, body;
