@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { expect, it, type TestContext } from 'vitest';
 import { FailJobException, isClearing, type NewJob, type StateWrite } from '../../../lib/contract/index.js';
 import { type BatchOptions, QueueConsumer } from '../../../lib/queue/index.js';
+import { timerName } from '../../../lib/queue/timers.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import { FeatureFixture, type FeatureFixtureOptions } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
@@ -16,6 +17,8 @@ const failing =
     if (labels.includes(label)) throw new FailJobException(`${label} failed with s3cret.`);
     return label.toUpperCase();
   };
+
+type WorkerSetup = FeatureFixtureOptions & { concurrency?: number; runsCallbacks?: boolean };
 
 describeOnEachSite('batches and flows', (servers, backend) => {
   /** A producer with a queue for the members and one for the callbacks. Each `worker()` stands for another process. */
@@ -59,9 +62,17 @@ describeOnEachSite('batches and flows', (servers, backend) => {
         await eventually('the callbacks', () => callbacks().length >= labels.length);
         expect(callbacks()).toEqual(labels);
       },
+      /** A failure counts before its job is settled, so the backend may store the failed job after the batch has ended. */
+      async failedJobStored() {
+        if (backend === 'sqs') return;
+        await waitFor(
+          'the failed job',
+          async () => (await admin.failed.list({ queue: name })).jobs.length > 0,
+        );
+      },
       worker(
         handler: Handler = failing(),
-        { concurrency = 10, ...more }: FeatureFixtureOptions & { concurrency?: number } = {},
+        { concurrency = 10, runsCallbacks = true, ...more }: WorkerSetup = {},
       ) {
         const fixture = process(more);
         fixture.handler = (delivery, each) => {
@@ -69,7 +80,7 @@ describeOnEachSite('batches and flows', (servers, backend) => {
           return handler(delivery, each);
         };
         fixture.start({ queues: [name], concurrency });
-        fixture.start({ queues: [callbackQueue] });
+        if (runsCallbacks) fixture.start({ queues: [callbackQueue] });
         return fixture;
       },
     };
@@ -122,17 +133,20 @@ describeOnEachSite('batches and flows', (servers, backend) => {
 
   it.concurrent('finish if the worker dies right after the last member', async (context) => {
     const { queue, options, worker, members, expectCallbacks } = open(context);
-    await queue.batch(jobs('a'), options);
+    const { id } = await queue.batch(jobs('a'), options);
+    const isJournal = ({ name }: StateWrite): boolean => name.startsWith(timerName('batch', `${id}:`));
     let isDead = false;
     const doomed = worker(failing(), {
+      // The worker of another test may push the callbacks early. This one would keep them until their leases expire.
+      runsCallbacks: false,
       // After the outcome is written, the process reaches the state store no more.
       intercept(method, call, [writes]) {
         if (!method.startsWith('state.')) return call();
         if (isDead) return new Promise(() => undefined);
-        isDead = method === 'state.write' && members().length > 0;
+        const journal = method === 'state.write' ? (writes as StateWrite[]).find(isJournal) : undefined;
+        isDead = journal !== undefined;
         // This spares the test the wait for the repair.
-        if (isDead)
-          for (const { put } of writes as StateWrite[]) Object.assign(put ?? {}, { due: { inMs: 0 } });
+        Object.assign(journal?.put ?? {}, { due: { inMs: 0 } });
         return call();
       },
     });
@@ -144,7 +158,7 @@ describeOnEachSite('batches and flows', (servers, backend) => {
   });
 
   it.concurrent('skip the rest of a failed chain, list it, and continue it on retry()', async (context) => {
-    const { name, queue, admin, options, worker, members, expectCallbacks } = open(context);
+    const { name, queue, admin, options, worker, members, expectCallbacks, failedJobStored } = open(context);
     const batch = await queue.batch([{ chain: jobs('first', 'second') }, job('other')], options);
     let handler = failing('first');
     worker((...args) => handler(...args));
@@ -162,6 +176,7 @@ describeOnEachSite('batches and flows', (servers, backend) => {
       cursor: null,
     });
 
+    await failedJobStored();
     handler = failing();
     expect(await batch.retry()).toBe(1);
     expect(await batch.wait()).toMatchObject({ state: 'succeeded', total: 2, succeeded: 2 });
@@ -174,7 +189,8 @@ describeOnEachSite('batches and flows', (servers, backend) => {
   it.concurrent(
     'end a flow whose job fails, and continue it when an operator retries the job',
     async (context) => {
-      const { name, queue, admin, options, worker, members, expectCallbacks } = open(context);
+      const { name, queue, admin, options, worker, members, expectCallbacks, failedJobStored } =
+        open(context);
       const flow = await queue.flow(
         {
           a: job('a'),
@@ -196,6 +212,7 @@ describeOnEachSite('batches and flows', (servers, backend) => {
       await expectCallbacks('onFailure', 'onFinish');
       expect((await flow.failed()).members).toMatchObject([{ id: flow.ids.a, node: 'a' }]);
 
+      await failedJobStored();
       handler = failing();
       // SQS keeps no failed jobs.
       if (backend === 'sqs') await flow.retry();
