@@ -130,18 +130,25 @@ const PUSH_OPTIONS = v.object({
 } satisfies EntriesOf<PushOptions>);
 
 export const OPTION_NAMES = Object.keys(PUSH_OPTIONS.entries);
+/** These options belong to a single job. Elsewhere, they are rejected with an error of their own. */
+export const SINGLE_JOB_OPTIONS = ['uniqueKey', 'debounce'];
+const UNLISTED_IN_ENTRY = ['job', 'debounce'];
 
 /** Stands for omitted options, which need no validation. */
 export const NO_OPTIONS: PushOptions = Object.freeze({});
 
 /** Validates what does not depend on the backend. `call` begins the error message, such as "pushMany()[3]". */
-export function parsePushOptions(call: string, options: PushOptions, otherKey?: string): PushOptions {
+export function parsePushOptions(
+  call: string,
+  options: PushOptions,
+  unlisted?: readonly string[],
+): PushOptions {
   if (options === NO_OPTIONS) return options;
   if (typeof options !== 'object' || options === null) {
     const message = `${call}: options must be an object, but got ${describe(options)}.`;
     throw new InvalidQueueArgumentException(message);
   }
-  assertKnownOptions(call, options, OPTION_NAMES, otherKey);
+  assertKnownOptions(call, options, OPTION_NAMES, unlisted);
   const parsed = parseArgument(call, PUSH_OPTIONS, options) as PushOptions;
   if (parsed.runAt === undefined || parsed.delaySeconds === undefined) return parsed;
   throw new InvalidQueueArgumentException(
@@ -151,7 +158,7 @@ export function parsePushOptions(call: string, options: PushOptions, otherKey?: 
 
 /** Validates the second argument of `pushMany` or `chain`. */
 export function parseDefaults(call: string, options: PushManyOptions): PushOptions {
-  const defaults = parsePushOptions(call, options);
+  const defaults = parsePushOptions(call, options, SINGLE_JOB_OPTIONS);
   if (defaults.uniqueKey === undefined) return defaults;
   throw new InvalidQueueArgumentException(
     `${call}: uniqueKey cannot be a default, because every entry after the first would be a duplicate. ` +
@@ -161,7 +168,7 @@ export function parseDefaults(call: string, options: PushManyOptions): PushOptio
 
 /** Validates the options of an entry, and takes the omitted ones from the validated `defaults`. */
 export function parseEntryOptions(call: string, entry: JobEntry, defaults: PushOptions): PushOptions {
-  const own = parsePushOptions(call, entry, 'job');
+  const own = parsePushOptions(call, entry, UNLISTED_IN_ENTRY);
   const options: Record<string, unknown> = { ...defaults };
   // Either option replaces the other's default.
   if (own.runAt !== undefined) delete options['delaySeconds'];
@@ -172,17 +179,18 @@ export function parseEntryOptions(call: string, entry: JobEntry, defaults: PushO
   return options;
 }
 
-/** `v.strictObject()` would also reject inherited keys. */
+/** `v.strictObject()` would also reject inherited keys. The `unlisted` keys pass, but the error does not offer them. */
 export function assertKnownOptions(
   call: string,
   options: object,
   known: readonly string[],
-  otherKey?: string,
+  unlisted: readonly string[] = [],
 ): void {
-  const unknown = Object.keys(options).find((key) => key !== otherKey && !known.includes(key));
+  const unknown = Object.keys(options).find((key) => !known.includes(key) && !unlisted.includes(key));
   if (unknown === undefined) return;
+  const offered = known.filter((key) => !unlisted.includes(key));
   throw new InvalidQueueArgumentException(
-    `${call}: the option "${unknown}" is unknown.${didYouMean(unknown, known)} The options are ${known.join(', ')}.`,
+    `${call}: the option "${unknown}" is unknown.${didYouMean(unknown, offered)} The options are ${offered.join(', ')}.`,
   );
 }
 

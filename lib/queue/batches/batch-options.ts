@@ -14,6 +14,7 @@ import {
   type PushEntry,
   type PushManyOptions,
   type PushOptions,
+  SINGLE_JOB_OPTIONS,
 } from '../push-options.js';
 import { type Callback, CALLBACKS } from './batch-record.js';
 import { CHUNK_SIZE, type Dependent } from './member-states.js';
@@ -146,7 +147,7 @@ function parseBatchOptions(call: string, options: BatchOptions) {
   if (typeof options !== 'object' || options === null)
     throw invalid(`${call}: options must be an object, but got ${describeType(options)}.`);
   const own = ['name', 'deadlineSeconds', ...CALLBACKS, ...(call === 'batch()' ? ['open'] : [])];
-  assertKnownOptions(call, options, [...own, ...OPTION_NAMES]);
+  assertKnownOptions(call, options, [...own, ...OPTION_NAMES], SINGLE_JOB_OPTIONS);
   const { name = null, open, deadlineSeconds } = parseArgument(call, OWN_OPTIONS, options);
   const defaults = parseDefaults(
     call,
@@ -193,6 +194,7 @@ function isChain(entry: unknown): entry is ChainEntry {
 }
 
 const NODE_OPTIONS = ['after', 'runAnyway', ...OPTION_NAMES];
+const UNLISTED_IN_NODE = ['job', ...SINGLE_JOB_OPTIONS];
 
 interface FlowNode {
   readonly name: string;
@@ -205,7 +207,7 @@ function parseNode(name: string, given: FlowEntry): FlowNode {
   parseArgument('flow(): the name of a job', LABEL, name);
   if (!isChain(given) && !hasOptions(given)) return { name, entry: given, after: [], runAnyway: false };
   const { after: _, runAnyway: __, ...entry } = given as (JobEntry | ChainEntry) & FlowDependencies;
-  if (!isChain(entry)) assertKnownOptions(`flow().${name}`, entry, NODE_OPTIONS, 'job');
+  if (!isChain(entry)) assertKnownOptions(`flow().${name}`, entry, NODE_OPTIONS, UNLISTED_IN_NODE);
   const { after, runAnyway } = parseArgument(`flow().${name}`, DEPENDENCIES, given);
   return { name, entry, after: [...new Set(after)], runAnyway };
 }

@@ -61,6 +61,18 @@ describe('invalid input', () => {
     expect(calls).toEqual([]);
   });
 
+  it.for<[string, (queue: Queue) => Promise<unknown>]>([
+    ['batch()', (queue) => queue.batch([job()], { colour: 1 } as never)],
+    ['a member', (queue) => queue.batch([{ job: job(), colour: 1 } as never])],
+    ['a job of a flow', (queue) => queue.flow({ a: { job: job(), colour: 1 } as never })],
+    ['add()', (queue) => queue.batch('0'.repeat(32)).add([job()], { colour: 1 } as never)],
+  ])('does not offer debounce for an unknown option of %s', async ([, create]) => {
+    const { queue } = await open();
+    const message = String(await create(queue).catch((error: unknown) => error));
+    expect(message).toContain('maxAttempts');
+    expect(message).not.toContain('debounce');
+  });
+
   it('names the options of a flow when one is unknown', async () => {
     const { queue } = await open();
     const b = { job: job(), dependsOn: ['a'] };
