@@ -1,3 +1,4 @@
+import { syncBuiltinESMExports } from 'node:module';
 import promiseTimers from 'node:timers/promises';
 
 /** Records the real timers of this process, so that those of a finished test file can be cancelled. */
@@ -28,6 +29,7 @@ function trackTimers(): () => void {
     const before = cancellations;
     return sleep(...args).then((value) => (cancellations === before ? value : new Promise<never>(() => {})));
   };
+  syncBuiltinESMExports();
   return () => {
     cancellations += 1;
     for (const timer of pending) clear(timer);
