@@ -44,14 +44,15 @@ export class BatchProgress {
     const view = await this.#records.read(id);
     const before = batchIn(view);
     if (before === null || before.state === 'succeeded') return;
-    const [graph] = await Promise.all([
+    const [graph, outdated] = await Promise.all([
       before.kind === 'flow' ? this.#records.readGraph(id) : [],
-      this.#storeDetails(id, before, reports),
+      this.#storeDetails(id, before, reports, isRepair),
     ]);
     const chunks = await Promise.all(
       [...new Set(reports.map(({ index }) => chunkOf(index)))].map((chunk) =>
         this.#updateChunk(id, before, chunk, isRepair, (states) => {
-          for (const { index, state } of reports) if (chunkOf(index) === chunk) states.report(index, state);
+          for (const { index, state, failure } of reports)
+            if (chunkOf(index) === chunk && !(failure && outdated.has(index))) states.report(index, state);
           states.advanceFlow(graph);
         }),
       ),
@@ -79,20 +80,29 @@ export class BatchProgress {
     return this.#pushCallbacks(id, due, view);
   }
 
-  /** A result is stored before its member counts as succeeded, so that its dependents find it. */
-  async #storeDetails(id: string, batch: BatchRecord, reports: readonly MemberReport[]): Promise<void> {
+  /**
+   * A result is stored before its member counts as succeeded, so that its dependents find it. Returns the members that
+   * were retried after the reported failure.
+   */
+  async #storeDetails(id: string, batch: BatchRecord, reports: readonly MemberReport[], isRepair: boolean) {
     const records = this.#records;
     const results = reports.flatMap(({ index, result }) => (result ? [[index, result] as const] : []));
     // A member's latest failure replaces the one before it.
     const failures = new Map(
       reports.flatMap(({ index, failure }) => (failure ? [[index, failure] as const] : [])),
     );
+    const outdated = new Set<number>();
     await Promise.all([
       storeResults(records, id, batch, results),
       ...[...failures].map(([index, failure]) =>
-        records.updatePart(id, batch, 'failure', index, () => failure),
+        records.updatePart(id, batch, 'failure', index, (stored) => {
+          if (!isRepair || !stored?.isRetried || stored.failedAt !== failure.failedAt) return failure;
+          outdated.add(index);
+          return stored;
+        }),
       ),
     ]);
+    return outdated;
   }
 
   async #updateChunk(
@@ -122,7 +132,7 @@ export class BatchProgress {
         const outcomes =
           state === 'released'
             ? (await this.#pushHeld(id, indexes)).outcomes
-            : await this.#pushFailed(id, indexes);
+            : await this.#pushFailed(id, batch, indexes);
         const withStatus = (status: string) =>
           indexes.filter((_, place) => outcomes[place]?.status === status);
         await this.#records.updateStates(id, batch, due.chunk, (states) => {
@@ -160,10 +170,21 @@ export class BatchProgress {
   }
 
   /** The copy replaces the backend's failed job, so that an operator cannot retry the member a second time. */
-  async #pushFailed(id: string, indexes: readonly number[]): Promise<readonly StoreOutcome[]> {
+  async #pushFailed(
+    id: string,
+    batch: BatchRecord,
+    indexes: readonly number[],
+  ): Promise<readonly StoreOutcome[]> {
     const { backend } = this.#tracker;
-    const failures = await Promise.all(indexes.map((index) => this.#records.readPart(id, 'failure', index)));
-    const jobs = failures.map((failure) => newJobOf(id, failure));
+    const jobs: NewJob[] = [];
+    await Promise.all(
+      indexes.map((index, place) =>
+        this.#records.updatePart(id, batch, 'failure', index, (failure) => {
+          jobs[place] = newJobOf(id, failure);
+          return { ...(failure as MemberFailure), isRetried: true };
+        }),
+      ),
+    );
     if (keepsFailedJobs(backend)) for (const job of jobs) await backend.forgetFailed(job.id, job.queue);
     // Without a delay or a transaction, no job needs the outbox.
     return backend.store(jobs);

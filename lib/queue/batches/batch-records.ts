@@ -39,6 +39,8 @@ export interface MemberFailure extends JobTemplate {
   readonly attempts: number;
   readonly error: { readonly name: string; readonly message: string };
   readonly failedAt: number;
+  /** Set before the copy is pushed, so that a repair does not apply this failure a second time. */
+  readonly isRetried?: true;
 }
 
 /** What a job of a flow returned, or why that could not be stored. */

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { ServerRefused } from '../../../lib/contract/index.js';
+import { ServerRefused, type StateWrite } from '../../../lib/contract/index.js';
 import { open } from '../../support/batch-fixture.js';
 import { deferred, eventually } from '../../support/eventually.js';
 import { FeatureFixture } from '../../support/feature-fixture.js';
@@ -13,6 +13,28 @@ const many = (count: number) => Array.from({ length: count }, () => job());
 const refusal = () => Promise.reject(new ServerRefused('The server is full.'));
 
 describe('an outage', () => {
+  it('that leaves the journal of a failure does not fail the member again after retry()', async () => {
+    let isDown = true;
+    const { queue, fixture, runAll, skip } = await open({
+      intercept: (name, call, [writes]) =>
+        isDown && name === 'state.write' && (writes as StateWrite[]).some(({ put }) => put === null)
+          ? refusal()
+          : call(),
+    });
+    const batch = await queue.batch([job(), { job: job('late'), delaySeconds: 60 }], {
+      onFailure: job('onFailure'),
+    });
+    fixture.handler = () => Promise.reject(new Error('No.'));
+    await runAll();
+    [isDown, fixture.handler] = [false, () => undefined];
+    expect(await batch.retry()).toBe(1);
+    await skip(6_000);
+    expect(await batch.status()).toMatchObject({ failed: 0, pending: 2 });
+    await skip(60_000);
+    expect((await runAll()).toSorted()).toEqual(['a', 'a', 'late']);
+    expect(await batch.status()).toMatchObject({ state: 'succeeded' });
+  });
+
   it('during add() in a member does not change the batch after it has succeeded', async () => {
     let isDown = false;
     const { queue, fixture, runAll, skip } = await open({
