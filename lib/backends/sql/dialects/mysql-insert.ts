@@ -43,7 +43,7 @@ function keyOf({ queue, header }: NewJob): string | null {
 
 /** Writes shared numbers into a statement, so that the driver need not format them for each row. */
 function withNumbers({ sql, names }: Statement, shared: JobColumns): Statement {
-  const isOpen = (name: string): boolean => typeof shared[name] === 'string';
+  const isOpen = (name: string): boolean => shared[name] === undefined || typeof shared[name] === 'string';
   let place = 0;
   return {
     sql: sql.replaceAll('?', () => {
@@ -52,6 +52,18 @@ function withNumbers({ sql, names }: Statement, shared: JobColumns): Statement {
     }),
     names: names.filter(isOpen),
   };
+}
+
+/** Repeats the list of values of an insert for each row. */
+function withRows(
+  { sql, names }: Statement,
+  rows: readonly JobColumns[],
+): { text: string; values: SqlValue[] } {
+  const start = sql.indexOf('(', sql.indexOf('\nvalues'));
+  const list = sql.slice(start);
+  const values: SqlValue[] = [];
+  for (const columns of rows) for (const name of names) values.push(columns[name] ?? null);
+  return { text: sql.slice(0, start) + rows.map(() => list).join(', '), values };
 }
 
 /** Stores jobs on MySQL and MariaDB, with many rows in each statement. */
@@ -83,18 +95,23 @@ export class MysqlInserter {
   ): Promise<ReadonlySet<unknown>> {
     const keyedIds = new Set<unknown>();
     if (jobs.length === 0) return keyedIds;
-    const { sql, names, rows } = await this.#statementFor(session, jobs);
-    const start = sql.indexOf('(', sql.indexOf('\nvalues'));
-    const [head, row] = [(mayWait ? '' : WITHOUT_WAITING) + sql.slice(0, start), sql.slice(start)];
+    const { sql } = this.#server;
+    const prefix = mayWait ? '' : WITHOUT_WAITING;
+    const isGrouped = jobs.some(hasGroup);
+    if (jobs.length >= MANY_JOBS && !isGrouped && areUniform(jobs)) {
+      await this.#storeUniform(session, jobs, prefix);
+      return keyedIds;
+    }
+    const statement = isGrouped ? sql.insertGrouped : sql.insert;
+    const rows = jobs.map((job) => columnsOf(job));
     const chunks = await this.#server.split(session, rows, ROWS);
     const hasKeys = jobs.some(({ header }) => header.uniqueKey !== null);
     const storeChunks = async (): Promise<ReadonlySet<unknown>> => {
       for (const chunk of chunks) {
         const keyed = chunk.filter(({ uniqueKey }) => uniqueKey !== null);
         if (keyed.length > 0 && !mayWait) await this.#failIfKeyIsLocked(session, keyed);
-        const values: SqlValue[] = [];
-        for (const columns of chunk) for (const name of names) values.push(columns[name] ?? null);
-        await session.run(head + chunk.map(() => row).join(', ') + (hasKeys ? UNLESS_HELD : ''), values);
+        const { text, values } = withRows(statement, chunk);
+        await session.run(prefix + text + (hasKeys ? UNLESS_HELD : ''), values);
         // No other connection sees these rows before the commit, so the rows that exist now are those that were stored.
         const ids = keyed.map(({ id }) => String(id));
         for (const id of await this.#existing(session, ids)) keyedIds.add(id);
@@ -104,21 +121,28 @@ export class MysqlInserter {
     return chunks.length === 1 && !hasKeys ? storeChunks() : session.atomically(storeChunks);
   }
 
-  async #statementFor(
+  /** Prefers the bulk protocol, which spares the driver the escaping and the server the parsing of each row. */
+  async #storeUniform(
     session: SqlSession,
-    jobs: readonly NewJob[],
-  ): Promise<Statement & { readonly rows: readonly NewJobColumns[] }> {
+    jobs: readonly [NewJob, ...NewJob[]],
+    prefix: string,
+  ): Promise<void> {
     const { sql } = this.#server;
-    const isGrouped = jobs.some(hasGroup);
-    if (jobs.length < MANY_JOBS || isGrouped || !areUniform(jobs)) {
-      return { ...(isGrouped ? sql.insertGrouped : sql.insert), rows: jobs.map((job) => columnsOf(job)) };
-    }
     const now = Number((await first(session, sql.now))?.['now']);
-    const shared = { ...columnsOf(jobs[0]), now, dueAt: now + delayMsOf(jobs[0].delaySeconds) };
-    return {
-      ...withNumbers(sql.insertUniform, shared),
-      rows: jobs.map(({ id, queue, body }) => ({ id, queue, uniqueKey: null, body: encodeStoredBody(body) })),
+    const dueAt = now + delayMsOf(jobs[0].delaySeconds);
+    const rows = jobs.map(({ id, queue, body }) => ({ id, queue, dueAt, now, body: encodeStoredBody(body) }));
+    const chunks = await this.#server.split(session, rows, ROWS);
+    // The times stay out of the text of a prepared statement, so that later pushes can reuse it.
+    const prepared = withNumbers(sql.insertUniform, columnsOf(jobs[0]));
+    const valuesOf = (row: JobColumns): SqlValue[] => prepared.names.map((name) => row[name] ?? null);
+    const storeChunks = async (): Promise<void> => {
+      for (const chunk of chunks) {
+        if (await session.runBulk?.(prefix + prepared.sql, chunk.map(valuesOf))) continue;
+        const { text, values } = withRows(withNumbers(prepared, { now, dueAt }), chunk);
+        await session.run(prefix + text, values);
+      }
     };
+    return chunks.length === 1 ? storeChunks() : session.atomically(storeChunks);
   }
 
   async #existing(session: SqlSession, ids: readonly string[]): Promise<unknown[]> {

@@ -160,6 +160,8 @@ export function overrides(library: ClientLibrary, given: Options, owner: SocketO
     ...(flags ? { flags: String(flags).replaceAll(/-FOUND_ROWS/gi, 'FOUND_ROWS') } : {}),
     // mariadb would use another socket than ours for a path or after a redirect.
     ...(library === 'mariadb' ? { socketTimeout: 0, socketPath: null, permitRedirect: false } : {}),
+    // The queue sizes its statements itself. mariadb would split a bulk insert into parts that succeed or fail separately.
+    ...(library === 'mariadb' ? { maxAllowedPacket: 2 ** 30 } : {}),
   };
 }
 

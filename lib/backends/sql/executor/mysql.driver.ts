@@ -6,11 +6,20 @@ import type { Statements } from './transaction.js';
 /** How long a statement waits for a row that another transaction has locked, in seconds. */
 const LOCK_WAIT_SECONDS = 1;
 
+/** The capability flag MARIADB_CLIENT_STMT_BULK_OPERATIONS. */
+const BULK_OPERATIONS = 1n << 34n;
+
+/** The error of a server that has reached max_prepared_stmt_count. */
+const TOO_MANY_PREPARED = 1_461;
+
 /** A connection of mysql2 or of mariadb/callback. */
 interface MysqlConnection {
   /** Only mysql2 has it. */
   readonly config?: { readonly typeCast?: unknown };
   query(options: object, values: unknown[], done: (error: Error | null, result: MysqlResult) => void): void;
+  /** Only mariadb has these two. */
+  readonly info?: { readonly clientCapabilities?: bigint };
+  batch(options: object, rows: readonly unknown[], done: (error: Error | null) => void): void;
 }
 
 type MysqlResult = { readonly affectedRows: number } | SqlRow[];
@@ -53,7 +62,23 @@ export function mysqlStatements(raw: object): Statements {
       const result = await query(sql, values);
       return Array.isArray(result) ? result : [];
     },
+    runBulk: hasBulkProtocol(connection) ? (sql, rows) => runBulk(connection, sql, rows) : undefined,
   };
+}
+
+/** MySQL and some proxies lack the protocol, and an application can turn it off. `batch()` then sends each row by itself. */
+function hasBulkProtocol({ info }: MysqlConnection): boolean {
+  return ((info?.clientCapabilities ?? 0n) & BULK_OPERATIONS) !== 0n;
+}
+
+function runBulk(connection: MysqlConnection, sql: string, rows: readonly unknown[]): Promise<boolean> {
+  return new Promise((resolve, reject) => {
+    connection.batch({ sql, ...SHAPE, fullResult: false }, rows, (error) => {
+      if (!error) resolve(true);
+      else if (Reflect.get(error, 'errno') === TOO_MANY_PREPARED) resolve(false);
+      else reject(asConfigurationError(error) ?? error);
+    });
+  });
 }
 
 /** Restores the driver's own parsing of values. A function is slow, but nothing else overrides a function in mysql2. */

@@ -119,9 +119,11 @@ function guard(raw: object, protocol: ServerProtocol, timeoutMs: number) {
       throw failure.error;
     }
   };
+  const { runBulk } = unguarded;
   const statements: Statements = {
     run: (sql, values) => send(sql, () => unguarded.run(sql, values)),
     all: (sql, values) => send(sql, () => unguarded.all(sql, values)),
+    runBulk: runBulk && ((sql, rows) => send(sql, () => runBulk(sql, rows))),
   };
   const end = (): 'broken' | 'reusable' => {
     hasEnded = true;

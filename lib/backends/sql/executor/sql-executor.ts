@@ -9,6 +9,11 @@ export interface SqlSession {
   /** Runs a statement and returns the number of rows that it changed. */
   run(sql: string, values?: readonly SqlValue[]): Promise<number>;
   all(sql: string, values?: readonly SqlValue[]): Promise<readonly SqlRow[]>;
+  /**
+   * Runs an insert for all rows as one statement, with the bulk protocol of MariaDB. Returns false, and has run nothing, if
+   * the server has no room for another prepared statement.
+   */
+  readonly runBulk?: ((sql: string, rows: readonly (readonly SqlValue[])[]) => Promise<boolean>) | undefined;
   /** Applies all statements of the work or none. Inside the caller's transaction, only the work itself is rolled back. */
   atomically<T>(work: () => Promise<T>): Promise<T>;
 }

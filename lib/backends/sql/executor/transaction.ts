@@ -1,7 +1,7 @@
 import type { SqlSession } from './sql-executor.js';
 
 /** Statements on one connection, without transactions. */
-export type Statements = Pick<SqlSession, 'run' | 'all'>;
+export type Statements = Pick<SqlSession, 'run' | 'all' | 'runBulk'>;
 
 /** Returns a session whose `atomically()` opens a transaction. No one else may use the connection meanwhile. */
 export function withTransactions(statements: Statements, { begin }: { readonly begin: string }): SqlSession {
@@ -15,11 +15,17 @@ export function withSavepoints(statements: Statements): SqlSession {
   return sessionOf(statements, savepoint, release, [`rollback to ${savepoint}`, release]);
 }
 
-function sessionOf({ run, all }: Statements, begin: string, commit: string, undo: string[]): SqlSession {
+function sessionOf(
+  { run, all, runBulk }: Statements,
+  begin: string,
+  commit: string,
+  undo: string[],
+): SqlSession {
   let isOpen = false;
   return {
     run,
     all,
+    runBulk,
     async atomically(work) {
       if (isOpen) return work();
       await run(begin);
