@@ -34,7 +34,8 @@ export function setDeadline(timeoutMs: number, expired: () => void): () => void 
   step();
   return () => {
     isCancelled = true;
-    clearTimeout(timer);
+    // Node discards its list for a duration with the last referenced timer, and the next deadline would have to rebuild it.
+    clearTimeout(timer?.unref());
   };
 }
 

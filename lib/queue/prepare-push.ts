@@ -198,7 +198,11 @@ let latest = { ms: NaN, iso: '', hex: '' };
 /** Formatting the time is a large part of a push, so pushes in the same millisecond share the result. */
 function now(): typeof latest {
   const ms = Date.now();
-  if (ms !== latest.ms)
-    latest = { ms, iso: new Date(ms).toISOString(), hex: ms.toString(16).padStart(12, '0') };
-  return latest;
+  if (ms === latest.ms) return latest;
+  // Within a second only the last digits change, and replacing them is much faster than formatting a date.
+  const isSameSecond = Math.floor(ms / 1_000) === Math.floor(latest.ms / 1_000);
+  const iso = isSameSecond
+    ? `${latest.iso.slice(0, -4)}${String(ms % 1_000).padStart(3, '0')}Z`
+    : new Date(ms).toISOString();
+  return (latest = { ms, iso, hex: ms.toString(16).padStart(12, '0') });
 }

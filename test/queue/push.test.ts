@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import {
   InvalidQueueArgumentException,
   type JobBody,
@@ -100,6 +100,20 @@ describe('push()', () => {
     await expect(pushed).rejects.toThrow(InvalidQueueArgumentException);
     await expect(pushed).rejects.toThrow(mentions(...facts));
     expect(backend.stored).toEqual([]);
+  });
+
+  it('records the time of each push, even if the clock goes back', async () => {
+    const backend = new StoringBackend();
+    const queue = queuesOver({ default: backend }).default;
+    const times = [998, 999, 1_000, 1_007, 1_070, 1_003, 5].map((ms) => new Date(1_796_000_000_000 + ms));
+    vi.useFakeTimers({ toFake: ['Date'] });
+    onTestFinished(() => void vi.useRealTimers());
+    for (const time of times) {
+      vi.setSystemTime(time);
+      await queue.push(new Send('a'));
+    }
+    const bodies = backend.stored.map(({ body }) => JSON.parse(body) as JobBody);
+    expect(bodies.map(({ pushedAt }) => pushedAt)).toEqual(times.map((time) => time.toISOString()));
   });
 
   it('knows a job whose instance has a property named constructor', async () => {
