@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { SqlReceipt } from '../../../lib/backends/sql/job-row.js';
+import { asSqlReceipt, SqlReceipt } from '../../../lib/backends/sql/job-row.js';
 import type { Receipt, ReservedItem, SettleOutcome } from '../../../lib/contract/index.js';
 import type { SqlOptions } from '../../../lib/sql.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
@@ -98,6 +98,16 @@ describeOnEachServer('an ack and a reserve in the same tick', (driver) => {
     expect(await next()).toHaveLength(1);
     expect(await foreign).toEqual({ status: 'stale' });
     expect(await ack(two?.receipt)).toEqual({ status: 'applied' });
+  });
+
+  it('match each job with its own token if they come from several reserves', async () => {
+    const { queue, ack, next } = await opened(4);
+    const [[one], [two], [three]] = [await next(), await next(), await next()];
+    const crossed = new SqlReceipt(seqOf(three), asSqlReceipt(one?.receipt).token, queue);
+    const acked = Promise.all([ack(one?.receipt), ack(crossed), ack(two?.receipt)]);
+    expect(await next()).toHaveLength(1);
+    expect(await acked).toEqual([{ status: 'applied' }, { status: 'stale' }, { status: 'applied' }]);
+    expect(await ack(three?.receipt)).toEqual({ status: 'applied' });
   });
 
   it('acknowledge on a paused queue', async () => {

@@ -32,7 +32,7 @@ export const postgresqlMutants: SourceMutants = {
     caughtBy: caughtBy('stale: ack after a reclaim is stale and changes nothing'),
   },
   'postgresql ignores the token of an ack that goes with a reserve': {
-    patches: [statement('next', ')))) is true', ')))) is not null')],
+    patches: [statement('next', '      ) is true', '      ) is not null')],
     caughtBy: ackedWithReserve('each get their own outcome'),
   },
   'postgresql waits for what another reserve has in hand': {

@@ -105,11 +105,14 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     committing();
     if (queues.length === 0) return { rows: [], removed: await this.settle(session, acks) };
     const { seq, token: tokens } = receiptsOf(acks);
-    const found = await all(session, this.sql.next, { ...request, queues, seq, tokens });
+    const [onlyToken = null] = tokens.every((token) => token === tokens[0]) ? tokens : [];
+    const receipts = { seq: `{${seq.join()}}`, onlyToken, tokens: onlyToken === null ? tokens : [] };
+    const found = await all(session, this.sql.next, { ...request, queues, ...receipts });
     const rows = leasedRows(found, queues);
     this.#probes.reserved(request, rows);
-    const keys = new Set(String(found.find((row) => row['numbers'] === null)?.['body'] ?? '').split(','));
-    return { rows, removed: acks.map(({ receipt }) => keys.has(receipt.key)) };
+    const deleted = found.find((row) => row['numbers'] === null);
+    const keys = deleted && new Set(String(deleted['body']).split(','));
+    return { rows, removed: acks.map(({ receipt }) => keys?.has(receipt.key) ?? true) };
   };
 
   /** Makes due jobs ready, and returns the queues that have jobs to reserve. */
@@ -208,8 +211,23 @@ function leasedRows(found: readonly SqlRow[], queues: readonly string[]): readon
   const rows: SqlRow[] = [];
   for (const { numbers, queue, lease_seconds, unique_key, body } of found) {
     if (typeof numbers !== 'string') continue;
-    const [seq, rank, v, serial, attempts, deferrals, grace_rounds, priority] = numbers.split(' ').map(Number);
-    rows.push({ seq, rank, v, serial, attempts, deferrals, grace_rounds, priority, queue, lease_seconds, unique_key, body });
+    const [seq, rank, v, serial, attempts, deferrals, grace_rounds, priority] = numbers
+      .split(' ')
+      .map(Number);
+    rows.push({
+      seq,
+      rank,
+      v,
+      serial,
+      attempts,
+      deferrals,
+      grace_rounds,
+      priority,
+      queue,
+      lease_seconds,
+      unique_key,
+      body,
+    });
   }
   return inOrder(rows, queues);
 }

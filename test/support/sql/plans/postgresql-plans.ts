@@ -17,7 +17,7 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   insert: {},
   insertUniform: {},
   remove: held,
-  next: { seq: HELD, tokens: held.token },
+  next: { seq: HELD, tokens: held.token, onlyToken: null },
   return: {
     ...held,
     state: forEach(1),

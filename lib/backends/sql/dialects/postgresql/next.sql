@@ -3,21 +3,25 @@
 -- they are few, and would plan again for each single ack.
 -- The conditions that look redundant are explained in remove.sql and reserve.sql.
 -- leaseSeconds: the lease of a job that has none of its own.
--- Result: the rows of reserve.sql, and one row without `numbers` whose `body` lists `seq:token` of the deleted jobs.
+-- onlyToken: replaces `tokens` if all acks are for the jobs of one reserve.
+-- Result: the rows of reserve.sql. If an ack is stale, one more row without `numbers` lists `seq:token` of the deleted jobs.
 with
   gone as (
     delete from kinetis_queue_jobs
     where
       seq = any ((select :seq::bigint[])::bigint[])
-      and ((seq, token) in (select * from unnest((select :seq::bigint[]), (select :tokens::text[])))) is true
+      and (
+        token = (select :onlyToken::text)
+        or (seq, token) in (select * from unnest((select :seq::bigint[]), (select :tokens::text[])))
+      ) is true
       and (select set_config('lock_timeout', '25ms', true)) is not null
-    returning seq || ':' || token as receipt
+    returning seq, token
   ),
   picked as materialized (
-    select jobs.seq
+    select jobs.ctid
     from unnest((select :queues::text[])) as wanted (queue)
     cross join lateral (
-      select seq from kinetis_queue_jobs as waiting
+      select ctid from kinetis_queue_jobs as waiting
       where
         queue = wanted.queue and state = 0
         and queue between wanted.queue and wanted.queue and rank between (select -2147483648) and (select 2147483647)
@@ -37,11 +41,12 @@ with
       due_at = (select kinetis_now()) + round(
         1000 * case when lease_seconds > 0 and lease_seconds < 1e12 then lease_seconds else :leaseSeconds end
       )::bigint
-    where seq = any (array(select seq from picked))
+    where ctid = any (array(select ctid from picked))
     returning
       concat_ws(' ', seq, rank, v, serial, attempts, deferrals, grace_rounds, priority) as numbers,
       queue, lease_seconds, unique_key, body
   )
 select * from taken
 union all
-select null, null, null, null, string_agg(receipt, ',') from gone;
+select null, null, null, null, coalesce((select string_agg(seq || ':' || token, ',') from gone), '')
+where (select count(*) from gone) < cardinality((select :seq::bigint[]));
