@@ -1,6 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'amqplib';
-import { deadQueueName, workQueueName, workTopology } from '../../../lib/backends/rabbitmq/topology.js';
+import {
+  deadQueue,
+  deadQueueName,
+  quorumDeadQueue,
+  quorumDeadQueueName,
+  workQueueName,
+  workTopology,
+} from '../../../lib/backends/rabbitmq/topology.js';
 import { ladderQueues, ladderTopology } from '../../../lib/backends/rabbitmq/delays.js';
 import { type TopologyOptions, rabbitMqSettings } from '../../../lib/backends/rabbitmq/rabbitmq.options.js';
 import { rabbitmq, type RabbitMqOptions } from '../../../lib/rabbitmq.js';
@@ -94,6 +101,7 @@ async function declareLongAgo(url: URL, topology: TopologyOptions): Promise<void
   const settings = rabbitMqSettings(topology);
   for (const queue of FAULT_QUEUES) {
     await declare(channel, workTopology(settings, queue));
+    await declare(channel, [deadQueue(settings, queue), quorumDeadQueue(settings, queue)]);
     // The delay queue for released jobs.
     await declare(channel, ladderTopology(workQueueName(settings.queuePrefix, queue), settings.queueType, 0));
   }
@@ -109,6 +117,7 @@ async function deleteQueues(url: URL, workQueue: string): Promise<void> {
     await channel.deleteQueue(tier);
     await channel.deleteExchange(`${tier}.in`);
   }
-  for (const queue of [workQueue, deadQueueName(workQueue)]) await channel.deleteQueue(queue);
+  for (const queue of [workQueue, quorumDeadQueueName(workQueue), deadQueueName(workQueue)])
+    await channel.deleteQueue(queue);
   await connection.close();
 }
