@@ -9,6 +9,8 @@ import { scenarios, warmUp } from './scenarios.mjs';
 
 const MEASUREMENT_MS = 30_000;
 const CLOSE_MS = 5_000;
+/** One queue and three differ by less than two rounds do, so they are compared in more rounds. */
+const EXTRA = { rounds: 4, measurements: ['drain.c10', 'drain.c100'], libraries: ['ours', 'three-queues'] };
 
 class Run {
   /** The values of each round, by figure and library. A round that failed leaves a gap. */
@@ -132,12 +134,15 @@ export async function runBackend(backend, { peers, only, rounds, effort }) {
   const testbed = await (await import(`./testbeds/${backend}.mjs`)).openTestbed();
   const run = new Run(backend, testbed, effort);
   try {
-    for (let round = 0; round < rounds; round += 1) {
-      for (const name of only) {
+    for (let round = 0; round < rounds + EXTRA.rounds; round += 1) {
+      const takesPart = (list, name) => round < rounds || list.includes(name);
+      for (const name of only.filter((each) => takesPart(EXTRA.measurements, each))) {
         const { needsNetwork, once } = scenarios[name];
         if ((needsNetwork && testbed.address === undefined) || (once && round > 0)) continue;
-        const takers = libraries.filter((library) => library.only.includes(name));
-        console.error(`${backend}, ${seconds()} s: round ${round + 1} of ${rounds}, ${name}`);
+        const takers = libraries.filter(
+          (each) => each.only.includes(name) && takesPart(EXTRA.libraries, each.name),
+        );
+        console.error(`${backend}, ${seconds()} s: round ${round + 1}, ${name}`);
         await run.measure(name, round % 2 === 0 ? takers : takers.toReversed(), round);
       }
     }
