@@ -32,8 +32,14 @@ export const postgresqlMutants: SourceMutants = {
     caughtBy: caughtBy('stale: ack after a reclaim is stale and changes nothing'),
   },
   'postgresql ignores the token of an ack that goes with a reserve': {
-    patches: [statement('next', '      ) is true', '      ) is not null')],
+    patches: [
+      statement('next', 'token = (select :onlyToken::text)', '(select :onlyToken::text) is not null'),
+    ],
     caughtBy: ackedWithReserve('each get their own outcome'),
+  },
+  'postgresql ignores the tokens of acks that come from several reserves': {
+    patches: [statement('next', 'or (seq, token) in', 'or :onlyToken::text is null or (seq, token) in')],
+    caughtBy: ackedWithReserve('match each job with its own token if they come from several reserves'),
   },
   'postgresql waits for what another reserve has in hand': {
     patches: [statement('next', '      for update of waiting skip locked\n', '')],

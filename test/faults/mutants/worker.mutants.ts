@@ -27,8 +27,8 @@ export const workerMutants: SourceMutants = {
     patches: [
       code(
         'delivery/settlement',
-        "if (outcome.status === 'applied') return APPLIED;",
-        "if (outcome.status === 'applied') continue;",
+        'settler.attempt(job, settlement, stored).then((first) => {',
+        'settler.attempt(job, settlement, stored).then(() => settler.attempt(job, settlement, stored)).then((first) => {',
       ),
     ],
     caughtBy: caughtBy(
