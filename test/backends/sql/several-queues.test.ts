@@ -1,9 +1,10 @@
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { NewJob, ReservedItem } from '../../../lib/contract/index.js';
 import { SETTLEMENTS } from '../../support/backends/jobs.js';
+import { isTested } from '../../support/servers.js';
 import { newJob, openBackend } from '../../support/sql/files.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';
-import { describeOnEachServer } from '../../support/sql/servers.js';
+import { describeOnEachServer, driverNamed } from '../../support/sql/servers.js';
 import { databaseAt, describeOnEachDatabase } from '../../support/sql/state.js';
 import { countingWire, countRequests } from '../../support/sql/wire.js';
 import { stopTimers } from '../../support/time.js';
@@ -15,10 +16,12 @@ const jobsOn = (queue: string, count: number, delaySeconds = 0): NewJob[] =>
   Array.from({ length: count }, () => newJob({ queue, delaySeconds }));
 const queuesOf = (items: readonly ReservedItem[]): string[] => items.map(({ queue }) => queue);
 
-/** Keeps each probe valid, however slow the machine is. */
-function stopClock(): void {
-  const clock = vi.spyOn(performance, 'now').mockReturnValue(performance.now());
+/** Keeps each probe valid, however slow the machine is. Returns a function that advances the clock. */
+function stopClock(): (ms: number) => void {
+  let now = performance.now();
+  const clock = vi.spyOn(performance, 'now').mockImplementation(() => now);
   onTestFinished(() => clock.mockRestore());
+  return (ms) => (now += ms);
 }
 
 describeOnEachDatabase('a reserve of several queues', (driver) => {
@@ -76,6 +79,27 @@ describeOnEachDatabase('a reserve of several queues', (driver) => {
     expect(await next(5, ['middle', 'low', 'high'])).toEqual(['middle', 'low', 'high']);
   });
 
+  it.each([
+    ['delayed', { delaySeconds: 3_600 }, "due_at = 1 where queue = 'high'"],
+    ['grouped', { group: 'tenant' }, null],
+  ])('finds a %s job of an earlier queue within 50 ms during a backlog', async (_, fields, change) => {
+    const { other, execute, next } = await opened(3);
+    await other.store(jobsOn('low', 20));
+    const advance = stopClock();
+    const reserveFor = async (ms: number): Promise<string[]> => {
+      const queues: string[] = [];
+      for (let passed = 0; passed < ms; passed += 10) {
+        advance(10);
+        queues.push(...(await next(1)));
+      }
+      return queues;
+    };
+    await reserveFor(80);
+    await other.store([{ ...newJob({ queue: 'high' }), ...fields }]);
+    if (change !== null) await execute(`update kinetis_queue_jobs set ${change}`);
+    expect(await reserveFor(60)).toContain('high');
+  });
+
   it('keeps the order when several queues have grouped jobs', async () => {
     const { other, next } = await opened(3);
     const grouped = (queue: string): NewJob => ({ ...newJob({ queue }), group: 'tenant' });
@@ -107,6 +131,24 @@ describeOnEachServer('the requests of a worker of 100 queues', (driver) => {
     expect(queuesOf(await backend.reserve(HUNDRED, 2))).toEqual(['q99', 'q99']);
     await acked;
     expect(commits()).toBe(1);
+  });
+});
+
+describe.runIf(isTested('postgres'))('a busy worker on PostgreSQL', () => {
+  it('needs one request for each batch while no job is due', async () => {
+    const { connection, requests } = await countRequests(await newQueueDatabase(driverNamed('postgresql')));
+    const backend = await openBackend({ connection, prepareStatements: false, poolSize: 1 });
+    await backend.store([...jobsOn('low', 30), ...jobsOn('high', 1, 3_600)]);
+    const advance = stopClock();
+    let items = await backend.reserve(QUEUES, 1);
+    const before = requests();
+    for (let batch = 0; batch < 20; batch += 1) {
+      advance(10);
+      const acked = backend.settle(items.map(({ receipt }) => SETTLEMENTS.ack(receipt)));
+      items = await backend.reserve(QUEUES, 1);
+      await acked;
+    }
+    expect(requests() - before).toBe(20);
   });
 });
 

@@ -107,10 +107,14 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     const { seq, token: tokens } = receiptsOf(acks);
     const [onlyToken = null] = tokens.every((token) => token === tokens[0]) ? tokens : [];
     const receipts = { seq: `{${seq.join()}}`, onlyToken, tokens: onlyToken === null ? tokens : [] };
-    const found = await all(session, this.sql.next, { ...request, queues, ...receipts });
+    const sentAt = performance.now();
+    const watched = skipsProbe ? this.#probes.aging(queues) : [];
+    const found = await all(session, this.sql.next, { ...request, queues, watched, ...receipts });
     const rows = leasedRows(found, queues);
+    const notes = found.filter((row) => row['numbers'] === null);
+    if (notes.every((row) => row['queue'] === null)) this.#probes.renew(watched, sentAt);
     this.#probes.reserved(request, rows);
-    const deleted = found.find((row) => row['numbers'] === null);
+    const deleted = notes.find((row) => row['body'] !== null);
     const keys = deleted && new Set(String(deleted['body']).split(','));
     return { rows, removed: acks.map(({ receipt }) => keys?.has(receipt.key) ?? true) };
   };
@@ -211,18 +215,17 @@ function leasedRows(found: readonly SqlRow[], queues: readonly string[]): readon
   const rows: SqlRow[] = [];
   for (const { numbers, queue, lease_seconds, unique_key, body } of found) {
     if (typeof numbers !== 'string') continue;
-    const [seq, rank, v, serial, attempts, deferrals, grace_rounds, priority] = numbers
-      .split(' ')
-      .map(Number);
+    // This is several times as fast as splitting the text.
+    const values = JSON.parse(`[${numbers}]`) as readonly number[];
     rows.push({
-      seq,
-      rank,
-      v,
-      serial,
-      attempts,
-      deferrals,
-      grace_rounds,
-      priority,
+      seq: values[0],
+      rank: values[1],
+      v: values[2],
+      serial: values[3],
+      attempts: values[4],
+      deferrals: values[5],
+      grace_rounds: values[6],
+      priority: values[7],
       queue,
       lease_seconds,
       unique_key,

@@ -4,6 +4,8 @@ import { isTrue } from './statement.js';
 
 /** How long a probe stays valid. A job that becomes due meanwhile is made ready up to that much later. */
 const PROBE_VALID_MS = 50;
+/** This leaves time for the response of a reserve that renews a probe. */
+const RENEW_AFTER_MS = 15;
 
 /** What probe.sql found. Each list keeps the order of the queues, and ends before the first one with a grouped job. */
 export interface Probe {
@@ -32,7 +34,7 @@ export function probeOf(
   };
 }
 
-/** Lets a reserve skip the probe while its queues keep filling whole batches (ADR 0053). */
+/** Lets a reserve skip the probe while its queues keep filling whole batches (ADRs 0024 and 0053). */
 export class RecentProbes {
   readonly #probedAt = new Map<string, number>();
   /** The queues that had jobs when they were probed, and that no reserve has emptied since. */
@@ -52,6 +54,17 @@ export class RecentProbes {
       this.#withJobs.delete(queue);
     }
     for (const queue of open) this.#withJobs.add(queue);
+  }
+
+  /** Returns the queues whose probe the next reserve should renew. */
+  aging(queues: readonly string[]): readonly string[] {
+    const freshFrom = performance.now() - RENEW_AFTER_MS;
+    return queues.filter((queue) => (this.#probedAt.get(queue) ?? -Infinity) < freshFrom);
+  }
+
+  /** A statement that was sent at this time found no due or grouped job in the queues. */
+  renew(queues: readonly string[], sentAt: number): void {
+    for (const queue of queues) this.#probedAt.set(queue, sentAt);
   }
 
   /** `rows` are in the order of the queues, so the queues before that of the last row of a full batch are empty. */

@@ -17,7 +17,7 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   insert: {},
   insertUniform: {},
   remove: held,
-  next: { seq: HELD, tokens: held.token, onlyToken: null },
+  next: { seq: HELD, tokens: held.token, onlyToken: null, watched: VALUES['queues'] ?? [] },
   return: {
     ...held,
     state: forEach(1),

@@ -4,7 +4,9 @@
 -- The conditions that look redundant are explained in remove.sql and reserve.sql.
 -- leaseSeconds: the lease of a job that has none of its own.
 -- onlyToken: replaces `tokens` if all acks are for the jobs of one reserve.
--- Result: the rows of reserve.sql. If an ack is stale, one more row without `numbers` lists `seq:token` of the deleted jobs.
+-- watched: the queues in which to look for due and grouped jobs, as probe.sql does.
+-- Result: the rows of reserve.sql, and rows without `numbers`. One with a `body` means that an ack is stale, and lists
+-- `seq:token` of the deleted jobs. One with a `queue` means that this queue has a due or grouped job.
 with
   gone as (
     delete from kinetis_queue_jobs
@@ -43,10 +45,22 @@ with
       )::bigint
     where ctid = any (array(select ctid from picked))
     returning
-      concat_ws(' ', seq, rank, v, serial, attempts, deferrals, grace_rounds, priority) as numbers,
+      concat_ws(',', seq, rank, v, serial, attempts, deferrals, grace_rounds, priority) as numbers,
       queue, lease_seconds, unique_key, body
   )
 select * from taken
 union all
 select null, null, null, null, coalesce((select string_agg(seq || ':' || token, ',') from gone), '')
-where (select count(*) from gone) < cardinality((select :seq::bigint[]));
+where (select count(*) from gone) < cardinality((select :seq::bigint[]))
+union all
+select null, wanted.queue, null, null, null
+from unnest((select :watched::text[])) as wanted (queue)
+cross join lateral (
+  values (-9007199254740991, kinetis_now()), (kinetis_group_ready(), kinetis_group_timed() + kinetis_now())
+) as due (since, until)
+cross join lateral (
+  select from kinetis_queue_jobs
+  where queue = wanted.queue and state > 0 and due_at between since and until and queue between wanted.queue and wanted.queue
+  order by due_at
+  limit 1
+) as found;

@@ -30,5 +30,5 @@ set
   )::bigint
 where seq = any (array(select seq from picked))
 returning
-  concat_ws(' ', seq, rank, v, serial, attempts, deferrals, grace_rounds, priority) as numbers,
+  concat_ws(',', seq, rank, v, serial, attempts, deferrals, grace_rounds, priority) as numbers,
   queue, lease_seconds, unique_key, body;
