@@ -4,8 +4,15 @@ import type { ServerProtocol } from './server.executor.js';
 import type { SqlRow, SqlSession } from './sql-executor.js';
 import type { Statements } from './transaction.js';
 
+interface PgQuery {
+  readonly text: string;
+  readonly values?: unknown[];
+  readonly name?: string;
+}
+
 interface PgClient {
-  query(query: { text: string; values?: unknown[]; name?: string }): Promise<PgResult | PgResult[]>;
+  query(query: PgQuery): Promise<PgResult | PgResult[]>;
+  query(query: PgQuery, done: (error: Error | null, result: PgResult) => void): void;
 }
 
 interface PgResult {
@@ -14,7 +21,7 @@ interface PgResult {
   readonly rows: readonly SqlRow[];
 }
 
-type Query = (text: string, values: unknown[]) => ReturnType<PgClient['query']>;
+type Query = (text: string, values: unknown[]) => Promise<PgResult | PgResult[]>;
 
 /** The queue has a bounded set of statements. Any beyond this many are sent without a name. */
 const MAX_NAMES = 500;
@@ -60,17 +67,27 @@ export function pgProtocol(prepare: boolean, idleTimeoutMs: number): ServerProto
         const name = prepare && mayName ? statementName(text) : undefined;
         if (name !== undefined) {
           try {
-            return await (raw as PgClient).query({ text, values, name });
+            return await withCallback(raw, { text, values, name });
           } catch (error) {
             if (!isNameMismatch(error)) throw error;
             prepare = false;
             if (isInTransaction()) throw error;
           }
         }
-        return (raw as PgClient).query({ text, values });
+        return withCallback(raw, { text, values });
       }),
     endsConnection: endsPostgresqlConnection,
   };
+}
+
+/**
+ * For a promise, pg creates a function that V8 puts straight into its old space. That keeps the values and rows of every
+ * statement alive until the next full garbage collection.
+ */
+function withCallback(raw: object, query: PgQuery): Promise<PgResult> {
+  return new Promise((resolve, reject) => {
+    (raw as PgClient).query(query, (error, result) => (error ? reject(error) : resolve(result)));
+  });
 }
 
 /** Statements on a client of pg. `withValues` sends those that have values, by default without a name. */
