@@ -130,6 +130,8 @@ export class Poller {
     const half = Math.ceil((options.concurrency + window) / 2);
     // While there are jobs to run, one large poll later costs less than many small ones now.
     if (waiting.size > 0 && room < half) return 0;
+    // A poll for the rest of the window would split it into ever smaller parts.
+    if (expected > 0 && room < window / 2) return 0;
     if (!slots.fetchesAhead) return room;
     return Math.min(room, Math.max(half, connection.backend.deliveriesPerRequest ?? 1));
   }
