@@ -291,7 +291,9 @@ export class Consumers {
   async #wait(now: number): Promise<void> {
     const { slots, waiting, limits } = this.#context;
     if (limits.reached() !== null) return;
-    const mustCheck = slots.size + waiting.size > 0 && this.#hasConsumers;
+    // Between two batches of quick jobs the worker holds none, and the next arrival would end a longer wait.
+    const isBusy = slots.size + waiting.size > 0 || this.#queues.some((queue) => queue.isActive(now));
+    const mustCheck = isBusy && this.#hasConsumers;
     const waitMs = Math.min(limits.pollMs, mustCheck ? CHECK_MS : Infinity);
     const times = [this.#nextRoundAt, ...this.#queues.map(({ restsUntil }) => restsUntil)];
     this.#wakesAt = Math.min(now + waitMs, ...times.filter((time) => time > now));
