@@ -99,8 +99,9 @@ export async function ensureSqliteDriver() {
   const cwd = join(root, 'node_modules/better-sqlite3');
   if (!existsSync(cwd) || existsSync(join(cwd, 'build/Release/better_sqlite3.node'))) return;
   console.log('Building better-sqlite3, which can take a few minutes ...');
+  const env = { JOBS: 'max', ...process.env };
   // On Windows, npm is a batch file.
-  await mustRun('npm', ['run', 'install'], { cwd, shell: process.platform === 'win32' });
+  await mustRun('npm', ['run', 'install'], { cwd, env, shell: process.platform === 'win32' });
 }
 
 /** Builds the SQLite driver, the library and the named targets, unless they are up to date. */
