@@ -45,7 +45,7 @@ const bare = (backend, more) =>
 
 const ours = [
   setup('ours', {}, PEER, { title: 'Kinetis Queue' }),
-  setup('three-queues', { queues: 3 }, ['drain.c10', 'drain.c100', 'latency']),
+  setup('three-queues', { queues: 3 }, ['turns.c10', 'turns.c100', 'latency']),
   setup('ten-queues', { queues: 10 }, ['idle'], { process: 'ten-queues' }),
 ];
 const prefetch = setup('prefetch', { prefetch: PREFETCH }, ALL_DRAINS, { title: 'with prefetch' });

@@ -9,6 +9,7 @@ const BULK = 1_000;
 const BULK_BYTES = 4_000_000;
 const PART = 5_000;
 const PARENT = -1;
+const TURN_MS = 150;
 const now = () => performance.now();
 const payloads = (from, count, bytes) =>
   Array.from({ length: count }, (_, index) => payloadOf(from + index, bytes));
@@ -61,7 +62,7 @@ export const measurements = {
   },
 
   /**
-   * Measures the rate at which handlers start. It counts from `warmMs` after the first job, or from a quarter of the
+   * Measures the rate at which handlers start. It counts from `warmMs` after the first job, or from half of the
    * backlog if that is sooner, until `ms` have passed or the backlog is empty.
    */
   async drain(library, { name, concurrency, handlerMs, count, warmMs, ms }) {
@@ -75,7 +76,7 @@ export const measurements = {
       const at = now();
       firstAt ||= at;
       if (from === null) {
-        if (at - firstAt >= warmMs || jobs > count / 4) from = mark(at);
+        if (at - firstAt >= warmMs || jobs > count / 2) from = mark(at);
       } else if (finish !== null && (jobs === count || at - from.at >= ms)) {
         finish(mark(at));
         finish = null;
@@ -96,6 +97,50 @@ export const measurements = {
       cpuMicrosPerJob: (to.cpu.user + to.cpu.system) / counted,
       rssMb,
     };
+  },
+
+  /**
+   * Returns the rate of a worker of several queues divided by that of a worker of one. They take short turns on the same
+   * backlog, so that a change in the machine's speed affects both alike. The handlers of the other worker wait meanwhile.
+   */
+  async takeTurns(library, { concurrency, count, warmMs, ms }) {
+    const turns = [];
+    const waiting = [];
+    let [working, left, turn] = [null, count, null];
+    let finish;
+    const finished = new Promise((resolve) => (finish = resolve));
+    const handOver = (to) => {
+      if (turn !== null) turns.push({ ...turn, ms: now() - turn.from });
+      [working, turn] = [to, { worker: to, jobs: 0, from: now() }];
+      for (const resume of waiting.splice(0)) resume();
+    };
+    const onJobOf = (worker) => () => {
+      left -= 1;
+      if (working === 'both') return undefined;
+      if (working === worker) {
+        turn.jobs += 1;
+        if (left < 5 * concurrency || turns.length * TURN_MS >= warmMs + ms) {
+          handOver('both');
+          return finish();
+        }
+        if (now() - turn.from < TURN_MS) return undefined;
+        handOver(worker === 'one' ? 'several' : 'one');
+      }
+      return new Promise((resume) => waiting.push(resume));
+    };
+    await library.work(concurrency, onJobOf('one'), 1);
+    await library.work(concurrency, onJobOf('several'));
+    handOver('one');
+    await finished;
+    close(library).catch(() => {});
+    // The last turn was cut short.
+    const counted = turns.slice(Math.min(Math.ceil(warmMs / TURN_MS), turns.length >> 1), -1);
+    const rateOf = (worker) => {
+      const sum = (field) =>
+        counted.reduce((all, each) => all + (each.worker === worker ? each[field] : 0), 0);
+      return sum('jobs') / sum('ms');
+    };
+    return rateOf('several') / rateOf('one');
   },
 
   /** Works, and notifies the parent when each job starts. */

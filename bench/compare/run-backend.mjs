@@ -9,8 +9,12 @@ import { scenarios, warmUp } from './scenarios.mjs';
 
 const MEASUREMENT_MS = 30_000;
 const CLOSE_MS = 5_000;
-/** One queue and three differ by less than two rounds do, so they are compared in more rounds. */
-const EXTRA = { rounds: 4, measurements: ['drain.c10', 'drain.c100'], libraries: ['ours', 'three-queues'] };
+/** The libraries that prefetch on PostgreSQL differ by less than two rounds do, so they are compared in more rounds. */
+const EXTRA = {
+  rounds: { postgres: 4 },
+  measurements: ['drain.c1', 'drain.c10', 'drain.c100'],
+  libraries: ['prefetch', 'graphile-local-queue'],
+};
 
 class Run {
   /** The values of each round, by figure and library. A round that failed leaves a gap. */
@@ -90,7 +94,7 @@ class Run {
   async #attempt(name, library, take) {
     if (this.#failed.has(`${library.name} ${name}`)) return;
     try {
-      const limitMs = MEASUREMENT_MS + 5 * (this.effort.warmMs + this.effort.ms);
+      const limitMs = MEASUREMENT_MS + 15 * (this.effort.warmMs + this.effort.ms);
       this.#keep(library, await within(limitMs, take(this, library)));
       await this.closeAll();
     } catch (error) {
@@ -134,7 +138,7 @@ export async function runBackend(backend, { peers, only, rounds, effort }) {
   const testbed = await (await import(`./testbeds/${backend}.mjs`)).openTestbed();
   const run = new Run(backend, testbed, effort);
   try {
-    for (let round = 0; round < rounds + EXTRA.rounds; round += 1) {
+    for (let round = 0; round < rounds + (EXTRA.rounds[backend] ?? 0); round += 1) {
       const takesPart = (list, name) => round < rounds || list.includes(name);
       for (const name of only.filter((each) => takesPart(EXTRA.measurements, each))) {
         const { needsNetwork, once } = scenarios[name];

@@ -7,6 +7,12 @@ import { withProxy } from './proxy.mjs';
 const SMALLEST_BACKLOG = 2_000;
 const FEWEST_SAMPLES = 10;
 
+const longer = (effort, warm, counted) => ({
+  ...effort,
+  warmMs: warm * effort.warmMs,
+  ms: counted * effort.ms,
+});
+
 /**
  * Fills a new queue. The backlog lasts a little longer than the measurement at the library's rate in the previous round.
  * The time for filling is limited too, and a backlog that runs out only shortens the measurement.
@@ -43,8 +49,26 @@ const drainScenario = (name, [share, prefetchShare], settings) => ({
     const prefetches = (library.options?.prefetch ?? library.options?.localQueue) !== undefined;
     const guess = (run.warmUpRates.get(library.process) ?? 0) * (prefetches ? prefetchShare : share);
     const expectedRate = run.latest(name, library) ?? guess;
-    const { perSecond, cpuMicrosPerJob } = await drain(run, library, { name, expectedRate, ...settings });
+    // The CPU limits a library that prefetches, and Node needs longer than a warm-up to optimize it after it is opened.
+    const effort = prefetches && name.startsWith('drain') ? longer(run.effort, 3, 2) : {};
+    const given = { name, expectedRate, ...effort, ...settings };
+    const { perSecond, cpuMicrosPerJob } = await drain(run, library, given);
     return { [name]: perSecond, ...(name === 'drain.c100' && { cpuMicrosPerJob }) };
+  },
+});
+
+/** The ratio of several queues to one. */
+const turnsScenario = (concurrency) => ({
+  async take(run, library) {
+    const where = await run.testbed.fresh(library);
+    const effort = longer(run.effort, 3, 5);
+    const expectedRate =
+      run.latest(`drain.c${concurrency}`, { name: 'ours' }) ?? run.warmUpRates.get(library.process);
+    const count = await fill(run, library, where, { ...effort, expectedRate });
+    const worker = await run.open('worker', library, where);
+    const ratio = await worker.ask('takeTurns', { ...effort, concurrency, count });
+    await run.close(worker);
+    return { [`turns.c${concurrency}`]: ratio };
   },
 });
 
@@ -135,6 +159,8 @@ export const scenarios = {
   'drain.c1': drainScenario('drain.c1', [0.5, 2], { concurrency: 1 }),
   'drain.c10': drainScenario('drain.c10', [1, 2], { concurrency: 10 }),
   'drain.c100': drainScenario('drain.c100', [1.3, 2], { concurrency: 100 }),
+  'turns.c10': turnsScenario(10),
+  'turns.c100': turnsScenario(100),
   slowHandler: drainScenario('slowHandler', [0, 0], { concurrency: 10, handlerMs: 5 }),
   slowNetwork: drainScenario('slowNetwork', [0.4, 2], { concurrency: 10, delayMs: 1 }),
   'enqueue.one': pushScenario('one'),

@@ -16,7 +16,11 @@ const ratios = (names, library, other, goal) =>
   }));
 
 const threeQueues = [
-  ...ratios(['drain.c10', 'drain.c100'], 'three-queues', 'ours', atLeast(0.9)),
+  ...['turns.c10', 'turns.c100'].map((name) => ({
+    what: `${name}: three-queues ÷ ours`,
+    figureOf: (result) => figureIn(result, name, 'three-queues'),
+    ...atLeast(0.9),
+  })),
   ...ratios(['latency'], 'three-queues', 'ours', atMost(1.5)),
 ];
 const hundredQueues = {

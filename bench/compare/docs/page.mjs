@@ -103,7 +103,8 @@ function queuesTable(results) {
     ['Backend', ...compared.map((name) => TIMED[name]), 'Idle, ten queues', 'Requests per job, 100 queues'],
     ...results.map((result) => [
       titleOf(result),
-      ...compared.map((name) => spreadText(ratioIn(result, name, 'three-queues', 'ours'))),
+      ...['turns.c10', 'turns.c100'].map((name) => spreadText(figureIn(result, name, 'three-queues'))),
+      spreadText(ratioIn(result, 'latency', 'three-queues', 'ours')),
       text(result, 'idle', 'ten-queues').replace('–', ''),
       text(result, 'requestsPerJob', 'hundred-queues').replace('–', ''),
     ]),

@@ -1,7 +1,7 @@
 // The whole package: a Nest application, a job class with an injected provider, a listener for each success, and log
 // lines that are built and discarded.
 import 'reflect-metadata';
-import { Injectable, Scope } from '@nestjs/common';
+import { Inject, Injectable, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import * as lib from '../../../dist/lib/index.js';
 import { queueNames } from '../libraries.mjs';
@@ -13,12 +13,13 @@ const SILENT = { log() {}, warn, error: console.error, fatal: console.error };
 /** The peers keep every finished job, so the history has no lower limit than the backlog. */
 const TRACKED = { stateStore: true, track: true, history: { maxCount: 10_000_000 } };
 
-let handled = () => {};
+const ON_JOB = Symbol('onJob');
 class Static {
-  handled(payload) {
-    return handled(payload);
+  constructor(onJob) {
+    this.handled = onJob;
   }
 }
+Inject(ON_JOB)(Static, undefined, 0);
 Injectable()(Static);
 class Scoped extends Static {}
 Injectable({ scope: Scope.REQUEST })(Scoped);
@@ -70,18 +71,25 @@ export async function open(where, { scoped = false, tracked = false, queues, pre
     tracked ? TRACKED : fanOut ? { stateStore: true } : {},
   );
 
-  async function application(worker) {
+  async function application(worker, onJob = () => {}) {
     class BenchModule {}
     const module = {
       module: BenchModule,
       imports: [KinetisQueueModule.forRoot({ connections: { default: backend }, worker })],
-      providers: [Static, Scoped, Listener, ...provideJobs(SendInvoice)],
+      providers: [
+        { provide: ON_JOB, useValue: onJob },
+        Static,
+        Scoped,
+        Listener,
+        ...provideJobs(SendInvoice),
+      ],
     };
     return NestFactory.createApplicationContext(module, { logger: SILENT });
   }
 
-  const apps = [await application()];
-  const queue = apps[0].get(Queue);
+  let pusher = await application();
+  const workers = [];
+  const queue = pusher.get(Queue);
   return {
     push: (payload) => queue.push(job(payload)),
     pushMany: (payloads) => queue.pushMany(payloads.map(job)),
@@ -95,13 +103,16 @@ export async function open(where, { scoped = false, tracked = false, queues, pre
       for (const part of parts) await batch.add(part.map(job));
       await batch.seal();
     },
-    async work(concurrency, onJob) {
-      handled = onJob;
-      if (!isShared) await apps.pop().close();
-      apps.unshift(await application({ concurrency, prefetch, queues: queueNames(queues) }));
+    async work(concurrency, onJob, queueCount = queues) {
+      if (!isShared) {
+        await pusher?.close();
+        pusher = null;
+      }
+      workers.push(await application({ concurrency, prefetch, queues: queueNames(queueCount) }, onJob));
     },
     async close() {
-      for (const app of apps) await app.close();
+      await Promise.all(workers.map((worker) => worker.close()));
+      await pusher?.close();
     },
   };
 }
