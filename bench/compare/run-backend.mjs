@@ -9,11 +9,11 @@ import { scenarios, warmUp } from './scenarios.mjs';
 
 const MEASUREMENT_MS = 30_000;
 const CLOSE_MS = 5_000;
-/** The libraries that prefetch on PostgreSQL differ by less than two rounds do, so they are compared in more rounds. */
+/** Some libraries differ by less than two rounds do, so they are compared in more rounds. */
 const EXTRA = {
-  rounds: { postgres: 4 },
-  measurements: ['drain.c1', 'drain.c10', 'drain.c100'],
-  libraries: ['prefetch', 'graphile-local-queue'],
+  postgres: { rounds: 4, measurements: /^drain/, libraries: /^(prefetch|graphile-local-queue)$/ },
+  mariadb: { rounds: 4, measurements: /^turns/, libraries: /^three-queues$/ },
+  rabbitmq: { rounds: 4, measurements: /^turns/, libraries: /^three-queues$/ },
 };
 
 class Run {
@@ -137,14 +137,15 @@ export async function runBackend(backend, { peers, only, rounds, effort }) {
     .map((library) => ({ ...library, node }));
   const testbed = await (await import(`./testbeds/${backend}.mjs`)).openTestbed();
   const run = new Run(backend, testbed, effort);
+  const extra = EXTRA[backend];
   try {
-    for (let round = 0; round < rounds + (EXTRA.rounds[backend] ?? 0); round += 1) {
-      const takesPart = (list, name) => round < rounds || list.includes(name);
-      for (const name of only.filter((each) => takesPart(EXTRA.measurements, each))) {
+    for (let round = 0; round < rounds + (extra?.rounds ?? 0); round += 1) {
+      const takesPart = (pattern, name) => round < rounds || pattern.test(name);
+      for (const name of only.filter((each) => takesPart(extra?.measurements, each))) {
         const { needsNetwork, once } = scenarios[name];
         if ((needsNetwork && testbed.address === undefined) || (once && round > 0)) continue;
         const takers = libraries.filter(
-          (each) => each.only.includes(name) && takesPart(EXTRA.libraries, each.name),
+          (each) => each.only.includes(name) && takesPart(extra?.libraries, each.name),
         );
         console.error(`${backend}, ${seconds()} s: round ${round + 1}, ${name}`);
         await run.measure(name, round % 2 === 0 ? takers : takers.toReversed(), round);
