@@ -215,7 +215,7 @@ function leasedRows(found: readonly SqlRow[], queues: readonly string[]): readon
   const rows: SqlRow[] = [];
   for (const { numbers, queue, lease_seconds, unique_key, body } of found) {
     if (typeof numbers !== 'string') continue;
-    // This is several times as fast as splitting the text.
+    // This is faster than splitting the text, and allocates less.
     const values = JSON.parse(`[${numbers}]`) as readonly number[];
     rows.push({
       seq: values[0],
