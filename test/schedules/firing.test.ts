@@ -255,7 +255,8 @@ describe('schedules from code', () => {
   it('create each job for its due time, and go on after the function threw', async () => {
     const site = await timedSite(START);
     const create = (time: Date) => {
-      if (time.getUTCMinutes() === 2) throw new Error('No report today.');
+      // It is also called once with the real time, to learn the job's class.
+      if (time.toISOString() === '2026-06-01T00:02:00.000Z') throw new Error('No report today.');
       return new LabelledJob(String(time.getUTCMinutes()));
     };
     const fixture = site.process([{ name, everySeconds: 60, missed: 'all', job: create }]);

@@ -20,6 +20,8 @@ export async function failingCases(
         await next.run(harness);
       } catch (error) {
         if (!(error instanceof AssertionError || error instanceof QueueException)) throw error;
+        // Vitest shows this only if the calling test fails.
+        console.error(`${next.title}: ${error.message}`);
         failed.push(next.title);
       }
     }
