@@ -1,5 +1,7 @@
+import { ConsoleLogger, Logger } from '@nestjs/common';
 import { afterEach, expect, test, vi } from 'vitest';
-import { defaultLogger } from '../../lib/module/worker/default-logger.js';
+import { defaultLogger, NestWorkerLogger } from '../../lib/module/worker/default-logger.js';
+import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const { isTTY } = process.stdout;
 
@@ -32,4 +34,31 @@ test('writes an entry as one line of text in a terminal', () => {
   expect(text).toContain('worker.started');
   expect(text.trimEnd()).not.toContain('\n');
   expect(() => JSON.parse(text)).toThrow(SyntaxError);
+});
+
+test('debug entries of jobs follow the logger that the application has at that time', async ({
+  onTestFinished,
+}) => {
+  const before = Reflect.get(Logger, 'staticInstanceRef');
+  onTestFinished(() => Logger.overrideLogger(before));
+  const write = vi.spyOn(process.stdout, 'write').mockImplementation(() => true);
+  const debug = (message: unknown) => void process.stdout.write(JSON.stringify(message));
+  const fixture = new WorkerFixture();
+  fixture.logger = new NestWorkerLogger();
+  const worker = fixture.worker();
+  async function showsStart(logger) {
+    Logger.overrideLogger(logger);
+    write.mockClear();
+    await fixture.push('a');
+    await worker.processNext(1);
+    return write.mock.calls.some(([text]) => String(text).includes('job.started'));
+  }
+  const consoleAt = (level) => new ConsoleLogger('', { logLevels: [level] });
+
+  expect(await showsStart(false)).toBe(false);
+  expect(await showsStart(consoleAt('log'))).toBe(false);
+  expect(await showsStart(consoleAt('debug'))).toBe(true);
+  expect(await showsStart({ log() {}, warn() {}, error() {}, debug })).toBe(true);
+  // A subclass may send its entries elsewhere, whatever its levels are.
+  expect(await showsStart(Object.assign(consoleAt('log'), { debug }))).toBe(true);
 });

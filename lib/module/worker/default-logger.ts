@@ -1,5 +1,19 @@
 import { inspect } from 'node:util';
-import { ConsoleLogger, type LogLevel } from '@nestjs/common';
+import { ConsoleLogger, Logger, type LogLevel } from '@nestjs/common';
+
+/** Passes a worker's entries to the application's logger, which can be replaced at any time. */
+export class NestWorkerLogger extends Logger {
+  constructor() {
+    super('QueueWorker');
+  }
+
+  /** A `debug` method other than Nest's may ignore the levels, so it gets every entry. */
+  get hidesDebug(): boolean {
+    const target = this.localInstance as Partial<ConsoleLogger> | undefined;
+    if (target?.debug === undefined) return true;
+    return target.debug === ConsoleLogger.prototype.debug && target.isLevelEnabled?.('debug') === false;
+  }
+}
 
 /** The logger of a standalone worker. It writes each entry on one line, as JSON unless the output is a terminal. */
 export function defaultLogger(): ConsoleLogger {

@@ -1,7 +1,6 @@
 import {
   Inject,
   Injectable,
-  Logger,
   Module,
   type OnApplicationBootstrap,
   type OnModuleDestroy,
@@ -23,6 +22,7 @@ import {
 import { QueueApplication } from '../queue-application.js';
 import type { InAppWorkerOptions } from '../queue-module-options.js';
 import { buildWorker, planWorkers, type WorkerPlan } from './build-worker.js';
+import { NestWorkerLogger } from './default-logger.js';
 import {
   BEFORE_ALL_OTHERS,
   claimDistance,
@@ -38,7 +38,7 @@ import {
 @Injectable()
 export class InAppWorker implements OnApplicationBootstrap, OnModuleDestroy {
   readonly #moduleRef: ModuleRef;
-  readonly #logger = new Logger('QueueWorker');
+  readonly #logger = new NestWorkerLogger();
   readonly #runs: { readonly worker: QueueWorker; readonly ended: Promise<void> }[] = [];
   /** The connections whose workers have not ended, once for each worker. */
   readonly #served: string[] = [];

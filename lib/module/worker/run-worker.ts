@@ -33,7 +33,7 @@ import {
 import { environmentNames } from '../environment-connections.js';
 import { QueueApplication } from '../queue-application.js';
 import { buildWorker, connectionOf, planWorkers, workerNameOf } from './build-worker.js';
-import { defaultLogger } from './default-logger.js';
+import { defaultLogger, NestWorkerLogger } from './default-logger.js';
 import { countNestSchedules } from './nest-schedules.js';
 import { type ApplicationModule, WorkerDrain, WorkerRootModule } from './shutdown-order.js';
 
@@ -132,7 +132,7 @@ class WorkerProcess {
   readonly #options: RunWorkerOptions;
   readonly #given: GivenWorkerOptions;
   readonly #environment: Environment;
-  readonly #logger = new Logger('QueueWorker');
+  readonly #logger = new NestWorkerLogger();
   readonly #log: WorkerLog;
   #worker: WorkerGroup | null = null;
   #drain: WorkerDrain | null = null;

@@ -76,6 +76,8 @@ export interface WorkerLogger {
   warn(message: object): void;
   error(message: object): void;
   debug?(message: object): void;
+  /** While it is true, the worker does not build the debug entries of its jobs. */
+  readonly hidesDebug?: boolean;
 }
 
 /** Writes the log entries of a worker. If the logger throws or rejects, the entry is dropped. */
@@ -92,6 +94,7 @@ export class WorkerLog {
 
   /** Logs about one delivery. `durationMs` is null if the job did not run. */
   job(level: Level, event: JobLogEvent, job: QueuedJob, durationMs: number | null, fields?: Fields): void {
+    if (level === 'debug' && this.#logger.hidesDebug === true) return;
     this.#write(level, {
       event,
       msg: `Job ${job.class} ${JOB_MESSAGES[event]}${detailOf(fields)}`,
