@@ -11,7 +11,7 @@ const USAGE = `Usage: npm run bench -- <all | ${names.join(' | ')}>… [options]
   --peers=<a,b>   Compares only with these libraries, or with none. "bare" is a minimal queue on the client library.
   --rounds=3      How often each measurement is taken.
   --warm=0.25     The seconds before a measurement starts to count.
-  --seconds=0.75  The seconds for which it counts.
+  --seconds=0.5   The seconds for which it counts.
   --bytes=200     The size of a payload.
   --json          Prints one line of JSON for each backend.
   --write-docs    Saves the results in docs/performance/, and updates the performance page and the README.
@@ -23,7 +23,7 @@ const options = {
   peers: { type: 'string' },
   rounds: text('3'),
   warm: text('0.25'),
-  seconds: text('0.75'),
+  seconds: text('0.5'),
   bytes: text('200'),
   json: { type: 'boolean' },
   'write-docs': { type: 'boolean' },

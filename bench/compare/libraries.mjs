@@ -48,7 +48,10 @@ const ours = [
   setup('three-queues', { queues: 3 }, ['turns.c10', 'turns.c100', 'latency']),
   setup('ten-queues', { queues: 10 }, ['idle'], { process: 'ten-queues' }),
 ];
-const prefetch = setup('prefetch', { prefetch: PREFETCH }, ALL_DRAINS, { title: 'with prefetch' });
+const prefetch = setup('prefetch', { prefetch: PREFETCH }, ALL_DRAINS, {
+  title: 'with prefetch',
+  process: 'prefetch',
+});
 const hundredQueues = setup('hundred-queues', { queues: 100 }, ['requestsPerJob']);
 const tracked = setup('tracked', { tracked: true }, ['drain.c100'], { process: 'tracked' });
 const scoped = setup('request-scoped', { scoped: true }, ['drain.c100'], { process: 'request-scoped' });
@@ -82,6 +85,7 @@ export const comparisons = {
       prefetch,
       peer('postgres', 'graphile-worker', 'Graphile Worker with local queue', {
         name: 'graphile-local-queue',
+        process: 'graphile-local-queue',
         options: { localQueue: PREFETCH },
         only: ALL_DRAINS,
         against: 'prefetch',

@@ -11,7 +11,7 @@ const MEASUREMENT_MS = 30_000;
 const CLOSE_MS = 5_000;
 /** Some libraries differ by less than two rounds do, so they are compared in more rounds. */
 const EXTRA = {
-  postgres: { rounds: 4, measurements: /^drain/, libraries: /^(prefetch|graphile-local-queue)$/ },
+  postgres: { rounds: 8, measurements: /^drain/, libraries: /^(prefetch|graphile-local-queue)$/ },
   mariadb: { rounds: 4, measurements: /^turns/, libraries: /^three-queues$/ },
   rabbitmq: { rounds: 4, measurements: /^turns/, libraries: /^three-queues$/ },
 };

@@ -109,7 +109,7 @@ async function latency(run, library) {
 async function idle(run, libraries) {
   const where = await run.testbed.fresh({ kind: 'all', options: { queues: 10 } });
   // A default run counts for 10 seconds, or for a whole long poll of 20. A shorter run counts for less.
-  const seconds = Math.min(10, Math.ceil(run.effort.ms / 75)) * (run.testbed.hasLongPolls ? 2 : 1);
+  const seconds = Math.min(10, Math.ceil(run.effort.ms / 50)) * (run.testbed.hasLongPolls ? 2 : 1);
   // One library opens at a time, because some create their tables.
   let opened = Promise.resolve();
   const measure = (library) =>

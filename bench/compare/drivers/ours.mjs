@@ -1,5 +1,5 @@
-// The whole package: a Nest application, a job class with an injected provider, a listener for each success, and log
-// lines that are built and discarded.
+// The whole package: a Nest application, a job class with an injected provider, a listener for each success, and a log
+// line for each success that is built and discarded. Debug lines are off.
 import 'reflect-metadata';
 import { Inject, Injectable, Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
