@@ -86,6 +86,8 @@ export class QueueConnection implements ObservedConnection {
   /** The queues of this connection that are the outboxes of others. */
   readonly heldOutboxes = new Set<string>();
   readonly #receiver: Receiver;
+  readonly #reporter: QueueConnectionOptions['reporter'];
+  readonly #warned = new Set<string>();
   #state: StateClient | null = null;
   #outbox: Outbox | null = null;
 
@@ -93,6 +95,7 @@ export class QueueConnection implements ObservedConnection {
     const { name, backend, reporter, captureMetadata, telemetry, features = [] } = options;
     this.name = name;
     this.backend = backend;
+    this.#reporter = reporter;
     this.timers = new Timers(name);
     this.batches = new Batches(this);
     this.settings = parseOptions(
@@ -116,6 +119,13 @@ export class QueueConnection implements ObservedConnection {
 
   get driver(): string {
     return this.backend.driver;
+  }
+
+  /** Logs the first warning of each `kind`. After 100 kinds it logs nothing, so that memory stays bounded. */
+  warnOnce(message: string, kind = message): void {
+    if (this.#warned.has(kind) || this.#warned.size >= 100) return;
+    this.#warned.add(kind);
+    this.#reporter.warn(message);
   }
 
   /** Stores encoded jobs, in the outbox if they need it. Features call this, and not the backend's `store()`. */

@@ -12,7 +12,7 @@ import {
 } from '../queue/index.js';
 import type { Fireable } from './firing.js';
 import {
-  assertPattern,
+  checkTiming,
   DECLARATION,
   parseSettings,
   type Rules,
@@ -59,7 +59,7 @@ export class DeclaredSchedule {
 
   /** Throws if the schedule could not fire on its connection. */
   async check(connection: QueueConnection): Promise<void> {
-    await assertPattern(this.description, this.name, this.rules, QueueConfigurationException);
+    await checkTiming(connection, this.description, this.name, this.rules, QueueConfigurationException);
     assertBelongsTo(connection, this.#sampled());
     templateOf(checkPush(this.#sampled(), connection.backend, undefined));
     // A backend that runs jobs inside the push has no worker, so nothing fires there.

@@ -8,3 +8,4 @@ export type {
   ScheduleOptions,
 } from './schedule-options.js';
 export * from './scheduler.js';
+export { timingWarnings } from './spelling.js';

@@ -14,7 +14,7 @@ import {
 import { assertBelongsTo } from './declared-schedule.js';
 import { jobOf, pushJobs } from './firing.js';
 import {
-  assertPattern,
+  checkTiming,
   type MissedPolicy,
   type OverlapPolicy,
   parseSettings,
@@ -113,7 +113,7 @@ export class QueueSchedules {
     };
     assertBelongsTo(this.#connection, request);
     const template = templateOf(this.#connection.pusher.check([request])[0] as CheckedPush);
-    await assertPattern(call, name, rules, InvalidQueueArgumentException);
+    await checkTiming(this.#connection, call, name, rules, InvalidQueueArgumentException);
     const plan = { ...rules, job: template.body.class, queue: template.queue };
     const { record } = await this.#scheduler.update(name, ({ record: stored, now }) => {
       const state = readableState(stored);

@@ -4,7 +4,14 @@ import { describe, describeType } from '../internal/describe.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { type EntriesOf, integer, must, oneOf, parseOptions } from '../internal/options.js';
 import type { JobInstance } from '../jobs/index.js';
-import { errorText, parsePushOptions, type PushOptions, TIMER_PREFIX } from '../queue/index.js';
+import {
+  errorText,
+  parsePushOptions,
+  type PushOptions,
+  type QueueConnection,
+  TIMER_PREFIX,
+} from '../queue/index.js';
+import { standardPattern, timingWarnings } from './spelling.js';
 import { nextTimeOf, offsetsOf, type TimingRule } from './timing.js';
 
 /** What happens to the due times that pass while no worker runs. */
@@ -130,13 +137,19 @@ export function parseSettings(
     throw new Exception(`${call}: timeZone has no effect on everySeconds. Remove it, or use cron.`);
   const push = parsePushOptions(call, Object.fromEntries(PUSH_KEYS.map((key) => [key, settings[key]])));
   return {
-    rules: { cron, timeZone: cron === null ? null : (timeZone ?? 'UTC'), everySeconds, ...policies },
+    rules: {
+      cron: cron && standardPattern(cron),
+      timeZone: cron === null ? null : (timeZone ?? 'UTC'),
+      everySeconds,
+      ...policies,
+    },
     push: { ...push, track: true },
   };
 }
 
-/** Rejects a pattern that is invalid or never due. It is separate because it loads the parser. */
-export async function assertPattern(
+/** Rejects a pattern that is invalid or never due, and warns of a misleading timing. It loads the parser. */
+export async function checkTiming(
+  connection: QueueConnection,
   call: string,
   name: string,
   rules: Rules,
@@ -150,4 +163,6 @@ export async function assertPattern(
       { cause },
     );
   }
+  for (const warning of timingWarnings(rules))
+    connection.warnOnce(`The schedule "${name}": ${warning}`, warning);
 }

@@ -66,10 +66,20 @@ async function cachedCronTimes(name: string, cron: string, timeZone: string): Pr
   return next;
 }
 
+const ALIASES =
+  '@yearly @annually @monthly @weekly @weekdays @weekends @daily @hourly @minutely @secondly'.split(' ');
+
 async function parseCron(name: string, cron: string): Promise<CronExpression> {
+  if (cron.startsWith('@every'))
+    throw new RangeError('@every is not supported. Use everySeconds for an interval');
+  if (cron.startsWith('@') && !ALIASES.includes(cron))
+    throw new RangeError(`The aliases are ${ALIASES.join(', ')}`);
+  if (/^\s*(CRON_)?TZ=/.test(cron)) throw new RangeError('Set the time zone with the option timeZone');
   // The parser would fill in missing fields, so that "0 3 * *" would run every minute.
   if (!cron.startsWith('@') && ![5, 6].includes(cron.trim().split(/\s+/).length))
-    throw new RangeError('It must have five fields, or six with seconds');
+    throw new RangeError(
+      'It must have five fields, or six with seconds first. There is no field for the year',
+    );
   const { CronExpressionParser } = await import('cron-parser');
   return CronExpressionParser.parse(cron, { tz: 'UTC', hashSeed: name });
 }

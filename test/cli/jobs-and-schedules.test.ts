@@ -165,6 +165,15 @@ test('doctor warns of a schedule that no worker fires, unless it is paused', asy
   expect((await findingsOf(env)).about('schedule digest')).toEqual([]);
 });
 
+test('doctor warns of a timing that does not mean what it seems to', async () => {
+  const { env, schedules } = await start(sqliteStore);
+  await schedules.upsert('digest', { cron: '*/90 * * * *', timeZone: 'BST', job: new Export('digest') });
+  expect((await findingsOf(env)).about('schedule digest')).toMatchObject([
+    { level: 'warning' },
+    { level: 'warning' },
+  ]);
+});
+
 test('doctor reports a corrupt schedule, and schedules list still works', async () => {
   const { env, queue, json } = await start(sqliteStore);
   const corrupt = { value: `{"token":"${SECRET}"`, listed: { group: 'all', position: 0 } };

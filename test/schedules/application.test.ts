@@ -1,6 +1,6 @@
-import { Injectable, Module, type Provider } from '@nestjs/common';
+import { Injectable, Logger, Module, type Provider } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import {
   getQueueToken,
   Handle,
@@ -77,7 +77,9 @@ it.each([
   [{ cron: '61 * * * *' }, 'cron'],
   [{ cron: '0 3 * *' }, 'cron'],
   [{ cron: '' }, 'cron'],
-  [{ cron: '@often' }, 'cron'],
+  [{ cron: '@often' }, '@daily'],
+  [{ cron: '@every 5m' }, 'everySeconds'],
+  [{ cron: 'CRON_TZ=Asia/Tokyo 0 3 * * *' }, 'timeZone'],
   [{ cron: '0 0 31 2 *' }, 'cron'],
   [{ timeZone: 'Europe/Berlim' }, 'timeZone'],
   [{ timezone: 'Europe/Berlin' }, 'timeZone'],
@@ -103,6 +105,48 @@ it.each([
     message,
   });
   expect((await schedules.list()).schedules).toEqual([]);
+});
+
+it.each([
+  [{ timeZone: 'BST' }, 'UTC+6'],
+  [{ timeZone: 'est' }, 'UTC-5'],
+  [{ timeZone: 'Etc/GMT+2' }, 'UTC-2'],
+  [{ cron: '*/90 * * * *' }, 'everySeconds'],
+  [{ cron: '*/45 * * * *' }, '0, 45'],
+  [{ cron: '0 0 0-23/36 * * *' }, 'everySeconds'],
+  [{ cron: '0 0 */30 * *' }, '1, 31'],
+  [{ cron: '*/15 0-23/5 * */3 *', timeZone: 'CET' }, null],
+  [{ cron: '*/60 * * * *', timeZone: 'Europe/London' }, null],
+])('%o is accepted at boot and by upsert(), with one warning of %s', async (change, meaning) => {
+  const warn = vi.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
+  onTestFinished(() => warn.mockRestore());
+  const expected = meaning === null ? [] : [expect.stringContaining(meaning)];
+  const warnings = () => warn.mock.calls.splice(0).map(([message]) => message);
+  await boot([...provideJobs(Report), ...provideSchedules({ ...daily, ...change })]);
+  expect(warnings()).toEqual(expected);
+  const schedules = await (await boot([])).resolve(QueueSchedules);
+  for (const key of ['a', 'b'])
+    await schedules.upsert(key, { cron: daily.cron, ...change, job: new Report() });
+  expect(warnings()).toEqual(expected);
+});
+
+it.each([
+  ['@DAILY', '@daily'],
+  [' @daily\n', '@daily'],
+  ['@midnight', '@daily'],
+  ['0 3 * * MON, WED ', '0 3 * * MON,WED'],
+  ['0 3 * * Monday - friday', '0 3 * * Mon-fri'],
+  ['0 3 * * SAT-SUN', '0 3 * * 6,0'],
+  ['0 3 * * 7-2', '0 3 * * 0-2'],
+  ['0 0 22-2 * NOV-FEB FRI-MON', '0 0 22-23,0-2 * 11-12,1-2 5-6,0-1'],
+  // A changed pattern would restart a stored schedule.
+  ['0  3 * * SUN-SUN ', '0  3 * * SUN-SUN '],
+  ['0 3 * * 6-7', '0 3 * * 6-7'],
+])('%j is stored as %j, which workers of every version can read', async (cron, standard) => {
+  const schedules = await (await boot(provideSchedules({ ...daily, cron }))).resolve(QueueSchedules);
+  const expected = { cron: standard, error: null, nextRunAt: expect.any(Date) };
+  expect(await schedules.get(name)).toMatchObject(expected);
+  expect(await schedules.upsert('other', { cron, job: new Report() })).toMatchObject(expected);
 });
 
 it.each([

@@ -16,7 +16,7 @@ import {
   type Queue,
   type QueueConnection,
 } from '../../queue/index.js';
-import { QueueSchedules } from '../../schedules/index.js';
+import { QueueSchedules, type Schedule, timingWarnings } from '../../schedules/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
 import { limitHolding } from '../limit-report.js';
 import { CONNECTION, queuesOption } from '../options.js';
@@ -200,22 +200,27 @@ async function checkQueues(
 /** Finds schedules that cannot fire, or that no worker fires. The latter may have been deleted from the code on purpose. */
 async function checkSchedules(queue: Queue, waitedSeconds: number): Promise<Finding[]> {
   const { schedules, cursor } = await new QueueSchedules(queue).list({ limit: MAX_SCHEDULES });
-  const findings = schedules.flatMap(({ name, error, nextRunAt }) => {
-    const topic = `schedule ${name}`;
-    if (error !== null) return finding(topic, 'problem', error, 'see Failures in docs/schedules.md');
-    const lateSeconds = nextRunAt === null ? 0 : (Date.now() - nextRunAt.getTime()) / 1_000;
-    if (lateSeconds < waitedSeconds) return [];
-    const fix = `start a worker that has it, or run npx kinetis-queue schedules remove --name=${name}`;
-    return finding(
-      topic,
-      'warning',
-      `was due ${formatAge(lateSeconds)} ago, and no worker has fired it`,
-      fix,
-    );
-  });
+  const findings = schedules.flatMap((schedule) => scheduleFindings(schedule, waitedSeconds));
   if (findings.length > 0 || schedules.length === 0) return findings;
   const checked = `${cursor === null ? '' : 'the first '}${schedules.length} checked`;
   return [finding('schedules', 'ok', `no schedule is failing or overdue (${checked})`)];
+}
+
+function scheduleFindings(schedule: Schedule, waitedSeconds: number): Finding[] {
+  const { name, error, nextRunAt } = schedule;
+  const topic = `schedule ${name}`;
+  if (error !== null) return [finding(topic, 'problem', error, 'see Failures in docs/schedules.md')];
+  const warnings = timingWarnings(schedule).map((warning) => finding(topic, 'warning', warning));
+  const lateSeconds = nextRunAt === null ? 0 : (Date.now() - nextRunAt.getTime()) / 1_000;
+  if (lateSeconds < waitedSeconds) return warnings;
+  const message = `was due ${formatAge(lateSeconds)} ago, and no worker has fired it`;
+  const fix = `start a worker that has it, or run npx kinetis-queue schedules remove --name=${shellWord(name)}`;
+  return [finding(topic, 'warning', message, fix), ...warnings];
+}
+
+/** Quotes a name, so that a suggested command is safe to paste. */
+function shellWord(text: string): string {
+  return /^[\w.:/@-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
 function pausedFinding(row: NamedCounts, flags: string): Finding {
