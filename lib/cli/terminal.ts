@@ -1,18 +1,9 @@
+import { printable } from '../internal/describe.js';
 import { quoted } from '../module/connections.js';
 
 export interface OutputStream {
   write(text: string): unknown;
   readonly isTTY?: boolean | undefined;
-}
-
-/** Control characters could move the cursor or change the title, and a stored error message may contain them. */
-const CONTROL_CHARACTERS = /[^\P{Cc}\n\t]/gu;
-
-function escapeControls(text: string): string {
-  return text.replace(
-    CONTROL_CHARACTERS,
-    (character) => `\\x${character.charCodeAt(0).toString(16).padStart(2, '0')}`,
-  );
 }
 
 /** Writes a command's result to stdout, as text or as JSON, and everything else to stderr. */
@@ -25,7 +16,7 @@ export class Terminal {
 
   /** Prints a line of the result, except with `--json`. */
   print(text: string): void {
-    if (!this.isJson) this.out.write(`${escapeControls(text)}\n`);
+    if (!this.isJson) this.out.write(`${printable(text, '\n\t')}\n`);
   }
 
   /** Prints the result, but only with `--json`. */
@@ -35,7 +26,7 @@ export class Terminal {
 
   /** Prints progress, a warning or an error. */
   note(text: string): void {
-    this.err.write(`${escapeControls(text)}\n`);
+    this.err.write(`${printable(text, '\n\t')}\n`);
   }
 
   /** Reports that a signal stopped a command between two queues. */
@@ -66,8 +57,9 @@ export function formatAge(seconds: number | null): string {
   return `${formatCount(Math.floor(seconds / 86_400))} d`;
 }
 
-/** Aligns rows in columns. The columns whose titles are in `numeric` are aligned to the right. */
-export function formatTable(rows: readonly (readonly string[])[], numeric: readonly string[] = []): string {
+/** Aligns rows in columns, one line each. The columns whose titles are in `numeric` are aligned to the right. */
+export function formatTable(table: readonly (readonly string[])[], numeric: readonly string[] = []): string {
+  const rows = table.map((cells) => cells.map((cell) => printable(cell)));
   const [titles = []] = rows;
   const widths = titles.map((_, column) => Math.max(...rows.map((cells) => cells[column]?.length ?? 0)));
   const pad = (cell: string, column: number): string => {

@@ -46,6 +46,17 @@ async function start(open: OpenStore) {
   };
 }
 
+test('a name cannot add a line or a column to a table', async () => {
+  const { app, queue, text } = await start(sqliteStore);
+  const name = 'one\ntwo\tthree\u2028four\u202Efive';
+  const { id } = await queue.flow({ [name]: new Step('flaky') }, { name });
+  await drain(app);
+  for (const line of ['batch list --state=failed', `batch show --id=${id}`]) {
+    const table = (await text(line)).out.trimEnd().split('\n\n').at(-1);
+    expect(table?.split('\n')).toEqual([expect.any(String), expect.stringMatching(/^[ -~]*five[ -~]*$/)]);
+  }
+});
+
 describe.each(STORES)('on %s', (_, open) => {
   test('batch show explains a failed flow without sensitive values, and batch retry continues it', async () => {
     const { app, queue, json, text } = await start(open);

@@ -67,3 +67,7 @@ it.each([
   await expect(queue.push(job, options)).rejects.toMatchObject(invalid);
   expect(jobs()).toEqual([]);
 });
+
+it('says that a Date is invalid, instead of only naming its type', async () => {
+  await expect(open().queue.push(job, { runAt: new Date('soon') })).rejects.toThrow(/invalid Date/);
+});
