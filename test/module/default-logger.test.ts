@@ -1,6 +1,8 @@
 import { ConsoleLogger, Logger } from '@nestjs/common';
 import { afterEach, expect, test, vi } from 'vitest';
 import { defaultLogger, NestWorkerLogger } from '../../lib/module/worker/default-logger.js';
+import { errorFields, WorkerLog } from '../../lib/worker/report/log.js';
+import { mentions } from '../support/mentions.js';
 import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const { isTTY } = process.stdout;
@@ -29,11 +31,32 @@ test('writes a bigint as valid JSON', () => {
   expect(JSON.stringify(JSON.parse(written({ id: 123n }, { isTerminal: false })).message)).toContain('123');
 });
 
-test('writes an entry as one line of text in a terminal', () => {
-  const text = written(entry, { isTerminal: true });
-  expect(text).toContain('worker.started');
-  expect(text.trimEnd()).not.toContain('\n');
-  expect(() => JSON.parse(text)).toThrow(SyntaxError);
+test('in a terminal, a worker writes one line per event, unless the logger wants fields', async ({
+  onTestFinished,
+}) => {
+  const before = Reflect.get(Logger, 'staticInstanceRef');
+  onTestFinished(() => Logger.overrideLogger(before));
+  process.stdout.isTTY = true;
+  const write = vi.spyOn(process.stderr, 'write').mockImplementation(() => true);
+  const log = new WorkerLog(new NestWorkerLogger(), 'ledger', 'host:1');
+  const error = new Error(`first\nsecond\x1b[2J ${'x'.repeat(300)} last`);
+  const fail = (logger) => {
+    Logger.overrideLogger(logger);
+    log.worker('error', 'worker.not-started', { exitCode: 64, ...errorFields(error) });
+  };
+
+  for (const logger of [defaultLogger(), new ConsoleLogger('App')]) {
+    write.mockClear();
+    fail(logger);
+    const line = write.mock.calls.map(([text]) => text).join('');
+    expect(line).toMatch(
+      mentions('worker.not-started', 'ledger', 64, 'first', 'last', 'default-logger.test.ts'),
+    );
+    for (const unwanted of ['\n', '{', '\x1b[2J']) expect(line.trimEnd()).not.toContain(unwanted);
+  }
+  const custom = { log() {}, warn() {}, error: vi.fn() };
+  fail(custom);
+  expect(custom.error.mock.calls[0][0]).toMatchObject({ event: 'worker.not-started', exitCode: 64 });
 });
 
 test('debug entries of jobs follow the logger that the application has at that time', async ({

@@ -1,5 +1,7 @@
 import { inspect } from 'node:util';
 import { ConsoleLogger, Logger, type LogLevel } from '@nestjs/common';
+import { printable } from '../../internal/describe.js';
+import { DEFAULT_CONNECTION } from '../../queue/index.js';
 
 /** Passes a worker's entries to the application's logger, which can be replaced at any time. */
 export class NestWorkerLogger extends Logger {
@@ -13,25 +15,71 @@ export class NestWorkerLogger extends Logger {
     if (target?.debug === undefined) return true;
     return target.debug === ConsoleLogger.prototype.debug && target.isLevelEnabled?.('debug') === false;
   }
+
+  override debug(entry: object | string): void {
+    super.debug(this.#forTarget(entry));
+  }
+
+  override log(entry: object | string): void {
+    super.log(this.#forTarget(entry));
+  }
+
+  override warn(entry: object | string): void {
+    super.warn(this.#forTarget(entry));
+  }
+
+  override error(entry: object | string): void {
+    super.error(this.#forTarget(entry));
+  }
+
+  /** A person who reads Nest's own logger in a terminal gets a sentence. Every other logger gets the fields. */
+  #forTarget(entry: object | string): object | string {
+    if (typeof entry === 'string' || !process.stdout.isTTY) return entry;
+    const target = this.localInstance as { readonly options?: { readonly json?: boolean } } | undefined;
+    const isText = target?.options?.json !== true && target?.constructor === ConsoleLogger;
+    return isText ? lineOf(entry as Entry) : entry;
+  }
+}
+
+type Entry = Readonly<Record<string, unknown>> & { readonly msg: string };
+
+/** The message has the job's name, and the line begins with the worker's process id. */
+const UNLISTED_FIELDS = ['msg', 'job', 'worker', 'stack'];
+const MAX_FIELD_LENGTH = 200;
+
+/** Returns an entry's message with its whole error, then the other fields, and where the error was thrown. */
+function lineOf(entry: Entry): string {
+  const { msg, error, reason, warning, stack } = entry;
+  const detail = error ?? reason ?? warning;
+  const sentence =
+    msg.endsWith('…') && typeof detail === 'string' ? `${msg.split(': ', 1).join('')}: ${detail}` : msg;
+  const fields = Object.entries(entry).flatMap(([name, value]) => {
+    if (UNLISTED_FIELDS.includes(name) || value === null || value === undefined) return [];
+    if (name === 'connection' && value === DEFAULT_CONNECTION) return [];
+    const text = textOf(value);
+    if (text === '' || sentence.endsWith(`: ${text}`)) return [];
+    const isCut = typeof value === 'object' && text.length > MAX_FIELD_LENGTH;
+    return `${name}=${isCut ? `${text.slice(0, MAX_FIELD_LENGTH)}…` : text}`;
+  });
+  const frame = typeof stack === 'string' ? /^ +(at .*)/m.exec(stack)?.[1] : undefined;
+  return printable(`${sentence} (${fields.join(' ')})${frame === undefined ? '' : ` ${frame}`}`);
+}
+
+function textOf(value: unknown): string {
+  if (Array.isArray(value)) return value.join(', ');
+  return typeof value === 'object' ? JSON.stringify(value) : String(value);
 }
 
 /** The logger of a standalone worker. It writes each entry on one line, as JSON unless the output is a terminal. */
 export function defaultLogger(): ConsoleLogger {
-  const isTerminal = process.stdout.isTTY;
-  if (!('printAsJson' in ConsoleLogger.prototype))
-    return isTerminal ? new Nest10TerminalLogger() : new Nest10JsonLogger();
-  return new ConsoleLogger(isTerminal ? { compact: true, breakLength: Infinity } : { json: true });
+  if (process.stdout.isTTY) return new ConsoleLogger();
+  return 'printAsJson' in ConsoleLogger.prototype
+    ? new ConsoleLogger({ json: true })
+    : new Nest10JsonLogger();
 }
 
 function oneLine(message: unknown): string {
   return inspect(message, { compact: true, breakLength: Infinity });
-}
-
-/** Nest 10 has no `compact` option, and spreads an object over many lines. */
-class Nest10TerminalLogger extends ConsoleLogger {
-  protected override stringifyMessage(message: unknown, level: LogLevel): string {
-    return super.stringifyMessage(typeof message === 'object' ? oneLine(message) : message, level);
-  }
 }
 
 /** Nest 10 has no `json` option. This writes the format of later versions, except that a stack gets its own entry. */
