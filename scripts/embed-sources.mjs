@@ -1,5 +1,5 @@
-// Turns the SQL and Lua sources into git-ignored TypeScript modules, so that the library reads no file at run time and
-// works in a bundle. A module is rewritten only when its text changes.
+// Turns the SQL and Lua sources and the version into git-ignored TypeScript modules, so that the library reads no file at
+// run time and works in a bundle. A module is rewritten only when its text changes.
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -204,6 +204,13 @@ function embedLua() {
   writeModule('scripts.generated.ts', source, 'lib/backends/redis/scripts/', redisTarget);
 }
 
+function embedVersion() {
+  const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  const source = `export const VERSION: string = ${JSON.stringify(version)};\n`;
+  writeModule('version.generated.ts', source, 'package.json', join(root, 'lib', 'internal'));
+}
+
+embedVersion();
 embedMigrations();
 embedFeatureStatements('state', 'STATE_STATEMENTS');
 embedFeatureStatements('groups', 'GROUP_STATEMENTS');

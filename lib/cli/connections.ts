@@ -20,8 +20,9 @@ import { CONNECTION } from './options.js';
 
 interface ConnectionsOptions {
   readonly environment: Environment;
-  /** The values of `--config` and `--connection`. */
+  /** The values of `--config`, `--env-file` and `--connection`. */
   readonly config: string | undefined;
+  readonly envFile: string | undefined;
   readonly connection: string | undefined;
   readonly folder: string;
   readonly warn: (message: string) => void;
@@ -112,7 +113,8 @@ export class Connections {
   }
 
   get #reader() {
-    return { isCli: true, hasMikroOrm: false, folder: this.#options.folder };
+    const { folder, envFile } = this.#options;
+    return { isCli: true, hasMikroOrm: false, folder, envFile };
   }
 
   #selected(): string {

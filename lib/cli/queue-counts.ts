@@ -4,7 +4,9 @@ import {
   type QueueCounts,
   QueueConfigurationException,
 } from '../contract/index.js';
+import { didYouMean } from '../internal/near-miss.js';
 import type { Queue } from '../queue/index.js';
+import type { Terminal } from './terminal.js';
 
 /** The queues of this many of the newest failed jobs are listed too. */
 const RECENT_FAILURES = 100;
@@ -23,6 +25,25 @@ export async function countQueues(
   for (const name of names ?? (await listQueues(queue)))
     rows.push({ queue: name, ...(await queue.counts(name)) });
   return rows;
+}
+
+/**
+ * Warns of each named queue that shows no sign of use. Queues are not declared anywhere, so a misspelled name is a valid,
+ * empty queue.
+ */
+export async function warnOfEmptyQueues(
+  queue: Queue,
+  rows: readonly NamedCounts[],
+  terminal: Terminal,
+): Promise<void> {
+  const empty = rows.filter((row) => waitingJobs(row) === 0 && !row.reserved && !row.failed && !row.paused);
+  const known = empty.length === 0 ? [] : await listQueues(queue).catch(() => []);
+  for (const { queue: name } of empty) {
+    const sameButForCase = known.find((each) => each.toLowerCase() === name.toLowerCase());
+    const advice =
+      sameButForCase === undefined ? didYouMean(name, known) : ` Did you mean ${sameButForCase}?`;
+    terminal.note(`warning: The queue "${name}" has no jobs.${advice || ' Check its name.'}`);
+  }
 }
 
 async function listQueues({ connection: { backend, name } }: Queue): Promise<readonly string[]> {

@@ -2,6 +2,7 @@ import { resolve } from 'node:path';
 import { QueueConfigurationException, QueueException } from '../contract/index.js';
 import { describe } from '../internal/describe.js';
 import { didYouMean } from '../internal/near-miss.js';
+import { VERSION } from '../internal/version.generated.js';
 import { type EnvFile, readEnvFile } from '../module/configuration/env-file.js';
 import {
   exitCodeHelp,
@@ -92,6 +93,10 @@ async function run({ argv, env, folder, out, err, stop }: CommandProcess): Promi
     out.write(overview());
     return 0;
   }
+  if (['version', '--version', '-v'].includes(argv[0] ?? '')) {
+    out.write(`${VERSION}\n`);
+    return 0;
+  }
   const command = findCommand(argv);
   const options = { ...command.options, ...COMMON_OPTIONS };
   const { help, given } = readFlags(options, argv.slice(command.name.split(' ').length));
@@ -107,7 +112,7 @@ async function run({ argv, env, folder, out, err, stop }: CommandProcess): Promi
     for (const [name, value] of Object.entries(variables)) env[name] ??= value;
     for (const line of invalidLines) warn(`Line ${line} of ${envFile} is ignored. Write it as NAME=value.`);
   }
-  const connections = new Connections({ environment: env, config, connection, folder, warn });
+  const connections = new Connections({ environment: env, config, envFile, connection, folder, warn });
   try {
     return await command.run(withDefaults(options, given), { terminal, connections, stop });
   } finally {
@@ -162,7 +167,7 @@ function overview(): string {
     'Inspects and manages job queues without starting the application.',
     '  npx kinetis-queue <command> [flags]',
     helpColumns(COMMANDS.map(({ name, summary }) => [name, summary])),
-    'Run `npx kinetis-queue <command> --help` to see the flags of a command.',
+    'Run `npx kinetis-queue <command> --help` to see the flags of a command, and `--version` for the version.',
     ...HELP_FOOTER,
   ].join('\n\n');
 }

@@ -1,3 +1,4 @@
+import { resolve } from 'node:path';
 import type { ModulesContainer } from '@nestjs/core';
 import { memory } from '../backends/memory/memory.js';
 import { sync } from '../backends/sync/sync.js';
@@ -11,7 +12,7 @@ import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { RABBITMQ_OPTIONS, SQS_LEASE, SQS_OPTIONS } from './configuration/broker-variables.js';
 import { CONNECTION_OPTIONS } from './configuration/connection-options.js';
 import { readDatabase, selectingVariables } from './configuration/database-variables.js';
-import { peekAtDotEnv } from './configuration/env-file.js';
+import { nodeEnvFiles, peekAtDotEnv } from './configuration/env-file.js';
 import {
   findMisspelling,
   inspectEnvironment,
@@ -37,6 +38,8 @@ export interface EnvironmentReader {
   readonly hasMikroOrm: boolean;
   /** The working directory, where an unread `.env` file may be. */
   readonly folder: string;
+  /** The value of the CLI's own `--env-file`. */
+  readonly envFile?: string | undefined;
 }
 
 type Warn = (message: string) => void;
@@ -268,7 +271,7 @@ function warnOfDefaultServer(variables: Variables, reader: EnvironmentReader, wa
  */
 export function dotEnvAdvice(
   environment: Environment,
-  { folder, isCli, hasMikroOrm }: EnvironmentReader,
+  { folder, envFile, isCli, hasMikroOrm }: EnvironmentReader,
   among?: readonly string[],
 ): string {
   const loaded = { ...peekAtDotEnv(folder), ...environment };
@@ -276,9 +279,13 @@ export function dotEnvAdvice(
     (name) => rawText(environment, name) === undefined && (among?.includes(name) ?? true),
   );
   if (unread.length === 0) return '';
+  const files = envFile === undefined ? nodeEnvFiles() : [envFile];
+  // Another file was chosen on purpose, and `.env` may belong to production.
+  if (files.length > 0 && !files.some((file) => resolve(folder, file) === resolve(folder, '.env')))
+    return ` Check whether ${files.join(' or ')} should set ${unread.join(', ')}.`;
   const fix = isCli
-    ? 'Add --env-file=.env to the command.'
-    : 'Start Node with --env-file=.env, or import ConfigModule.forRoot() before KinetisQueueModule.forRoot(). ' +
+    ? 'add --env-file=.env to the command.'
+    : 'start Node with --env-file=.env, or import ConfigModule.forRoot() before KinetisQueueModule.forRoot(). ' +
       'Both need the file to be saved as UTF-8.';
-  return ` The .env file sets ${unread.join(', ')}, but it was not loaded. ${fix}`;
+  return ` The .env file sets ${unread.join(', ')}, but it was not loaded. If it belongs to this environment, ${fix}`;
 }

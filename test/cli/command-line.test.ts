@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { COMMANDS } from '../../lib/cli/run-command.js';
 import { COMMON_OPTIONS } from '../../lib/cli/options.js';
@@ -8,6 +9,11 @@ import { mentions } from '../support/mentions.js';
 import { commandLine } from './support/command-line.js';
 import { limitedFolder, folderWith, sqliteFactory } from './support/config-file.js';
 import { sqliteStore } from './support/sqlite-store.js';
+
+test.each(['--version', '-v'])('%s prints the version of the package', async (flag) => {
+  const { version } = JSON.parse(readFileSync('package.json', 'utf8'));
+  expect(await commandLine([flag])).toEqual({ code: 0, out: `${version}\n`, err: '' });
+});
 
 describe('help', () => {
   test.each([[[]], [['--help']], [['-h']], [['help']]])('%j lists the commands', async (argv) => {

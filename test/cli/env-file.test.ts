@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { readEnvFile } from '../../lib/module/configuration/env-file.js';
 import { mentions } from '../support/mentions.js';
 import { newJob } from '../support/backends/jobs.js';
@@ -87,6 +87,23 @@ describe('a .env file that was not loaded', () => {
     expect(code).toBe(64);
     expect(err).toMatch(mentions(line.replace(/=.*/, ''), '--env-file=.env'));
     expect(err).not.toContain('hunter2');
+  });
+
+  test('is not advised while another env file is in use', async () => {
+    const folder = await folderWith({
+      '.env': 'DB_URL=postgres://db/live',
+      'staging.env': 'QUEUE_CONNECTION=sql',
+    });
+    const byCli = await commandLine(['stats', '--env-file=staging.env'], { folder });
+    const { execArgv } = process;
+    onTestFinished(() => void (process.execArgv = execArgv));
+    process.execArgv = ['--enable-source-maps', '--env-file', 'staging.env'];
+    const byNode = await commandLine(['stats'], { folder, env: { QUEUE_CONNECTION: 'sql' } });
+    for (const { code, err } of [byCli, byNode]) {
+      expect(code).toBe(64);
+      expect(err).toMatch(mentions('DB_URL', 'staging.env'));
+      expect(err).not.toMatch(/[ =]\.env/);
+    }
   });
 
   test('is not named if it has no queue variable', async () => {

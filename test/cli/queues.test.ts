@@ -37,13 +37,36 @@ test.each(STORES)('clear without --force says what it would do, and does nothing
 
 test.each(STORES)('a paused queue gives no job to a worker until it is resumed, on %s', async (_, open) => {
   const { env, backend } = await open();
-  await backend.store([newJob()]);
+  await backend.store([newJob(), newJob({ queue: 'imports' })]);
   const paused = await commandLine(['pause', '--queue=mail', '--queue=imports'], { env });
   expect(paused).toEqual({ code: 0, out: expect.stringMatching(mentions('mail', 'imports')), err: '' });
   expect(await backend.reserve(['mail'], 1)).toEqual([]);
   const resumed = await commandLine(['resume', '--queue=mail,imports', '--json'], { env });
   expect(JSON.parse(resumed.out)).toEqual({ connection: 'default', resumed: ['mail', 'imports'] });
   expect(await backend.reserve(['mail'], 1)).toHaveLength(1);
+});
+
+test.each([
+  ['pause'],
+  ['resume'],
+  ['clear', '--force'],
+  ['failed', 'retry', '--all'],
+  ['failed', 'flush', '--force'],
+])('%s warns of a queue that has no jobs, and names a similar one (%#)', async (...argv) => {
+  const { env, backend } = await sqliteStore();
+  await backend.store([newJob()]);
+  const errOf = async (name: string) => (await commandLine([...argv, `--queue=${name}`], { env })).err;
+  expect(await errOf('mial')).toMatch(mentions('warning', 'mial', 'mail'));
+  expect(await errOf('MAIL')).toMatch(mentions('warning', 'MAIL', 'mail'));
+  expect(await errOf('reports')).toMatch(mentions('warning', 'reports'));
+  expect(await errOf('mail')).not.toContain('warning');
+});
+
+test('an empty queue can be paused ahead of its jobs, and resumed without a warning', async () => {
+  const { env, backend } = await sqliteStore();
+  expect(await commandLine(['pause', '--queue=mail'], { env })).toMatchObject({ code: 0 });
+  expect(await backend.count('mail')).toMatchObject({ paused: true });
+  expect(await commandLine(['resume', '--queue=mail'], { env })).toMatchObject({ code: 0, err: '' });
 });
 
 test.each([

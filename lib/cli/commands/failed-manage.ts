@@ -5,6 +5,7 @@ import { type FailedJobs, type Queue, QueueAdmin } from '../../queue/index.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { CONNECTION, FORCE, queuesOption, required } from '../options.js';
 import { Progress } from '../progress.js';
+import { warnOfEmptyQueues } from '../queue-counts.js';
 import { formatJobs } from '../terminal.js';
 import { quoted } from '../../module/connections.js';
 import { assertQueueNamed, BY_ID_OPTIONS, inQueue } from './failed-inspect.js';
@@ -117,7 +118,9 @@ async function forEachQueue(
       return false;
     }
     const remaining = async (): Promise<number | null> => (await queue.counts(name)).failed;
-    await new Progress(terminal, name, (await remaining()) ?? 0).track(action(name), remaining);
+    const counts = await queue.counts(name);
+    if (names !== undefined) await warnOfEmptyQueues(queue, [{ queue: name, ...counts }], terminal);
+    await new Progress(terminal, name, counts.failed ?? 0).track(action(name), remaining);
     finished.push(name);
   }
   return true;

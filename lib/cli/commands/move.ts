@@ -8,7 +8,7 @@ import { moveAllReady, moveListed } from '../move/move-jobs.js';
 import { MoveTally } from '../move/move-tally.js';
 import { queuesOption, REQUIRED, required } from '../options.js';
 import { Progress } from '../progress.js';
-import { countQueues, waitingJobs } from '../queue-counts.js';
+import { countQueues, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
 import { quoted } from '../../module/connections.js';
 
 const CONNECTION_NAME = { schema: NAME, takes: 'name', defaultText: REQUIRED };
@@ -39,6 +39,7 @@ export const moveCommand = command({
       );
     }
     const counted = await countQueues(source, queues);
+    await warnOfEmptyQueues(source, counted, terminal);
     const isOutbox = await Promise.all(
       counted.map((row) => hasOutboxRows(source.connection.backend, row.queue)),
     );

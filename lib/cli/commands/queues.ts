@@ -2,7 +2,7 @@ import { ClearableQueue, QueueAdmin } from '../../queue/index.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { CONNECTION, FORCE, queuesOption, REQUIRED, required } from '../options.js';
 import { Progress } from '../progress.js';
-import { countQueues, waitingJobs } from '../queue-counts.js';
+import { countQueues, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
 import { formatJobs } from '../terminal.js';
 
 const options = { connection: CONNECTION, queues: queuesOption(REQUIRED) };
@@ -30,11 +30,19 @@ async function pauseOrResume(
   const state = action === 'pause' ? 'paused' : 'resumed';
   const queue = await connections.openJobs();
   const admin = new QueueAdmin(queue);
+  // The counts are only for the warning, so they neither delay nor prevent a pause.
+  const count = () => countQueues(queue, names).catch(() => []);
+  const before = action === 'resume' ? await count() : null;
   for (const name of names) {
     await admin[action](name);
     terminal.print(`"${name}": ${state}`);
   }
   terminal.printJson({ connection: queue.name, [state]: names });
+  await warnOfEmptyQueues(
+    queue,
+    before ?? (await count()).map((row) => ({ ...row, paused: false })),
+    terminal,
+  );
   return 0;
 }
 
@@ -48,6 +56,7 @@ export const clearCommand = command({
     const queue = await connections.openJobs();
     const clearable = new ClearableQueue(queue);
     const rows = await countQueues(queue, names);
+    await warnOfEmptyQueues(queue, rows, terminal);
     if (!force) {
       const jobs = rows.map((row) => `${formatJobs(waitingJobs(row))} from "${row.queue}"`);
       throw new CommandRefusedException(

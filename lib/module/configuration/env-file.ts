@@ -1,5 +1,6 @@
 import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { parseArgs } from 'node:util';
 import type { Environment } from './variables.js';
 
 export interface EnvFile {
@@ -43,4 +44,12 @@ export function peekAtDotEnv(folder: string): Environment {
   } catch {
     return {};
   }
+}
+
+/** Returns the env files that Node was started with. */
+export function nodeEnvFiles(): string[] {
+  const option = { type: 'string', multiple: true } as const;
+  const options = { 'env-file': option, 'env-file-if-exists': option };
+  const { values } = parseArgs({ args: process.execArgv, options, strict: false });
+  return [values['env-file'], values['env-file-if-exists']].flat().filter((file) => typeof file === 'string');
 }
