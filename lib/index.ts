@@ -69,6 +69,7 @@ export type {
   JobEntry,
   JobHistory,
   JobStatus,
+  JsonResult,
   JobView,
   PushEntry,
   PushManyOptions,

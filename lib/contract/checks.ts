@@ -70,7 +70,10 @@ type Metadata = Readonly<Record<string, string>>;
 export const METADATA: Schema<Metadata> = v.pipe(
   must(
     'an object',
-    v.custom<Metadata>((value) => typeof value === 'object' && value !== null && !Array.isArray(value)),
+    v.custom<Metadata>(
+      (value) =>
+        typeof value === 'object' && value !== null && !Array.isArray(value) && !ArrayBuffer.isView(value),
+    ),
     { secret: true },
   ),
   v.check(
@@ -78,23 +81,25 @@ export const METADATA: Schema<Metadata> = v.pipe(
     'must contain only strings. Convert other values with String() or JSON.stringify().',
   ),
   v.check(
-    (metadata) => stringsOf(metadata).every((text) => text.isWellFormed()),
-    'must be well-formed Unicode, but contains a lone surrogate. Call toWellFormed() on its keys and values.',
+    isSmallMetadata,
+    `must have at most ${MAX_METADATA_BYTES} bytes of keys and values, but has more. Store large data elsewhere and ` +
+      'pass a reference.',
   ),
   v.check(
-    (metadata) => bytesOf(metadata) <= MAX_METADATA_BYTES,
-    ({ input }) =>
-      `must have at most ${MAX_METADATA_BYTES} bytes of keys and values, but has ${bytesOf(input)}. ` +
-      'Store large data elsewhere and pass a reference.',
+    (metadata) =>
+      Object.entries(metadata).every(([key, value]) => key.isWellFormed() && value.isWellFormed()),
+    'must be well-formed Unicode, but contains a lone surrogate. Call toWellFormed() on its keys and values.',
   ),
 );
 
-function stringsOf(metadata: Metadata): string[] {
-  return Object.entries(metadata).flat();
-}
-
-function bytesOf(metadata: Metadata): number {
-  return Buffer.byteLength(stringsOf(metadata).join(''));
+/** It stops at the limit, and does not read a string whose length is already too much. */
+function isSmallMetadata(metadata: Metadata): boolean {
+  let left = MAX_METADATA_BYTES;
+  return Object.keys(metadata).every((key) => {
+    const text = key + metadata[key];
+    left -= text.length > left ? text.length : Buffer.byteLength(text);
+    return left >= 0;
+  });
 }
 
 /** Validates an argument of a public method. `what` begins the error message, such as "pause(): queue". */

@@ -190,7 +190,8 @@ function decodeCompletion({ completed }: Fields): Pick<JobBody, 'completed'> | u
   if (completed === undefined) return undefined;
   const fields = record(completed, 'body.completed');
   const attempts = integer(fields, 'attempts', 1, Number.MAX_SAFE_INTEGER, 'body.completed');
-  return { completed: { attempts, result: (fields as WireObject)['result'] } };
+  const { result, exactResult } = fields as WireObject;
+  return { completed: { attempts, result, ...(exactResult !== undefined && { exactResult }) } };
 }
 
 function decodeStep(value: unknown, at: string, version: number): ChainStep {

@@ -99,6 +99,14 @@ export interface StoredArguments {
   readonly undefinedArgs?: readonly string[] | undefined;
 }
 
+/** What a job returned, as it is stored. */
+export interface StoredResult {
+  /** JSON data without the job's secrets. It is the only form that may be shown. */
+  readonly result?: WireValue | undefined;
+  /** The value in the format of `@Arg(Object)`, with its secrets. It is absent if `result` is already exact. */
+  readonly exactResult?: WireValue | undefined;
+}
+
 /** Marks a job whose status is kept in the state store. */
 export interface Tracking {
   /** How long the status is kept after the job has finished. Defaults to the connection's `history.maxAgeSeconds`. */
@@ -157,7 +165,7 @@ export interface JobBody extends StoredArguments {
   /** The schedule that pushed the job, and the due time in milliseconds since 1970. It is absent on other jobs. */
   readonly schedule?: { readonly name: string; readonly at: number } | undefined;
   /** The attempt that committed `delivery.complete()`, and its result. The handler of such a job must not run again. */
-  readonly completed?: { readonly attempts: number; readonly result?: WireValue | undefined } | undefined;
+  readonly completed?: ({ readonly attempts: number } & StoredResult) | undefined;
   /** The delay of this chain step needs the outbox. It is absent on other jobs. */
   readonly longDelay?: true | undefined;
   /** It is absent unless the job is tracked. */

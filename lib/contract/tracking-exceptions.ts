@@ -37,7 +37,7 @@ export class ResultTimeoutException extends QueueException {
 }
 
 /**
- * A job's result or progress is too large or is not JSON data. The message never shows the value.
+ * A job's result is too large or is not serializable. The message never shows the value.
  *
  * @publicApi
  */

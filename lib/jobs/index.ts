@@ -2,6 +2,7 @@ export * from './arguments/arg.decorator.js';
 export type { ArgCodec, StandardSchema } from './arguments/custom-codecs.js';
 export * from './arguments/redact.js';
 export * from './arguments/serialize.js';
+export * from './arguments/size-budget.js';
 export * from './delivery-scope.js';
 export * from './job-definition.js';
 export * from './job-delivery.js';

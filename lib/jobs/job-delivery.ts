@@ -1,4 +1,5 @@
 import { InvalidQueueArgumentException, type QueuedJob } from '../contract/index.js';
+import { mayBeIgnored } from '../internal/observed-promise.js';
 
 /**
  * Options of `JobDelivery.complete()`.
@@ -11,6 +12,9 @@ export interface CompleteOptions {
   /** The result of a tracked job or of a job in a flow, which commits with the transaction. It replaces what `handle()` returns. */
   readonly result?: unknown;
 }
+
+/** The log event of an error that the handler does not get. */
+export type DeliveryWarning = 'job.progress-dropped' | 'job.call-failed';
 
 /** The argument of `JobDelivery`'s constructor. */
 export interface JobDeliveryFields {
@@ -28,11 +32,13 @@ export interface JobDeliveryFields {
   readonly readResults?: (() => Promise<object>) | undefined;
   /** Pauses a group of the job's queue, or the whole queue if `group` is null. `call` begins an error message. */
   pauseFor?(call: string, group: string | null, seconds: number): Promise<void>;
+  /** Logs an error of the method `call`. */
+  warn?(event: DeliveryWarning, call: string, error: unknown): void;
 }
 
 /**
  * Describes the current delivery of a job. Inject it into `handle()` or into a request-scoped provider, where it is also
- * Nest's `REQUEST`.
+ * Nest's `REQUEST`. If a method fails and nothing awaits it, the worker logs a warning instead of an unhandled rejection.
  *
  * @publicApi
  */
@@ -51,6 +57,8 @@ export class JobDelivery {
   readonly headers: Readonly<Record<string, string>>;
   readonly #fields: JobDeliveryFields;
   #pushedAt: Date | null = null;
+  /** The methods that have logged a warning. Each does so once in a delivery. */
+  #warned: Set<string> | null = null;
 
   constructor(fields: JobDeliveryFields) {
     const { job } = fields;
@@ -94,12 +102,11 @@ export class JobDelivery {
 
   /**
    * In a flow, returns what the jobs in this job's `after` returned, by name. A job that did not succeed or that returned
-   * nothing has no entry. Outside a flow, the object is empty. The type argument is not checked.
-   *
-   * @throws UnserializableResultException if one of the results was too large or was not JSON data
+   * nothing has no entry. Outside a flow, the object is empty. The type argument is not checked. If a result could not be
+   * stored, reading its property throws `UnserializableResultException`.
    */
-  async results<Results extends object = Record<string, unknown>>(): Promise<Results> {
-    return ((await this.#fields.readResults?.()) ?? {}) as Results;
+  results<Results extends object = Record<string, unknown>>(): Promise<Results> {
+    return this.#call('results()', async () => ((await this.#fields.readResults?.()) ?? {}) as Results);
   }
 
   /** Aborts when the job loses its lease, times out or is cancelled, or when the worker is forced to stop. */
@@ -121,7 +128,7 @@ export class JobDelivery {
    * @throws InvalidQueueArgumentException if `seconds` is invalid
    */
   extend(options: { readonly seconds: number }): Promise<void> {
-    return this.#fields.extend(options.seconds);
+    return this.#call('extend()', () => this.#fields.extend(options.seconds));
   }
 
   /**
@@ -132,11 +139,11 @@ export class JobDelivery {
    * @throws LeaseLostException if another worker may have the job, or if the job was already completed
    * @throws the reason of `signal`, if it has aborted
    * @throws InvalidQueueArgumentException if `transaction` is not an open transaction on the queue's database
-   * @throws UnserializableResultException if `result` is not JSON data of at most 256 KiB
+   * @throws UnserializableResultException if `result` is not serializable or has more than 256 KiB
    * @throws QueueConfigurationException if the connection's backend is not SQL
    */
-  async complete(options: CompleteOptions): Promise<void> {
-    await this.#fields.complete?.(options);
+  complete(options: CompleteOptions): Promise<void> {
+    return this.#call('complete()', async () => this.#fields.complete?.(options));
   }
 
   /**
@@ -145,13 +152,15 @@ export class JobDelivery {
    *
    * @throws InvalidQueueArgumentException if the job has no group, or `seconds` is invalid
    */
-  async pauseGroup(options: { readonly seconds: number }): Promise<void> {
-    if (this.group === null) {
-      throw new InvalidQueueArgumentException(
-        `pauseGroup(): this ${this.name} job has no group. Give it one with @Job({ group }), or use pauseQueue().`,
-      );
-    }
-    await this.#fields.pauseFor?.('pauseGroup()', this.group, options.seconds);
+  pauseGroup(options: { readonly seconds: number }): Promise<void> {
+    return this.#call('pauseGroup()', async () => {
+      if (this.group === null) {
+        throw new InvalidQueueArgumentException(
+          `pauseGroup(): this ${this.name} job has no group. Give it one with @Job({ group }), or use pauseQueue().`,
+        );
+      }
+      await this.#fields.pauseFor?.('pauseGroup()', this.group, options.seconds);
+    });
   }
 
   /**
@@ -159,18 +168,33 @@ export class JobDelivery {
    *
    * @throws InvalidQueueArgumentException if the connection's `limits` do not list the queue, or `seconds` is invalid
    */
-  async pauseQueue(options: { readonly seconds: number }): Promise<void> {
-    await this.#fields.pauseFor?.('pauseQueue()', null, options.seconds);
+  pauseQueue(options: { readonly seconds: number }): Promise<void> {
+    return this.#call('pauseQueue()', async () =>
+      this.#fields.pauseFor?.('pauseQueue()', null, options.seconds),
+    );
   }
 
   /**
-   * Reports the progress of a tracked job, such as a percentage. It must be JSON data of at most 16 KiB. Writes are
-   * throttled, and the last value is always stored. It does nothing if the job is not tracked.
-   *
-   * @throws UnserializableResultException if the value is invalid. An error of the state store is only logged.
+   * Reports the progress of a tracked job, such as a percentage. It must be JSON data of at most 16 KiB, in which a date
+   * becomes its ISO string. Writes are throttled, and the last value is always stored. It does nothing if the job is not
+   * tracked. It never rejects: an invalid value or an error of the state store is only logged.
    */
   async progress(value: unknown): Promise<void> {
-    await this.#fields.onProgress?.(value);
+    try {
+      await this.#fields.onProgress?.(value);
+    } catch (error) {
+      this.#warn('job.progress-dropped', 'progress()', error);
+    }
+  }
+
+  #call<T>(call: string, work: () => Promise<T>): Promise<T> {
+    return mayBeIgnored(work, (error) => this.#warn('job.call-failed', call, error));
+  }
+
+  #warn(event: DeliveryWarning, call: string, error: unknown): void {
+    if (this.#warned?.has(call)) return;
+    (this.#warned ??= new Set()).add(call);
+    this.#fields.warn?.(event, call, error);
   }
 }
 

@@ -118,15 +118,15 @@ function eventClassCodec(id: string, name: string, target: EventClass): ValueCod
   const type = { name: job, target, args };
   return {
     parts: args.length > 0 ? args : undefined,
-    encode(value, undefinedArgs) {
+    encode(value, budget, undefinedArgs) {
       if (value === null) return null;
       if (typeof value !== 'object' || Object.getPrototypeOf(value) !== target.prototype) {
         throw value instanceof target
           ? new InvalidValue(`an instance of a subclass of ${target.name}`)
           : wrongType(value, `an instance of ${target.name}`);
       }
-      if (args.length > 0) return encodeInstance(type, value, undefinedArgs);
-      return toWireValue(Object.fromEntries(Object.entries(value)));
+      if (args.length > 0) return encodeInstance(type, value, budget, undefinedArgs);
+      return toWireValue(Object.fromEntries(Object.entries(value)), budget);
     },
     decode(value, undefinedArgs) {
       const stored = copyWireValue(value);

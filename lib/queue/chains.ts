@@ -1,10 +1,4 @@
-import {
-  type ChainStep,
-  encodeEnvelope,
-  InvalidQueueArgumentException,
-  type QueuedJob,
-} from '../contract/index.js';
-import { encodeArguments } from '../jobs/index.js';
+import { encodeEnvelope, InvalidQueueArgumentException, type QueuedJob } from '../contract/index.js';
 import { asError } from './failure-of.js';
 import type { Feature, FollowUps, HeldDelivery, Verdict } from './feature.js';
 import { type CheckedPush, encodePush, type PushRequest } from './prepare-push.js';
@@ -18,7 +12,7 @@ export async function pushChain(pusher: Pusher, requests: readonly PushRequest[]
   const [first, ...later] = pushes;
   if (first === undefined) throw new InvalidQueueArgumentException('chain(): pass at least one job.');
   assertChain([first, ...later]);
-  await pusher.storeOne([first, ...later], (push, span) => encodePush(push, span, later.map(encodeStep)));
+  await pusher.storeOne([first, ...later], (push, span) => encodePush(push, span, later));
   return pushes.map(({ id }) => id);
 }
 
@@ -39,25 +33,6 @@ export function assertChain(pushes: readonly [CheckedPush, ...CheckedPush[]]): v
     // The later steps are stored inside the first job, so they need not repeat its transaction.
     if (options.transaction !== undefined) assertSameTransaction(call, options, first.options.transaction);
   }
-}
-
-export function encodeStep(push: CheckedPush): ChainStep {
-  const { definition } = push;
-  return {
-    id: push.id,
-    queue: push.queue,
-    class: definition.name,
-    ...encodeArguments(definition, push.job),
-    maxAttempts: push.maxAttempts,
-    priority: push.priority,
-    leaseSeconds: definition.leaseSeconds,
-    delaySeconds: push.delaySeconds,
-    // A step inherits the captured metadata from the job before it.
-    metadata: { ...push.options.metadata },
-    longDelay: push.hasLongDelay || undefined,
-    track: push.track,
-    group: push.group,
-  };
 }
 
 /** Continues chains: the ack of each job stores the next one. */

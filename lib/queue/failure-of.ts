@@ -8,6 +8,11 @@ const MAX_NAME_LENGTH = 256;
 const MAX_MESSAGE_LENGTH = 8_192;
 const MAX_STACK_LENGTH = 32_768;
 
+/** A longer text is not read. One that was built by `repeat()` or `+` can be larger than the heap, until it is read. */
+const MAX_READ_LENGTH = 32 * 1_024 * 1_024;
+/** Converting a larger bigint to a string is slow. */
+const MAX_BIGINT_BITS = 16_384;
+
 /**
  * Returns the stored form of an error: text that any database accepts, cut to a bounded length, with `[redacted]` in
  * place of each secret. Never throws.
@@ -15,10 +20,13 @@ const MAX_STACK_LENGTH = 32_768;
 export function failureOf(error: unknown, cause: FailureCause, secrets: readonly string[] = []): Failure {
   const redact = redactor(secrets);
   // Redaction comes first, because a secret that was cut in two would not be found.
-  const clean = (text: string, maxLength: number): string => storable(redact(text), maxLength);
+  const clean = (text: string, maxLength: number): string =>
+    text.length > MAX_READ_LENGTH ? `(a string of length ${text.length})` : storable(redact(text), maxLength);
   try {
     const message = messageOfThrown(error, (text) => clean(text, MAX_MESSAGE_LENGTH));
-    const stack = textAt(error, 'stack');
+    const stack = ['name', 'message'].some((key) => isLongList(read(error, key)))
+      ? undefined
+      : textAt(error, 'stack');
     return {
       cause,
       error: clean(nameOfThrown(error), MAX_NAME_LENGTH),
@@ -105,6 +113,11 @@ function textAt(value: unknown, key: string): string | undefined {
   return typeof text === 'string' && text !== '' ? text : undefined;
 }
 
+/** The first read of a stack joins the error's name and message, which may never end for nested arrays. */
+function isLongList(value: unknown): boolean {
+  return attempt(() => Array.isArray(value) && (value.length > 1_000 || value.some(Array.isArray))) === true;
+}
+
 /** Also recognizes errors from another realm, such as a `vm` context or Jest's sandbox. */
 function isError(value: unknown): boolean {
   return types.isNativeError(value) || attempt(() => value instanceof Error) === true;
@@ -168,6 +181,7 @@ function nestedIn(value: unknown): readonly unknown[] {
 
 function ownText(value: unknown, hasNested: boolean, isCause: boolean, clean: Clean): string {
   if (typeof value === 'function') return clean(`the function ${value.name}`);
+  if (typeof value === 'bigint' && BigInt.asIntN(MAX_BIGINT_BITS, value) !== value) return '(a huge bigint)';
   if (!isObject(value)) return clean(String(value));
   const message = clean(textAt(value, 'message') ?? '');
   if (isOrdinaryError(value)) return message;

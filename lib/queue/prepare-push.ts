@@ -12,15 +12,18 @@ import {
   type PushSpan,
   type QueueBackend,
   type Tracking,
-  UnserializableJobException,
 } from '../contract/index.js';
 import { randomText } from '../internal/random.js';
 import {
+  BudgetExceeded,
   encodeArguments,
+  encodeInstance,
   groupOf,
   type JobDefinition,
   jobDefinitionOf,
   type JobInstance,
+  jobTooLarge,
+  SizeBudget,
   uniqueKeyOf,
 } from '../jobs/index.js';
 import { mergeMetadata, type PushOptions } from './push-options.js';
@@ -29,6 +32,9 @@ import { carrierOf } from './telemetry.js';
 type Metadata = Readonly<Record<string, string>>;
 
 const ADD_OUTBOX = "add `outbox: '<name of a SQL connection>'` to the connection's options.";
+
+/** The stored form of a chain's step is never shorter than this, without its arguments and metadata. */
+export const STEP_BYTES = 150;
 
 /** A job to push, with its validated options. */
 export interface PushRequest {
@@ -66,8 +72,16 @@ export function definitionOfPushed(job: unknown, call: string): JobDefinition {
   }
 }
 
-/** Applies the defaults and makes the remaining checks, before any telemetry, serialization or I/O. */
-export function checkPush(request: PushRequest, backend: QueueBackend, captured?: Metadata): CheckedPush {
+/**
+ * Applies the defaults and makes the remaining checks, before any telemetry, serialization or I/O. `previous` is the push
+ * before it in the same call, with which it may share its metadata.
+ */
+export function checkPush(
+  request: PushRequest,
+  backend: QueueBackend,
+  captured?: Metadata,
+  previous?: CheckedPush,
+): CheckedPush {
   const { job, definition, options, call } = request;
   // A debounced push removes the option before it gets here.
   if (options.debounce !== undefined) {
@@ -91,7 +105,10 @@ export function checkPush(request: PushRequest, backend: QueueBackend, captured?
     maxAttempts: options.maxAttempts === undefined ? definition.maxAttempts : options.maxAttempts,
     priority: options.priority ?? definition.priority,
     uniqueKey: key === null ? null : hashUniqueKey(key),
-    metadata: mergeMetadata(call, captured, options.metadata),
+    metadata:
+      previous !== undefined && previous.options.metadata === options.metadata
+        ? previous.metadata
+        : mergeMetadata(call, captured, options.metadata),
     track: trackingOf(options, definition, backend),
     group: (options.group === undefined ? groupOf(definition, job) : options.group)?.toString(),
   };
@@ -144,11 +161,13 @@ function assertSupported(push: CheckedPush, backend: QueueBackend): void {
 export function encodePush(
   push: CheckedPush,
   span: PushSpan | null,
-  chain: ChainStep[] = [],
+  later: readonly CheckedPush[] = [],
   batch?: Membership,
 ): NewJob {
   const { definition } = push;
-  const { args, undefinedArgs } = encodeArguments(definition, push.job);
+  const budget = new SizeBudget(MAX_BODY_BYTES);
+  const { args, undefinedArgs } = encodeArguments(definition, push.job, budget);
+  const chain = later.length === 0 ? [] : encodeSteps(push, later, budget, batch);
   const { header, body } = encodeEnvelope(
     {
       id: push.id,
@@ -166,13 +185,73 @@ export function encodePush(
     { leaseSeconds: definition.leaseSeconds, priority: push.priority, uniqueKey: push.uniqueKey },
   );
   // A worker would treat a larger body as malformed. A character has at most three bytes.
-  if (body.length * 3 > MAX_BODY_BYTES && Buffer.byteLength(body) > MAX_BODY_BYTES) {
-    throw new UnserializableJobException(
-      `Job ${definition.name} has ${Buffer.byteLength(body)} bytes of arguments, metadata and chained jobs, but the ` +
-        `limit is ${MAX_BODY_BYTES}. Store large data elsewhere and pass a reference.`,
-    );
-  }
+  if (
+    body.length * 3 > MAX_BODY_BYTES &&
+    (body.length > MAX_BODY_BYTES || Buffer.byteLength(body) > MAX_BODY_BYTES)
+  )
+    throw jobTooLarge(definition);
   return { id: push.id, queue: push.queue, delaySeconds: push.delaySeconds, header, body, group: push.group };
+}
+
+function encodeSteps(
+  first: CheckedPush,
+  later: readonly CheckedPush[],
+  budget: SizeBudget,
+  batch?: Membership,
+): ChainStep[] {
+  let isMeasured = false;
+  return later.map((push, index) => {
+    const { definition, options } = push;
+    const before = budget.left;
+    const args = encodeArguments(definition, push.job, budget);
+    const bytes = STEP_BYTES + metadataLength(options.metadata);
+    if (bytes > budget.left) throw jobTooLarge(first.definition);
+    budget.spend(bytes);
+    if (!isMeasured && (before - budget.left) * (later.length - index - 1) > budget.left) {
+      isMeasured = true;
+      if (!mayFit(later.slice(index + 1), budget.left)) throw jobTooLarge(first.definition);
+    }
+    return {
+      id: push.id,
+      queue: push.queue,
+      class: definition.name,
+      ...args,
+      maxAttempts: push.maxAttempts,
+      priority: push.priority,
+      leaseSeconds: definition.leaseSeconds,
+      delaySeconds: push.delaySeconds,
+      // A step inherits the captured metadata from the job before it.
+      metadata: { ...options.metadata },
+      longDelay: push.hasLongDelay || undefined,
+      track: push.track,
+      group: push.group,
+      batch,
+    };
+  });
+}
+
+/**
+ * Measures jobs without keeping their copies. It is quick if they share a large value, which it reads once. Call it when
+ * jobs of the last one's size would not fit, so that other calls read each job only once.
+ */
+export function mayFit(pushes: readonly CheckedPush[], maxBytes: number): boolean {
+  const budget = new SizeBudget(maxBytes, true);
+  try {
+    for (const { definition, job, options } of pushes) {
+      encodeInstance(definition, job, budget, []);
+      budget.spend(STEP_BYTES + metadataLength(options.metadata));
+    }
+    return true;
+  } catch (error) {
+    if (error instanceof BudgetExceeded) return false;
+    throw error;
+  }
+}
+
+/** The lengths of the keys and values, which is less than their size in JSON. */
+function metadataLength(metadata: Metadata | undefined): number {
+  if (metadata === undefined) return 0;
+  return Object.entries(metadata).reduce((sum, [key, value]) => sum + key.length + value.length, 0);
 }
 
 /** Only the hash of a unique key is stored, because it has a fixed length and reveals no application data. */

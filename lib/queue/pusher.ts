@@ -7,6 +7,7 @@ import {
   type StoreOptions,
   type StoreOutcome,
 } from '../contract/index.js';
+import { encodeAll } from './call-limits.js';
 import type { Feature } from './feature.js';
 import type { Outbox } from './outbox/outbox.js';
 import { type CheckedPush, checkPush, encodePush, type PushRequest } from './prepare-push.js';
@@ -45,7 +46,8 @@ export class Pusher {
 
   check(requests: readonly PushRequest[]): CheckedPush[] {
     const captured = this.#captureMetadata?.();
-    return requests.map((request) => checkPush(request, this.#backend, captured));
+    let previous: CheckedPush | undefined;
+    return requests.map((request) => (previous = checkPush(request, this.#backend, captured, previous)));
   }
 
   push(request: PushRequest): Promise<string | null> {
@@ -61,21 +63,18 @@ export class Pusher {
   }
 
   async pushMany(requests: readonly PushRequest[]): Promise<(string | null)[]> {
+    const isAlwaysAtomic = this.#backend.capabilities.atomicPushMany !== false;
+    if (isAlwaysAtomic) assertFewEntries(requests.length);
     const pushes = this.check(requests);
     if (pushes.length === 0) return [];
     const transaction = pushes[0]?.options.transaction;
     for (const { call, options } of pushes) assertSameTransaction(call, options, transaction);
-    const isAtomic =
-      this.#backend.capabilities.atomicPushMany !== false ||
-      this.#connection.outbox?.takes(pushes, transaction);
-    if (isAtomic) assertAtMost(MAX_ENTRIES, pushes.length, 'jobs');
+    const isAtomic = isAlwaysAtomic || this.#connection.outbox?.takes(pushes, transaction);
+    if (isAtomic) assertFewEntries(pushes.length);
     const spans = this.#telemetry.startPushMany(pushes);
-    const encode = (): NewJob[] => {
-      const jobs = pushes.map((push, index) => encodePush(push, spans.of(index)));
-      const bytes = jobs.reduce((sum, job) => sum + Buffer.byteLength(job.body), 0);
-      if (isAtomic) assertAtMost(MAX_BYTES, bytes, 'bytes');
-      return jobs;
-    };
+    const maxBytes = isAtomic ? MAX_BYTES : Infinity;
+    const encode = (): NewJob[] =>
+      encodeAll('pushMany()', pushes, (push, index) => encodePush(push, spans.of(index)), maxBytes);
     return this.#store(pushes, spans, encode, (outcomes) => idsOf(pushes, outcomes));
   }
 
@@ -142,9 +141,9 @@ function idsOf(pushes: readonly CheckedPush[], outcomes: readonly StoreOutcome[]
   return pushes.map((push, index) => idOf(push, outcomes[index]));
 }
 
-function assertAtMost(limit: number, count: number, unit: string): void {
-  if (count <= limit) return;
+function assertFewEntries(count: number): void {
+  if (count <= MAX_ENTRIES) return;
   throw new InvalidQueueArgumentException(
-    `pushMany(): one call can store at most ${limit} ${unit}, but got ${count}. Split the list into several calls.`,
+    `pushMany(): one call can store at most ${MAX_ENTRIES} jobs, but got ${count}. Split the list into several calls.`,
   );
 }

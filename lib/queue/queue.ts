@@ -12,6 +12,7 @@ import {
   parseFlow,
 } from './batches/batch-options.js';
 import { createBatch } from './batches/batch-producer.js';
+import { assertChainLength, assertJobCount } from './call-limits.js';
 import { pushChain } from './chains.js';
 import { definitionOfPushed, type PushRequest } from './prepare-push.js';
 import {
@@ -26,7 +27,13 @@ import {
   type PushResult,
 } from './push-options.js';
 import { type ConnectionDirectory, DEFAULT_CONNECTION, type QueueConnection } from './queue-connection.js';
+import type { JsonResult } from './tracking/job-record.js';
 import { TrackedJob } from './tracking/tracked-job.js';
+
+type ResultOf<J extends JobInstance> = Awaited<ReturnType<J['handle']>>;
+
+/** `never` if a status shows the result with its own type. */
+type UnlessJson<Result> = [Result] extends [JsonResult<Result>] ? never : unknown;
 
 /**
  * Pushes jobs. Inject the class for the connection `default`, or use `@InjectQueue(name)` for another connection.
@@ -95,16 +102,19 @@ export class Queue {
     return pushChain(this.#routeAll('chain()', requests).pusher, requests);
   }
 
+  /** Returns the handle of a tracked job whose result has dates, bigints or buffers. Its status shows those as strings. */
+  job<J extends JobInstance>(
+    id: string,
+    jobClass: JobClass<J> & UnlessJson<ResultOf<J>>,
+  ): TrackedJob<ResultOf<J>, JsonResult<ResultOf<J>>>;
   /**
    * Returns the handle of a tracked job, without contacting a server. The job's class gives the result its type, and selects
    * the connection as it does for a push.
    *
    * @throws QueueConfigurationException if the connection has no state store
    */
-  job<J extends JobInstance = JobInstance>(
-    id: string,
-    jobClass?: JobClass<J>,
-  ): TrackedJob<Awaited<ReturnType<J['handle']>>> {
+  job<J extends JobInstance = JobInstance>(id: string, jobClass?: JobClass<J>): TrackedJob<ResultOf<J>>;
+  job(id: string, jobClass?: JobClass): TrackedJob {
     const call = 'job()';
     parseArgument(`${call}: id`, JOB_ID, id);
     if (jobClass === undefined) return new TrackedJob(this.connection.tracker, id);
@@ -215,10 +225,12 @@ function requestsOf(method: string, entries: readonly PushEntry[], given: PushMa
       `${method}: the first argument must be an array of jobs, but got ${describeType(entries)}.`,
     );
   }
+  if (method === 'chain()') assertChainLength(method, entries.length);
+  else assertJobCount(method, entries.length);
   const all = parseDefaults(method, given);
   // The `runAt` of a chain is its start, so the later steps do not inherit it.
   const { runAt: _, ...laterDefaults } = all;
-  return entries.map((entry: PushEntry, index) => {
+  return Array.from(entries, (entry: PushEntry, index) => {
     const defaults = method === 'chain()' && index > 0 ? laterDefaults : all;
     const call = `${method}[${index}]`;
     const job = hasOptions(entry) ? entry.job : entry;

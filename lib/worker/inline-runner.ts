@@ -64,6 +64,7 @@ export class InlineRunner {
       signal: new AbortController().signal,
       extend: async (seconds) => void parseArgument('extend(): seconds', POSITIVE_SECONDS, seconds),
       pauseFor: async (call, _, seconds) => void parseArgument(`${call}: seconds`, POSITIVE_SECONDS, seconds),
+      warn: (event, call, error) => this.#log.job('warn', event, job, null, { call, ...errorFields(error) }),
     });
     const scope = scopes.open(definition, delivery);
     let span: JobSpan | null = null;

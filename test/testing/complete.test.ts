@@ -31,7 +31,7 @@ class Book {
 
   @Handle()
   async handle(books: Books, delivery: JobDelivery): Promise<void> {
-    await delivery.complete({ transaction: books.transaction, result: 'booked' });
+    await delivery.complete({ transaction: books.transaction, result: { at: new Date(0) } });
     books.entries.push('booked');
     if (this.throws) throw new Error('Declined.');
   }
@@ -60,7 +60,7 @@ test('with recorded queues, complete() ignores the transaction and the end of th
   const { app, queue } = await compile('recorded');
   await queue.pushMany([new Book(), new Book(true)], { track: true });
   expect(await drain(app)).toMatchObject([
-    { outcome: 'acked', status: { result: 'booked' } },
+    { outcome: 'acked', status: { result: { at: new Date(0) } } },
     { outcome: 'failed' },
   ]);
   expect(await runJob(app, new Book())).toMatchObject({ outcome: 'acked' });
@@ -69,7 +69,7 @@ test('with recorded queues, complete() ignores the transaction and the end of th
 test('runJob() accepts complete() on a SQL connection without contacting it', async () => {
   const { app } = await compile(sql({ url: `sqlite:${await temporaryFile()}` }));
   const outcome = await runJob(app, new Book(), { track: true });
-  expect(outcome).toMatchObject({ outcome: 'acked', status: { result: 'booked' } });
+  expect(outcome).toMatchObject({ outcome: 'acked', status: { result: { at: new Date(0) } } });
 });
 
 test('sync() accepts complete()', async () => {

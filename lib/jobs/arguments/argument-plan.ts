@@ -4,6 +4,7 @@ import {
   type WireValue,
 } from '../../contract/index.js';
 import { type Codec, plainCodec } from './built-in-codecs.js';
+import { BudgetExceeded, type SizeBudget } from './size-budget.js';
 import { suggestArg } from './tagged-codec.js';
 import { InvalidValue } from './wire-value.js';
 
@@ -23,8 +24,8 @@ export interface ArgumentPlan {
   readonly warning: string | null;
   /** For an event instance, the plans of its constructor's arguments. */
   readonly parts?: readonly ArgumentPlan[] | undefined;
-  /** Throws `UnserializableJobException`. */
-  encode(value: unknown, undefinedArgs: string[]): WireValue;
+  /** Throws `UnserializableJobException` or `BudgetExceeded`. */
+  encode(value: unknown, budget: SizeBudget, undefinedArgs: string[]): WireValue;
   /** Throws `JobReconstructionException`. */
   decode(value: WireValue, undefinedArgs: readonly string[]): unknown;
 }
@@ -46,11 +47,11 @@ export function planArgument(settings: ArgumentSettings): ArgumentPlan {
   const { codec } = settings;
   return {
     ...settings,
-    encode(value, undefinedArgs) {
+    encode(value, budget, undefinedArgs) {
       try {
-        return codec.encode(value, undefinedArgs);
+        return codec.encode(value, budget, undefinedArgs);
       } catch (error) {
-        throw pushError(settings, error, value);
+        throw error instanceof BudgetExceeded ? error : pushError(settings, error, value);
       }
     },
     decode(value, undefinedArgs) {

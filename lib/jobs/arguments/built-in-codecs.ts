@@ -1,5 +1,6 @@
 import { types } from 'node:util';
 import type { WireValue } from '../../contract/index.js';
+import { BudgetExceeded, type SizeBudget } from './size-budget.js';
 import { copyWireValue, InvalidValue, toWireValue, wrongType } from './wire-value.js';
 
 /**
@@ -7,7 +8,7 @@ import { copyWireValue, InvalidValue, toWireValue, wrongType } from './wire-valu
  * input. Only the codec of an event class, which has arguments of its own, uses `undefinedArgs`.
  */
 export interface Codec {
-  encode(value: unknown, undefinedArgs: string[]): WireValue;
+  encode(value: unknown, budget: SizeBudget, undefinedArgs: string[]): WireValue;
   decode(value: WireValue, undefinedArgs: readonly string[]): unknown;
   /** The classes that `@Arg()` lists. Set only by `taggedCodec()`. */
   readonly classes?: readonly Function[];
@@ -15,7 +16,7 @@ export interface Codec {
 
 /** For a parameter whose type is unknown at run time. It accepts any JSON value. */
 export const plainCodec: Codec = {
-  encode: (value) => toWireValue(value),
+  encode: (value, budget) => toWireValue(value, budget),
   decode: (value) => copyWireValue(value),
 };
 
@@ -25,7 +26,10 @@ function primitiveCodec(type: 'string' | 'number' | 'boolean', advice: string): 
     if (typeof value === type || value === null) return value;
     throw wrongType(value, `a ${type}`, advice);
   };
-  return { encode: (value) => toWireValue(checked(value)), decode: (value) => copyWireValue(checked(value)) };
+  return {
+    encode: (value, budget) => toWireValue(checked(value), budget),
+    decode: (value) => copyWireValue(checked(value)),
+  };
 }
 
 const FROM_REQUEST = 'Route and query parameters are strings unless they go through a pipe such as';
@@ -40,16 +44,20 @@ interface TextFormat<T> {
   /** How to get such a value from another one. */
   readonly convert: string;
   is(value: unknown): value is T;
-  write(value: T): string;
+  /** Throws `BudgetExceeded` instead of creating a text that is far too long. */
+  write(value: T, budget: SizeBudget): string;
   /** Returns null if the text is invalid. */
   read(text: string): T | null;
 }
 
-function textCodec<T>(format: TextFormat<T>): Codec {
+export type TextCodec = Codec & Pick<TextFormat<unknown>, 'is' | 'write'>;
+
+function textCodec<T>(format: TextFormat<T>): TextCodec {
   return {
-    encode(value) {
+    ...format,
+    encode(value, budget) {
       if (value === null) return null;
-      if (format.is(value)) return format.write(value);
+      if (format.is(value)) return toWireValue(format.write(value, budget), budget);
       throw wrongType(value, `a ${format.name}`, `Convert it with ${format.convert}.`);
     },
     decode(value) {
@@ -91,11 +99,15 @@ export const dateCodec = textCodec({
   },
 });
 
-export const bigintCodec = textCodec({
+export const bigintCodec = textCodec<bigint>({
   name: 'bigint',
   convert: 'BigInt()',
   is: (value) => typeof value === 'bigint',
-  write: String,
+  write(value, budget) {
+    // A digit holds less than 10 / 3 bits. Converting a huge bigint to find its length would take minutes.
+    if (BigInt.asIntN(Math.ceil((budget.left * 10) / 3) + 1, value) !== value) throw new BudgetExceeded();
+    return String(value);
+  },
   read: (text) => (/^-?\d+$/.test(text) ? BigInt(text) : null),
 });
 
@@ -103,7 +115,10 @@ export const bufferCodec = textCodec<Buffer>({
   name: 'Buffer',
   convert: 'Buffer.from()',
   is: (value) => Buffer.isBuffer(value),
-  write: (buffer) => buffer.toString('base64'),
+  write(buffer, budget) {
+    budget.assertRoom((buffer.length * 4) / 3);
+    return buffer.toString('base64');
+  },
   read(text) {
     // Buffer.from() skips invalid characters.
     const buffer = Buffer.from(text, 'base64');
@@ -133,7 +148,7 @@ function enumCodec(enumeration: EnumObject): Codec {
     if (value === null || members.has(value)) return copyWireValue(value);
     throw new InvalidValue('not a member of its enum', 'Pass one of the members.');
   };
-  return { encode: convert, decode: convert };
+  return { encode: (value, budget) => toWireValue(convert(value), budget), decode: convert };
 }
 
 const CODECS = new Map<unknown, Codec>([

@@ -1,5 +1,6 @@
 import type { WireValue } from '../../contract/index.js';
 import type { Codec } from './built-in-codecs.js';
+import type { SizeBudget } from './size-budget.js';
 import { copyWireValue, InvalidValue, toWireValue } from './wire-value.js';
 
 /**
@@ -46,17 +47,19 @@ export function customCodec(declaration: unknown): Codec | null {
 }
 
 function argCodec(codec: ArgCodec<unknown>): Codec {
+  const encode = (value: unknown, budget: SizeBudget): WireValue => {
+    const encoded = callApplication('codec', () => codec.encode(value));
+    try {
+      return toWireValue(encoded, budget);
+    } catch (error) {
+      if (!(error instanceof InvalidValue)) throw error;
+      const problem = `encoded by its codec to something that is ${error.problem}`;
+      throw new InvalidValue(problem, 'Make encode() return JSON data synchronously.');
+    }
+  };
   return {
-    encode(value) {
-      const encoded = callApplication('codec', () => codec.encode(value));
-      try {
-        return toWireValue(encoded);
-      } catch (error) {
-        if (!(error instanceof InvalidValue)) throw error;
-        const problem = `encoded by its codec to something that is ${error.problem}`;
-        throw new InvalidValue(problem, 'Make encode() return JSON data synchronously.');
-      }
-    },
+    encode: (value, budget) =>
+      budget.isLarge ? budget.once(value, codec, 0, () => encode(value, budget)) : encode(value, budget),
     decode(value) {
       const copy = copyWireValue(value);
       return callApplication('codec', () => codec.decode(copy));
@@ -67,9 +70,9 @@ function argCodec(codec: ArgCodec<unknown>): Codec {
 /** Stores the schema's input and gives the constructor its output, so a schema can add defaults to older jobs. */
 function schemaCodec(schema: StandardSchema): Codec {
   return {
-    encode(value) {
-      const encoded = toWireValue(value);
-      validate(schema, encoded);
+    encode(value, budget) {
+      const encoded = toWireValue(value, budget);
+      if (!budget.onlyMeasures) validate(schema, encoded);
       return encoded;
     },
     decode: (value) => validate(schema, copyWireValue(value)),

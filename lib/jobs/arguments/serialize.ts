@@ -1,5 +1,6 @@
 import {
   JobReconstructionException,
+  MAX_BODY_BYTES,
   type StoredArguments,
   UnserializableJobException,
   type WireObject,
@@ -8,6 +9,7 @@ import {
 import type { JobDefinition, JobInstance } from '../job-definition.js';
 import type { ArgumentPlan } from './argument-plan.js';
 import { errorName } from './custom-codecs.js';
+import { BudgetExceeded, SizeBudget } from './size-budget.js';
 
 /** A job class or an event class, whose instances are stored as their constructor's arguments. */
 interface SerializableClass {
@@ -18,14 +20,29 @@ interface SerializableClass {
 }
 
 /**
- * Reads a job's constructor arguments from its properties and encodes them.
+ * Reads a job's constructor arguments from its properties and encodes them. The jobs of a chain share one `budget`.
  *
  * @throws UnserializableJobException
  */
-export function encodeArguments(definition: JobDefinition, job: object): StoredArguments {
+export function encodeArguments(
+  definition: JobDefinition,
+  job: object,
+  budget = new SizeBudget(MAX_BODY_BYTES),
+): StoredArguments {
   const undefinedArgs: string[] = [];
-  const args = encodeInstance(definition, job, undefinedArgs);
-  return undefinedArgs.length === 0 ? { args } : { args, undefinedArgs };
+  try {
+    const args = encodeInstance(definition, job, budget, undefinedArgs);
+    return undefinedArgs.length === 0 ? { args } : { args, undefinedArgs };
+  } catch (error) {
+    throw error instanceof BudgetExceeded ? jobTooLarge(definition) : error;
+  }
+}
+
+export function jobTooLarge({ name }: JobDefinition): Error {
+  return new UnserializableJobException(
+    `Job ${name} has more than ${MAX_BODY_BYTES} bytes of arguments, metadata and chained jobs. A value counts ` +
+      'each time that it appears. Store large data elsewhere and pass a reference.',
+  );
 }
 
 /**
@@ -35,12 +52,14 @@ export function encodeArguments(definition: JobDefinition, job: object): StoredA
 export function encodeInstance(
   type: SerializableClass,
   instance: object,
+  budget: SizeBudget,
   undefinedArgs: string[],
 ): WireObject {
   const args: Record<string, WireValue> = {};
   for (const plan of type.args) {
     const value = readArgument(type, plan, instance);
-    if (value !== undefined) args[plan.property] = plan.encode(value, undefinedArgs);
+    budget.nextArgument();
+    if (value !== undefined) args[plan.property] = plan.encode(value, budget, undefinedArgs);
     else if (!plan.optional) undefinedArgs.push(plan.parameter);
   }
   return args;

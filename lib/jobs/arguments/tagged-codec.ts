@@ -1,7 +1,7 @@
-import { types } from 'node:util';
-import type { WireValue } from '../../contract/index.js';
+import { MAX_BODY_BYTES, type WireValue } from '../../contract/index.js';
 import { classChain, isNative, sourceOf } from '../constructor/syntax.js';
 import { bigintCodec, bufferCodec, type Codec, dateCodec } from './built-in-codecs.js';
+import { SizeBudget } from './size-budget.js';
 import {
   copyWireValue,
   defineOwn,
@@ -16,19 +16,9 @@ import {
 export const BUFFER_TAG = '$buffer';
 
 const SCALARS = [
-  { tag: '$date', declaration: 'Date', codec: dateCodec, is: types.isDate },
-  {
-    tag: '$bigint',
-    declaration: 'BigInt',
-    codec: bigintCodec,
-    is: (value: unknown) => typeof value === 'bigint',
-  },
-  {
-    tag: BUFFER_TAG,
-    declaration: 'Buffer',
-    codec: bufferCodec,
-    is: (value: unknown) => Buffer.isBuffer(value),
-  },
+  { tag: '$date', declaration: 'Date', codec: dateCodec },
+  { tag: '$bigint', declaration: 'BigInt', codec: bigintCodec },
+  { tag: BUFFER_TAG, declaration: 'Buffer', codec: bufferCodec },
 ];
 
 /** `$object` wraps a plain object that has one of these keys itself, so that data is never read as a tag. */
@@ -38,7 +28,7 @@ const TAG = /^\$(date|bigint|buffer|object|instance)$|^\$instance:/;
  * The codec of `@Arg(Object)` and `@Arg(SomeClass, …)`. It stores each Date, bigint, Buffer and instance of a listed
  * class as an object with one tag, such as `{ "$date": "…" }`, so every value is rebuilt with the type that it had.
  */
-export function taggedCodec(classes: readonly Function[]): Codec {
+export function taggedCodec(classes: readonly Function[], repairsText = false): Codec {
   const byTag = new Map(classes.map((type) => [`$instance:${type.name}`, type]));
   const [first] = classes;
   if (first !== undefined) byTag.set('$instance', first);
@@ -47,19 +37,20 @@ export function taggedCodec(classes: readonly Function[]): Codec {
     // A single class is stored without its name, so that it can be renamed or minified.
     return classes.length === 1 ? '$instance' : `$instance:${type.name}`;
   });
+  const format = { tagger, repairsText };
   return {
     classes,
-    encode: (value) => toWireValue(value, tagger),
+    encode: (value, budget) => toWireValue(value, budget, format),
     decode: (value) => revive(copyWireValue(value), byTag),
   };
 }
 
 function taggerFor(tagOfClass: (type: Function) => string | null): Tagger {
-  return (value) => {
+  return (value, budget) => {
     if (isPlainObject(value))
       return Object.keys(value).some((key) => TAG.test(key)) ? ['$object', value] : null;
-    const scalar = SCALARS.find(({ is }) => is(value));
-    if (scalar !== undefined) return [scalar.tag, scalar.codec.encode(value, []) as string];
+    const scalar = SCALARS.find(({ codec }) => codec.is(value));
+    if (scalar !== undefined) return [scalar.tag, scalar.codec.write(value, budget)];
     const type = classOf(value);
     const tag = type === null ? null : tagOfClass(type);
     return tag === null ? null : [tag, Object.fromEntries(Object.entries(value as object))];
@@ -112,10 +103,10 @@ export function suggestArg(value: unknown, listed: readonly Function[]): string 
     return '$instance';
   });
   try {
-    toWireValue(value, tagger);
+    toWireValue(value, new SizeBudget(MAX_BODY_BYTES), { tagger, repairsText: false });
   } catch {
     return null;
   }
   const names = [...classes].map(({ name }) => name).join(', ');
-  return `@Arg(${names || (SCALARS.find(({ is }) => is(value))?.declaration ?? 'Object')})`;
+  return `@Arg(${names || (SCALARS.find(({ codec }) => codec.is(value))?.declaration ?? 'Object')})`;
 }

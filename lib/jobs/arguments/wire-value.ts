@@ -1,5 +1,6 @@
 import { types } from 'node:util';
 import type { ReconstructionReason, WireObject, WireValue } from '../../contract/index.js';
+import type { SizeBudget } from './size-budget.js';
 
 /** How deeply the arrays and objects of one argument may be nested. */
 const MAX_LEVELS = 32;
@@ -48,25 +49,59 @@ function kindOf(value: unknown): string {
   return isPlainObject(value) ? 'an object' : 'an instance of a class';
 }
 
-/** Returns the tag and the content to store `value` as `{ [tag]: content }`, or null to store it as plain JSON. */
-export type Tagger = (value: unknown) => readonly [tag: string, content: string | object] | null;
+/**
+ * Returns the tag and the content to store `value` as `{ [tag]: content }`, a string to store in its place, or null to store
+ * it as plain JSON. It must not spend the budget, but may check it before it creates a long text.
+ */
+export type Tagger = (
+  value: unknown,
+  budget: SizeBudget,
+) => readonly [tag: string, content: string | object] | string | null;
+
+/** How values are copied. */
+export interface WireFormat {
+  readonly tagger: Tagger | null;
+  /** Replaces a lone surrogate with U+FFFD, instead of rejecting it. */
+  readonly repairsText: boolean;
+}
+
+const PLAIN: WireFormat = { tagger: null, repairsText: false };
 
 /**
  * Copies a value for storage. It drops undefined properties and turns -0 into 0, and throws `InvalidValue` for anything
- * else that JSON would change. It never calls a getter or a `toJSON()` of a plain object.
+ * else that JSON would change. It never calls a getter or a `toJSON()` of a plain object. It throws `BudgetExceeded` as soon
+ * as the copy is too large.
  */
-export function toWireValue(value: unknown, tagger: Tagger | null = null, level = 0): WireValue {
-  if (value === null || typeof value === 'boolean') return value;
-  if (typeof value === 'number') return finiteNumber(value);
-  if (typeof value === 'string') return wellFormed(value, 'a string');
-  const tagged = tagger?.(value);
+export function toWireValue(value: unknown, budget: SizeBudget, format = PLAIN, level = 0): WireValue {
+  if (typeof value === 'string') return textToWire(value, 'a string', budget, format);
+  if (typeof value === 'number') {
+    budget.spend(budget.isLarge ? lengthOfNumber(value) : 1);
+    return finiteNumber(value);
+  }
+  if (value === null || typeof value === 'boolean') {
+    budget.spend(4);
+    return value;
+  }
+  return budget.isLarge ? copyOnce(value, budget, format, level) : otherToWire(value, budget, format, level);
+}
+
+/** Inside `toWireValue()`, this closure would cost an allocation for every value. */
+function copyOnce(value: unknown, budget: SizeBudget, format: WireFormat, level: number): WireValue {
+  return budget.once(value, format, level, () => otherToWire(value, budget, format, level));
+}
+
+function otherToWire(value: unknown, budget: SizeBudget, format: WireFormat, level: number): WireValue {
+  const tagged = format.tagger?.(value, budget);
+  if (typeof tagged === 'string') return toWireValue(tagged, budget);
   if (tagged) {
     const [tag, content] = tagged;
     const inner = nextLevel(level);
-    return { [tag]: typeof content === 'string' ? content : objectToWire(content, tagger, nextLevel(inner)) };
+    budget.spend(tag.length + 5);
+    if (typeof content === 'string') return { [tag]: toWireValue(content, budget) };
+    return { [tag]: objectToWire(content, budget, format, nextLevel(inner)) };
   }
-  if (isPlainArray(value)) return arrayToWire(value, tagger, nextLevel(level));
-  if (isPlainObject(value)) return objectToWire(value, tagger, nextLevel(level));
+  if (isPlainArray(value)) return arrayToWire(value, budget, format, nextLevel(level));
+  if (isPlainObject(value)) return objectToWire(value, budget, format, nextLevel(level));
   throw new InvalidValue(kindOf(value), value === undefined ? 'Use null in an array.' : null);
 }
 
@@ -74,39 +109,73 @@ export function toWireValue(value: unknown, tagger: Tagger | null = null, level 
 // oxlint-disable-next-line typescript/unbound-method -- called on each array
 const getterOf = Reflect.get(Object.prototype, '__lookupGetter__') as (this: object, key: number) => unknown;
 
-function arrayToWire(array: readonly unknown[], tagger: Tagger | null, level: number): WireValue {
+/** An array that grows reserves room for this many elements. */
+const RESERVED_ELEMENTS = 16;
+/** Listing the keys of a longer array would create too many strings. */
+const MAX_LISTED_KEYS = 1_000;
+
+function arrayToWire(
+  array: readonly unknown[],
+  budget: SizeBudget,
+  format: WireFormat,
+  level: number,
+): WireValue {
+  const { length } = array;
+  budget.assertRoom(2 * length);
+  budget.spend(length + 1);
   const copy: WireValue[] = [];
   try {
-    for (let index = 0; index < array.length; index += 1) {
+    for (let index = 0; index < length; index += 1) {
       if (getterOf.call(array, index) !== undefined) throw new InvalidValue('a getter', 'Pass its value.');
-      copy.push(toWireValue(array[index], tagger, level));
+      copy.push(toWireValue(array[index], budget, format, level));
     }
   } catch (error) {
     throw error instanceof InvalidValue ? error.within(`[${copy.length}]`) : error;
   }
-  if (Object.keys(array).length !== array.length) {
+  if ((length > MAX_LISTED_KEYS ? Object.values(array) : Object.keys(array)).length !== length) {
     throw new InvalidValue('an array with extra properties', 'Pass an object that contains the array.');
   }
   assertNothingHidden(array);
-  return copy;
+  return budget.isLarge && length < RESERVED_ELEMENTS ? copy.slice() : copy;
 }
 
-function objectToWire(object: object, tagger: Tagger | null, level: number): WireValue {
+function objectToWire(object: object, budget: SizeBudget, format: WireFormat, level: number): WireValue {
   const copy: Record<string, WireValue> = {};
+  budget.spend(1);
   // Reflect.ownKeys() is twenty times slower.
   const keys = Object.getOwnPropertyNames(object);
   for (const key of keys) {
     try {
-      const entry = Object.getOwnPropertyDescriptor(object, wellFormed(key, 'a key'));
+      const entry = Object.getOwnPropertyDescriptor(object, key);
       if (entry === undefined || !('value' in entry)) throw new InvalidValue('a getter', 'Pass its value.');
       if (!entry.enumerable) throw new InvalidValue('not enumerable', 'Pass a copy, such as { ...value }.');
-      if (entry.value !== undefined) putOwn(copy, key, toWireValue(entry.value, tagger, level));
+      if (entry.value === undefined) {
+        budget.skip();
+        continue;
+      }
+      budget.spend(2);
+      putOwn(copy, textToWire(key, 'a key', budget, format), toWireValue(entry.value, budget, format, level));
     } catch (error) {
       throw error instanceof InvalidValue ? error.within(`.{${keys.indexOf(key)}}`) : error;
     }
   }
   assertNothingHidden(object);
   return copy;
+}
+
+/** The length comes first, because reading a string that was built by `repeat()` or `+` allocates all of it. */
+function textToWire(text: string, what: string, budget: SizeBudget, format: WireFormat): string {
+  budget.spend(text.length + 2);
+  if (text.isWellFormed()) return text;
+  if (format.repairsText) return text.toWellFormed();
+  throw new InvalidValue(`${what} with a lone surrogate`, 'Call toWellFormed() on it.');
+}
+
+function lengthOfNumber(value: number): number {
+  if (!Number.isSafeInteger(value)) return String(value).length;
+  let length = 1;
+  for (let power = 10; power <= Math.abs(value); power *= 10) length += 1;
+  return length;
 }
 
 /** An own `toJSON` was already rejected as a function. This finds an inherited one, which would replace the value. */
@@ -137,11 +206,6 @@ export function copyWireValue(value: unknown, level = 0): WireValue {
 function finiteNumber(value: number): number {
   if (!Number.isFinite(value)) throw new InvalidValue('NaN or infinite', 'Pass a finite number or null.');
   return value === 0 ? 0 : value;
-}
-
-function wellFormed(text: string, what: string): string {
-  if (text.isWellFormed()) return text;
-  throw new InvalidValue(`${what} with a lone surrogate`, 'Call toWellFormed() on it.');
 }
 
 function nextLevel(level: number): number {

@@ -3,6 +3,7 @@ import { InvalidQueueArgumentException, parseArgument } from '../../contract/ind
 import { describeType } from '../../internal/describe.js';
 import { didYouMean } from '../../internal/near-miss.js';
 import { BOOLEAN, must, positive } from '../../internal/options.js';
+import { assertChainLength, assertJobCount } from '../call-limits.js';
 import { definitionOfPushed, type PushRequest } from '../prepare-push.js';
 import {
   assertKnownOptions,
@@ -16,6 +17,7 @@ import {
   type PushOptions,
   SINGLE_JOB_OPTIONS,
 } from '../push-options.js';
+import { MAX_TEMPLATE_BYTES } from '../timers.js';
 import { type Callback, CALLBACKS } from './batch-record.js';
 import { CHUNK_SIZE, type Dependent } from './member-states.js';
 
@@ -101,7 +103,10 @@ const OWN_OPTIONS = v.object({
   deadlineSeconds: v.optional(positive('seconds', 365 * 24 * 3_600), 24 * 3_600),
 });
 const DEPENDENCIES = v.object({
-  after: v.optional(must('an array of names', v.array(must('a name', v.string()))), []),
+  after: v.optional(
+    must('an array of names', v.array(must('a name', v.pipe(v.string(), v.maxLength(MAX_NAME_LENGTH))))),
+    [],
+  ),
   runAnyway: v.optional(BOOLEAN, false),
 });
 
@@ -120,6 +125,7 @@ export function parseMembers(call: string, entries: readonly BatchEntry[], defau
         'batch with { open: true }, and call add() for each part.',
     );
   }
+  assertJobCount(call, countJobs(entries));
   return Array.from(entries, (entry: BatchEntry, index) => parseSteps(`${call}[${index}]`, entry, defaults));
 }
 
@@ -133,7 +139,8 @@ export function parseFlow(entries: Readonly<Record<string, FlowEntry>>, options:
   const count = Object.keys(entries).length;
   if (count > MAX_FLOW_JOBS)
     throw invalid(`${call}: a flow can have at most ${MAX_FLOW_JOBS} jobs, but got ${count}. Use a batch.`);
-  const nodes = new Map(Object.entries(entries).map(([name, entry]) => [name, parseNode(name, entry)]));
+  assertJobCount(call, countJobs(Object.values(entries)));
+  const nodes = parseNodes(entries);
   const sorted = inDependencyOrder(nodes);
   const indexes = new Map(sorted.map(({ name }, index) => [name, index]));
   const dependents = sorted.flatMap(({ after, runAnyway }, index) =>
@@ -162,7 +169,9 @@ function parseBatchOptions(call: string, options: BatchOptions) {
 
 function parseSteps(call: string, entry: BatchEntry, defaults: PushOptions): Steps {
   if (!isChain(entry)) return [parseStep(call, entry, defaults)];
-  const [first, ...later] = Array.isArray(entry.chain) ? (entry.chain as readonly PushEntry[]) : [];
+  const steps = stepsOf(entry);
+  assertChainLength(call, steps.length, MAX_TEMPLATE_BYTES);
+  const [first, ...later] = steps;
   if (first === undefined) throw invalid(`${call}: chain must be an array of at least one job.`);
   const other = Object.keys(entry).find((key) => key !== 'chain');
   if (other !== undefined)
@@ -188,6 +197,14 @@ function parseStep(call: string, entry: PushEntry, defaults: PushOptions): PushR
   };
 }
 
+function stepsOf({ chain }: ChainEntry): readonly PushEntry[] {
+  return Array.isArray(chain) ? chain : [];
+}
+
+function countJobs(entries: readonly unknown[]): number {
+  return entries.reduce((sum: number, entry) => sum + (isChain(entry) ? stepsOf(entry).length : 1), 0);
+}
+
 /** A job may have a property named `chain` too, but it also has a `handle` method. */
 function isChain(entry: unknown): entry is ChainEntry {
   return typeof entry === 'object' && entry !== null && 'chain' in entry && !('handle' in entry);
@@ -203,6 +220,23 @@ interface FlowNode {
   readonly runAnyway: boolean;
 }
 
+/** The dependencies are counted after each job, because all jobs may share one long list. */
+function parseNodes(entries: Readonly<Record<string, FlowEntry>>): Map<string, FlowNode> {
+  const nodes = new Map<string, FlowNode>();
+  let dependencies = 0;
+  for (const [name, entry] of Object.entries(entries)) {
+    const node = parseNode(name, entry);
+    nodes.set(name, node);
+    dependencies += node.after.length;
+    if (dependencies <= MAX_DEPENDENCIES) continue;
+    throw invalid(
+      `flow(): a flow can have at most ${MAX_DEPENDENCIES} dependencies, but this one has more. Put one job between ` +
+        'two groups of jobs, so that each needs only one dependency.',
+    );
+  }
+  return nodes;
+}
+
 function parseNode(name: string, given: FlowEntry): FlowNode {
   parseArgument('flow(): the name of a job', LABEL, name);
   if (!isChain(given) && !hasOptions(given)) return { name, entry: given, after: [], runAnyway: false };
@@ -215,13 +249,6 @@ function parseNode(name: string, given: FlowEntry): FlowNode {
 /** Sorts the jobs so that each follows its dependencies. Rejects unknown names and cycles. */
 function inDependencyOrder(nodes: ReadonlyMap<string, FlowNode>): FlowNode[] {
   const all = [...nodes.values()];
-  const dependencies = all.reduce((sum, { after }) => sum + after.length, 0);
-  if (dependencies > MAX_DEPENDENCIES) {
-    throw invalid(
-      `flow(): a flow can have at most ${MAX_DEPENDENCIES} dependencies, but got ${dependencies}. Put one job ` +
-        'between two groups of jobs, so that each needs only one dependency.',
-    );
-  }
   const dependents = new Map(all.map(({ name }) => [name, [] as FlowNode[]]));
   for (const node of all) {
     for (const name of node.after) {

@@ -12,7 +12,8 @@ import {
   UnserializableJobException,
 } from '../../contract/index.js';
 import { batchFiller } from '../../internal/batcher.js';
-import { assertChain, encodeStep } from '../chains.js';
+import { encodeAll } from '../call-limits.js';
+import { assertChain } from '../chains.js';
 import { type CheckedPush, encodePush, newId } from '../prepare-push.js';
 import { assertSameTransaction } from '../push-options.js';
 import type { QueueConnection } from '../queue-connection.js';
@@ -72,11 +73,12 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
   const id = newId();
   const isHeld = (index: number): boolean => index >= members.length || heldIndexes.has(index);
   const ids = await withSpans(connection, all, async (spans) => {
-    const encoded = all.map((pushes, index): Encoded<number | Callback> => {
-      const key = request.callbacks[index - members.length]?.[0] ?? index;
-      const batch = typeof key === 'string' ? { id } : { id, index, name: flow?.names[index] };
-      return { key, pushes, job: encode(pushes, batch, spans, index, isHeld(index)) };
+    const keyOf = (index: number) => request.callbacks[index - members.length]?.[0] ?? index;
+    const jobs = encodeAll(call, all, (pushes, index) => {
+      const batch = index >= members.length ? { id } : { id, index, name: flow?.names[index] };
+      return encode(pushes, batch, spans, index, isHeld(index));
     });
+    const encoded = all.map((pushes, index) => ({ key: keyOf(index), pushes, job: jobs[index] as NewJob }));
     const queued = encoded.filter((_, index) => !isHeld(index)) as Encoded[];
     const held = encoded.filter((_, index) => isHeld(index));
     const creation = { connection, records, id, request, queued, held, spans };
@@ -117,10 +119,14 @@ export async function addMembers(
   if (batch === null) throw unknownBatch('add()');
   if (members.length === 0) return [];
   return withSpans(connection, members, async (spans) => {
-    const encoded = members.map((pushes, place) => {
-      const index = first + place;
-      return { key: index, pushes, job: encode(pushes, { id, index }, spans, place, false) };
-    });
+    const jobs = encodeAll('add()', members, (pushes, place) =>
+      encode(pushes, { id, index: first + place }, spans, place, false),
+    );
+    const encoded = members.map((pushes, place) => ({
+      key: first + place,
+      pushes,
+      job: jobs[place] as NewJob,
+    }));
     const outcomes = await push(connection, encoded, spans);
     await connection.batches.apply(id, reportsOf(encoded, outcomes));
     if (outcomes.some((outcome) => 'error' in outcome))
@@ -261,8 +267,7 @@ async function withSpans<Result>(
 /** A held job may be pushed twice after a crash. It is tracked, so that it runs once. */
 function encode(pushes: Pushes, batch: Membership, spans: PushSpans, place: number, isHeld: boolean): NewJob {
   const [first, ...later] = isHeld ? pushes.map((each) => ({ ...each, track: each.track ?? {} })) : pushes;
-  const chain = later.map((step) => ({ ...encodeStep(step), batch }));
-  const job = encodePush(first, spans.of(place), chain, batch);
+  const job = encodePush(first, spans.of(place), later, batch);
   if (job.body.length * 3 <= MAX_TEMPLATE_BYTES || Buffer.byteLength(job.body) <= MAX_TEMPLATE_BYTES)
     return job;
   throw new UnserializableJobException(

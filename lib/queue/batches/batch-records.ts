@@ -3,8 +3,8 @@ import {
   type StateOutcome,
   type StatePut,
   type StateWrite,
+  type StoredResult,
   type StoreOutcome,
-  type WireValue,
 } from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
 import type { StateClient, StateView } from '../state-client.js';
@@ -44,9 +44,8 @@ export interface MemberFailure extends JobTemplate {
 }
 
 /** What a job of a flow returned, or why that could not be stored. */
-export interface MemberResult {
+export interface MemberResult extends StoredResult {
   readonly name: string;
-  readonly result?: WireValue | undefined;
   readonly problem?: string | undefined;
 }
 

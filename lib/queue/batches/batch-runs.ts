@@ -4,6 +4,7 @@ import type { Feature, HeldDelivery, Verdict } from '../feature.js';
 import type { QueueConnection } from '../queue-connection.js';
 import { finished, waitingRecord } from '../tracking/job-record.js';
 import { POLL_MS, type RecordWatcher } from '../tracking/record-poll.js';
+import { EarlierResult } from '../tracking/reported-value.js';
 import { OUTAGE_DELAY_SECONDS, SHORT_PATIENCE_MS, type TrackedRuns } from '../tracking/tracked-runs.js';
 import { batchIn } from './batch-record.js';
 import type { MemberOutcome } from './batches.js';
@@ -178,8 +179,8 @@ export class BatchRuns {
     // A middleware may have swallowed the handler's error.
     if (job.body.track === undefined) return { result: await handling?.catch(() => undefined) };
     const stored = async () => {
-      const status = await this.#connection.tracker.status(job.id);
-      return { result: status?.result, problem: status?.error?.message };
+      const record = await this.#connection.tracker.record(job.id);
+      return { result: new EarlierResult(record ?? {}), problem: record?.error?.message };
     };
     return handling === null || signal.aborted ? stored() : handling.then((result) => ({ result }), stored);
   }

@@ -225,9 +225,10 @@ export class Batch {
   }
 
   /**
-   * Returns what the jobs of a flow have returned so far, by name. A batch keeps no results.
+   * Returns what the jobs of a flow have returned so far, by name. A batch keeps no results. If a result could not be
+   * stored, reading its property throws `UnserializableResultException`.
    *
-   * @throws UnknownBatchException, or UnserializableResultException if a result could not be stored
+   * @throws UnknownBatchException
    */
   async results<Results extends object = Record<string, unknown>>(): Promise<Results> {
     const batch = batchIn(await this.#records.read(this.id));

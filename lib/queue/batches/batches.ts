@@ -14,7 +14,7 @@ import { secretsOf } from '../../jobs/index.js';
 import { errorText, failureOf } from '../failure-of.js';
 import type { StateClient, StateView } from '../state-client.js';
 import { TIMER_LEASE_MS, timerName, type Timers } from '../timers.js';
-import { reportedValue } from '../tracking/reported-value.js';
+import { EarlierResult, storedResult } from '../tracking/reported-value.js';
 import type { Tracker } from '../tracking/tracker.js';
 import { BatchProgress, type MemberReport } from './batch-progress.js';
 import { assertWritten, BatchRecords, lifetimeMs } from './batch-records.js';
@@ -123,7 +123,7 @@ export class Batches {
     const { batch, completed } = job.body;
     const outcome: MemberOutcome = thrown
       ? { state: 'failed', error: thrown.error }
-      : { state: 'succeeded', ...(batch?.name && completed && { result: completed.result }) };
+      : { state: 'succeeded', ...(batch?.name && completed && { result: new EarlierResult(completed) }) };
     await this.record(job, outcome)?.then(() => this.idle());
   }
 
@@ -261,10 +261,11 @@ function reportOf(job: QueuedJob, index: number, outcome: MemberOutcome): Member
   }
   const name = job.body.batch?.name;
   const { result, problem } = outcome;
-  if (name === undefined || (result === undefined && problem === undefined)) return { index, state };
+  if (name === undefined) return { index, state };
   if (problem !== undefined) return { index, state, result: { name, problem } };
   try {
-    return { index, state, result: { name, result: reportedValue('result', job, result, secrets()) } };
+    const stored = storedResult(job.class, result, secrets);
+    return stored.result === undefined ? { index, state } : { index, state, result: { name, ...stored } };
   } catch (error) {
     return { index, state, result: { name, problem: errorText(error).message } };
   }

@@ -1,4 +1,5 @@
 import { UnserializableResultException } from '../../contract/index.js';
+import { exactResultOf } from '../tracking/reported-value.js';
 import type { BatchRecord } from './batch-record.js';
 import { assertWritten, type BatchRecords, type MemberResult } from './batch-records.js';
 
@@ -31,7 +32,7 @@ export async function storeResults(
   );
 }
 
-/** Returns the results of the given jobs by name. Throws if one of them could not be stored. */
+/** Returns the results of the given jobs by name. The property of a result that is unreadable throws when it is read. */
 export async function readResults(
   records: BatchRecords,
   id: string,
@@ -45,10 +46,28 @@ export async function readResults(
   await Promise.all(
     large.map(async (index) => (shared[index] = await records.readPart(id, 'result', index))),
   );
-  const results = indexes.flatMap((index) => shared[index] ?? []);
-  const problem = results.find((each) => each.problem !== undefined)?.problem;
-  if (problem !== undefined) throw new UnserializableResultException(problem);
-  return Object.fromEntries(results.map(({ name, result }) => [name, result]));
+  const results = {};
+  for (const member of indexes.flatMap((index) => shared[index] ?? []))
+    Object.defineProperty(results, member.name, {
+      ...propertyOf(member),
+      enumerable: true,
+      configurable: true,
+    });
+  return results;
+}
+
+function propertyOf(member: MemberResult): PropertyDescriptor {
+  try {
+    if (member.problem !== undefined) throw new UnserializableResultException(member.problem);
+    return { value: exactResultOf(member.name, member), writable: true };
+  } catch (error) {
+    const { message } = error as Error;
+    return {
+      get(): never {
+        throw new UnserializableResultException(`"${member.name}" has no readable result. ${message}`);
+      },
+    };
+  }
 }
 
 function pageOf(index: number): number {

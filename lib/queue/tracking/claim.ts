@@ -2,12 +2,13 @@ import { JobCancelledException, LeaseLostException, type WireValue } from '../..
 import { endsWithin } from '../../internal/deadline.js';
 import { randomText } from '../../internal/random.js';
 import { secretsOf } from '../../jobs/index.js';
+import { redactor } from '../failure-of.js';
 import type { HeldDelivery } from '../feature.js';
 import type { StateView } from '../state-client.js';
 import { claimLeftMs, type JobRecord, waitingRecord } from './job-record.js';
 import { NEW_RECORD_VERSION, type JobRecords, recordIn } from './job-records.js';
 import { POLL_MS, type RecordWatcher } from './record-poll.js';
-import { reportedValue } from './reported-value.js';
+import { type Redact, storedProgress } from './reported-value.js';
 
 /** The length of a claim if neither the backend nor the job has a lease. */
 const DEFAULT_CLAIM_SECONDS = 30;
@@ -40,6 +41,7 @@ export class Claim implements RecordWatcher {
   /** The record that this run wrote when it took the claim. */
   #taken: JobRecord | null = null;
   #progress: WireValue | undefined;
+  #redact: Redact | undefined;
   #isProgressStored = true;
   #isWriting = false;
   #wroteAt = -Infinity;
@@ -100,14 +102,17 @@ export class Claim implements RecordWatcher {
     return Math.max(record.attempts + 1, this.#options.countsDeliveries ? 0 : attempts);
   }
 
-  /** Stores a value now if the last write is old enough. Otherwise the next poll or the end of the run stores it. */
+  /**
+   * Stores a value now if the last write is old enough. Otherwise the next poll or the end of the run stores it. Rejects
+   * only for an invalid value, which leaves the earlier one in place.
+   */
   async progress(value: unknown): Promise<void> {
-    const { job, definition } = this.#delivery;
-    const progress = reportedValue('progress', job, value, secretsOf(definition, job.args));
     if (this.#hasEnded) return;
-    this.#progress = progress;
+    const { job, definition } = this.#delivery;
+    this.#redact ??= redactor(secretsOf(definition, job.args));
+    this.#progress = storedProgress(job.class, value, this.#redact);
     this.#isProgressStored = false;
-    if (this.#isWriting || performance.now() - this.#wroteAt < POLL_MS) return;
+    if (this.#isWriting || this.#isFailing || performance.now() - this.#wroteAt < POLL_MS) return;
     await endsWithin(PROGRESS_WAIT_MS, this.#renew());
   }
 

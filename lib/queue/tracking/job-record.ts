@@ -1,4 +1,4 @@
-import type { ChainStep, JobBody, Tracking, WireValue } from '../../contract/index.js';
+import type { ChainStep, JobBody, StoredResult, Tracking, WireValue } from '../../contract/index.js';
 import type { StateView } from '../state-client.js';
 
 /** The states in which a tracked job has ended. A `failed` job runs again if an operator retries it. */
@@ -8,6 +8,25 @@ export type FinishedJobState = 'succeeded' | 'failed' | 'cancelled';
 export type TrackedJobState = 'waiting' | 'running' | FinishedJobState;
 
 export const FINISHED_STATES = ['succeeded', 'failed', 'cancelled'] as const;
+
+/**
+ * A result as a status shows it, with a string in place of each date, bigint and buffer.
+ *
+ * @publicApi
+ */
+export type JsonResult<Result> = Result extends WireValue
+  ? Result
+  : Result extends Date | bigint | Uint8Array
+    ? string
+    : Result extends readonly (infer Element)[]
+      ? number extends Result['length']
+        ? JsonResult<Element>[]
+        : { [Index in keyof Result]: JsonResult<Result[Index]> }
+      : Result extends Function
+        ? Result
+        : Result extends object
+          ? { [Key in keyof Result]: JsonResult<Result[Key]> }
+          : Result;
 
 /**
  * What is known about a tracked job. It has none of the job's arguments. Each time is from the clock of the process that
@@ -25,7 +44,10 @@ export interface JobStatus<Result = unknown> {
   readonly attempts: number;
   /** The last value that the latest attempt passed to `delivery.progress()`, or null. */
   readonly progress: WireValue;
-  /** What `handle()` returned. It is undefined unless the job succeeded. */
+  /**
+   * What `handle()` returned, as redacted JSON data for display. It is undefined unless the job succeeded. `result()` returns
+   * the exact value.
+   */
   readonly result: Result | undefined;
   /** Why the previous or last attempt failed. If the job succeeded, it says why the result could not be stored. */
   readonly error: { readonly name: string; readonly message: string } | null;
@@ -36,7 +58,7 @@ export interface JobStatus<Result = unknown> {
 }
 
 /** The stored form of a status, as JSON. Times are milliseconds since 1970. */
-export interface JobRecord extends Tracking {
+export interface JobRecord extends Tracking, StoredResult {
   readonly state: TrackedJobState;
   readonly name: string;
   readonly queue: string;
@@ -45,7 +67,6 @@ export interface JobRecord extends Tracking {
   readonly startedAt?: number | undefined;
   readonly finishedAt?: number | undefined;
   readonly progress?: WireValue | undefined;
-  readonly result?: WireValue | undefined;
   readonly error?: JobStatus['error'] | undefined;
   /** How long the job is delayed. The record must outlive that. */
   readonly delaySeconds?: number | undefined;
@@ -91,6 +112,7 @@ export function waitingRecord(
     finishedAt: undefined,
     progress: undefined,
     result: undefined,
+    exactResult: undefined,
     error: undefined,
     run: undefined,
     claimMs: undefined,

@@ -13,6 +13,7 @@ import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import type { StateView } from '../state-client.js';
 import { finished, isFinished, type JobRecord, type JobStatus, statusOf } from './job-record.js';
 import { type JobRecords, recordIn } from './job-records.js';
+import { exactResultOf } from './reported-value.js';
 import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
 
@@ -36,11 +37,12 @@ export const RESULT_OPTIONS = strictOptions({
 } satisfies EntriesOf<ResultOptions>);
 
 /**
- * A tracked job, from `queue.job(id)`. It works in any process that has the job's connection.
+ * A tracked job, from `queue.job(id)`. It works in any process that has the job's connection. `Shown` is the type of
+ * the result in a status.
  *
  * @publicApi
  */
-export class TrackedJob<Result = unknown> {
+export class TrackedJob<Result = unknown, Shown = Result> {
   readonly id: string;
   readonly #tracker: Tracker;
   readonly #records: JobRecords;
@@ -53,13 +55,14 @@ export class TrackedJob<Result = unknown> {
   }
 
   /** Returns null if the job is unknown: it was not tracked, or its retention has ended. */
-  status(): Promise<JobStatus<Result> | null> {
+  status(): Promise<JobStatus<Shown> | null> {
     return this.#tracker.status(this.id);
   }
 
   /**
-   * Waits until the job has finished, and returns what its `handle()` returned. It keeps waiting through retries and
-   * through an outage of the state store. If the signal aborts, it rejects with the signal's reason.
+   * Waits until the job has finished, and returns what its `handle()` returned, with its dates, bigints, buffers and
+   * secrets. It keeps waiting through retries and through an outage of the state store. If the signal aborts, it rejects
+   * with the signal's reason.
    *
    * @throws JobFailedException, JobCancelledException, UnknownJobException, ResultTimeoutException or
    *   UnserializableResultException
@@ -72,13 +75,14 @@ export class TrackedJob<Result = unknown> {
       errorOf: (outage: unknown) => timedOut(timeoutSeconds, outage),
     };
     const view = await this.#records.poll.until(this.id, hasEnded, { signal, readsNow: true, timeout });
-    const { name, state, error, result } = this.#statusIn(view);
+    const record = this.#recordIn(view);
+    const { name, state, error = null } = record;
     const job = `Job ${name} (${this.id})`;
     if (state === 'cancelled') throw new JobCancelledException(`${job} was cancelled, so it has no result.`);
     if (state === 'failed')
       throw new JobFailedException(`${job} failed permanently: ${error?.name}: ${error?.message}`);
     if (error !== null) throw new UnserializableResultException(error.message);
-    return result as Result;
+    return exactResultOf(name, record) as Result;
   }
 
   /**
@@ -87,7 +91,7 @@ export class TrackedJob<Result = unknown> {
    *
    * @throws UnknownJobException
    */
-  async *watch(options: WatchOptions = {}): AsyncGenerator<JobStatus<Result>, void, undefined> {
+  async *watch(options: WatchOptions = {}): AsyncGenerator<JobStatus<Shown>, void, undefined> {
     const { signal } = parseArgument('watch()', WATCH_OPTIONS, options);
     for await (const view of this.#records.poll.changes(this.id, signal)) {
       const status = this.#statusIn(view);
@@ -127,9 +131,13 @@ export class TrackedJob<Result = unknown> {
     return isCompleted(this.#tracker.backend, record.queue, this.id).catch(() => false);
   }
 
-  #statusIn(view: StateView): JobStatus<Result> {
+  #statusIn(view: StateView): JobStatus<Shown> {
+    return statusOf(this.id, this.#recordIn(view));
+  }
+
+  #recordIn(view: StateView): JobRecord {
     const record = recordIn(view);
-    if (record !== null) return statusOf(this.id, record);
+    if (record !== null) return record;
     throw new UnknownJobException(
       'No tracked job has this id. Check that the job was pushed with `track` on this connection, and that its ' +
         'retention has not ended.',

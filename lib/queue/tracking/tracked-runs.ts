@@ -12,7 +12,7 @@ import type { Feature, HeldDelivery, Verdict } from '../feature.js';
 import { Claim, type ClaimOptions } from './claim.js';
 import { HistorySweeper } from './job-history.js';
 import { claimLeftMs, finished, isFinished, type JobRecord } from './job-record.js';
-import { reportedValue } from './reported-value.js';
+import { storedResult } from './reported-value.js';
 import type { Tracker } from './tracker.js';
 
 /** How long a job waits in its queue after the state store failed. */
@@ -163,8 +163,8 @@ export class TrackedRuns implements Feature {
       // A middleware may have swallowed the handler's error.
       const returned = await delivery.handling?.catch(() => undefined);
       try {
-        const result = returned === undefined ? undefined : reportedValue('result', job, returned, secrets());
-        return (running) => ({ ...finished(running, 'succeeded'), result, error: undefined });
+        const { result, exactResult } = storedResult(job.class, returned, secrets);
+        return (running) => ({ ...finished(running, 'succeeded'), result, exactResult, error: undefined });
       } catch (error) {
         this.#worker.log.job('warn', 'job.result-dropped', job, null, { error: errorText(error).message });
         return (running) => ({ ...finished(running, 'succeeded'), error: errorOf(error) });

@@ -18,6 +18,7 @@ import { isQueued } from '../transfer.js';
 import {
   claimLeftMs,
   finished,
+  type JobRecord,
   type JobStatus,
   type NewRecord,
   recordsOfSteps,
@@ -86,8 +87,12 @@ export class Tracker implements Feature {
     this.#records?.close();
   }
 
+  async record(id: string): Promise<JobRecord | null> {
+    return recordIn(await this.records().read(id));
+  }
+
   async status<Result>(id: string): Promise<JobStatus<Result> | null> {
-    const record = recordIn(await this.records().read(id));
+    const record = await this.record(id);
     return record && statusOf(id, record);
   }
 

@@ -134,6 +134,7 @@ function hashOf(key: string | null): string | null {
 
 const MOST_LINES = 20;
 const LONGEST_ARGUMENTS = 300;
+const DEEPEST_SHOWN = 4;
 
 /** Lists the pushes, one per line, with sensitive arguments redacted. */
 export function describePushes(pushes: readonly RecordedPush[], record: PushRecord): string {
@@ -167,8 +168,11 @@ function shownArguments(args: object): string {
   return text.length > LONGEST_ARGUMENTS ? `${text.slice(0, LONGEST_ARGUMENTS)}…` : text;
 }
 
-function shown(value: unknown): string {
-  return value === REDACTED ? REDACTED : inspect(value, { breakLength: Infinity, depth: 4 });
+/** It goes one level deeper only while the text is short, because each level can multiply the length. */
+function shown(value: unknown, depth = 0): string {
+  if (value === REDACTED) return REDACTED;
+  const text = inspect(value, { breakLength: Infinity, depth });
+  return depth === DEEPEST_SHOWN || text.length > LONGEST_ARGUMENTS ? text : shown(value, depth + 1);
 }
 
 /** Describes a match, such as " with delaySeconds 30". Sensitive arguments are redacted. */

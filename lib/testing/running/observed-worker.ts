@@ -15,6 +15,8 @@ import type { DeliveryScope, DeliveryScopes, ProviderRef } from '../../jobs/inde
 import { QueueApplication } from '../../module/queue-application.js';
 import { planWorkers, type WorkerPlan } from '../../module/worker/build-worker.js';
 import type { Feature, HeldDelivery, JobStatus, QueueConnection, Verdict } from '../../queue/index.js';
+import { statusOf } from '../../queue/tracking/job-record.js';
+import { exactResultOf } from '../../queue/tracking/reported-value.js';
 import { type JobEventListener, QueueWorker } from '../../worker/index.js';
 
 /** A Nest application or testing module. */
@@ -42,7 +44,7 @@ interface DeliveredJob {
   readonly connection: string;
   /** Which attempt it was, from 1. */
   readonly attempts: number;
-  /** The status after this delivery, with the progress and the result. Absent unless the job is tracked. */
+  /** The status after this delivery, with the progress and the exact result. Absent unless the job is tracked. */
   readonly status?: JobStatus;
 }
 
@@ -109,8 +111,10 @@ export class ObservedWorker {
     if (!(await this.#worker.processNext(POLL_SECONDS, [queue]))) return null;
     const { name, hasStateStore, tracker } = this.#connection;
     const outcome = this.#watch.outcome(name);
-    const status = this.#watch.wasTracked && hasStateStore ? await tracker.status(outcome.id) : null;
-    return status === null ? outcome : { ...outcome, status };
+    const record = this.#watch.wasTracked && hasStateStore ? await tracker.record(outcome.id) : null;
+    if (record === null) return outcome;
+    const result = exactResultOf(record.name, record);
+    return { ...outcome, status: { ...statusOf(outcome.id, record), result } };
   }
 }
 

@@ -10,14 +10,14 @@ import {
   parseArgument,
   QueueConfigurationException,
   StaleJobHandleException,
+  type StoredResult,
   UnserializableResultException,
-  type WireValue,
 } from '../../contract/index.js';
 import { must } from '../../internal/options.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { type CompleteOptions, secretsOf } from '../../jobs/index.js';
 import type { Feature, HeldDelivery, QueueConnection, Verdict } from '../../queue/index.js';
-import { reportedValue } from '../../queue/tracking/reported-value.js';
+import { EarlierResult, storedResult } from '../../queue/tracking/reported-value.js';
 import { describeJob, errorFields, type WorkerLog } from '../report/log.js';
 import type { Lease } from './lease.js';
 import { requeue, SUCCEED } from './verdict.js';
@@ -54,7 +54,7 @@ export class Completion {
   readonly #ended = new AbortController();
   #callsInFlight = 0;
   /** The result of the last call that marked the job. An earlier call cannot have committed. */
-  #result: WireValue | undefined;
+  #result: StoredResult = {};
 
   constructor(delivery: Completed, connection: QueueConnection, log: WorkerLog) {
     this.#delivery = delivery;
@@ -68,9 +68,7 @@ export class Completion {
     const backend = this.#backend();
     signal.throwIfAborted();
     if (state !== 'running') throw new StaleJobHandleException('ack', job.queue, job.id);
-    const given = options.result;
-    const result =
-      given === undefined ? undefined : reportedValue('result', job, given, secretsOf(definition, job.args));
+    const result = storedResult(job.class, options.result, () => secretsOf(definition, job.args));
     const body = this.#markedBody(result);
     this.#callsInFlight += 1;
     try {
@@ -102,7 +100,8 @@ export class Completion {
     switch (state) {
       case 'committed':
         delivery.isCompleted = true;
-        if (!hasReturned || this.#result !== undefined) delivery.handling = Promise.resolve(this.#result);
+        if (!hasReturned || this.#result.result !== undefined)
+          delivery.handling = Promise.resolve(new EarlierResult(this.#result));
         if (!hasReturned) {
           const fields = errorFields(error, secretsOf(definition, job.args));
           this.#log.job('warn', 'job.threw-after-completion', job, delivery.durationMs, fields);
@@ -140,10 +139,10 @@ export class Completion {
     );
   }
 
-  /** The handler never runs again, so the arguments are left out. That keeps the write small and free of secrets. */
-  #markedBody(result: WireValue | undefined): string {
+  /** The handler never runs again, so the arguments are left out. That keeps the write small. */
+  #markedBody(result: StoredResult): string {
     const { job } = this.#delivery;
-    const completed = { attempts: job.attempts, result };
+    const completed = { attempts: job.attempts, ...result };
     const { body } = encodeEnvelope(
       { ...job.body, args: {}, undefinedArgs: undefined, completed },
       job.header,

@@ -8,10 +8,13 @@ import {
 import {
   type CompleteOptions,
   type DeliveryScope,
+  type DeliveryWarning,
   type JobDefinition,
   JobDelivery,
+  secretsOf,
 } from '../../jobs/index.js';
 import type { Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
+import { EarlierResult } from '../../queue/tracking/reported-value.js';
 import type { WorkerDependencies, WorkerOptions } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { endSpan, type Reporter } from '../report/reporter.js';
@@ -103,7 +106,8 @@ export class Delivery implements HeldDelivery {
     this.maxAttempts = job.maxAttempts ?? options.maxAttempts;
     this.#abort = new AbortState(job);
     this.isCompleted = job.body.completed !== undefined;
-    if (job.body.completed !== undefined) this.handling = Promise.resolve(job.body.completed.result);
+    if (job.body.completed !== undefined)
+      this.handling = Promise.resolve(new EarlierResult(job.body.completed));
     if (!connection.backend.capabilities.extend || job.leaseSeconds === null) return;
     this.lease = new Lease(this, job.leaseSeconds * 1_000, reservedAt, context.leases);
   }
@@ -357,6 +361,11 @@ export class Delivery implements HeldDelivery {
 
   pauseFor(call: string, group: string | null, seconds: number): Promise<void> {
     return this.#context.connection.limits.pauseFor(call, this.job.queue, group, seconds);
+  }
+
+  warn(event: DeliveryWarning, call: string, error: unknown): void {
+    const fields = { call, ...errorFields(error, secretsOf(this.definition, this.job.args)) };
+    this.#context.log.job('warn', event, this.job, null, fields);
   }
 
   withinSpan<T>(work: () => T): T {

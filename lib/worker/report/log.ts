@@ -14,6 +14,8 @@ const JOB_MESSAGES = {
   'job.skipped': 'has already succeeded, so it is not run again',
   'job.threw-after-completion': 'committed complete() and then threw or was stopped, and counts as succeeded',
   'job.result-dropped': 'succeeded, but its result was not stored',
+  'job.progress-dropped': 'continues, but its progress was not stored',
+  'job.call-failed': 'did not await a call that failed',
   'job.status-unavailable': 'could not update its status in the state store',
   'job.not-rebuilt': 'cannot be rebuilt by the deployed version',
   'job.reclaimed': 'stalled and was redelivered',

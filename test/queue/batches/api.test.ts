@@ -233,9 +233,10 @@ describe('a member', () => {
     expect(await runAll()).toEqual(['a', 'onFailure', 'onSuccess']);
   });
 
-  it('whose result cannot be stored succeeds, and its dependent gets an error', async () => {
+  it('whose result cannot be stored succeeds, and a dependent that reads it gets an error', async () => {
     const { queue, fixture, runAll } = await open();
-    fixture.handler = (delivery, { label }) => (label === 'a' ? 'x'.repeat(300_000) : delivery.results());
+    fixture.handler = async (delivery, { label }) =>
+      label === 'a' ? 'x'.repeat(300_000) : (await delivery.results()).a;
     const flow = await queue.flow({ a: job(), b: { job: job('b'), after: ['a'] } });
     await runAll();
     expect((await flow.failed()).members).toMatchObject([

@@ -249,7 +249,7 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
       const fixture = worker(async (delivery) => {
         await delivery.progress({ s3cret: ['using s3cret'] });
         if (fixture.begun.length === 1) throw new FailJobException('s3cret is wrong');
-        return { token: 's3cret' };
+        return { token: 's3cret', at: new Date(0) };
       });
       await expect(job.result()).rejects.toMatchObject({ code: 'JOB_FAILED' });
       const error = { name: 'FailJobException', message: '[redacted] is wrong' };
@@ -268,8 +268,9 @@ describeOnEachSite('tracked jobs', (servers, backend) => {
           async () => (await admin.failed.retry(job.id, { queue: name })) === 'retried',
         );
       }
-      expect(await job.result()).toEqual({ token: '[redacted]' });
-      expect(await job.status()).toMatchObject({ attempts: 1, error: null });
+      expect(await job.result()).toEqual({ token: 's3cret', at: new Date(0) });
+      const result = { token: '[redacted]', at: new Date(0).toISOString() };
+      expect(await job.status()).toMatchObject({ attempts: 1, error: null, result });
       expect(await admin.history.counts(name)).toEqual({ succeeded: 1, failed: 0, cancelled: 0 });
     },
   );

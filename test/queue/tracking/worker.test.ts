@@ -214,17 +214,6 @@ describe('a tracked delivery', () => {
     await fixture.stop();
     expect(await job.status()).toMatchObject({ state: 'waiting', attempts: 0 });
   });
-
-  it('rejects progress that is not JSON data, without showing it', async () => {
-    const { fixture, push, next } = await open();
-    const job = await push();
-    fixture.handler = (delivery) => delivery.progress({ hidden: 10n });
-    await next();
-    expect((await job.status())?.error).toEqual({
-      name: 'UnserializableResultException',
-      message: expect.not.stringContaining('hidden'),
-    });
-  });
 });
 
 describe('an outage of the state store', () => {
