@@ -186,10 +186,14 @@ export function encodeEnvelope(
   fields: Parameters<typeof newHeader>[0],
 ): { readonly header: JobHeader; readonly body: string } {
   const header = newHeader(fields);
-  const requires = FEATURE_FIELDS.filter(
-    (field) =>
-      body[field] !== undefined || body.chain.some((step: Partial<JobBody>) => step[field] !== undefined),
-  );
+  const requires: string[] = [];
+  for (const field of FEATURE_FIELDS)
+    if (body[field] !== undefined || (body.chain.length > 0 && isSetOnAny(body.chain, field)))
+      requires.push(field);
   if (requires.length === 0) return { header, body: encodeBody(body) };
   return { header: { ...header, v: FEATURES_VERSION }, body: JSON.stringify({ ...body, requires }) };
+}
+
+function isSetOnAny(steps: readonly Partial<JobBody>[], field: keyof JobBody): boolean {
+  return steps.some((step) => step[field] !== undefined);
 }

@@ -121,8 +121,10 @@ function arrayToWire(
   level: number,
 ): WireValue {
   const { length } = array;
-  budget.assertRoom(2 * length);
-  budget.spend(length + 1);
+  // The hole at the start of `new Array(n)` has a more helpful error than its size.
+  const counted = 0 in array ? length : 0;
+  budget.assertRoom(2 * counted);
+  budget.spend(counted + 1);
   const copy: WireValue[] = [];
   try {
     for (let index = 0; index < length; index += 1) {

@@ -122,7 +122,7 @@ function interruptionCases(): void {
   it("passes a flow's result on, and counts the job once, after a crash between the commit and the ack", async () => {
     const paid = deferred();
     const crashed = open(async (delivery) => {
-      await pay(delivery, 'charge', { result: 7 });
+      await pay(delivery, 'charge', { result: 7n });
       await new Promise(() => paid.resolve());
     });
     const next = open(async (delivery) => pay(delivery, 'ship', { result: await delivery.results() }));
@@ -136,7 +136,7 @@ function interruptionCases(): void {
     await next.runNext();
     await next.runNext();
     expect(await flow.wait()).toMatchObject({ state: 'succeeded', total: 2, succeeded: 2 });
-    expect(await flow.results()).toEqual({ charge: 7, ship: { charge: 7 } });
+    expect(await flow.results()).toEqual({ charge: 7n, ship: { charge: 7n } });
     expect([await payments(), next.begun]).toEqual([['charge', 'ship'], ['ship']]);
   });
 
