@@ -69,7 +69,6 @@ export type {
   JobEntry,
   JobHistory,
   JobStatus,
-  JsonResult,
   JobView,
   PushEntry,
   PushManyOptions,

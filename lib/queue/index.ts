@@ -21,7 +21,7 @@ export * from './transfer.js';
 export * from './state-client.js';
 export * from './timers.js';
 export type { HistoryListOptions, JobHistory } from './tracking/job-history.js';
-export type { FinishedJobState, JobStatus, JsonResult, TrackedJobState } from './tracking/job-record.js';
+export type { FinishedJobState, JobStatus, TrackedJobState } from './tracking/job-record.js';
 export * from './tracking/tracked-job.js';
 export * from './tracking/tracked-runs.js';
 export * from './batches/batch.js';

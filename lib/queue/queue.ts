@@ -27,13 +27,7 @@ import {
   type PushResult,
 } from './push-options.js';
 import { type ConnectionDirectory, DEFAULT_CONNECTION, type QueueConnection } from './queue-connection.js';
-import type { JsonResult } from './tracking/job-record.js';
 import { TrackedJob } from './tracking/tracked-job.js';
-
-type ResultOf<J extends JobInstance> = Awaited<ReturnType<J['handle']>>;
-
-/** `never` if a status shows the result with its own type. */
-type UnlessJson<Result> = [Result] extends [JsonResult<Result>] ? never : unknown;
 
 /**
  * Pushes jobs. Inject the class for the connection `default`, or use `@InjectQueue(name)` for another connection.
@@ -102,19 +96,16 @@ export class Queue {
     return pushChain(this.#routeAll('chain()', requests).pusher, requests);
   }
 
-  /** Returns the handle of a tracked job whose result has dates, bigints or buffers. Its status shows those as strings. */
-  job<J extends JobInstance>(
-    id: string,
-    jobClass: JobClass<J> & UnlessJson<ResultOf<J>>,
-  ): TrackedJob<ResultOf<J>, JsonResult<ResultOf<J>>>;
   /**
    * Returns the handle of a tracked job, without contacting a server. The job's class gives the result its type, and selects
    * the connection as it does for a push.
    *
    * @throws QueueConfigurationException if the connection has no state store
    */
-  job<J extends JobInstance = JobInstance>(id: string, jobClass?: JobClass<J>): TrackedJob<ResultOf<J>>;
-  job(id: string, jobClass?: JobClass): TrackedJob {
+  job<J extends JobInstance = JobInstance>(
+    id: string,
+    jobClass?: JobClass<J>,
+  ): TrackedJob<Awaited<ReturnType<J['handle']>>> {
     const call = 'job()';
     parseArgument(`${call}: id`, JOB_ID, id);
     if (jobClass === undefined) return new TrackedJob(this.connection.tracker, id);

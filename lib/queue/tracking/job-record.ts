@@ -10,25 +10,6 @@ export type TrackedJobState = 'waiting' | 'running' | FinishedJobState;
 export const FINISHED_STATES = ['succeeded', 'failed', 'cancelled'] as const;
 
 /**
- * A result as a status shows it, with a string in place of each date, bigint and buffer.
- *
- * @publicApi
- */
-export type JsonResult<Result> = Result extends WireValue
-  ? Result
-  : Result extends Date | bigint | Uint8Array
-    ? string
-    : Result extends readonly (infer Element)[]
-      ? number extends Result['length']
-        ? JsonResult<Element>[]
-        : { [Index in keyof Result]: JsonResult<Result[Index]> }
-      : Result extends Function
-        ? Result
-        : Result extends object
-          ? { [Key in keyof Result]: JsonResult<Result[Key]> }
-          : Result;
-
-/**
  * What is known about a tracked job. It has none of the job's arguments. Each time is from the clock of the process that
  * recorded it.
  *
@@ -45,8 +26,8 @@ export interface JobStatus<Result = unknown> {
   /** The last value that the latest attempt passed to `delivery.progress()`, or null. */
   readonly progress: WireValue;
   /**
-   * What `handle()` returned, as redacted JSON data for display. It is undefined unless the job succeeded. `result()` returns
-   * the exact value.
+   * What `handle()` returned, as redacted JSON for display: a date, a bigint or a buffer is a string here, whatever its
+   * type says. `result()` returns the exact value. It is undefined unless the job succeeded.
    */
   readonly result: Result | undefined;
   /** Why the previous or last attempt failed. If the job succeeded, it says why the result could not be stored. */

@@ -37,12 +37,11 @@ export const RESULT_OPTIONS = strictOptions({
 } satisfies EntriesOf<ResultOptions>);
 
 /**
- * A tracked job, from `queue.job(id)`. It works in any process that has the job's connection. `Shown` is the type of
- * the result in a status.
+ * A tracked job, from `queue.job(id)`. It works in any process that has the job's connection.
  *
  * @publicApi
  */
-export class TrackedJob<Result = unknown, Shown = Result> {
+export class TrackedJob<Result = unknown> {
   readonly id: string;
   readonly #tracker: Tracker;
   readonly #records: JobRecords;
@@ -55,7 +54,7 @@ export class TrackedJob<Result = unknown, Shown = Result> {
   }
 
   /** Returns null if the job is unknown: it was not tracked, or its retention has ended. */
-  status(): Promise<JobStatus<Shown> | null> {
+  status(): Promise<JobStatus<Result> | null> {
     return this.#tracker.status(this.id);
   }
 
@@ -91,7 +90,7 @@ export class TrackedJob<Result = unknown, Shown = Result> {
    *
    * @throws UnknownJobException
    */
-  async *watch(options: WatchOptions = {}): AsyncGenerator<JobStatus<Shown>, void, undefined> {
+  async *watch(options: WatchOptions = {}): AsyncGenerator<JobStatus<Result>, void, undefined> {
     const { signal } = parseArgument('watch()', WATCH_OPTIONS, options);
     for await (const view of this.#records.poll.changes(this.id, signal)) {
       const status = this.#statusIn(view);
@@ -131,7 +130,7 @@ export class TrackedJob<Result = unknown, Shown = Result> {
     return isCompleted(this.#tracker.backend, record.queue, this.id).catch(() => false);
   }
 
-  #statusIn(view: StateView): JobStatus<Shown> {
+  #statusIn(view: StateView): JobStatus<Result> {
     return statusOf(this.id, this.#recordIn(view));
   }
 
