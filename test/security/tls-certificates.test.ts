@@ -1,12 +1,12 @@
 import { chmodSync, writeFileSync } from 'node:fs';
-import { createConnection } from 'mysql2/promise';
+import { createConnection, createPool } from 'mysql2/promise';
 import { inspect } from 'node:util';
-import { Client } from 'pg';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import type { QueueBackend } from '../../lib/contract/index.js';
+import { Client, Pool } from 'pg';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { ConnectionFailed, type QueueBackend } from '../../lib/contract/index.js';
 import { rabbitmq } from '../../lib/rabbitmq.js';
 import { redis } from '../../lib/redis.js';
-import { migrateSqlQueue, sql, type SqlServerConnectionOptions } from '../../lib/sql.js';
+import { migrateSqlQueue, sql, type SqlOptions, type SqlServerConnectionOptions } from '../../lib/sql.js';
 import { sqs } from '../../lib/sqs.js';
 import { commandLine } from '../cli/support/command-line.js';
 import { testBackendContext } from '../../lib/testing/conformance/harness.js';
@@ -20,8 +20,8 @@ import { newPrefix } from '../support/redis/queue.js';
 import { redisTestUrl } from '../support/redis/servers.js';
 import { runToEnd } from '../support/processes/server-process.js';
 import { isTested } from '../support/servers.js';
-import { queryOnce } from '../support/sql/files.js';
-import { driverNamed } from '../support/sql/servers.js';
+import { openBackend, queryOnce } from '../support/sql/files.js';
+import { driverNamed, openServerOrm } from '../support/sql/servers.js';
 import { temporaryFolder } from '../support/sql/sqlite-queue.js';
 import { SqsEmulator } from '../support/sqs/emulator.js';
 import { TcpProxy } from '../support/network/tcp-proxy.js';
@@ -158,12 +158,22 @@ describe.runIf(isTested('sqs'))('sqs over TLS', () => {
 /** The first bytes of a client's TLS handshake. */
 const TLS_HELLO = Buffer.from([0x16, 0x03, 0x01]);
 
-/** A server of the database's own, whose certificate can be another for each test. */
+async function doctorWarnsOfTls(options: SqlOptions): Promise<boolean> {
+  const findings = await (await openBackend(options)).diagnose();
+  return findings.some(({ topic, level }) => topic === 'tls' && level === 'warning');
+}
+
+function stubEnv(name: string, value: string): void {
+  vi.stubEnv(name, value);
+  onTestFinished(() => void vi.unstubAllEnvs());
+}
+
+/** A server of the database's own, whose certificate can be another for each test. Returns the port of `right`. */
 function databaseCases(
   drivers: readonly SqlServerConnectionOptions['driver'][],
   start: (certificate: Certificate | null) => Promise<PrivateServer>,
   addCertifiedUser: (port: number) => Promise<void>,
-): void {
+): () => number {
   const servers = new Map<Certificate | null, PrivateServer>();
   beforeAll(async () => {
     for (const certificate of [right, wrong, null]) {
@@ -248,6 +258,17 @@ function databaseCases(
       await expect(isEncrypted(wrong, query)).rejects.toThrow(fix);
     });
 
+    test.each([
+      ['sslmode=disable', false],
+      ['sslmode=prefer', true],
+      ['sslmode=require', true],
+      ['sslmode=verify-ca&sslrootcert=RIGHT', false],
+      ['sslmode=verify-full&sslrootcert=RIGHT', false],
+    ])('with ?%s, doctor warns of an unverified certificate: %s', async (query, warns) => {
+      const url = `${driver}://${user}@localhost:${servers.get(right)?.port}/${database}`;
+      expect(await doctorWarnsOfTls({ url: `${url}?${query.replace('RIGHT', right.certFile)}` })).toBe(warns);
+    });
+
     test('?sslmode=verify-full accepts a certificate for the IP address', async () => {
       expect(await isEncrypted(wrong, 'sslmode=verify-full&sslrootcert=WRONG', `${user}@127.0.0.1`)).toBe(
         true,
@@ -287,9 +308,12 @@ function databaseCases(
       expect(await stored).toMatchObject([{ status: 'refused' }]);
     });
   });
+  return () => servers.get(right)?.port ?? 0;
 }
 
 describe.runIf(isTested('postgres'))('PostgreSQL over TLS', () => {
+  const PASSWORD = 'planted-password';
+
   async function start(certificate: Certificate | null): Promise<PrivateServer> {
     if (certificate === null) return newPrivatePostgres();
     const { certFile, keyFile } = certificate;
@@ -299,15 +323,88 @@ describe.runIf(isTested('postgres'))('PostgreSQL over TLS', () => {
     const rules = `${certFile}.hba`;
     writeFileSync(
       rules,
-      'hostssl all certified all trust clientcert=verify-ca\nhost all postgres all trust\n',
+      'hostssl all certified all trust clientcert=verify-ca\nhost all postgres all trust\n' +
+        'host all scram all scram-sha-256\nhost all hashed all md5\nhost all clear all password\n',
     );
     const files = [`--ssl-cert-file=${certFile}`, `--ssl-key-file=${keyFile}`, `--ssl-ca-file=${certFile}`];
     return newPrivatePostgres(['--ssl=on', ...files, `--hba-file=${rules}`]);
   }
-  databaseCases(['postgresql'], start, async (port) => {
+  const portOf = databaseCases(['postgresql'], start, async (port) => {
     const client = new Client({ host: '127.0.0.1', port, user: 'postgres' });
     await client.connect();
+    const login = `login password '${PASSWORD}'`;
+    await client.query(`create role scram ${login}; create role clear ${login}`);
+    await client.query(`set password_encryption = md5; create role hashed ${login}`);
     await client.query('create role certified login').finally(() => client.end());
+  });
+
+  const urlFor = (user: string, query: string, port = portOf()): string =>
+    `postgresql://${user}:${PASSWORD}@localhost:${port}/postgres?${query}`;
+  const logIn = (options: SqlOptions) => queryOnce(options, 'select 1');
+
+  test.each(['sslmode=require&channel_binding=require', 'channel_binding=require', 'channel_binding=prefer'])(
+    '?%s logs in with SCRAM',
+    async (query) => {
+      expect(await logIn({ url: urlFor('scram', query) })).toHaveLength(1);
+    },
+  );
+
+  test.each([
+    ['postgres', 'require'],
+    ['hashed', 'require'],
+    ['clear', 'require'],
+    ['scram', 'disable'],
+  ])('the user %s with sslmode=%s logs in only if channel binding is not required', async (user, mode) => {
+    expect(await logIn({ url: urlFor(user, `sslmode=${mode}&channel_binding=prefer`) })).toHaveLength(1);
+    const backend = await openBackend({ url: urlFor(user, `sslmode=${mode}&channel_binding=require`) });
+    await expect(backend.connect()).rejects.toBeInstanceOf(ConnectionFailed);
+    await expect(backend.connect()).rejects.toThrow('channel_binding');
+  });
+
+  test('channel_binding=require does not send the password to a server that asks for it', async () => {
+    let sent = '';
+    const closed = deferred();
+    const proxy = await TcpProxy.open({
+      host: '127.0.0.1',
+      port: portOf(),
+      relay({ client, server }) {
+        client.on('close', () => closed.resolve());
+        return {
+          fromClient(chunk) {
+            sent += chunk.toString();
+            server.write(chunk);
+          },
+          fromServer: (chunk) => client.write(chunk),
+        };
+      },
+    });
+    onTestFinished(() => proxy.close());
+    const url = urlFor('clear', 'sslmode=disable&channel_binding=require', proxy.port);
+    await expect(logIn({ url })).rejects.toThrow('channel_binding');
+    await closed.promise;
+    expect(sent).toContain('clear');
+    expect(sent).not.toContain(PASSWORD);
+  });
+
+  test("the channel_binding in a pool's connection string applies", async () => {
+    const pool = (user: string) =>
+      new Pool({ connectionString: urlFor(user, 'sslmode=no-verify&channel_binding=require') });
+    expect(await logIn({ pool: pool('scram') })).toHaveLength(1);
+    await expect(logIn({ pool: pool('clear') })).rejects.toThrow('channel_binding');
+  });
+
+  test('PGCHANNELBINDING applies to a URL without the parameter, and to MikroORM', async () => {
+    stubEnv('PGCHANNELBINDING', 'require');
+    await expect(logIn({ url: urlFor('clear', 'sslmode=require') })).rejects.toThrow('channel_binding');
+    expect(await logIn({ url: urlFor('clear', 'channel_binding=disable') })).toHaveLength(1);
+    const address = { host: '127.0.0.1', port: portOf(), user: 'postgres' };
+    const orm = await openServerOrm(driverNamed('postgresql'), 'postgres', address);
+    await expect(logIn({ orm })).rejects.toThrow('channel_binding');
+  });
+
+  test('doctor warns if NODE_TLS_REJECT_UNAUTHORIZED turns the verification off', async () => {
+    stubEnv('NODE_TLS_REJECT_UNAUTHORIZED', '0');
+    expect(await doctorWarnsOfTls({ url: urlFor('postgres', 'sslmode=verify-full') })).toBe(true);
   });
 });
 
@@ -318,9 +415,15 @@ describe.runIf(isTested('mariadb'))('MariaDB over TLS', () => {
     chmodSync(keyFile, 0o644);
     return newPrivateMariadb([`--ssl-cert=${certFile}`, `--ssl-key=${keyFile}`, `--ssl-ca=${certFile}`]);
   }
-  databaseCases(['mariadb', 'mysql'], start, async (port) => {
+  const portOf = databaseCases(['mariadb', 'mysql'], start, async (port) => {
     const client = await createConnection({ host: '127.0.0.1', port, user: 'root' });
     await client.query('create user certified@localhost require x509');
     await client.query('grant select on mysql.* to certified@localhost').finally(() => client.end());
+  });
+
+  test("doctor warns if the application's pool accepts any certificate", async () => {
+    const ssl = { rejectUnauthorized: false };
+    const pool = createPool({ host: 'localhost', port: portOf(), user: 'root', database: 'mysql', ssl });
+    expect(await doctorWarnsOfTls({ pool })).toBe(true);
   });
 });

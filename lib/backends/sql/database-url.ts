@@ -1,4 +1,5 @@
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { QueueConfigurationException } from '../../contract/index.js';
 
@@ -6,6 +7,10 @@ export type ServerDriver = keyof typeof SCHEMES;
 
 /** The `ssl` option of a driver. Undefined leaves the choice to the driver, and pg then reads PGSSLMODE. */
 export type Tls = boolean | object | undefined;
+
+const CHANNEL_BINDINGS = ['disable', 'prefer', 'require'] as const;
+
+export type ChannelBinding = (typeof CHANNEL_BINDINGS)[number];
 
 /** A database server and how to log in to it. A part that is undefined gets the driver's default. */
 export interface Server {
@@ -18,6 +23,7 @@ export interface Server {
   readonly database?: string | undefined;
   /** The TLS settings to try, in order. */
   readonly tls: readonly Tls[];
+  readonly channelBinding?: ChannelBinding | undefined;
   readonly schema?: string | undefined;
   /** PostgreSQL's command-line options for the session, such as `-c search_path=app`. */
   readonly options?: string | undefined;
@@ -102,8 +108,11 @@ export function readServerUrl(text: string, context: UrlContext): Server {
   };
   const override = context.driver === undefined || url.hostname === NO_HOST ? take : () => undefined;
   const hostname = url.hostname === NO_HOST ? '' : url.hostname.replace(/^\[(.*)\]$/, '$1');
-  const host = override('host', 'socket', 'socketpath') ?? decode(owner, hostname);
+  const host = override('host') ?? socketPath(override('socket', 'socketpath')) ?? decode(owner, hostname);
   const isPostgresql = driver === 'postgresql';
+  const channelBinding = isPostgresql ? readChannelBinding(owner, take('channelbinding')) : undefined;
+  const tls =
+    context.ssl === undefined ? readTls({ owner, take, unread }, host, isPostgresql) : [context.ssl];
   const usesSchema = context.hasSchema !== true && SCHEMA_NAME.test(unread.get('schema')?.value ?? '');
   const server: Server = {
     driver,
@@ -112,7 +121,8 @@ export function readServerUrl(text: string, context: UrlContext): Server {
     user: override('user') ?? decode(owner, url.username),
     password: override('password') ?? decode(owner, url.password),
     database: decode(owner, url.pathname.slice(1)),
-    tls: context.ssl === undefined ? readTls({ owner, take, unread }, host, isPostgresql) : [context.ssl],
+    tls: channelBinding === 'require' && !host.startsWith('/') ? tlsForBinding(tls) : tls,
+    channelBinding,
     schema: usesSchema ? take('schema') : undefined,
     options: isPostgresql ? take('options') : undefined,
     applicationName: isPostgresql ? take('applicationname') : undefined,
@@ -120,11 +130,31 @@ export function readServerUrl(text: string, context: UrlContext): Server {
   };
   for (const { name } of unread.values()) context.warn(ignored(owner, name));
   // In 0.1.0, PGSSLMODE decided whatever `connection.url` said. An upgrade must not weaken such a connection.
-  const isWeakened =
-    context.driver === 'postgresql' && context.ssl === undefined && server.tls.includes(false);
+  const isWeakened = context.driver === 'postgresql' && context.ssl === undefined && tls.includes(false);
   if (!isWeakened || !PGSSLMODE_WITH_TLS.test(process.env['PGSSLMODE'] ?? '')) return server;
   context.warn(`${owner}: its TLS mode is ignored, because PGSSLMODE requires TLS. Remove one of them.`);
   return { ...server, tls: [undefined] };
+}
+
+/** Prisma allows parentheses around the path. */
+function socketPath(value: string | undefined): string | undefined {
+  const path = value?.replace(/^\((.*)\)$/, '$1');
+  return path?.startsWith('.') ? resolve(path) : path;
+}
+
+/** As in libpq, the parameter wins over PGCHANNELBINDING. */
+export function readChannelBinding(owner: string, parameter: string | undefined): ChannelBinding | undefined {
+  const value = parameter ?? (process.env['PGCHANNELBINDING'] || undefined);
+  const found = CHANNEL_BINDINGS.find((binding) => binding === value?.toLowerCase());
+  if (value === undefined || found !== undefined) return found;
+  const source = parameter === undefined ? 'PGCHANNELBINDING' : owner;
+  return fail(source, `has an unknown channel_binding. Set it to one of ${CHANNEL_BINDINGS.join(', ')}.`);
+}
+
+/** Channel binding needs TLS, so TLS is used wherever the settings leave a choice. */
+function tlsForBinding(tls: readonly Tls[]): readonly Tls[] {
+  if (tls.length > 1) return tls.filter(Boolean);
+  return tls[0] === undefined && !process.env['PGSSLMODE'] ? [{ rejectUnauthorized: false }] : tls;
 }
 
 function parse(owner: string, text: string): URL {
@@ -175,7 +205,8 @@ function readTls(parameters: UrlParameters, host: string, isPostgresql: boolean)
     return [undefined];
   }
   if (mode === 'disable') return [false];
-  const files = readFiles(parameters);
+  // mysql2 cannot use a PKCS #12 file.
+  const files = { ...(isPostgresql && readIdentity(parameters)), ...readFiles(parameters) };
   const unverified = { ...files, rejectUnauthorized: false };
   if (mode === 'allow' && isPostgresql) return [false, unverified];
   if (mode === 'allow' || mode === 'prefer') return [unverified, false];
@@ -209,7 +240,7 @@ function readFiles({ owner, take }: UrlParameters): { readonly ca?: string } {
   const read = (...names: string[]): string | undefined => {
     const path = take(...names);
     try {
-      return path === undefined || path === 'system' ? undefined : readFileSync(path, 'utf8');
+      return path === undefined || path === 'system' ? undefined : readFileSync(locate(path) ?? path, 'utf8');
     } catch (error) {
       return fail(owner, `has a file in ${names[0]} that cannot be read (${String(error)}). Check its path.`);
     }
@@ -218,6 +249,19 @@ function readFiles({ owner, take }: UrlParameters): { readonly ca?: string } {
   // Prisma names the CA in sslcert. A client certificate is of no use without its key.
   const files = key === undefined ? { ca: ca ?? cert } : { ca, cert, key, passphrase: take('sslpassword') };
   return Object.fromEntries(Object.entries(files).filter(([, value]) => value !== undefined));
+}
+
+/** Prisma names the client's certificate and key in one PKCS #12 file. If that is missing, the parameter stays unread. */
+function readIdentity({ take, unread }: UrlParameters): object {
+  const path = locate(unread.get('sslidentity')?.value);
+  if (path === undefined) return {};
+  take('sslidentity');
+  return { pfx: readFileSync(path), passphrase: take('sslpassword') };
+}
+
+/** Prisma resolves the paths of certificates against its own folder. */
+function locate(path: string | undefined): string | undefined {
+  return path ? [path, join('prisma', path)].find((candidate) => existsSync(candidate)) : undefined;
 }
 
 /** mysql2 takes its TLS options as JSON in the `ssl` parameter. */

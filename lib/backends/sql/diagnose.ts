@@ -1,5 +1,5 @@
 import { clockFinding, type Finding } from '../../contract/index.js';
-import { DURABILITY, ok } from './dialects/findings.js';
+import { DURABILITY, ok, warning } from './dialects/findings.js';
 import { all, first, run } from './dialects/statement.js';
 import { schemaState } from './migrate.js';
 import { GROUPS_SCHEMA_VERSION } from './migrations.js';
@@ -36,7 +36,23 @@ const GROUP_PERMISSIONS = [
 const GRANT =
   "grant the permissions that docs/sql.md lists for the user's role, unless the user is meant to be limited";
 
-/** Checks the tables, the user's permissions, the server's settings and its clock. */
+const IMPOSTOR = 'so it may belong to a server that impersonates yours';
+
+const UNVERIFIED = {
+  certificate: warning(
+    'tls',
+    `the connection is encrypted, but the server's certificate is not verified, ${IMPOSTOR}`,
+    'use sslmode=verify-full, with sslrootcert=<CA file> for a private CA, and remove `rejectUnauthorized: false` and ' +
+      'NODE_TLS_REJECT_UNAUTHORIZED=0',
+  ),
+  'host name': warning(
+    'tls',
+    `mysql2 accepts a certificate for any host name, ${IMPOSTOR}`,
+    'set `verifyIdentity: true` or `ca` in its `ssl` option',
+  ),
+};
+
+/** Checks the tables, the user's permissions, the TLS options, the server's settings and its clock. */
 export async function diagnoseSql(
   client: SqlClient,
   settings: SqlSettings,
@@ -47,8 +63,10 @@ export async function diagnoseSql(
     const { present } = await schemaState(client, settings, needed);
     const found = present === 0 ? 'the tables do not exist' : `the tables have version ${present}`;
     const message = `${found}; this package needs version ${needed}`;
+    const unverified = client.opened?.unverified?.();
+    const tls = unverified ? [UNVERIFIED[unverified]] : [];
     if (present < needed)
-      return [{ topic: 'schema', level: 'problem', message, mend: 'npx kinetis-queue migrate' }];
+      return [{ topic: 'schema', level: 'problem', message, mend: 'npx kinetis-queue migrate' }, ...tls];
     return [
       ok('schema', message),
       await checkGrants(client, settings.tables.prefix),
@@ -56,6 +74,7 @@ export async function diagnoseSql(
       ...(present < GROUPS_SCHEMA_VERSION
         ? []
         : await checkGroupGrants(client, settings.tables.prefix, needed)),
+      ...tls,
       ...(await checkServer(client)),
     ];
   } catch (error) {

@@ -118,10 +118,11 @@ export function extensionMsOf({ seconds, receipt }: ExtendSettlement): number {
   return asSqlReceipt(receipt).isGrouped ? timedMs(delayMsOf(seconds)) : delayMsOf(seconds);
 }
 
-/** Some drivers return a 64-bit integer column as a string. */
+/** Some drivers return a 64-bit integer column as a string or a bigint. */
 function numeric(value: unknown): unknown {
   // Most columns are 0, and this runs seven times for each job.
   if (value === '0') return 0;
+  if (typeof value === 'bigint') return Number(value);
   return typeof value === 'string' && /^-?\d{1,16}$/.test(value) ? Number(value) : value;
 }
 

@@ -4,6 +4,7 @@ import { MysqlDialect } from './dialects/mysql.dialect.js';
 import { PostgresqlDialect } from './dialects/postgresql.dialect.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { SqliteDialect } from './dialects/sqlite.dialect.js';
+import { type Unverified, unverifiedOn } from './executor/certificate-check.js';
 import { isPgPool, type LoadedLibrary, poolConnector, serverConnector } from './executor/connectors.js';
 import { loadServerDriver, loadSqliteDriver } from './executor/load-driver.js';
 import { mikroOrmSqliteExecutor } from './executor/mikro-orm-sqlite.js';
@@ -16,7 +17,7 @@ import {
 } from './executor/mikro-orm.js';
 import { mysqlProtocol } from './executor/mysql.driver.js';
 import { listenToPostgres } from './executor/pg-listener.js';
-import { pgProtocol } from './executor/pg.driver.js';
+import { pgProtocol, setUpPgConnection } from './executor/pg.driver.js';
 import type { Connect } from './executor/server-connection.js';
 import { serverExecutor } from './executor/server.executor.js';
 import type { SqlExecutor } from './executor/sql-executor.js';
@@ -31,6 +32,8 @@ export interface SqlDatabase {
   readonly executor: SqlExecutor;
   readonly dialect: SqlDialect;
   readonly tables: TableNames;
+  /** What the TLS options left unchecked at the last login. */
+  readonly unverified?: () => Unverified;
   /** Listens for the jobs that other processes store. It is null if the database has no notifications. */
   readonly listen: ((onWork: OnWork, onUndeliverable: () => void) => { close(): Promise<void> }) | null;
 }
@@ -93,9 +96,18 @@ function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Conne
   const protocol = isPostgresql
     ? pgProtocol(prepareStatements, commandTimeoutMs)
     : mysqlProtocol(commandTimeoutMs);
-  const executor = serverExecutor(connect, protocol, settings);
+  let lastUnverified: Unverified = null;
+  const logIn: Connect = async (owner) => {
+    // An error event without a listener would end the process. The statement reports the error.
+    const raw = (await connect(owner)).on('error', () => undefined);
+    lastUnverified = unverifiedOn(raw);
+    if (isPostgresql) await setUpPgConnection(raw);
+    return raw;
+  };
+  const executor = serverExecutor(logIn, protocol, settings);
+  const database = { executor, dialect, tables, unverified: () => lastUnverified };
   const channel = dialect.notificationChannel;
-  if (channel === null) return { executor, dialect, tables, listen: null };
+  if (channel === null) return { ...database, listen: null };
   const listen: SqlDatabase['listen'] = (onWork, onUndeliverable) =>
     listenToPostgres({
       connect,
@@ -106,12 +118,13 @@ function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Conne
       onWork,
       onUndeliverable,
     });
-  return { executor, dialect, tables, listen };
+  return { ...database, listen };
 }
 
 /**
  * Applies the `schema` and `options` parameters of a URL, unless the tables are found only without them. Version 0.1.0 ignored
- * both, so its tables are in the default schema, and switching would strand their jobs.
+ * both, so its tables are in the default schema, and switching would strand their jobs. Prisma ignores `schema` on MySQL, so
+ * there it must name a database that exists. Prisma's usual `public` counts only if it already holds the tables.
  */
 async function openUrl(
   settings: SqlSettings,
@@ -129,17 +142,27 @@ async function openUrl(
   const plain = open({ ...server, schema: undefined, options: undefined });
   let chosen: SqlDatabase | undefined;
   try {
-    const needsPlain = !(await hasTables(applied, settings)) && (await hasTables(plain, settings));
-    if (needsPlain) {
+    if (await hasTables(applied, settings)) return (chosen = applied);
+    const isMysql = library.name !== 'pg';
+    if (isMysql && server.schema === 'public') return (chosen = plain);
+    const ignored = `sql(): the URL parameter "${parameters.join('" and "')}" is ignored, because`;
+    if (await hasTables(plain, settings)) {
       context.warn(
-        `sql(): the URL parameter "${parameters.join('" and "')}" is ignored, because the queue's tables were found only ` +
-          'without it, in the default schema. They stay in use. Move the tables, or remove the parameter.',
+        `${ignored} the queue's tables were found only without it, in the default schema. They stay in use. Move the ` +
+          'tables, or remove the parameter.',
       );
-    }
-    return (chosen = needsPlain ? plain : applied);
+    } else if (isMysql && !(await hasMysqlDatabase(applied, settings))) {
+      context.warn(`${ignored} the server has no database of that name. The queue uses the URL's database.`);
+    } else return (chosen = applied);
+    return (chosen = plain);
   } finally {
     for (const database of [applied, plain]) if (database !== chosen) await database.executor.close();
   }
+}
+
+async function hasMysqlDatabase({ executor, tables }: SqlDatabase, settings: SqlSettings): Promise<boolean> {
+  const sql = 'select 1 from information_schema.schemata where schema_name = ?';
+  return (await executor.session(settings, (session) => session.all(sql, [tables.schema]))).length > 0;
 }
 
 /** Any failure that may pass is thrown, because a wrong guess would send jobs to other tables than the workers read. */

@@ -1,6 +1,7 @@
-import { writeFile } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { sqlSettings } from '../../../lib/backends/sql/sql.options.js';
 import { QueueConfigurationException } from '../../../lib/contract/index.js';
 import { migrateSqlQueue, sql, type SqlOptions } from '../../../lib/sql.js';
@@ -31,6 +32,10 @@ describe('the URL of a server', () => {
     ['postgresql://h/d?user=a@b&password=c/d&port=2', { user: 'a@b', password: 'c/d', port: 2 }],
     ['postgresql://h/d?application_name=shop', { applicationName: 'shop' }],
     ['mysql://localhost/d?socket=/run/my.sock', { driver: 'mysql', host: '/run/my.sock' }],
+    ['mysql://localhost/d?socket=(/run/my.sock)', { host: '/run/my.sock', warnings: [] }],
+    ['mysql://localhost/d?socket=%28%2Frun%2Fmy.sock%29', { host: '/run/my.sock' }],
+    ['mysql://localhost/d?socket=(./my.sock)', { host: resolve('my.sock') }],
+    ['postgresql://h/d?channel_binding=prefer', { channelBinding: 'prefer', warnings: [] }],
     ['mariadb://h/d', { driver: 'mariadb' }],
   ])('%s', (url, parts) => {
     expect(serverOf({ url })).toMatchObject(parts);
@@ -47,6 +52,9 @@ describe('the URL of a server', () => {
     ['postgres', 'sslrootcert=system', [VERIFIED]],
     ['postgres', 'ssl=true', [VERIFIED]],
     ['postgres', 'requiressl=1', [UNVERIFIED]],
+    ['postgres', 'channel_binding=require', [UNVERIFIED]],
+    ['postgres', 'channel_binding=require&sslmode=allow', [UNVERIFIED]],
+    ['postgres', 'channel_binding=require&sslmode=verify-full', [VERIFIED]],
     ['mysql', 'ssl-mode=DISABLED', [false]],
     ['mysql', 'ssl-mode=PREFERRED', [UNVERIFIED, false]],
     ['mysql', 'sslMode=REQUIRED', [UNVERIFIED]],
@@ -67,6 +75,21 @@ describe('the URL of a server', () => {
     const file = await temporaryFile();
     await writeFile(file, 'CA');
     expect(serverOf({ url: `mysql://h/d?sslcert=${file}` }).tls).toEqual([{ ca: 'CA', host: 'h' }]);
+  });
+
+  it("finds Prisma's sslcert and sslidentity in its folder", async () => {
+    const [project, cwd] = [dirname(await temporaryFile()), process.cwd()];
+    await mkdir(join(project, 'prisma'));
+    await writeFile(join(project, 'prisma/ca.pem'), 'CA');
+    await writeFile(join(project, 'prisma/me.p12'), 'ME');
+    process.chdir(project);
+    onTestFinished(() => process.chdir(cwd));
+    const query = 'sslcert=ca.pem&sslidentity=me.p12&sslpassword=p';
+    expect(serverOf({ url: `postgres://h/d?${query}` })).toMatchObject({
+      tls: [{ ca: 'CA', pfx: Buffer.from('ME'), passphrase: 'p' }],
+      warnings: [],
+    });
+    expect(serverOf({ url: `mysql://h/d?${query}` }).warnings.join()).toContain('"sslidentity"');
   });
 
   it.each<[SqlOptions, string[], object]>([
@@ -127,6 +150,7 @@ describe('an invalid source', () => {
     [{ url: 'postgres://u:secret@h' }, 'database'],
     [{ url: 'sqlite:' }, 'file'],
     [{ url: 'postgres://h/d?sslmode=secret' }, 'verify-full'],
+    [{ url: 'postgres://h/d?channel_binding=secret' }, 'channel_binding'],
     [{ url: 'postgres://h/d?sslmode=verify-ca' }, 'sslrootcert'],
     [{ url: 'postgres://h/d?sslmode=require&sslrootcert=missing.pem' }, 'missing.pem'],
     [{ url: 'postgres://h/d?sslnegotiation=direct' }, 'sslmode'],

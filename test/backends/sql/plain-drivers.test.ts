@@ -105,6 +105,27 @@ describe.runIf(isTested('postgres'))('the schema in a URL', () => {
   });
 });
 
+describe.runIf(isTested('mariadb'))('the schema in a URL of MySQL', () => {
+  const driver = driverNamed('mysql');
+
+  it.each([
+    ['public', []],
+    ['kinetis_test_missing', [expect.stringContaining('"schema"')]],
+  ])("?schema=%s leaves the tables in the URL's database, as in Prisma", async (schema, warnings) => {
+    const plain = urlOf(driver, await newDatabase(driver));
+    const url = `${plain}?schema=${schema}`;
+    await (await openBackend({ url })).migrate();
+    expect(await runJob({ url })).toEqual(warnings);
+    expect(await runJob({ url: plain })).toEqual([]);
+  });
+
+  it('holds the tables if it names a database', async () => {
+    const other = await newDatabase(driver);
+    await migrateSqlQueue({ url: `${urlOf(driver, await newDatabase(driver))}?schema=${other}` });
+    expect(await runJob({ url: urlOf(driver, other) })).toEqual([]);
+  });
+});
+
 describe.runIf(isTested('postgres'))('a pool of pg', () => {
   it('gives its hidden password, its password function and its onConnect hook, but no connection', async () => {
     const server = await started(await newPrivatePostgres());

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { SQL_CAPABILITIES } from '../../../lib/backends/sql/sql.backend.js';
 import { encodeStoredBody } from '../../../lib/backends/sql/job-row.js';
 import type { FeatureOptions, QueueBackend } from '../../../lib/contract/index.js';
-import { migrateSqlQueue, sql } from '../../../lib/sql.js';
+import { migrateSqlQueue, sql, type SqlOptions } from '../../../lib/sql.js';
 import {
   type ConformanceHarness,
   malformedKinds,
@@ -31,8 +31,15 @@ export interface SqlServerHarness {
   close(): Promise<void>;
 }
 
+/** Returns how `sql()` reaches the database through the proxy. An `orm` is closed with the harness. */
+export type SourceOf = (proxied: { url: string; database: string; port: number }) => Promise<SqlOptions>;
+
 /** The SQL backend on a new database. Each case gets its own backend, behind a proxy. */
-export async function openSqlServerHarness(driver: ServerDriver): Promise<SqlServerHarness> {
+export async function openSqlServerHarness(
+  driver: ServerDriver,
+  sourceOf: SourceOf = async ({ url, database, port }) =>
+    THROUGH_ORM ? { orm: await driver.open({ dbName: database, host: '127.0.0.1', port }) } : { url },
+): Promise<SqlServerHarness> {
   const database = `kinetis_test_${randomBytes(6).toString('hex')}`;
   await administer(driver, `create database ${database}`);
   const { host, port } = driver.address;
@@ -40,18 +47,14 @@ export async function openSqlServerHarness(driver: ServerDriver): Promise<SqlSer
   // A mariadb: URL would select the driver of MikroORM 6, which the other server tests cover.
   const name = driver.name === 'mariadb' ? 'mysql' : driver.name;
   const url = urlOf({ name, address: { ...driver.address, host: '127.0.0.1', port: wire.port } }, database);
-  await migrateSqlQueue({ url });
+  const source = await sourceOf({ url, database, port: wire.port });
+  await migrateSqlQueue(source.orm ?? source);
   const foreign = await driver.open({ dbName: database });
-  const orm = THROUGH_ORM
-    ? await driver.open({ dbName: database, host: '127.0.0.1', port: wire.port })
-    : null;
   const newBackend = async (
     leaseSeconds: number,
     limits: FeatureOptions['limits'] = {},
   ): Promise<QueueBackend> =>
-    sql({ ...(orm ? { orm } : { url }), leaseSeconds, limits, acquireTimeoutMs: DEADLINE_MS })(
-      testBackendContext(),
-    );
+    sql({ ...source, leaseSeconds, limits, acquireTimeoutMs: DEADLINE_MS })(testBackendContext());
   const execute = (text: string, values: readonly unknown[] = []): Promise<unknown> =>
     foreign.em.getConnection().execute(text, [...values], 'run');
   return {
@@ -86,7 +89,7 @@ export async function openSqlServerHarness(driver: ServerDriver): Promise<SqlSer
       },
     },
     async close() {
-      await orm?.close(true);
+      await source.orm?.close(true);
       await wire.close();
       await foreign.close(true);
       await administer(

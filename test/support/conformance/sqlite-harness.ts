@@ -51,9 +51,9 @@ function insertRaw(database: Database, { queue, header, body }: RawItem): void {
     );
 }
 
-async function openOrm(dbName: string) {
+async function openOrm(dbName: string, options?: object) {
   const { MikroORM } = await import('@mikro-orm/better-sqlite');
-  return MikroORM.init({ dbName, entities: [], discovery: { warnWhenNoEntities: false } });
+  return MikroORM.init({ dbName, entities: [], discovery: { warnWhenNoEntities: false }, ...options });
 }
 
 export interface SqliteHarness {
@@ -62,13 +62,13 @@ export interface SqliteHarness {
   close(): Promise<void>;
 }
 
-/** The sql backend on one file in a temporary folder; each case gets a backend of its own on it. */
-export async function openSqliteHarness(): Promise<SqliteHarness> {
+/** The sql backend on one file in a temporary folder; each case gets a backend of its own on it. With `ormOptions`, it uses a MikroORM. */
+export async function openSqliteHarness(ormOptions?: object): Promise<SqliteHarness> {
   const folder = await mkdtemp(join(tmpdir(), 'kinetis-conformance-test-'));
   const file = join(folder, 'queue.sqlite');
   const url = `sqlite:${file}`;
   await migrateSqlQueue({ url });
-  const orm = THROUGH_ORM ? await openOrm(file) : null;
+  const orm = THROUGH_ORM || ormOptions ? await openOrm(file, ormOptions) : null;
   const newBackend = async (
     leaseSeconds: number,
     limits: FeatureOptions['limits'] = {},

@@ -1,20 +1,17 @@
 import { connect, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Server, Tls } from '../database-url.js';
-import type { Connect, RawConnection, SocketOwner } from './server-connection.js';
+import { newPgClient, type PgClientClass } from './pg-client.js';
+import type { Connect, Options, RawConnection, SocketOwner, Unconnected } from './server-connection.js';
 
 /** The npm package that talks to the server. */
 export type ClientLibrary = 'pg' | 'mysql2' | 'mariadb';
 
-export type Options = { readonly [name: string]: unknown };
-
 type Callback<T> = (error?: Error | null, value?: T) => void;
-type Unconnected = RawConnection & { connect(done: Callback<unknown>): unknown };
-type PgClient = new (options: Options) => Unconnected;
 
 /** The exports of a client library. */
 export type LoadedLibrary =
-  | { readonly name: 'pg'; readonly exports: { readonly Client: PgClient } }
+  | { readonly name: 'pg'; readonly exports: { readonly Client: PgClientClass } }
   | {
       readonly name: 'mysql2' | 'mariadb';
       readonly exports: { createConnection(options: Options): Unconnected };
@@ -30,7 +27,7 @@ export interface SqlPoolLike {
 }
 
 interface PgPool {
-  readonly Client: PgClient;
+  readonly Client: PgClientClass;
   readonly options: Options & { onConnect?(client: object): unknown };
 }
 
@@ -53,7 +50,9 @@ export function serverConnector(library: LoadedLibrary, server: Server): Connect
     const given = driverOptions(library.name, server, ssl);
     const options = { ...given, ...overrides(library.name, given, owner) };
     return logIn(
-      library.name === 'pg' ? new library.exports.Client(options) : library.exports.createConnection(options),
+      library.name === 'pg'
+        ? newPgClient(library.exports.Client, options, server.channelBinding)
+        : library.exports.createConnection(options),
     );
   };
   return async (owner) => {
@@ -110,7 +109,9 @@ export function poolConnector(pool: unknown): Connect {
   if (mysqlPool !== null) return (owner) => connectLike(mysqlPool, owner);
   return async (owner) => {
     const { Client, options } = pool as PgPool;
-    const raw = await logIn(new Client({ ...withHidden(options), ...overrides('pg', options, owner) }));
+    const raw = await logIn(
+      newPgClient(Client, { ...withHidden(options), ...overrides('pg', options, owner) }),
+    );
     await options.onConnect?.(raw);
     return raw;
   };
@@ -144,13 +145,11 @@ export function withHidden(options: Options): Options {
  */
 export function overrides(library: ClientLibrary, given: Options, owner: SocketOwner): Options {
   const stream = streamOption(library, given, owner);
-  if (library === 'pg') return { stream, connectionTimeoutMillis: 0, query_timeout: 0 };
+  if (library === 'pg') return { stream, connectionTimeoutMillis: 0 };
   const { foundRows, flags } = given;
   return {
     stream,
     connectTimeout: 0,
-    // A custom format would not fill in the queue's placeholders.
-    queryFormat: undefined,
     // The login carries the character set, and the queue needs no time zone. Otherwise mariadb sets both with statements
     // of its own, and a connection that is lost during those ends the process with an unhandled rejection.
     charset: 'utf8mb4',
@@ -160,6 +159,8 @@ export function overrides(library: ClientLibrary, given: Options, owner: SocketO
     ...(flags ? { flags: String(flags).replaceAll(/-FOUND_ROWS/gi, 'FOUND_ROWS') } : {}),
     // mariadb would use another socket than ours for a path or after a redirect.
     ...(library === 'mariadb' ? { socketTimeout: 0, socketPath: null, permitRedirect: false } : {}),
+    // A query cannot override this option. The queue's statements have their own parentheses around a list.
+    ...(library === 'mariadb' ? { arrayParenthesis: false } : {}),
     // The queue sizes its statements itself. mariadb would split a bulk insert into parts that succeed or fail separately.
     ...(library === 'mariadb' ? { maxAllowedPacket: 2 ** 30 } : {}),
   };

@@ -5,15 +5,9 @@ import {
   QueueUnavailableException,
 } from '../../../contract/index.js';
 import { installedVersion, isInRange } from '../../../internal/peer.js';
-import {
-  type ClientLibrary,
-  isPool,
-  type Options,
-  overrides,
-  poolConnector,
-  withHidden,
-} from './connectors.js';
-import type { Connect, RawConnection } from './server-connection.js';
+import { type ClientLibrary, isPool, overrides, poolConnector, withHidden } from './connectors.js';
+import { newPgClient, type PgClientClass } from './pg-client.js';
+import type { Connect, Options, RawConnection } from './server-connection.js';
 
 /** The parts of a MikroORM that the queue uses. Versions 6 and 7 both fit, and their types are not needed. */
 export interface MikroOrmLike {
@@ -36,6 +30,7 @@ export interface EntityManagerLike {
 interface KnexClient {
   readonly config: { readonly pool?: { readonly afterCreate?: (raw: object, done: () => void) => void } };
   readonly connectionSettings: Options;
+  readonly driver: { readonly Client: PgClientClass };
   connectionConfigProvider?(): Promise<Options>;
   acquireRawConnection(): Promise<RawConnection>;
 }
@@ -159,6 +154,7 @@ function knexConnector(getKnex: () => unknown, library: ClientLibrary): Connect 
     const { expirationChecker: _, ...given } = withHidden(settings);
     const own: KnexClient = Object.assign(Object.create(client), {
       connectionSettings: { ...given, ...overrides(library, given, owner) },
+      ...(library === 'pg' && { driver: { ...client.driver, Client: queueClientOf(client.driver.Client) } }),
       // The queue does not need the answer, and knex would log a failure.
       checkVersion: async () => undefined,
     });
@@ -167,6 +163,11 @@ function knexConnector(getKnex: () => unknown, library: ClientLibrary): Connect 
     if (afterCreate !== undefined) await promisify(afterCreate)(raw);
     return raw;
   };
+}
+
+/** knex calls this with `new`. */
+function queueClientOf(Client: PgClientClass): PgClientClass {
+  return new Proxy(Client, { construct: (_, [options]) => newPgClient(Client, options) });
 }
 
 /** A second connection object builds a pool that is never used. Unlike the application's, it has a fresh password. */

@@ -2,6 +2,7 @@ import { asConfigurationError, endsMysqlConnection } from '../dialects/driver-er
 import type { ServerProtocol } from './server.executor.js';
 import type { SqlRow, SqlValue } from './sql-executor.js';
 import type { Statements } from './transaction.js';
+import { withoutOption } from './without-option.js';
 
 /** How long a statement waits for a row that another transaction has locked, in seconds. */
 const LOCK_WAIT_SECONDS = 1;
@@ -24,16 +25,40 @@ interface MysqlConnection {
 
 type MysqlResult = { readonly affectedRows: number } | SqlRow[];
 
-/** The shape of the results, whatever the application chose for its own queries. */
-const SHAPE = { rowsAsArray: false, nestTables: false, namedPlaceholders: false, bigIntAsNumber: true };
+/** The shape of the values and the results, whatever the application chose for its own queries. */
+const SHAPE = {
+  rowsAsArray: false,
+  nestTables: false,
+  namedPlaceholders: false,
+  // Only mariadb has these.
+  bigIntAsNumber: true,
+  checkNumberRange: false,
+  metaAsArray: false,
+};
+
+/** The server's defaults, its init_connect and the application's hooks may each have chosen something else. */
+const SETTINGS = [
+  // A server can ignore the character set of the login.
+  'names utf8mb4 collate utf8mb4_general_ci',
+  // Without these, a statement or a commit leaves a transaction open, and later writes are never committed.
+  'session autocommit = 1',
+  "session completion_type = 'NO_CHAIN'",
+  // Strict mode keeps values from being truncated. Setting the mode also turns on backslash escapes, which mysql2 needs.
+  "session sql_mode = 'STRICT_TRANS_TABLES,NO_ENGINE_SUBSTITUTION'",
+  // These would cut results short, reject statements or let a unique key be stored twice. `default` is the server's value.
+  'session sql_select_limit = 18446744073709551615',
+  'session sql_big_selects = 1',
+  'session sql_safe_updates = 0',
+  'session unique_checks = 1',
+  `session innodb_lock_wait_timeout = ${LOCK_WAIT_SECONDS}`,
+];
 
 export function mysqlProtocol(idleTimeoutMs: number): ServerProtocol {
   return {
     begin: 'begin',
     setUp: [
       'set session transaction isolation level read committed',
-      // Strict mode keeps values from being truncated. Setting the mode also turns on backslash escapes, which mysql2 needs.
-      `set session sql_mode = 'STRICT_TRANS_TABLES,NO_ENGINE_SUBSTITUTION', session innodb_lock_wait_timeout = ${LOCK_WAIT_SECONDS}` +
+      `set ${SETTINGS.join(', ')}` +
         // MariaDB then frees the rows of a frozen worker. MySQL has no such setting, and reads this as a comment.
         ` /*M! , session idle_transaction_timeout = ${Math.ceil(idleTimeoutMs / 1_000)} */`,
     ],
@@ -48,10 +73,13 @@ export function mysqlStatements(raw: object): Statements {
   const typeCast = defaultTypeCast(connection);
   const query = (sql: string, values: readonly SqlValue[] = []): Promise<MysqlResult> =>
     new Promise((resolve, reject) => {
-      connection.query({ sql, typeCast, ...SHAPE }, values.map(bindable), (error, result) => {
-        if (error) reject(asConfigurationError(error) ?? error);
-        else resolve(result);
-      });
+      // A custom format would not fill in the queue's placeholders.
+      withoutOption(connection.config, 'queryFormat', () =>
+        connection.query({ sql, typeCast, ...SHAPE }, values.map(bindable), (error, result) => {
+          if (error) reject(asConfigurationError(error) ?? error);
+          else resolve(result);
+        }),
+      );
     });
   return {
     async run(sql, values) {

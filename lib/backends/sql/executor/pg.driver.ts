@@ -1,13 +1,16 @@
 import { createHash } from 'node:crypto';
 import { endsPostgresqlConnection, isNameMismatch } from '../dialects/driver-errors.js';
+import { correctSettings, withCorrections } from './pg-settings.js';
 import type { ServerProtocol } from './server.executor.js';
 import type { SqlRow, SqlSession } from './sql-executor.js';
 import type { Statements } from './transaction.js';
+import { withoutOption } from './without-option.js';
 
 interface PgQuery {
   readonly text: string;
   readonly values?: unknown[];
   readonly name?: string;
+  readonly types: typeof TYPES;
 }
 
 interface PgClient {
@@ -22,6 +25,20 @@ interface PgResult {
 }
 
 type Query = (text: string, values: unknown[]) => Promise<PgResult | PgResult[]>;
+
+/** By the OIDs of bool, int2, int4, float4 and float8. */
+const PARSERS = new Map<number, (text: string) => unknown>([
+  [16, (text) => text === 't'],
+  ...[21, 23, 700, 701].map((oid) => [oid, Number] as const),
+]);
+
+const asText = (text: string): string => text;
+
+/** Each query brings these parsers, because an application can replace those of pg for a client or the whole process. */
+const TYPES = { getTypeParser: (oid: number) => PARSERS.get(oid) ?? asText };
+
+/** For each connection behind a pooler whose sessions have wrong settings, the SQL that corrects them in a transaction. */
+const pooledCorrections = new WeakMap<object, string>();
 
 /** The queue has a bounded set of statements. Any beyond this many are sent without a name. */
 const MAX_NAMES = 500;
@@ -51,31 +68,43 @@ export function preparingInTransactions(session: SqlSession): SqlSession {
   };
 }
 
+/** Checks the settings of a new connection of the queue. It takes one request, and a second one if any must change. */
+export async function setUpPgConnection(raw: object): Promise<void> {
+  const corrections = await correctSettings(pgStatements(raw), Reflect.get(raw, 'processID'));
+  if (corrections !== null) pooledCorrections.set(raw, corrections);
+}
+
 /** `prepare` names the statements that have values, until the server shows that a pooler shares its sessions. */
 export function pgProtocol(prepare: boolean, idleTimeoutMs: number): ServerProtocol {
+  // Without the timeout, the rows that a frozen or vanished worker has locked would stay locked for hours.
+  const begin = `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${Math.ceil(idleTimeoutMs)}`;
   return {
-    // Without the timeout, the rows that a frozen or vanished worker has locked would stay locked for hours.
-    begin: `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${Math.ceil(idleTimeoutMs)}`,
+    begin,
     setUp: [],
     get discardPlans() {
       return prepare ? 'discard plans' : undefined;
     },
-    statements: (raw, isInTransaction) =>
-      pgStatements(raw, async (text, values) => {
+    statements(raw, isInTransaction) {
+      const corrections = pooledCorrections.get(raw);
+      if (corrections !== undefined) {
+        return withCorrections(pgStatements(raw), { begin, corrections }, isInTransaction);
+      }
+      return pgStatements(raw, async (text, values) => {
         // In a transaction, a rejected name would abort it, so the statement could not be sent again.
         const mayName = !isInTransaction() || text.startsWith(REPEATABLE);
         const name = prepare && mayName ? statementName(text) : undefined;
         if (name !== undefined) {
           try {
-            return await withCallback(raw, { text, values, name });
+            return await withCallback(raw, { text, values, name, types: TYPES });
           } catch (error) {
             if (!isNameMismatch(error)) throw error;
             prepare = false;
             if (isInTransaction()) throw error;
           }
         }
-        return withCallback(raw, { text, values });
-      }),
+        return withCallback(raw, { text, values, types: TYPES });
+      });
+    },
     endsConnection: endsPostgresqlConnection,
   };
 }
@@ -86,18 +115,21 @@ export function pgProtocol(prepare: boolean, idleTimeoutMs: number): ServerProto
  */
 function withCallback(raw: object, query: PgQuery): Promise<PgResult> {
   return new Promise((resolve, reject) => {
-    (raw as PgClient).query(query, (error, result) => (error ? reject(error) : resolve(result)));
+    withoutOption(raw, 'binary', () =>
+      (raw as PgClient).query(query, (error, result) => (error ? reject(error) : resolve(result))),
+    );
   });
 }
 
 /** Statements on a client of pg. `withValues` sends those that have values, by default without a name. */
 export function pgStatements(
   raw: object,
-  withValues: Query = (text, values) => (raw as PgClient).query({ text, values }),
+  withValues: Query = (text, values) =>
+    withoutOption(raw, 'binary', () => (raw as PgClient).query({ text, values, types: TYPES })),
 ): Statements {
   const query = async (text: string, values: readonly unknown[] = []): Promise<PgResult | undefined> => {
     const result = await (values.length === 0
-      ? (raw as PgClient).query({ text })
+      ? (raw as PgClient).query({ text, types: TYPES })
       : withValues(text, [...values]));
     return Array.isArray(result) ? result.at(-1) : result;
   };

@@ -15,6 +15,14 @@ export interface RawConnection extends EventEmitter {
   end(done: () => void): unknown;
 }
 
+/** A connection before its login. */
+export interface Unconnected extends RawConnection {
+  connect(done: (error?: Error | null) => void): unknown;
+}
+
+/** The options of a driver. */
+export type Options = { readonly [name: string]: unknown };
+
 export interface SocketOwner {
   /** Records the socket of a connection, and returns it. `abort` destroys it in a way that the driver notices. */
   readonly keep: (socket: Duplex, abort: (socket: Duplex) => void) => Duplex;

@@ -19,8 +19,9 @@ interface PreparedStatement {
   all(...values: readonly SqlValue[]): SqlRow[];
   run(...values: readonly SqlValue[]): { readonly changes: number };
   columns(): readonly unknown[];
-  /** Only better-sqlite3 has these two. */
+  /** Only better-sqlite3 has these three. */
   readonly reader?: boolean;
+  readonly readonly?: boolean;
   safeIntegers?(on: boolean): unknown;
 }
 
@@ -60,7 +61,9 @@ export function sqliteStatements(handle: SqliteHandle): Statements {
   return {
     async run(sql, values = []) {
       const statement = prepare(handle, sql);
-      const returnsRows = statement.reader ?? statement.columns().length > 0;
+      // With the pragma count_changes, a write returns one row, however many it has changed.
+      const returnsRows =
+        statement.readonly !== false && (statement.reader ?? statement.columns().length > 0);
       return returnsRows ? statement.all(...values).length : statement.run(...values).changes;
     },
     async all(sql, values = []) {
