@@ -1,7 +1,7 @@
 import mysql from 'mysql2/promise';
 import { Client, defaults, types } from 'pg';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { ServerRefused } from '../../../lib/contract/index.js';
+import { QueueConfigurationException, ServerRefused } from '../../../lib/contract/index.js';
 import { migrateSqlQueue, type SqlOptions } from '../../../lib/sql.js';
 import { started } from '../../support/processes/private-server.js';
 import { isTested } from '../../support/servers.js';
@@ -191,5 +191,15 @@ describe.runIf(isTested('mariadb'))('on MariaDB', () => {
       await queryOnce({ url: `mysql://root@${at}/mysql` }, statement);
     }
     await expectToWork({ url: `mysql://app@${at}/shop` });
+  });
+
+  it('a row format that is too small fails the migration until it is changed', RELEASE, async () => {
+    const server = await started(await newPrivateMariadb(['--innodb-default-row-format=compact']));
+    onTestFinished(() => server.remove());
+    const source = { url: `mysql://root@127.0.0.1:${server.port}/mysql` };
+    await expect(migrateSqlQueue(source)).rejects.toThrow(QueueConfigurationException);
+    await queryOnce(source, 'set global innodb_default_row_format = dynamic');
+    await queryOnce(source, 'alter table kinetis_queue_jobs row_format = dynamic');
+    await expectToWork(source);
   });
 });

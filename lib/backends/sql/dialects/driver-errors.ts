@@ -83,6 +83,9 @@ const READ_ONLY = [1036, 1290, 1792, 1836, 1874];
 /** The binary log is in statement format, and this statement can only be logged as rows. */
 const NEEDS_ROW_FORMAT = [1663, 1665, 1666];
 
+/** A column of an index is longer than the table's row format allows. */
+const KEY_TOO_LONG = [1071, 1709];
+
 /** By error number (the same in MySQL and MariaDB below 1900), where the class of the SQLSTATE would mislead. */
 const BY_NUMBER: ReadonlyMap<number, SqlFailure> = new Map<number, SqlFailure>([
   // Changed since it was read (innodb_snapshot_isolation), lock wait timeout, deadlock, nowait
@@ -147,7 +150,14 @@ export function endsMysqlConnection(error: unknown): boolean {
 
 /** Returns the exception for an error that only a change of the server's settings can fix, or else null. */
 export function asConfigurationError(error: unknown): QueueConfigurationException | null {
-  if (!isServerError(error) || !NEEDS_ROW_FORMAT.includes(error.errno)) return null;
+  if (!isServerError(error)) return null;
+  if (KEY_TOO_LONG.includes(error.errno)) {
+    return new QueueConfigurationException(
+      `sql(): the row format of the queue's tables is too small for their indexes (error ${error.errno}). Set ` +
+        'innodb_default_row_format to dynamic, run `alter table … row_format = dynamic` on the table of jobs, and migrate again.',
+    );
+  }
+  if (!NEEDS_ROW_FORMAT.includes(error.errno)) return null;
   return new QueueConfigurationException(
     `sql(): the database has binlog_format = STATEMENT and cannot log the queue's writes (error ${error.errno}), because ` +
       "they use READ COMMITTED. Set binlog_format to ROW or MIXED in the server's configuration.",

@@ -38,11 +38,11 @@ const SHAPE = {
 
 /** The server's defaults, its init_connect and the application's hooks may each have chosen something else. */
 const SETTINGS = [
-  // A server can ignore the character set of the login.
-  'names utf8mb4 collate utf8mb4_general_ci',
   // Without these, a statement or a commit leaves a transaction open, and later writes are never committed.
   'session autocommit = 1',
   "session completion_type = 'NO_CHAIN'",
+  // A server can ignore the character set of the login.
+  'names utf8mb4 collate utf8mb4_general_ci',
   // Strict mode keeps values from being truncated. Setting the mode also turns on backslash escapes, which mysql2 needs.
   "session sql_mode = 'STRICT_TRANS_TABLES,NO_ENGINE_SUBSTITUTION'",
   // These would cut results short, reject statements or let a unique key be stored twice. `default` is the server's value.
