@@ -12,9 +12,9 @@ export interface BrokerAddress {
   readonly parameters: readonly string[];
 }
 
-const SCHEME = /^amqps?:\/\//;
+const SCHEME = /^amqps?:\/\//i;
 /** The groups are the scheme, the credentials, the comma-separated hosts and the rest. */
-const HOST_LIST = /^(amqps?:\/\/)([^/?#]*@)?([^/?#@]*)(\/(?!\/).*|[?#].*)?$/;
+const HOST_LIST = /^(amqps?:\/\/)([^/?#]*@)?([^/?#@]*)(\/(?!\/).*|[?#].*)?$/i;
 
 /** Returns the addresses in a URL, or null if it is invalid. */
 export function brokerAddresses(url: string): readonly BrokerAddress[] | null {

@@ -1,5 +1,7 @@
 import { ConnectionFailed, QueueUnavailableException } from '../../contract/index.js';
 import { within } from '../../internal/deadline.js';
+import { FreezeWatch } from '../../internal/freeze.js';
+import { InFlight } from '../../internal/in-flight.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import type { BrokerAddress } from './address.js';
@@ -26,6 +28,10 @@ export function importAmqpLib(): Promise<AmqpLib> {
 /** A connection to the broker that opens at first use, and again at the first use after it was lost. */
 export class Connection {
   #opening: Promise<Session> | undefined;
+  /** The value of `#opening`, once it has one. */
+  #session: Session | undefined;
+  #freezes = new FreezeWatch();
+  readonly #requests = new InFlight();
   #closing: Promise<void> | undefined;
   #isClosed = false;
   #cancelOpening = new AbortController();
@@ -39,6 +45,11 @@ export class Connection {
 
   /** Rejects with `NoConnection` if no host can be reached. */
   session(): Promise<Session> {
+    const checking = this.#freezes.afterFreeze(async () => this.#session?.dropIfDead(this.#requests.ended()));
+    return checking === undefined ? this.#connect() : checking.then(() => this.#connect());
+  }
+
+  #connect(): Promise<Session> {
     if (this.#isClosed) {
       return Promise.reject(
         new ConnectionFailed(
@@ -48,10 +59,10 @@ export class Connection {
     }
     if (this.#opening !== undefined) return this.#opening;
     const forget = (): void => {
-      if (this.#opening === opening) this.#opening = undefined;
+      if (this.#opening === opening) this.#opening = this.#session = undefined;
     };
     const opening = this.#open(forget);
-    opening.catch(forget);
+    opening.then((session) => this.#opening === opening && (this.#session = session), forget);
     return (this.#opening = opening);
   }
 
@@ -64,7 +75,7 @@ export class Connection {
     for (let tries = 1; ; tries += 1) {
       const session = await this.session();
       try {
-        return await request(session);
+        return await this.#requests.track(request(session));
       } catch (error) {
         if (replyCodeOf(session.error) !== INTERNAL_ERROR) throw error;
         giveUpAt ??= performance.now() + this.settings.confirmTimeoutMs;
@@ -75,12 +86,14 @@ export class Connection {
 
   /** Allows connecting again after `close()`. */
   reopen(): void {
+    if (this.#isClosed) this.#freezes = new FreezeWatch();
     this.#isClosed = false;
   }
 
   /** A second call waits for the first one to finish. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.#freezes.close();
     this.#cancelOpening.abort();
     this.#cancelOpening = new AbortController();
     if (this.#opening !== undefined) {
@@ -88,7 +101,7 @@ export class Connection {
         (session) => session.close(),
         () => undefined,
       );
-      this.#opening = undefined;
+      this.#opening = this.#session = undefined;
     }
     await this.#closing;
   }

@@ -1,3 +1,4 @@
+import { certificateFindings } from '../../contract/certificate-finding.js';
 import { type Finding, type FindingLevel, QueueConfigurationException } from '../../contract/index.js';
 import type { PassiveChannel } from './channels.js';
 import type { Connection } from './connection.js';
@@ -7,19 +8,21 @@ import type { RabbitMqSettings } from './rabbitmq.options.js';
 import type { Session } from './session.js';
 import { deadQueue, quorumDeadQueue, type Topology, workQueueName, workTopology } from './topology.js';
 
-/** Checks for each queue whether a producer or a worker could declare it. Nothing is created. */
+/** Checks the TLS options, and for each queue whether a producer or a worker could declare it. Nothing is created. */
 export async function diagnoseRabbitMq(
   connection: Connection,
   queues: readonly string[],
 ): Promise<readonly Finding[]> {
+  const { addresses, tls } = connection.settings;
+  const findings = certificateFindings(addresses.map(({ protocol }) => protocol === 'amqps' && tls));
   if (queues.length === 0) {
     const message = 'no queue was named, so queue arguments and permissions were not checked';
     return [
+      ...findings,
       { topic: 'topology', level: 'warning', message, mend: 'name the queues, as in --queue=mail,default' },
     ];
   }
   const session = await connection.session();
-  const findings: Finding[] = [];
   for (const queue of queues) findings.push(await checkQueue(session, queue));
   return findings;
 }

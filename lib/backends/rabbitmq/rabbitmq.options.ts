@@ -167,7 +167,7 @@ export function rabbitMqSettings(options: RabbitMqOptions): RabbitMqSettings {
   return parseOptions('rabbitmq()', SETTINGS, options, QueueConfigurationException);
 }
 
-/** Returns a warning for each option and each URL parameter that is ignored. */
+/** Returns a warning for each option and each URL parameter that is ignored, and for a URL that is missing by mistake. */
 export function rabbitMqWarnings(options: RabbitMqOptions, settings: RabbitMqSettings): string[] {
   const ignored = settings.addresses.flatMap(({ parameters, heartbeatSeconds }) => {
     const isHeartbeatApplied = heartbeatSeconds !== undefined && settings.heartbeatSeconds === undefined;
@@ -180,5 +180,11 @@ export function rabbitMqWarnings(options: RabbitMqOptions, settings: RabbitMqSet
         : 'Only "heartbeat" is read from the URL. Use the options of rabbitmq() for TLS and timeouts.';
     return `rabbitmq(): the URL parameter "${name}" is ignored. ${advice}`;
   });
+  if ('url' in options && (options.url ?? null) === null) {
+    warnings.push(
+      `rabbitmq(): url is ${options.url}, so the queue uses the broker on localhost. If it comes from a variable, set ` +
+        "it or load .env first. To use localhost, pass url: 'amqp://127.0.0.1:5672'.",
+    );
+  }
   return [...unknownOptions('rabbitmq()', RABBITMQ_OPTIONS, options), ...warnings];
 }

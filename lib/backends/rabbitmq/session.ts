@@ -1,6 +1,7 @@
 import type { ChannelModel } from 'amqplib';
 import { endsWithin } from '../../internal/deadline.js';
-import { openChannel, PassiveChannel } from './channels.js';
+import { responds } from '../../internal/freeze.js';
+import { closeChannel, openChannel, PassiveChannel } from './channels.js';
 import { Declarations, UnreplicatedQueues } from './declarations.js';
 import { DeliveryChannel } from './delivery-channel.js';
 import { PublishChannel } from './publish-channel.js';
@@ -25,6 +26,7 @@ export class Session {
   readonly #pollChannels = new Map<string, Promise<DeliveryChannel>>();
   readonly #deliveryChannels = new Set<DeliveryChannel>();
   readonly #ended: Promise<void>;
+  readonly #onClose: () => void;
   #error: unknown;
 
   constructor(
@@ -35,6 +37,7 @@ export class Session {
   ) {
     const { client } = socket;
     this.#socket = socket;
+    this.#onClose = onClose;
     this.#timeoutMs = settings.confirmTimeoutMs;
     this.unreplicated = new UnreplicatedQueues(settings);
     this.declarations = new Declarations(client, settings, this.unreplicated, warn);
@@ -90,6 +93,21 @@ export class Session {
     } finally {
       await channel.close();
     }
+  }
+
+  /**
+   * Ends the session if the broker does not respond, once its publishes and the `earlier` requests have ended. A session
+   * with deliveries or consumers is left to the heartbeats, because a slow broker would redeliver its jobs.
+   */
+  async dropIfDead(earlier: Promise<void>): Promise<void> {
+    // AMQP has no ping, and opening a channel needs no permission.
+    const ping = openChannel(this.#socket.client, this.#timeoutMs).then(
+      (channel) => void closeChannel(channel, this.#timeoutMs),
+    );
+    const idle = Promise.all([earlier, this.direct.published(), this.delayed.published()]);
+    if ((await responds(ping, idle)) || this.#deliveryChannels.size > 0) return;
+    this.#onClose();
+    this.#socket.destroy();
   }
 
   /** Closes the connection after the publishes in flight have ended and all acks were sent. */

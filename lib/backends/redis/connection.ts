@@ -1,5 +1,6 @@
 import type { Cluster, Command, Redis } from 'ioredis';
 import { DeadlineExceeded, setDeadline } from '../../internal/deadline.js';
+import { FreezeWatch } from '../../internal/freeze.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { importIoRedis, openClient, type RedisClient, unsupportedIoRedis } from './open-client.js';
 import type { RedisSettings } from './redis.options.js';
@@ -38,6 +39,7 @@ export class RedisConnection {
   readonly #onFailure: ((error: unknown) => void) | undefined;
   readonly #sockets: Sockets;
   readonly #inFlight = new InFlight();
+  readonly #freezes = new FreezeWatch();
   #opening: Promise<Opened> | undefined;
   #client: RedisClient | undefined;
   #lastError: unknown;
@@ -50,8 +52,10 @@ export class RedisConnection {
     this.#sockets = new Sockets(settings.commandTimeoutMs);
   }
 
-  /** Strings in the reply are buffers. */
-  async send(name: string, args: readonly Argument[]): Promise<unknown> {
+  /** Strings in the reply are buffers. After a freeze, every command but a settlement waits for a check of the sockets. */
+  async send(name: string, args: readonly Argument[], isSettlement = false): Promise<unknown> {
+    const checking = isSettlement ? undefined : this.#freezes.afterFreeze(this.#checkSockets);
+    if (checking !== undefined) await checking;
     return this.#inFlight.track(this.#dispatch(await this.#open(), name, args));
   }
 
@@ -69,12 +73,23 @@ export class RedisConnection {
 
   /** Waits for the commands in flight, which takes `commandTimeoutMs` at most, and then destroys every socket. */
   async close(): Promise<void> {
+    this.#freezes.close();
+    // The commands that wait for a check count as in flight.
+    if (this.#freezes.checking !== undefined) await this.#freezes.checking;
     this.#isClosed = true;
     await this.#opening?.catch(() => undefined);
     await this.#inFlight.ended();
     this.#client?.disconnect();
     await this.#sockets.close();
   }
+
+  readonly #checkSockets = async (): Promise<void> => {
+    const client = this.#client;
+    if (client === undefined) return;
+    const nodes = client.isCluster ? (client as Cluster).nodes() : [client as Redis];
+    const earlier = this.#inFlight.ended();
+    await Promise.all(nodes.map((node) => this.#sockets.dropIfDead(node, earlier)));
+  };
 
   #open(): Promise<Opened> {
     if (this.#isClosed)

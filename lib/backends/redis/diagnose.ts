@@ -1,16 +1,18 @@
+import { certificateFindings } from '../../contract/certificate-finding.js';
 import { clockFinding, type Finding } from '../../contract/index.js';
 import type { RedisConnection } from './connection.js';
 import { type Keyspace, notificationChannel, registryKey } from './keyspace.js';
+import type { RedisSettings } from './redis.options.js';
 import { isReply, replyCodeOf } from './server-errors.js';
 
 /** This queue need not exist. Its name only gives the check a key under the prefix. */
 const ANY_QUEUE = 'kinetis-doctor';
 
-/** Checks the user's permissions, the server's settings and its clock. */
+/** Checks the user's permissions, the server's settings, the TLS options and the server's clock. */
 export async function diagnoseRedis(
   connection: RedisConnection,
   keyspace: Keyspace,
-  prefix: string,
+  { prefix, tls }: RedisSettings,
 ): Promise<Finding[]> {
   const findings = [await checkGrants(keyspace, prefix), ...(await durabilityWarnings(connection))];
   if (findings.length === 1) {
@@ -19,7 +21,11 @@ export async function diagnoseRedis(
   }
   const before = Date.now();
   const [seconds = 0, microseconds = 0] = ((await connection.send('time', [])) as Buffer[]).map(Number);
-  return [...findings, clockFinding(seconds * 1_000 + microseconds / 1_000, before, Date.now())];
+  return [
+    ...findings,
+    ...certificateFindings(tls),
+    clockFinding(seconds * 1_000 + microseconds / 1_000, before, Date.now()),
+  ];
 }
 
 async function checkGrants(keyspace: Keyspace, prefix: string): Promise<Finding> {

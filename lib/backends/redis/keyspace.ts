@@ -1,4 +1,5 @@
 import type { Argument, RedisConnection } from './connection.js';
+import { MAX_ARGUMENTS, MAX_QUEUES, packArguments } from './packed-arguments.js';
 import { SCRIPTS } from './scripts.generated.js';
 import { replyCodeOf } from './server-errors.js';
 
@@ -27,13 +28,18 @@ export async function runScript<Reply>(
   { sha, source }: { readonly sha: string; readonly source: string },
   keys: readonly string[],
   args: readonly Argument[],
+  isSettlement = false,
 ): Promise<Reply> {
-  const rest = [keys.length, ...keys, ...args];
+  const rest = [
+    keys.length,
+    ...keys,
+    ...(keys.length + args.length > MAX_ARGUMENTS ? packArguments(args) : args),
+  ];
   try {
-    return (await connection.send('evalsha', [sha, ...rest])) as Reply;
+    return (await connection.send('evalsha', [sha, ...rest], isSettlement)) as Reply;
   } catch (error) {
     if (replyCodeOf(error) !== 'NOSCRIPT') throw error;
-    return (await connection.send('eval', [source, ...rest])) as Reply;
+    return (await connection.send('eval', [source, ...rest], isSettlement)) as Reply;
   }
 }
 
@@ -55,16 +61,26 @@ export class Keyspace {
   }
 
   /** Runs a script of `scripts/` on the keys of one queue. */
-  run<Reply>(name: ScriptName, queue: string, args: readonly Argument[] = []): Promise<Reply> {
+  run<Reply>(
+    name: ScriptName,
+    queue: string,
+    args: readonly Argument[] = [],
+    isSettlement = false,
+  ): Promise<Reply> {
     const script = SCRIPTS[name];
     const keys = script.keys.map((key) => queueKey(this.#prefix, queue, key));
-    return runScript(this.#connection, script, keys, args);
+    return runScript(this.#connection, script, keys, args, isSettlement);
   }
 
   /** Runs a script that takes the key `pending` of each queue. A cluster rejects it. */
-  runOnMany<Reply>(name: ScriptName, queues: readonly string[], args: readonly Argument[]): Promise<Reply> {
+  runOnMany<Reply>(
+    name: ScriptName,
+    queues: readonly string[],
+    args: readonly Argument[],
+    isSettlement: boolean,
+  ): Promise<Reply> {
     const keys = queues.map((queue) => queueKey(this.#prefix, queue, 'pending'));
-    return runScript(this.#connection, SCRIPTS[name], keys, args);
+    return runScript(this.#connection, SCRIPTS[name], keys, args, isSettlement);
   }
 
   isRegistered(queue: string): boolean {
@@ -73,9 +89,12 @@ export class Keyspace {
 
   /** Adds queues to the registry. Call it before anything is written to them. */
   async register(queues: readonly string[]): Promise<void> {
-    const now = performance.now();
     const due = queues.filter((queue) => !this.isRegistered(queue));
-    if (due.length === 0) return;
+    while (due.length > 0) await this.#addToRegistry(due.splice(0, MAX_QUEUES));
+  }
+
+  async #addToRegistry(due: readonly string[]): Promise<void> {
+    const now = performance.now();
     const key = registryKey(this.#prefix);
     try {
       await this.#connection.send('sadd', [key, ...due]);

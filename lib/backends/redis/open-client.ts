@@ -114,6 +114,8 @@ function clusterOptions(options: ClusterOptions, overrides: typeof OVERRIDES) {
  */
 function watchNodes(cluster: Cluster, sockets: Sockets): Cluster {
   return cluster.on('+node', (node: Redis) => {
+    // The options in a node's own address win over `redisOptions`. The node has not connected yet.
+    Object.assign(node.options, OVERRIDES, { readOnly: node.options.readOnly });
     const asking = node.asking.bind(node);
     node.asking = () => asking().catch(() => 'OK');
     sockets.watchLogin(node);

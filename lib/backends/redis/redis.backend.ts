@@ -121,8 +121,7 @@ export class RedisBackend
   readonly capabilities: Capabilities;
   readonly leaseSeconds: number;
   readonly idlePollSeconds: number;
-  readonly #prefix: string;
-  readonly #limits: RedisSettings['limits'];
+  readonly #settings: RedisSettings;
   readonly #warn: (message: string) => void;
   readonly #connection: RedisConnection;
   readonly #keyspace: Keyspace;
@@ -139,8 +138,7 @@ export class RedisBackend
     this.idlePollSeconds = settings.idlePollSeconds;
     const keepsFailed = settings.failedJobs !== null;
     this.capabilities = keepsFailed ? REDIS_CAPABILITIES : { ...REDIS_CAPABILITIES, failedJobs: 'no' };
-    this.#prefix = settings.prefix;
-    this.#limits = settings.limits;
+    this.#settings = settings;
     this.#warn = warn;
     this.#connection = new RedisConnection(settings, (error) => {
       if (isFromReplica(error)) this.#notifications.reconnect();
@@ -242,7 +240,10 @@ export class RedisBackend
   }
 
   async resumeQueue(queue: string): Promise<void> {
-    await translated('resume()', this.#connection.send('del', [queueKey(this.#prefix, queue, 'paused')]));
+    await translated(
+      'resume()',
+      this.#connection.send('del', [queueKey(this.#settings.prefix, queue, 'paused')]),
+    );
     this.#notifications.notify(queue);
   }
 
@@ -251,7 +252,7 @@ export class RedisBackend
   }
 
   limitStatus(queue: string, largest: number): Promise<LimitStatus> {
-    const limits = limitsOf(this.#limits, queue);
+    const limits = limitsOf(this.#settings.limits, queue);
     return translated('limitStatus()', readLimitStatus(this.#keyspace, queue, limits, largest));
   }
 
@@ -288,7 +289,10 @@ export class RedisBackend
   }
 
   async uniqueKeyHolder(queue: string, uniqueKey: string): Promise<string | null> {
-    const reading = this.#connection.send('hget', [queueKey(this.#prefix, queue, 'unique'), uniqueKey]);
+    const reading = this.#connection.send('hget', [
+      queueKey(this.#settings.prefix, queue, 'unique'),
+      uniqueKey,
+    ]);
     const id = (await translated('browse()', reading)) as Buffer | null;
     return id === null ? null : String(id);
   }
@@ -315,7 +319,7 @@ export class RedisBackend
   }
 
   diagnose(): Promise<readonly Finding[]> {
-    return translated('diagnose()', diagnoseRedis(this.#connection, this.#keyspace, this.#prefix));
+    return translated('diagnose()', diagnoseRedis(this.#connection, this.#keyspace, this.#settings));
   }
 
   async close(): Promise<void> {
@@ -326,7 +330,7 @@ export class RedisBackend
 
   #freesPermit(settlement: Settlement): boolean {
     const { queue, group } = receiptOf(settlement);
-    const limits = limitsOf(this.#limits, queue);
+    const limits = limitsOf(this.#settings.limits, queue);
     if (limits === undefined || settlement.operation === 'extend') return false;
     return (
       limits.concurrency !== undefined || (group !== undefined && limits.perGroup?.concurrency !== undefined)

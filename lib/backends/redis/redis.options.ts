@@ -17,6 +17,8 @@ import {
   positive,
   unknownOptions,
 } from '../../internal/options.js';
+import { DEFAULT_PREFIX, keyPrefixWarnings, localhostWarnings } from './misplaced-jobs.js';
+import { REDIS_URL, SENTINEL_PARAMETERS, withAppliedParameters } from './redis-url.js';
 
 /** The nodes and the client options of a Redis Cluster. */
 export interface RedisClusterOptions {
@@ -35,7 +37,7 @@ export interface RedisClusterOptions {
  * @publicApi
  */
 export interface RedisOptions extends FeatureOptions {
-  /** `redis://[user:password@]host:port/database`, or `rediss://` for TLS. */
+  /** `redis://[user:password@]host:port/database`, or `rediss://` for TLS. `valkey://` and `valkeys://` work too. */
   readonly url?: string;
   /**
    * The hostname or IP address. Defaults to `localhost`. This option and the next five are ignored, with a warning, if
@@ -76,12 +78,6 @@ export type RedisSource =
   | { readonly kind: 'client'; readonly client: Redis | Cluster };
 
 export type RedisSettings = ReturnType<typeof redisSettings>;
-
-export const REDIS_URL = must(
-  'a URL such as redis://user:password@host:6379/0, or rediss:// for TLS',
-  v.custom<string>((url) => typeof url === 'string' && /^rediss?:\/\//.test(url) && URL.canParse(url)),
-  { secret: true, advice: 'Percent-encode the password with encodeURIComponent().' },
-);
 
 const HOST = must(
   'a hostname or an IP address without a port',
@@ -148,7 +144,7 @@ const OPTIONS = v.object({
   // Braces would replace the hash tag that keeps the keys of a queue on one node.
   prefix: v.nullish(
     must('1 to 100 letters, digits, "_", ":", "." or "-"', v.pipe(v.string(), v.regex(/^[\w:.-]{1,100}$/))),
-    'kinetis_queue',
+    DEFAULT_PREFIX,
   ),
   leaseSeconds: v.nullish(positive('seconds'), 90),
   failedJobs: FAILED_JOBS,
@@ -169,8 +165,14 @@ export function redisSettings(given: RedisOptions) {
   for (const key of SERVER_KEYS) if (!isUsed(given, key, warnings)) input[key] = undefined;
   const parsed = parseOptions('redis()', OPTIONS, input, QueueConfigurationException);
   const { prefix, leaseSeconds, failedJobs, commandTimeoutMs, idlePollSeconds, limits } = parsed;
+  const source = sourceOf(parsed, warnings);
+  const clients = givenClientOptions(source);
+  const urls = [parsed.url, ...(parsed.cluster?.nodes ?? [])].filter((url) => typeof url === 'string');
+  warnings.push(...keyPrefixWarnings(clients, urls, prefix), ...localhostWarnings(given));
   return {
-    source: sourceOf(parsed, warnings),
+    source,
+    /** The TLS options of every connection, for `doctor`. */
+    tls: tlsOptionsOf(clients, urls),
     prefix,
     leaseSeconds,
     failedJobs,
@@ -179,6 +181,20 @@ export function redisSettings(given: RedisOptions) {
     limits,
     warnings,
   };
+}
+
+/** Returns every object of ioredis options that the application has supplied. */
+function givenClientOptions(source: RedisSource): readonly ClientOptions[] {
+  const options = (source.kind === 'client' ? source.client.options : source.options) as
+    ClusterOptions | undefined;
+  const nodes = source.kind === 'cluster' ? source.nodes : [];
+  return [options, options?.redisOptions, ...nodes].filter(isObject) as ClientOptions[];
+}
+
+function tlsOptionsOf(clients: readonly ClientOptions[], urls: readonly string[]): readonly unknown[] {
+  const isOnByUrl = urls.some((url) => url.startsWith('rediss:') || new URL(url).searchParams.get('tls'));
+  const given = clients.flatMap(({ tls, sentinelTLS }) => [tls, sentinelTLS]).filter(Boolean);
+  return given.length === 0 ? [isOnByUrl] : given;
 }
 
 /** Every other way to name a server takes precedence, so that a program which uses both keeps its jobs. */
@@ -208,6 +224,9 @@ function sourceOf(parsed: v.InferOutput<typeof OPTIONS>, warnings: string[]): Re
   if (client !== undefined) return { kind: 'client', client };
   if (cluster !== undefined) return clusterSource(cluster, warnings);
   const server = SERVER_KEYS.flatMap((key) => (parsed[key] === undefined ? [] : [[key, parsed[key]]]));
+  if (url?.startsWith('rediss:') && options?.tls !== undefined && !options.tls) {
+    warnings.push('redis(): options.tls turns TLS off, although the URL asks for it. Remove options.tls.');
+  }
   return {
     kind: 'server',
     url: url && withAppliedParameters(url, options?.sentinels ? SENTINEL_PARAMETERS : ['db'], warnings),
@@ -230,51 +249,8 @@ function clusterSource(
     );
   }
   // ioredis ignores the scheme of a node's URL, and would send the password unencrypted.
-  const redisOptions = { ...options.redisOptions, tls: options.redisOptions?.tls ?? {} };
+  const redisOptions = { ...options.redisOptions, tls: options.redisOptions?.tls || {} };
   return { kind: 'cluster', nodes, options: { ...options, redisOptions } };
-}
-
-/** The options of ioredis that work as strings, and that the queue does not override. */
-const URL_PARAMETERS =
-  'host port path username password family tls connectionName protocol disconnectTimeout'.split(' ');
-const SENTINEL_PARAMETERS =
-  'db name role sentinelUsername sentinelPassword sentinelTLS enableTLSForSentinelMode failoverDetector'.split(
-    ' ',
-  );
-
-/**
- * Removes the parameters that are not applied, and warns about each. ioredis would copy them over the queue's options,
- * including those that keep a command from being sent twice.
- */
-function withAppliedParameters(text: string, alsoApplied: readonly string[], warnings: string[]): string {
-  const url = new URL(text);
-  const login = url.username + url.password;
-  // A parameter does not override the main part of the URL.
-  const main: Record<string, string> = {
-    host: url.host,
-    port: url.port,
-    db: url.pathname.slice(1),
-    username: login,
-    password: login,
-  };
-  const isApplied = (name: string): boolean =>
-    [...URL_PARAMETERS, ...alsoApplied].includes(name) && !main[name];
-  if (/^(false|0)$/i.test(url.searchParams.get('tls') ?? '')) {
-    warnings.push(
-      'redis(): the URL parameter "tls" turns TLS on, whatever its value. Remove it to turn TLS off.',
-    );
-  }
-  const ignored = [...url.searchParams].filter(([name]) => !isApplied(name));
-  // With an unencoded "?" in the password, the rest of the password looks like parameters.
-  const mayBePassword = login === '' && ignored.flat().some((part) => part.includes('@'));
-  for (const [name] of ignored) {
-    url.searchParams.delete(name);
-    const warning = mayBePassword
-      ? 'redis(): the URL has an "@" after a "?". Percent-encode the password with encodeURIComponent().'
-      : `redis(): the URL parameter "${name}" is ignored. Remove it. Use rediss:// for TLS, and \`options\` for other settings.`;
-    if (!warnings.includes(warning)) warnings.push(warning);
-  }
-  return ignored.length === 0 ? text : url.href;
 }
 
 function isObject(value: unknown): boolean {

@@ -12,6 +12,7 @@ import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 import { readMember } from './member.js';
 import type { Notifications } from './notifications.js';
+import { MAX_QUEUES } from './packed-arguments.js';
 import { isGrouped, outcomeOf, RedisReceipt, tokenOf } from './receipt.js';
 import type { RedisSettings } from './redis.options.js';
 import { isReply, NoResponse, translateError } from './server-errors.js';
@@ -68,7 +69,7 @@ export class Reserves {
         const fullAt = items.length + count;
         const served = await (rest.length === 1 || this.#isSharded
           ? this.#reserveFrom(rest[0] as string, count, items)
-          : this.#reserveFromMany(rest, count, items));
+          : this.#reserveFromMany(rest.slice(0, MAX_QUEUES), count, items));
         if (items.length < fullAt) rest = rest.slice(served);
       }
     } catch (error) {
@@ -89,7 +90,12 @@ export class Reserves {
     args.push(...requestsOf(acks).map(tokenOf));
     let reply: unknown[];
     try {
-      reply = await this.#keyspace.run(isLimited ? 'reserveLimited' : 'reserve', queue, args);
+      reply = await this.#keyspace.run(
+        isLimited ? 'reserveLimited' : 'reserve',
+        queue,
+        args,
+        acks.length > 0,
+      );
     } catch (error) {
       this.#settleWithoutReserve(queue, acks, error);
       throw error;
@@ -118,7 +124,7 @@ export class Reserves {
     });
     let reply: ManyReply;
     try {
-      reply = await this.#keyspace.runOnMany('reserveMany', queues, args);
+      reply = await this.#keyspace.runOnMany('reserveMany', queues, args, carried.length > 0);
     } catch (error) {
       for (const { queue, acks } of carried) this.#settleWithoutReserve(queue, acks, error);
       if (!isReply(error)) throw error;

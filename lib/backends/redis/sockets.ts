@@ -1,7 +1,10 @@
 import { connect, type NetConnectOpts, type Socket } from 'node:net';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { connect as connectTls, TLSSocket } from 'node:tls';
 import type { AbstractConnector, Redis, RedisOptions as ClientOptions } from 'ioredis';
 import { DeadlineExceeded, setDeadline } from '../../internal/deadline.js';
+import { responds } from '../../internal/freeze.js';
+import { isReply } from './server-errors.js';
 
 export type IoRedis = Pick<
   typeof import('ioredis'),
@@ -53,6 +56,17 @@ export class Sockets {
     });
     for (const event of ['ready', 'close']) client.on(event, () => cancel?.());
     return client;
+  }
+
+  /** Pings a connected client. If it does not respond, this destroys its socket and waits until ioredis has noticed. */
+  async dropIfDead(client: Redis, earlier: Promise<void>): Promise<void> {
+    const { status, stream } = client;
+    if (status !== 'ready' && status !== 'connect') return;
+    const ping = client.ping().catch((error: unknown) => isReply(error) || Promise.reject(error));
+    if (await responds(ping, earlier)) return;
+    if (this.#open.has(stream)) await new Promise((end) => stream.once('close', end).destroy());
+    // A command that waited for a connection would fail with the events that follow.
+    await nextIteration();
   }
 
   /** Destroys all sockets, and any that ioredis opens later. */

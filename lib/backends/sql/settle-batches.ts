@@ -39,7 +39,7 @@ export class SettleBatches {
       longestLockWaitMs: () => client.longestLockWaitMs,
       onBlocked: (entry) => this.#stopWaitingFor(entry),
       run: (entries, timeoutMs) =>
-        client.sessionUnlessBlocked((session, dialect) => settle(session, dialect, entries), timeoutMs),
+        client.sessionUnlessBlocked((session, dialect) => settle(session, dialect, entries), timeoutMs, true),
     });
   }
 
@@ -117,10 +117,14 @@ export class SettleBatches {
   ): Promise<readonly SqlRow[]> {
     let isUncommitted = false;
     try {
-      const { rows, removed } = await this.#client.sessionUnlessBlocked((session) => {
-        isUncommitted = true;
-        return next(session, request, requestsOf(acks), () => (isUncommitted = false));
-      });
+      const { rows, removed } = await this.#client.sessionUnlessBlocked(
+        (session) => {
+          isUncommitted = true;
+          return next(session, request, requestsOf(acks), () => (isUncommitted = false));
+        },
+        undefined,
+        true,
+      );
       resolveAll(acks, removed);
       return rows;
     } catch (error) {

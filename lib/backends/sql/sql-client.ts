@@ -1,5 +1,6 @@
 import { QueueException } from '../../contract/index.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
+import type { SessionOptions } from './executor/server.executor.js';
 import { AcquireFailed, cannotConnect, type SqlSession } from './executor/sql-executor.js';
 import type { DatabaseSource, SqlDatabase } from './open-database.js';
 import { Blocked, StatementFailed, withoutValues } from './server-errors.js';
@@ -54,22 +55,30 @@ export class SqlClient {
   }
 
   /** Work that meets a lock was not applied, so it is repeated until `longestLockWaitMs` is over. */
-  async session<T>(work: Work<T>, acquireTimeoutMs = this.#acquireTimeoutMs): Promise<T> {
+  async session<T>(
+    work: Work<T>,
+    acquireTimeoutMs = this.#acquireTimeoutMs,
+    isSettlement = false,
+  ): Promise<T> {
     await eventLoopTurn();
-    return this.#runOn(await this.database(), work, acquireTimeoutMs);
+    return this.#runOn(await this.database(), work, { acquireTimeoutMs, isSettlement });
   }
 
   /** Like `session()`, but rejects with `Blocked` instead of waiting for a lock. */
-  async sessionUnlessBlocked<T>(work: Work<T>, acquireTimeoutMs?: number): Promise<T> {
-    const result = await this.session(async (session, dialect) => {
-      try {
-        return await work(session, dialect);
-      } catch (error) {
-        // SQLite locks the whole file, so no other request could run meanwhile.
-        if (dialect.name === 'sqlite' || dialect.classify(error) !== 'locked') throw error;
-        return new Blocked(error);
-      }
-    }, acquireTimeoutMs);
+  async sessionUnlessBlocked<T>(work: Work<T>, acquireTimeoutMs?: number, isSettlement = false): Promise<T> {
+    const result = await this.session(
+      async (session, dialect) => {
+        try {
+          return await work(session, dialect);
+        } catch (error) {
+          // SQLite locks the whole file, so no other request could run meanwhile.
+          if (dialect.name === 'sqlite' || dialect.classify(error) !== 'locked') throw error;
+          return new Blocked(error);
+        }
+      },
+      acquireTimeoutMs,
+      isSettlement,
+    );
     if (result instanceof Blocked) throw result;
     return result;
   }
@@ -110,7 +119,8 @@ export class SqlClient {
     }
     const prepare = database.dialect.preparation?.(database.executor.ormConnection === undefined) ?? null;
     try {
-      if (prepare !== null) await this.#runOn(database, prepare, this.#acquireTimeoutMs);
+      if (prepare !== null)
+        await this.#runOn(database, prepare, { acquireTimeoutMs: this.#acquireTimeoutMs });
       return database;
     } catch (error) {
       await this.#release();
@@ -118,10 +128,10 @@ export class SqlClient {
     }
   }
 
-  #runOn<T>({ executor, dialect }: SqlDatabase, work: Work<T>, acquireTimeoutMs: number): Promise<T> {
+  #runOn<T>({ executor, dialect }: SqlDatabase, work: Work<T>, options: SessionOptions): Promise<T> {
     const attempt = async (): Promise<T> => {
       try {
-        return await executor.session({ acquireTimeoutMs }, (session) => work(session, dialect));
+        return await executor.session(options, (session) => work(session, dialect));
       } catch (error) {
         throw failureOf(dialect, error);
       }

@@ -54,7 +54,7 @@ const MAX_IDLE_POLL_SECONDS = 20;
 
 const ENDPOINT = must(
   'a URL such as https://sqs.eu-central-1.amazonaws.com',
-  v.pipe(v.string(), v.regex(/^https?:\/\//), v.url()),
+  v.pipe(v.string(), v.regex(/^https?:\/\//i), v.url()),
   { secret: true },
 );
 

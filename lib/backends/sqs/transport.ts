@@ -5,6 +5,7 @@ import { DeadlineExceeded, LONGEST_TIMER_MS, within } from '../../internal/deadl
 import { InFlight } from '../../internal/in-flight.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
 import { notPrepared } from './errors.js';
+import { KeptSockets } from './kept-sockets.js';
 import { RequestFailed, type Stage } from './request-failed.js';
 import type { SqsOptions, SqsSettings } from './sqs.options.js';
 
@@ -19,6 +20,13 @@ interface Outputs {
 }
 
 export type Input<Name extends keyof Outputs> = InstanceType<(typeof Sdk)[`${Name}Command`]>['input'];
+
+/** These are retried after a lost connection, so they may use a socket that was idle across a freeze. */
+const WORKER_REQUESTS: ReadonlySet<keyof Outputs> = new Set([
+  'ReceiveMessage',
+  'DeleteMessageBatch',
+  'ChangeMessageVisibilityBatch',
+]);
 
 const SDK: Peer = {
   name: '@aws-sdk/client-sqs',
@@ -37,6 +45,7 @@ export class Transport {
   readonly #settings: SqsSettings;
   readonly #closed = new AbortController();
   readonly #inFlight = new InFlight();
+  readonly #sockets = new KeptSockets();
   #opening: Promise<{ readonly client: Sdk.SQSClient; readonly sdk: typeof Sdk }> | undefined;
 
   constructor(settings: SqsSettings) {
@@ -68,6 +77,7 @@ export class Transport {
   /** Waits for the requests in flight, which all have a deadline. Then destroys the client, if it was created here. */
   async close(): Promise<void> {
     this.#closed.abort();
+    this.#sockets.close();
     await this.#inFlight.ended();
     const open = await this.#opening?.catch(() => undefined);
     if (this.#settings.client === undefined) open?.client.destroy();
@@ -81,7 +91,10 @@ export class Transport {
       // `send()` has checked that the input belongs to this command.
       const Command = sdk[`${name}Command`] as new (input: object) => Sdk.GetQueueUrlCommand;
       const command = new Command(input);
-      disableRetries(command, () => (stage = 'sent'));
+      disableRetries(command, () => {
+        if (!WORKER_REQUESTS.has(name)) this.#sockets.dropFrozen(client);
+        stage = 'sent';
+      });
       // The signal alone would not end the wait for a credential provider.
       const sending = client.send(command, { abortSignal: abort.signal });
       return await within(Math.min(waitMs + this.#settings.requestTimeoutMs, LONGEST_TIMER_MS), sending);

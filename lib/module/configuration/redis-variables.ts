@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { REDIS_URL } from '../../backends/redis/redis.options.js';
+import { REDIS_URL } from '../../backends/redis/redis-url.js';
 import { integer, must } from '../../internal/options.js';
 import { type Given, numeric, type OptionTable, PORT, SECRET, TEXT, TRUE_OR_FALSE } from './option.js';
 import type { Variables } from './variables.js';

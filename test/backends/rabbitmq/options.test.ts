@@ -94,6 +94,19 @@ describe('rabbitmq()', () => {
     expect(rabbitMqSettings({ [option]: null })).toEqual(rabbitMqSettings({}));
   });
 
+  it.each([
+    [{ url: undefined }, 1],
+    [{ url: null }, 1],
+    [{}, 0],
+    [{ url: 'AMQP://127.0.0.1,localhost' }, 0],
+  ])('warns only if a URL that is missing by mistake leads to localhost: %o', async (options, count) => {
+    const warnings: string[] = [];
+    await rabbitmq(options as RabbitMqOptions)(
+      testBackendContext('default', (warning) => warnings.push(warning)),
+    );
+    expect(warnings).toEqual(Array(count).fill(expect.stringMatching(/\burl\b.*localhost/)));
+  });
+
   it('warns about an unknown option, but not about the keys of tls', async () => {
     const warnings: string[] = [];
     const options = { url: 'amqps://host', tls: { servername: 'host' }, prefix: 'shop-' };

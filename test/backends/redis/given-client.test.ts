@@ -66,6 +66,15 @@ describe.runIf(isTested('redis'))('a client of the application', () => {
   });
 });
 
+describe.runIf(isTested('redis-cluster'))('the address of a cluster node', () => {
+  it('may have its port as a string, and cannot change the replies', async () => {
+    const cluster = await startRedisCluster();
+    onTestFinished(() => cluster.remove());
+    const nodes = cluster.nodes.map(({ host, port }) => ({ host, port: `${port}`, stringNumbers: true }));
+    await useAll(await openRedis({ cluster: { nodes }, prefix: 'kinetis_test' }));
+  });
+});
+
 describe.runIf(isTested('redis-cluster'))('a cluster client of the application', () => {
   it('supplies the settings, whatever its other options, and is not closed', async () => {
     const cluster = await startRedisCluster();

@@ -1,3 +1,4 @@
+import { Cluster, Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { redisSettings } from '../../../lib/backends/redis/redis.options.js';
 import { QueueConfigurationException } from '../../../lib/contract/index.js';
@@ -81,7 +82,7 @@ describe('an option of redis() that has no effect', () => {
 
   it.each([
     [{ url: 'redis://127.0.0.1?ssl=true&ssl_cert_reqs=hunter2' }, ['ssl', 'ssl_cert_reqs']],
-    [{ url: 'redis://127.0.0.1?keyPrefix=a&maxRetriesPerRequest=3' }, ['keyPrefix', 'maxRetriesPerRequest']],
+    [{ url: 'redis://127.0.0.1?keyPrefix=a&maxRetriesPerRequest=3' }, ['maxRetriesPerRequest', 'keyPrefix']],
     [{ url: 'redis://:a@127.0.0.1/1?db=2&password=hunter2' }, ['db', 'password']],
     [{ url: 'redis://127.0.0.1?tls=false' }, ['tls']],
     [{ url: 'redis://127.0.0.1?db=2&family=0&password=hunter2&connectionName=a' }, []],
@@ -107,6 +108,58 @@ describe('an option of redis() that has no effect', () => {
     });
     expect(warnings).toEqual([]);
   });
+});
+
+describe('the keyPrefix of ioredis', () => {
+  const url = 'redis://127.0.0.1';
+  const node = { host: '127.0.0.1', port: 6379 };
+  const lazy = { lazyConnect: true };
+  const keyPrefix = 'staging:';
+  const ways = Object.entries({
+    options: () => ({ url, options: { keyPrefix } }),
+    'the URL': () => ({ url: `${url}?keyPrefix=${keyPrefix}` }),
+    'a client': () => ({ client: new Redis(url, { keyPrefix, ...lazy }) }),
+    'the options of a cluster': () => ({ cluster: { nodes: [node], options: { keyPrefix } } }),
+    'the options of its nodes': () => ({
+      cluster: { nodes: [node], options: { redisOptions: { keyPrefix } } },
+    }),
+    'the URL of a node': () => ({ cluster: { nodes: [`${url}?keyPrefix=${keyPrefix}`] } }),
+    'a cluster client': () => ({ client: new Cluster([node], { redisOptions: { keyPrefix }, ...lazy }) }),
+  });
+
+  it.each(ways)('in %s is named in a warning until the prefix contains it', async (_way, options) => {
+    const named = [expect.stringMatching(/"keyPrefix".*"prefix"/)];
+    expect((await openWith(options())).warnings).toEqual(named);
+    expect((await openWith({ ...options(), prefix: 'shop' })).warnings).toEqual(named);
+    expect((await openWith({ ...options(), prefix: 'staging:shop' })).warnings).toEqual([]);
+  });
+});
+
+describe('an option that should name the server', () => {
+  it.each([
+    [{ url: undefined }, 'url'],
+    [{ url: undefined, options: { family: 4 } }, 'url'],
+    [{ url: 'redis://' }, 'url'],
+    [{ host: undefined, port: '6379' }, 'host'],
+    [{ host: '' }, 'host'],
+    [{ client: undefined }, 'client'],
+    [{ cluster: undefined }, 'cluster'],
+    [{ options: undefined }, 'options'],
+    [{ options: { host: undefined } }, 'options.host'],
+    [{ options: { sentinels: [{ host: undefined }], name: 'a' } }, 'options.sentinels'],
+    [{ cluster: { nodes: [{ host: undefined, port: 7000 }] } }, 'cluster.nodes'],
+  ])('is named in a warning if it is empty: %o', async (options, name) => {
+    expect((await openWith(options)).warnings).toEqual([expect.stringMatching(`${name} .*localhost`)]);
+  });
+
+  it.each([
+    {},
+    { port: 6380 },
+    { url: undefined, host: '127.0.0.1' },
+    { url: undefined, options: { path: '/a' } },
+  ])('gets no warning if it is left out, or another names the server: %o', async (options) =>
+    expect((await openWith(options)).warnings).toEqual([]),
+  );
 });
 
 describe.runIf(isTested('redis'))('the keys that BullMQ users write', () => {

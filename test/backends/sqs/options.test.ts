@@ -48,6 +48,10 @@ describe('sqs()', () => {
     },
   );
 
+  it('accepts an endpoint with its scheme in upper case', () => {
+    expect(() => sqs({ endpoint: 'HTTP://127.0.0.1:4566' })).not.toThrow();
+  });
+
   it('warns about an unknown option, and names the nearest known one', async () => {
     const warnings: string[] = [];
     const options = { client, retrySends: true, deadLeterQueue: 'dead' };

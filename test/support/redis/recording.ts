@@ -16,12 +16,15 @@ export interface ScriptCall {
  */
 export async function openRecordedRedis(prefix: string) {
   const calls: ScriptCall[] = [];
+  const longest = { words: 0, bytes: 0 };
   const reader = (): RequestReader => {
     let unread = '';
     return (chunk) => {
       unread += chunk.toString('latin1');
       for (let command = firstCommand(unread); command !== null; command = firstCommand(unread)) {
         unread = unread.slice(command.length);
+        longest.words = Math.max(longest.words, command.words.length);
+        for (const { length } of command.words) longest.bytes = Math.max(longest.bytes, length);
         const [name, sha = '', keyCount, ...rest] = command.words;
         if (name?.toLowerCase() !== 'evalsha') continue;
         calls.push({ sha, keys: rest.slice(0, Number(keyCount)), args: rest.slice(Number(keyCount)) });
@@ -35,6 +38,8 @@ export async function openRecordedRedis(prefix: string) {
   url.host = `127.0.0.1:${proxy.port}`;
   return {
     backend: await openRedis({ url: url.href, prefix }),
+    /** The most arguments of any request so far, including its name, and the most bytes of any argument. */
+    longest,
     recordScripts: (): (() => ScriptCall[]) => {
       const from = calls.length;
       return () => calls.slice(from);

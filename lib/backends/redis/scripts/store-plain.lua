@@ -3,8 +3,9 @@
 -- ARGV: notification channel (empty for none), queue, the part of each member before its id, then strings with two
 -- lines for each job: its id and its body.
 -- Result: the number of jobs. All are stored. LPUSH is the first write, so it is the check of the key's type.
--- A command in Lua takes at most 8000 arguments.
-local MOST = 4000
+-- @include packed
+-- A server's limit on the arguments of a request may also apply to the commands of a script.
+local MOST = 3900
 local find, sub = string.find, string.sub
 -- The time in ms, as parts/now.lua writes it. Joining its digits is faster than formatting a number.
 local clock = redis.call('TIME')

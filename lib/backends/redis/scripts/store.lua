@@ -4,7 +4,7 @@
 -- each job (see parts/store-job.lua).
 -- Result: 1 for each job, or 0 if another job holds its unique key.
 -- @types-first
--- @include now, member, ready, groups, store-job, when-full
+-- @include packed, now, member, ready, groups, store-job, when-full
 if ARGV[3] == '1' then run_when_full() end
 local stored = {}
 for i = 4, #ARGV, 8 do

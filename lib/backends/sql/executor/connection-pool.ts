@@ -1,5 +1,6 @@
 import { QueueConfigurationException } from '../../../contract/index.js';
 import { endsWithin, setDeadline, within } from '../../../internal/deadline.js';
+import { FreezeWatch } from '../../../internal/freeze.js';
 import { InFlight } from '../../../internal/in-flight.js';
 import { type Connect, CONNECT_TIMEOUT_MS, ServerConnection } from './server-connection.js';
 import { AcquireFailed, cannotConnect } from './sql-executor.js';
@@ -19,6 +20,8 @@ export interface PooledConnection {
   readonly server: ServerConnection;
   readonly openedAt: number;
   releasedAt: number;
+  /** How many freezes the process had had when this connection was opened or last pinged. */
+  freezes: number;
 }
 
 interface Waiter {
@@ -29,6 +32,7 @@ interface Waiter {
 
 /** The queue's connections to a server. They are opened on demand, and callers get them in the order of their requests. */
 export class ConnectionPool {
+  readonly freezes = new FreezeWatch();
   readonly #size: number;
   readonly #connect: Connect;
   readonly #opening = new Set<ServerConnection>();
@@ -87,6 +91,7 @@ export class ConnectionPool {
   async close(graceMs: number): Promise<void> {
     this.#isClosed = true;
     clearInterval(this.#idleTimer);
+    this.freezes.close();
     for (const waiter of this.#waiters) waiter.reject(closed());
     for (const server of this.#opening) void this.#closing.track(server.destroy());
     this.#endIdle(0);
@@ -127,11 +132,12 @@ export class ConnectionPool {
   async #open(): Promise<void> {
     this.#idleTimer ??= setInterval(() => this.#endIdle(IDLE_MS), IDLE_MS / 10).unref();
     const server = new ServerConnection(this.#connect);
+    const freezes = this.freezes.count();
     this.#opening.add(server);
     try {
       const raw = await within(Math.max(CONNECT_TIMEOUT_MS, this.#firstWaiter?.timeoutMs ?? 0), server.ready);
       this.#opening.delete(server);
-      this.release({ raw, server, openedAt: performance.now(), releasedAt: 0 });
+      this.release({ raw, server, openedAt: performance.now(), releasedAt: 0, freezes });
     } catch (error) {
       this.#opening.delete(server);
       void this.#closing.track(server.destroy());

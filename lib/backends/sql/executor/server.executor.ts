@@ -1,4 +1,5 @@
 import { DeadlineExceeded, within } from '../../../internal/deadline.js';
+import { responds } from '../../../internal/freeze.js';
 import { ConnectionPool, type PooledConnection } from './connection-pool.js';
 import type { Connect } from './server-connection.js';
 import { AcquireFailed, type SqlExecutor } from './sql-executor.js';
@@ -18,6 +19,12 @@ export interface ServerProtocol {
   statements(raw: object, isInTransaction: () => boolean): Statements;
   /** Whether a connection must be replaced after this error. */
   endsConnection(error: unknown): boolean;
+}
+
+export interface SessionOptions {
+  readonly acquireTimeoutMs: number;
+  /** A settlement does not wait for the ping after a freeze. `FreezeWatch` says why. */
+  readonly isSettlement?: boolean | undefined;
 }
 
 /** How long `close()` waits for running statements at most, in milliseconds. */
@@ -73,10 +80,24 @@ export function serverExecutor(
     pool.release(connection);
   }
 
+  /** Pings a connection that has been through a freeze, and takes another if it does not respond. */
+  async function acquireLive(timeoutMs: number): Promise<PooledConnection> {
+    const freezes = pool.freezes.count();
+    for (;;) {
+      const connection = await pool.acquire(timeoutMs);
+      if (connection.freezes >= freezes) return connection;
+      connection.freezes = freezes;
+      if (await responds(run(connection.raw, 'select 1'))) return connection;
+      pool.discard(connection);
+    }
+  }
+
   return {
-    async session({ acquireTimeoutMs }, work) {
+    async session({ acquireTimeoutMs, isSettlement }: SessionOptions, work) {
       for (let attempt = 1; ; attempt += 1) {
-        const connection = await pool.acquire(acquireTimeoutMs);
+        const connection = await (isSettlement
+          ? pool.acquire(acquireTimeoutMs)
+          : acquireLive(acquireTimeoutMs));
         const { statements, end } = guard(connection.raw, protocol, commandTimeoutMs);
         try {
           return await work(withTransactions(statements, { begin: protocol.begin }));

@@ -2,7 +2,7 @@
 -- KEYS: records, due, listed, expiry
 -- ARGV: their members of LISTED.
 -- Result: the number deleted.
--- @include shards, record
+-- @include ../../parts/packed, shards, record
 check_types()
 return each_shard(function(first, last)
   local fields = {}

@@ -3,7 +3,7 @@
 -- ARGV: 5 values for each write: field, expected version (empty if the record must be absent), due time, expiry time, and
 -- the text from the place on (empty to delete). A time is empty, or milliseconds after '@' (since 1970) or '+' (from now).
 -- Result: 2 values for each write that was not applied: its index from 0, and the current text, nil or the OOM error.
--- @include shards, record
+-- @include ../../parts/packed, shards, record
 check_types()
 -- Neither command changes anything. The first fails on a full server, and the second lets the script write there anyway
 -- (see ../parts/when-full.lua).

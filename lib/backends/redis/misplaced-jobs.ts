@@ -1,0 +1,66 @@
+// Warnings about settings that put jobs somewhere else than the application expects. Stored jobs must stay where they
+// are, so neither setting can be rejected or applied.
+
+/** The parts of `RedisOptions` that can name a server. */
+interface ServerOptions {
+  readonly url?: string | undefined;
+  readonly host?: string | undefined;
+  readonly options?: object | undefined;
+  readonly cluster?: { readonly nodes: readonly unknown[] } | undefined;
+  readonly client?: object | undefined;
+}
+
+export const DEFAULT_PREFIX = 'kinetis_queue';
+
+/** Warns about each `keyPrefix` of ioredis, unless `prefix` contains it and so keeps the applications apart too. */
+export function keyPrefixWarnings(
+  clients: readonly { readonly keyPrefix?: unknown }[],
+  urls: readonly string[],
+  prefix: string,
+): string[] {
+  const given = [
+    ...clients.map(({ keyPrefix }) => keyPrefix),
+    ...urls.map((url) => new URL(url).searchParams.get('keyPrefix')),
+  ];
+  const isCovered = (words: string): boolean =>
+    words !== '' && prefix !== DEFAULT_PREFIX && `:${wordsOf(prefix)}:`.includes(`:${words}:`);
+  if (given.every((keyPrefix) => !keyPrefix || isCovered(wordsOf(String(keyPrefix))))) return [];
+  return [
+    `redis(): the ioredis option "keyPrefix" is ignored, and the queue's keys start with "${prefix}:". Applications ` +
+      'that differ only in keyPrefix run each other\'s jobs. Set the option "prefix" of redis() to the same name, once ' +
+      'the queues are empty, because stored jobs do not move. To keep the present keys, pass no keyPrefix to redis().',
+  ];
+}
+
+function wordsOf(prefix: string): string {
+  return (prefix.match(/[A-Za-z\d]+/g) ?? []).join(':');
+}
+
+/** Warns if an option that names the server is present but empty, as a missing variable is, and no other names one. */
+export function localhostWarnings(given: ServerOptions): string[] {
+  const empty = emptyServerOption(given);
+  if (empty === undefined) return [];
+  return [
+    `redis(): ${empty} names no server, so the queue uses localhost. If it comes from a variable, set it or load .env ` +
+      "first. To use localhost, name it, as in url: 'redis://localhost:6379'.",
+  ];
+}
+
+function emptyServerOption(given: ServerOptions): string | undefined {
+  const { url, host, cluster, client } = given;
+  if (cluster !== undefined) return cluster.nodes.some(hasEmptyHost) ? 'a host in cluster.nodes' : undefined;
+  const options = Object(given.options);
+  const { hostname, searchParams } = new URL(url ?? 'redis://');
+  const inUrl = hostname || searchParams.get('host') || searchParams.get('path');
+  if (client || host || inUrl || options.host || options.path || options.Connector) return undefined;
+  if (options.sentinels)
+    return options.sentinels.some?.(hasEmptyHost) ? 'a host in options.sentinels' : undefined;
+  const own = ['url', 'host', 'cluster', 'client'].find((name) => name in given);
+  const nested = ['host', 'path', 'sentinels'].find((name) => name in options);
+  if (own !== undefined || nested !== undefined) return own ?? `options.${nested}`;
+  return 'options' in given && given.options === undefined ? 'options' : undefined;
+}
+
+function hasEmptyHost(node: unknown): boolean {
+  return typeof node === 'object' && node !== null && 'host' in node && !node.host;
+}

@@ -1,0 +1,63 @@
+import * as v from 'valibot';
+import { must } from '../../internal/options.js';
+
+const SCHEME = /^(?:redis|valkey)(s?):\/\//i;
+
+/** The result starts with `redis://` or `rediss://`. ioredis turns TLS on for no other spelling. */
+export const REDIS_URL = must(
+  'a URL such as redis://user:password@host:6379/0, or rediss:// for TLS',
+  v.pipe(
+    v.custom<string>((url) => typeof url === 'string' && SCHEME.test(url) && URL.canParse(url)),
+    v.transform((url) => url.replace(SCHEME, (_, secure: string) => (secure ? 'rediss://' : 'redis://'))),
+  ),
+  { secret: true, advice: 'Percent-encode the password with encodeURIComponent().' },
+);
+
+/** The options of ioredis that work as strings, and that the queue does not override. */
+const URL_PARAMETERS =
+  'host port path username password family tls connectionName protocol disconnectTimeout'.split(' ');
+export const SENTINEL_PARAMETERS =
+  'db name role sentinelUsername sentinelPassword sentinelTLS enableTLSForSentinelMode failoverDetector'.split(
+    ' ',
+  );
+
+/**
+ * Removes the parameters that are not applied, and warns about each. ioredis would copy them over the queue's options,
+ * including those that keep a command from being sent twice.
+ */
+export function withAppliedParameters(
+  text: string,
+  alsoApplied: readonly string[],
+  warnings: string[],
+): string {
+  const url = new URL(text);
+  const login = url.username + url.password;
+  // A parameter does not override the main part of the URL.
+  const main: Record<string, string> = {
+    host: url.host,
+    port: url.port,
+    db: url.pathname.slice(1),
+    username: login,
+    password: login,
+  };
+  const isApplied = (name: string): boolean =>
+    [...URL_PARAMETERS, ...alsoApplied].includes(name) && !main[name];
+  if (/^(false|0)$/i.test(url.searchParams.get('tls') ?? '')) {
+    warnings.push(
+      'redis(): the URL parameter "tls" turns TLS on, whatever its value. Remove it to turn TLS off.',
+    );
+  }
+  const ignored = [...url.searchParams].filter(([name]) => !isApplied(name));
+  // With an unencoded "?" in the password, the rest of the password looks like parameters.
+  const mayBePassword = login === '' && ignored.flat().some((part) => part.includes('@'));
+  for (const [name] of ignored) {
+    url.searchParams.delete(name);
+    // This one has its own warning.
+    if (name === 'keyPrefix' && !mayBePassword) continue;
+    const warning = mayBePassword
+      ? 'redis(): the URL has an "@" after a "?". Percent-encode the password with encodeURIComponent().'
+      : `redis(): the URL parameter "${name}" is ignored. Remove it. Use rediss:// for TLS, and \`options\` for other settings.`;
+    if (!warnings.includes(warning)) warnings.push(warning);
+  }
+  return ignored.length === 0 ? text : url.href;
+}
