@@ -50,7 +50,7 @@ describe.runIf(isTested('redis'))('the URL of Redis', () => {
   it.each(['REDIS', 'valkey', 'Valkey'])('may start with %s://', async (scheme) => {
     const url = `${scheme}://${withoutScheme(redisTestUrl())}`;
     expect(await tlsFindings(redis({ url, ...LONG_TIMEOUT }))).toEqual([]);
-    const env = { QUEUE_CONNECTIONS: 'redis', QUEUE_PREFIX: 'kinetis_test_scheme', REDIS_URL: url };
+    const env = { QUEUE_CONNECTION: 'redis', QUEUE_PREFIX: 'kinetis_test_scheme', REDIS_URL: url };
     expect(await commandLine(['stats'], { env })).toMatchObject({ code: 0 });
   });
 

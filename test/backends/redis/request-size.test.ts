@@ -37,6 +37,19 @@ describe.runIf(isTested('redis'))('a request stays below the argument limit of h
     expect(longest.bytes).toBeLessThan(MAX_BYTES);
   });
 
+  it.each([
+    ['short', (index: number) => `${index}${'😀'.repeat(120)}`],
+    ['long', (index: number) => `${index}${'é'.repeat(index < 3 ? 300_000 : 300)}`],
+  ])('for thousands of %s bodies, which arrive unchanged', async (_kind, bodyOf) => {
+    const { backend, longest } = await openRecordedRedis(newPrefix().prefix);
+    const job = newJob({ priority: 5 });
+    const bodies = many(4_100, bodyOf);
+    await backend.store(bodies.map((body) => ({ ...job, body })));
+    expect((await backend.reserve(['mail'], 5_000)).map(({ body }) => body)).toEqual(bodies);
+    expect(longest.words).toBeLessThan(MAX_ARGUMENTS);
+    expect(longest.bytes).toBeLessThan(MAX_BYTES);
+  });
+
   it('for a full batch of retries, and an ack with many follow-ups', async () => {
     const { backend, longest } = await openRecordedRedis(newPrefix().prefix);
     await backend.store(many(501, () => newJob()));
