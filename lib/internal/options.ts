@@ -19,6 +19,12 @@ export function must<Output>(
 
 export const BOOLEAN = must('true or false', v.boolean());
 
+/** Accepts the digits of an environment variable. */
+export const DIGITS = v.pipe(
+  v.unknown(),
+  v.transform((value) => (typeof value === 'string' && /^\s*\d+\s*$/.test(value) ? Number(value) : value)),
+);
+
 export function integer(min: number, max = Number.MAX_SAFE_INTEGER): Schema<number> {
   const range = max === Number.MAX_SAFE_INTEGER ? `of ${min} or more` : `from ${min} to ${max}`;
   return must(`an integer ${range}`, v.pipe(v.number(), v.integer(), v.minValue(min), v.maxValue(max)));

@@ -10,6 +10,7 @@ import {
 } from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import {
+  DIGITS,
   type EntriesOf,
   integer,
   must,
@@ -92,12 +93,6 @@ const HOST = must(
 const TEXT = must('a string', v.pipe(v.union([v.string(), v.number()]), v.transform(String)), {
   secret: true,
 });
-
-/** Accepts the digits of an environment variable. */
-const DIGITS = v.pipe(
-  v.unknown(),
-  v.transform((value) => (typeof value === 'string' && /^\s*\d+\s*$/.test(value) ? Number(value) : value)),
-);
 
 /** The object is passed on unchanged. */
 const clientOptions = <Options>() =>

@@ -211,7 +211,7 @@ function readSelected(
     const value = parts[name];
     if (value !== undefined) url += `${url.includes('?') ? '&' : '?'}${name}=${encodeURIComponent(value)}`;
   }
-  return { url: driver === 'mariadb' ? url.replace(/^mysql:/, 'mariadb:') : url, ...tls, ...tables };
+  return { url: driver === 'mariadb' ? url.replace(/^mysql:/i, 'mariadb:') : url, ...tls, ...tables };
 }
 
 /** `DB_DRIVER`, the URL and a backend such as `QUEUE_CONNECTION=postgres` can each name the driver. They must agree. */
