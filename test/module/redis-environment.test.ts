@@ -106,7 +106,7 @@ describe('a server that the environment describes', () => {
 
   test.each<[Record<string, string>, string[]]>([
     [{ REDIS_URL: 'http://user:pass-word@host' }, ['REDIS_URL']],
-    [{ REDIS_URL: 'REDISS://user:pass-word@host' }, ['REDIS_URL']],
+    [{ REDIS_URL: 'REDISS://user:pass-word@host', REDIS_TLS: 'false' }, ['REDIS_URL']],
     [{ REDIS_URL: 'redis:pass-word@host' }, ['REDIS_URL']],
     [{ REDIS_URL: 'redis://user:pass-word%zz@host' }, ['REDIS_URL']],
     [{ REDIS_URL: 'redis://user:pass-word@host/shop' }, ['REDIS_URL']],
