@@ -31,7 +31,7 @@ export interface CommandContext {
     /** Opens the connection that holds the outbox, and returns the outbox or null. */
     openOutbox(connection: QueueConnection, warn?: (message: string) => void): Promise<Outbox | null>;
     /** Links the connections whose state store is `holder`, which then reports the schema that they need. */
-    linkUsersOf(holder: QueueConnection): Promise<void>;
+    linkUsersOf(holder: QueueConnection, warn?: (message: string) => void): Promise<void>;
     /** Names the file or the variables that the connections come from. */
     origin(): string;
   };

@@ -68,10 +68,13 @@ export class Connections {
     return connection.outbox;
   }
 
-  async linkUsersOf(holder: QueueConnection): Promise<void> {
+  /** This also opens the connection of the holder's own state store, whose warnings go to `warn`. */
+  async linkUsersOf(holder: QueueConnection, warn?: (message: string) => void): Promise<void> {
     for (const name of Object.keys(await this.#readFactories())) {
       // The command is about one connection, so another that it cannot open is not its concern.
-      const connection = await this.#create(name, () => undefined).catch(() => null);
+      const report = (message: string): void =>
+        name === holder.stateStoreName ? warn?.(message) : undefined;
+      const connection = await this.#create(name, report).catch(() => null);
       if (connection?.stateStoreName === holder.name) connection.useStateStore(holder);
     }
   }

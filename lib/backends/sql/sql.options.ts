@@ -9,6 +9,7 @@ import {
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import {
   BOOLEAN,
+  DIGITS,
   type EntriesOf,
   integer,
   must,
@@ -44,7 +45,7 @@ export interface SqlServerConnectionOptions {
   readonly url?: string;
   /** Defaults to this machine. */
   readonly host?: string;
-  /** Defaults to 5432 for PostgreSQL, and to 3306 for MySQL and MariaDB. */
+  /** Defaults to 5432 for PostgreSQL, and to 3306 for MySQL and MariaDB. It may be a string of digits, as variables are. */
   readonly port?: number;
   readonly user?: string;
   readonly password?: string;
@@ -150,7 +151,7 @@ const SERVER = v.object({
   driver: oneOf('sqlite', 'postgresql', 'mariadb', 'mysql') as v.GenericSchema<unknown, Server['driver']>,
   url: v.optional(URL_TEXT),
   host: v.optional(text('a host name')),
-  port: v.optional(integer(1, 65_535)),
+  port: v.optional(v.pipe(DIGITS, integer(1, 65_535))),
   user: v.optional(text('a user name')),
   password: v.optional(text('a non-empty string', true)),
   database: v.optional(text('a database name')),
@@ -252,6 +253,13 @@ function targetOf(connection: NonNullable<Parsed['connection']>, context: UrlCon
   const { url, ssl, ...parts } = connection;
   const { driver } = parts;
   const local = driver === 'postgresql' ? { port: 5432, user: 'postgres' } : { port: 3306, user: 'root' };
+  const empty = ['url', 'host'].find((name) => name in connection);
+  if (url === undefined && parts.host === undefined && empty !== undefined) {
+    context.warn(
+      `${context.owner.replace(/url$/, empty)} is undefined, so the queue uses the database on localhost. If it comes ` +
+        "from a variable, set it or load .env first. To use localhost, pass host: '127.0.0.1'.",
+    );
+  }
   const base: Server =
     url === undefined
       ? { driver, host: '127.0.0.1', ...local, tls: [ssl] }

@@ -56,7 +56,7 @@ export const doctorCommand = command({
     const queue = await connections.openJobs(undefined, warn);
     const { backend, name } = queue.connection;
     // A server that holds state needs more tables and permissions. The next check reports an invalid store.
-    await connections.linkUsersOf(queue.connection).catch(() => undefined);
+    await connections.linkUsersOf(queue.connection, warn).catch(() => undefined);
     const server = await checkServer(backend, queues ?? []);
     const store = await checkStateStore(queue.connection, connections, warn, server);
     // The diagnosis may repeat a warning, and then it also has a fix.
