@@ -238,7 +238,7 @@ export class SqlBackend
   }
 
   markCompleted(job: QueuedJob, body: string, transaction: unknown): Promise<boolean> {
-    return completeInTransaction(this.#client, this.#settings.tables.prefix, job, body, transaction);
+    return completeInTransaction(this.#client, this.#settings, job, body, transaction);
   }
 
   completionState(job: QueuedJob): Promise<CompletionState> {

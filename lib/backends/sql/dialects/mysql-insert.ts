@@ -12,7 +12,7 @@ import {
 import { classifyMysql } from './driver-errors.js';
 import { escapedBytesOf, type MysqlServer, type Packing } from './mysql-server.js';
 import { type CallersTransaction, uniqueKeyOf } from './sql-dialect.js';
-import { all, first, type Statement } from './statement.js';
+import { all, first, run, type Statement } from './statement.js';
 
 /** Skips a row whose unique key is held. It cannot assign `seq`: MySQL rejects that for a row of the same statement (1869). */
 const UNLESS_HELD = '\non duplicate key update id = id';
@@ -39,6 +39,10 @@ const ROWS: Packing<NewJobColumns> = {
 
 function keyOf({ queue, header }: NewJob): string | null {
   return uniqueKeyOf({ queue, unique_key: header.uniqueKey });
+}
+
+function hasKey({ header }: NewJob): boolean {
+  return header.uniqueKey !== null;
 }
 
 /** Writes shared numbers into a statement, so that the driver need not format them for each row. */
@@ -70,7 +74,7 @@ function withRows(
 export class MysqlInserter {
   readonly #server: MysqlServer;
   /** For each transaction of the application, the id of the job that it last pushed with each key. */
-  readonly #pushedBy = new WeakMap<object, Map<string, string>>();
+  readonly #pushedBy = new WeakMap<object, Map<string | null, string>>();
   #mayReadKeys = true;
 
   constructor(server: MysqlServer) {
@@ -82,36 +86,32 @@ export class MysqlInserter {
     jobs: readonly NewJob[],
     caller?: CallersTransaction,
   ): Promise<boolean[]> {
-    const candidates = caller === undefined ? jobs : await this.#withoutDuplicates(session, jobs, caller);
-    const keyedIds = await this.#server.writing(this.#store(session, candidates, caller !== undefined));
+    const keyedIds = await this.#server.writing(
+      caller === undefined ? this.#store(session, jobs) : this.#storeFor(caller, session, jobs),
+    );
     return jobs.map(({ id, header }) => header.uniqueKey === null || keyedIds.has(id));
   }
 
   /** Returns the ids of the stored jobs that have a unique key. */
-  async #store(
-    session: SqlSession,
-    jobs: readonly NewJob[],
-    mayWait: boolean,
-  ): Promise<ReadonlySet<unknown>> {
+  async #store(session: SqlSession, jobs: readonly NewJob[]): Promise<ReadonlySet<unknown>> {
     const keyedIds = new Set<unknown>();
     if (jobs.length === 0) return keyedIds;
     const { sql } = this.#server;
-    const prefix = mayWait ? '' : WITHOUT_WAITING;
     const isGrouped = jobs.some(hasGroup);
     if (jobs.length >= MANY_JOBS && !isGrouped && areUniform(jobs)) {
-      await this.#storeUniform(session, jobs, prefix);
+      await this.#storeUniform(session, jobs);
       return keyedIds;
     }
     const statement = isGrouped ? sql.insertGrouped : sql.insert;
     const rows = jobs.map((job) => columnsOf(job));
     const chunks = await this.#server.split(session, rows, ROWS);
-    const hasKeys = jobs.some(({ header }) => header.uniqueKey !== null);
+    const hasKeys = jobs.some(hasKey);
     const storeChunks = async (): Promise<ReadonlySet<unknown>> => {
       for (const chunk of chunks) {
         const keyed = chunk.filter(({ uniqueKey }) => uniqueKey !== null);
-        if (keyed.length > 0 && !mayWait) await this.#failIfKeyIsLocked(session, keyed);
+        if (keyed.length > 0) await this.#failIfKeyIsLocked(session, keyed);
         const { text, values } = withRows(statement, chunk);
-        await session.run(prefix + text + (hasKeys ? UNLESS_HELD : ''), values);
+        await session.run(WITHOUT_WAITING + text + (hasKeys ? UNLESS_HELD : ''), values);
         // No other connection sees these rows before the commit, so the rows that exist now are those that were stored.
         const ids = keyed.map(({ id }) => String(id));
         for (const id of await this.#existing(session, ids)) keyedIds.add(id);
@@ -121,12 +121,39 @@ export class MysqlInserter {
     return chunks.length === 1 && !hasKeys ? storeChunks() : session.atomically(storeChunks);
   }
 
-  /** Prefers the bulk protocol, which spares the driver the escaping and the server the parsing of each row. */
-  async #storeUniform(
+  /** The same in the application's transaction, where an insert waits for a lock as long as that session does. */
+  async #storeFor(
+    caller: CallersTransaction,
     session: SqlSession,
-    jobs: readonly [NewJob, ...NewJob[]],
-    prefix: string,
-  ): Promise<void> {
+    given: readonly NewJob[],
+  ): Promise<ReadonlySet<unknown>> {
+    const jobs = await this.#withoutDuplicates(given, caller);
+    if (jobs.length === 0) return new Set();
+    const { sql } = this.#server;
+    const statement = jobs.some(hasGroup) ? sql.insertGrouped : sql.insert;
+    const rows = jobs.map((job) => columnsOf(job, encodeStoredBody(job.body, caller)));
+    const chunks = await this.#server.split(session, rows, ROWS);
+    const keyed = jobs.filter(hasKey);
+    const written: string[] = [];
+    const storeChunks = async (): Promise<ReadonlySet<unknown>> => {
+      for (const chunk of chunks) {
+        const { text, values } = withRows(statement, chunk);
+        await session.run(text + (keyed.length > 0 ? UNLESS_HELD : ''), values);
+        for (const { id } of chunk) written.push(String(id));
+      }
+      // Under serializable, a read in the caller's transaction would lock the gap into which every new job goes.
+      const holders = await this.#holders(caller, keyed, 'uncommitted');
+      const unknown = keyed.flatMap((job) => (holders.has(keyOf(job)) ? [] : job.id));
+      return new Set([...holders.values(), ...(await this.#existing(session, unknown))]);
+    };
+    const undo = async (): Promise<void> => {
+      for (const ids of await this.#server.split(session, written, TEXTS)) await run(session, sql.unstore, { ids });
+    };
+    return caller.allOrNothing(storeChunks, { writes: chunks.length, undo });
+  }
+
+  /** Prefers the bulk protocol, which spares the driver the escaping and the server the parsing of each row. */
+  async #storeUniform(session: SqlSession, jobs: readonly [NewJob, ...NewJob[]]): Promise<void> {
     const { sql } = this.#server;
     const now = Number((await first(session, sql.now))?.['now']);
     const dueAt = now + delayMsOf(jobs[0].delaySeconds);
@@ -137,9 +164,9 @@ export class MysqlInserter {
     const valuesOf = (row: JobColumns): SqlValue[] => prepared.names.map((name) => row[name] ?? null);
     const storeChunks = async (): Promise<void> => {
       for (const chunk of chunks) {
-        if (await session.runBulk?.(prefix + prepared.sql, chunk.map(valuesOf))) continue;
+        if (await session.runBulk?.(WITHOUT_WAITING + prepared.sql, chunk.map(valuesOf))) continue;
         const { text, values } = withRows(withNumbers(prepared, { now, dueAt }), chunk);
-        await session.run(prefix + text, values);
+        await session.run(WITHOUT_WAITING + text, values);
       }
     };
     return chunks.length === 1 ? storeChunks() : session.atomically(storeChunks);
@@ -147,7 +174,11 @@ export class MysqlInserter {
 
   async #existing(session: SqlSession, ids: readonly string[]): Promise<unknown[]> {
     if (ids.length === 0) return [];
-    return (await all(session, this.#server.sql.stored, { ids })).map((row) => row['id']);
+    const found: unknown[] = [];
+    for (const list of await this.#server.split(session, ids, TEXTS)) {
+      for (const row of await all(session, this.#server.sql.stored, { ids: list })) found.push(row['id']);
+    }
+    return found;
   }
 
   /** An insert on MySQL waits at least a second for a locked key, but a locking read can fail at once. */
@@ -167,47 +198,56 @@ export class MysqlInserter {
    * Leaves out the jobs that are certainly duplicates. When InnoDB rejects a duplicate, it locks the existing job and the
    * gaps next to it, which would block unrelated pushes until the caller's transaction ends.
    */
-  async #withoutDuplicates(
-    session: SqlSession,
-    jobs: readonly NewJob[],
-    caller: CallersTransaction,
-  ): Promise<readonly NewJob[]> {
-    const keys = [...new Set(jobs.map(keyOf))].filter((key) => key !== null);
-    if (keys.length === 0) return jobs;
+  async #withoutDuplicates(jobs: readonly NewJob[], caller: CallersTransaction): Promise<readonly NewJob[]> {
+    const keyed = jobs.filter(hasKey);
+    if (keyed.length === 0) return jobs;
     // The caller's snapshot may still show a job that has finished, so the keys are read on a connection of the queue.
-    // Without a connection or the permission to read them, the insert finds the duplicates.
-    const held = new Set(await caller.outside((own) => this.#committedKeys(own, keys)).catch(() => []));
+    const held = new Set((await this.#holders(caller, keyed, 'committed')).keys());
 
-    const pushed = this.#pushedBy.get(caller.id) ?? new Map<string, string>();
+    const pushed = this.#pushedBy.get(caller.id) ?? new Map<string | null, string>();
     this.#pushedBy.set(caller.id, pushed);
-    const earlier = keys.flatMap((key) => pushed.get(key) ?? []);
     // A rollback to a savepoint may have removed a job that this transaction pushed.
-    const present = new Set<unknown>();
-    for (const ids of await this.#server.split(session, earlier, TEXTS)) {
-      for (const id of await this.#existing(session, ids)) present.add(id);
+    const earlier = keyed.filter((job) => pushed.has(keyOf(job)));
+    for (const [key, id] of await this.#holders(caller, earlier, 'uncommitted')) {
+      if (pushed.get(key) === id) held.add(key);
     }
 
     return jobs.filter((job) => {
       const key = keyOf(job);
       if (key === null) return true;
-      if (held.has(key) || present.has(pushed.get(key))) return false;
+      if (held.has(key)) return false;
       held.add(key);
       pushed.set(key, job.id);
       return true;
     });
   }
 
-  async #committedKeys(session: SqlSession, keys: readonly string[]): Promise<(string | null)[]> {
+  /**
+   * Returns the id of the job that holds each of these jobs' keys. It reads without locks on a connection of the queue, and
+   * finds nothing if there is no connection or no permission.
+   */
+  async #holders(
+    caller: CallersTransaction,
+    jobs: readonly NewJob[],
+    level: 'committed' | 'uncommitted',
+  ): Promise<ReadonlyMap<string | null, string>> {
+    const holders = new Map<string | null, string>();
+    if (jobs.length === 0) return holders;
     const { lockKeys } = this.#server.sql;
     const withoutLocking = { ...lockKeys, sql: lockKeys.sql.replace(/\nfor update .*$/, '') };
-    const lists = await this.#server.split(session, keys, TEXTS);
-    // A proxy that splits reads from writes sends a transaction to the primary.
-    return session.atomically(async () => {
-      const held: (string | null)[] = [];
-      for (const list of lists) {
-        held.push(...(await all(session, withoutLocking, { given: `[${list.join(',')}]` })).map(uniqueKeyOf));
-      }
-      return held;
-    });
+    const read = async (own: SqlSession): Promise<void> => {
+      const lists = await this.#server.split(own, [...new Set(jobs.flatMap((job) => keyOf(job) ?? []))], TEXTS);
+      // This applies only to the next transaction.
+      if (level === 'uncommitted') await own.run('set transaction isolation level read uncommitted');
+      // A proxy that splits reads from writes sends a transaction to the primary.
+      await own.atomically(async () => {
+        for (const list of lists) {
+          const rows = await all(own, withoutLocking, { given: `[${list.join(',')}]` });
+          for (const row of rows) holders.set(uniqueKeyOf(row), String(row['id']));
+        }
+      });
+    };
+    await caller.outside(read).catch(() => undefined);
+    return holders;
   }
 }

@@ -16,7 +16,7 @@ import type { SqlFailure } from './driver-errors.js';
 import { all, first, isTrue, type NamedStatements, run, seqList } from './statement.js';
 
 /** The statements that every dialect has. */
-type CommonName = Exclude<keyof typeof SQLITE_STATEMENTS, `prune${string}`>;
+type CommonName = Exclude<keyof typeof SQLITE_STATEMENTS, `prune${string}` | `insertList${string}` | 'stored'>;
 
 export type GroupStatements = NamedStatements<keyof typeof GROUP_STATEMENTS.postgresql>;
 
@@ -51,12 +51,24 @@ export type AckAndReserve = (
   committing: () => void,
 ) => Promise<{ readonly rows: readonly SqlRow[]; readonly removed: readonly boolean[] }>;
 
-/** The application's transaction that a push runs in. */
+/** The application's transaction that work runs in. `atomically()` undoes nothing there (ADR 0033). */
 export interface CallersTransaction {
   /** Never shared with another transaction. If the library allows, it is the same for each push in this one. */
   readonly id: object;
   /** Runs work on one of the queue's own connections. */
   readonly outside: <T>(work: (session: SqlSession) => Promise<T>) => Promise<T>;
+  /** Set if the session or the database would change text that is not ASCII. */
+  readonly asciiOnly: boolean;
+  /** Only known on PostgreSQL. */
+  readonly isSerializable: boolean;
+  /**
+   * Runs work that writes with this many statements, and keeps all of its rows or none. `undo` deletes those rows. Only
+   * MySQL and MariaDB need it, because they limit the size of a statement.
+   */
+  readonly allOrNothing: <T>(
+    work: () => Promise<T>,
+    options: { readonly writes: number; readonly undo: () => Promise<unknown> },
+  ) => Promise<T>;
 }
 
 export interface InsertOptions {
@@ -95,6 +107,14 @@ export abstract class SqlDialect<Name extends string = never> {
     if (!jobs.some(hasGroup)) return this.insertRows(session, jobs, options);
     return session.atomically(async () => {
       await this.addGroupColumns?.(session);
+      if (options?.caller !== undefined) {
+        // If the insert fails, nothing must be undone: a reserve drops the announcement of a group that has no job.
+        await this.announce(
+          session,
+          jobs.filter((job) => job.delaySeconds === 0),
+        );
+        return this.insertRows(session, jobs, options);
+      }
       const stored = await this.insertRows(session, jobs, options);
       await this.announce(
         session,

@@ -42,8 +42,9 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     jobs: readonly NewJob[],
     { caller }: InsertOptions = {},
   ): Promise<boolean[]> {
+    if (caller !== undefined) return this.#insertList(session, jobs);
     if (jobs.length < JOBS_PER_INSERT || jobs.some(hasGroup) || !areUniform(jobs)) {
-      return this.#insertEach(session, jobs, caller);
+      return this.#insertEach(session, jobs);
     }
     const { sql, names } = this.sql.insertUniform;
     const text = sql.replace('(?, ?)', Array(JOBS_PER_INSERT).fill('(?, ?)').join());
@@ -57,24 +58,24 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
           values.push(id, encodeStoredBody(body));
         await session.run(text, values);
       }
-      await this.#insertEach(session, jobs.slice(next), caller);
+      await this.#insertEach(session, jobs.slice(next));
       return jobs.map(() => true);
     });
   }
 
-  #insertEach(
-    session: SqlSession,
-    jobs: readonly NewJob[],
-    caller: InsertOptions['caller'],
-  ): Promise<boolean[]> {
+  #insertEach(session: SqlSession, jobs: readonly NewJob[]): Promise<boolean[]> {
     const insert = jobs.some(hasGroup) ? this.sql.insertGrouped : this.sql.insert;
-    return eachAtomically(session, jobs, async (job) => {
-      if (caller === undefined) return (await run(session, insert, columnsOf(job))) === 1;
-      // RETURNING is slower, but not every client of an application reports how many rows changed.
-      return (
-        (await first(session, { ...insert, sql: `${insert.sql} returning id` }, columnsOf(job))) !== null
-      );
-    });
+    return eachAtomically(session, jobs, async (job) => (await run(session, insert, columnsOf(job))) === 1);
+  }
+
+  /** Reads the rows back, because the clients of applications differ in what they return for a write. */
+  async #insertList(session: SqlSession, jobs: readonly NewJob[]): Promise<boolean[]> {
+    const insert = jobs.some(hasGroup) ? this.sql.insertListGrouped : this.sql.insertList;
+    await run(session, insert, { given: JSON.stringify(jobs.map((job) => columnsOf(job))) });
+    const keyed = jobs.flatMap(({ id, header }) => (header.uniqueKey === null ? [] : id));
+    const rows = keyed.length === 0 ? [] : await all(session, this.sql.stored, { given: JSON.stringify(keyed) });
+    const stored = new Set(rows.map((row) => row['id']));
+    return jobs.map(({ id, header }) => header.uniqueKey === null || stored.has(id));
   }
 
   async reserve(

@@ -2,6 +2,7 @@ import { UnserializableJobException } from '../../../contract/index.js';
 import { isDuplicateKey } from '../dialects/driver-errors.js';
 import type { MysqlServer, Packing } from '../dialects/mysql-server.js';
 import type { MysqlDialect } from '../dialects/mysql.dialect.js';
+import type { CallersTransaction } from '../dialects/sql-dialect.js';
 import { all, run, type Statement, statementsOn } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { quotedSchema, type TableNames } from '../tables.js';
@@ -63,9 +64,9 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
     return session.atomically(() => this.#compareAndWrite(session, writes));
   }
 
-  async insert(session: SqlSession, writes: readonly WriteColumns[]): Promise<number> {
+  async insert(session: SqlSession, writes: readonly WriteColumns[], caller?: CallersTransaction): Promise<number> {
     const now = await this.now(session);
-    await this.#runForAll(session, this.sql.insert, writes, now);
+    await this.#runForAll(session, this.sql.insert, writes, now, caller);
     return now;
   }
 
@@ -162,18 +163,25 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
     { sql, names }: Statement,
     writes: readonly WriteColumns[],
     now: number,
+    caller?: CallersTransaction,
   ): Promise<void> {
     if (writes.length === 0) return;
     const [, head, row, tail = ''] = /^(.*?\nvalues )(.*?)(\non duplicate .*)?$/s.exec(sql) ?? [];
     const chunks = await this.#server.split(session, writes, ROWS);
     const valuesOf = (write: WriteColumns) =>
       names.map((name) => (name === 'now' ? now : write[name as keyof WriteColumns]));
+    const written: (readonly WriteColumns[])[] = [];
     const runChunks = async (): Promise<void> => {
       for (const chunk of chunks) {
         await session.run(`${head}${chunk.map(() => row).join(', ')}${tail}`, chunk.flatMap(valuesOf));
+        written.push(chunk);
       }
     };
-    await this.#server.writing(chunks.length === 1 ? runChunks() : session.atomically(runChunks));
+    const undo = (): Promise<unknown> => this.#withKeys(session, written.flat(), this.#remover(session));
+    await this.#server.writing(
+      caller?.allOrNothing(runChunks, { writes: chunks.length, undo }) ??
+        (chunks.length === 1 ? runChunks() : session.atomically(runChunks)),
+    );
   }
 }
 

@@ -24,7 +24,7 @@ import { SqlBatcher } from '../sql-batcher.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { adaptTransaction } from '../transactions/orm-adapters.js';
-import { asRollback, joinTransaction } from '../transactions/join-transaction.js';
+import { asConflict, joinTransaction } from '../transactions/join-transaction.js';
 import { MysqlState } from './mysql-state.js';
 import { PostgresqlState } from './postgresql-state.js';
 import { SqliteState } from './sqlite-state.js';
@@ -52,7 +52,7 @@ type StateWork<T> = (session: SqlSession, dialect: StateDialect) => Promise<T>;
 export class SqlStateStore implements StateStore {
   readonly #client: SqlClient;
   readonly #connection: string;
-  readonly #tablePrefix: string;
+  readonly #settings: SqlSettings;
   /** One batch runs at a time, so writes use one connection of the pool. A write of a locked row waits alone. */
   readonly #writes: SqlBatcher<StateWrite, number | null>;
   #dialect: StateDialect | undefined;
@@ -60,7 +60,7 @@ export class SqlStateStore implements StateStore {
   constructor(client: SqlClient, settings: SqlSettings, connection: string) {
     this.#client = client;
     this.#connection = connection;
-    this.#tablePrefix = settings.tables.prefix;
+    this.#settings = settings;
     this.#writes = new SqlBatcher({
       maxCount: MAX_BATCH_COUNT,
       maxSize: MAX_BATCH_CHARACTERS,
@@ -190,13 +190,13 @@ export class SqlStateStore implements StateStore {
     const transaction = await adaptTransaction(given);
     try {
       const dialect = await this.#open();
-      const columns = writes.map((write) => columnsOf(write, dialect.queue.asciiOnly));
-      const now = await joinTransaction(this.#client, this.#tablePrefix, transaction, (session) =>
-        dialect.insert(session, columns),
-      );
+      const now = await joinTransaction(this.#client, this.#settings, transaction, (session, _, caller) => {
+        const columns = writes.map((write) => columnsOf(write, caller.asciiOnly));
+        return dialect.insert(session, columns, caller);
+      });
       return writes.map(() => ({ status: 'applied', now }));
     } catch (cause) {
-      const outcome = notWritten(asRollback(cause) ?? (await this.#translate(cause)));
+      const outcome = notWritten(asConflict(cause) ?? (await this.#translate(cause)));
       return writes.map(() => outcome);
     }
   }
@@ -219,7 +219,7 @@ export class SqlStateStore implements StateStore {
     const { kind, cause } = failure instanceof StatementFailed ? failure : { kind: null, cause: null };
     if (kind === 'schema') {
       return new SchemaOutdatedException(
-        `The state store needs the table ${this.#tablePrefix}state_records, which is missing or outdated. ` +
+        `The state store needs the table ${this.#settings.tables.prefix}state_records, which is missing or outdated. ` +
           migrateHintFor(this.#connection),
         { cause },
       );

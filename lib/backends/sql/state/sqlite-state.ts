@@ -35,7 +35,7 @@ export class SqliteState extends StateDialect<StateStatements<'sqlite'>> {
 
   async insert(session: SqlSession, writes: readonly WriteColumns[]): Promise<number> {
     const now = await this.now(session);
-    for (const write of writes) await run(session, this.sql.insert, { now, ...write });
+    await run(session, this.sql.insert, { now, given: JSON.stringify(writes) });
     return now;
   }
 

@@ -1,5 +1,5 @@
 import type { StatePlace, StateRecord, StateTime, StateWrite } from '../../../contract/index.js';
-import type { SqlDialect } from '../dialects/sql-dialect.js';
+import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first, type NamedStatements, run } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { decodeStoredBody, encodeStoredBody } from '../job-row.js';
@@ -47,7 +47,7 @@ export abstract class StateDialect<Name extends string = never> {
   ): Promise<WriteTimes>;
 
   /** Creates records with new names in the caller's transaction, and returns the time. */
-  abstract insert(session: SqlSession, writes: readonly WriteColumns[]): Promise<number>;
+  abstract insert(session: SqlSession, writes: readonly WriteColumns[], caller: CallersTransaction): Promise<number>;
 
   /** Deletes records from the end of a group, and returns their number. */
   abstract trim(session: SqlSession, end: GroupEnd): Promise<number>;

@@ -15,7 +15,7 @@ export interface AdaptedTransaction {
   readonly id?: object | undefined;
   /** Absent if the library does not track it. The database is asked instead. */
   readonly isOpen?: (() => boolean) | undefined;
-  /** Set if the library cannot send `savepoint`. Each statement is then atomic only by itself. */
+  /** Set if the library cannot send `savepoint`. */
   readonly lacksSavepoints?: boolean;
   /** Registers a callback for the commit, if the library reports it. */
   readonly onCommit?: (callback: () => void) => void;
@@ -116,31 +116,30 @@ async function queryPostgresJs(
   }
 }
 
-/** What a query function may return: the rows, or an object with the rows or the number of changed rows. */
+/** What a query function may return, besides the rows themselves. */
 interface QueryResult {
-  readonly rows?: readonly SqlRow[];
-  readonly rowCount?: number | null;
-  readonly affectedRows?: number;
-  readonly count?: number | null;
+  readonly rows?: unknown;
+  readonly rowCount?: unknown;
+  readonly affectedRows?: unknown;
+  readonly count?: unknown;
 }
 
 function statementsOf(query: Queryable['query']): Statements {
-  async function send(sql: string, values: readonly SqlValue[] = []): Promise<QueryResult> {
-    const response = (await query(sql, values)) ?? [];
-    // mysql2/promise returns [result, fields].
-    const isPair = Array.isArray(response) && response.length === 2 && isFieldList(response[1]);
-    const result: QueryResult = isPair ? response[0] : response;
-    return Array.isArray(result) ? { rows: result, count: (result as QueryResult).count ?? null } : result;
-  }
   return {
-    all: async (sql, values) => (await send(sql, values)).rows ?? [],
-    async run(sql, values) {
-      const { rowCount, affectedRows, count, rows } = await send(sql, values);
-      return rowCount ?? affectedRows ?? count ?? rows?.length ?? 0;
+    all: async (sql, values = []) => rowsOf(await query(sql, values)),
+    async run(sql, values = []) {
+      const response = await query(sql, values);
+      // mysql2/promise returns [header, fields]. The length of a list says nothing about the rows that changed.
+      const [header] = rowsOf(response);
+      const { affectedRows, rowCount, count }: QueryResult = Object(response);
+      return Number(header?.['affectedRows'] ?? affectedRows ?? rowCount ?? count ?? 0);
     },
   };
 }
 
-function isFieldList(value: unknown): boolean {
-  return value === undefined || Array.isArray(value);
+/** mysql2/promise returns [rows, fields], and TypeORM returns [rows, count] for an update. */
+function rowsOf(response: unknown): readonly SqlRow[] {
+  const rows = Array.isArray(response) ? response : (Object(response) as QueryResult).rows;
+  if (!Array.isArray(rows)) return [];
+  return Array.isArray(rows[0]) ? rows[0] : rows;
 }

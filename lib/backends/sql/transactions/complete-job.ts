@@ -5,12 +5,13 @@ import {
   type QueuedJob,
   ServerRefused,
 } from '../../../contract/index.js';
-import type { SqlDialect } from '../dialects/sql-dialect.js';
+import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
 import { first, run, type Statement } from '../dialects/statement.js';
 import { AcquireFailed, type SqlSession } from '../executor/sql-executor.js';
 import { asSqlReceipt, encodeStoredBody } from '../job-row.js';
 import { StatementFailed, translateError } from '../server-errors.js';
 import type { SqlClient } from '../sql-client.js';
+import type { SqlSettings } from '../sql.options.js';
 import { joinTransaction } from './join-transaction.js';
 import { adaptTransaction } from './orm-adapters.js';
 
@@ -19,22 +20,32 @@ const CALL = 'complete()';
 /** See `CompletingBackend.markCompleted()`. */
 export async function completeInTransaction(
   client: SqlClient,
-  tablePrefix: string,
+  settings: SqlSettings,
   job: QueuedJob,
   body: string,
   given: unknown,
 ): Promise<boolean> {
   const { seq, token } = asSqlReceipt(job.handle);
-  async function mark(session: SqlSession, dialect: SqlDialect): Promise<boolean> {
-    const { complete } = dialect.sql;
-    const stored = encodeStoredBody(body, dialect);
-    const values = { seq, token, serial: job.header.serial, v: FEATURES_VERSION, body: stored };
+  const { serial } = job.header;
+  async function mark(session: SqlSession, dialect: SqlDialect, caller: CallersTransaction): Promise<boolean> {
+    const { complete, leasedSerial } = dialect.sql;
+    const values = { seq, token, serial, v: FEATURES_VERSION, body: encodeStoredBody(body, caller) };
     if (dialect.name === 'mysql') return (await run(session, complete, values)) === 1;
     // Not every client of an application reports how many rows changed.
-    return (await first(session, endingWith(complete, 'returning serial'), values)) !== null;
+    const marks = async (condition: string): Promise<boolean> => {
+      const row = await first(session, endingWith(complete, `${condition} returning serial`), values);
+      return Number(row?.['serial']) === serial + 1;
+    };
+    if (!caller.isSerializable) return marks('');
+    // PostgreSQL would record a read of the index page, which other jobs share. The row's address avoids the index.
+    const findRow = { ...leasedSerial, sql: leasedSerial.sql.replace('serial', 'ctid::text') };
+    const row = await caller.outside((own) => first(own, findRow, values)).catch(() => null);
+    const address = String(row?.['ctid']);
+    // If the snapshot shows an older version of the row, the second update reports the conflict.
+    return (/^\(\d+,\d+\)$/.test(address) && (await marks(`and ctid = '${address}'`))) || marks('');
   }
   try {
-    return await joinTransaction(client, tablePrefix, await adaptTransaction(given), mark);
+    return await joinTransaction(client, settings, await adaptTransaction(given), mark);
   } catch (error) {
     throw explained(error);
   }
@@ -82,7 +93,7 @@ function explained(error: unknown): unknown {
   if (!isLocked(error)) return translateError(error, CALL);
   return new ServerRefused(
     `${CALL}: your transaction conflicts with another one, such as a renewal of the job's lease under repeatable read. ` +
-      'Roll it back and run it again from the start. If this happens often, call complete() first in the transaction.',
+      'Roll back, and run the whole transaction again from the start. If this happens often, call complete() first in it.',
     { cause: error.cause },
   );
 }

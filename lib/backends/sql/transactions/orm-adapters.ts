@@ -20,6 +20,8 @@ export async function adaptTransaction(value: unknown): Promise<AdaptedTransacti
   if (has<QueryRunner>(value, 'isTransactionActive', 'connect')) return adaptTypeOrm(value);
   if (has<TypeOrmManager>(value, 'createQueryBuilder', 'getRepository'))
     return adaptTypeOrm(value.queryRunner);
+  if (has<TypeOrmRepository>(value, 'createQueryBuilder', 'manager') && value.manager.queryRunner !== undefined)
+    return adaptTypeOrm(value.manager.queryRunner);
   if (has<Kysely>(value, 'getExecutor', 'selectFrom')) return adaptKysely(value);
   if (has<Knex>(value, 'client', 'queryBuilder')) return adaptKnex(value);
   if (has<Drizzle>(value, 'session', 'selectDistinct')) return adaptDrizzle(value);
@@ -69,6 +71,11 @@ interface TypeOrmManager {
   readonly createQueryBuilder: unknown;
   readonly getRepository: unknown;
   readonly queryRunner?: QueryRunner;
+}
+
+interface TypeOrmRepository {
+  readonly createQueryBuilder: unknown;
+  readonly manager: TypeOrmManager;
 }
 
 /** A query runner can run one transaction after another, so it is no `id`. */

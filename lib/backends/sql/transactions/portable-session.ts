@@ -1,44 +1,71 @@
-import type { SqlDialect } from '../dialects/sql-dialect.js';
-import type { SqlSession, SqlValue } from '../executor/sql-executor.js';
-import { type Statements, withSavepoints } from '../executor/transaction.js';
-import { type TableNames, TABLES } from '../tables.js';
+import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
+import type { SqlRow, SqlValue } from '../executor/sql-executor.js';
+import type { Statements } from '../executor/transaction.js';
 import { type AdaptedTransaction, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
 
+/** The application's session, after the checks of its kind of database. */
+export interface CheckedSession extends Partial<
+  Pick<CallersTransaction, 'asciiOnly' | 'isSerializable' | 'allOrNothing'>
+> {
+  /** Tells databases apart. */
+  readonly id: unknown;
+  /** A statement that fails changes nothing, and leaves the transaction usable. */
+  readonly statements: Statements;
+  /** Rejects unless a transaction is open. Absent if the statements check that themselves. */
+  readonly assertOpen?: () => Promise<void>;
+}
+
 /**
- * Returns a session in which the dialect's statements run on any library's connection. Libraries expand or convert arrays
- * in different ways, so they get only strings, numbers and null (ADR 0033).
+ * Returns statements that run on any library's connection. Libraries expand or convert arrays in different ways, so they
+ * get only strings, numbers and null (ADR 0033).
  */
-export function portableSession(
-  { statements, isOpen, lacksSavepoints }: AdaptedTransaction,
+export function portableStatements(
+  { statements, isOpen }: AdaptedTransaction,
   dialect: SqlDialect['name'],
-  tables: () => TableNames,
-): SqlSession {
+): Statements {
   function portable(sql: string, values: readonly SqlValue[] = []): [string, SqlValue[]] {
     // After the transaction, its connection may already serve another request.
     if (isOpen?.() === false) throw invalidTransaction(NOT_IN_TRANSACTION);
-    if (dialect === 'postgresql') return [qualified(sql, tables()), values.map(asPostgresqlValue)];
+    if (dialect === 'postgresql') return [sql, values.map(asPostgresqlValue)];
     let index = 0;
     const placeholdersOf = (value: unknown): string =>
       Array.isArray(value) ? value.map(() => '?').join(', ') : '?';
     return [sql.replaceAll('?', () => placeholdersOf(values[index++])), values.flat()];
   }
-  const adapted: Statements = {
+  return {
     run: async (sql, values) => statements.run(...portable(sql, values)),
-    all: async (sql, values) => statements.all(...portable(sql, values)),
+    all: async (sql, values) => (await statements.all(...portable(sql, values))).map(withText),
   };
-  return lacksSavepoints === true ? { ...adapted, atomically: (work) => work() } : withSavepoints(adapted);
-}
-
-/** Adds the quoted schema to table names that have none, because the application may use another search_path. */
-function qualified(sql: string, { prefix, schema }: TableNames): string {
-  if (schema === null) return sql;
-  const names = new RegExp(`(?<![\\w."])${prefix}(${TABLES.join('|')})\\b`, 'g');
-  return sql.replace(names, (table) => `${schema}.${table}`);
 }
 
 /** Writes an array as a PostgreSQL array literal. */
-function asPostgresqlValue(value: SqlValue): SqlValue {
+export function asPostgresqlValue(value: SqlValue): SqlValue {
   if (!Array.isArray(value)) return value;
   const items = value.map((item) => (item === null ? 'null' : `"${String(item).replace(/["\\]/g, '\\$&')}"`));
   return `{${items.join(',')}}`;
+}
+
+/** A binary collation or character set makes some clients return text as bytes. */
+function withText(row: SqlRow): SqlRow {
+  const textOf = (value: unknown): unknown =>
+    value instanceof Uint8Array ? Buffer.from(value).toString() : value;
+  return Object.fromEntries(Object.entries(row ?? {}).map(([name, value]) => [name, textOf(value)]));
+}
+
+/** Runs a statement that selects `1 as one` among its columns, and rejects a client that returns it in another shape. */
+export async function readFacts(statements: Statements, sql: string): Promise<SqlRow> {
+  const [row] = await statements.all(sql);
+  if (Number(row?.['one']) === 1) return row as SqlRow;
+  throw invalidTransaction(
+    'a client whose results the queue cannot read',
+    'The client must return each row as an object with the names of the columns as its keys.',
+  );
+}
+
+export function otherDatabase(cause?: unknown): Error {
+  return invalidTransaction(
+    'a transaction on another database',
+    'Connect the queue to the same database as your application, or push after the commit.',
+    cause === undefined ? undefined : { cause },
+  );
 }

@@ -1,7 +1,7 @@
--- Returns the unique keys that jobs hold, and fails at once if an open transaction has locked one of them.
+-- Returns the jobs that hold these unique keys, and fails at once if an open transaction has locked one of them.
 -- mysql-insert.ts also runs it without the last line, to read the keys without a lock.
 -- given: a JSON list of [queue, unique key].
-select queue, unique_key
+select id, queue, unique_key
 from json_table(
   :given, '$[*]' columns (
     wanted_queue varchar(80) character set ascii collate ascii_bin path '$[0]',

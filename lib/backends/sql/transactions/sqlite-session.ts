@@ -1,0 +1,23 @@
+import type { Statements } from '../executor/transaction.js';
+import { type AdaptedTransaction, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
+import { type CheckedSession, otherDatabase, readFacts } from './portable-session.js';
+
+export const SQLITE_FACTS = `select 1 as one, file as id from pragma_database_list where name = 'main'`;
+
+/** The queue writes with one statement at a time here, and SQLite undoes a statement that fails. */
+export async function checkSqlite(
+  statements: Statements,
+  { isOpen }: AdaptedTransaction,
+): Promise<CheckedSession> {
+  // PostgreSQL responds with 'true'. The next statement would abort its transaction.
+  const { truth } = await readFacts(statements, 'select 1 as one, cast(1 = 1 as text) as truth');
+  if (truth !== '1') throw otherDatabase();
+  async function assertOpen(): Promise<void> {
+    // SQLite rejects `begin` inside a transaction.
+    if (isOpen !== undefined || (await statements.run('begin').catch(() => null)) === null) return;
+    // The application may have written something since then.
+    await statements.run('commit');
+    throw invalidTransaction(NOT_IN_TRANSACTION);
+  }
+  return { id: (await readFacts(statements, SQLITE_FACTS))['id'], statements, assertOpen };
+}
