@@ -18,7 +18,7 @@ import { createRequire } from 'node:module';
 import { type Client as PgClient, Pool } from 'pg';
 import postgres from 'postgres';
 import { Sequelize } from 'sequelize';
-import { AbstractLogger, DataSource } from 'typeorm';
+import { AbstractLogger, DataSource, EntitySchema } from 'typeorm';
 import { DataSource as OldDataSource } from 'typeorm-0.3';
 import type { Database, Kind } from './databases.js';
 
@@ -38,8 +38,6 @@ export interface Client<Tx = unknown> {
 export interface Library {
   readonly name: string;
   readonly kinds: readonly Kind[];
-  /** Set if a failed statement fails the whole transaction, even if the application catches the error. */
-  readonly failsTransaction?: true;
   open(database: Database, log: Log): Client | Promise<Client>;
 }
 
@@ -64,11 +62,16 @@ export function typeOrmOptions({ kind, url, file }: Database) {
     : ({ type: kind === 'postgresql' ? 'postgres' : 'mysql', url } as const);
 }
 
-function openTypeOrm(Source: typeof DataSource, database: Database, log: Log): Promise<DataSource> {
+function openTypeOrm(
+  Source: typeof DataSource,
+  database: Database,
+  log: Log,
+  entities: EntitySchema[] = [],
+): Promise<DataSource> {
   class Logger extends AbstractLogger {
     protected writeLog = log;
   }
-  return new Source({ ...typeOrmOptions(database), logger: new Logger('all') }).initialize();
+  return new Source({ ...typeOrmOptions(database), entities, logger: new Logger('all') }).initialize();
 }
 
 function typeOrm(version: string, Source: typeof DataSource): Library[] {
@@ -116,6 +119,21 @@ function typeOrm(version: string, Source: typeof DataSource): Library[] {
   ];
 }
 
+const typeOrmRepository: Library = {
+  name: 'a TypeORM Repository',
+  kinds: ['postgresql'],
+  async open(database, log) {
+    const Order = new EntitySchema({ name: 'orders', columns: { n: { type: Number, primary: true } } });
+    const source = await openTypeOrm(DataSource, database, log, [Order]);
+    return client<ReturnType<typeof source.getRepository>>({
+      transaction: (work) => source.transaction((manager) => work(manager.getRepository(Order))),
+      execute: (repository, statement) => repository.query(statement),
+      outside: [source.getRepository(Order)],
+      close: () => source.destroy(),
+    });
+  },
+};
+
 const prisma: Library = {
   name: 'Prisma',
   kinds: ['postgresql', 'mysql'],
@@ -137,7 +155,6 @@ function drizzle(driver: string, kind: Kind, connect: typeof drizzlePg): Library
   return {
     name: `Drizzle on ${driver}`,
     kinds: [kind],
-    ...(driver === 'postgres.js' && { failsTransaction: true }),
     open({ url }, log) {
       const db = connect(url, { logger: { logQuery: log } });
       return client<Pick<typeof db, 'transaction' | 'execute'>>({
@@ -250,7 +267,6 @@ function manual(
 const postgresJs: Library = {
   name: 'postgres.js',
   kinds: ['postgresql'],
-  failsTransaction: true,
   open({ url }) {
     const db = postgres(url);
     return client<postgres.TransactionSql>({
@@ -289,6 +305,7 @@ const nestjsCls: Library = {
 export const LIBRARIES: readonly Library[] = [
   ...typeOrm('0.3', OldDataSource),
   ...typeOrm('1', DataSource),
+  typeOrmRepository,
   prisma,
   drizzle('node-postgres', 'postgresql', drizzlePg),
   drizzle('postgres.js', 'postgresql', drizzlePostgresJs),

@@ -272,7 +272,7 @@ function sharedCases(): void {
   });
 }
 
-function safetyCases(library: Library, kind: Kind): void {
+function safetyCases(kind: Kind): void {
   it('stores pushes that run concurrently', async () => {
     const ids = await client.transaction((transaction) =>
       Promise.all(
@@ -284,15 +284,16 @@ function safetyCases(library: Library, kind: Kind): void {
 
   it('undoes only a push that fails, and keeps its payload out of the error and the log', async () => {
     let error: unknown;
-    const committed = client.transaction(async (transaction) => {
-      await client.execute(transaction, 'insert into orders values (1)');
+    const numbers = [1, 2, 3, 4, 5, 6, 7, 8];
+    await client.transaction(async (transaction) => {
       const entries = ['orders', 'rejected'].map((name) => ({ job: new BookOrder(SECRET), queue: name }));
-      error = await queue.pushMany(entries, { transaction }).catch((thrown: unknown) => thrown);
+      const push = queue.pushMany(entries, { transaction }).catch((thrown: unknown) => thrown);
+      for (const n of numbers) await client.execute(transaction, `insert into orders values (${n})`);
+      error = await push;
     });
-    await committed.catch(() => undefined);
     expect(error).toBeInstanceOf(Error);
     expect(await storedIds()).toEqual([]);
-    expect(await orders()).toEqual(library.failsTransaction ? [] : [1]);
+    expect(await orders()).toEqual(numbers);
     const everything = { depth: 6, showHidden: true, maxStringLength: null, maxArrayLength: null };
     expect(inspect([error, logged], everything)).not.toContain(SECRET);
   });
@@ -308,7 +309,7 @@ function safetyCases(library: Library, kind: Kind): void {
     await committed.catch(() => undefined);
     expect(error).toBeInstanceOf(InvalidQueueArgumentException);
     expect(await storedIds()).toEqual([]);
-    expect(await orders()).toEqual(library.failsTransaction && otherKind !== kind ? [] : [1]);
+    expect(await orders()).toEqual([1]);
   });
 
   it.runIf(kind === 'postgresql')(
@@ -351,7 +352,7 @@ for (const library of LIBRARIES) {
     describe(`a push in a transaction of ${library.name} (${kind})`, () => {
       useLibrary(library, kind);
       sharedCases();
-      safetyCases(library, kind);
+      safetyCases(kind);
     });
   }
 }

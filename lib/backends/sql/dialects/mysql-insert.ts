@@ -147,7 +147,8 @@ export class MysqlInserter {
       return new Set([...holders.values(), ...(await this.#existing(session, unknown))]);
     };
     const undo = async (): Promise<void> => {
-      for (const ids of await this.#server.split(session, written, TEXTS)) await run(session, sql.unstore, { ids });
+      for (const ids of await this.#server.split(session, written, TEXTS))
+        await run(session, sql.unstore, { ids });
     };
     return caller.allOrNothing(storeChunks, { writes: chunks.length, undo });
   }
@@ -236,7 +237,11 @@ export class MysqlInserter {
     const { lockKeys } = this.#server.sql;
     const withoutLocking = { ...lockKeys, sql: lockKeys.sql.replace(/\nfor update .*$/, '') };
     const read = async (own: SqlSession): Promise<void> => {
-      const lists = await this.#server.split(own, [...new Set(jobs.flatMap((job) => keyOf(job) ?? []))], TEXTS);
+      const lists = await this.#server.split(
+        own,
+        [...new Set(jobs.flatMap((job) => keyOf(job) ?? []))],
+        TEXTS,
+      );
       // This applies only to the next transaction.
       if (level === 'uncommitted') await own.run('set transaction isolation level read uncommitted');
       // A proxy that splits reads from writes sends a transaction to the primary.

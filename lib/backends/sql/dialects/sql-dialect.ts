@@ -16,7 +16,10 @@ import type { SqlFailure } from './driver-errors.js';
 import { all, first, isTrue, type NamedStatements, run, seqList } from './statement.js';
 
 /** The statements that every dialect has. */
-type CommonName = Exclude<keyof typeof SQLITE_STATEMENTS, `prune${string}` | `insertList${string}` | 'stored'>;
+type CommonName = Exclude<
+  keyof typeof SQLITE_STATEMENTS,
+  `prune${string}` | `insertList${string}` | 'stored'
+>;
 
 export type GroupStatements = NamedStatements<keyof typeof GROUP_STATEMENTS.postgresql>;
 

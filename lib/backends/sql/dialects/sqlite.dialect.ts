@@ -73,7 +73,8 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     const insert = jobs.some(hasGroup) ? this.sql.insertListGrouped : this.sql.insertList;
     await run(session, insert, { given: JSON.stringify(jobs.map((job) => columnsOf(job))) });
     const keyed = jobs.flatMap(({ id, header }) => (header.uniqueKey === null ? [] : id));
-    const rows = keyed.length === 0 ? [] : await all(session, this.sql.stored, { given: JSON.stringify(keyed) });
+    const rows =
+      keyed.length === 0 ? [] : await all(session, this.sql.stored, { given: JSON.stringify(keyed) });
     const stored = new Set(rows.map((row) => row['id']));
     return jobs.map(({ id, header }) => header.uniqueKey === null || stored.has(id));
   }

@@ -64,7 +64,11 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
     return session.atomically(() => this.#compareAndWrite(session, writes));
   }
 
-  async insert(session: SqlSession, writes: readonly WriteColumns[], caller?: CallersTransaction): Promise<number> {
+  async insert(
+    session: SqlSession,
+    writes: readonly WriteColumns[],
+    caller?: CallersTransaction,
+  ): Promise<number> {
     const now = await this.now(session);
     await this.#runForAll(session, this.sql.insert, writes, now, caller);
     return now;

@@ -47,7 +47,11 @@ export abstract class StateDialect<Name extends string = never> {
   ): Promise<WriteTimes>;
 
   /** Creates records with new names in the caller's transaction, and returns the time. */
-  abstract insert(session: SqlSession, writes: readonly WriteColumns[], caller: CallersTransaction): Promise<number>;
+  abstract insert(
+    session: SqlSession,
+    writes: readonly WriteColumns[],
+    caller: CallersTransaction,
+  ): Promise<number>;
 
   /** Deletes records from the end of a group, and returns their number. */
   abstract trim(session: SqlSession, end: GroupEnd): Promise<number>;

@@ -27,7 +27,11 @@ export async function completeInTransaction(
 ): Promise<boolean> {
   const { seq, token } = asSqlReceipt(job.handle);
   const { serial } = job.header;
-  async function mark(session: SqlSession, dialect: SqlDialect, caller: CallersTransaction): Promise<boolean> {
+  async function mark(
+    session: SqlSession,
+    dialect: SqlDialect,
+    caller: CallersTransaction,
+  ): Promise<boolean> {
     const { complete, leasedSerial } = dialect.sql;
     const values = { seq, token, serial, v: FEATURES_VERSION, body: encodeStoredBody(body, caller) };
     if (dialect.name === 'mysql') return (await run(session, complete, values)) === 1;

@@ -149,7 +149,9 @@ async function check(transaction: AdaptedTransaction, { name }: SqlDialect): Pro
   try {
     return await KINDS[name].check(portableStatements(transaction, name), transaction);
   } catch (error) {
-    throw has<{ code: string }>(error, 'code') && UNKNOWN_SYNTAX.test(error.code) ? otherDatabase(error) : error;
+    throw has<{ code: string }>(error, 'code') && UNKNOWN_SYNTAX.test(error.code)
+      ? otherDatabase(error)
+      : error;
   }
 }
 

@@ -100,7 +100,8 @@ class MysqlSession implements CheckedSession {
 
   readonly assertOpen = async (): Promise<void> => {
     if (this.#facts['open'] !== undefined) {
-      const facts = this.#sent === 0 ? this.#facts : await readFacts(this.#raw, `select 1 as one ${IS_OPEN} limit 1`);
+      const facts =
+        this.#sent === 0 ? this.#facts : await readFacts(this.#raw, `select 1 as one ${IS_OPEN} limit 1`);
       if (Number(facts['open']) !== 1) throw invalidTransaction(NOT_IN_TRANSACTION);
     } else if (!this.#lacksSavepoints) {
       // Outside a transaction, the release fails. Both are sent at once, because it would drop a savepoint between them.

@@ -20,7 +20,10 @@ export async function adaptTransaction(value: unknown): Promise<AdaptedTransacti
   if (has<QueryRunner>(value, 'isTransactionActive', 'connect')) return adaptTypeOrm(value);
   if (has<TypeOrmManager>(value, 'createQueryBuilder', 'getRepository'))
     return adaptTypeOrm(value.queryRunner);
-  if (has<TypeOrmRepository>(value, 'createQueryBuilder', 'manager') && value.manager.queryRunner !== undefined)
+  if (
+    has<TypeOrmRepository>(value, 'createQueryBuilder', 'manager') &&
+    value.manager.queryRunner !== undefined
+  )
     return adaptTypeOrm(value.manager.queryRunner);
   if (has<Kysely>(value, 'getExecutor', 'selectFrom')) return adaptKysely(value);
   if (has<Knex>(value, 'client', 'queryBuilder')) return adaptKnex(value);

@@ -78,7 +78,11 @@ export async function checkPostgresql(statements: Statements): Promise<CheckedSe
     );
   }
   // Outside a transaction, PostgreSQL rejects a savepoint.
-  return { ...facts, statements, assertOpen: async () => void (await statements.run('savepoint kinetis_queue')) };
+  return {
+    ...facts,
+    statements,
+    assertOpen: async () => void (await statements.run('savepoint kinetis_queue')),
+  };
 }
 
 /**
