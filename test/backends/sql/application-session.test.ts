@@ -249,7 +249,9 @@ describeOnEachServer("the application's session", (driver) => {
     }
     for (const [index, { transaction, query }] of sessions.entries()) {
       if (!isPostgresql) await query('set innodb_lock_wait_timeout = 1');
-      expect(await backend.store([keyed(`${index}`), newJob()], { transaction })).toEqual([applied, applied]);
+      // Real ids rise with time, so all new jobs go into the same gap of their index.
+      const pushed = [{ ...keyed(`${index}`), id: `z${index}` }, newJob()];
+      expect(await backend.store(pushed, { transaction })).toEqual([applied, applied]);
     }
     if (isPostgresql)
       expect(await sessions[0].query('show enable_seqscan')).toEqual([{ enable_seqscan: 'on' }]);

@@ -130,7 +130,7 @@ export class MysqlInserter {
     const jobs = await this.#withoutDuplicates(given, caller);
     if (jobs.length === 0) return new Set();
     const { sql } = this.#server;
-    const statement = jobs.some(hasGroup) ? sql.insertGrouped : sql.insert;
+    const statement = await this.#insertFor(session, jobs);
     const rows = jobs.map((job) => columnsOf(job, encodeStoredBody(job.body, caller)));
     const chunks = await this.#server.split(session, rows, ROWS);
     const keyed = jobs.filter(hasKey);
@@ -151,6 +151,15 @@ export class MysqlInserter {
         await run(session, sql.unstore, { ids });
     };
     return caller.allOrNothing(storeChunks, { writes: chunks.length, undo });
+  }
+
+  async #insertFor(session: SqlSession, jobs: readonly NewJob[]): Promise<Statement> {
+    const { sql } = this.#server;
+    if (jobs.some(hasGroup)) return sql.insertGrouped;
+    if (jobs.length < MANY_JOBS || !areUniform(jobs)) return sql.insert;
+    const now = Number((await first(session, sql.now))?.['now']);
+    const dueAt = now + delayMsOf(jobs[0].delaySeconds);
+    return withNumbers(sql.insertUniform, { ...columnsOf(jobs[0]), now, dueAt });
   }
 
   /** Prefers the bulk protocol, which spares the driver the escaping and the server the parsing of each row. */

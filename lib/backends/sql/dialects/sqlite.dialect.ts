@@ -71,7 +71,10 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
   /** Reads the rows back, because the clients of applications differ in what they return for a write. */
   async #insertList(session: SqlSession, jobs: readonly NewJob[]): Promise<boolean[]> {
     const insert = jobs.some(hasGroup) ? this.sql.insertListGrouped : this.sql.insertList;
-    await run(session, insert, { given: JSON.stringify(jobs.map((job) => columnsOf(job))) });
+    const lists = jobs
+      .map((job) => columnsOf(job))
+      .map((row) => this.sql.insertGrouped.names.map((name) => row[name]));
+    await run(session, insert, { given: JSON.stringify(lists) });
     const keyed = jobs.flatMap(({ id, header }) => (header.uniqueKey === null ? [] : id));
     const rows =
       keyed.length === 0 ? [] : await all(session, this.sql.stored, { given: JSON.stringify(keyed) });

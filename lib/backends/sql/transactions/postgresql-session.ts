@@ -7,51 +7,50 @@ import { asPostgresqlValue, type CheckedSession, readFacts } from './portable-se
 /** The start time and the port identify the server. No setting of a session changes how these values are written. */
 export const POSTGRESQL_FACTS = `select 1 as one,
   concat_ws(' ',
-    (select oid from pg_catalog.pg_database where datname = current_database()),
+    encode(convert_to(current_database(), current_setting('server_encoding')), 'hex'),
     extract(epoch from pg_postmaster_start_time())::numeric, current_setting('port')
   ) as id,
   current_setting('transaction_isolation') as isolation, current_setting('client_encoding') as encoding,
-  (
-    select 'yes'::text from pg_catalog.pg_language where lanname = 'plpgsql' and has_language_privilege(oid, 'usage')
-  ) as plpgsql`;
+  case when to_regproc('plpgsql_call_handler') is not null then has_language_privilege('plpgsql', 'usage')::text end
+    as plpgsql`;
 
 /**
- * Runs the statement that a setting holds, and replaces it with the result or the error. The request is a list of `run` or
- * `all`, a token, the statement and its values. The last two are base64, which every client encoding leaves unchanged.
- * Under serializable, a scan of a small table would conflict with every other transaction that writes to it.
+ * Runs the statement that a setting holds, and replaces it with the result or the error. The request is a list of the word
+ * `request`, a token, the statement and its values. The last two are base64, which every client encoding leaves unchanged.
  */
-const blockFor = (setting: string): string => `
+const blockFor = (setting: string, body: string): string => `
 declare
   request text[] := string_to_array(current_setting('${setting}', true), ',', '-');
-  scans text := current_setting('enable_seqscan');
   texts text[];
   item text;
   selected record;
   results json[] := '{}';
   changed bigint;
-  response json;
+  response text;
 begin
-  if coalesce(request[1], '') not in ('run', 'all') then return; end if;
+  if request[1] is distinct from 'request' then return; end if;
   begin
     foreach item in array request[3:] loop
       texts := array_append(texts, convert_from(decode(item, 'base64'), 'UTF8'));
     end loop;
-    if current_setting('transaction_isolation') = 'serializable' then set local enable_seqscan = off; end if;
-    if request[1] = 'run' then
-      execute texts[1] using texts[2:];
-      get diagnostics changed = row_count;
-    else
-      for selected in execute texts[1] using texts[2:] loop
-        results := array_append(results, to_json(selected));
-      end loop;
-    end if;
-    perform set_config('enable_seqscan', scans, true);
+    ${body}
     response := json_build_object('rows', results, 'count', changed);
   exception when others or query_canceled then
     response := json_build_object('code', sqlstate, 'message', sqlerrm);
   end;
-  perform set_config('${setting}', request[2] || ',' || encode(convert_to(response::text, 'UTF8'), 'base64'), true);
+  item := set_config('${setting}', request[2] || ',' || encode(convert_to(response, 'UTF8'), 'base64'), true);
 end`;
+
+const RUN = 'execute texts[1] using texts[2:]; get diagnostics changed = row_count;';
+const ALL = `for selected in execute texts[1] using texts[2:] loop
+      results := array_append(results, to_json(selected));
+    end loop;`;
+
+/** Under serializable, a scan of a small table would conflict with every other transaction that writes to it. */
+const withoutScans = (body: string): string => `item := current_setting('enable_seqscan');
+    set local enable_seqscan = off;
+    ${body}
+    item := set_config('enable_seqscan', item, true);`;
 
 type Response = { rows: SqlRow[]; count: number } | { code: string; message: string };
 
@@ -62,12 +61,13 @@ const slotsInUse = new Set<number>();
 export async function checkPostgresql(statements: Statements): Promise<CheckedSession> {
   const { id, isolation, encoding, plpgsql } = await readFacts(statements, POSTGRESQL_FACTS);
   const facts = { id, isSerializable: isolation === 'serializable' };
-  if (plpgsql === 'yes') {
+  if (plpgsql === 'true') {
+    const [run, all] = facts.isSerializable ? [withoutScans(RUN), withoutScans(ALL)] : [RUN, ALL];
     return {
       ...facts,
       statements: {
-        run: async (sql, values) => (await runInBlock(statements, 'run', sql, values)).count,
-        all: async (sql, values) => (await runInBlock(statements, 'all', sql, values)).rows,
+        run: async (sql, values) => (await runInBlock(statements, run, sql, values)).count,
+        all: async (sql, values) => (await runInBlock(statements, all, sql, values)).rows,
       },
     };
   }
@@ -91,7 +91,7 @@ export async function checkPostgresql(statements: Statements): Promise<CheckedSe
  */
 async function runInBlock(
   statements: Statements,
-  mode: 'run' | 'all',
+  body: string,
   sql: string,
   values: readonly SqlValue[] = [],
 ): Promise<{ rows: SqlRow[]; count: number }> {
@@ -103,9 +103,9 @@ async function runInBlock(
   slotsInUse.add(slot);
   const setting = `kinetis_queue.call_${slot}`;
   try {
-    const request = [mode, token, ...encoded].join();
+    const request = ['request', token, ...encoded].join();
     await statements.all(`select 1 as one where set_config('${setting}', $1::text, true) is null`, [request]);
-    await statements.run(`do '${blockFor(setting).replaceAll("'", "''")}'`);
+    await statements.run(`do '${blockFor(setting, body).replaceAll("'", "''")}'`);
     const [row] = await statements.all(`select current_setting('${setting}', true) as response`);
     const [found, json = ''] = String(row?.['response']).split(',');
     // The setting ends with the transaction. Without one, the block has found no request and has run nothing.

@@ -1,14 +1,13 @@
 -- Stores jobs in order, and skips a job whose unique key is held in its queue. As one statement, it needs no savepoint in
--- the application's transaction. given: a JSON list of objects with the values of insert.sql.
+-- the application's transaction. given: for each job, a JSON list of the values of insert.sql, in their order.
 insert into kinetis_queue_jobs (
   id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key,
   stored_at, body /*if grouped: , group_name, group_state */
 )
 select
-  value ->> 'id', value ->> 'queue', value ->> 'state', kinetis_now() + (value ->> 'delayMs'), value ->> 'rank',
-  value ->> 'v', value ->> 'serial', value ->> 'attempts', value ->> 'deferrals', value ->> 'graceRounds',
-  value ->> 'leaseSeconds', value ->> 'priority', value ->> 'uniqueKey', kinetis_now(), value ->> 'body'
-  /*if grouped: , value ->> 'groupName', value ->> 'groupState' */
+  value ->> 0, value ->> 1, value ->> 2, kinetis_now() + (value ->> 3), value ->> 4, value ->> 5, value ->> 6, value ->> 7,
+  value ->> 8, value ->> 9, value ->> 10, value ->> 11, value ->> 12, kinetis_now(), value ->> 13
+  /*if grouped: , value ->> 14, value ->> 15 */
 from json_each(:given)
 where true
 on conflict (queue, unique_key) where unique_key is not null do nothing;
