@@ -14,7 +14,7 @@ export interface SqlSession {
    * the server has no room for another prepared statement.
    */
   readonly runBulk?: ((sql: string, rows: readonly (readonly SqlValue[])[]) => Promise<boolean>) | undefined;
-  /** Applies all statements of the work or none. Inside the caller's transaction, only the work itself is rolled back. */
+  /** Applies all statements of the work or none. In the application's transaction, it only runs the work (ADR 0033). */
   atomically<T>(work: () => Promise<T>): Promise<T>;
 }
 
