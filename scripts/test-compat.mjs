@@ -1,4 +1,4 @@
-// npm run test:compat: checks that the programs and the stored data of the last release work with the current package.
+// npm run test:compat: checks that the programs and the stored data of every release work with the current package.
 //   --self-test [word]    breaks copies of the current package, and passes only if the checks notice each break.
 //                         A word selects the breaks that have it in their name.
 // Other arguments go to vitest: npm run test:compat -- -t redis
@@ -7,26 +7,27 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { applyBreak, BREAKS } from '../test/compat/breaks.mjs';
 import { buildRelease, installApplication } from '../test/compat/install.mjs';
+import { RELEASED_COMMITS } from '../test/compat/releases.mjs';
 import { ensureBuilt } from './build.mjs';
 import { report } from './count-results.mjs';
 import { root } from './run.mjs';
 import { requireBackends } from './test-backends.mjs';
 import { runVitest } from './vitest.mjs';
 
-const RELEASE = '8ba57be';
 const SERVERS = ['postgres', 'mariadb', 'redis', 'rabbitmq'];
 const WORK = join(root, 'build/compat');
 
-/** Installs both versions in a new folder and runs the checks there. Only a run with a `broken` package is silent. */
-async function runChecks(release, args, broken) {
+/** Installs every version in a new folder and runs the checks there. Only a run with a `broken` package is silent. */
+async function runChecks(args, broken) {
   const folder = mkdtempSync(join(WORK, 'run-'));
   try {
-    installApplication(join(folder, 'released'), release);
+    for (const [version, commit] of Object.entries(RELEASED_COMMITS))
+      installApplication(join(folder, version), join(WORK, commit));
     const installed = installApplication(join(folder, 'current'), root);
     if (broken) applyBreak(installed, broken);
     return await runVitest(['--root=test/compat', ...args], {
       reporter: 'verbose',
-      env: { ...process.env, KINETIS_COMPAT_RELEASE: release, KINETIS_COMPAT_RUN: folder },
+      env: { ...process.env, KINETIS_COMPAT_RELEASES: WORK, KINETIS_COMPAT_RUN: folder },
       capture: broken !== undefined,
     });
   } finally {
@@ -35,10 +36,10 @@ async function runChecks(release, args, broken) {
 }
 
 /** A break counts as caught only if a test fails and names the evidence. A timeout does not count. */
-async function selfTest(release, word = '') {
+async function selfTest(word = '') {
   const count = { passed: 0, failed: 0 };
   for (const broken of BREAKS.filter(({ name }) => name.includes(word))) {
-    const { tests } = await runChecks(release, broken.check, broken);
+    const { tests } = await runChecks(broken.check, broken);
     const failed = tests.find((test) => test.failureMessages.some((text) => text.includes(broken.evidence)));
     console.log(failed ? `caught: ${broken.name} (${failed.fullName})` : `NOT CAUGHT: ${broken.name}`);
     count[failed ? 'passed' : 'failed'] += 1;
@@ -50,9 +51,9 @@ async function selfTest(release, word = '') {
 export async function checkCompatibility(args) {
   await requireBackends(SERVERS);
   mkdirSync(WORK, { recursive: true });
-  const release = await buildRelease(RELEASE, join(WORK, RELEASE));
-  await ensureBuilt('lib');
-  return args[0] === '--self-test' ? selfTest(release, args[1]) : runChecks(release, args);
+  const releases = Object.values(RELEASED_COMMITS).map((commit) => buildRelease(commit, join(WORK, commit)));
+  await Promise.all([...releases, ensureBuilt('lib')]);
+  return args[0] === '--self-test' ? selfTest(args[1]) : runChecks(args);
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url))

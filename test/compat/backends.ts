@@ -1,21 +1,24 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
-import { MikroORM as MariaDbOrm } from '@mikro-orm/mariadb';
-import { MikroORM as PostgresOrm } from '@mikro-orm/postgresql';
 import { Redis } from 'ioredis';
-import { onTestFinished } from 'vitest';
+import { createConnection } from 'mysql2/promise';
+import { Client } from 'pg';
 import { newVhost } from '../support/rabbitmq/servers.js';
+import { cli } from './processes.js';
+import { onScenarioEnd } from './scenario.js';
 import { current, type Environment, type Version } from './versions.js';
 
 export const BACKENDS = ['sqlite', 'postgres', 'mariadb', 'redis', 'rabbitmq'] as const;
 
-type Backend = (typeof BACKENDS)[number];
+export const SQL_BACKENDS = ['sqlite', 'postgres', 'mariadb'] as const;
+
+export type Backend = (typeof BACKENDS)[number];
 
 async function newDatabase(driver: 'postgresql' | 'mariadb', given: string | undefined, name: string) {
-  const [Orm, port, user, system, force] =
+  const [port, user, system, force] =
     driver === 'postgresql'
-      ? ([PostgresOrm, '5432', 'postgres', 'postgres', 'with (force)'] as const)
-      : ([MariaDbOrm, '3306', 'root', 'mysql', ''] as const);
+      ? (['5432', 'postgres', 'postgres', 'with (force)'] as const)
+      : (['3306', 'root', 'mysql', ''] as const);
   const url = new URL(given || `${driver}://127.0.0.1`);
   const server = {
     host: url.hostname,
@@ -23,12 +26,15 @@ async function newDatabase(driver: 'postgresql' | 'mariadb', given: string | und
     user: decodeURIComponent(url.username) || user,
     password: decodeURIComponent(url.password),
   };
-  const orm = await Orm.init({ ...server, dbName: system, discovery: { warnWhenNoEntities: false } });
-  onTestFinished(async () => {
-    await orm.em.getConnection().execute(`drop database if exists ${name} ${force}`);
-    await orm.close(true);
-  });
-  await orm.em.getConnection().execute(`create database ${name}`);
+  async function execute(statement: string): Promise<void> {
+    const options = { ...server, database: system };
+    const db: { connect(): Promise<unknown>; query(sql: string): Promise<unknown>; end(): Promise<void> } =
+      driver === 'postgresql' ? new Client(options) : await createConnection(options);
+    await db.connect();
+    await db.query(statement).finally(() => db.end());
+  }
+  await execute(`create database ${name}`);
+  onScenarioEnd(() => execute(`drop database ${name} ${force}`));
   return {
     QUEUE_CONNECTION: 'sql',
     DB_DRIVER: driver,
@@ -46,7 +52,7 @@ const stores: Record<Backend, (name: string) => Promise<Environment>> = {
   mariadb: (name) => newDatabase('mariadb', process.env['KINETIS_TEST_MARIADB_URL'], name),
   async redis(name) {
     const url = process.env['KINETIS_TEST_REDIS_URL'] || 'redis://127.0.0.1:6379';
-    onTestFinished(async () => {
+    onScenarioEnd(async () => {
       const redis = new Redis(url);
       for await (const keys of redis.scanStream({ match: `${name}:*`, count: 1_000 })) {
         if (keys.length > 0) await redis.unlink(keys);
@@ -57,7 +63,7 @@ const stores: Record<Backend, (name: string) => Promise<Environment>> = {
   },
   async rabbitmq() {
     const vhost = await newVhost();
-    onTestFinished(() => vhost.remove());
+    onScenarioEnd(() => vhost.remove());
     return { QUEUE_CONNECTION: 'rabbitmq', QUEUE_RABBITMQ_URL: vhost.url.href };
   },
 };
@@ -71,5 +77,5 @@ export async function newStore(backend: Backend): Promise<Environment> {
 
 /** Applies the SQL migrations of a version, as a deploy does before it starts that version. */
 export async function migrate(version: Version, env: Environment): Promise<void> {
-  if (env['QUEUE_CONNECTION'] === 'sql') await version.cli(['migrate'], env);
+  if (env['QUEUE_CONNECTION'] === 'sql') await cli(version, ['migrate'], env);
 }

@@ -5,6 +5,11 @@ import { join } from 'node:path';
 
 const names = (title) => ['names.test', '-t', title];
 
+/** Renames a word everywhere. The package still agrees with itself, but no longer with the data of a release. */
+const renamed = (word) => [new RegExp(`\\b${word}\\b`, 'g'), `${word}2`];
+const upgrade = (setup) => ['features.test', '-t', `current finishes .* on ${setup}$`];
+const rollback = (setup) => ['features.test', '-t', `features of current.* on ${setup}$`];
+
 const HARMFUL_MIGRATION = {
   version: 999,
   name: '0999_harmful',
@@ -100,7 +105,7 @@ export const BREAKS = [
   {
     name: 'a renamed RabbitMQ queue',
     replace: [/\}\.dead`/g, '}.failed`'],
-    check: ['data.test', '-t', 'rabbitmq'],
+    check: ['data.test', '-t', '0.1.0.* rabbitmq'],
     evidence: 'failed jobs',
   },
   {
@@ -112,8 +117,128 @@ export const BREAKS = [
   {
     name: 'jobs in a format that the release cannot read',
     replace: [/ENVELOPE_VERSION = 1\b/g, 'ENVELOPE_VERSION = 2'],
-    check: ['rolling-deploy.test', '-t', 'postgres'],
+    check: ['rolling-deploy.test', '-t', '0.1.0.* drain .* postgres'],
     evidence: 'envelope of version 2',
+  },
+  {
+    name: 'a renamed export of 0.2.0',
+    replace: renamed('provideSchedules'),
+    check: names('exported values'),
+    evidence: 'provideSchedules',
+  },
+  {
+    name: 'a removed option of 0.2.0',
+    replace: [/readonly maxWaitSeconds\?:[^;]*;/g, ''],
+    check: names('exported types'),
+    evidence: 'maxWaitSeconds',
+  },
+  {
+    name: 'a new member of a released union',
+    replace: [/type BatchState = /g, "$&'paused' | "],
+    check: names('exported types'),
+    evidence: 'new member "paused"',
+  },
+  {
+    name: 'a renamed command of 0.2.0',
+    replace: [/'schedules run'/g, "'schedules fire'"],
+    check: names('commands'),
+    evidence: 'schedules',
+  },
+  {
+    name: 'a renamed variable of 0.2.0',
+    replace: [/_HISTORY_MAX_COUNT\b/g, '_HISTORY_COUNT'],
+    check: names('variables'),
+    evidence: 'QUEUE_HISTORY_MAX_COUNT',
+  },
+  {
+    name: 'a renamed error code of 0.2.0',
+    replace: renamed('BATCH_CLOSED'),
+    check: names('error codes'),
+    evidence: 'BATCH_CLOSED',
+  },
+  {
+    name: 'a renamed log event of 0.2.0',
+    replace: [/'timer\.fired'/g, "'timer.ran'"],
+    check: names('log event'),
+    evidence: 'timer.fired',
+  },
+  {
+    name: 'a renamed method of custom state stores',
+    replace: [/\bclaimDue(?=\()/g, 'leaseDue'],
+    check: ['programs.test', '-t', 'custom state store'],
+    evidence: 'leaseDue',
+  },
+  {
+    name: 'a renamed kind of status records',
+    replace: [/(?<=(?:KIND = |kind: ))'job'/g, "'status'"],
+    check: upgrade('sqlite'),
+    evidence: 'what the two versions read',
+  },
+  {
+    name: 'a renamed kind of timer records',
+    replace: [/`timer:\$\{/g, '`timers:${'],
+    check: upgrade('postgres'),
+    evidence: 'what the two versions read',
+  },
+  {
+    name: 'a renamed field of schedules',
+    replace: renamed('plans'),
+    check: upgrade('mariadb'),
+    evidence: 'Story schedules',
+  },
+  {
+    name: 'a renamed kind of batch parts',
+    replace: [/'batch-part'/g, "'batch-piece'"],
+    check: upgrade('redis'),
+    evidence: 'Story halfDone',
+  },
+  {
+    name: 'batch counts that the release cannot read',
+    replace: renamed('tallies'),
+    check: rollback('sqlite'),
+    evidence: 'Story',
+  },
+  {
+    name: 'a changed mark of callbacks that must be pushed',
+    replace: [/(?<=callbacks\[\w+\] =+ )'due'/g, "'owed'"],
+    check: upgrade('redis'),
+    evidence: 'Story',
+  },
+  {
+    name: 'another hash of debounce keys',
+    replace: [/'sha256'/g, "'sha384'"],
+    check: upgrade('redis'),
+    evidence: 'Story debounces',
+  },
+  {
+    name: 'a renamed Redis key of groups',
+    replace: [/"group-ready"/g, '"group-waiting"'],
+    check: upgrade('redis'),
+    evidence: 'Story groups',
+  },
+  {
+    name: 'a renamed kind of limit records',
+    replace: [/`limits:\$\{/g, '`permits:${'],
+    check: upgrade('rabbitmq with postgres'),
+    evidence: 'Story ratesAndTimedPauses',
+  },
+  {
+    name: 'a renamed mark of complete()',
+    replace: renamed('completed'),
+    check: upgrade('postgres'),
+    evidence: 'Story completedJobs',
+  },
+  {
+    name: 'a renamed outbox queue',
+    replace: [/'kinetis-outbox-'/g, "'kinetis-relay-'"],
+    check: upgrade('sqlite'),
+    evidence: 'Story outboxRows',
+  },
+  {
+    name: 'a renamed quorum dead-letter queue',
+    replace: [/\.quorum\.dead\b/g, '.quorum.failed'],
+    check: upgrade('rabbitmq quorum with redis'),
+    evidence: 'Story failedJobs',
   },
 ];
 

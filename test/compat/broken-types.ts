@@ -1,24 +1,28 @@
-// Compares the declarations of both versions member by member. Assignability alone is not enough: it accepts a type
+// Compares the declarations of a release and the current version member by member. Assignability alone is not enough: it accepts a type
 // that lost an optional property, and it rejects every class that has private fields.
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';
-import { current, entryPoints, released, type Version } from './versions.js';
+import { current, releases, type Version } from './versions.js';
 
-/** Lists the released exports, members and values that the current declarations lack, and new required inputs. */
+/** Lists the released exports, members and values that the current declarations lack, new required inputs and wider unions. */
 export function brokenTypes(): string[] {
-  const files = [released, current].map(writeImports);
+  const files = [current, ...releases].map(writeImports);
   const program = ts.createProgram(files, { strict: true, module: ts.ModuleKind.NodeNext, types: ['node'] });
   const checker = program.getTypeChecker();
-  const [before, now] = files.map((file) => exportsOf(checker, program.getSourceFile(file)!));
+  const [now, ...released] = files.map((file) => exportsOf(checker, program.getSourceFile(file)!));
   if ([...now!.values()].some(isFromRelease))
-    throw new Error('Both versions resolved to the same declarations.');
-  const comparison = new Comparison(checker, new Set(before!.values()));
-  const broken = [...before!].flatMap(([name, symbol]) => comparison.exports(symbol, now!.get(name), name));
+    throw new Error('Two versions resolved to the same declarations.');
+  const broken = released.flatMap((before, at) => {
+    const comparison = new Comparison(checker, new Set(before.values()));
+    return [...before].flatMap(([name, symbol]) =>
+      comparison.exports(symbol, now!.get(name), `${releases[at]!.name}: ${name}`),
+    );
+  });
   return [...new Set(broken)];
 }
 
-function writeImports({ folder }: Version): string {
+function writeImports({ folder, entryPoints }: Version): string {
   const file = join(folder, 'entry-points.ts');
   writeFileSync(file, entryPoints.map((specifier) => `import '${specifier}';`).join('\n'));
   return file;
@@ -44,7 +48,7 @@ const membersOf = (type: ts.Type) => (type.isUnion() ? type.types : [type]);
 
 function isFromRelease(symbol: ts.Symbol | undefined): boolean {
   return (symbol?.declarations ?? []).some((node) =>
-    node.getSourceFile().fileName.startsWith(released.folder),
+    releases.some(({ folder }) => node.getSourceFile().fileName.startsWith(folder)),
   );
 }
 
@@ -86,8 +90,8 @@ class Comparison {
 
   /** Each member of a released union needs a counterpart. An optional property is a union with `undefined`. */
   #types(before: ts.Type, now: ts.Type, path: string, isInput: boolean): string[] {
-    const candidates = membersOf(this.#bound(now));
-    return membersOf(this.#bound(before)).flatMap((member) => {
+    const [members, candidates] = [membersOf(this.#bound(before)), membersOf(this.#bound(now))];
+    const lost = members.flatMap((member) => {
       let closest: string[] | undefined;
       for (const candidate of candidates) {
         const broken = this.#member(member, candidate, path, isInput);
@@ -96,6 +100,12 @@ class Comparison {
       }
       return closest ?? [`${path} no longer allows ${this.checker.typeToString(member)}`];
     });
+    // Programs switch over a union of strings that they receive.
+    const isSwitched = !isInput && members.filter((member) => member.isStringLiteral()).length > 1;
+    const added = isSwitched
+      ? candidates.filter((each) => each.isStringLiteral() && !members.includes(each))
+      : [];
+    return [...lost, ...added.map((each) => `${path} has the new member ${this.checker.typeToString(each)}`)];
   }
 
   /** Returns null if the two types are of different kinds. */

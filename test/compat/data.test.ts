@@ -1,14 +1,15 @@
-import { expect, test } from 'vitest';
+import { expect } from 'vitest';
 import { BACKENDS, migrate, newStore } from './backends.js';
-import { Client, Worker } from './processes.js';
-import { current, type Environment, released } from './versions.js';
+import { type PlainClient, startClient, Worker } from './processes.js';
+import { eventually, scenario } from './scenario.js';
+import { current, type Environment, releases } from './versions.js';
 
 /** The states that every backend has. `hasLeases` is false on RabbitMQ, where a reservation ends with its process. */
-async function writeCommonStates(client: Client, env: Environment, hasLeases: boolean) {
+async function writeCommonStates(client: PlainClient, env: Environment, hasLeases: boolean) {
   const failed = await client.call('push', 'worked', 'failed', { behaviour: 'fail' });
   const [, ...chain] = await client.call('chain', 'worked', ['step 1', 'step 2', 'step 3']);
   const retried = await client.call('push', 'worked', 'retried', { behaviour: 'throw-once' });
-  await new Worker(released, env, '--queue=worked', '--max-jobs=3').exit();
+  await new Worker(client.version, env, '--queue=worked', '--max-jobs=3').exit();
 
   const low = await client.call('push', 'ready', 'low', { priority: -100 });
   const first = await client.call('push', 'ready', 'first');
@@ -22,7 +23,7 @@ async function writeCommonStates(client: Client, env: Environment, hasLeases: bo
 }
 
 /** The states that RabbitMQ does not have, or cannot show. Nothing changes them while time passes. */
-async function writeBrowsableStates(client: Client) {
+async function writeBrowsableStates(client: PlainClient) {
   await client.call('push', 'waiting', 'reserved');
   await client.call('reserve', 'waiting');
   const delayed = await client.call('push', 'waiting', 'delayed', { delaySeconds: 3_600 });
@@ -32,7 +33,7 @@ async function writeBrowsableStates(client: Client) {
   return { delayed, unique, paused };
 }
 
-async function browse(client: Client) {
+async function browse(client: PlainClient) {
   const jobs = [];
   for (const queue of ['worked', 'ready', 'chained', 'waiting', 'paused']) {
     for (const state of ['ready', 'delayed', 'reserved'] as const)
@@ -41,56 +42,59 @@ async function browse(client: Client) {
   return jobs;
 }
 
-/** Polls, because RabbitMQ requeues the dead letters of an earlier listing in the background. */
-const poll = <T>(read: () => Promise<T>) => expect.poll(read, { timeout: 60_000, message: 'failed jobs' });
+for (const released of releases) {
+  scenario(`plain jobs written by ${released.name} open whole and run`, BACKENDS, async (backend) => {
+    const canBrowse = backend !== 'rabbitmq';
+    const env = await newStore(backend);
+    await migrate(released, env);
+    const before = await startClient(released, env);
+    const common = await writeCommonStates(before, env, canBrowse);
+    const browsable = canBrowse ? await writeBrowsableStates(before) : null;
+    const failed = await before.call('failed', 'worked');
+    expect(failed).toMatchObject([{ id: common.failed, failure: { cause: 'fatal' } }]);
+    const jobs = canBrowse ? await browse(before) : [];
+    await before.stop();
 
-test.for(BACKENDS)('state written by the release opens whole and runs on %s', async (backend) => {
-  const canBrowse = backend !== 'rabbitmq';
-  const env = await newStore(backend);
-  await migrate(released, env);
-  const before = await Client.start(released, env);
-  const common = await writeCommonStates(before, env, canBrowse);
-  const browsable = canBrowse ? await writeBrowsableStates(before) : null;
-  const failed = await before.call('failed', 'worked');
-  expect(failed).toMatchObject([{ id: common.failed, failure: { cause: 'fatal' } }]);
-  const jobs = canBrowse ? await browse(before) : [];
-  await before.kill();
+    await migrate(current, env);
+    const now = await startClient(current, env);
+    // RabbitMQ requeues the dead letters of an earlier listing in the background.
+    await eventually(async () =>
+      expect(await now.call('failed', 'worked'), 'failed jobs').toMatchObject(failed),
+    );
+    if (browsable !== null) {
+      expect(await browse(now), 'stored jobs').toMatchObject(jobs);
+      expect(await now.call('counts', 'waiting')).toMatchObject({ ready: 1, delayed: 1, reserved: 1 });
+      expect(await now.call('counts', 'paused'), 'paused queue').toMatchObject({ ready: 1, paused: true });
+      expect(await now.call('push', 'waiting', 'duplicate', { uniqueKey: 'key' }), 'unique key').toBeNull();
+      await now.call('promote', 'waiting', browsable.delayed!);
+      await now.call('resume', 'paused');
+    }
+    await eventually(async () => expect(await now.call('retry', 'worked', common.failed!)).toBe('retried'));
 
-  await migrate(current, env);
-  const now = await Client.start(current, env);
-  await poll(() => now.call('failed', 'worked')).toMatchObject(failed);
-  if (browsable !== null) {
-    expect(await browse(now), 'stored jobs').toMatchObject(jobs);
-    expect(await now.call('counts', 'waiting')).toMatchObject({ ready: 1, delayed: 1, reserved: 1 });
-    expect(await now.call('counts', 'paused'), 'paused queue').toMatchObject({ ready: 1, paused: true });
-    expect(await now.call('push', 'waiting', 'duplicate', { uniqueKey: 'key' }), 'unique key').toBeNull();
-    await now.call('promote', 'waiting', browsable.delayed!);
-    await now.call('resume', 'paused');
-  }
-  await poll(() => now.call('retry', 'worked', common.failed!)).toBe('retried');
-
-  const { ordered, ...single } = common;
-  const expected = [...ordered.flat(), ...Object.values({ ...single, ...browsable })];
-  const queues = '--queue=worked,ready,chained,expiring,waiting,paused';
-  const worker = new Worker(
-    current,
-    { ...env, APP_IS_FIXED: 'true' },
-    queues,
-    `--max-jobs=${expected.length}`,
-  );
-  await worker.exit();
-  const ran = worker.ids();
-  expect(new Set(ran)).toEqual(new Set(expected));
-  for (const ids of ordered)
-    expect(
-      ran.filter((id) => ids.includes(id)),
-      'order',
-    ).toEqual(ids);
-  const attemptsOf = (id: string | null) => worker.messages.find((delivery) => delivery.id === id)?.attempts;
-  expect(attemptsOf(common.retried)).toBe(2);
-  if (browsable !== null) {
-    expect(attemptsOf(common.crashed)).toBe(2);
-    expect(await now.call('counts', 'waiting')).toMatchObject({ ready: 0, delayed: 0, reserved: 1 });
-    expect(await now.call('push', 'waiting', 'again', { uniqueKey: 'key' })).not.toBeNull();
-  }
-});
+    const { ordered, ...single } = common;
+    const expected = [...ordered.flat(), ...Object.values({ ...single, ...browsable })];
+    const queues = '--queue=worked,ready,chained,expiring,waiting,paused';
+    const worker = new Worker(
+      current,
+      { ...env, APP_IS_FIXED: 'true' },
+      queues,
+      `--max-jobs=${expected.length}`,
+    );
+    await worker.exit();
+    const ran = worker.ids();
+    expect(new Set(ran)).toEqual(new Set(expected));
+    for (const ids of ordered)
+      expect(
+        ran.filter((id) => ids.includes(id)),
+        'order',
+      ).toEqual(ids);
+    const attemptsOf = (id: string | null) =>
+      worker.messages.find((delivery) => delivery.id === id)?.attempts;
+    expect(attemptsOf(common.retried)).toBe(2);
+    if (browsable !== null) {
+      expect(attemptsOf(common.crashed)).toBe(2);
+      expect(await now.call('counts', 'waiting')).toMatchObject({ ready: 0, delayed: 0, reserved: 1 });
+      expect(await now.call('push', 'waiting', 'again', { uniqueKey: 'key' })).not.toBeNull();
+    }
+  });
+}

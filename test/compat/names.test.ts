@@ -1,19 +1,16 @@
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';
 import { assert, describe, test } from 'vitest';
 import { brokenTypes } from './broken-types.js';
-import {
-  current,
-  entryPoints,
-  findAll,
-  readAll,
-  released,
-  releasedSource,
-  type Version,
-} from './versions.js';
+import { cli, outputOf } from './processes.js';
+import { current, findAll, readAll, type Release, releases, type Version } from './versions.js';
 
-const releasedPage = (name: string) => readFileSync(join(releasedSource, 'docs', name), 'utf8');
+/** The text of those pages that the release has. */
+function pagesOf({ source }: Release, ...names: string[]): string {
+  const files = names.map((name) => join(source, 'docs', name)).filter((file) => existsSync(file));
+  return files.map((file) => readFileSync(file, 'utf8')).join('\n');
+}
 
 function assertKept(before: readonly string[], now: readonly string[]): void {
   assert.isNotEmpty(before);
@@ -23,7 +20,7 @@ function assertKept(before: readonly string[], now: readonly string[]): void {
 
 /** Runs a probe of app/probe.ts, which prints a list of names. */
 async function probe(version: Version, ...args: string[]): Promise<string[]> {
-  return JSON.parse(await version.node(['probe.js', ...args]));
+  return JSON.parse(await outputOf(version, ['probe.js', ...args]));
 }
 
 /** Each name must be a string literal in the code of the current package. A comment does not count. */
@@ -41,50 +38,65 @@ function assertInCode(names: readonly string[]): void {
 }
 
 /** The current program must accept every released flag, and still list it in its help. */
-async function assertFlagsKept(run: (version: Version, args: string[]) => Promise<string>): Promise<void> {
-  const usages = findAll(await run(released, ['--help']), /^ {2}(--(?!help)[\w-]+=?)/gm);
-  const help = await run(current, [...usages.map((usage) => usage.replace('=', '=1')), '--help']);
+async function assertFlagsKept(release: Release, run: (version: Version, args: string[]) => Promise<string>) {
+  const usages = findAll(await run(release, ['--help']), /^ {2}(--(?!help)[\w-]+=?)/gm);
+  const flags = usages.map((usage) => usage.replace('=', usage === '--state=' ? '=running' : '=1'));
+  const help = await run(current, [...flags, '--help']);
   assertKept(findAll(usages.join(' '), /(--[\w-]+)/g), findAll(help, /(--[\w-]+)/g));
 }
 
 describe('released names still exist', () => {
-  test('exported values', async () => {
-    const exportsOf = (version: Version) => probe(version, 'exports', ...entryPoints);
-    assertKept(await exportsOf(released), await exportsOf(current));
-  });
-
   test('exported types, with their members and options', () => {
     const broken = brokenTypes();
     assert(broken.length === 0, broken.join('\n'));
   });
 
-  test('commands and their flags', async () => {
-    for (const command of findAll(await released.cli(['--help']), /^ {2}([a-z]+(?: [a-z]+)?) {2,}/gm)) {
-      await assertFlagsKept((version, args) => version.cli([...command.split(' '), ...args]));
+  test.for(releases)('exported values of $name', async (release) => {
+    const exportsOf = (version: Version) => probe(version, 'exports', ...release.entryPoints);
+    assertKept(await exportsOf(release), await exportsOf(current));
+  });
+
+  test.for(releases)('commands and their flags of $name', async (release) => {
+    for (const command of findAll(await cli(release, ['--help']), /^ {2}([a-z]+(?: [a-z]+)?) {2,}/gm)) {
+      await assertFlagsKept(release, (version, args) => cli(version, [...command.split(' '), ...args]));
     }
   });
 
-  test('worker flags', async () => {
-    await assertFlagsKept((version, args) => version.node(['worker.js', ...args]));
+  test.for(releases)('worker flags of $name', async (release) => {
+    await assertFlagsKept(release, (version, args) => outputOf(version, ['worker.js', ...args]));
   });
 
-  test('environment variables', async () => {
+  test.for(releases)('environment variables of $name', async (release) => {
     const documented = findAll(
-      releasedPage('configuration.md'),
+      pagesOf(release, 'configuration.md'),
       /\| `((?:QUEUE|DB|REDIS)_[A-Z_<>]+)` +(?=\|)/g,
     );
     const variables = documented.map((variable) => variable.replace('<NAME>', 'OTHER'));
-    assertKept(variables, await probe(current, 'variables', ...variables));
+    // DB_USER takes precedence over DB_USERNAME, which then counts as unused.
+    const fallbacks = variables.filter((variable) => variable !== 'DB_USER');
+    const used = [
+      await probe(current, 'variables', ...variables),
+      await probe(current, 'variables', ...fallbacks),
+    ];
+    assertKept(variables, used.flat());
+  });
+
+  // A worker does not list this variable, because an application's MikroORM would take precedence.
+  test('the variable DATABASE_URL', async () => {
+    const file = join(current.folder, 'database-url.sqlite');
+    await cli(current, ['migrate'], { QUEUE_CONNECTION: 'sql', DATABASE_URL: `sqlite:${file}` });
+    assert(existsSync(file), 'DATABASE_URL did not select the database.');
   });
 
   // The type check above ties each code to its class, because `code` has a literal type.
-  test('error codes', () => {
-    assertInCode(findAll(releasedPage('errors.md'), /^### ([A-Z_]+)$/gm));
+  test.for(releases)('error codes of $name', (release) => {
+    assertInCode(findAll(pagesOf(release, 'errors.md'), /^### ([A-Z_]+)$/gm));
   });
 
   // Most events need a fault, so only the common ones are observed in a running worker.
-  test('log event names', async () => {
-    assertInCode(findAll(releasedPage('operations.md'), /^\| `((?:job|worker)\.[a-z-]+)`/gm));
-    assertKept(await probe(released, 'events'), await probe(current, 'events'));
+  test.for(releases)('log event names of $name', async (release) => {
+    const pages = pagesOf(release, 'operations.md', 'observability.md');
+    assertInCode(findAll(pages, /^\| `((?:job|worker|schedule|outbox|timer)\.[a-z-]+)`/gm));
+    assertKept(await probe(release, 'events'), await probe(current, 'events'));
   });
 });

@@ -1,106 +1,157 @@
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, onTestFinished } from 'vitest';
-import type { Operations } from './app/client.js';
+import { afterAll, expect } from 'vitest';
+import type { Operations, Response } from './app/channel.js';
+import type { PlainOperations } from './app/client.js';
 import { PAYLOAD } from './app/payload.js';
+import { Host, killHosts } from './hosts.js';
+import { onScenarioEnd } from './scenario.js';
 import type { Environment, Version } from './versions.js';
 
-/** The last two patterns are a warning without an event name, in its released and its current wording. */
+afterAll(killHosts);
+
+/** The last two patterns are a warning without an event name, in the wording of 0.1.0 and of later versions. */
 const UNREADABLE_JOB =
   /"job\.(malformed|not-rebuilt|deferred)"|newer than this code reads|needs a newer version/;
 
-/** A program of app/ that runs until the test ends. */
-class Program<Message> {
+/** A program that has not stopped by then is killed. */
+const STOP_MS = 10_000;
+
+/** A program that runs until the test ends. */
+export class Program<Message> {
   readonly messages: Message[] = [];
-  protected readonly child: ChildProcess;
-  protected output = '';
-  readonly #closed: Promise<unknown>;
-  #isClosed = false;
+  output = '';
+  readonly #host: Host;
+  readonly #exited: Promise<void>;
+  #exitCode: number | null = null;
 
   constructor(
     readonly version: Version,
-    [file, ...args]: [string, ...string[]],
+    run: readonly [file: string, ...args: string[]],
     env: Environment,
   ) {
-    this.child = fork(file, args, {
-      cwd: version.folder,
-      env,
-      execArgv: [],
-      silent: true,
-      serialization: 'advanced',
+    let onExit: () => void;
+    this.#exited = new Promise((resolve) => (onExit = resolve));
+    this.#host = Host.take(version, (received) => {
+      if ('output' in received) this.output += received.output;
+      else if ('message' in received) this.messages.push(received.message as Message);
+      else {
+        this.#exitCode = received.exitCode;
+        onExit();
+      }
     });
-    this.child.on('message', (message) => this.messages.push(message as Message));
-    for (const stream of [this.child.stdout, this.child.stderr])
-      stream?.on('data', (text) => (this.output += text));
-    this.#closed = once(this.child, 'close').then(() => (this.#isClosed = true));
-    onTestFinished(() => this.kill());
+    this.#host.send({ run, env });
+    onScenarioEnd(() => this.stop());
   }
 
-  /** Waits for a condition. Rejects as soon as the program exits or reports a job that it cannot read. */
+  /** Emits an event on the program's `process`. */
+  emit(...emit: [event: string, ...args: unknown[]]): void {
+    if (this.#exitCode === null) this.#host.send({ emit });
+  }
+
+  /** Throws if the program has exited, or has reported a job that it cannot read. */
+  assertHealthy(): void {
+    if (this.#exitCode !== null || UNREADABLE_JOB.test(this.output)) throw this.#failure();
+  }
+
+  /** Waits for a condition, for as long as the program is healthy. */
   async until(holds: () => boolean): Promise<void> {
     while (!holds()) {
-      if (this.#isClosed || UNREADABLE_JOB.test(this.output)) throw this.#failure();
+      this.assertHealthy();
       await sleep(10);
     }
   }
 
-  /** Waits until the released version has warned `count` times that it requeued a job of a newer format. */
+  /** Waits until version 0.1.0 has warned `count` times that it requeued a job of a newer format. */
   async untilRequeued(count: number): Promise<void> {
     while (this.output.split('newer than this code reads').length <= count) {
-      if (this.#isClosed) throw this.#failure();
+      if (this.#exitCode !== null) throw this.#failure();
       await sleep(10);
     }
   }
 
   /** Waits until the program has exited with code 0, after sending it `signal` if there is one. */
   async exit(signal?: NodeJS.Signals): Promise<void> {
-    if (signal !== undefined) this.child.kill(signal);
-    await this.until(() => this.#isClosed);
-    if (this.child.exitCode !== 0) throw this.#failure();
+    if (signal !== undefined) this.emit(signal, signal);
+    await this.until(() => this.#exitCode !== null);
+    if (this.#exitCode !== 0) throw this.#failure();
   }
 
-  /** Waits until the program has exited, whatever it has logged. */
+  /** Waits until the program has exited with code 0, whatever it has logged. */
   async untilExit(): Promise<void> {
-    await this.#closed;
+    await this.#exited;
+    if (this.#exitCode !== 0) throw this.#failure();
+  }
+
+  /** Ends the program, gracefully if it can, so that its process is reused. */
+  async stop(): Promise<void> {
+    this.emit('SIGTERM', 'SIGTERM');
+    await Promise.race([this.#exited, sleep(STOP_MS, null, { ref: false })]);
+    await this.kill();
   }
 
   async kill(): Promise<void> {
-    this.child.kill('SIGKILL');
-    await this.#closed;
+    if (this.#exitCode === null) await this.#host.kill();
   }
 
   #failure(): Error {
-    return new Error(`A process of the ${this.version.name} version failed:\n${this.output}`);
+    return new Error(`A process of version "${this.version.name}" failed:\n${this.output}`);
   }
 }
 
-/** See app/client.ts. It takes one call at a time. */
-export class Client extends Program<{ result?: unknown; error?: Error }> {
-  static async start(version: Version, env: Environment): Promise<Client> {
-    const client = new Client(version, ['client.js'], env);
-    await client.#response();
+/** Runs a program to its end, and returns its output. Rejects unless the exit code is 0. */
+export async function outputOf(
+  version: Version,
+  run: readonly [file: string, ...args: string[]],
+  env: Environment = {},
+): Promise<string> {
+  const program = new Program(version, run, env);
+  await program.untilExit();
+  return program.output;
+}
+
+/** Runs the `kinetis-queue` command. */
+export function cli(version: Version, args: readonly string[], env: Environment = {}): Promise<string> {
+  const bin = join(version.packageFolder, String(version.manifest.bin['kinetis-queue']));
+  return outputOf(version, [bin, ...args], env);
+}
+
+/** A program that calls `serve()` of app/channel.ts. */
+export class Client<Served extends Operations> extends Program<Response> {
+  #calls = 0;
+
+  static async start<Served extends Operations>(version: Version, file: string, env: Environment) {
+    const client = new Client<Served>(version, [file], env);
+    await client.#response(0);
     return client;
   }
 
-  call<Name extends keyof Operations>(name: Name, ...args: Parameters<Operations[Name]>) {
-    this.child.send([name, ...args]);
-    return this.#response() as ReturnType<Operations[Name]>;
+  call<Name extends keyof Served>(name: Name, ...args: Parameters<Served[Name]>) {
+    this.#calls += 1;
+    this.emit('call', this.#calls, name, args);
+    return this.#response(this.#calls) as ReturnType<Served[Name]>;
   }
 
-  async #response(): Promise<unknown> {
-    await this.until(() => this.messages.length > 0);
-    const { result, error } = this.messages.shift()!;
+  async #response(id: number): Promise<unknown> {
+    const index = () => this.messages.findIndex((response) => response.id === id);
+    await this.until(() => index() >= 0);
+    const { result, error } = this.messages.splice(index(), 1)[0]!;
     if (error !== undefined) throw error;
     return result;
   }
+}
+
+export type PlainClient = Client<PlainOperations>;
+
+export function startClient(version: Version, env: Environment): Promise<PlainClient> {
+  return Client.start(version, 'client.js', env);
 }
 
 function expectIntact(delivery: object): void {
   expect(delivery).toMatchObject({ ...PAYLOAD, maxAttempts: 3 });
 }
 
-/** A worker process. Its messages are the deliveries that its handler has received. */
+/** A worker of plain jobs. Its messages are the deliveries that its handler has received. */
 export class Worker extends Program<{ id: string; label: string; attempts: number }> {
   constructor(version: Version, env: Environment, ...flags: string[]) {
     super(version, ['worker.js', ...flags], env);
@@ -108,7 +159,7 @@ export class Worker extends Program<{ id: string; label: string; attempts: numbe
 
   /** Lets the held job finish. */
   release(): void {
-    this.child.send('release');
+    this.emit('release');
   }
 
   /** The ids of the jobs that ran, in order. Fails if the payload of a job has changed. */

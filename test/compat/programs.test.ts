@@ -1,33 +1,68 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { current, findAll, readAll, releasedSource } from './versions.js';
+import { codeBlocks } from '../docs/pages.js';
+import { current, findAll, readAll, type Release, releases, releasesWithFeatures } from './versions.js';
 
-const tool = (path: string) => fileURLToPath(new URL(`../../node_modules/${path}`, import.meta.url));
+const nearby = (path: string) => fileURLToPath(new URL(path, import.meta.url));
+const tool = (path: string) => nearby(`../../node_modules/${path}`);
+
+/** Copies the programs of a release into the current application, and returns what to compile of them. */
+function copyPrograms(release: Release): string[] {
+  const folder = join(current.folder, release.name);
+  for (const path of ['sample', 'test'])
+    cpSync(join(release.source, path), join(folder, path), { recursive: true });
+  const pages = readAll(join(release.source, 'docs'), '.md').join('\n');
+  const paths = ['sample', 'test/guide', 'test/types/cases', ...findAll(pages, /<!-- file: (\S+\.ts)\b/g)];
+  allowMoreTypes(join(folder, 'test/types/cases'));
+  if (releasesWithFeatures.includes(release)) {
+    // Since 0.2.0, every example without a marker is a whole module.
+    const examples = codeBlocks(pages).filter(({ language, marker }) => language === 'ts' && marker === '');
+    mkdirSync(join(folder, 'extra/node_modules'), { recursive: true });
+    for (const { line, code } of examples) writeFileSync(join(folder, `extra/example-${line}.mts`), code);
+    cpSync(nearby('programs'), join(folder, 'extra'), { recursive: true });
+    symlinkSync(release.packageFolder, join(folder, 'extra/node_modules/released-package'));
+    paths.push('extra');
+  }
+  return paths.map((path) => `${release.name}/${path}`);
+}
+
+/** A later version may accept what a release rejected. */
+function allowMoreTypes(folder: string): void {
+  for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
+    const file = join(folder, name);
+    if (name.endsWith('.ts'))
+      writeFileSync(file, readFileSync(file, 'utf8').replaceAll('-expect-error', '-ignore'));
+  }
+}
 
 describe('released programs compile against the current package', () => {
+  // One compilation for all releases, because most of its time goes into the declarations of the dependencies.
   beforeAll(async () => {
-    for (const path of ['sample', 'test', 'tsconfig.base.json']) {
-      cpSync(join(releasedSource, path), join(current.folder, path), { recursive: true });
-    }
-    const pages = readAll(join(releasedSource, 'docs'), '.md').join('\n');
     const tsconfig = {
-      extends: './tsconfig.base.json',
-      compilerOptions: { rootDir: '.', outDir: 'out' },
-      include: ['sample', 'test/guide', ...findAll(pages, /<!-- file: (\S+\.ts)\b/g)],
+      extends: join(releases.at(-1)!.source, 'tsconfig.base.json'),
+      compilerOptions: { rootDir: '.', outDir: 'out', noUnusedLocals: false, noUnusedParameters: false },
+      include: releases.flatMap(copyPrograms),
+      // It starts the sample from the build of the repository.
+      exclude: ['*/test/guide/readme.test.ts', '**/node_modules'],
     };
     writeFileSync(join(current.folder, 'tsconfig.json'), JSON.stringify(tsconfig));
     await current.node([tool('typescript/bin/tsc')]);
+    for (const { name } of releasesWithFeatures) {
+      const modules = join(name, 'extra/node_modules');
+      symlinkSync(join(current.folder, modules), join(current.folder, 'out', modules));
+    }
   });
 
-  test('the sample takes a request and its worker runs the job', async () => {
-    await current.node(['out/sample/migrate.js']);
-    const web = spawn(process.execPath, ['out/sample/main.js'], {
-      cwd: current.folder,
+  test.for(releases)('the sample of $name takes a request and its worker runs the job', async ({ name }) => {
+    const cwd = join(current.folder, 'out', name);
+    await current.node(['sample/migrate.js'], cwd);
+    const web = spawn(process.execPath, ['sample/main.js'], {
+      cwd,
       env: { PORT: '0' },
       stdio: ['ignore', 'pipe', 'inherit'],
     });
@@ -45,17 +80,24 @@ describe('released programs compile against the current package', () => {
     const response = await fetch(`${address}/registrations`, { method: 'POST', body });
     expect(response.status).toBe(201);
 
-    await current.node(['out/sample/worker.js', '--queue=mail', '--max-jobs=1']);
-    expect(readFileSync(join(current.folder, 'var/outbox.log'), 'utf8')).toContain('ada@example.com');
+    await current.node(['sample/worker.js', '--queue=mail', '--max-jobs=1'], cwd);
+    expect(readFileSync(join(cwd, 'var/outbox.log'), 'utf8')).toContain('ada@example.com');
   });
 
   test.for([
     ['the guide examples pass their tests', 'test/guide/*.test.js'],
     ['the examples of the testing guide pass', 'test/testing/guide/*.test.js'],
     ['the custom backend passes the conformance suite', 'test/conformance/own-backend/under-vitest.js'],
+    ['a custom state store passes the conformance suite and serves the features', 'extra/custom-backend.js'],
   ])('%s', async ([, files]) => {
-    const config = { test: { include: [`out/${files}`], testTimeout: 120_000, hookTimeout: 120_000 } };
+    const config = { test: { include: [`out/*/${files}`], testTimeout: 120_000, hookTimeout: 120_000 } };
     writeFileSync(join(current.folder, 'vitest.config.js'), `export default ${JSON.stringify(config)};`);
-    await current.node([tool('vitest/vitest.mjs'), 'run', '--reporter=dot', '--no-isolate']);
+    await current.node([
+      tool('vitest/vitest.mjs'),
+      'run',
+      '--reporter=dot',
+      '--no-isolate',
+      '--maxWorkers=1',
+    ]);
   });
 });

@@ -1,6 +1,7 @@
 import { execFile } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { RELEASED_COMMITS } from './releases.mjs';
 
 export const PACKAGE = '@kinetis/nestjs-queue';
 
@@ -12,46 +13,51 @@ function folderIn(variable: string): string {
   return folder;
 }
 
-/** The source tree of the released commit. */
-export const releasedSource = folderIn('KINETIS_COMPAT_RELEASE');
-
 /** An application folder in which one version of the package is installed. */
 export class Version {
   readonly folder: string;
   readonly packageFolder: string;
   readonly manifest: { readonly bin: Record<string, string>; readonly exports: object };
 
-  constructor(readonly name: 'released' | 'current') {
+  constructor(readonly name: string) {
     this.folder = join(folderIn('KINETIS_COMPAT_RUN'), name);
     this.packageFolder = join(this.folder, 'node_modules', PACKAGE);
     this.manifest = JSON.parse(readFileSync(join(this.packageFolder, 'package.json'), 'utf8'));
   }
 
-  /** Runs Node with only the variables in `env`, and returns its output. Rejects unless the exit code is 0. */
-  node(args: readonly string[], env: Environment = {}): Promise<string> {
+  /** The import specifiers, such as `@kinetis/nestjs-queue/sql`. */
+  get entryPoints(): string[] {
+    return Object.keys(this.manifest.exports)
+      .filter((subpath) => !subpath.endsWith('.json'))
+      .map((subpath) => PACKAGE + subpath.slice(1));
+  }
+
+  /** Runs Node without variables, and returns its output. Rejects unless the exit code is 0. */
+  node(args: readonly string[], cwd = this.folder): Promise<string> {
     return new Promise((resolve, reject) => {
-      execFile(process.execPath, args, { cwd: this.folder, env }, (error, stdout) => {
+      execFile(process.execPath, args, { cwd, env: {} }, (error, stdout) => {
         if (error === null) resolve(stdout);
         else reject(new Error(`${this.name}: ${error.message}\n${stdout}`));
       });
     });
   }
+}
 
-  /** Runs the `kinetis-queue` command. */
-  cli(args: readonly string[], env: Environment = {}): Promise<string> {
-    const bin = join(this.packageFolder, String(this.manifest.bin['kinetis-queue']));
-    // Without "--", Node takes --env-file for itself.
-    return this.node(['--', bin, ...args], env);
+export class Release extends Version {
+  /** The source tree of the released commit. */
+  readonly source: string;
+
+  constructor(name: string, commit: string) {
+    super(name);
+    this.source = join(folderIn('KINETIS_COMPAT_RELEASES'), commit);
   }
 }
 
-export const released = new Version('released');
 export const current = new Version('current');
+export const releases = Object.entries(RELEASED_COMMITS).map(([name, commit]) => new Release(name, commit));
 
-/** The import specifiers of the release, such as `@kinetis/nestjs-queue/sql`. */
-export const entryPoints = Object.keys(released.manifest.exports)
-  .filter((subpath) => !subpath.endsWith('.json'))
-  .map((subpath) => PACKAGE + subpath.slice(1));
+/** Version 0.1.0 has only plain jobs. The later ones have the state store, groups and the outbox. */
+export const [firstRelease, ...releasesWithFeatures] = releases as [Release, ...Release[]];
 
 /** The first group of every match. Throws if there is none, because a check of an empty list cannot fail. */
 export function findAll(text: string, pattern: RegExp): string[] {

@@ -4,5 +4,5 @@ import { defineConfig } from 'vitest/config';
 export default defineConfig({
   cacheDir: '../../build/compat/cache',
   // The timeouts only end a run that hangs.
-  test: { testTimeout: 300_000, hookTimeout: 300_000, maxWorkers: 3 },
+  test: { testTimeout: 300_000, hookTimeout: 300_000, maxWorkers: 3, maxConcurrency: 4 },
 });

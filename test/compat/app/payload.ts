@@ -8,3 +8,6 @@ export const PAYLOAD = {
   },
   metadata: { tenant: 'acme' },
 };
+
+/** A flow stores a result of this size in a record of its own. */
+export const LARGE_RESULT = 'x'.repeat(100_000);

@@ -88,3 +88,4 @@ const probes = {
 
 const [name, ...args] = process.argv.slice(2);
 console.log(JSON.stringify(await probes[name as keyof typeof probes](args)));
+process.exit(0);

@@ -1,0 +1,145 @@
+// An application that uses the features of version 0.2.0.
+import 'reflect-metadata';
+import { Module, type Type } from '@nestjs/common';
+import {
+  type BackendFactory,
+  FailJobException,
+  Handle,
+  Job,
+  JobDelivery,
+  KinetisQueueModule,
+  OutcomeUnknown,
+  provideJobs,
+  provideSchedules,
+} from '@kinetis/nestjs-queue';
+import { rabbitmq } from '@kinetis/nestjs-queue/rabbitmq';
+import { redis } from '@kinetis/nestjs-queue/redis';
+import { sql } from '@kinetis/nestjs-queue/sql';
+import { report } from './channel.js';
+import { committed } from './committed.js';
+import { LARGE_RESULT, PAYLOAD } from './payload.js';
+
+/** What a worker reports. */
+export interface Observed {
+  /** `run` is a call of a handler, `abort` the abort of its signal, and `lost` a push that did not reach its queue. */
+  readonly event: 'run' | 'abort' | 'lost';
+  readonly label: string;
+  readonly id: string;
+  readonly attempts?: number;
+  readonly scheduledAt?: Date | null;
+}
+
+const isFixed = () => process.env['APP_IS_FIXED'] !== undefined;
+const forever = () => new Promise<never>(() => undefined);
+
+/** What a handler does after it has reported its run. A result replaces the default one. */
+const BEHAVIOURS = {
+  succeed() {},
+  fail() {
+    if (!isFixed()) throw new FailJobException('Not fixed yet.');
+  },
+  'throw-once'({ attempts }) {
+    if (attempts === 1) throw new Error('The first attempt fails.');
+  },
+  /** Runs until the worker is killed. */
+  hang: () => (isFixed() ? undefined : forever()),
+  /** The job has committed `complete()` before its report. */
+  'complete-and-hang': () => (isFixed() ? undefined : forever()),
+  /** Runs until the test releases it, or its signal aborts. */
+  hold: ({ id, signal }, label) =>
+    new Promise<void>((resolve) => {
+      process.on('release', (released: string) => released === label && resolve());
+      signal.addEventListener('abort', () => resolve(report({ event: 'abort', id, label })));
+    }),
+  'pause-group': (delivery) => delivery.pauseGroup({ seconds: 3_600 }),
+  'pause-queue': (delivery) => delivery.pauseQueue({ seconds: 3_600 }),
+  'pause-queue-briefly': (delivery) => delivery.pauseQueue({ seconds: 5 }),
+  'return-large': () => LARGE_RESULT,
+  'return-not-json': () => ({ date: PAYLOAD.date, count: 2n ** 64n, bytes: Buffer.from([0, 255]) }),
+} satisfies Record<string, (delivery: JobDelivery, label: string) => unknown>;
+
+export type Behaviour = keyof typeof BEHAVIOURS;
+
+/** A retry waits until the test promotes it. */
+@Job({ maxAttempts: 3, backoff: 3_600 })
+export class Step {
+  constructor(
+    readonly label: string,
+    readonly behaviour: Behaviour,
+    readonly date: Date,
+    readonly data: unknown,
+  ) {}
+
+  @Handle()
+  handle(delivery: JobDelivery): Promise<unknown> {
+    return run(this, delivery);
+  }
+}
+
+/** A job for the worker that is killed. Its short lease lets the next worker take over. */
+@Job({ maxAttempts: 100, backoff: 0, leaseSeconds: 3 })
+export class ShortLease {
+  constructor(
+    readonly label: string,
+    readonly behaviour: Behaviour,
+    readonly date: Date,
+    readonly data: unknown,
+  ) {}
+
+  @Handle()
+  handle(delivery: JobDelivery): Promise<unknown> {
+    return run(this, delivery);
+  }
+}
+
+async function run({ label, behaviour, date, data }: Step, delivery: JobDelivery): Promise<unknown> {
+  const { id, attempts, metadata, group, batchId, schedule, scheduledAt } = delivery;
+  const results = label.startsWith('flow') ? await delivery.results() : null;
+  await delivery.progress({ attempts });
+  if (behaviour === 'complete-and-hang')
+    await committed((transaction) => delivery.complete({ transaction, result: { completed: label } }));
+  const facts = { id, attempts, metadata, group, batchId, schedule, scheduledAt, results };
+  void report({ event: 'run', label, date, data, ...facts });
+  return (await BEHAVIOURS[behaviour](delivery, label)) ?? { label };
+}
+
+/** No push reaches the queue, so features stay between recording a push and confirming it. */
+function losingPushes(factory: BackendFactory): BackendFactory {
+  return async (context) => {
+    const backend = await factory(context);
+    backend.store = async (jobs) => {
+      for (const { id, body } of jobs) void report({ event: 'lost', id, label: body });
+      return jobs.map(() => ({ status: 'unknown', error: new OutcomeUnknown('The test lost this push.') }));
+    };
+    return backend;
+  };
+}
+
+const FACTORIES = { sql, redis, rabbitmq };
+
+/** The value of APP_CONNECTIONS. */
+export type Connections = Record<string, readonly [backend: keyof typeof FACTORIES, options: object]>;
+
+export function featuresModule(): Type {
+  const given = JSON.parse(String(process.env['APP_CONNECTIONS'])) as Connections;
+  const connections = Object.fromEntries(
+    Object.entries(given).map(([name, [backend, options]]) => {
+      const factory = FACTORIES[backend](options);
+      return [name, process.env['APP_LOSES_PUSHES'] === undefined ? factory : losingPushes(factory)];
+    }),
+  ) as { default: BackendFactory };
+  const declared = provideSchedules({
+    name: 'declared',
+    everySeconds: 1,
+    missed: 'all',
+    queue: 'all',
+    metadata: PAYLOAD.metadata,
+    job: () => new Step('declared schedule', 'succeed', PAYLOAD.date, PAYLOAD.data),
+  });
+  @Module({
+    imports: [KinetisQueueModule.forRoot({ connections })],
+    providers: [...provideJobs(Step, ShortLease), ...declared],
+  })
+  class FeaturesModule {}
+  return FeaturesModule;
+}

@@ -1,0 +1,224 @@
+import { expect } from 'vitest';
+import type { FeatureOperations } from '../app/features-client.js';
+import type { Observed } from '../app/features.module.js';
+import { PAYLOAD } from '../app/payload.js';
+import { migrate } from '../backends.js';
+import { Client, Program } from '../processes.js';
+import { eventually } from '../scenario.js';
+import { current, type Environment, type Version } from '../versions.js';
+import type { Setup } from './setups.js';
+
+export type FeatureClient = Client<FeatureOperations>;
+
+/** A check of one feature. It waits for the stages that it needs with `deploy.reach()`. */
+export type Story = (deploy: Deploy) => Promise<void>;
+
+/**
+ * What runs in each stage, and which queues it watches. Every healthy worker also watches the limited queues and `all`.
+ * - `writing`: a worker of the writer, on `early`.
+ * - `crashing`: only a worker of the writer that cannot push, on `crashing`. It is killed at the end.
+ * - `stopped`, `written`, `migrated` and `opened`: no worker. The two in the middle belong to `handOver()`.
+ * - `finishing`: a worker of the reader, on `early`, `crashing` and `late`.
+ * - `sharing`: that one, and a worker of the writer on `rejoined`.
+ * - `ended`: no worker.
+ */
+const STAGES = [
+  'writing',
+  'crashing',
+  'stopped',
+  'written',
+  'migrated',
+  'opened',
+  'finishing',
+  'sharing',
+  'ended',
+] as const;
+
+type Stage = (typeof STAGES)[number];
+
+/** An upgrade or a rollback. One version writes, the other one reads and finishes, and then both work together. */
+export class Deploy {
+  writer!: FeatureClient;
+  /** It exists from the stage `migrated` on. */
+  reader!: FeatureClient;
+  readonly #workers: Program<Observed>[] = [];
+  #running: Program<Observed>[] = [];
+  #waiting: { readonly stage: Stage; readonly resume: () => void }[] = [];
+  #onWaiting = (): void => undefined;
+
+  constructor(
+    readonly setup: Setup,
+    readonly versions: { readonly writer: Version; readonly reader: Version },
+  ) {}
+
+  /** Runs the stories side by side, so that they share their processes. A stage begins when all of them wait. */
+  async run(stories: Readonly<Record<string, Story>>): Promise<void> {
+    await this.#begin('writing');
+    let active = Object.keys(stories).length;
+    let failure: Error | undefined;
+    for (const [name, story] of Object.entries(stories)) {
+      void story(this)
+        .catch((error: Error) => (failure ??= this.#failureOf(name, error)))
+        .finally(() => {
+          active -= 1;
+          this.#onWaiting();
+        });
+    }
+    const isBusy = () => failure === undefined && this.#waiting.length < active;
+    for (const stage of [...STAGES.slice(1), null]) {
+      while (isBusy()) await new Promise<void>((resolve) => (this.#onWaiting = resolve));
+      if (failure !== undefined) throw failure;
+      if (stage === null) break;
+      await this.#begin(stage);
+      const due = this.#waiting.filter((waiter) => waiter.stage === stage);
+      this.#waiting = this.#waiting.filter((waiter) => waiter.stage !== stage);
+      for (const { resume } of due) resume();
+    }
+    expect(active, 'stories that wait for a past stage').toBe(0);
+  }
+
+  reach(stage: Stage): Promise<void> {
+    return new Promise((resume) => {
+      this.#waiting.push({ stage, resume });
+      this.#onWaiting();
+    });
+  }
+
+  /**
+   * Reads with the writer before the migration, and with the reader after it. The current version must see everything that
+   * the release sees. Returns that view in the stage `opened`.
+   */
+  async handOver<View extends object>(read: (client: FeatureClient) => Promise<View>): Promise<View> {
+    await this.reach('written');
+    const before = await read(this.writer);
+    await this.reach('migrated');
+    const after = await read(this.reader);
+    const [ofRelease, ofCurrent] = this.versions.reader === current ? [before, after] : [after, before];
+    expect(ofCurrent, 'what the two versions read').toMatchObject(ofRelease);
+    await this.reach('opened');
+    return ofRelease;
+  }
+
+  /** The runs of the jobs with this label, in one version or in both. */
+  runs(label: string, version?: Version): Observed[] {
+    return this.#reports('run', version).filter((run) => run.label === label);
+  }
+
+  /** Waits for a run of the job with this label, and returns it. */
+  ran(label: string, version?: Version): Promise<Observed> {
+    return this.#observed(`a run of "${label}"`, () => this.runs(label, version));
+  }
+
+  aborted(label: string): Promise<Observed> {
+    const find = () => this.#reports('abort').filter((abort) => abort.label === label);
+    return this.#observed(`the abort of "${label}"`, find);
+  }
+
+  /** Waits until the crashing worker has tried to push the job with this label. */
+  lost(label: string): Promise<Observed> {
+    const find = () => this.#reports('lost').filter((lost) => lost.label.includes(`"${label}"`));
+    return this.#observed(`a push of "${label}"`, find);
+  }
+
+  /** Lets a job with the behaviour `hold` finish. */
+  release(label: string): void {
+    for (const worker of this.#running) worker.emit('release', label);
+  }
+
+  /** Waits until a check passes, for as long as the workers are healthy. */
+  until<T>(check: () => T | Promise<T>): Promise<T> {
+    return eventually(() => {
+      for (const worker of this.#running) worker.assertHealthy();
+      return check();
+    });
+  }
+
+  async untilStatus(client: FeatureClient, id: string, status: object): Promise<void> {
+    await this.until(async () => expect(await client.call('status', id), 'job status').toMatchObject(status));
+  }
+
+  async untilBatch(client: FeatureClient, id: string, status: object): Promise<void> {
+    await this.until(async () =>
+      expect(await client.call('batchStatus', id), 'batch status').toMatchObject(status),
+    );
+  }
+
+  /** Waits for the end of the deploy, and checks how often the job of each label has run. */
+  async expectRuns(expected: Readonly<Record<string, number>>): Promise<void> {
+    await this.reach('ended');
+    const counts = Object.keys(expected).map((label) => [label, this.runs(label).length]);
+    expect(Object.fromEntries(counts), 'the number of runs').toEqual(expected);
+  }
+
+  #observed(what: string, find: () => Observed[]): Promise<Observed> {
+    return this.until(() => {
+      const [first] = find();
+      expect(first, what).toBeDefined();
+      return first!;
+    });
+  }
+
+  #reports(event: Observed['event'], version?: Version): Observed[] {
+    return this.#workers
+      .filter((worker) => version === undefined || worker.version === version)
+      .flatMap(({ messages }) => messages.filter((message) => message.event === event));
+  }
+
+  async #begin(stage: Stage): Promise<void> {
+    const { writer, reader } = this.versions;
+    const { env, stateEnv } = this.setup;
+    const fixed = { APP_IS_FIXED: 'true' };
+    if (stage === 'writing') {
+      await migrate(writer, stateEnv);
+      this.#startHealthy(writer, ['early']);
+      this.writer = await Client.start(writer, 'features-client.js', env);
+    } else if (stage === 'crashing') {
+      await this.#stopWorkers();
+      this.#start(writer, { APP_LOSES_PUSHES: 'true' }, '--queue=crashing');
+    } else if (stage === 'stopped') {
+      await this.#running.pop()?.kill();
+    } else if (stage === 'migrated') {
+      await migrate(reader, stateEnv);
+      this.reader = await Client.start(reader, 'features-client.js', env);
+    } else if (stage === 'finishing') {
+      this.#startHealthy(reader, ['early', 'crashing', 'late'], fixed);
+    } else if (stage === 'sharing') {
+      this.#startHealthy(writer, ['rejoined'], fixed);
+      await this.reader.call('push', { label: 'rejoined', queue: 'rejoined' });
+      await this.ran('rejoined');
+    } else if (stage === 'ended') {
+      await this.#stopWorkers();
+      for (const run of this.#reports('run')) expect(run, 'the payload').toMatchObject(PAYLOAD);
+    }
+  }
+
+  #startHealthy(version: Version, own: readonly string[], env: Environment = {}): void {
+    const { isSql, limitedQueues } = this.setup;
+    const queues = [...own, 'all', ...limitedQueues, ...(isSql ? ['broker/relayed'] : [])];
+    this.#start(version, env, `--queue=${queues.join(',')}`, `--connection=default${isSql ? ',broker' : ''}`);
+  }
+
+  #start(version: Version, env: Environment, ...flags: string[]): void {
+    const run = ['features-worker.js', '--concurrency=20', ...flags] as const;
+    const worker = new Program<Observed>(version, run, { ...this.setup.env, ...env });
+    this.#workers.push(worker);
+    this.#running.push(worker);
+  }
+
+  async #stopWorkers(): Promise<void> {
+    await Promise.all(this.#running.splice(0).map((worker) => worker.exit('SIGTERM')));
+  }
+
+  /** Names the story, and adds the warnings and errors of the workers. */
+  #failureOf(story: string, error: Error): Error {
+    const lines = this.#workers.flatMap(({ version, output }) =>
+      output
+        .split('\n')
+        .filter((line) => /"level":"(warn|error)"/.test(line))
+        .slice(-10)
+        .map((line) => `${version.name}: ${line.slice(0, 400)}`),
+    );
+    const message = [`Story ${story}: ${error.message}`, ...lines].join('\n');
+    return new Error(message, { cause: error });
+  }
+}

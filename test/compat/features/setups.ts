@@ -1,0 +1,80 @@
+import type { Connections } from '../app/features.module.js';
+import { type Backend, newStore } from '../backends.js';
+import type { Environment } from '../versions.js';
+
+/** The backend of the jobs, and after "with" that of the state store. */
+export const SETUPS = [
+  'sqlite',
+  'postgres',
+  'mariadb',
+  'redis',
+  'rabbitmq with postgres',
+  'rabbitmq quorum with redis',
+] as const;
+
+const LIMITS = {
+  single: { concurrency: 1 },
+  rated: { rate: { max: 1, perSeconds: 3_600 } },
+  paused: {},
+  resting: {},
+};
+const GROUP_LIMITS = {
+  ordered: { perGroup: { concurrency: 1, ordered: true } },
+  metered: { perGroup: { rate: { max: 1, perSeconds: 3_600 } } },
+};
+
+export interface Setup {
+  /** RabbitMQ has no groups, and cannot pause a queue or promote a job. */
+  readonly isBroker: boolean;
+  /** The jobs are in a database, which is also the outbox of the connection `broker`. */
+  readonly isSql: boolean;
+  readonly limitedQueues: readonly string[];
+  /** The variables of the server that has the state store. */
+  readonly stateEnv: Environment;
+  readonly env: Environment;
+}
+
+/** No lease expires unless its job has a shorter one. */
+function connectionOf(env: Environment, options: object): Connections[string] {
+  if (env['QUEUE_CONNECTION'] === 'rabbitmq')
+    return ['rabbitmq', { url: env['QUEUE_RABBITMQ_URL'], ...options }];
+  const common = { leaseSeconds: 3_600, ...options };
+  if (env['QUEUE_CONNECTION'] === 'redis')
+    return ['redis', { url: env['REDIS_URL'], prefix: env['QUEUE_PREFIX'], ...common }];
+  const {
+    DB_DRIVER: driver,
+    DB_HOST: host,
+    DB_USER: user,
+    DB_PASSWORD: password,
+    DB_DATABASE: database,
+  } = env;
+  const connection =
+    driver === undefined
+      ? { driver: 'sqlite', file: database }
+      : { driver, host, port: Number(env['DB_PORT']), user, password: password || undefined, database };
+  return ['sql', { connection, ...common }];
+}
+
+export async function newSetup(name: (typeof SETUPS)[number]): Promise<Setup> {
+  const stateEnv = await newStore(name.split(' ').at(-1) as Backend);
+  const isBroker = name.startsWith('rabbitmq');
+  const isSql = !isBroker && name !== 'redis';
+  const limits = isBroker ? LIMITS : { ...LIMITS, ...GROUP_LIMITS };
+  const connections: Connections = {};
+  if (isBroker) {
+    const queueType = name.includes('quorum') ? 'quorum' : 'classic';
+    connections['default'] = connectionOf(await newStore('rabbitmq'), {
+      queueType,
+      stateStore: 'state',
+      limits,
+    });
+    connections['state'] = connectionOf(stateEnv, {});
+  } else connections['default'] = connectionOf(stateEnv, { stateStore: true, limits });
+  if (isSql)
+    connections['broker'] = connectionOf(await newStore('redis'), {
+      stateStore: 'default',
+      outbox: 'default',
+    });
+  const env = { ...stateEnv, APP_CONNECTIONS: JSON.stringify(connections) };
+  return { isBroker, isSql, limitedQueues: Object.keys(limits), stateEnv, env };
+}

@@ -1,0 +1,37 @@
+// Tests that run at the same time, because they mostly wait for leases, delays and polls.
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { test, type TestContext } from 'vitest';
+
+/** Only a test that fails waits this long. */
+const PATIENCE_MS = 90_000;
+
+/** Vitest's global `onTestFinished()` cannot tell concurrent tests apart. */
+const running = new AsyncLocalStorage<TestContext>();
+
+export function scenario<Store extends string>(
+  title: string,
+  stores: readonly Store[],
+  body: (store: Store) => Promise<void>,
+): void {
+  for (const store of stores)
+    test.concurrent(`${title} on ${store}`, (context) => running.run(context, body, store));
+}
+
+/** Registers a cleanup. The one that was registered last runs first. */
+export function onScenarioEnd(cleanUp: () => Promise<void>): void {
+  running.getStore()?.onTestFinished(cleanUp);
+}
+
+/** Repeats a check while its assertions fail. Any other error ends the wait. */
+export async function eventually<T>(check: () => T | Promise<T>): Promise<T> {
+  const deadline = Date.now() + PATIENCE_MS;
+  for (;;) {
+    try {
+      return await check();
+    } catch (error) {
+      if ((error as Error).name !== 'AssertionError' || Date.now() > deadline) throw error;
+    }
+    await sleep(100);
+  }
+}
