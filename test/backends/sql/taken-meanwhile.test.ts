@@ -19,6 +19,15 @@ const LATER_MS = 9_000_000_000_000;
 /** What a reserve of another process leaves behind in a row, once it has brought it back. */
 const TAKES = `update kinetis_queue_jobs set state = 2, token = 'another', due_at = ${LATER_MS} where seq = ?`;
 
+/**
+ * On PostgreSQL, a retry waits only 25 ms for a lock once it has copied the job, and then starts again. That would hide a
+ * second copy unless the other session commits within that time, so this trigger lets the retry wait until it has.
+ */
+const WAITS_AFTER_COPYING = `
+  create function wait_for_locks() returns trigger language plpgsql as
+    $$ begin perform set_config('lock_timeout', '0', true); return null; end $$;
+  create trigger wait_for_locks after insert on kinetis_queue_jobs execute function wait_for_locks()`;
+
 /** A queue's database, its backend, and another session, which says how far it goes. */
 class Bench {
   private constructor(
@@ -64,6 +73,16 @@ class Bench {
 }
 
 describeOnEachServer('what another session has in hand', (driver) => {
+  it('is passed over by a reserve', async () => {
+    const bench = await Bench.open(driver);
+    await bench.backend.store([newJob(), newJob()]);
+    const [row] = await bench.rows('select min(seq) as seq from kinetis_queue_jobs');
+    const { came, waited } = await bench.besides([TAKES, row?.['seq']], () =>
+      bench.backend.reserve(['mail'], 2),
+    );
+    expect({ reserved: came.length, waited }).toEqual({ reserved: 1, waited: false });
+  });
+
   it('is passed over by a reserve that is asked for together with an ack', async () => {
     const bench = await Bench.open(driver);
     const { backend } = bench;
@@ -125,6 +144,7 @@ describeOnEachServer('what another session has in hand', (driver) => {
     await bench.backend.store([job]);
     const [item] = await bench.backend.reserve(['mail'], 1);
     await bench.backend.settle([SETTLEMENTS.fail(item?.receipt)]);
+    if (driver.backend === 'postgres') await bench.rows(WAITS_AFTER_COPYING);
     const { came } = await bench.besides(['delete from kinetis_queue_failed_jobs'], () =>
       bench.backend.retryFailed(job.id),
     );

@@ -67,7 +67,7 @@ export const mysqlMutants: SourceMutants = {
   },
   'mariadb reserves without locking what it picks': {
     patches: [statement('pick-ready', 'limit :limit\nfor update skip locked;', 'limit :limit;')],
-    caughtBy: caughtBy('concurrency: two consumers that reserve 7 at a time never share a delivery'),
+    caughtBy: caughtWhileHeld('is passed over by a reserve'),
   },
   'mariadb promotes without locks': {
     patches: [statement('pick-due', '\nfor update skip locked;', ';')],

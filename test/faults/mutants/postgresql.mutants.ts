@@ -103,7 +103,7 @@ export const postgresqlMutants: SourceMutants = {
   },
   'postgresql reserves without locking what it picks': {
     patches: [statement('reserve', '    for update of waiting skip locked\n', '')],
-    caughtBy: caughtBy('concurrency: two consumers that reserve 7 at a time never share a delivery'),
+    caughtBy: caughtWhileHeld('is passed over by a reserve'),
   },
   'postgresql promotes without locks': {
     patches: [statement('promote', '    for update skip locked\n', '')],
