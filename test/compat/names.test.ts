@@ -72,8 +72,8 @@ describe('released names still exist', () => {
       /\| `((?:QUEUE|DB|REDIS)_[A-Z_<>]+)` +(?=\|)/g,
     );
     const variables = documented.map((variable) => variable.replace('<NAME>', 'OTHER'));
-    // DB_USER takes precedence over DB_USERNAME, which then counts as unused.
-    const fallbacks = variables.filter((variable) => variable !== 'DB_USER');
+    // These take precedence over DB_USERNAME, which then counts as unused.
+    const fallbacks = variables.filter((variable) => !/^DB_(URL|DATABASE|USER)$/.test(variable));
     const used = [
       await probe(current, 'variables', ...variables),
       await probe(current, 'variables', ...fallbacks),

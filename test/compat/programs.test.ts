@@ -4,7 +4,7 @@ import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSyn
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
-import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { codeBlocks } from '../docs/pages.js';
 import { current, findAll, readAll, type Release, releases, releasesWithFeatures } from './versions.js';
 
@@ -40,23 +40,27 @@ function allowMoreTypes(folder: string): void {
   }
 }
 
+/** One compilation for all releases, because most of its time goes into the declarations of the dependencies. */
+async function compile(): Promise<void> {
+  const tsconfig = {
+    extends: join(releases.at(-1)!.source, 'tsconfig.base.json'),
+    compilerOptions: { rootDir: '.', outDir: 'out', noUnusedLocals: false, noUnusedParameters: false },
+    include: releases.flatMap(copyPrograms),
+    // It starts the sample from the build of the repository.
+    exclude: ['*/test/guide/readme.test.ts', '**/node_modules'],
+  };
+  writeFileSync(join(current.folder, 'tsconfig.json'), JSON.stringify(tsconfig));
+  await current.node([tool('typescript/bin/tsc')]);
+  for (const { name } of releasesWithFeatures) {
+    const modules = join(name, 'extra/node_modules');
+    symlinkSync(join(current.folder, modules), join(current.folder, 'out', modules));
+  }
+}
+
 describe('released programs compile against the current package', () => {
-  // One compilation for all releases, because most of its time goes into the declarations of the dependencies.
-  beforeAll(async () => {
-    const tsconfig = {
-      extends: join(releases.at(-1)!.source, 'tsconfig.base.json'),
-      compilerOptions: { rootDir: '.', outDir: 'out', noUnusedLocals: false, noUnusedParameters: false },
-      include: releases.flatMap(copyPrograms),
-      // It starts the sample from the build of the repository.
-      exclude: ['*/test/guide/readme.test.ts', '**/node_modules'],
-    };
-    writeFileSync(join(current.folder, 'tsconfig.json'), JSON.stringify(tsconfig));
-    await current.node([tool('typescript/bin/tsc')]);
-    for (const { name } of releasesWithFeatures) {
-      const modules = join(name, 'extra/node_modules');
-      symlinkSync(join(current.folder, modules), join(current.folder, 'out', modules));
-    }
-  });
+  // An error in beforeAll() would skip the tests, and the self-test looks for one that failed.
+  let compiled: Promise<void> | undefined;
+  beforeEach(() => (compiled ??= compile()));
 
   test.for(releases)('the sample of $name takes a request and its worker runs the job', async ({ name }) => {
     const cwd = join(current.folder, 'out', name);
