@@ -226,7 +226,7 @@ export const BREAKS = [
     name: 'a renamed mark of complete()',
     replace: renamed('completed'),
     check: upgrade('postgres'),
-    evidence: 'Story completedJobs',
+    evidence: 'needs a newer version',
   },
   {
     name: 'a renamed outbox queue',
