@@ -172,9 +172,7 @@ class Comparison {
     isInput: boolean,
   ): string[] {
     return before.flatMap((signature) => {
-      // The constructor of a provider that only the module can create.
-      if (signature.parameters.some((_, at) => this.#isInternal(signature.getTypeParameterAtPosition(at))))
-        return [];
+      if (this.#needsInternals(signature)) return [];
       const results = now.map((candidate) => this.#signatures(signature, candidate, path, isInput));
       return results.toSorted((a, b) => a.length - b.length)[0] ?? [`${path} is not callable`];
     });
@@ -200,6 +198,16 @@ class Comparison {
       ...(!isInput && required(now) > required(before) ? [`${path} has a new required parameter`] : []),
       ...this.#types(before.getReturnType(), now.getReturnType(), `${path}()`, isInput),
     ];
+  }
+
+  /** Only the package can call it, like the constructor of a provider. A constructor may take internals as fields. */
+  #needsInternals(signature: ts.Signature): boolean {
+    const parameters = signature.parameters.map((_, at) => signature.getTypeParameterAtPosition(at));
+    const isConstructor = signature.declaration?.kind === ts.SyntaxKind.Constructor;
+    const fields = parameters
+      .filter((type) => isConstructor && !isClass(type))
+      .flatMap((type) => type.getProperties().map((field) => this.checker.getTypeOfSymbol(field)));
+    return [...parameters, ...fields].some((type) => this.#isInternal(type));
   }
 
   /** A class that appears in the declarations but is not exported may change freely. */
