@@ -210,8 +210,8 @@ describe('options that ask for TLS and would not get it are refused', () => {
       mentions('cluster.nodes', 'rediss://'),
     ],
     [
-      'a node at REDISS://',
-      () => redis({ cluster: { nodes: [`REDISS://:${SECRET}@b`] } }),
+      'a cluster of which one node is at REDISS://',
+      () => redis({ cluster: { nodes: ['redis://a', `REDISS://:${SECRET}@b`] } }),
       mentions('cluster.nodes'),
     ],
     [

@@ -2,7 +2,7 @@ import type { Statements } from '../executor/transaction.js';
 import { type AdaptedTransaction, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
 import { type CheckedSession, otherDatabase, readFacts } from './portable-session.js';
 
-export const SQLITE_FACTS = `select 1 as one, file as id from pragma_database_list where name = 'main'`;
+export const SQLITE_FACTS = `select file as id from pragma_database_list where name = 'main'`;
 
 /** The queue writes with one statement at a time here, and SQLite undoes a statement that fails. */
 export async function checkSqlite(
@@ -19,5 +19,7 @@ export async function checkSqlite(
     await statements.run('commit');
     throw invalidTransaction(NOT_IN_TRANSACTION);
   }
-  return { id: (await readFacts(statements, SQLITE_FACTS))['id'], statements, assertOpen };
+  // A select from the pragma would take a snapshot, after which a write fails at once instead of waiting for its lock.
+  const [main] = await statements.all('pragma database_list');
+  return { id: main?.['file'], statements, assertOpen };
 }
