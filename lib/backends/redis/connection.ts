@@ -2,6 +2,7 @@ import type { Cluster, Command, Redis } from 'ioredis';
 import { DeadlineExceeded, setDeadline } from '../../internal/deadline.js';
 import { FreezeWatch } from '../../internal/freeze.js';
 import { InFlight } from '../../internal/in-flight.js';
+import { databaseWarning } from './misplaced-jobs.js';
 import { importIoRedis, openClient, type RedisClient, unsupportedIoRedis } from './open-client.js';
 import type { RedisSettings } from './redis.options.js';
 import { isReply, isTimeout, NoResponse, withoutArguments } from './server-errors.js';
@@ -37,6 +38,7 @@ interface CommandState {
 export class RedisConnection {
   readonly #settings: RedisSettings;
   readonly #onFailure: ((error: unknown) => void) | undefined;
+  #warn: ((message: string) => void) | undefined;
   readonly #sockets: Sockets;
   readonly #inFlight = new InFlight();
   readonly #freezes = new FreezeWatch();
@@ -46,7 +48,12 @@ export class RedisConnection {
   #isClosed = false;
 
   /** `onFailure` is called with the error of each command that fails. */
-  constructor(settings: RedisSettings, onFailure?: (error: unknown) => void) {
+  constructor(
+    settings: RedisSettings,
+    onFailure?: (error: unknown) => void,
+    warn?: (message: string) => void,
+  ) {
+    this.#warn = warn;
     this.#settings = settings;
     this.#onFailure = onFailure;
     this.#sockets = new Sockets(settings.commandTimeoutMs);
@@ -114,6 +121,7 @@ export class RedisConnection {
     // ioredis prints an error that has no listener. It becomes the cause of the next command that fails.
     for (const event of ['error', 'node error']) {
       client.on(event, (error: unknown) => {
+        this.#warnOfDatabase(error);
         this.#lastError = withoutArguments(error);
         timedOut ||= isTimeout(error);
       });
@@ -132,6 +140,14 @@ export class RedisConnection {
       release('fail');
     });
     return { ioredis, client, waiting };
+  }
+
+  /** It warns once, although every reconnect has the same error. */
+  #warnOfDatabase(error: unknown): void {
+    const warning = databaseWarning(error);
+    if (warning === null) return;
+    this.#warn?.(warning);
+    this.#warn = undefined;
   }
 
   #dispatch({ ioredis, client, waiting }: Opened, name: string, args: readonly Argument[]): Promise<unknown> {

@@ -1,5 +1,5 @@
 // Warnings about settings that put jobs somewhere else than the application expects. Stored jobs must stay where they
-// are, so neither setting can be rejected or applied.
+// are, so none of these settings can be rejected or applied.
 
 /** The parts of `RedisOptions` that can name a server. */
 interface ServerOptions {
@@ -34,6 +34,18 @@ export function keyPrefixWarnings(
 
 function wordsOf(prefix: string): string {
   return (prefix.match(/[A-Za-z\d]+/g) ?? []).join(':');
+}
+
+/** If the server rejects SELECT, ioredis reports that as an error event and goes on in database 0. */
+export function databaseWarning(error: unknown): string | null {
+  const { name, command, message } = Object(error);
+  // Without a login, every command fails and says so itself.
+  if (name !== 'ReplyError' || command?.name !== 'select' || String(message).startsWith('NOAUTH'))
+    return null;
+  return (
+    `redis(): the server did not select database ${Number(command.args?.[0])}, so the queue uses database 0, where other ` +
+    'applications may have jobs too. Choose a database that the server has and the user may select, or set "prefix".'
+  );
 }
 
 /** Warns if an option that names the server is present but empty, as a missing variable is, and no other names one. */

@@ -4,14 +4,28 @@ import { must } from '../../internal/options.js';
 const SCHEME = /^(?:redis|valkey)(s?):\/\//i;
 
 /** The result starts with `redis://` or `rediss://`. ioredis turns TLS on for no other spelling. */
-export const REDIS_URL = must(
-  'a URL such as redis://user:password@host:6379/0, or rediss:// for TLS',
-  v.pipe(
-    v.custom<string>((url) => typeof url === 'string' && SCHEME.test(url) && URL.canParse(url)),
-    v.transform((url) => url.replace(SCHEME, (_, secure: string) => (secure ? 'rediss://' : 'redis://'))),
+export const REDIS_URL = v.pipe(
+  must(
+    'a URL such as redis://user:password@host:6379/0, or rediss:// for TLS',
+    v.pipe(v.string(), v.trim(), v.regex(SCHEME)),
+    { secret: true, advice: 'It must begin with its scheme, and have no quotes around it.' },
   ),
-  { secret: true, advice: 'Percent-encode the password with encodeURIComponent().' },
+  must('a valid URL', v.custom<string>(isParsable), {
+    secret: true,
+    advice: 'Percent-encode the password with encodeURIComponent().',
+  }),
+  v.transform((url) => url.replace(SCHEME, (_, secure: string) => (secure ? 'rediss://' : 'redis://'))),
 );
+
+function isParsable(text: unknown): boolean {
+  try {
+    const { username, password } = new URL(String(text));
+    decodeURIComponent(username + password);
+    return true;
+  } catch {
+    return false;
+  }
+}
 
 /** The options of ioredis that work as strings, and that the queue does not override. */
 const URL_PARAMETERS =

@@ -140,10 +140,14 @@ export class RedisBackend
     this.capabilities = keepsFailed ? REDIS_CAPABILITIES : { ...REDIS_CAPABILITIES, failedJobs: 'no' };
     this.#settings = settings;
     this.#warn = warn;
-    this.#connection = new RedisConnection(settings, (error) => {
-      if (isFromReplica(error)) this.#notifications.reconnect();
-      else sizeLimit.forgetAfter(error);
-    });
+    this.#connection = new RedisConnection(
+      settings,
+      (error) => {
+        if (isFromReplica(error)) this.#notifications.reconnect();
+        else sizeLimit.forgetAfter(error);
+      },
+      warn,
+    );
     const sizeLimit = new SizeLimit(this.#connection, settings);
     this.#keyspace = new Keyspace(this.#connection, settings.prefix);
     this.#notifications = new Notifications(

@@ -163,6 +163,7 @@ export function redisSettings(given: RedisOptions) {
   const source = sourceOf(parsed, warnings);
   const clients = givenClientOptions(source);
   const urls = [parsed.url, ...(parsed.cluster?.nodes ?? [])].filter((url) => typeof url === 'string');
+  assertDatabases(clients, parsed.url);
   warnings.push(...keyPrefixWarnings(clients, urls, prefix), ...localhostWarnings(given));
   return {
     source,
@@ -176,6 +177,18 @@ export function redisSettings(given: RedisOptions) {
     limits,
     warnings,
   };
+}
+
+/** With a database that is not a number, ioredis ends the process with an unhandled rejection. */
+function assertDatabases(clients: readonly ClientOptions[], url = 'redis://'): void {
+  const { pathname, searchParams } = new URL(url);
+  const inUrl = pathname.slice(1) || searchParams.get('db');
+  const given = inUrl === null ? clients.flatMap(({ db }) => db ?? []) : [inUrl];
+  if (!given.some((db) => Number.isNaN(Number.parseInt(String(db), 10)))) return;
+  throw new QueueConfigurationException(
+    `redis(): the database in ${inUrl === null ? 'the ioredis option db' : 'url'} must be a number, as in ` +
+      'redis://host:6379/0. If it comes from a variable, check that the variable is set.',
+  );
 }
 
 /** Returns every object of ioredis options that the application has supplied. */

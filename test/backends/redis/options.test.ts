@@ -7,11 +7,15 @@ import { expectLazyConnection, expectNeedsPackage } from '../../support/backends
 import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
 import { newJob } from '../../support/backends/jobs.js';
 import { clientOf, privateRedis } from '../../support/redis/queue.js';
+import { redisTestUrl } from '../../support/redis/servers.js';
 import { isTested } from '../../support/servers.js';
 
 const INVALID: readonly [why: string, options: { readonly [option: string]: unknown }, names: RegExp][] = [
   ['a URL of another protocol', { url: 'http://user:hunter2@host' }, /\burl\b/],
   ['an unencoded password', { url: 'redis://:hunter2/#@host' }, /encodeURIComponent/],
+  ['a password with a bare percent sign', { url: 'redis://:hunter2%zz@host' }, /encodeURIComponent/],
+  ['a database that is not a number', { url: 'redis://:hunter2@host/undefined' }, /\bdatabase\b/],
+  ['a database from a variable that is not set', { options: { db: Number.NaN } }, /\bdb\b/],
   ['a node that is not a URL', { cluster: { nodes: ['hunter2'] } }, /\bcluster\.nodes\b/],
   ['a cluster that is not an object', { cluster: null }, /\bcluster must\b/],
   ['a URL that is not a string', { url: 7 }, /\burl\b/],
@@ -196,3 +200,18 @@ describe.runIf(isTested('redis'))('the keys that BullMQ users write', () => {
     expect(await clientOf(server).dbsize()).toBeGreaterThan(0);
   });
 });
+
+it.runIf(isTested('redis'))(
+  'warns once if the server lacks the database, because ioredis then uses 0',
+  async () => {
+    const warnings: string[] = [];
+    const url = Object.assign(redisTestUrl(), { pathname: '/99999' }).href;
+    const backend = await redis({ url: ` ${url}\n` })({
+      ...testBackendContext(),
+      warn: (text) => void warnings.push(text),
+    });
+    onTestFinished(() => backend.close());
+    await backend.count('mail');
+    expect(warnings).toEqual([expect.stringContaining('99999')]);
+  },
+);
