@@ -43,27 +43,38 @@ export function standardPattern(cron: string): string {
   if (trimmed.startsWith('@')) return trimmed.toLowerCase().replace(/^@midnight$/, '@daily');
   const spaced = trimmed.replaceAll(/\s+/g, ' ');
   const standard = fieldsOf(spaced.replaceAll(/ ?([,-]) ?/g, '$1'))
-    .map(({ field, items }) => items.map((item) => standardItem(item, field)).join(','))
+    .map(({ field, items }) => standardList(items, field))
     .join(' ');
   return standard === '' || standard === spaced ? cron : standard;
 }
 
-/** Shortens whole names, and splits a range that passes the end of its field. */
-function standardItem(item: string, { unit, min, max, names = [] }: Field): string {
-  const short = item.replaceAll(/[a-z]+/gi, (word) =>
-    names.includes(word.toLowerCase()) ? word.slice(0, 3) : word,
-  );
+/** Shortens whole names. A list whose items overlap, and a range that wraps around, become a list of values. */
+function standardList(items: readonly string[], field: Field): string {
+  const shorten = (word: string): string =>
+    field.names?.includes(word.toLowerCase()) ? word.slice(0, 3) : word;
+  const short = items.map((item) => item.replaceAll(/[a-z]+/gi, shorten));
+  const ranges = short.map((item) => rangeOf(item, field));
+  const values = ranges.flatMap((range) => range?.values ?? []);
+  const distinct = [...new Set(values)];
+  if (distinct.length === values.length && !ranges.some((range) => range?.wraps)) return short.join(',');
+  return [...distinct, ...short.filter((_, index) => ranges[index] === null)].join(',');
+}
+
+/** Returns null unless the item is a valid value or a range of them. */
+function rangeOf(item: string, { unit, min, max, names = [] }: Field) {
   const numberOf = (word = ''): number => {
     const index = names.findIndex((name) => name.slice(0, 3) === word.toLowerCase());
     return index === -1 ? Number.parseInt(word, 10) : min + index;
   };
-  const [, first, last] = /^(\d+|[a-z]{3})-(\d+|[a-z]{3})$/i.exec(short) ?? [];
-  const [from, to] = [numberOf(first), numberOf(last)];
+  const [, first, last = first, step = 1] =
+    /^(\d+|[a-z]{3})(?:-(\d+|[a-z]{3})(?:\/([1-9]\d*))?)?$/i.exec(item) ?? [];
+  const [from, to, size] = [numberOf(first), numberOf(last), max - min + 1];
   // Sunday is both 0 and 7.
-  if (unit === 'weekday' && from === 7 && to < 7) return `0-${to}`;
-  if (!(from > to && from <= max && to >= min)) return short;
-  const range = (low: number, high: number): string => (low === high ? `${low}` : `${low}-${high}`);
-  return `${range(from, max)},${range(min, to)}`;
+  if (![from, to].every((value) => value >= min && value <= (unit === 'weekday' ? 7 : max))) return null;
+  const values = new Set<number>();
+  for (let value = from; value <= (from > to ? to + size : to); value += Number(step))
+    values.add(min + ((value - min) % size));
+  return { values: [...values], wraps: from > to };
 }
 
 /** Explains the parts of a valid timing that probably do not mean what their author thought. */
@@ -72,7 +83,7 @@ export function timingWarnings({ cron, timeZone }: Pick<TimingRule, 'cron' | 'ti
     items.flatMap((item) => stepWarning(item, field) ?? []),
   );
   const zone = timeZone === null ? null : zoneWarning(timeZone);
-  return zone === null ? steps : [...steps, zone];
+  return [...steps, yearWarning(cron ?? ''), zone].filter((warning) => warning !== null);
 }
 
 /** A step is an interval only if it divides its field. With a range, the author has seen where the values end. */
@@ -88,6 +99,16 @@ function stepWarning(item: string, { unit, period, min, max }: Field): string | 
     `"${item}" in cron does not mean every ${step} ${unit}s. It ${matches} every ${period}. Use everySeconds for an ` +
     'even interval, or list the values if you want them.'
   );
+}
+
+/** AWS begins with the minute and ends with the year. Its "?" stands for a day, so it is then in the wrong field. */
+function yearWarning(cron: string): string | null {
+  const fields = fieldsOf(cron);
+  const isShifted = fields.some(
+    ({ field, items }) => ['hour', 'month'].includes(field.unit) && items[0] === '?',
+  );
+  if (fields.length !== 6 || !isShifted) return null;
+  return `cron ${describe(cron)} looks like a pattern of AWS, but the first of six fields is the second. Remove the year at its end.`;
 }
 
 /** The three-letter names that mean what they say. */
