@@ -4,7 +4,7 @@ import {
   type QueueCounts,
   QueueConfigurationException,
 } from '../contract/index.js';
-import { didYouMean } from '../internal/near-miss.js';
+import { nearMiss } from '../internal/near-miss.js';
 import type { Queue } from '../queue/index.js';
 import type { Terminal } from './terminal.js';
 
@@ -35,15 +35,28 @@ export async function warnOfEmptyQueues(
   queue: Queue,
   rows: readonly NamedCounts[],
   terminal: Terminal,
+  { onlyIfSimilar = false } = {},
 ): Promise<void> {
   const empty = rows.filter((row) => waitingJobs(row) === 0 && !row.reserved && !row.failed && !row.paused);
   const known = empty.length === 0 ? [] : await listQueues(queue).catch(() => []);
   for (const { queue: name } of empty) {
-    const sameButForCase = known.find((each) => each.toLowerCase() === name.toLowerCase());
-    const advice =
-      sameButForCase === undefined ? didYouMean(name, known) : ` Did you mean ${sameButForCase}?`;
-    terminal.note(`warning: The queue "${name}" has no jobs.${advice || ' Check its name.'}`);
+    const meant = known.find((each) => each.toLowerCase() === name.toLowerCase()) ?? nearMiss(name, known);
+    if (meant === null && onlyIfSimilar) continue;
+    terminal.note(
+      `warning: The queue "${name}" has no jobs. ${meant === null ? 'Check its name.' : `Did you mean ${meant}?`}`,
+    );
   }
+}
+
+/** For a command that only reads, an empty queue is an ordinary result, unless a queue with jobs has a similar name. */
+export async function warnOfSimilarQueues(
+  queue: Queue,
+  names: readonly string[] | undefined,
+  terminal: Terminal,
+): Promise<void> {
+  if (names === undefined || !canListQueues(queue.connection.backend)) return;
+  const rows = await countQueues(queue, names).catch(() => []);
+  await warnOfEmptyQueues(queue, rows, terminal, { onlyIfSimilar: true });
 }
 
 async function listQueues({ connection: { backend, name } }: Queue): Promise<readonly string[]> {

@@ -12,6 +12,8 @@ import {
   readFlags,
   usageError,
 } from '../module/configuration/flags.js';
+import { inspectEnvironment } from '../module/configuration/inspect-environment.js';
+import { environmentNames } from '../module/environment-connections.js';
 import { type Given, withDefaults } from '../module/configuration/option.js';
 import { errorText } from '../queue/index.js';
 import { type Command, type ExitCode, exitCodeOf } from './command.js';
@@ -38,7 +40,7 @@ import {
 import { statsCommand } from './commands/stats.js';
 import { Connections } from './connections.js';
 import { COMMON_OPTIONS } from './options.js';
-import { type OutputStream, Terminal } from './terminal.js';
+import { type OutputStream, shellWord, Terminal } from './terminal.js';
 
 export const COMMANDS: readonly Command[] = [
   statsCommand,
@@ -105,16 +107,22 @@ async function run({ argv, env, folder, out, err, stop }: CommandProcess): Promi
     return 0;
   }
   const { config, envFile, json, connection }: Given<typeof COMMON_OPTIONS> & { connection?: string } = given;
-  const terminal = new Terminal(out, err, json);
+  const flags = Object.entries({ config, 'env-file': envFile }).map(([flag, file]) =>
+    file === undefined ? '' : ` --${flag}=${shellWord(file)}`,
+  );
+  const terminal = new Terminal(out, err, json, flags.join(''));
   const warn = (message: string): void => terminal.note(`warning: ${message}`);
   if (envFile !== undefined) {
     const { variables, invalidLines } = loadEnvFile(envFile, folder);
-    for (const [name, value] of Object.entries(variables)) env[name] ??= value;
+    addVariables(env, variables, (name, problem) => warn(`${name} in ${envFile} ${problem}`));
     for (const line of invalidLines) warn(`Line ${line} of ${envFile} is ignored. Write it as NAME=value.`);
   }
   const connections = new Connections({ environment: env, config, envFile, connection, folder, warn });
   try {
     return await command.run(withDefaults(options, given), { terminal, connections, stop });
+  } catch (error) {
+    terminal.note(formatError(error));
+    return exitCodeOf(error);
   } finally {
     await connections.close();
   }
@@ -147,6 +155,23 @@ function loadEnvFile(file: string, folder: string): EnvFile {
     throw new QueueConfigurationException(`--env-file=${file} could not be read (${code}). Check the path.`, {
       cause,
     });
+  }
+}
+
+/** A variable that is already set wins, as in Node. If it is one of the queue's, the command may reach another server. */
+function addVariables(
+  env: CommandProcess['env'],
+  variables: EnvFile['variables'],
+  warn: (name: string, problem: string) => void,
+): void {
+  for (const [name, value] of Object.entries(variables)) env[name] ??= value;
+  for (const name of inspectEnvironment(env, environmentNames(env), false).used) {
+    const value = variables[name];
+    if (value === undefined) continue;
+    if (env[name] !== value)
+      warn(name, 'is ignored, because your environment sets it to something else. Unset it there.');
+    else if (/\$\{\w+\}/.test(value))
+      warn(name, 'refers to another variable, which is not expanded. Write out its value.');
   }
 }
 

@@ -12,11 +12,13 @@ export class Terminal {
     readonly out: OutputStream,
     readonly err: OutputStream,
     readonly isJson = false,
+    /** The flags that chose the servers. Each suggested command gets them too, so that it reaches the same ones. */
+    private readonly flags = '',
   ) {}
 
   /** Prints a line of the result, except with `--json`. */
   print(text: string): void {
-    if (!this.isJson) this.out.write(`${printable(text, '\n\t')}\n`);
+    if (!this.isJson) this.out.write(`${this.#shown(text)}\n`);
   }
 
   /** Prints the result, but only with `--json`. */
@@ -26,13 +28,21 @@ export class Terminal {
 
   /** Prints progress, a warning or an error. */
   note(text: string): void {
-    this.err.write(`${printable(text, '\n\t')}\n`);
+    this.err.write(`${this.#shown(text)}\n`);
   }
 
   /** Reports that a signal stopped a command between two queues. */
   noteInterrupted(finished: readonly string[]): void {
     this.note(
       `Interrupted by a signal. Finished queues: ${quoted(finished)}. Run the command again to continue.`,
+    );
+  }
+
+  #shown(text: string): string {
+    const suggested = /npx kinetis-queue (?:(?:failed|job|batch|schedules) )?[a-z]+/g;
+    return printable(
+      text.replaceAll(suggested, (command) => command + this.flags),
+      '\n\t',
     );
   }
 }
@@ -61,12 +71,28 @@ export function formatAge(seconds: number | null): string {
 export function formatTable(table: readonly (readonly string[])[], numeric: readonly string[] = []): string {
   const rows = table.map((cells) => cells.map((cell) => printable(cell)));
   const [titles = []] = rows;
-  const widths = titles.map((_, column) => Math.max(...rows.map((cells) => cells[column]?.length ?? 0)));
+  const widths = titles.map((_, column) => Math.max(...rows.map((cells) => widthOf(cells[column] ?? ''))));
   const pad = (cell: string, column: number): string => {
-    const width = widths[column] ?? 0;
+    const width = (widths[column] ?? 0) + cell.length - widthOf(cell);
     return numeric.includes(titles[column] ?? '') ? cell.padStart(width) : cell.padEnd(width);
   };
   return rows.map((cells) => cells.map(pad).join('  ').trimEnd()).join('\n');
+}
+
+/** East Asian characters and emoji take two columns of a terminal. */
+const WIDE = /[\p{sc=Han}\p{sc=Hangul}\u3000-\u30FF\uFF01-\uFF60\p{Emoji_Presentation}]|\uFE0F/u;
+
+function widthOf(text: string): number {
+  if (/^[ -~]*$/.test(text)) return text.length;
+  return [...new Intl.Segmenter().segment(text)].reduce(
+    (sum, { segment }) => sum + (WIDE.test(segment) ? 2 : 1),
+    0,
+  );
+}
+
+/** Quotes a name, so that a suggested command is safe to paste. */
+export function shellWord(text: string): string {
+  return /^[\w.:/@-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
 /** Prints one field per line, with the values aligned. */

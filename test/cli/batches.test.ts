@@ -1,6 +1,7 @@
 import { Test } from '@nestjs/testing';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { Job, KinetisQueueModule, provideJobs, Queue, Sensitive } from '../../lib/index.js';
+import { formatTable } from '../../lib/cli/terminal.js';
 import { drain, fireSchedules } from '../../lib/testing.js';
 import { waitFor } from '../support/eventually.js';
 import { commandLine, jsonOf } from './support/command-line.js';
@@ -55,6 +56,15 @@ test('a name cannot add a line or a column to a table', async () => {
     const table = (await text(line)).out.trimEnd().split('\n\n').at(-1);
     expect(table?.split('\n')).toEqual([expect.any(String), expect.stringMatching(/^[ -~]*five[ -~]*$/)]);
   }
+});
+
+test('columns stay aligned after wide and combining characters', () => {
+  expect(
+    formatTable([
+      ['顧客🎉', 'a'],
+      ['e\u0301', 'b'],
+    ]),
+  ).toBe('顧客🎉  a\ne\u0301       b');
 });
 
 describe.each(STORES)('on %s', (_, open) => {

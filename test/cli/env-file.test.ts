@@ -58,6 +58,24 @@ describe('--env-file', () => {
     expect(err).not.toContain('hunter2');
   });
 
+  test('warns of a variable that the environment overrides or that is not expanded, without its value', async () => {
+    const env = { ...(await sqliteStore()).env, QUEUE_PREFIX: undefined };
+    const folder = await folderWith({ 'a.env': 'DB_DATABASE=hunter2\nPATH=other' });
+    const { err } = await commandLine(['stats', '--env-file=a.env'], { env: { ...env, PATH: 'x' }, folder });
+    expect(err).toMatch(mentions('DB_DATABASE', 'a.env'));
+    expect(err).not.toMatch(/hunter2|PATH/);
+    const unexpanded = await folderWith({ 'a.env': 'QUEUE_PREFIX=${APP}_' });
+    const result = await commandLine(['stats', '--env-file=a.env'], { env, folder: unexpanded });
+    expect(result.err).toMatch(/warning: QUEUE_PREFIX/);
+  });
+
+  test('is part of a command that an error suggests', async () => {
+    const env = { ...(await sqliteStore()).env, QUEUE_PREFIX: undefined };
+    const folder = await folderWith({ 'a b.env': 'QUEUE_PREFIX=other_' });
+    const { err } = await commandLine(['stats', '--env-file=a b.env'], { env, folder });
+    expect(err).toContain("migrate --env-file='a b.env'");
+  });
+
   test('reaches the --config file of the built command, from a UTF-16 file', async () => {
     const { env, backend } = await sqliteStore();
     await backend.store([newJob({ queue: 'invoices' })]);

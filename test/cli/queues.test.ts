@@ -62,6 +62,16 @@ test.each([
   expect(await errOf('mail')).not.toContain('warning');
 });
 
+test.each([['stats'], ['failed', 'list'], ['doctor']])(
+  '%s warns only of a name that is close to another',
+  async (...argv) => {
+    const { env, backend } = await sqliteStore();
+    await backend.store([newJob()]);
+    expect((await commandLine([...argv, '--queue=mial'], { env })).err).toMatch(mentions('mial', 'mail'));
+    expect((await commandLine([...argv, '--queue=reports'], { env })).err).toBe('');
+  },
+);
+
 test('an empty queue can be paused ahead of its jobs, and resumed without a warning', async () => {
   const { env, backend } = await sqliteStore();
   expect(await commandLine(['pause', '--queue=mail'], { env })).toMatchObject({ code: 0 });

@@ -20,8 +20,8 @@ import { QueueSchedules, type Schedule, timingWarnings } from '../../schedules/i
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
 import { limitHolding } from '../limit-report.js';
 import { CONNECTION, queuesOption } from '../options.js';
-import { countQueues, type NamedCounts, waitingJobs } from '../queue-counts.js';
-import { formatAge, formatJobs, formatTable } from '../terminal.js';
+import { countQueues, type NamedCounts, waitingJobs, warnOfSimilarQueues } from '../queue-counts.js';
+import { formatAge, formatJobs, formatTable, shellWord } from '../terminal.js';
 import { checkBatches } from './batches.js';
 import { checkOutbox } from './doctor-outbox.js';
 
@@ -69,6 +69,7 @@ export const doctorCommand = command({
       ...warnings.filter(isNew).map((warning) => finding('server', 'warning', warning)),
     ];
     if (server.exitCode === 0) {
+      await warnOfSimilarQueues(queue, queues, terminal);
       const checking = checkQueues(queue, queues, waitedSeconds, observeSeconds);
       findings.push(...(await checking.catch((error: unknown) => [errorFinding('queues', error)])));
     }
@@ -216,11 +217,6 @@ function scheduleFindings(schedule: Schedule, waitedSeconds: number): Finding[] 
   const message = `was due ${formatAge(lateSeconds)} ago, and no worker has fired it`;
   const fix = `start a worker that has it, or run npx kinetis-queue schedules remove --name=${shellWord(name)}`;
   return [finding(topic, 'warning', message, fix), ...warnings];
-}
-
-/** Quotes a name, so that a suggested command is safe to paste. */
-function shellWord(text: string): string {
-  return /^[\w.:/@-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
 function pausedFinding(row: NamedCounts, flags: string): Finding {

@@ -4,6 +4,7 @@ import { COUNT, SWITCH } from '../../module/configuration/option.js';
 import { type FailedJob, type Queue, QueueAdmin } from '../../queue/index.js';
 import { command } from '../command.js';
 import { CONNECTION, CURSOR, IDS, queuesOption, required } from '../options.js';
+import { warnOfSimilarQueues } from '../queue-counts.js';
 import { formatCount, formatFields, formatTable, UNKNOWN } from '../terminal.js';
 
 const MAX_ERROR_WIDTH = 60;
@@ -72,6 +73,7 @@ export const failedListCommand = command({
     terminal.print(
       jobs.length === 0 ? 'no failed jobs' : formatTable([titles, ...jobs.map(rowOf)], ['attempts']),
     );
+    if (jobs.length === 0) await warnOfSimilarQueues(queue, queues, terminal);
     if (!terminal.isJson && cursor !== null) terminal.note(`For the next page, add --cursor=${cursor}`);
     return 0;
   },

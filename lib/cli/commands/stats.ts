@@ -5,7 +5,7 @@ import { COUNT, SECONDS, SWITCH } from '../../module/configuration/option.js';
 import { command } from '../command.js';
 import { limitReport, openLimits } from '../limit-report.js';
 import { CONNECTION, queuesOption } from '../options.js';
-import { countQueues, type NamedCounts, waitingJobs } from '../queue-counts.js';
+import { countQueues, type NamedCounts, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
 import { formatAge, formatCount, formatTable, type Terminal, UNKNOWN } from '../terminal.js';
 
 const DEFAULT_INTERVAL_SECONDS = 2;
@@ -70,6 +70,7 @@ export const statsCommand = command({
       const { queues: rows, total, outbox } = await takeSample();
       terminal.printJson({ connection: queue.name, queues: rows, total, outbox });
       terminal.print(statsTable(rows, total) + outboxLine(outbox));
+      await warnOfEmptyQueues(queue, rows, terminal, { onlyIfSimilar: true });
       return 0;
     }
     let previous: Sample | null = null;
