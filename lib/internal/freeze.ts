@@ -58,15 +58,18 @@ export class FreezeWatch {
 }
 
 /**
- * Whether a connection responds to a ping soon. The ping may be waiting behind `earlier` requests, so a connection counts
- * as silent only when those have ended. Never rejects.
+ * Whether a connection responds to a ping soon. A slow server must not cost the requests in flight their responses, even
+ * those sent after the ping. So the connection counts as silent only when `requestsEnded()` has resolved. Never rejects.
  */
-export async function responds(ping: Promise<unknown>, earlier?: Promise<unknown>): Promise<boolean> {
+export async function responds(
+  ping: Promise<unknown>,
+  requestsEnded?: () => Promise<unknown>,
+): Promise<boolean> {
   const response = ping.then(
     () => true,
     () => false,
   );
   if (await endsWithin(PING_MS, response)) return response;
-  await Promise.race([response, earlier]);
+  await Promise.race([response, requestsEnded?.()]);
   return Promise.race([response, false]);
 }

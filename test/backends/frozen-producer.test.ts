@@ -177,6 +177,21 @@ describe.runIf(isTested('redis'))('after a freeze, redis', () => {
     expect(await backend.stateStore().write([write])).toMatchObject(APPLIED);
   });
 
+  it('does not break a settlement that follows the ping to a slow server', RELEASE, async () => {
+    const { backend, gateway } = await open(setup);
+    const [item] = await backend.reserve(['mail'], 1);
+    const release = gateway.hold();
+    const pinged = new Promise((resolve) => (gateway.onRequest = resolve));
+    jumpClock('wall', 2_000);
+    const counting = backend.count('mail');
+    await pinged;
+    const settling = backend.settle([SETTLEMENTS.ack(item?.receipt)]);
+    await sleep(1_500);
+    release();
+    expect(await settling).toEqual(APPLIED);
+    await counting;
+  });
+
   it('stores a push that close() overtakes during the ping', async () => {
     const { backend, gateway } = await open(setup);
     const pinged = deferred();

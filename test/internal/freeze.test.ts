@@ -79,7 +79,7 @@ describe('a ping after a freeze', () => {
     'waits for as long as earlier requests do (it gets a response: %s)',
     async (isLive) => {
       const [ping, earlier] = [deferred(), deferred()];
-      const result = responds(ping.promise, earlier.promise);
+      const result = responds(ping.promise, () => earlier.promise);
       await vi.advanceTimersByTimeAsync(60_000);
       await nextIteration();
       (isLive ? ping : earlier).resolve();

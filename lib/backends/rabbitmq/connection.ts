@@ -45,7 +45,9 @@ export class Connection {
 
   /** Rejects with `NoConnection` if no host can be reached. */
   session(): Promise<Session> {
-    const checking = this.#freezes.afterFreeze(async () => this.#session?.dropIfDead(this.#requests.ended()));
+    const checking = this.#freezes.afterFreeze(async () =>
+      this.#session?.dropIfDead(() => this.#requests.ended()),
+    );
     return checking === undefined ? this.#connect() : checking.then(() => this.#connect());
   }
 

@@ -96,15 +96,16 @@ export class Session {
   }
 
   /**
-   * Ends the session if the broker does not respond, once its publishes and the `earlier` requests have ended. A session
+   * Ends the session if the broker does not respond, once its publishes and its other requests have ended. A session
    * with deliveries or consumers is left to the heartbeats, because a slow broker would redeliver its jobs.
    */
-  async dropIfDead(earlier: Promise<void>): Promise<void> {
+  async dropIfDead(requestsEnded: () => Promise<void>): Promise<void> {
     // AMQP has no ping, and opening a channel needs no permission.
     const ping = openChannel(this.#socket.client, this.#timeoutMs).then(
       (channel) => void closeChannel(channel, this.#timeoutMs),
     );
-    const idle = Promise.all([earlier, this.direct.published(), this.delayed.published()]);
+    const idle = (): Promise<unknown> =>
+      Promise.all([requestsEnded(), this.direct.published(), this.delayed.published()]);
     if ((await responds(ping, idle)) || this.#deliveryChannels.size > 0) return;
     this.#onClose();
     this.#socket.destroy();

@@ -94,8 +94,7 @@ export class RedisConnection {
     const client = this.#client;
     if (client === undefined) return;
     const nodes = client.isCluster ? (client as Cluster).nodes() : [client as Redis];
-    const earlier = this.#inFlight.ended();
-    await Promise.all(nodes.map((node) => this.#sockets.dropIfDead(node, earlier)));
+    await Promise.all(nodes.map((node) => this.#sockets.dropIfDead(node, () => this.#inFlight.ended())));
   };
 
   #open(): Promise<Opened> {

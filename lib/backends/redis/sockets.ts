@@ -59,11 +59,11 @@ export class Sockets {
   }
 
   /** Pings a connected client. If it does not respond, this destroys its socket and waits until ioredis has noticed. */
-  async dropIfDead(client: Redis, earlier: Promise<void>): Promise<void> {
+  async dropIfDead(client: Redis, requestsEnded: () => Promise<void>): Promise<void> {
     const { status, stream } = client;
     if (status !== 'ready' && status !== 'connect') return;
     const ping = client.ping().catch((error: unknown) => isReply(error) || Promise.reject(error));
-    if (await responds(ping, earlier)) return;
+    if (await responds(ping, requestsEnded)) return;
     if (this.#open.has(stream)) await new Promise((end) => stream.once('close', end).destroy());
     // A command that waited for a connection would fail with the events that follow.
     await nextIteration();
