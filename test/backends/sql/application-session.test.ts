@@ -112,7 +112,7 @@ describeOnEachServer("the application's session", (driver) => {
         { types: { getTypeParser: (oid: number) => ([20, 23].includes(oid) ? BigInt : String) } },
       ]
     : [
-        ...['utf8', 'latin1', 'gbk', 'sjis', 'utf8mb4_bin'].map((charset) => ({ charset })),
+        ...['utf8', 'latin1', 'gbk', 'sjis', 'utf8mb4_bin', 'binary'].map((charset) => ({ charset })),
         { flags: ['-FOUND_ROWS'], typeCast: false, rowsAsArray: true },
         'set names latin1',
         'set character_set_connection = latin1',
@@ -176,6 +176,7 @@ describeOnEachServer("the application's session", (driver) => {
   it('keeps what the application writes while a large write of records fails', async () => {
     const store = backend.stateStore();
     await store.write([write('taken', null)]);
+    if (!isPostgresql) await app.query('set character_set_connection = binary');
     await app.query('begin');
     const writes = ['a', 'taken'].map((name) => write(name, null, { value: 'x'.repeat(600_000) }));
     const writing = store.write(writes, { transaction: app.transaction });
@@ -273,15 +274,76 @@ describeOnEachServer("the application's session", (driver) => {
     },
   );
 
-  it.runIf(isPostgresql)('can push without the permission to use PL/pgSQL', async () => {
-    await app.query('revoke usage on language plpgsql from public');
-    onTestFinished(() => administer(driver, 'grant usage on language plpgsql to public', database));
-    const { transaction, query } = await connectWith('insert');
-    await expect(backend.store([newJob()], { transaction })).rejects.toThrow(InvalidQueueArgumentException);
-    await query('begin');
-    expect(await backend.store([newJob()], { transaction })).toEqual([applied]);
-    await query('commit');
-    expect(await rowsIn('kinetis_queue_jobs')).toBe(1);
+  it.runIf(isPostgresql)('stores no part of an earlier push after a rollback to a savepoint', async () => {
+    await app.query('begin');
+    await backend.store([large('earlier'), large('earlier')], { transaction: app.transaction });
+    await app.query('savepoint own');
+    let sent = 0;
+    async function query(text: string, values: unknown[]): Promise<unknown> {
+      if ((sent += 1) === 3) await app.query('rollback to savepoint own');
+      return app.query(text, values);
+    }
+    await backend.store([large(), large()], { transaction: { query } }).catch(() => undefined);
+    await app.query('commit');
+    expect(await backend.count('earlier')).toMatchObject({ ready: 2 });
+  });
+
+  it.runIf(isPostgresql)(
+    'is told to run the whole transaction again if a cancellation has aborted it',
+    async () => {
+      const query = (text: string, values: unknown[]) =>
+        values.length > 0
+          ? app.query('select pg_cancel_backend(pg_backend_pid()), pg_sleep(5)')
+          : app.query(text, values);
+      await app.query('begin');
+      expect(await backend.store([newJob()], { transaction: { query } })).toMatchObject([{ error: RERUN }]);
+    },
+  );
+
+  it.runIf(isPostgresql)(
+    'can commit after a large push has met statement_timeout',
+    { tags: ['release'] },
+    async () => {
+      await app.query('begin; insert into orders values (1); set local statement_timeout = 100');
+      const jobs = Array.from({ length: 100 }, () => large());
+      const [outcome] = await backend.store(jobs, { transaction: app.transaction });
+      await app.query('commit');
+      expect([outcome.status, await rowsIn('orders')]).toEqual(['refused', 1]);
+    },
+  );
+
+  describe.runIf(isPostgresql)('without the permission to use PL/pgSQL', () => {
+    beforeAll(() => administer(driver, 'revoke usage on language plpgsql from public', database));
+    afterAll(() => administer(driver, 'grant usage on language plpgsql to public', database));
+
+    it('can push, and stays in its own subtransaction', async () => {
+      const { transaction, query } = await connectWith('insert');
+      await expect(backend.store([newJob()], { transaction })).rejects.toThrow(InvalidQueueArgumentException);
+      await query('begin');
+      for (const job of [newJob(), newJob()])
+        expect(await backend.store([job], { transaction })).toEqual([applied]);
+      // Each open subtransaction takes a lock, and the server has room for only a few thousand.
+      const locks = "select 1 from pg_locks where pid = pg_backend_pid() and locktype = 'transactionid'";
+      expect(await query(locks)).toHaveLength(1);
+      await query('commit');
+      expect(await rowsIn('kinetis_queue_jobs')).toBe(2);
+    });
+
+    it('can commit every write that succeeded while a push failed', async () => {
+      const { transaction, query } = await connectWith('insert');
+      await query('begin');
+      const push = backend.store([newJob({ queue: 'rejected' })], { transaction });
+      let written = 0;
+      await writeDuring(push, (text) =>
+        query(text).then(
+          () => (written += 1),
+          () => undefined,
+        ),
+      );
+      await expect(push).rejects.toThrow();
+      await query('commit');
+      expect([await rowsIn('orders'), await rowsIn('kinetis_queue_jobs')]).toEqual([written, 0]);
+    });
   });
 });
 

@@ -17,6 +17,8 @@ export interface AdaptedTransaction {
   readonly isOpen?: (() => boolean) | undefined;
   /** Set if the library cannot send `savepoint`. */
   readonly lacksSavepoints?: boolean;
+  /** Set if two statements that are sent at once always run in that order, with nothing between them. */
+  readonly keepsOrder?: boolean;
   /** Registers a callback for the commit, if the library reports it. */
   readonly onCommit?: (callback: () => void) => void;
   /** MikroORM's connection. If the queue uses it too, the database is known to be the same. */
@@ -64,7 +66,7 @@ interface Queryable {
 /** Adapts a connection of a database driver, or any object with `query(sql, values)`. */
 export function adaptClient(client: unknown): AdaptedTransaction {
   if (has<{ escapeIdentifier: unknown; query: unknown }>(client, 'escapeIdentifier', 'query')) {
-    return { connection: client, statements: pgStatements(client) };
+    return { connection: client, statements: pgStatements(client), keepsOrder: true };
   }
   if (has<MysqlConnection>(client, 'beginTransaction', 'escapeId')) {
     return adaptMysql(client.connection ?? client);

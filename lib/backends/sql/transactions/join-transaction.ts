@@ -17,7 +17,7 @@ import { type AdaptedTransaction, has, invalidTransaction, NOT_IN_TRANSACTION } 
 import { checkMysql, hasRolledBack, MYSQL_FACTS } from './mysql-session.js';
 import { adaptTransaction } from './orm-adapters.js';
 import { type CheckedSession, otherDatabase, portableStatements } from './portable-session.js';
-import { checkPostgresql, POSTGRESQL_FACTS } from './postgresql-session.js';
+import { checkPostgresql, hasAborted, POSTGRESQL_FACTS } from './postgresql-session.js';
 import { checkSqlite, SQLITE_FACTS } from './sqlite-session.js';
 
 /** How long the work waits for one of the queue's own connections. It can do without one. */
@@ -90,10 +90,11 @@ export function asConflict(error: unknown): ServerRefused | null {
       { cause },
     );
   }
-  if (!CONFLICTS.includes(code)) return null;
+  const isConflict = CONFLICTS.includes(code);
+  if (!isConflict && !hasAborted(cause)) return null;
   return new ServerRefused(
-    `push(): your transaction conflicts with another one (${String(code)}). The job was not stored. Roll back, and run ` +
-      'the whole transaction again from the start.',
+    `push(): your transaction ${isConflict ? 'conflicts with another one' : 'was aborted by the database'} ` +
+      `(${String(code)}). The job was not stored. Roll back, and run the whole transaction again from the start.`,
     { cause },
   );
 }

@@ -1,7 +1,8 @@
 import { randomText } from '../../../internal/random.js';
+import { classifyPostgresql } from '../dialects/driver-errors.js';
 import type { SqlRow, SqlValue } from '../executor/sql-executor.js';
 import type { Statements } from '../executor/transaction.js';
-import { invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
+import { type AdaptedTransaction, has, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
 import { asPostgresqlValue, type CheckedSession, readFacts } from './portable-session.js';
 
 /** The start time and the port identify the server. No setting of a session changes how these values are written. */
@@ -14,37 +15,44 @@ export const POSTGRESQL_FACTS = `select 1 as one,
   case when to_regproc('plpgsql_call_handler') is not null then has_language_privilege('plpgsql', 'usage')::text end
     as plpgsql`;
 
+/** Only the block survives statement_timeout, so a long request is sent in pieces that each take little time. */
+const PIECE_LENGTH = 256 * 1_024;
+
 /**
- * Runs the statement that a setting holds, and replaces it with the result or the error. The request is a list of the word
- * `request`, a token, the statement and its values. The last two are base64, which every client encoding leaves unchanged.
+ * Runs the statement that these settings hold, and puts the result or the error into the first. Each holds a token, a colon
+ * and a piece of the request. The request lists the statement and its values as base64, which no client encoding changes.
  */
-const blockFor = (setting: string, body: string): string => `
+const blockFor = (settings: readonly string[], body: string): string => `
 declare
-  request text[] := string_to_array(current_setting('${setting}', true), ',', '-');
+  token text := split_part(current_setting('${settings[0]}', true), ':', 1);
+  pieces text[];
   texts text[];
   item text;
   selected record;
   results json[] := '{}';
   changed bigint;
-  response text;
 begin
-  if request[1] is distinct from 'request' then return; end if;
-  begin
-    foreach item in array request[3:] loop
-      texts := array_append(texts, convert_from(decode(item, 'base64'), 'UTF8'));
-    end loop;
-    ${body}
-    response := json_build_object('rows', results, 'count', changed);
-  exception when others or query_canceled then
-    response := json_build_object('code', sqlstate, 'message', sqlerrm);
-  end;
-  item := set_config('${setting}', request[2] || ',' || encode(convert_to(response, 'UTF8'), 'base64'), true);
+  foreach item in array array['${settings.join("', '")}'] loop
+    item := current_setting(item, true);
+    if (token <> '' and starts_with(item, token || ':')) is not true then return; end if;
+    pieces := array_append(pieces, split_part(item, ':', 2));
+  end loop;
+  foreach item in array string_to_array(array_to_string(pieces, ''), ',', '-') loop
+    texts := array_append(texts, convert_from(decode(item, 'base64'), 'UTF8'));
+  end loop;
+  ${body}
+  ${respond(settings, "'rows', results, 'count', changed")}
+exception when others or query_canceled then
+  ${respond(settings, "'code', sqlstate, 'message', sqlerrm")}
 end`;
 
-const RUN = 'execute texts[1] using texts[2:]; get diagnostics changed = row_count;';
-const ALL = `for selected in execute texts[1] using texts[2:] loop
-      results := array_append(results, to_json(selected));
-    end loop;`;
+const respond = ([setting]: readonly string[], fields: string): string =>
+  `item := set_config('${setting}', token || ',' || encode(convert_to(json_build_object(${fields})::text, 'UTF8'), 'base64'), true);`;
+
+const runBody = (execute: string): string => `${execute}; get diagnostics changed = row_count;`;
+const allBody = (execute: string): string => `for selected in ${execute} loop
+    results := array_append(results, to_json(selected));
+  end loop;`;
 
 /** Under serializable, a scan of a small table would conflict with every other transaction that writes to it. */
 const withoutScans = (body: string): string => `item := current_setting('enable_seqscan');
@@ -52,17 +60,34 @@ const withoutScans = (body: string): string => `item := current_setting('enable_
     ${body}
     item := set_config('enable_seqscan', item, true);`;
 
+type Body = (execute: string) => string;
+
 type Response = { rows: SqlRow[]; count: number } | { code: string; message: string };
 
 /** Two adapters may share a connection, so each call in flight has a setting of its own. */
 const slotsInUse = new Set<number>();
 
-/** Checks the application's session, and returns statements that cannot abort its transaction. */
-export async function checkPostgresql(statements: Statements): Promise<CheckedSession> {
+const SAVEPOINT = 'savepoint kinetis_queue';
+
+const aborting = new WeakSet<object>();
+
+/** Whether this transient error has left the application's transaction aborted. Its commit would silently roll back. */
+export function hasAborted(error: unknown): boolean {
+  return error instanceof Error && aborting.has(error);
+}
+
+/** Checks the application's session, and returns statements whose failure does not abort its transaction. */
+export async function checkPostgresql(
+  given: Statements,
+  { keepsOrder = false }: AdaptedTransaction,
+): Promise<CheckedSession> {
+  const statements = wrapped(given, (send) => send().catch(noteAbort));
   const { id, isolation, encoding, plpgsql } = await readFacts(statements, POSTGRESQL_FACTS);
   const facts = { id, isSerializable: isolation === 'serializable' };
   if (plpgsql === 'true') {
-    const [run, all] = facts.isSerializable ? [withoutScans(RUN), withoutScans(ALL)] : [RUN, ALL];
+    const [run, all] = [runBody, allBody].map(
+      (body) => (execute: string) => (facts.isSerializable ? withoutScans(body(execute)) : body(execute)),
+    ) as [Body, Body];
     return {
       ...facts,
       statements: {
@@ -77,12 +102,37 @@ export async function checkPostgresql(statements: Statements): Promise<CheckedSe
       'Set client_encoding to UTF8, or run "grant usage on language plpgsql" for the user.',
     );
   }
-  // Outside a transaction, PostgreSQL rejects a savepoint.
   return {
     ...facts,
-    statements,
-    assertOpen: async () => void (await statements.run('savepoint kinetis_queue')),
+    statements: keepsOrder ? wrapped(given, (send) => inSavepoint(statements, send)) : statements,
+    // PostgreSQL rejects this outside a transaction. Unlike a savepoint, it can be repeated without using anything up.
+    assertOpen: async () => void (await statements.run('lock table pg_catalog.pg_am in access share mode')),
   };
+}
+
+function wrapped({ run, all }: Statements, wrap: <T>(send: () => Promise<T>) => Promise<T>): Statements {
+  return {
+    run: (sql, values) => wrap(() => run(sql, values)),
+    all: (sql, values) => wrap(() => all(sql, values)),
+  };
+}
+
+function noteAbort(error: unknown): never {
+  if (error instanceof Error && ['refused', 'locked'].includes(classifyPostgresql(error)))
+    aborting.add(error);
+  throw error;
+}
+
+/** The savepoint and the statement are sent at once, so the rollback cannot undo a write of the application. */
+async function inSavepoint<T>({ run }: Statements, send: () => Promise<T>): Promise<T> {
+  const [set, sent] = await Promise.allSettled([run(SAVEPOINT), send()]);
+  if (set.status === 'rejected') throw set.reason;
+  if (sent.status === 'fulfilled') return run(`release ${SAVEPOINT}`).then(() => sent.value);
+  // After a timeout of the client, the statement and later ones of the application may still succeed.
+  if (has<{ severity: unknown }>(sent.reason, 'severity')) {
+    await run(`rollback to ${SAVEPOINT}; release ${SAVEPOINT}`).catch(() => noteAbort(sent.reason));
+  }
+  throw sent.reason;
 }
 
 /**
@@ -91,22 +141,30 @@ export async function checkPostgresql(statements: Statements): Promise<CheckedSe
  */
 async function runInBlock(
   statements: Statements,
-  body: string,
+  body: Body,
   sql: string,
   values: readonly SqlValue[] = [],
 ): Promise<{ rows: SqlRow[]; count: number }> {
   const token = randomText(8, 'hex');
-  const texts = [sql.replace(/(?<![\w$])\$(\d+)/g, '($$1[$1])'), ...values.map(asPostgresqlValue)];
+  const texts = [sql, ...values.map(asPostgresqlValue)];
   const encoded = texts.map((text) => (text === null ? '-' : Buffer.from(String(text)).toString('base64')));
+  const request = encoded.join();
+  const using = values.map((_, index) => `${index === 0 ? ' using' : ','} texts[${index + 2}]`).join('');
   let slot = 0;
   while (slotsInUse.has(slot)) slot += 1;
   slotsInUse.add(slot);
-  const setting = `kinetis_queue.call_${slot}`;
+  const settings: string[] = [];
   try {
-    const request = ['request', token, ...encoded].join();
-    await statements.all(`select 1 as one where set_config('${setting}', $1::text, true) is null`, [request]);
-    await statements.run(`do '${blockFor(setting, body).replaceAll("'", "''")}'`);
-    const [row] = await statements.all(`select current_setting('${setting}', true) as response`);
+    for (let from = 0; from < request.length; from += PIECE_LENGTH) {
+      const setting = `kinetis_queue.call_${slot}_${settings.length}`;
+      settings.push(setting);
+      await statements.all(`select 1 as one where set_config('${setting}', $1::text, true) is null`, [
+        `${token}:${request.slice(from, from + PIECE_LENGTH)}`,
+      ]);
+    }
+    const block = blockFor(settings, body(`execute texts[1]${using}`));
+    await statements.run(`do '${block.replaceAll("'", "''")}'`);
+    const [row] = await statements.all(`select current_setting('${settings[0]}', true) as response`);
     const [found, json = ''] = String(row?.['response']).split(',');
     // The setting ends with the transaction. Without one, the block has found no request and has run nothing.
     if (found !== token) throw invalidTransaction(NOT_IN_TRANSACTION);
