@@ -5,7 +5,7 @@ import {
   ServerRefused,
   UnserializableJobException,
 } from '../../contract/index.js';
-import type { SqlFailure } from './dialects/driver-errors.js';
+import { isReadOnly, type SqlFailure } from './dialects/driver-errors.js';
 import { AcquireFailed } from './executor/sql-executor.js';
 
 /** A statement was sent and failed. The cause is the driver's error. */
@@ -45,6 +45,9 @@ export function migrateHintFor(connection: string): string {
   return MIGRATE_HINT.replace('migrate`', () => `migrate --connection=${connection}\``);
 }
 
+const READ_ONLY =
+  'The server or the transaction is read-only. Nothing was changed. After a failover you can try again. Otherwise ' +
+  'connect to the primary, in a transaction that may write.';
 const TRY_AGAIN = 'Nothing was changed, so you can try again. A worker retries automatically.';
 
 /**
@@ -65,9 +68,12 @@ export function translateError(error: unknown, action: string): unknown {
         { cause },
       );
     case 'refused':
-      return new ServerRefused(`${action}: the database rejected the statement (${code}). ${TRY_AGAIN}`, {
-        cause,
-      });
+      return new ServerRefused(
+        `${action}: the database rejected the statement (${code}). ${isReadOnly(cause) ? READ_ONLY : TRY_AGAIN}`,
+        {
+          cause,
+        },
+      );
     case 'unreachable':
       return new ConnectionFailed(
         `${action}: the database is unreachable (${code}). Nothing was changed. Check that it is running.`,

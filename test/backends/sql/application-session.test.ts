@@ -108,6 +108,7 @@ describeOnEachServer("the application's session", (driver) => {
     ? [
         "set client_encoding = 'LATIN1'",
         "set client_encoding = 'SJIS'",
+        'set array_nulls = off',
         "set extra_float_digits = -10; set bytea_output = 'escape'; set standard_conforming_strings = off",
         { types: { getTypeParser: (oid: number) => ([20, 23].includes(oid) ? BigInt : String) } },
       ]
@@ -115,17 +116,28 @@ describeOnEachServer("the application's session", (driver) => {
         ...['utf8', 'latin1', 'gbk', 'sjis', 'utf8mb4_bin', 'binary'].map((charset) => ({ charset })),
         { flags: ['-FOUND_ROWS'], typeCast: false, rowsAsArray: true },
         'set names latin1',
+        "set sql_mode = 'ANSI' /*M! , sql_mode = 'ORACLE,EMPTY_STRING_IS_NULL' */",
         'set character_set_connection = latin1',
         'set character_set_results = binary',
         "set names utf8mb3, sql_mode = ''",
         'set sql_select_limit = 0, sql_safe_updates = 1, unique_checks = 0, autocommit = 0',
       ];
 
+  it('is named as the cause if its transaction is read-only', async () => {
+    await app.query('start transaction read only');
+    expect(await backend.store([newJob()], app)).toMatchObject([
+      {
+        status: 'refused',
+        error: { code: 'QUEUE_SERVER_REFUSED', message: expect.stringContaining('read-only') },
+      },
+    ]);
+  });
+
   it.each(SETTINGS)('stores the right text, with %j', async (setting) => {
     const [job] = await deliver(1);
     const { transaction, query } = await connect(url, typeof setting === 'string' ? {} : setting);
     if (typeof setting === 'string') await query(setting);
-    await query('begin');
+    await query('start transaction');
     const jobs = [{ ...keyed('a'), body: TEXT }, { ...keyed('b'), body: TEXT, group: TEXT }, keyed('a')];
     expect(await backend.store(jobs, { transaction })).toEqual([applied, applied, { status: 'duplicate' }]);
     expect(await backend.store([keyed('b')], { transaction })).toEqual([{ status: 'duplicate' }]);
@@ -390,6 +402,19 @@ describe.runIf(isTested('sqlite'))("the application's SQLite connection", () => 
     await expect(push).rejects.toThrow();
     db.exec('commit');
     expect([rowsIn('orders'), rowsIn('kinetis_queue_jobs')]).toEqual([written, 1]);
+  });
+
+  it('takes no snapshot before its write, which could then not wait for another writer', async () => {
+    const { db, backend } = await open();
+    const other = new Sqlite(db.name, { timeout: 0 });
+    onTestFinished(() => void other.close());
+    function query(text: string, values: unknown[]) {
+      if (text.startsWith('insert')) other.exec('insert into orders values (1)');
+      const statement = db.prepare(text);
+      return statement.reader ? statement.all(...values) : statement.run(...values);
+    }
+    db.exec('begin');
+    expect(await backend.store([newJob()], { transaction: { query } })).toEqual([applied]);
   });
 
   it('does not take a wrapped result for a stored or a completed job', async () => {

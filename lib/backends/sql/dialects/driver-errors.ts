@@ -148,6 +148,12 @@ export function endsMysqlConnection(error: unknown): boolean {
   return READ_ONLY.includes(error.errno) || classifyServerError(error) === 'unknown';
 }
 
+/** Whether a server rejected a write because it, or the transaction, is read-only. */
+export function isReadOnly(error: unknown): boolean {
+  const { code, errno } = Object(error);
+  return code === '25006' || READ_ONLY.includes(errno);
+}
+
 /** Returns the exception for an error that only a change of the server's settings can fix, or else null. */
 export function asConfigurationError(error: unknown): QueueConfigurationException | null {
   if (!isServerError(error)) return null;

@@ -90,7 +90,8 @@ class MysqlSession implements CheckedSession {
   readonly statements: Statements = {
     run: async (sql, values) => {
       const text = Number(this.#facts['checks']) === 0 ? sql.replace(/^insert/, CHECKED_INSERT) : sql;
-      const changed = await this.#send('run', text, values);
+      // The word is reserved in MariaDB's sql_mode ORACLE.
+      const changed = await this.#send('run', text.replaceAll(/\bbody\b/g, '`body`'), values);
       this.#written += 1;
       return changed;
     },

@@ -12,6 +12,7 @@ export const POSTGRESQL_FACTS = `select 1 as one,
     extract(epoch from pg_postmaster_start_time())::numeric, current_setting('port')
   ) as id,
   current_setting('transaction_isolation') as isolation, current_setting('client_encoding') as encoding,
+  current_setting('array_nulls') as nulls,
   case when to_regproc('plpgsql_call_handler') is not null then has_language_privilege('plpgsql', 'usage')::text end
     as plpgsql`;
 
@@ -82,12 +83,17 @@ export async function checkPostgresql(
   { keepsOrder = false }: AdaptedTransaction,
 ): Promise<CheckedSession> {
   const statements = wrapped(given, (send) => send().catch(noteAbort));
-  const { id, isolation, encoding, plpgsql } = await readFacts(statements, POSTGRESQL_FACTS);
+  const { id, isolation, encoding, nulls, plpgsql } = await readFacts(statements, POSTGRESQL_FACTS);
   const facts = { id, isSerializable: isolation === 'serializable' };
   if (plpgsql === 'true') {
-    const [run, all] = [runBody, allBody].map(
-      (body) => (execute: string) => (facts.isSerializable ? withoutScans(body(execute)) : body(execute)),
-    ) as [Body, Body];
+    const corrected =
+      (body: Body): Body =>
+      (execute) => {
+        const text = facts.isSerializable ? withoutScans(body(execute)) : body(execute);
+        // Without the setting, a null in a list is read as text.
+        return nulls === 'on' ? text : `set local array_nulls = on; ${text} set local array_nulls = off;`;
+      };
+    const [run, all] = [corrected(runBody), corrected(allBody)];
     return {
       ...facts,
       statements: {
@@ -96,10 +102,10 @@ export async function checkPostgresql(
       },
     };
   }
-  if (encoding !== 'UTF8') {
+  if (encoding !== 'UTF8' || nulls !== 'on') {
     throw invalidTransaction(
-      `a session with the client_encoding ${String(encoding)} whose user may not use PL/pgSQL`,
-      'Set client_encoding to UTF8, or run "grant usage on language plpgsql" for the user.',
+      `a session with the client_encoding ${String(encoding)} and array_nulls ${String(nulls)}, whose user may not use PL/pgSQL`,
+      'Set client_encoding to UTF8 and array_nulls to on, or run "grant usage on language plpgsql" for the user.',
     );
   }
   return {
