@@ -10,16 +10,13 @@ export const REDIS_URL = v.pipe(
     v.pipe(v.string(), v.trim(), v.regex(SCHEME)),
     { secret: true, advice: 'It must begin with its scheme, and have no quotes around it.' },
   ),
-  must('a valid URL', v.custom<string>(isParsable), {
-    secret: true,
-    advice: 'Percent-encode the password with encodeURIComponent().',
-  }),
+  v.check(isParsable, 'is not a valid URL. Percent-encode the password with encodeURIComponent().'),
   v.transform((url) => url.replace(SCHEME, (_, secure: string) => (secure ? 'rediss://' : 'redis://'))),
 );
 
-function isParsable(text: unknown): boolean {
+function isParsable(text: string): boolean {
   try {
-    const { username, password } = new URL(String(text));
+    const { username, password } = new URL(text);
     decodeURIComponent(username + password);
     return true;
   } catch {
