@@ -55,7 +55,11 @@ async function vitest({ backends, vitestArguments }, { files, tags, builds, env 
 
 function serverTests(run, options = {}) {
   const files = (file) => fileIs.perBackend(file) && !fileIs.releaseOnly(file);
-  return vitest(run, { files, tags: '!release', builds: ['sample', 'fixtures', 'faults'], ...options });
+  // These tests wait for servers more than those of the fast tier, so one more of them fits on two cores.
+  const isSet = run.vitestArguments.some((argument) => /^--max-?workers/i.test(argument));
+  const vitestArguments = [...(isSet ? [] : ['--maxWorkers=4']), ...run.vitestArguments];
+  const builds = ['sample', 'fixtures', 'faults'];
+  return vitest({ ...run, vitestArguments }, { files, tags: '!release', builds, ...options });
 }
 
 /** Installs the libraries of test/orms unless they are current, and runs its tests. */
