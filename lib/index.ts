@@ -5,8 +5,8 @@ export { provideSchedules } from './module/provide-schedules.js';
 export { KinetisQueueModule } from './module/kinetis-queue.module.js';
 export { getQueueToken, InjectQueue } from './module/queue-token.js';
 export { runWorker } from './module/worker/run-worker.js';
-export { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from './queue/index.js';
-export { QueueSchedules } from './schedules/index.js';
+export { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from './api/index.js';
+export { QueueSchedules } from './features/schedules/index.js';
 export { memory } from './backends/memory/memory.js';
 export { sync } from './backends/sync/sync.js';
 
@@ -50,37 +50,43 @@ export type {
   BatchReason,
   BatchState,
   BatchStatus,
+  ChainEntry,
+  FailedMember,
+  FlowDependencies,
+  FlowEntry,
+  FlowOptions,
+} from './features/batches/index.js';
+export type {
   BrowsedJob,
   BrowseOptions,
-  CaptureMetadata,
-  ChainEntry,
-  DelayOption,
   FailedJob,
   FailedJobs,
   FailedJobsFilter,
   FailedJobsListOptions,
-  FailedMember,
-  FinishedJobState,
-  FlowDependencies,
-  FlowEntry,
-  FlowOptions,
-  HistoryListOptions,
   JobBrowser,
-  JobEntry,
-  JobHistory,
-  JobStatus,
   JobView,
+} from './api/index.js';
+export type {
+  CaptureMetadata,
+  DelayOption,
+  JobEntry,
   PushEntry,
   PushManyOptions,
   PushOptions,
   DebounceOptions,
   PushResult,
   ReserveAnswer,
+} from './queue/index.js';
+export type {
+  FinishedJobState,
+  HistoryListOptions,
+  JobHistory,
+  JobStatus,
   ResultOptions,
   TrackedJob,
   TrackedJobState,
   WatchOptions,
-} from './queue/index.js';
+} from './features/tracking/index.js';
 export type {
   MissedPolicy,
   OverlapPolicy,
@@ -89,7 +95,7 @@ export type {
   ScheduleListOptions,
   ScheduleOptions,
   SchedulePage,
-} from './schedules/index.js';
+} from './features/schedules/index.js';
 export type { MemoryClock } from './backends/memory/memory-backend.js';
 export type { MemoryOptions } from './backends/memory/memory.js';
 export type { AnyJobEvent, JobEvent, JobEventClass } from './events/index.js';

@@ -6,7 +6,7 @@ import ts from 'typescript';
 import { root } from './run.mjs';
 
 const NEST = ['@nestjs/common', '@nestjs/core', 'reflect-metadata'];
-const CORE = ['contract', 'jobs', 'queue', 'schedules', 'events', 'worker', ...NEST];
+const CORE = ['contract', 'jobs', 'state', 'queue', 'features', 'api', 'events', 'worker', ...NEST];
 
 /**
  * The layers and packages that each layer may import, in addition to `node:*`, valibot and `internal`. A file belongs to
@@ -17,8 +17,10 @@ const LAYERS = {
   contract: [],
   jobs: ['contract', 'acorn', ...NEST],
   events: ['contract', ...NEST],
-  queue: ['contract', 'jobs', ...NEST],
-  schedules: ['contract', 'jobs', 'queue', 'cron-parser'],
+  state: CORE,
+  queue: CORE,
+  features: [...CORE, 'cron-parser'],
+  api: CORE,
   worker: CORE,
   'backends/memory': ['contract'],
   'backends/sync': ['contract'],

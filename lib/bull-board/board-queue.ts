@@ -1,5 +1,5 @@
 import { canBrowse, keepsFailedJobs, type QueueBackend, type QueueCounts } from '../contract/index.js';
-import { type BrowsedJob, ClearableQueue, type FailedJob, type Queue, QueueAdmin } from '../queue/index.js';
+import { type BrowsedJob, ClearableQueue, type FailedJob, type Queue, QueueAdmin } from '../api/index.js';
 import { BoardError, type BoardGuard, readRange } from './board-guard.js';
 
 /** How many jobs a bulk action lists at a time. */

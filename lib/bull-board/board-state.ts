@@ -1,12 +1,7 @@
 import { canBrowse, keepsFailedJobs, type QueueBackend } from '../contract/index.js';
-import {
-  type FinishedJobState,
-  type JobHistory,
-  type JobStatus,
-  type Queue,
-  QueueAdmin,
-} from '../queue/index.js';
-import { QueueSchedules, type Schedule } from '../schedules/index.js';
+import type { FinishedJobState, JobHistory, JobStatus } from '../features/tracking/index.js';
+import { type Queue, QueueAdmin } from '../api/index.js';
+import { QueueSchedules, type Schedule } from '../features/schedules/index.js';
 import { BoardError, type BoardGuard, readRange } from './board-guard.js';
 
 /** Bull Board lists schedules without pages, so later ones are not shown. */

@@ -5,7 +5,8 @@ import { LIMIT, NAME, parseArgument, QueueConfigurationException } from '../cont
 import { BOOLEAN, type EntriesOf, must, strictOptions } from '../internal/options.js';
 import { checkPeer, type Peer } from '../internal/peer.js';
 import { QueueApplication } from '../module/queue-application.js';
-import { ConnectionDirectory, DEFAULT_CONNECTION, Queue } from '../queue/index.js';
+import { ConnectionDirectory, DEFAULT_CONNECTION } from '../queue/index.js';
+import { Queue } from '../api/index.js';
 import { watchedQueues } from '../worker/index.js';
 import { BoardGuard } from './board-guard.js';
 import { BoardQueue } from './board-queue.js';

@@ -7,7 +7,9 @@ import {
 } from '../contract/index.js';
 import type { OptionTable, Settings } from '../module/configuration/option.js';
 import { exitCodeOf as workerExitCodeOf } from '../module/worker/run-worker.js';
-import type { Outbox, Queue, QueueConnection } from '../queue/index.js';
+import type { Outbox } from '../features/outbox/index.js';
+import type { Queue } from '../api/index.js';
+import type { QueueConnection } from '../queue/index.js';
 import type { Terminal } from './terminal.js';
 
 /** 0 is success and 1 is a rejection. The others come from BSD's sysexits: usage, server unavailable and internal error. */

@@ -8,13 +8,9 @@ import { inspectEnvironment } from '../module/configuration/inspect-environment.
 import { type Environment, Variables } from '../module/configuration/variables.js';
 import { assertBackend, type ConnectionFactories, quoted } from '../module/connections.js';
 import { dotEnvAdvice, environmentFactories, environmentNames } from '../module/environment-connections.js';
-import {
-  ConnectionDirectory,
-  DEFAULT_CONNECTION,
-  type Outbox,
-  Queue,
-  QueueConnection,
-} from '../queue/index.js';
+import { ConnectionDirectory, DEFAULT_CONNECTION, QueueConnection } from '../queue/index.js';
+import type { Outbox } from '../features/outbox/index.js';
+import { Queue } from '../api/index.js';
 import { CommandRefusedException } from './command.js';
 import { CONNECTION } from './options.js';
 

@@ -1,5 +1,6 @@
 import { type GroupLimits, hasGroups, type LimitReason, type LimitStatus } from '../contract/index.js';
-import { errorText, type Queue } from '../queue/index.js';
+import { errorText } from '../queue/index.js';
+import type { Queue } from '../api/index.js';
 import type { Connections } from './connections.js';
 import type { NamedCounts } from './queue-counts.js';
 import { formatCount, formatTable, type Terminal } from './terminal.js';

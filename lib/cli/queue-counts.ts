@@ -1,11 +1,11 @@
 import {
   canListQueues,
   keepsFailedJobs,
-  type QueueCounts,
   QueueConfigurationException,
+  type QueueCounts,
 } from '../contract/index.js';
 import { nearMiss } from '../internal/near-miss.js';
-import type { Queue } from '../queue/index.js';
+import type { Queue } from '../api/index.js';
 import type { Terminal } from './terminal.js';
 
 /** The queues of this many of the newest failed jobs are listed too. */

@@ -2,7 +2,7 @@ import type { Provider } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { QueueConfigurationException } from '../contract/index.js';
 import { componentsOf } from '../jobs/scope/index.js';
-import { DeclaredSchedule, type ScheduleDeclaration } from '../schedules/index.js';
+import { DeclaredSchedule, type ScheduleDeclaration } from '../features/schedules/index.js';
 import { quoted } from './connections.js';
 
 /**

@@ -25,7 +25,7 @@ import {
   QueueConnection,
   type QueueReporter,
 } from '../queue/index.js';
-import { type DeclaredSchedule, schedulerOf } from '../schedules/index.js';
+import { type DeclaredSchedule, schedulerOf } from '../features/schedules/index.js';
 import { InlineRunner, type JobEventListener } from '../worker/index.js';
 import { assertBackend, assertConnectionNames, assertFactories, quoted } from './connections.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';

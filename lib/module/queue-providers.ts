@@ -1,15 +1,9 @@
 import { type Provider, Scope } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import { jobDeliveryProvider, scopeProbeProviders } from '../jobs/scope/index.js';
-import {
-  ClearableQueue,
-  ConnectionDirectory,
-  DEFAULT_CONNECTION,
-  Queue,
-  QueueAdmin,
-  QueueConsumer,
-} from '../queue/index.js';
-import { QueueSchedules } from '../schedules/index.js';
+import { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from '../api/index.js';
+import { ConnectionDirectory, DEFAULT_CONNECTION } from '../queue/index.js';
+import { QueueSchedules } from '../features/schedules/index.js';
 import { QueueApplication, type QueueApplicationSettings } from './queue-application.js';
 import { getQueueToken } from './queue-token.js';
 

@@ -1,8 +1,9 @@
 import { Inject, type Provider, Scope } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { QueueConfigurationException } from '../contract/index.js';
-import { ClearableQueue, DEFAULT_CONNECTION, Queue, QueueAdmin, QueueConsumer } from '../queue/index.js';
-import type { QueueSchedules } from '../schedules/index.js';
+import { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from '../api/index.js';
+import { DEFAULT_CONNECTION } from '../queue/index.js';
+import type { QueueSchedules } from '../features/schedules/index.js';
 import { quoted } from './connections.js';
 
 /** What can be injected for a connection. */

@@ -9,7 +9,7 @@ import {
 } from '../contract/index.js';
 import { encodeAll } from './call-limits.js';
 import type { Feature } from './feature.js';
-import type { Outbox } from './outbox/outbox.js';
+import type { Outbox } from '../features/outbox/outbox.js';
 import { type CheckedPush, checkPush, encodePush, type PushRequest } from './prepare-push.js';
 import { assertSameTransaction } from './push-options.js';
 import type { PushSpans, TelemetryGuard } from './telemetry.js';

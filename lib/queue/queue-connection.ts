@@ -29,12 +29,12 @@ import {
   type WaitOptions,
 } from '../contract/index.js';
 import { parseOptions } from '../internal/options.js';
-import { Batches } from './batches/batches.js';
+import { Batches } from '../features/batches/batches.js';
 import { Chains } from './chains.js';
-import { Debouncer } from './debounce/debouncer.js';
+import { Debouncer } from '../features/debounce/debouncer.js';
 import type { Feature } from './feature.js';
-import { ConnectionLimits } from './limits.js';
-import { Outbox } from './outbox/outbox.js';
+import { ConnectionLimits } from '../features/limits/limits.js';
+import { Outbox } from '../features/outbox/outbox.js';
 import { type CaptureMetadata, Pusher } from './pusher.js';
 import {
   type ConsumerOptions,
@@ -44,11 +44,11 @@ import {
   type ReserveAnswer,
 } from './receiver.js';
 import { Settler } from './settler.js';
-import { StoredLimits } from './shared-limits/stored-limits.js';
-import { StateClient } from './state-client.js';
+import { StoredLimits } from '../features/limits/stored-limits.js';
+import { StateClient } from '../state/state-client.js';
 import { TelemetryGuard } from './telemetry.js';
-import { Timers } from './timers.js';
-import { Tracker } from './tracking/tracker.js';
+import { Timers } from '../state/timers.js';
+import { Tracker } from '../features/tracking/tracker.js';
 
 /** The name of the connection that `Queue` injects by class. */
 export const DEFAULT_CONNECTION = 'default';

@@ -1,9 +1,18 @@
 import { expect, it, test } from 'vitest';
 import type { BackendFactory, QueueBackend } from '../../lib/contract/index.js';
-import { InvalidQueueArgumentException, memory, provideJobs, Queue, sync } from '../../lib/index.js';
-import { getQueueToken, Handle, Job, QueueAdmin, QueueConsumer, Sensitive } from '../../lib/index.js';
+import {
+  getQueueToken,
+  Handle,
+  InvalidQueueArgumentException,
+  Job,
+  memory,
+  newHeader,
+  provideJobs,
+  Sensitive,
+  sync,
+} from '../../lib/index.js';
+import { Queue, QueueAdmin, QueueConsumer } from '../../lib/api/index.js';
 import { bullBoardQueues } from '../../lib/bull-board.js';
-import { newHeader } from '../../lib/index.js';
 import { mentions } from '../support/mentions.js';
 import { BoardBench } from './support/board-bench.js';
 import { Post, QUEUE, SECRET, SendInvoice } from './support/jobs.js';

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { provideJobs, Queue, QueueConsumer } from '../../lib/index.js';
+import { provideJobs } from '../../lib/index.js';
+import { Queue, QueueConsumer } from '../../lib/api/index.js';
 import { waitFor } from '../support/eventually.js';
 import { tracedBackends } from '../telemetry/support/backends.js';
 import { mentions } from '../support/mentions.js';

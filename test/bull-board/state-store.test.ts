@@ -9,10 +9,10 @@ import {
   memory,
   provideJobs,
   provideSchedules,
-  Queue,
   QueueSchedules,
   Sensitive,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { drain } from '../../lib/testing.js';
 import { deferred, waitFor } from '../support/eventually.js';
 import { describeOnEachSite } from '../support/feature-sites.js';

@@ -1,6 +1,7 @@
 import { Test } from '@nestjs/testing';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { Job, KinetisQueueModule, provideJobs, Queue, Sensitive } from '../../lib/index.js';
+import { Job, KinetisQueueModule, provideJobs, Sensitive } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { formatTable } from '../../lib/cli/terminal.js';
 import { drain, fireSchedules } from '../../lib/testing.js';
 import { waitFor } from '../support/eventually.js';

@@ -7,10 +7,10 @@ import {
   KinetisQueueModule,
   provideJobs,
   provideSchedules,
-  Queue,
   QueueSchedules,
   Sensitive,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { drain, fireSchedules } from '../../lib/testing.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { findingsOf } from './support/findings.js';

@@ -1,7 +1,8 @@
 import { readFileSync } from 'node:fs';
 import Database from 'better-sqlite3';
 import { describe, expect, test } from 'vitest';
-import { Handle, Job, Queue, QueueConsumer, type QueuedJob } from '../../lib/index.js';
+import { Handle, Job, type QueuedJob } from '../../lib/index.js';
+import { Queue, QueueConsumer } from '../../lib/api/index.js';
 import { ConnectionDirectory, QueueConnection } from '../../lib/queue/index.js';
 import { mentions } from '../support/mentions.js';
 import { freePorts } from '../support/network/free-port.mjs';

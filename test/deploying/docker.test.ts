@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
 import { readFlags } from '../../lib/module/configuration/flags.js';
 import { WORKER_OPTIONS } from '../../lib/module/configuration/worker-options.js';
-import type { Queue } from '../../lib/queue/index.js';
+import type { Queue } from '../../lib/api/index.js';
 import { Work } from '../support/apps/work.job.js';
 import { waitFor } from '../support/eventually.js';
 import { ProcessFixture } from '../support/processes/process-fixture.js';

@@ -16,8 +16,8 @@ import {
   memory,
   OnJobEvent,
   provideJobs,
-  Queue,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { sql } from '../../lib/sql.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { migrated } from '../support/sql/files.js';

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { JobInstance } from '../../lib/jobs/index.js';
-import { type Queue, QueueAdmin } from '../../lib/queue/index.js';
+import { type Queue, QueueAdmin } from '../../lib/api/index.js';
 import * as v1 from '../support/apps/deploy-v1.jobs.js';
 import * as v2 from '../support/apps/deploy-v2.jobs.js';
 import type { ProcessFixture } from '../support/processes/process-fixture.js';

@@ -5,7 +5,6 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import {
   type AnyJobEvent,
   type BackendFactory,
-  ClearableQueue,
   Handle,
   InvalidQueueArgumentException,
   Job,
@@ -22,13 +21,12 @@ import {
   OutcomeUnknown,
   provideJobs,
   type QueueBackend,
-  Queue,
-  QueueConsumer,
   QueueNotClearableException,
   type SettleOutcome,
   UnresolvableJobParameterException,
   UnserializableJobException,
 } from '../../lib/index.js';
+import { ClearableQueue, Queue, QueueConsumer } from '../../lib/api/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { eventually } from '../support/eventually.js';
 import { temporaryFolder } from '../support/sql/sqlite-queue.js';

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { keepsFailedJobs } from '../../lib/contract/index.js';
-import type { Queue } from '../../lib/queue/index.js';
+import type { Queue } from '../../lib/api/index.js';
 import { Deaf, Exit, KILL_POINTS, Step } from '../support/apps/failing.jobs.js';
 import { ProcessFixture } from '../support/processes/process-fixture.js';
 import { newPostgresFixture } from '../support/sql/server-queue.js';

@@ -2,7 +2,7 @@
 // Workers must renew short leases in real time.
 import { createRequire } from 'node:module';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { Queue } from '../../lib/queue/index.js';
+import type { Queue } from '../../lib/api/index.js';
 import { Work } from '../support/apps/work.job.js';
 import { ProcessFixture } from '../support/processes/process-fixture.js';
 

@@ -3,7 +3,7 @@ import { Test } from '@nestjs/testing';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { KinetisQueueHealthModule, QueueHealthIndicator } from '../../lib/health.js';
 import { KinetisQueueModule } from '../../lib/index.js';
-import { type Queue, QueueAdmin } from '../../lib/queue/index.js';
+import { type Queue, QueueAdmin } from '../../lib/api/index.js';
 import { sql, type SqlConnectionOptions } from '../../lib/sql.js';
 import { Work } from '../support/apps/work.job.js';
 import type { ProcessFixture } from '../support/processes/process-fixture.js';

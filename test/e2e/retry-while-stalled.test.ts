@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { type Queue, QueueAdmin, QueueConsumer } from '../../lib/queue/index.js';
+import { type Queue, QueueAdmin, QueueConsumer } from '../../lib/api/index.js';
 import { Work } from '../support/apps/work.job.js';
 import type { ProcessFixture } from '../support/processes/process-fixture.js';
 import { newPostgresFixture } from '../support/sql/server-queue.js';

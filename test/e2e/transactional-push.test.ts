@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 
 import { type SettleOutcome, TransactionRequiredException } from '../../lib/contract/index.js';
 import { KinetisQueueModule, provideJobs } from '../../lib/index.js';
 import { InAppWorker } from '../../lib/module/worker/in-app-worker.js';
-import { Queue } from '../../lib/queue/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { sql } from '../../lib/sql.js';
 import { History } from '../support/apps/history.js';
 import { OutcomesListener } from '../support/apps/outcomes.listener.js';

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { type Queue, QueueConsumer } from '../../lib/queue/index.js';
+import { type Queue, QueueConsumer } from '../../lib/api/index.js';
 import { Work, type WorkKind } from '../support/apps/work.job.js';
 import { ProcessFixture } from '../support/processes/process-fixture.js';
 import type { WorkerProcess } from '../support/processes/worker-process.js';

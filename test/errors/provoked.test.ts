@@ -8,8 +8,8 @@ import { encodeBody, type QueuedJob, type SettleOutcome } from '../../lib/contra
 import * as exceptions from '../../lib/contract/exceptions.js';
 import { JobFailedPermanently } from '../../lib/events/index.js';
 import { Handle, Job, type JobDelivery } from '../../lib/jobs/index.js';
-import { ClearableQueue, KinetisQueueModule, memory, provideJobs, Queue, sync } from '../../lib/index.js';
-import { QueueAdmin, QueueConsumer } from '../../lib/queue/index.js';
+import { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from '../../lib/api/index.js';
+import { KinetisQueueModule, memory, provideJobs, sync } from '../../lib/index.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
 import { migrated, newJob, openBackend } from '../support/sql/files.js';
 import { queuesOver } from '../support/backends/fake-backend.js';

@@ -4,7 +4,8 @@ import {
   keepsFailedJobs,
   type QueueBackend,
 } from '../../lib/contract/index.js';
-import { ConnectionDirectory, Queue, QueueConnection, QueueConsumer } from '../../lib/queue/index.js';
+import { ConnectionDirectory, QueueConnection } from '../../lib/queue/index.js';
+import { Queue, QueueConsumer } from '../../lib/api/index.js';
 import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 import { type DirectQueue, FAULT_QUEUES, type Leftovers } from './target.js';
 

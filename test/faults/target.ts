@@ -1,4 +1,4 @@
-import type { Queue, QueueConsumer } from '../../lib/queue/index.js';
+import type { Queue, QueueConsumer } from '../../lib/api/index.js';
 import type { QueueBackend } from '../../lib/contract/index.js';
 
 /** The names of targets, in the order of the table's columns. */

@@ -15,12 +15,11 @@ import {
   memory,
   provideJobs,
   provideSchedules,
-  Queue,
-  QueueAdmin,
   QueueConfigurationException,
   type QueueLimits,
   sync,
 } from '../../lib/index.js';
+import { Queue, QueueAdmin } from '../../lib/api/index.js';
 import { advanceTime, drain, recordQueues, runJob } from '../../lib/testing.js';
 import { mentions } from '../support/mentions.js';
 

@@ -1,6 +1,7 @@
 import { AggregationTemporality } from '@opentelemetry/sdk-metrics';
 import { describe, expect, test } from 'vitest';
-import { type GroupingBackend, memory, provideJobs, Queue, QueueAdmin } from '../../lib/index.js';
+import { type GroupingBackend, memory, provideJobs } from '../../lib/index.js';
+import { Queue, QueueAdmin } from '../../lib/api/index.js';
 import { drain } from '../../lib/testing.js';
 import { BoardBench } from '../bull-board/support/board-bench.js';
 import { commandLine, jsonOf } from '../cli/support/command-line.js';

@@ -4,9 +4,9 @@ import {
   InvalidQueueArgumentException,
   memory,
   type QueueBackend,
-  QueueAdmin,
   QueueConfigurationException,
 } from '../../lib/index.js';
+import { QueueAdmin } from '../../lib/api/index.js';
 import { testBackendContext } from '../../lib/testing.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
 import { sleep } from '../../lib/internal/time.js';

@@ -11,9 +11,9 @@ import {
   memory,
   type NewJob,
   provideJobs,
-  Queue,
   sync,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { jobDefinition, rebuildJob } from '../../lib/jobs/index.js';
 import { drain, recordQueues, runJob } from '../../lib/testing.js';
 

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import type { Queue } from '../../lib/queue/index.js';
+import type { Queue } from '../../lib/api/index.js';
 import { ProcessFixture } from '../support/processes/process-fixture.js';
 
 const ORDERS = 20;

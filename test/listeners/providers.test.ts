@@ -3,7 +3,8 @@ import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { Test } from '@nestjs/testing';
 import { afterEach, expect, it } from 'vitest';
 import { KinetisQueueListenersModule, OnQueuedEvent, QueuedEvent } from '../../lib/event-emitter.js';
-import { JobDelivery, KinetisQueueModule, memory, Queue } from '../../lib/index.js';
+import { JobDelivery, KinetisQueueModule, memory } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { Journal } from '../module/support/jobs.js';
 import { type ApplicationUnderTest, start } from './support/application.js';
 

@@ -17,10 +17,10 @@ import {
   memory,
   OnJobEvent,
   provideJobs,
-  Queue,
   type QueueTelemetry,
   UnresolvableJobParameterException,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { eventually } from '../support/eventually.js';
 import { Journal, Note } from './support/jobs.js';
 

@@ -4,9 +4,9 @@ import {
   type BackendFactory,
   KinetisQueueModule,
   memory,
-  Queue,
   QueueConfigurationException,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { mentions } from '../support/mentions.js';
 
 /** What a careless author's function gives: the type says that it cannot, and JavaScript does not ask. */

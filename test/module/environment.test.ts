@@ -1,13 +1,8 @@
 import { Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import {
-  getQueueToken,
-  KinetisQueueModule,
-  memory,
-  Queue,
-  QueueConfigurationException,
-} from '../../lib/index.js';
+import { getQueueToken, KinetisQueueModule, memory, QueueConfigurationException } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { environmentNames } from '../../lib/module/environment-connections.js';
 import { readWorkerEnvironment } from '../../lib/module/configuration/worker-options.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';

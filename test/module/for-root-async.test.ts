@@ -6,10 +6,10 @@ import {
   getQueueToken,
   KinetisQueueModule,
   memory,
-  Queue,
   QueueConfigurationException,
   type QueueConnectionsFactory,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { mentions } from '../support/mentions.js';
 
 @Injectable()

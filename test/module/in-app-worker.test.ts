@@ -15,10 +15,10 @@ import {
   KinetisQueueModule,
   memory,
   provideJobs,
-  Queue,
   QueueConfigurationException,
   sync,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { InAppWorker } from '../../lib/module/worker/in-app-worker.js';
 import { eventually } from '../support/eventually.js';
 import { Gate, Journal, Mail, Note, Slow } from './support/jobs.js';

@@ -11,10 +11,10 @@ import {
   KinetisQueueModule,
   memory,
   provideJobs,
-  Queue,
   QueueConfigurationException,
   sync,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { Journal } from './support/jobs.js';
 import { mentions } from '../support/mentions.js';
 

@@ -22,10 +22,10 @@ import {
   OnJobEvent,
   OnJobFailed,
   provideJobs,
-  Queue,
   type QueueModuleOptions,
   sync,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { drain, runJob } from '../../lib/testing.js';
 import { waitFor } from '../support/eventually.js';

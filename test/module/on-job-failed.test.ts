@@ -13,11 +13,11 @@ import {
   memory,
   OnJobFailed,
   provideJobs,
-  Queue,
   type QueueBackend,
   sync,
   UnresolvableJobParameterException,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { Journal } from './support/jobs.js';
 import { mentions } from '../support/mentions.js';
 

@@ -16,9 +16,9 @@ import {
   getQueueToken,
   KinetisQueueModule,
   provideJobs,
-  type Queue,
   QueueConfigurationException,
 } from '../../lib/index.js';
+import type { Queue } from '../../lib/api/index.js';
 import { readRedis } from '../../lib/module/configuration/redis-variables.js';
 import { Variables } from '../../lib/module/configuration/variables.js';
 import { inspectEnvironment } from '../../lib/module/configuration/inspect-environment.js';

@@ -3,7 +3,6 @@ import { Test } from '@nestjs/testing';
 import { describe, expect, test } from 'vitest';
 import {
   type BackendFactory,
-  ClearableQueue,
   DuplicateQueueModuleException,
   getQueueToken,
   InjectQueue,
@@ -11,14 +10,12 @@ import {
   KinetisQueueModule,
   memory,
   provideJobs,
-  Queue,
-  QueueAdmin,
   QueueConfigurationException,
-  QueueConsumer,
   QueueNotAdministrableException,
   QueueNotConsumableException,
   sync,
 } from '../../lib/index.js';
+import { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from '../../lib/api/index.js';
 import { eventually } from '../support/eventually.js';
 import { Journal, Mail, Note } from './support/jobs.js';
 import { mentions } from '../support/mentions.js';

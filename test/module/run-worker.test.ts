@@ -13,11 +13,11 @@ import {
   KinetisQueueModule,
   memory,
   provideJobs,
-  Queue,
   runWorker,
   SchemaOutdatedException,
   sync,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { eventually, waitFor } from '../support/eventually.js';
 import { withTimersStopped } from '../support/time.js';
 import { Gate, Journal, Mail, Note, Slow } from './support/jobs.js';

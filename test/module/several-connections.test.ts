@@ -4,16 +4,16 @@ import { afterEach, describe, expect, test, vi } from 'vitest';
 import {
   type BackendFactory,
   ConnectionFailed,
-  Job,
+  getQueueToken,
   Handle,
+  Job,
   KinetisQueueModule,
   memory,
   provideJobs,
-  Queue,
   QueueConfigurationException,
   type QueueModuleOptions,
-  getQueueToken,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { InAppWorker } from '../../lib/module/worker/in-app-worker.js';
 import { drain } from '../../lib/testing.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';

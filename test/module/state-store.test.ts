@@ -8,10 +8,10 @@ import {
   KinetisQueueModule,
   memory,
   provideJobs,
-  Queue,
   QueueConfigurationException,
   sync,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { rabbitmq } from '../../lib/rabbitmq.js';
 import { redis } from '../../lib/redis.js';
 import { sqs } from '../../lib/sqs.js';

@@ -6,7 +6,8 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished }
 import { MAX_DELAY_SECONDS } from '../../lib/contract/checks.js';
 import type { QueueBackend, StateStoreBackend } from '../../lib/contract/index.js';
 import { memory } from '../../lib/backends/memory/memory.js';
-import { QueueConnection, Relay } from '../../lib/queue/index.js';
+import { QueueConnection } from '../../lib/queue/index.js';
+import { Relay } from '../../lib/features/outbox/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { queueOver } from '../support/sql/server-queue.js';
 import { KIND, namesOf, write } from '../support/sql/state.js';

@@ -10,11 +10,11 @@ import { sqsSettings } from '../../lib/backends/sqs/sqs.options.js';
 import {
   InvalidQueueArgumentException,
   isClearing,
-  QueueConfigurationException,
   type QueueBackend,
+  QueueConfigurationException,
 } from '../../lib/contract/index.js';
 import { assertConnectionNames } from '../../lib/module/connections.js';
-import { ClearableQueue, QueueAdmin } from '../../lib/queue/index.js';
+import { ClearableQueue, QueueAdmin } from '../../lib/api/index.js';
 import { queuesOver } from '../support/backends/fake-backend.js';
 import { newJob } from './name-jobs.js';
 

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { MAX_BODY_BYTES } from '../../lib/contract/index.js';
 import { Arg, encodeArguments, Job, jobDefinition, SizeBudget } from '../../lib/jobs/index.js';
-import { failureOf, type Queue } from '../../lib/queue/index.js';
+import { failureOf } from '../../lib/queue/index.js';
+import type { Queue } from '../../lib/api/index.js';
 import { open } from '../support/batch-fixture.js';
 
 // Each input is small in memory, and takes gigabytes if it is copied before it is counted.

@@ -5,7 +5,8 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { connect } from 'node:net';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { Handle, Job, KinetisQueueModule, memory, provideJobs, Queue, QueueAdmin } from '../../lib/index.js';
+import { Handle, Job, KinetisQueueModule, memory, provideJobs } from '../../lib/index.js';
+import { Queue, QueueAdmin } from '../../lib/api/index.js';
 import { mountBoard } from '../../sample/board/mount-board.js';
 
 const PASSWORD = 'guard-test-password';

@@ -1,13 +1,13 @@
 import { describe, expect, test, vi } from 'vitest';
 import {
   InvalidQueueArgumentException,
-  type NewJob,
   newHeader,
+  type NewJob,
   QueueConfigurationException,
   QueuedJob,
 } from '../../lib/contract/index.js';
 import { Handle, Job } from '../../lib/index.js';
-import { QueueAdmin } from '../../lib/queue/index.js';
+import { QueueAdmin } from '../../lib/api/index.js';
 import { rabbitmq } from '../../lib/rabbitmq.js';
 import { redis } from '../../lib/redis.js';
 import { sql } from '../../lib/sql.js';

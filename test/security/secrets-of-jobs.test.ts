@@ -15,10 +15,9 @@ import {
   KinetisQueueModule,
   OnJobFailed,
   provideJobs,
-  Queue,
-  QueueAdmin,
   Sensitive,
 } from '../../lib/index.js';
+import { Queue, QueueAdmin } from '../../lib/api/index.js';
 import { TelemetryBench } from '../telemetry/support/telemetry-bench.js';
 import { LogLines } from '../module/support/run.js';
 import { waitFor } from '../support/eventually.js';

@@ -1,5 +1,5 @@
 import { onTestFinished } from 'vitest';
-import { schedulerOf } from '../../lib/schedules/index.js';
+import { schedulerOf } from '../../lib/features/schedules/index.js';
 import { FeatureFixture, type FeatureFixtureOptions, memoryServers } from './feature-fixture.js';
 
 /** A process whose calls are recorded, on a memory backend whose clock can skip ahead. */

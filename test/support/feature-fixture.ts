@@ -1,7 +1,8 @@
 import { memory, type MemoryOptions } from '../../lib/backends/memory/memory.js';
 import { type FeatureOptions, hasStateStore, type QueueBackend } from '../../lib/contract/index.js';
 import type { JobClass } from '../../lib/jobs/index.js';
-import { QueueAdmin, QueueConnection } from '../../lib/queue/index.js';
+import { QueueAdmin } from '../../lib/api/index.js';
+import { QueueConnection } from '../../lib/queue/index.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
 import { testBackendContext } from '../../lib/testing.js';
 import { WorkerFixture } from './worker/worker-fixture.js';

@@ -12,10 +12,9 @@ import {
   OnJobEvent,
   OnJobFailed,
   provideJobs,
-  Queue,
-  QueueConsumer,
   sync,
 } from '../../lib/index.js';
+import { Queue, QueueConsumer } from '../../lib/api/index.js';
 import { Notify, SendReceipt } from './support/order.jobs.js';
 import { startApplication } from './support/start-application.js';
 import { TelemetryBench } from './support/telemetry-bench.js';

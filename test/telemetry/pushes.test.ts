@@ -2,7 +2,7 @@ import { context, propagation, SpanKind, SpanStatusCode } from '@opentelemetry/a
 import { beforeEach, expect, test } from 'vitest';
 import { OutcomeUnknown } from '../../lib/index.js';
 import { Job } from '../../lib/jobs/index.js';
-import type { Queue } from '../../lib/queue/index.js';
+import type { Queue } from '../../lib/api/index.js';
 import { queuesOver, StoringBackend } from '../support/backends/fake-backend.js';
 import { TelemetryBench } from './support/telemetry-bench.js';
 import { traceLines } from './support/trace-lines.js';

@@ -1,14 +1,8 @@
 import { diag, type DiagLogger } from '@opentelemetry/api';
 import { AggregationTemporality } from '@opentelemetry/sdk-metrics';
 import { afterEach, expect, test } from 'vitest';
-import {
-  Job,
-  memory,
-  type ObservedConnection,
-  provideJobs,
-  Queue,
-  type QueueCounts,
-} from '../../lib/index.js';
+import { Job, memory, type ObservedConnection, provideJobs, type QueueCounts } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { createInstruments } from '../../lib/telemetry/instruments.js';
 import { QueueGauges } from '../../lib/telemetry/queue-gauges.js';
 import { WorkerFixture } from '../support/worker/worker-fixture.js';

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { Handle, Job, JobDelivery, memory, provideJobs, Queue, Sensitive } from '../../lib/index.js';
+import { Handle, Job, JobDelivery, memory, provideJobs, Sensitive } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { startApplication } from './support/start-application.js';
 import { TelemetryBench } from './support/telemetry-bench.js';
 

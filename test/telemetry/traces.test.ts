@@ -1,5 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { provideJobs, Queue } from '../../lib/index.js';
+import { provideJobs } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { tracedBackends } from './support/backends.js';
 import { Book, Charge, Notify, SendReceipt } from './support/order.jobs.js';
 import { startApplication } from './support/start-application.js';

@@ -8,9 +8,9 @@ import {
   KinetisQueueModule,
   memory,
   provideJobs,
-  Queue,
   QueueSchedules,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { advanceTime, drain, recordQueues } from '../../lib/testing.js';
 import { TelemetryBench } from './support/telemetry-bench.js';
 

@@ -1,8 +1,9 @@
 import { AssertionError } from 'node:assert';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
-import { Handle, InvalidQueueArgumentException, Job, type Queue } from '../../lib/index.js';
-import { drain, recordQueues, type RecordedQueues } from '../../lib/testing.js';
+import { Handle, InvalidQueueArgumentException, Job } from '../../lib/index.js';
+import type { Queue } from '../../lib/api/index.js';
+import { drain, type RecordedQueues, recordQueues } from '../../lib/testing.js';
 import { mentions } from '../support/mentions.js';
 import { Archive, at, Book, Charge, mail, SendMail, Shop, shopWith, unreachable } from './shop.js';
 

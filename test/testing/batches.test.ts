@@ -1,7 +1,8 @@
 import { Test } from '@nestjs/testing';
 import { SpanKind } from '@opentelemetry/api';
 import { expect, onTestFinished, test } from 'vitest';
-import { Handle, Job, JobDelivery, KinetisQueueModule, provideJobs, Queue, sync } from '../../lib/index.js';
+import { Handle, Job, JobDelivery, KinetisQueueModule, provideJobs, sync } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { advanceTime, drain, recordQueues } from '../../lib/testing.js';
 import { TelemetryBench } from '../telemetry/support/telemetry-bench.js';
 

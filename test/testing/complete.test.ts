@@ -12,9 +12,9 @@ import {
   memory,
   OnJobFailed,
   provideJobs,
-  Queue,
   sync,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { drain, recordQueues, runJob } from '../../lib/testing.js';
 import { temporaryFile } from '../support/sql/files.js';

@@ -5,12 +5,11 @@ import {
   InvalidQueueArgumentException,
   KinetisQueueModule,
   memory,
-  type Queue,
-  QueueAdmin,
   QueueConfigurationException,
   QueueNotConsumableException,
   sync,
 } from '../../lib/index.js';
+import { type Queue, QueueAdmin } from '../../lib/api/index.js';
 import { drain, recordQueues } from '../../lib/testing.js';
 import { mentions } from '../support/mentions.js';
 import { Archive, Book, Charge, Journal, mail, Shop, ShopModule, shopWith, unreachable } from './shop.js';

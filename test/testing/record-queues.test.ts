@@ -5,12 +5,11 @@ import {
   getQueueToken,
   InjectQueue,
   KinetisQueueModule,
-  Queue,
-  QueueAdmin,
   QueueConfigurationException,
   type QueueConnectionsFactory,
 } from '../../lib/index.js';
-import { drain, recordQueues, type RecordedQueues } from '../../lib/testing.js';
+import { Queue, QueueAdmin } from '../../lib/api/index.js';
+import { drain, type RecordedQueues, recordQueues } from '../../lib/testing.js';
 import { mentions } from '../support/mentions.js';
 import { Archive, Book, mail, SendMail, Shop, ShopModule, unreachable } from './shop.js';
 

@@ -14,9 +14,9 @@ import {
   OnJobFailed,
   provideJobs,
   type QueueConnections,
-  Queue,
   Sensitive,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 
 @Injectable()
 export class Journal {

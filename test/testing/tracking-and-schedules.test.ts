@@ -14,10 +14,10 @@ import {
   memory,
   provideJobs,
   provideSchedules,
-  Queue,
   QueueSchedules,
   sync,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { sqs } from '../../lib/sqs.js';
 import {
   advanceTime,

@@ -8,11 +8,12 @@ import {
 import {
   type DeliveryScopes,
   Job,
-  type JobDelivery,
   jobDefinition,
+  type JobDelivery,
   JobRegistry,
 } from '../../lib/jobs/index.js';
-import { ConnectionDirectory, Queue, QueueConnection } from '../../lib/queue/index.js';
+import { ConnectionDirectory, QueueConnection } from '../../lib/queue/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { InlineRunner } from '../../lib/worker/index.js';
 
 class Greeting {

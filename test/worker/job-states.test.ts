@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { DeferJobException, encodeBody } from '../../lib/contract/index.js';
-import { ClearableQueue } from '../../lib/queue/index.js';
+import { ClearableQueue } from '../../lib/api/index.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
 import { waitFor } from '../support/eventually.js';
 import { newJob } from '../support/backends/jobs.js';

@@ -13,8 +13,8 @@ import {
   memory,
   OnJobEvent,
   provideJobs,
-  Queue,
 } from '../../lib/index.js';
+import { Queue } from '../../lib/api/index.js';
 import { eventually } from '../support/eventually.js';
 
 const told: string[] = [];

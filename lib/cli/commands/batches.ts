@@ -1,8 +1,9 @@
 import type { Finding } from '../../contract/index.js';
 import { oneOf } from '../../internal/options.js';
 import { COUNT, TEXT } from '../../module/configuration/option.js';
-import { BATCH_STATES, type BatchStatus } from '../../queue/batches/batch-record.js';
-import { type FailedMember, type Queue, QueueAdmin } from '../../queue/index.js';
+import { BATCH_STATES, type BatchStatus } from '../../features/batches/batch-record.js';
+import type { FailedMember } from '../../features/batches/index.js';
+import { type Queue, QueueAdmin } from '../../api/index.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { CONNECTION, CURSOR, REQUIRED, required } from '../options.js';
 import { formatAge, formatCount, formatFields, formatJobs, formatTable, UNKNOWN } from '../terminal.js';

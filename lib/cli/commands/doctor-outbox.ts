@@ -1,6 +1,6 @@
 import type { Finding } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
-import { LONGEST_RELAY_PAUSE_MS, type Outbox } from '../../queue/index.js';
+import { LONGEST_RELAY_PAUSE_MS, type Outbox } from '../../features/outbox/index.js';
 import { formatAge, formatJobs } from '../terminal.js';
 
 /** Finds an outbox that nothing relays, and jobs that its target rejected. `target` is the name of that connection. */

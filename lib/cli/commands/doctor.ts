@@ -10,13 +10,10 @@ import {
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { SECONDS } from '../../module/configuration/option.js';
-import {
-  DEFAULT_CONNECTION,
-  isNamedLikeOutbox,
-  type Queue,
-  type QueueConnection,
-} from '../../queue/index.js';
-import { QueueSchedules, type Schedule, timingWarnings } from '../../schedules/index.js';
+import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
+import { isNamedLikeOutbox } from '../../features/outbox/index.js';
+import type { Queue } from '../../api/index.js';
+import { QueueSchedules, type Schedule, timingWarnings } from '../../features/schedules/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
 import { limitHolding } from '../limit-report.js';
 import { CONNECTION, queuesOption } from '../options.js';

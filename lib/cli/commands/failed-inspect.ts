@@ -1,7 +1,7 @@
 import { NAME, QueueConfigurationException } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { COUNT, SWITCH } from '../../module/configuration/option.js';
-import { type FailedJob, type Queue, QueueAdmin } from '../../queue/index.js';
+import { type FailedJob, type Queue, QueueAdmin } from '../../api/index.js';
 import { command } from '../command.js';
 import { CONNECTION, CURSOR, IDS, queuesOption, required } from '../options.js';
 import { warnOfSimilarQueues } from '../queue-counts.js';

@@ -1,7 +1,7 @@
 import type { RetryOutcome } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
 import { SWITCH } from '../../module/configuration/option.js';
-import { type FailedJobs, type Queue, QueueAdmin } from '../../queue/index.js';
+import { type FailedJobs, type Queue, QueueAdmin } from '../../api/index.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { CONNECTION, FORCE, queuesOption, required } from '../options.js';
 import { Progress } from '../progress.js';

@@ -1,7 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { canBrowse, canPause, NAME, type QueueBackend, type QueueCounts } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
-import { hasOutboxRows, type Queue } from '../../queue/index.js';
+import { hasOutboxRows } from '../../features/outbox/index.js';
+import type { Queue } from '../../api/index.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { Destination } from '../move/destination.js';
 import { moveAllReady, moveListed } from '../move/move-jobs.js';

@@ -1,4 +1,4 @@
-import { ClearableQueue, QueueAdmin } from '../../queue/index.js';
+import { ClearableQueue, QueueAdmin } from '../../api/index.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { CONNECTION, FORCE, queuesOption, REQUIRED, required } from '../options.js';
 import { Progress } from '../progress.js';

@@ -1,5 +1,5 @@
 import { COUNT, TEXT } from '../../module/configuration/option.js';
-import { QueueSchedules, type Schedule } from '../../schedules/index.js';
+import { QueueSchedules, type Schedule } from '../../features/schedules/index.js';
 import { type Command, command, type CommandContext, CommandRefusedException } from '../command.js';
 import { CONNECTION, CURSOR, FORCE, REQUIRED, required } from '../options.js';
 import { formatTable, UNKNOWN } from '../terminal.js';

@@ -16,7 +16,8 @@ import { isStatic, moduleRefOf } from '../../jobs/scope/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { getQueueToken } from '../../module/queue-token.js';
 import { claimDistance, FARTHEST, WorkerRootModule } from '../../module/worker/shutdown-order.js';
-import { errorText, type Queue } from '../../queue/index.js';
+import { errorText } from '../../queue/index.js';
+import type { Queue } from '../../api/index.js';
 import {
   discoverQueuedListeners,
   EVENT_SUBSCRIBER,

@@ -1,7 +1,7 @@
 import { hostname } from 'node:os';
 import { QueueConfigurationException } from '../../contract/index.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
-import { schedulerOf } from '../../schedules/index.js';
+import { schedulerOf } from '../../features/schedules/index.js';
 import {
   QueueWorker,
   watchedQueues,

@@ -5,8 +5,8 @@ import {
   MAX_FAILED_SCAN,
   type StoredFailedJob,
 } from '../../contract/index.js';
-import { FailedJobs } from '../../queue/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { FailedJobs } from '../../api/index.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { at, expectInvalid, expectSame, textOf } from './expect.js';
 import { malformedKinds, Note, rawItem } from './fixtures.js';
 import type { Session } from './session.js';

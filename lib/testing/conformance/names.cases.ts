@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { InvalidQueueArgumentException } from '../../contract/index.js';
-import { ClearableQueue } from '../../queue/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { ClearableQueue } from '../../api/index.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { expectInvalid, expectSame } from './expect.js';
 import type { Session } from './session.js';
 

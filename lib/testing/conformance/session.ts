@@ -10,12 +10,11 @@ import type {
   ReservedItem,
 } from '../../contract/index.js';
 import type { JobInstance } from '../../jobs/index.js';
+import { ClearableQueue, Queue } from '../../api/index.js';
 import {
-  ClearableQueue,
   ConnectionDirectory,
-  Queue,
-  QueueConnection,
   type PushOptions,
+  QueueConnection,
   type ReserveAnswer,
 } from '../../queue/index.js';
 import { at, expectSame, jobOf, textOf, textsOf } from './expect.js';

@@ -12,18 +12,15 @@ import { quoted } from '../../module/connections.js';
 import { QueueApplication, type QueueApplicationSettings } from '../../module/queue-application.js';
 import { CONNECTION_FACTORIES, CONNECTIONS_CLASS, QUEUE_SETTINGS } from '../../module/queue-providers.js';
 import { getQueueToken } from '../../module/queue-token.js';
+import { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from '../../api/index.js';
 import {
-  ClearableQueue,
   ConnectionDirectory,
   DEFAULT_CONNECTION,
   type Feature,
-  Queue,
-  QueueAdmin,
   QueueConnection,
   type QueueConnectionOptions,
-  QueueConsumer,
 } from '../../queue/index.js';
-import { QueueSchedules } from '../../schedules/index.js';
+import { QueueSchedules } from '../../features/schedules/index.js';
 import { type EmptiableStore, PushRecord } from './push-record.js';
 import { RecordedQueues } from './recorded-queues.js';
 

@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { InvalidQueueArgumentException, LIMIT, parseArgument } from '../../contract/index.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import type { QueueConnection } from '../../queue/index.js';
-import { schedulerOf } from '../../schedules/index.js';
+import { schedulerOf } from '../../features/schedules/index.js';
 import { RecordedConnection } from '../recorded/record-queues.js';
 import { applicationOf, type ApplicationUnderTest } from './observed-worker.js';
 

@@ -11,7 +11,8 @@ import { MemoryBackend } from '../../backends/memory/memory-backend.js';
 import { type EntriesOf, unknownOptions } from '../../internal/options.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import { InAppWorker } from '../../module/worker/in-app-worker.js';
-import { type QueueConnection, Relay } from '../../queue/index.js';
+import type { QueueConnection } from '../../queue/index.js';
+import { Relay } from '../../features/outbox/index.js';
 import { RecordedConnection } from '../recorded/record-queues.js';
 import {
   applicationOf,

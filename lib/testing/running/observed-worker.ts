@@ -1,5 +1,5 @@
 import { Logger } from '@nestjs/common';
-import { type FailureCause, type QueuedJob, QueueConfigurationException } from '../../contract/index.js';
+import { type FailureCause, QueueConfigurationException, type QueuedJob } from '../../contract/index.js';
 import {
   type AnyJobEvent,
   JobDeferred,
@@ -14,9 +14,10 @@ import {
 import type { DeliveryScope, DeliveryScopes, ProviderRef } from '../../jobs/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { planWorkers, type WorkerPlan } from '../../module/worker/build-worker.js';
-import type { Feature, HeldDelivery, JobStatus, QueueConnection, Verdict } from '../../queue/index.js';
-import { statusOf } from '../../queue/tracking/job-record.js';
-import { exactResultOf } from '../../queue/tracking/reported-value.js';
+import type { Feature, HeldDelivery, QueueConnection, Verdict } from '../../queue/index.js';
+import type { JobStatus } from '../../features/tracking/index.js';
+import { statusOf } from '../../features/tracking/job-record.js';
+import { exactResultOf } from '../../queue/reported-value.js';
 import { type JobEventListener, QueueWorker } from '../../worker/index.js';
 
 /** A Nest application or testing module. */

@@ -17,7 +17,7 @@ import { must } from '../../internal/options.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { type CompleteOptions, secretsOf } from '../../jobs/index.js';
 import type { Feature, HeldDelivery, QueueConnection, Verdict } from '../../queue/index.js';
-import { EarlierResult, storedResult } from '../../queue/tracking/reported-value.js';
+import { EarlierResult, storedResult } from '../../queue/reported-value.js';
 import { describeJob, errorFields, type WorkerLog } from '../report/log.js';
 import type { Lease } from './lease.js';
 import { requeue, SUCCEED } from './verdict.js';

@@ -14,7 +14,7 @@ import {
   secretsOf,
 } from '../../jobs/index.js';
 import type { Feature, HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
-import { EarlierResult } from '../../queue/tracking/reported-value.js';
+import { EarlierResult } from '../../queue/reported-value.js';
 import type { WorkerDependencies, WorkerOptions } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
 import { endSpan, type Reporter } from '../report/reporter.js';

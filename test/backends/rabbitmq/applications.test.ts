@@ -1,7 +1,8 @@
 import { type INestApplicationContext, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { type InAppWorkerOptions, KinetisQueueModule, provideJobs, Queue } from '../../../lib/index.js';
+import { type InAppWorkerOptions, KinetisQueueModule, provideJobs } from '../../../lib/index.js';
+import { Queue } from '../../../lib/api/index.js';
 import { rabbitmq } from '../../../lib/rabbitmq.js';
 import { Gate, Journal, Note, Slow } from '../../module/support/jobs.js';
 import { eventually, waitFor } from '../../support/eventually.js';

@@ -1,7 +1,8 @@
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { expect, it, onTestFinished } from 'vitest';
-import { ClearableQueue, KinetisQueueModule, Queue, QueueAdmin } from '../../../lib/index.js';
+import { ClearableQueue, Queue, QueueAdmin } from '../../../lib/api/index.js';
+import { KinetisQueueModule } from '../../../lib/index.js';
 import { rabbitmq, type RabbitMqOptions } from '../../../lib/rabbitmq.js';
 import { connectionCounter } from '../../support/network/connection-counter.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';

@@ -2,8 +2,8 @@ import { expect, it } from 'vitest';
 import { Destination } from '../../../lib/cli/move/destination.js';
 import { moveAllReady } from '../../../lib/cli/move/move-jobs.js';
 import { MoveTally } from '../../../lib/cli/move/move-tally.js';
-import { type CompletingBackend, type QueuedJob } from '../../../lib/contract/index.js';
-import { QueueConsumer } from '../../../lib/index.js';
+import type { CompletingBackend, QueuedJob } from '../../../lib/contract/index.js';
+import { QueueConsumer } from '../../../lib/api/index.js';
 import { deferred } from '../../support/eventually.js';
 import { FeatureFixture, memoryServers } from '../../support/feature-fixture.js';
 import {

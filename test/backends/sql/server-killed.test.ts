@@ -2,7 +2,7 @@
 // Kills a database server repeatedly under load.
 import { setTimeout as pause } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import type { Queue } from '../../../lib/queue/index.js';
+import type { Queue } from '../../../lib/api/index.js';
 import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../../lib/sql.js';
 import { Work } from '../../support/apps/work.job.js';
 import { waitFor } from '../../support/eventually.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { QueueBackend, ReservedItem, Settlement } from '../../../lib/contract/index.js';
-import type { Queue } from '../../../lib/queue/index.js';
+import type { Queue } from '../../../lib/api/index.js';
 import type { SqlOptions } from '../../../lib/sql.js';
 import { newQueueDatabase, queueOver } from '../../support/sql/server-queue.js';
 import { newJob, openBackend } from '../../support/sql/files.js';

@@ -16,8 +16,8 @@ import {
   KinetisQueueModule,
   OnJobEvent,
   provideJobs,
-  Queue,
 } from '../../../lib/index.js';
+import { Queue } from '../../../lib/api/index.js';
 import { sql } from '../../../lib/sql.js';
 import { waitFor } from '../../support/eventually.js';
 import { newQueueDatabase } from '../../support/sql/server-queue.js';

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { ClearableQueue, QueueAdmin } from '../../../lib/queue/index.js';
+import { ClearableQueue, QueueAdmin } from '../../../lib/api/index.js';
 import { Note } from '../../../lib/testing/conformance/fixtures.js';
 import { isTested } from '../../support/servers.js';
 import { SqsEmulator } from '../../support/sqs/emulator.js';

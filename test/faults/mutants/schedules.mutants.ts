@@ -1,11 +1,11 @@
 import type { SourceMutants, SourcePatch } from './mutant.js';
 
 function code(name: string, find: string, replace: string): SourcePatch {
-  return { file: `lib/schedules/${name}.ts`, find, replace };
+  return { file: `lib/features/schedules/${name}.ts`, find, replace };
 }
 
 function caughtBy(file: string, ...tests: [string, ...string[]]): SourceMutants[string]['caughtBy'] {
-  return { file: `test/schedules/${file}.test.ts`, tests };
+  return { file: `test/features/schedules/${file}.test.ts`, tests };
 }
 
 export const scheduleMutants: SourceMutants = {

@@ -1,11 +1,11 @@
 import type { SourceMutants, SourcePatch } from './mutant.js';
 
 function code(name: string, find: string, replace: string): SourcePatch {
-  return { file: `lib/queue/tracking/${name}.ts`, find, replace };
+  return { file: `lib/features/tracking/${name}.ts`, find, replace };
 }
 
 function caughtBy(file: string, ...tests: [string, ...string[]]): SourceMutants[string]['caughtBy'] {
-  return { file: `test/queue/tracking/${file}.test.ts`, tests };
+  return { file: `test/features/tracking/${file}.test.ts`, tests };
 }
 
 export const trackingMutants: SourceMutants = {

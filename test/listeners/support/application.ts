@@ -7,9 +7,9 @@ import {
   type BackendFactory,
   KinetisQueueModule,
   memory,
-  Queue,
   type QueueModuleOptions,
 } from '../../../lib/index.js';
+import { Queue } from '../../../lib/api/index.js';
 import { Journal } from '../../module/support/jobs.js';
 
 /** Keeps every line, so that a test can check the log. */

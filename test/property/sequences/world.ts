@@ -1,13 +1,8 @@
 import type { ConformanceHarness, OpenedStore } from '../../../lib/testing.js';
 import { randomBytes } from 'node:crypto';
 import type { Capabilities } from '../../../lib/contract/index.js';
-import {
-  ClearableQueue,
-  ConnectionDirectory,
-  Queue,
-  QueueAdmin,
-  QueueConnection,
-} from '../../../lib/queue/index.js';
+import { ClearableQueue, Queue, QueueAdmin } from '../../../lib/api/index.js';
+import { ConnectionDirectory, QueueConnection } from '../../../lib/queue/index.js';
 import { DEADLINE_MS } from '../../support/eventually.js';
 import { Model } from './model.js';
 import { LEASE_UNITS, passingSecondsOf, secondsOf } from './time.js';

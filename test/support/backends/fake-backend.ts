@@ -8,10 +8,10 @@ import type {
 import { MEMORY_CAPABILITIES } from '../../../lib/backends/memory/memory-backend.js';
 import {
   ConnectionDirectory,
-  Queue,
   QueueConnection,
   type QueueConnectionOptions,
 } from '../../../lib/queue/index.js';
+import { Queue } from '../../../lib/api/index.js';
 
 /** A backend that only records stored jobs and returns scripted outcomes. Every other method rejects. */
 export class StoringBackend implements QueueBackend {

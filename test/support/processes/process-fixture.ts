@@ -1,7 +1,7 @@
 import type { MikroORM } from '@mikro-orm/core';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Queue } from '../../../lib/queue/index.js';
+import type { Queue } from '../../../lib/api/index.js';
 import type { SqlConnectionOptions } from '../../../lib/sql.js';
 import type { HistoryLine } from '../apps/history.js';
 import { openSqlQueue, temporaryFolder } from '../sql/sqlite-queue.js';

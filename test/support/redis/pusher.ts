@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import type { Queue } from '../../../lib/queue/index.js';
+import type { Queue } from '../../../lib/api/index.js';
 import { Work } from '../apps/work.job.js';
 
 /** Error codes that guarantee that nothing was stored. */

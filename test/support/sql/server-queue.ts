@@ -1,5 +1,6 @@
 import type { QueueBackend } from '../../../lib/contract/index.js';
-import { ConnectionDirectory, Queue, QueueConnection } from '../../../lib/queue/index.js';
+import { ConnectionDirectory, QueueConnection } from '../../../lib/queue/index.js';
+import { Queue } from '../../../lib/api/index.js';
 import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../../lib/sql.js';
 import { ProcessFixture } from '../processes/process-fixture.js';
 import { connectionTo, driverNamed, newDatabase, type ServerDriver } from './servers.js';

@@ -1,7 +1,8 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ConnectionDirectory, Queue, QueueConnection } from '../../../lib/queue/index.js';
+import { ConnectionDirectory, QueueConnection } from '../../../lib/queue/index.js';
+import { Queue } from '../../../lib/api/index.js';
 import { migrateSqlQueue, sql, type SqlConnectionOptions } from '../../../lib/sql.js';
 import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
 

@@ -1,7 +1,7 @@
 import type { NewJob, QueueBackend, Settlement } from '../../../lib/contract/index.js';
 import type { AnyJobEvent, JobEventClass } from '../../../lib/events/index.js';
 import * as told from '../../../lib/events/index.js';
-import { QueueAdmin } from '../../../lib/queue/index.js';
+import { QueueAdmin } from '../../../lib/api/index.js';
 import { openMemory, type OpenedMemory } from '../conformance/memory-harness.js';
 import { Job } from '../../../lib/jobs/index.js';
 import { LabelledJob, WorkerFixture } from './worker-fixture.js';

@@ -5,8 +5,8 @@ import {
   type DeliveryScopes,
   Job,
   type JobClass,
-  type JobDelivery,
   jobDefinition,
+  type JobDelivery,
   JobRegistry,
   Sensitive,
 } from '../../../lib/jobs/index.js';
@@ -14,9 +14,9 @@ import {
   ConnectionDirectory,
   type Feature,
   type PushOptions,
-  Queue,
   QueueConnection,
 } from '../../../lib/queue/index.js';
+import { Queue } from '../../../lib/api/index.js';
 import { QueueWorker, type WorkerLogger, type WorkerOptions } from '../../../lib/worker/index.js';
 import { ScriptedBackend } from '../backends/scripted-backend.js';
 

@@ -1,4 +1,5 @@
-import { Handle, Job, JobDelivery, Queue } from '../../../lib/index.js';
+import { Handle, Job, JobDelivery } from '../../../lib/index.js';
+import { Queue } from '../../../lib/api/index.js';
 
 /** Fails once; then pushes another job while it runs. */
 @Job({ queue: 'orders', maxAttempts: 3 })

@@ -1,7 +1,8 @@
 import { Test } from '@nestjs/testing';
 import { expect, it, onTestFinished } from 'vitest';
 import { SchemaOutdatedException } from '../../../../lib/contract/index.js';
-import { getQueueToken, KinetisQueueModule, type Queue } from '../../../../lib/index.js';
+import { getQueueToken, KinetisQueueModule } from '../../../../lib/index.js';
+import type { Queue } from '../../../../lib/api/index.js';
 import { migrateSqlQueue, sql } from '../../../../lib/sql.js';
 import { newJob, openBackend } from '../../../support/sql/files.js';
 import { newDatabase, openServerOrm } from '../../../support/sql/servers.js';

@@ -1,0 +1,4 @@
+export * from './queue.js';
+export * from './queue-admin.js';
+export * from './queue-consumer.js';
+export * from './stored-jobs.js';

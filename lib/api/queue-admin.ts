@@ -1,0 +1,123 @@
+import {
+  canBrowse,
+  canPause,
+  type ClearingBackend,
+  isClearing,
+  keepsFailedJobs,
+  LIMIT,
+  type LimitStatus,
+  NAME,
+  parseArgument,
+  type PausingBackend,
+  QueueNotAdministrableException,
+  QueueNotClearableException,
+} from '../contract/index.js';
+import { BatchList } from '../features/batches/batch.js';
+import type { QueueConnection } from '../queue/queue-connection.js';
+import type { Queue } from './queue.js';
+import { FailedJobs, JobBrowser } from './stored-jobs.js';
+import { JobHistory } from '../features/tracking/job-history.js';
+import { trackingFailedJobs, trackingRemovals } from '../features/tracking/tracked-admin.js';
+
+/**
+ * Manages failed jobs, browses stored and finished jobs, and pauses and resumes queues. An operation that the backend does
+ * not support throws `QueueNotAdministrableException`. So does injecting this class, if the backend supports none of them.
+ *
+ * @publicApi
+ */
+export class QueueAdmin {
+  readonly #connection: QueueConnection;
+
+  constructor(queue: Queue) {
+    this.#connection = queue.connection;
+    const { backend, hasStateStore } = this.#connection;
+    if (!keepsFailedJobs(backend) && !canBrowse(backend) && !canPause(backend) && !hasStateStore) {
+      const operations = 'keep failed jobs, browse jobs or pause queues';
+      throw this.#unsupported('QueueAdmin', operations, backend.whyNot?.failedJobs);
+    }
+  }
+
+  /** The jobs that failed permanently. */
+  get failed(): FailedJobs {
+    const { backend, hasStateStore, tracker } = this.#connection;
+    if (!keepsFailedJobs(backend))
+      throw this.#unsupported('failed', 'keep failed jobs', backend.whyNot?.failedJobs);
+    return new FailedJobs(backend, hasStateStore ? trackingFailedJobs(backend, tracker.records()) : backend);
+  }
+
+  /** The jobs that are ready, delayed or reserved. */
+  get browse(): JobBrowser {
+    const { backend, hasStateStore, tracker } = this.#connection;
+    if (!canBrowse(backend)) throw this.#unsupported('browse', 'browse jobs');
+    return new JobBrowser(backend, hasStateStore ? trackingRemovals(backend, tracker.records()) : backend);
+  }
+
+  /** The tracked jobs that have finished. Throws `QueueConfigurationException` if the connection has no state store. */
+  get history(): JobHistory {
+    return new JobHistory(this.#connection.tracker.records('history'));
+  }
+
+  /** The batches and flows. Throws `QueueConfigurationException` if the connection has no state store. */
+  get batches(): BatchList {
+    return new BatchList(this.#connection.batches.records('batches'));
+  }
+
+  /** Stops all workers from fetching jobs of the queue. Pushes still work, and running jobs finish. */
+  async pause(queue: string): Promise<void> {
+    parseArgument('pause(): queue', NAME, queue);
+    await this.#pausing('pause()').pauseQueue(queue);
+  }
+
+  /** Lets workers fetch jobs of a paused queue again. */
+  async resume(queue: string): Promise<void> {
+    parseArgument('resume(): queue', NAME, queue);
+    await this.#pausing('resume()').resumeQueue(queue);
+  }
+
+  /** Returns the limits of a queue, the one that holds it back, and its largest groups. `groups` defaults to 10. */
+  async limits(queue: string, { groups = 10 }: { readonly groups?: number } = {}): Promise<LimitStatus> {
+    parseArgument('limits(): queue', NAME, queue);
+    return this.#connection.limits.status(queue, parseArgument('limits(): groups', LIMIT, groups));
+  }
+
+  #pausing(call: string): PausingBackend {
+    const { backend } = this.#connection;
+    if (canPause(backend)) return backend;
+    throw this.#unsupported(call, 'pause queues');
+  }
+
+  #unsupported(call: string, operation: string, reason?: string): Error {
+    return new QueueNotAdministrableException(cannot(call, this.#connection, operation, reason));
+  }
+}
+
+/**
+ * Clears queues. Injecting it throws `QueueNotClearableException` if the backend cannot. It is separate from `Queue`, so
+ * that only code that clears gets this error.
+ *
+ * @publicApi
+ */
+export class ClearableQueue {
+  readonly #backend: ClearingBackend;
+
+  constructor({ connection }: Queue) {
+    const { backend } = connection;
+    if (!isClearing(backend)) {
+      const message = cannot('ClearableQueue', connection, 'clear queues', backend.whyNot?.clear);
+      throw new QueueNotClearableException(message);
+    }
+    this.#backend = backend;
+  }
+
+  /** Deletes the ready and delayed jobs, but no reserved job. Returns how many it deleted. */
+  async clear(queue: string): Promise<number> {
+    return this.#backend.clear(parseArgument('clear(): queue', NAME, queue));
+  }
+}
+
+function cannot(call: string, connection: QueueConnection, operation: string, reason?: string): string {
+  return (
+    `${call}: ${connection.description} cannot ${operation}. ${reason === undefined ? '' : `${reason} `}` +
+    "Use a backend that can (see docs/backends.md), or the server's own tools."
+  );
+}

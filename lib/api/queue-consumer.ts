@@ -1,0 +1,82 @@
+import { QueuedJob } from '../contract/index.js';
+import type { QueueConnection } from '../queue/queue-connection.js';
+import type { Queue } from './queue.js';
+import type { ReserveAnswer } from '../queue/receiver.js';
+import type { DelayOption } from '../queue/settler.js';
+
+/**
+ * Fetches and settles jobs without a worker, for tests, migrations and tools. Settle every job that you fetch. An
+ * unsettled job is redelivered when its lease expires, and settling it after that throws `StaleJobHandleException`. A job
+ * that has committed `delivery.complete()` is acked and not returned.
+ *
+ * @publicApi
+ */
+export class QueueConsumer {
+  readonly #connection: QueueConnection;
+
+  constructor(queue: Queue) {
+    this.#connection = queue.connection;
+    this.#connection.assertDelivers();
+  }
+
+  /**
+   * Returns the next job from the first of `queues` that has one. Waits up to `timeoutSeconds`, or forever if it is 0.
+   * Returns null on timeout or when the signal aborts. Throws `MalformedJobSettledException` if an item is not a job.
+   */
+  async pop(
+    timeoutSeconds: number,
+    queues: readonly string[],
+    options: { readonly signal?: AbortSignal } = {},
+  ): Promise<QueuedJob | null> {
+    const signal = options.signal ?? new AbortController().signal;
+    const start = performance.now();
+    for (let seconds = timeoutSeconds; ;) {
+      const job = await this.#connection.pop(seconds, queues, signal);
+      if (!isCompletedJob(job)) return job;
+      await this.ack(job);
+      if (timeoutSeconds > 0) seconds = Math.max(timeoutSeconds - (performance.now() - start) / 1_000, 0.001);
+    }
+  }
+
+  /** Reserves up to `limit` items without waiting. An item that is not a job appears in the result as an exception. */
+  async reserve(queues: readonly string[], limit: number): Promise<ReserveAnswer[]> {
+    for (;;) {
+      const answers = await this.#connection.reserve(queues, limit);
+      const others = answers.filter((answer) => !isCompletedJob(answer));
+      // A job whose ack fails returns after its lease. The caller must still get the others.
+      await Promise.allSettled(answers.map(async (answer) => isCompletedJob(answer) && this.ack(answer)));
+      if (others.length > 0 || answers.length === 0) return others;
+    }
+  }
+
+  /** Removes a job that succeeded, and stores the next job of its chain. */
+  async ack(job: QueuedJob): Promise<void> {
+    await this.#connection.tracker.settling(job);
+    return this.#connection.settler.ack(job);
+  }
+
+  /** Returns the job to its queue, and spends an attempt. */
+  release(job: QueuedJob, options: DelayOption = {}): Promise<void> {
+    return this.#connection.settler.release(job, options);
+  }
+
+  /** Returns the job to its queue, ahead of the others. It spends no attempt if the backend supports that. */
+  defer(job: QueuedJob, options: DelayOption = {}): Promise<void> {
+    return this.#connection.settler.defer(job, options);
+  }
+
+  /** Fails the job permanently. */
+  async fail(job: QueuedJob, error: unknown): Promise<void> {
+    await this.#connection.tracker.settling(job, { error });
+    return this.#connection.settler.fail(job, error);
+  }
+
+  /** Makes the lease end `seconds` from now, even if that shortens it. */
+  extend(job: QueuedJob, options: { readonly seconds: number }): Promise<void> {
+    return this.#connection.settler.extend(job, options);
+  }
+}
+
+function isCompletedJob(answer: ReserveAnswer | null): answer is QueuedJob & { body: { completed: object } } {
+  return answer instanceof QueuedJob && answer.body.completed !== undefined;
+}

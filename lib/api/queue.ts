@@ -1,0 +1,236 @@
+import { InvalidQueueArgumentException, JOB_ID, parseArgument, type QueueCounts } from '../contract/index.js';
+import { describeType } from '../internal/describe.js';
+import { isJobClass, type JobClass, jobDefinition, JobDelivery, type JobInstance } from '../jobs/index.js';
+import { Batch } from '../features/batches/batch.js';
+import {
+  type BatchEntry,
+  type BatchOptions,
+  type BatchRequest,
+  type FlowEntry,
+  type FlowOptions,
+  parseBatch,
+  parseFlow,
+} from '../features/batches/batch-options.js';
+import { createBatch } from '../features/batches/batch-producer.js';
+import { assertChainLength, assertJobCount } from '../queue/call-limits.js';
+import { pushChain } from '../queue/chains.js';
+import { definitionOfPushed, type PushRequest } from '../queue/prepare-push.js';
+import {
+  hasOptions,
+  NO_OPTIONS,
+  parseDefaults,
+  parseEntryOptions,
+  parsePushOptions,
+  type PushEntry,
+  type PushManyOptions,
+  type PushOptions,
+  type PushResult,
+} from '../queue/push-options.js';
+import {
+  type ConnectionDirectory,
+  DEFAULT_CONNECTION,
+  type QueueConnection,
+} from '../queue/queue-connection.js';
+import { TrackedJob } from '../features/tracking/tracked-job.js';
+
+/**
+ * Pushes jobs. Inject the class for the connection `default`, or use `@InjectQueue(name)` for another connection.
+ *
+ * If a push throws `InvalidQueueArgumentException` or `UnserializableJobException`, nothing was sent. After any other
+ * error the job may have been stored, unless the message says that it was not.
+ *
+ * @publicApi
+ */
+export class Queue {
+  /** @internal */
+  readonly connection: QueueConnection;
+  readonly #directory: ConnectionDirectory;
+
+  constructor(connection: QueueConnection, directory: ConnectionDirectory) {
+    this.connection = connection;
+    this.#directory = directory;
+  }
+
+  /** The name of the connection. */
+  get name(): string {
+    return this.connection.name;
+  }
+
+  /** Stores a job and returns its id. Returns null if another job in the queue has the same unique key. */
+  push<J extends JobInstance, const O extends PushOptions = Record<never, never>>(
+    job: J,
+    options?: O,
+  ): Promise<PushResult<J, O>>;
+  push(job: JobInstance, options: PushOptions = NO_OPTIONS): Promise<string | null> {
+    const call = 'push()';
+    // Not `async`, because a second async function would add a tenth to the cost of a push.
+    try {
+      const definition = definitionOfPushed(job, call);
+      const request = { job, definition, options: parsePushOptions(call, options), call };
+      const { pusher, debouncer } = this.#route(request);
+      const { debounce } = request.options;
+      return debounce === undefined ? pusher.push(request) : debouncer.push(request, debounce);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /**
+   * Stores many jobs and returns their ids in order, with null for each duplicate. `options` are defaults for the entries.
+   *
+   * On a backend with `atomicPushMany`, all jobs are stored or none (for each queue, if it is `same-queue`), and a call
+   * is limited to 10,000 entries and 8 MiB. If any job is not stored, `PushManyException` has the outcome of each entry.
+   */
+  async pushMany(
+    entries: readonly PushEntry[],
+    options: PushManyOptions = NO_OPTIONS,
+  ): Promise<(string | null)[]> {
+    const requests = requestsOf('pushMany()', entries, options);
+    return this.#routeAll('pushMany()', requests).pusher.pushMany(requests);
+  }
+
+  /**
+   * Stores jobs that run one after another, and returns all their ids. `options` are defaults for every step.
+   *
+   * Each job is stored when the previous one has succeeded, and its `delaySeconds` counts from then. A permanent failure
+   * stops the chain until that job is retried. Steps cannot have a unique key.
+   */
+  async chain(entries: readonly PushEntry[], options: PushManyOptions = NO_OPTIONS): Promise<string[]> {
+    const requests = requestsOf('chain()', entries, options);
+    return pushChain(this.#routeAll('chain()', requests).pusher, requests);
+  }
+
+  /**
+   * Returns the handle of a tracked job, without contacting a server. The job's class gives the result its type, and selects
+   * the connection as it does for a push.
+   *
+   * @throws QueueConfigurationException if the connection has no state store
+   */
+  job<J extends JobInstance = JobInstance>(
+    id: string,
+    jobClass?: JobClass<J>,
+  ): TrackedJob<Awaited<ReturnType<J['handle']>>> {
+    const call = 'job()';
+    parseArgument(`${call}: id`, JOB_ID, id);
+    if (jobClass === undefined) return new TrackedJob(this.connection.tracker, id);
+    if (!isJobClass(jobClass)) {
+      throw new InvalidQueueArgumentException(
+        `${call}: the second argument must be a class that has @Job(), but got ${describeType(jobClass)}.`,
+      );
+    }
+    return new TrackedJob(this.#route({ definition: jobDefinition(jobClass), call }).tracker, id);
+  }
+
+  /**
+   * Stores up to 100,000 jobs as a batch, whose callbacks are pushed when they have ended. `ids` has the members' ids in
+   * order, with null for each duplicate. The connection needs a state store.
+   */
+  batch(
+    entries: readonly BatchEntry[],
+    options?: BatchOptions,
+  ): Promise<Batch & { readonly ids: readonly (string | null)[] }>;
+  /**
+   * Returns the handle of a batch or flow, without contacting a server. In a member or a callback, pass the delivery. That
+   * handle can also add members to a sealed batch.
+   *
+   * @throws QueueConfigurationException if the connection has no state store
+   */
+  batch(id: string | JobDelivery): Batch;
+  batch(
+    first: readonly BatchEntry[] | string | JobDelivery,
+    options: BatchOptions = {},
+  ): Promise<Batch> | Batch {
+    if (typeof first === 'string') return new Batch(this.connection, first);
+    if (!(first instanceof JobDelivery))
+      return this.#createBatch(
+        () => parseBatch(first, options),
+        (ids) => ids,
+      );
+    if (first.batchId !== null) return new Batch(this.#directory.get(first.connection), first.batchId, true);
+    throw new InvalidQueueArgumentException(
+      `batch(): job ${first.name} does not belong to a batch or flow. Check delivery.batchId first.`,
+    );
+  }
+
+  /**
+   * Stores up to 20,000 named jobs. Each runs when the jobs in its `after` have succeeded, and can read their results with
+   * `delivery.results()`. `ids` has the jobs' ids by name. The connection needs a state store.
+   */
+  flow<Name extends string>(
+    jobs: Readonly<Record<Name, FlowEntry<NoInfer<Name>>>>,
+    options: FlowOptions = {},
+  ): Promise<Batch & { readonly ids: Readonly<Record<Name, string>> }> {
+    return this.#createBatch(
+      () => parseFlow(jobs, options),
+      (ids, { flow }) => Object.fromEntries(ids.map((id, index) => [flow?.names[index], id])),
+    );
+  }
+
+  /** Returns the number of ready and delayed jobs. */
+  size(queue = 'default'): Promise<number> {
+    return this.connection.size(queue);
+  }
+
+  /** Returns the number of jobs in each state. */
+  counts(queue = 'default'): Promise<QueueCounts> {
+    return this.connection.counts(queue);
+  }
+
+  /** Returns the names of the queues that have jobs. Throws `QueueNotAdministrableException` if the backend cannot. */
+  queues(): Promise<readonly string[]> {
+    return this.connection.queues();
+  }
+
+  async #createBatch<Ids>(
+    parse: () => BatchRequest,
+    idsOf: (ids: (string | null)[], request: BatchRequest) => Ids,
+  ) {
+    const request = parse();
+    const requests = [...request.members, ...request.callbacks.map(([, steps]) => steps)].flat();
+    const connection = this.#routeAll(request.call, requests);
+    const { id, ids } = await createBatch(connection, request);
+    return Object.assign(new Batch(connection, id), { ids: idsOf(ids, request) });
+  }
+
+  #routeAll(call: string, requests: readonly PushRequest[]): QueueConnection {
+    const targets = new Set(requests.map((request) => this.#route(request)));
+    const [target = this.connection] = targets;
+    if (targets.size <= 1) return target;
+    const names = [...targets].map(({ name }) => `"${name}"`).join(' and ');
+    throw new InvalidQueueArgumentException(
+      `${call}: all jobs must belong to one connection, but got jobs of ${names}. Make one call for each connection.`,
+    );
+  }
+
+  /** Only the default `Queue` forwards a job to the connection that the job declares. */
+  #route({ definition, call }: Pick<PushRequest, 'definition' | 'call'>): QueueConnection {
+    const declared = definition.connection;
+    if (declared === null || declared === this.name) return this.connection;
+    if (this.name === DEFAULT_CONNECTION) return this.#directory.get(declared);
+    throw new InvalidQueueArgumentException(
+      `${call}: job ${definition.name} belongs to the connection "${declared}", but was pushed to "${this.name}". ` +
+        `Push it with @InjectQueue('${declared}'), or with the default Queue, which routes it there.`,
+    );
+  }
+}
+
+function requestsOf(method: string, entries: readonly PushEntry[], given: PushManyOptions): PushRequest[] {
+  if (!Array.isArray(entries)) {
+    throw new InvalidQueueArgumentException(
+      `${method}: the first argument must be an array of jobs, but got ${describeType(entries)}.`,
+    );
+  }
+  if (method === 'chain()') assertChainLength(method, entries.length);
+  else assertJobCount(method, entries.length);
+  const all = parseDefaults(method, given);
+  // The `runAt` of a chain is its start, so the later steps do not inherit it.
+  const { runAt: _, ...laterDefaults } = all;
+  return Array.from(entries, (entry: PushEntry, index) => {
+    const defaults = method === 'chain()' && index > 0 ? laterDefaults : all;
+    const call = `${method}[${index}]`;
+    const job = hasOptions(entry) ? entry.job : entry;
+    const definition = definitionOfPushed(job, call);
+    const options = hasOptions(entry) ? parseEntryOptions(call, entry, defaults) : defaults;
+    return { job, definition, options, call };
+  });
+}

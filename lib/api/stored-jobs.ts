@@ -1,0 +1,248 @@
+import * as v from 'valibot';
+import {
+  type BrowsingBackend,
+  decodeItem,
+  type FailedJobsBackend,
+  type Failure,
+  InvalidQueueArgumentException,
+  isCompleted,
+  JOB_ID,
+  type JobState,
+  LIMIT,
+  MAX_FAILED_SCAN,
+  NAME,
+  parseArgument,
+  type QueuedJob,
+  type RetryAllResult,
+  type RetryOutcome,
+  type StoredFailedJob,
+  type StoredJob,
+} from '../contract/index.js';
+import { oneOf } from '../internal/options.js';
+import { unwrapped } from '../features/outbox/outbox-row.js';
+import type { FailedJobChanges, Removal } from '../features/tracking/tracked-admin.js';
+
+/** The fields of a stored job. Arguments are not redacted. */
+export type JobView = Pick<
+  QueuedJob,
+  | 'id'
+  | 'class'
+  | 'args'
+  | 'queue'
+  | 'attempts'
+  | 'maxAttempts'
+  | 'priority'
+  | 'deferrals'
+  | 'pushedAt'
+  | 'metadata'
+> & {
+  /** It is undefined if the job has no group. */
+  readonly group?: string | undefined;
+};
+
+interface StoredJobView {
+  readonly id: string;
+  readonly queue: string;
+  /** Null if the body cannot be decoded. */
+  readonly job: JobView | null;
+  /** The body as it is stored. Arguments are not redacted. */
+  readonly body: string | Uint8Array;
+}
+
+/** A job that failed permanently. */
+export interface FailedJob extends StoredJobView {
+  readonly failure: Failure;
+  readonly failedAt: Date;
+}
+
+/** A ready, delayed or reserved job. */
+export interface BrowsedJob extends StoredJobView {
+  readonly state: JobState;
+  /** When a delayed job becomes ready, or when a lease expires. Null for a ready job. */
+  readonly dueAt: Date | null;
+}
+
+/** Selects the failed jobs of one queue. */
+export interface FailedJobsFilter {
+  /** Defaults to all queues. It is required if the backend scans its failed jobs (`failedJobs: 'scan'`). */
+  readonly queue?: string;
+}
+
+/** The options of `failed.list()`. */
+export interface FailedJobsListOptions extends FailedJobsFilter {
+  /** The size of a page. Defaults to 50. */
+  readonly limit?: number;
+  /** The cursor of the previous page. It is not supported if the backend scans its failed jobs. */
+  readonly cursor?: string;
+}
+
+/** The options of `browse.list()`. */
+export interface BrowseOptions {
+  readonly queue: string;
+  /** Defaults to `ready`, which includes jobs whose delay or lease has ended. */
+  readonly state?: JobState;
+  /** The size of a page. Defaults to 50. */
+  readonly limit?: number;
+  /** The cursor of the previous page. */
+  readonly cursor?: string;
+}
+
+type Page<Job> = { readonly jobs: readonly Job[]; readonly cursor: string | null };
+
+const PAGE_SIZE = v.optional(LIMIT, 50);
+const ONE_JOB = v.object({ queue: NAME, id: JOB_ID });
+const BROWSE_QUERY = v.object({
+  queue: NAME,
+  limit: PAGE_SIZE,
+  state: v.optional(oneOf('ready', 'delayed', 'reserved'), 'ready'),
+});
+
+/**
+ * The jobs of one connection that failed permanently.
+ *
+ * @publicApi
+ */
+export class FailedJobs {
+  readonly #backend: FailedJobsBackend;
+  readonly #changes: FailedJobChanges;
+
+  constructor(backend: FailedJobsBackend, changes: FailedJobChanges = backend) {
+    this.#changes = changes;
+    this.#backend = backend;
+  }
+
+  /** Returns a page, newest first, or oldest first if the backend scans. `cursor` is null on the last page. */
+  async list(options: FailedJobsListOptions = {}): Promise<Page<FailedJob>> {
+    const { queue, cursor } = options;
+    const limit = parseArgument('failed.list(): limit', PAGE_SIZE, options.limit);
+    this.#checkQueue('failed.list()', queue);
+    if (this.#scans && (limit > MAX_FAILED_SCAN || cursor !== undefined)) {
+      const problem = cursor === undefined ? `limit must be at most ${MAX_FAILED_SCAN}` : 'omit cursor';
+      throw new InvalidQueueArgumentException(
+        `failed.list(): ${problem}. The backend "${this.#backend.driver}" can read only the oldest failed jobs. ` +
+          'Retry or forget those to see the next ones.',
+      );
+    }
+    const page = await this.#backend.listFailed({
+      limit,
+      ...(queue === undefined ? {} : { queue }),
+      ...(cursor === undefined ? {} : { cursor }),
+    });
+    return { jobs: page.jobs.map(failedJobOf), cursor: page.cursor };
+  }
+
+  /** Returns a failed job, or null if there is none with this id. */
+  async find(id: string, { queue }: FailedJobsFilter = {}): Promise<FailedJob | null> {
+    this.#checkJob('failed.find()', id, queue);
+    const stored = await this.#backend.findFailed(id, queue);
+    return stored === null ? null : failedJobOf(stored);
+  }
+
+  /**
+   * Moves a job back to its queue and resets its attempts. If another job now has its unique key, the job stays failed
+   * and the outcome is `duplicate`.
+   */
+  async retry(id: string, { queue }: FailedJobsFilter = {}): Promise<RetryOutcome> {
+    this.#checkJob('failed.retry()', id, queue);
+    return this.#changes.retryFailed(id, queue);
+  }
+
+  /** Retries all failed jobs, or those of one queue. */
+  async retryAll({ queue }: FailedJobsFilter = {}): Promise<RetryAllResult> {
+    this.#checkQueue('failed.retryAll()', queue);
+    return this.#changes.retryAllFailed(queue);
+  }
+
+  /** Deletes a failed job. Returns false if there is none with this id. */
+  async forget(id: string, { queue }: FailedJobsFilter = {}): Promise<boolean> {
+    this.#checkJob('failed.forget()', id, queue);
+    return this.#changes.forgetFailed(id, queue);
+  }
+
+  /** Deletes all failed jobs, or those of one queue. Returns how many it deleted. */
+  async flush({ queue }: FailedJobsFilter = {}): Promise<number> {
+    this.#checkQueue('failed.flush()', queue);
+    return this.#changes.flushFailed(queue);
+  }
+
+  get #scans(): boolean {
+    return this.#backend.capabilities.failedJobs === 'scan';
+  }
+
+  #checkJob(call: string, id: string, queue: string | undefined): void {
+    parseArgument(`${call}: id`, JOB_ID, id);
+    this.#checkQueue(call, queue);
+  }
+
+  #checkQueue(call: string, queue: string | undefined): void {
+    parseArgument(`${call}: queue`, v.optional(NAME), queue);
+    if (queue !== undefined || !this.#scans) return;
+    throw new InvalidQueueArgumentException(
+      `${call}: queue is required, because the backend "${this.#backend.driver}" reads the failed jobs of one queue ` +
+        'at a time. Pass { queue }.',
+    );
+  }
+}
+
+/**
+ * Lists, finds, removes and promotes the jobs of one connection.
+ *
+ * @publicApi
+ */
+export class JobBrowser {
+  readonly #backend: BrowsingBackend;
+  readonly #removal: Removal;
+
+  constructor(backend: BrowsingBackend, removal: Removal = backend) {
+    this.#removal = removal;
+    this.#backend = backend;
+  }
+
+  /** Returns a page of jobs in queue order. `cursor` is null on the last page. */
+  async list(options: BrowseOptions): Promise<Page<BrowsedJob>> {
+    const { queue, state, limit, cursor } = options;
+    const query = parseArgument('browse.list()', BROWSE_QUERY, { queue, state, limit });
+    const page = await this.#backend.listJobs(cursor === undefined ? query : { ...query, cursor });
+    return { jobs: page.jobs.map(browsedJobOf), cursor: page.cursor };
+  }
+
+  /** Returns a job, or null if the queue has none with this id. */
+  async find(queue: string, id: string): Promise<BrowsedJob | null> {
+    parseArgument('browse.find()', ONE_JOB, { queue, id });
+    const stored = await this.#backend.findJob(queue, id);
+    return stored === null ? null : browsedJobOf(stored);
+  }
+
+  /**
+   * Deletes a ready or delayed job, and cancels it if it is tracked. Returns false if the job does not exist, is reserved, or
+   * has committed `delivery.complete()`.
+   */
+  async remove(queue: string, id: string): Promise<boolean> {
+    parseArgument('browse.remove()', ONE_JOB, { queue, id });
+    return !(await isCompleted(this.#backend, queue, id)) && this.#removal.removeJob(queue, id);
+  }
+
+  /** Makes a delayed job ready now. Returns false if there is no such delayed job. */
+  async promote(queue: string, id: string): Promise<boolean> {
+    parseArgument('browse.promote()', ONE_JOB, { queue, id });
+    return this.#backend.promoteJob(queue, id);
+  }
+}
+
+function failedJobOf(stored: StoredFailedJob): FailedJob {
+  const { id, queue, body, failure, failedAt } = stored;
+  return { id, queue, job: viewOf(stored), body, failure, failedAt };
+}
+
+function browsedJobOf(stored: StoredJob): BrowsedJob {
+  const { id, queue, state, body, dueAt } = stored;
+  return { id, queue, state, job: viewOf(stored), body, dueAt };
+}
+
+function viewOf(stored: StoredJob | StoredFailedJob): JobView | null {
+  const { queue, header, body } = unwrapped(stored);
+  const decoded = decodeItem({ queue, receipt: null, header, body, leaseSeconds: null });
+  if (decoded.kind !== 'job') return null;
+  const { group } = decoded.job.body;
+  return group === undefined ? decoded.job : Object.assign(decoded.job, { group });
+}

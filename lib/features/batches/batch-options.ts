@@ -1,0 +1,285 @@
+import * as v from 'valibot';
+import { InvalidQueueArgumentException, parseArgument } from '../../contract/index.js';
+import { describeType } from '../../internal/describe.js';
+import { didYouMean } from '../../internal/near-miss.js';
+import { BOOLEAN, must, positive } from '../../internal/options.js';
+import { assertChainLength, assertJobCount } from '../../queue/call-limits.js';
+import { definitionOfPushed, type PushRequest } from '../../queue/prepare-push.js';
+import {
+  assertKnownOptions,
+  hasOptions,
+  type JobEntry,
+  OPTION_NAMES,
+  parseDefaults,
+  parseEntryOptions,
+  type PushEntry,
+  type PushManyOptions,
+  type PushOptions,
+  SINGLE_JOB_OPTIONS,
+} from '../../queue/push-options.js';
+import { MAX_TEMPLATE_BYTES } from '../../state/timers.js';
+import { type Callback, CALLBACKS } from './batch-record.js';
+import { CHUNK_SIZE, type Dependent } from './member-states.js';
+
+/** The limits of one call, which holds all its members in memory, and of a whole batch. */
+const MAX_MEMBERS_OF_CALL = 100_000;
+export const MAX_MEMBERS = 10_000_000;
+/** With these limits, the graph of a flow fits into one record. */
+const MAX_FLOW_JOBS = CHUNK_SIZE;
+const MAX_DEPENDENCIES = 100_000;
+const MAX_NAME_LENGTH = 200;
+
+/** Jobs that run one after another and count as one member. */
+export interface ChainEntry {
+  readonly chain: readonly PushEntry[];
+}
+
+/** A member or a callback: a job, a job with its options, or a chain. */
+export type BatchEntry = PushEntry | ChainEntry;
+
+/** When a job of a flow runs. */
+export interface FlowDependencies<Name extends string = string> {
+  /** The names of the jobs that must succeed first. */
+  readonly after?: readonly Name[];
+  /** Runs the job once those have ended, even if they failed, were cancelled or were skipped. Defaults to false. */
+  readonly runAnyway?: boolean;
+}
+
+/** One job of a flow. */
+export type FlowEntry<Name extends string = string> =
+  Exclude<PushEntry, JobEntry> | ((JobEntry | ChainEntry) & FlowDependencies<Name>);
+
+/**
+ * The options of `queue.flow()`. The push options among them are defaults for the members, but not for the callbacks.
+ *
+ * @publicApi
+ */
+export interface FlowOptions extends PushManyOptions {
+  /** A label for lists and logs, of up to 200 characters. It need not be unique. */
+  readonly name?: string;
+  /** After this many seconds, an unfinished batch counts as failed. Its members still run. Defaults to one day. */
+  readonly deadlineSeconds?: number;
+  /** Pushed once, when every member has succeeded. */
+  readonly onSuccess?: BatchEntry;
+  /** Pushed once, when every member has ended and not all have succeeded, or at the deadline. */
+  readonly onFailure?: BatchEntry;
+  /** Pushed once, when the batch first succeeds, fails or is cancelled. */
+  readonly onFinish?: BatchEntry;
+}
+
+/**
+ * The options of `queue.batch()`.
+ *
+ * @publicApi
+ */
+export interface BatchOptions extends FlowOptions {
+  /** Keeps the batch open for `add()`. It cannot finish until you call `seal()`. Defaults to false. */
+  readonly open?: boolean;
+}
+
+/** The validated jobs of one member or callback. A chain has several. */
+export type Steps = readonly [PushRequest, ...PushRequest[]];
+
+/** A validated call of `batch()` or `flow()`. */
+export interface BatchRequest {
+  readonly call: string;
+  readonly name: string | null;
+  readonly open: boolean;
+  readonly deadlineSeconds: number;
+  readonly transaction: unknown;
+  readonly members: readonly Steps[];
+  readonly callbacks: readonly (readonly [Callback, Steps])[];
+  /** The names are in the order of `members`. It is null for a batch. */
+  readonly flow: { readonly names: readonly string[]; readonly dependents: readonly Dependent[] } | null;
+}
+
+const LABEL = must(
+  `a string of 1 to ${MAX_NAME_LENGTH} characters`,
+  v.pipe(v.string(), v.minLength(1), v.maxLength(MAX_NAME_LENGTH)),
+);
+const OWN_OPTIONS = v.object({
+  name: v.optional(LABEL),
+  open: v.optional(BOOLEAN, false),
+  deadlineSeconds: v.optional(positive('seconds', 365 * 24 * 3_600), 24 * 3_600),
+});
+const DEPENDENCIES = v.object({
+  after: v.optional(
+    must('an array of names', v.array(must('a name', v.pipe(v.string(), v.maxLength(MAX_NAME_LENGTH))))),
+    [],
+  ),
+  runAnyway: v.optional(BOOLEAN, false),
+});
+
+export function parseBatch(entries: readonly BatchEntry[], options: BatchOptions): BatchRequest {
+  const call = 'batch()';
+  const { defaults, ...request } = parseBatchOptions(call, options);
+  return { ...request, members: parseMembers(call, entries, defaults), flow: null };
+}
+
+export function parseMembers(call: string, entries: readonly BatchEntry[], defaults: PushOptions): Steps[] {
+  if (!Array.isArray(entries))
+    throw invalid(`${call}: the first argument must be an array of jobs, but got ${describeType(entries)}.`);
+  if (entries.length > MAX_MEMBERS_OF_CALL) {
+    throw invalid(
+      `${call}: one call can have at most ${MAX_MEMBERS_OF_CALL} members, but got ${entries.length}. Create the ` +
+        'batch with { open: true }, and call add() for each part.',
+    );
+  }
+  assertJobCount(call, countJobs(entries));
+  return Array.from(entries, (entry: BatchEntry, index) => parseSteps(`${call}[${index}]`, entry, defaults));
+}
+
+export function parseFlow(entries: Readonly<Record<string, FlowEntry>>, options: FlowOptions): BatchRequest {
+  const call = 'flow()';
+  const { defaults, ...request } = parseBatchOptions(call, options);
+  if (typeof entries !== 'object' || entries === null || Symbol.iterator in entries)
+    throw invalid(
+      `${call}: the first argument must be an object of named jobs, but got ${describeType(entries)}.`,
+    );
+  const count = Object.keys(entries).length;
+  if (count > MAX_FLOW_JOBS)
+    throw invalid(`${call}: a flow can have at most ${MAX_FLOW_JOBS} jobs, but got ${count}. Use a batch.`);
+  assertJobCount(call, countJobs(Object.values(entries)));
+  const nodes = parseNodes(entries);
+  const sorted = inDependencyOrder(nodes);
+  const indexes = new Map(sorted.map(({ name }, index) => [name, index]));
+  const dependents = sorted.flatMap(({ after, runAnyway }, index) =>
+    after.length === 0 ? [] : { index, after: after.map((name) => indexes.get(name) as number), runAnyway },
+  );
+  const members = sorted.map(({ name, entry }) => parseSteps(`${call}.${name}`, entry, defaults));
+  return { ...request, members, flow: { names: [...indexes.keys()], dependents } };
+}
+
+function parseBatchOptions(call: string, options: BatchOptions) {
+  if (typeof options !== 'object' || options === null)
+    throw invalid(`${call}: options must be an object, but got ${describeType(options)}.`);
+  const own = ['name', 'deadlineSeconds', ...CALLBACKS, ...(call === 'batch()' ? ['open'] : [])];
+  assertKnownOptions(call, options, [...own, ...OPTION_NAMES], SINGLE_JOB_OPTIONS);
+  const { name = null, open, deadlineSeconds } = parseArgument(call, OWN_OPTIONS, options);
+  const defaults = parseDefaults(
+    call,
+    Object.fromEntries(Object.entries(options).filter(([key]) => !own.includes(key))),
+  );
+  const callbacks = CALLBACKS.flatMap((key) => {
+    const entry = options[key];
+    return entry === undefined ? [] : [[key, parseSteps(`${call}: ${key}`, entry, {})] as const];
+  });
+  return { call, name, open, deadlineSeconds, transaction: defaults.transaction, callbacks, defaults };
+}
+
+function parseSteps(call: string, entry: BatchEntry, defaults: PushOptions): Steps {
+  if (!isChain(entry)) return [parseStep(call, entry, defaults)];
+  const steps = stepsOf(entry);
+  assertChainLength(call, steps.length, MAX_TEMPLATE_BYTES);
+  const [first, ...later] = steps;
+  if (first === undefined) throw invalid(`${call}: chain must be an array of at least one job.`);
+  const other = Object.keys(entry).find((key) => key !== 'chain');
+  if (other !== undefined)
+    throw invalid(
+      `${call}: a chain cannot have the option "${other}". Set it on a step, as in { job, ${other} }.`,
+    );
+  // The `runAt` of a chain is its start, so the later steps do not inherit it.
+  const { runAt: _, ...laterDefaults } = defaults;
+  return [
+    parseStep(`${call}.chain[0]`, first, defaults),
+    ...later.map((step, index) => parseStep(`${call}.chain[${index + 1}]`, step, laterDefaults)),
+  ];
+}
+
+function parseStep(call: string, entry: PushEntry, defaults: PushOptions): PushRequest {
+  const job = hasOptions(entry) ? entry.job : entry;
+  const definition = definitionOfPushed(job, call);
+  return {
+    job,
+    definition,
+    options: hasOptions(entry) ? parseEntryOptions(call, entry, defaults) : defaults,
+    call,
+  };
+}
+
+function stepsOf({ chain }: ChainEntry): readonly PushEntry[] {
+  return Array.isArray(chain) ? chain : [];
+}
+
+function countJobs(entries: readonly unknown[]): number {
+  return entries.reduce((sum: number, entry) => sum + (isChain(entry) ? stepsOf(entry).length : 1), 0);
+}
+
+/** A job may have a property named `chain` too, but it also has a `handle` method. */
+function isChain(entry: unknown): entry is ChainEntry {
+  return typeof entry === 'object' && entry !== null && 'chain' in entry && !('handle' in entry);
+}
+
+const NODE_OPTIONS = ['after', 'runAnyway', ...OPTION_NAMES];
+const UNLISTED_IN_NODE = ['job', ...SINGLE_JOB_OPTIONS];
+
+interface FlowNode {
+  readonly name: string;
+  readonly entry: BatchEntry;
+  readonly after: readonly string[];
+  readonly runAnyway: boolean;
+}
+
+/** The dependencies are counted after each job, because all jobs may share one long list. */
+function parseNodes(entries: Readonly<Record<string, FlowEntry>>): Map<string, FlowNode> {
+  const nodes = new Map<string, FlowNode>();
+  let dependencies = 0;
+  for (const [name, entry] of Object.entries(entries)) {
+    const node = parseNode(name, entry);
+    nodes.set(name, node);
+    dependencies += node.after.length;
+    if (dependencies <= MAX_DEPENDENCIES) continue;
+    throw invalid(
+      `flow(): a flow can have at most ${MAX_DEPENDENCIES} dependencies, but this one has more. Put one job between ` +
+        'two groups of jobs, so that each needs only one dependency.',
+    );
+  }
+  return nodes;
+}
+
+function parseNode(name: string, given: FlowEntry): FlowNode {
+  parseArgument('flow(): the name of a job', LABEL, name);
+  if (!isChain(given) && !hasOptions(given)) return { name, entry: given, after: [], runAnyway: false };
+  const { after: _, runAnyway: __, ...entry } = given as (JobEntry | ChainEntry) & FlowDependencies;
+  if (!isChain(entry)) assertKnownOptions(`flow().${name}`, entry, NODE_OPTIONS, UNLISTED_IN_NODE);
+  const { after, runAnyway } = parseArgument(`flow().${name}`, DEPENDENCIES, given);
+  return { name, entry, after: [...new Set(after)], runAnyway };
+}
+
+/** Sorts the jobs so that each follows its dependencies. Rejects unknown names and cycles. */
+function inDependencyOrder(nodes: ReadonlyMap<string, FlowNode>): FlowNode[] {
+  const all = [...nodes.values()];
+  const dependents = new Map(all.map(({ name }) => [name, [] as FlowNode[]]));
+  for (const node of all) {
+    for (const name of node.after) {
+      if (dependents.get(name)?.push(node) !== undefined) continue;
+      const suggestion = didYouMean(name, [...nodes.keys()].slice(0, 100));
+      throw invalid(
+        `flow().${node.name}: after names "${name}", which is not a job of this flow.${suggestion}`,
+      );
+    }
+  }
+  const missing = new Map(all.map(({ name, after }) => [name, after.length]));
+  const sorted = all.filter(({ after }) => after.length === 0);
+  // The list grows while it is read.
+  for (const { name } of sorted) {
+    for (const dependent of dependents.get(name) ?? []) {
+      const left = (missing.get(dependent.name) ?? 0) - 1;
+      missing.set(dependent.name, left);
+      if (left === 0) sorted.push(dependent);
+    }
+  }
+  if (sorted.length === all.length) return sorted;
+  const isUnsorted = (name: string): boolean => missing.get(name) !== 0;
+  const path = new Set<string>();
+  let name = [...nodes.keys()].find(isUnsorted) as string;
+  for (; !path.has(name); name = nodes.get(name)?.after.find(isUnsorted) as string) path.add(name);
+  const cycle = [...[...path].slice([...path].indexOf(name)), name];
+  throw invalid(
+    `flow(): these jobs wait for each other: ${cycle.slice(0, 20).join(' after ')}. Remove one of the dependencies.`,
+  );
+}
+
+function invalid(message: string): Error {
+  return new InvalidQueueArgumentException(message);
+}

@@ -1,0 +1,362 @@
+import {
+  BatchClosedException,
+  failedStore,
+  InvalidQueueArgumentException,
+  type JobBody,
+  type Membership,
+  type NewJob,
+  PushManyException,
+  type StateWrite,
+  type StoreOutcome,
+  UnknownBatchException,
+  UnserializableJobException,
+} from '../../contract/index.js';
+import { batchFiller } from '../../internal/batcher.js';
+import { encodeAll } from '../../queue/call-limits.js';
+import { assertChain } from '../../queue/chains.js';
+import { type CheckedPush, encodePush, newId } from '../../queue/prepare-push.js';
+import { assertSameTransaction } from '../../queue/push-options.js';
+import type { QueueConnection } from '../../queue/queue-connection.js';
+import type { PushSpans } from '../../queue/telemetry.js';
+import { MAX_TEMPLATE_BYTES } from '../../state/timers.js';
+import { type BatchRequest, MAX_MEMBERS, type Steps } from './batch-options.js';
+import type { MemberReport } from './batch-progress.js';
+import type { BatchRecord, Callback } from './batch-record.js';
+import { assertWritten, type BatchRecords } from './batch-records.js';
+import { chunkOf, MEMBER, MemberStates, type Tally } from './member-states.js';
+
+/** One call of the backend stays below the limits of `pushMany()`. A character has at most three bytes. */
+const PART = { maxCount: 5_000, maxSize: 2_500_000 };
+
+type Pushes = readonly [CheckedPush, ...CheckedPush[]];
+
+/** A member or a callback, encoded. */
+interface Encoded<Key = number> {
+  readonly key: Key;
+  readonly pushes: Pushes;
+  readonly job: NewJob;
+}
+
+/** The id of each member, or null for a duplicate. */
+type MemberIds = (string | null)[];
+
+/**
+ * Creates a batch or a flow. Everything is validated and encoded before the first write.
+ *
+ * A member counts only once its job is stored, or has finished. A producer that dies in between therefore leaves no member
+ * that the batch would wait for in vain.
+ */
+export async function createBatch(connection: QueueConnection, request: BatchRequest) {
+  const { call, flow, transaction } = request;
+  const records = connection.batches.records(call);
+  const heldIndexes = new Set(flow?.dependents.map(({ index }) => index));
+  const all = check(connection, [...request.members, ...request.callbacks.map(([, steps]) => steps)]);
+  const members = all.slice(0, request.members.length);
+  for (const [index, pushes] of all.entries()) {
+    if (index >= members.length || heldIndexes.has(index)) assertCanBeHeld(pushes[0]);
+    else assertMember(pushes, transaction, request.deadlineSeconds);
+    if (flow !== null) assertNoUniqueKey(pushes[0]);
+    if (pushes[0].uniqueKey !== null && connection.outbox?.takes(pushes, transaction)) {
+      throw new InvalidQueueArgumentException(
+        `${pushes[0].call}: a member with a uniqueKey cannot go through the outbox, which cannot report a duplicate. ` +
+          'Remove the key, or create the batch after the commit.',
+      );
+    }
+  }
+  if (transaction !== undefined && !connection.stateJoinsTransaction) {
+    throw new InvalidQueueArgumentException(
+      `${call}: the state store of ${connection.description} is not in the transaction's database. Set ` +
+        '`stateStore` to the SQL connection of that database, or push one job in the transaction and let its handler ' +
+        'create the batch.',
+    );
+  }
+  const id = newId();
+  const isHeld = (index: number): boolean => index >= members.length || heldIndexes.has(index);
+  const ids = await withSpans(connection, all, async (spans) => {
+    const keyOf = (index: number) => request.callbacks[index - members.length]?.[0] ?? index;
+    const jobs = encodeAll(call, all, (pushes, index) => {
+      const batch = index >= members.length ? { id } : { id, index, name: flow?.names[index] };
+      return encode(pushes, batch, spans, index, isHeld(index));
+    });
+    const encoded = all.map((pushes, index) => ({ key: keyOf(index), pushes, job: jobs[index] as NewJob }));
+    const queued = encoded.filter((_, index) => !isHeld(index)) as Encoded[];
+    const held = encoded.filter((_, index) => isHeld(index));
+    const creation = { connection, records, id, request, queued, held, spans };
+    const outcomes = await (transaction === undefined ? storeBatch(creation) : storeInTransaction(creation));
+    // A flow's jobs without dependencies come first, so the places of the outcomes are those of the members.
+    return { outcomes, result: idsOf(members, outcomes) };
+  });
+  return { id, ids };
+}
+
+/** Adds members to a batch. Only one of its own jobs may add to a sealed batch, which cannot finish while that job runs. */
+export async function addMembers(
+  connection: QueueConnection,
+  id: string,
+  entries: readonly Steps[],
+  isOwnJob: boolean,
+): Promise<MemberIds> {
+  const members = check(connection, entries);
+  for (const { call, options, definition } of members.flat()) {
+    if ((definition.connection ?? connection.name) !== connection.name) {
+      throw new InvalidQueueArgumentException(
+        `${call}: job ${definition.name} belongs to the connection "${definition.connection}", but the batch is on ` +
+          `"${connection.name}". Create a batch for each connection.`,
+      );
+    }
+    if (options.transaction === undefined) continue;
+    throw new InvalidQueueArgumentException(
+      `${call}: add() cannot join a transaction. Call it after the commit, or pass every member to queue.batch().`,
+    );
+  }
+  let first = 0;
+  const batch = await connection.batches.progress.update(id, (current) => {
+    assertOpen(id, current, isOwnJob, members.length);
+    for (const pushes of members) assertMember(pushes, undefined, current.deadlineSeconds);
+    first = current.numbered;
+    return { ...current, numbered: first + members.length };
+  });
+  if (batch === null) throw unknownBatch('add()');
+  if (members.length === 0) return [];
+  return withSpans(connection, members, async (spans) => {
+    const jobs = encodeAll('add()', members, (pushes, place) =>
+      encode(pushes, { id, index: first + place }, spans, place, false),
+    );
+    const encoded = members.map((pushes, place) => ({
+      key: first + place,
+      pushes,
+      job: jobs[place] as NewJob,
+    }));
+    const outcomes = await push(connection, encoded, spans);
+    await connection.batches.apply(id, reportsOf(encoded, outcomes));
+    if (outcomes.some((outcome) => 'error' in outcome))
+      throw new PushManyException(
+        encoded.map(({ job }) => job.id),
+        outcomes,
+      );
+    return { outcomes, result: idsOf(members, outcomes) };
+  });
+}
+
+export function unknownBatch(call: string): Error {
+  return new UnknownBatchException(
+    `${call}: no batch has this id. Check that it was created on this connection, that its transaction has ` +
+      'committed, and that its retention has not ended.',
+  );
+}
+
+interface Creation {
+  readonly connection: QueueConnection;
+  readonly records: BatchRecords;
+  readonly id: string;
+  readonly request: BatchRequest;
+  readonly queued: readonly Encoded[];
+  readonly held: readonly Encoded<number | Callback>[];
+  readonly spans: PushSpans;
+}
+
+async function storeBatch(creation: Creation): Promise<readonly StoreOutcome[]> {
+  const { connection, records, id, request, queued, spans } = creation;
+  const { batches } = connection;
+  const { batch, parts } = firstRecords(creation, []);
+  assertWritten(await Promise.all(parts.map((write) => records.client.write(write))));
+  try {
+    assertWritten([await records.client.write(records.creationOf(id, batch))]);
+    const outcomes = await push(connection, queued, spans);
+    assertWritten(outcomes);
+    if (queued.length > 0) await batches.apply(id, reportsOf(queued, outcomes));
+    // The batch has usually sealed itself, but not if a number has no member, as after a duplicate.
+    if (!request.open) await batches.progress.update(id, (current) => ({ ...current, sealed: true }));
+    return outcomes;
+  } catch (error) {
+    // The caller gets no id and may try again, so the members that were stored should not run.
+    const abandon = (current: BatchRecord): BatchRecord =>
+      current.state === 'running'
+        ? { ...current, state: 'cancelled', reason: 'not-stored', callbacks: {} }
+        : current;
+    await batches.progress.update(id, abandon).catch(() => undefined);
+    throw error;
+  }
+}
+
+/** A transaction can only create records, so they follow the jobs and already count them. */
+async function storeInTransaction(creation: Creation): Promise<readonly StoreOutcome[]> {
+  const { connection, records, id, request, queued, spans } = creation;
+  const outcomes = await push(connection, queued, spans);
+  assertWritten(outcomes);
+  const { batch, parts } = firstRecords(creation, reportsOf(queued, outcomes));
+  const writes = [...parts, records.creationOf(id, { ...batch, sealed: !request.open })];
+  for (const part of inParts(writes, ({ put }) => put?.value.length ?? 0))
+    assertWritten(await records.client.store.write(part, { transaction: request.transaction }));
+  return outcomes;
+}
+
+/** Returns a new batch that has the held jobs and the `stored` members, and the writes that create its parts. */
+function firstRecords({ records, id, request, held }: Creation, stored: readonly MemberReport[]) {
+  const { flow, deadlineSeconds } = request;
+  const tallies: Record<number, Tally> = {};
+  const batch: BatchRecord = {
+    kind: flow === null ? 'batch' : 'flow',
+    name: request.name,
+    state: 'running',
+    reason: null,
+    sealed: false,
+    createdAt: 0,
+    deadlineSeconds,
+    deadlineMs: Math.ceil(deadlineSeconds * 1_000),
+    finishedAt: null,
+    numbered: request.members.length,
+    sealsWhenFull: !request.open,
+    tallies,
+    callbacks: Object.fromEntries(request.callbacks.map(([name]) => [name, 'held'])),
+  };
+  const parts: StateWrite[] = held.map(({ key, job: { queue, header, body, delaySeconds } }) =>
+    records.partCreation(id, batch, 'held', key, {
+      queue,
+      header,
+      body: JSON.parse(body) as JobBody,
+      delaySeconds,
+    }),
+  );
+  if (flow !== null) parts.push(records.graphCreation(id, batch, flow.dependents));
+  const chunks = new Map<number, MemberStates>();
+  const waiting = flow?.dependents.map(({ index }) => ({ index, state: MEMBER.held })) ?? [];
+  for (const { index, state } of [...stored, ...waiting]) {
+    const chunk = chunkOf(index);
+    if (!chunks.has(chunk)) chunks.set(chunk, new MemberStates(chunk));
+    chunks.get(chunk)?.set(index, state);
+  }
+  for (const [chunk, states] of chunks) {
+    const { value, tally } = states.encode();
+    tallies[chunk] = tally;
+    parts.push(records.statesCreation(id, batch, chunk, value));
+  }
+  return { batch, parts };
+}
+
+function check(connection: QueueConnection, entries: readonly Steps[]): Pushes[] {
+  const checked = connection.pusher.check(entries.flat());
+  let start = 0;
+  return entries.map(({ length }) => {
+    const pushes = checked.slice(start, (start += length)) as [CheckedPush, ...CheckedPush[]];
+    if (length > 1) assertChain(pushes);
+    return pushes;
+  });
+}
+
+/** One span covers the call, and its context is stored with the members and the callbacks. */
+async function withSpans<Result>(
+  { telemetry }: QueueConnection,
+  entries: readonly Pushes[],
+  store: (spans: PushSpans) => Promise<{ outcomes: readonly StoreOutcome[]; result: Result }>,
+): Promise<Result> {
+  const spans = telemetry.startPushMany(entries.map(([first]) => first));
+  try {
+    const { outcomes, result } = await store(spans);
+    spans.end(
+      undefined,
+      entries.map((_, index) => outcomes[index] ?? { status: 'applied' }),
+    );
+    return result;
+  } catch (error) {
+    spans.end(error, error instanceof PushManyException ? error.outcomes : null);
+    throw error;
+  }
+}
+
+/** A held job may be pushed twice after a crash. It is tracked, so that it runs once. */
+function encode(pushes: Pushes, batch: Membership, spans: PushSpans, place: number, isHeld: boolean): NewJob {
+  const [first, ...later] = isHeld ? pushes.map((each) => ({ ...each, track: each.track ?? {} })) : pushes;
+  const job = encodePush(first, spans.of(place), later, batch);
+  if (job.body.length * 3 <= MAX_TEMPLATE_BYTES || Buffer.byteLength(job.body) <= MAX_TEMPLATE_BYTES)
+    return job;
+  throw new UnserializableJobException(
+    `${first.call}: job ${first.definition.name} has ${Buffer.byteLength(job.body)} bytes, but the limit in a batch or ` +
+      `flow is ${MAX_TEMPLATE_BYTES}. Store large data elsewhere and pass a reference.`,
+  );
+}
+
+/** Stores jobs in parts, and stops after a part that fails. Errors are returned as outcomes. */
+async function push({ pusher }: QueueConnection, members: readonly Encoded[], spans: PushSpans) {
+  const outcomes: StoreOutcome[] = [];
+  let failure: Error | undefined;
+  for (const part of inParts(members, ({ job }) => job.body.length)) {
+    const error = failure;
+    const stored: readonly StoreOutcome[] = error
+      ? part.map(() => ({ status: 'refused', error }))
+      : await pusher
+          .storeEncoded(
+            part.flatMap(({ pushes }) => pushes),
+            part.map(({ job }) => job),
+            spans.shared,
+          )
+          .catch((thrown: unknown) => part.map(() => failedStore(thrown)));
+    outcomes.push(...stored);
+    failure = stored.find((outcome) => 'error' in outcome)?.error;
+  }
+  return outcomes;
+}
+
+function inParts<Item>(items: readonly Item[], sizeOf: (item: Item) => number): Item[][] {
+  const parts: Item[][] = [];
+  let fits: ((item: Item) => boolean) | undefined;
+  for (const item of items) {
+    if (fits?.(item) !== true) {
+      fits = batchFiller({ ...PART, sizeOf });
+      fits(item);
+      parts.push([]);
+    }
+    parts.at(-1)?.push(item);
+  }
+  return parts;
+}
+
+function reportsOf(members: readonly Encoded[], outcomes: readonly StoreOutcome[]): MemberReport[] {
+  return members
+    .filter((_, place) => outcomes[place]?.status === 'applied')
+    .map(({ key }) => ({ index: key, state: MEMBER.queued }));
+}
+
+function idsOf(members: readonly Pushes[], outcomes: readonly StoreOutcome[]): MemberIds {
+  return members.map(([{ id }], place) => (outcomes[place]?.status === 'duplicate' ? null : id));
+}
+
+function assertMember(pushes: Pushes, transaction: unknown, deadlineSeconds: number): void {
+  const [{ call, options }] = pushes;
+  assertSameTransaction(call, options, transaction);
+  const delaySeconds = pushes.reduce((sum, each) => sum + each.delaySeconds, 0);
+  if (delaySeconds < deadlineSeconds) return;
+  throw new InvalidQueueArgumentException(
+    `${call}: the delay of ${delaySeconds} s ends after the batch's deadline of ${deadlineSeconds} s. Raise deadlineSeconds.`,
+  );
+}
+
+function assertCanBeHeld(first: CheckedPush): void {
+  assertNoUniqueKey(first);
+  if (first.options.runAt === undefined) return;
+  throw new InvalidQueueArgumentException(
+    `${first.call}: a job that waits for others cannot have runAt. Use delaySeconds, which counts from their end.`,
+  );
+}
+
+function assertNoUniqueKey({ call, definition, uniqueKey }: CheckedPush): void {
+  if (uniqueKey === null) return;
+  throw new InvalidQueueArgumentException(
+    `${call}: job ${definition.name} has a uniqueKey, but a callback or a job of a flow must not be dropped as a ` +
+      'duplicate. Remove the key, or push the job from another job.',
+  );
+}
+
+function assertOpen(id: string, batch: BatchRecord, isOwnJob: boolean, count: number): void {
+  const closed = (problem: string): Error =>
+    new BatchClosedException(`add(): the ${batch.kind} ${id} ${problem} Nothing was stored.`);
+  if (batch.kind === 'flow') throw closed('has a fixed set of jobs. Use a batch.');
+  if (batch.state === 'cancelled') throw closed('was cancelled.');
+  if (batch.state === 'succeeded') throw closed('has finished. Create another batch.');
+  if ((batch.sealed || batch.sealsWhenFull) && !isOwnJob)
+    throw closed(
+      'is sealed. Create it with { open: true }, or add from a member with queue.batch(delivery).',
+    );
+  if (batch.numbered + count > MAX_MEMBERS)
+    throw closed(`cannot have more than ${MAX_MEMBERS} members. Create another batch.`);
+}

@@ -1,0 +1,149 @@
+import type { StateView } from '../../state/state-client.js';
+import type { Counts, Tally } from './member-states.js';
+
+/** The state of a batch or flow. A `failed` one continues if its members are retried, or finish after the deadline. */
+export type BatchState = 'running' | 'succeeded' | 'failed' | 'cancelled';
+
+/**
+ * Why a batch or flow did not succeed.
+ * - `members-failed`: at least one member failed permanently.
+ * - `members-cancelled`: at least one member was cancelled or removed on its own.
+ * - `deadline`: some members had not finished at the deadline. They may have been cleared from their queue.
+ * - `never-sealed`: the batch was still open at the deadline.
+ * - `cancelled`: `cancel()` was called.
+ * - `not-stored`: the call that created the batch could not store every member, and threw.
+ */
+export type BatchReason =
+  'members-failed' | 'members-cancelled' | 'deadline' | 'never-sealed' | 'cancelled' | 'not-stored';
+
+/**
+ * What is known about a batch or flow. `total` is the sum of the five counts, and a chain counts as one member. Times are
+ * from the state store's clock.
+ *
+ * @publicApi
+ */
+export interface BatchStatus {
+  readonly id: string;
+  readonly kind: 'batch' | 'flow';
+  /** The option `name`, or null. */
+  readonly name: string | null;
+  readonly state: BatchState;
+  /** It is null while the batch is running, and after it has succeeded. */
+  readonly reason: BatchReason | null;
+  /** False while the batch is open. */
+  readonly sealed: boolean;
+  readonly total: number;
+  /** The members that are waiting or running. */
+  readonly pending: number;
+  readonly succeeded: number;
+  readonly failed: number;
+  readonly cancelled: number;
+  /** The jobs of a flow that did not run, because a dependency did not succeed. */
+  readonly skipped: number;
+  readonly createdAt: Date;
+  readonly deadlineAt: Date;
+  readonly finishedAt: Date | null;
+}
+
+export const BATCH_STATES = ['running', 'succeeded', 'failed', 'cancelled'] as const;
+export const CALLBACKS = ['onSuccess', 'onFailure', 'onFinish'] as const;
+
+export type Callback = (typeof CALLBACKS)[number];
+
+/** The stored form of a batch. Times are milliseconds since 1970 on the store's clock. */
+export interface BatchRecord extends Pick<BatchStatus, 'kind' | 'name' | 'state' | 'reason' | 'sealed'> {
+  /** It is 0 in the first version, whose writer does not know the store's time. */
+  readonly createdAt: number;
+  readonly deadlineSeconds: number;
+  /** The time from the creation to the deadline. A retry extends it. */
+  readonly deadlineMs: number;
+  readonly finishedAt: number | null;
+  /** How many member numbers were handed out. */
+  readonly numbered: number;
+  /** The batch is also sealed once every number has a member, so that it does not depend on its producer's last write. */
+  readonly sealsWhenFull: boolean;
+  /** By chunk. */
+  readonly tallies: Readonly<Record<number, Tally>>;
+  /** A `due` callback must be pushed. */
+  readonly callbacks: Readonly<Partial<Record<Callback, 'held' | 'due' | 'pushed'>>>;
+}
+
+/** Returns the batch as it is at the time of the view, even if no worker has noticed its deadline yet. */
+export function batchIn({ record, now }: StateView): BatchRecord | null {
+  if (record === null) return null;
+  const batch = JSON.parse(record.value) as BatchRecord;
+  return concluded({ ...batch, createdAt: batch.createdAt || record.updatedAt }, now);
+}
+
+/** Derives the state from the counts and the time, and decides which callbacks are due. */
+export function concluded(batch: BatchRecord, now: number): BatchRecord {
+  if (batch.state === 'succeeded') return batch;
+  const counts = countsOf(batch);
+  const sealed = batch.sealed || (batch.sealsWhenFull && totalOf(counts) >= batch.numbered);
+  const [state, reason] = outcomeOf({ ...batch, sealed }, counts, now);
+  const isDue = {
+    onSuccess: state === 'succeeded',
+    onFailure: state === 'failed',
+    onFinish: state !== 'running',
+  };
+  const callbacks = { ...batch.callbacks };
+  for (const name of CALLBACKS) if (isDue[name] && callbacks[name] === 'held') callbacks[name] = 'due';
+  const endedAt = reason === 'deadline' || reason === 'never-sealed' ? deadlineOf(batch) : now;
+  const finishedAt =
+    state === 'running' ? null : ((state === batch.state ? batch.finishedAt : null) ?? endedAt);
+  return { ...batch, state, reason, sealed, finishedAt, callbacks };
+}
+
+function outcomeOf(batch: BatchRecord, counts: Counts, now: number): [BatchState, BatchReason | null] {
+  if (batch.state === 'cancelled') return ['cancelled', batch.reason];
+  if (!batch.sealed || counts.pending > 0) {
+    if (now < deadlineOf(batch)) return ['running', null];
+    return ['failed', batch.sealed ? 'deadline' : 'never-sealed'];
+  }
+  if (counts.failed > 0) return ['failed', 'members-failed'];
+  return counts.cancelled > 0 ? ['failed', 'members-cancelled'] : ['succeeded', null];
+}
+
+export function deadlineOf({ createdAt, deadlineMs }: BatchRecord): number {
+  return createdAt + deadlineMs;
+}
+
+export function dueCallbacks({ callbacks }: BatchRecord): Callback[] {
+  return CALLBACKS.filter((name) => callbacks[name] === 'due');
+}
+
+export function countsOf({ tallies }: BatchRecord): Counts {
+  const all = Object.values(tallies);
+  const sum = (field: keyof Counts): number => all.reduce((total, tally) => total + tally[field], 0);
+  return {
+    pending: sum('pending'),
+    succeeded: sum('succeeded'),
+    failed: sum('failed'),
+    cancelled: sum('cancelled'),
+    skipped: sum('skipped'),
+  };
+}
+
+function totalOf({ pending, succeeded, failed, cancelled, skipped }: Counts): number {
+  return pending + succeeded + failed + cancelled + skipped;
+}
+
+export function batchStatusOf(id: string, batch: BatchRecord): BatchStatus {
+  const { kind, name, state, reason, sealed, finishedAt } = batch;
+  const counts = countsOf(batch);
+  return {
+    id,
+    kind,
+    name,
+    state,
+    reason,
+    sealed,
+    total: totalOf(counts),
+    ...counts,
+    // These members are dropped when a worker receives them.
+    ...(state === 'cancelled' && { pending: 0, cancelled: counts.cancelled + counts.pending }),
+    createdAt: new Date(batch.createdAt),
+    deadlineAt: new Date(deadlineOf(batch)),
+    finishedAt: finishedAt === null ? null : new Date(finishedAt),
+  };
+}

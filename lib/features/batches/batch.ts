@@ -1,0 +1,284 @@
+import * as v from 'valibot';
+import { LIMIT, parseArgument, ResultTimeoutException } from '../../contract/index.js';
+import { type EntriesOf, must, oneOf, strictOptions } from '../../internal/options.js';
+import { NO_OPTIONS, parseDefaults, type PushManyOptions } from '../../queue/push-options.js';
+import type { QueueConnection } from '../../queue/queue-connection.js';
+import type { StateView } from '../../state/state-client.js';
+import {
+  RESULT_OPTIONS,
+  type ResultOptions,
+  WATCH_OPTIONS,
+  type WatchOptions,
+} from '../tracking/tracked-job.js';
+import { type BatchEntry, parseMembers } from './batch-options.js';
+import { addMembers, unknownBatch } from './batch-producer.js';
+import { PUSH_LIMIT } from './batch-progress.js';
+import {
+  BATCH_STATES,
+  batchIn,
+  type BatchState,
+  type BatchStatus,
+  batchStatusOf,
+  countsOf,
+} from './batch-record.js';
+import { type BatchRecords, lifetimeMs } from './batch-records.js';
+import { readResults } from './flow-results.js';
+import { chunkOf, MEMBER, type MemberStates } from './member-states.js';
+
+/** After a retry, a batch has at least this long between its deadline and its expiry, so that its callbacks are pushed. */
+const EXPIRY_MARGIN_MS = 3_600_000;
+
+/** A member that failed permanently. It has none of the job's arguments. */
+export interface FailedMember {
+  /** The job's id. In a chain, it is that of the step that failed. */
+  readonly id: string;
+  /** The job's name. */
+  readonly name: string;
+  /** The member's name in its flow, or null in a batch. */
+  readonly node: string | null;
+  readonly queue: string;
+  /** The job's metadata, which can say what the member was for, such as a row's number. */
+  readonly metadata: Readonly<Record<string, string>>;
+  readonly attempts: number;
+  readonly error: { readonly name: string; readonly message: string };
+  readonly failedAt: Date;
+}
+
+/** The options of `batch.failed()`. */
+export interface BatchPageOptions {
+  /** The size of a page. Defaults to 50. */
+  readonly limit?: number;
+  /** The cursor of the previous page. */
+  readonly cursor?: string;
+}
+
+/** The options of `batches.list()`. */
+export interface BatchListOptions extends BatchPageOptions {
+  /** Defaults to `running`. */
+  readonly state?: BatchState;
+}
+
+const PAGE = {
+  limit: v.optional(LIMIT, 50),
+  cursor: v.optional(must('the cursor of the previous page', v.string())),
+} satisfies EntriesOf<BatchPageOptions>;
+const PAGE_OPTIONS = strictOptions(PAGE);
+const LIST_OPTIONS = strictOptions({ ...PAGE, state: v.optional(oneOf(...BATCH_STATES), 'running') });
+
+/**
+ * A batch or a flow, from `queue.batch()` or `queue.flow()`. It works in any process that has the batch's connection.
+ *
+ * @publicApi
+ */
+export class Batch {
+  readonly id: string;
+  readonly #connection: QueueConnection;
+  /** The handle was created from a delivery of one of the batch's jobs. */
+  readonly #isOwnJob: boolean;
+  readonly #records: BatchRecords;
+
+  /** @internal */
+  constructor(connection: QueueConnection, id: string, isOwnJob = false) {
+    this.id = id;
+    this.#connection = connection;
+    this.#isOwnJob = isOwnJob;
+    this.#records = connection.batches.records('batch()');
+  }
+
+  /** Reads one small record, however many members there are. Returns null if the batch is unknown or its retention has ended. */
+  async status(): Promise<BatchStatus | null> {
+    const batch = batchIn(await this.#records.read(this.id));
+    return batch && batchStatusOf(this.id, batch);
+  }
+
+  /**
+   * Waits until the batch has succeeded, failed or was cancelled, and returns its status. It keeps waiting through an outage
+   * of the state store. If the signal aborts, it rejects with the signal's reason.
+   *
+   * @throws UnknownBatchException or ResultTimeoutException
+   */
+  async wait(options: ResultOptions = {}): Promise<BatchStatus> {
+    const { signal, timeoutSeconds } = parseArgument('wait()', RESULT_OPTIONS, options);
+    const timedOut = (cause: unknown): Error =>
+      new ResultTimeoutException(
+        `wait(): ${cause === undefined ? 'the batch did not finish' : 'the state store could not be read'} within ` +
+          `${timeoutSeconds} s. The batch was not cancelled. Call wait() again, or raise timeoutSeconds.`,
+        cause === undefined ? undefined : { cause },
+      );
+    const hasEnded = (view: StateView): boolean => batchIn(view)?.state !== 'running';
+    const wait = { signal, readsNow: true, timeout: { seconds: timeoutSeconds, errorOf: timedOut } };
+    const batch = batchIn(await this.#records.poll.until(this.id, hasEnded, wait));
+    if (batch === null) throw unknownBatch('wait()');
+    return batchStatusOf(this.id, batch);
+  }
+
+  /**
+   * Yields the status now and after each change. It ends after a status that is not `running`, or
+   * when the signal aborts.
+   *
+   * @throws UnknownBatchException
+   */
+  async *watch(options: WatchOptions = {}): AsyncGenerator<BatchStatus, void, undefined> {
+    const { signal } = parseArgument('watch()', WATCH_OPTIONS, options);
+    for await (const view of this.#records.poll.changes(this.id, signal)) {
+      const batch = batchIn(view);
+      if (batch === null) throw unknownBatch('watch()');
+      yield batchStatusOf(this.id, batch);
+      if (batch.state !== 'running') return;
+    }
+  }
+
+  /**
+   * Adds up to 100,000 members, and returns their ids in order, with null for each duplicate. `options` are defaults for the
+   * entries. The batch must be open, unless the handle is from `queue.batch(delivery)`.
+   *
+   * @throws UnknownBatchException, BatchClosedException, or PushManyException if only some members were stored and added
+   */
+  async add(
+    entries: readonly BatchEntry[],
+    options: PushManyOptions = NO_OPTIONS,
+  ): Promise<(string | null)[]> {
+    const members = parseMembers('add()', entries, parseDefaults('add()', options));
+    return addMembers(this.#connection, this.id, members, this.#isOwnJob);
+  }
+
+  /**
+   * Lets an open batch finish. Call it after every `add()` has resolved. Calling it again does nothing.
+   *
+   * @throws UnknownBatchException
+   */
+  async seal(): Promise<void> {
+    const { progress } = this.#connection.batches;
+    if ((await progress.update(this.id, (batch) => ({ ...batch, sealed: true }))) === null)
+      throw unknownBatch('seal()');
+  }
+
+  /**
+   * Cancels the members that have not finished, and pushes `onFinish`. Waiting members do not run, and the signals of running
+   * ones abort. Returns false if the batch is unknown, was cancelled before, or has no member left to cancel.
+   */
+  async cancel(): Promise<boolean> {
+    let isCancelled = false;
+    await this.#connection.batches.progress.update(this.id, (batch) => {
+      isCancelled = batch.state !== 'cancelled' && (!batch.sealed || countsOf(batch).pending > 0);
+      return isCancelled ? { ...batch, state: 'cancelled', reason: 'cancelled' } : batch;
+    });
+    return isCancelled;
+  }
+
+  /**
+   * Pushes the failed members again with fresh attempts, restarts the deadline, and returns how many there were. A flow
+   * continues with the jobs that it skipped. It does nothing if the batch is unknown or was cancelled.
+   */
+  async retry(): Promise<number> {
+    const { batches } = this.#connection;
+    const batch = await batches.progress.update(this.id, (current, now) => {
+      if (current.state === 'cancelled' || countsOf(current).failed === 0) return current;
+      const deadlineMs = now - current.createdAt + Math.ceil(current.deadlineSeconds * 1_000);
+      return { ...current, deadlineMs: Math.min(deadlineMs, lifetimeMs(current) - EXPIRY_MARGIN_MS) };
+    });
+    if (batch === null || batch.state === 'cancelled') return 0;
+    let count = 0;
+    for (const [chunk, { failed }] of Object.entries(batch.tallies)) {
+      if (failed === 0) continue;
+      const indexes = (await this.#records.readStates(this.id, Number(chunk))).indexesOf(MEMBER.failed);
+      count += indexes.length;
+      while (indexes.length > 0) {
+        const reports = indexes.splice(0, PUSH_LIMIT).map((index) => ({ index, state: MEMBER.retried }));
+        await batches.applyDurably(this.id, reports);
+      }
+    }
+    return count;
+  }
+
+  /** Returns a page of the failed members, in the order in which they were added. `cursor` is null on the last page. */
+  async failed(
+    options: BatchPageOptions = {},
+  ): Promise<{ readonly members: readonly FailedMember[]; readonly cursor: string | null }> {
+    const { limit, cursor: start } = parseArgument('failed()', PAGE_OPTIONS, options);
+    const members: FailedMember[] = [];
+    if (!(await this.status())?.failed) return { members, cursor: null };
+    const chunks = new Map<number, MemberStates>();
+    for (let cursor = start; ;) {
+      const page = await this.#records.listFailures(this.id, limit, cursor);
+      for (const { queue, body, attempts, error, failedAt } of page.failures) {
+        const { index = 0, name: node = null } = body.batch ?? {};
+        const states =
+          chunks.get(chunkOf(index)) ?? (await this.#records.readStates(this.id, chunkOf(index)));
+        chunks.set(chunkOf(index), states);
+        // The failure of a member that was retried stays until the batch is removed.
+        if (states.get(index) === MEMBER.failed)
+          members.push({
+            id: body.id,
+            name: body.class,
+            node,
+            queue,
+            metadata: body.metadata,
+            attempts,
+            error,
+            failedAt: new Date(failedAt),
+          });
+      }
+      if (members.length > 0 || page.cursor === null) return { members, cursor: page.cursor };
+      cursor = page.cursor;
+    }
+  }
+
+  /**
+   * Returns what the jobs of a flow have returned so far, by name. A batch keeps no results. If a result could not be
+   * stored, reading its property throws `UnserializableResultException`.
+   *
+   * @throws UnknownBatchException
+   */
+  async results<Results extends object = Record<string, unknown>>(): Promise<Results> {
+    const batch = batchIn(await this.#records.read(this.id));
+    if (batch === null) throw unknownBatch('results()');
+    const indexes = Array.from({ length: batch.kind === 'flow' ? batch.numbered : 0 }, (_, index) => index);
+    return (await readResults(this.#records, this.id, indexes)) as Results;
+  }
+}
+
+/**
+ * The batches and flows of one connection that are still retained.
+ *
+ * @publicApi
+ */
+export class BatchList {
+  readonly #records: BatchRecords;
+
+  /** @internal */
+  constructor(records: BatchRecords) {
+    this.#records = records;
+  }
+
+  /**
+   * Returns a page, newest first. `cursor` is null on the last page, and an earlier page may be short. A batch stays among
+   * the running ones until a worker has noticed its deadline, although its status is already `failed`.
+   */
+  async list(
+    options: BatchListOptions = {},
+  ): Promise<{ readonly batches: readonly BatchStatus[]; readonly cursor: string | null }> {
+    const { state, limit, cursor } = parseArgument('batches.list()', LIST_OPTIONS, options);
+    const { client, kind } = this.#records;
+    const page = await client.store.list(
+      kind,
+      `batch:${state}`,
+      cursor === undefined ? { limit } : { limit, cursor },
+    );
+    const batches = page.records.flatMap((record) => {
+      const batch = batchIn({ record, now: page.now });
+      return batch === null ? [] : batchStatusOf(record.name.slice(-32), batch);
+    });
+    return { batches, cursor: page.cursor };
+  }
+
+  /** Returns the number of batches in each state. An expired batch may count until a worker removes it. */
+  async counts(): Promise<Readonly<Record<BatchState, number>>> {
+    const { client, kind } = this.#records;
+    const counts = BATCH_STATES.map(async (state) => [
+      state,
+      await client.store.count(kind, `batch:${state}`),
+    ]);
+    return Object.fromEntries(await Promise.all(counts)) as Record<BatchState, number>;
+  }
+}

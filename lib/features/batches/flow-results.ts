@@ -1,0 +1,75 @@
+import { UnserializableResultException } from '../../contract/index.js';
+import { exactResultOf } from '../../queue/reported-value.js';
+import type { BatchRecord } from './batch-record.js';
+import { assertWritten, type BatchRecords, type MemberResult } from './batch-records.js';
+
+/** The results of this many neighbouring jobs share a record, so that a wide flow does not need one for each job. */
+const PAGE_SIZE = 64;
+/** A longer result has a record of its own. A character has at most three bytes, so a full page fits into a record. */
+const MAX_SHARED_CHARACTERS = 4_000;
+
+/** Stores the results of a flow's jobs, by their numbers. The first result of a job wins, so it is safe to repeat. */
+export async function storeResults(
+  records: BatchRecords,
+  id: string,
+  batch: BatchRecord,
+  results: readonly (readonly [index: number, result: MemberResult])[],
+): Promise<void> {
+  const pages = new Map<number, Record<number, MemberResult | null>>();
+  const writes = [];
+  for (const [index, result] of results) {
+    const isLarge = JSON.stringify(result).length > MAX_SHARED_CHARACTERS;
+    if (isLarge) writes.push(records.client.write(records.partCreation(id, batch, 'result', index, result)));
+    const page = pages.get(pageOf(index)) ?? {};
+    pages.set(pageOf(index), page);
+    if (!(index in page)) page[index] = isLarge ? null : result;
+  }
+  assertWritten(await Promise.all(writes));
+  await Promise.all(
+    [...pages].map(([key, page]) =>
+      records.updatePart(id, batch, 'results', key, (stored) => ({ ...page, ...stored })),
+    ),
+  );
+}
+
+/** Returns the results of the given jobs by name. The property of a result that is unreadable throws when it is read. */
+export async function readResults(
+  records: BatchRecords,
+  id: string,
+  indexes: readonly number[],
+): Promise<Record<string, unknown>> {
+  const pages = await Promise.all(
+    [...new Set(indexes.map(pageOf))].map((key) => records.readPart(id, 'results', key)),
+  );
+  const shared: Record<number, MemberResult | null> = Object.assign({}, ...pages);
+  const large = indexes.filter((index) => shared[index] === null);
+  await Promise.all(
+    large.map(async (index) => (shared[index] = await records.readPart(id, 'result', index))),
+  );
+  const results = {};
+  for (const member of indexes.flatMap((index) => shared[index] ?? []))
+    Object.defineProperty(results, member.name, {
+      ...propertyOf(member),
+      enumerable: true,
+      configurable: true,
+    });
+  return results;
+}
+
+function propertyOf(member: MemberResult): PropertyDescriptor {
+  try {
+    if (member.problem !== undefined) throw new UnserializableResultException(member.problem);
+    return { value: exactResultOf(member.name, member), writable: true };
+  } catch (error) {
+    const { message } = error as Error;
+    return {
+      get(): never {
+        throw new UnserializableResultException(`"${member.name}" has no readable result. ${message}`);
+      },
+    };
+  }
+}
+
+function pageOf(index: number): number {
+  return Math.floor(index / PAGE_SIZE);
+}

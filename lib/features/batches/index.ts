@@ -1,0 +1,6 @@
+export * from './batch.js';
+export * from './batch-options.js';
+export * from './batch-producer.js';
+export * from './batch-record.js';
+export * from './batch-runs.js';
+export * from './batches.js';

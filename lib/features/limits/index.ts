@@ -1,0 +1,3 @@
+export * from './limits.js';
+export * from './queue-permits.js';
+export * from './stored-limits.js';

@@ -1,0 +1,3 @@
+export * from './outbox.js';
+export * from './outbox-row.js';
+export * from './relay.js';

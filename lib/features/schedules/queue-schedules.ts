@@ -1,0 +1,271 @@
+import * as v from 'valibot';
+import {
+  InvalidQueueArgumentException,
+  LIMIT,
+  parseArgument,
+  type StateRecord,
+} from '../../contract/index.js';
+import { must } from '../../internal/options.js';
+import {
+  type CheckedPush,
+  definitionOfPushed,
+  errorText,
+  newId,
+  type QueueConnection,
+} from '../../queue/index.js';
+import type { Queue } from '../../api/index.js';
+import { type StateView, templateOf } from '../../state/index.js';
+import { assertBelongsTo } from './declared-schedule.js';
+import { jobOf, pushJobs } from './firing.js';
+import {
+  checkTiming,
+  type MissedPolicy,
+  type OverlapPolicy,
+  parseSettings,
+  SCHEDULE_NAME,
+  type ScheduleOptions,
+} from './schedule-options.js';
+import {
+  decodeState,
+  GROUP,
+  newestPlan,
+  readableState,
+  upcomingOf,
+  withExtraJob,
+  withPlan,
+} from './schedule-record.js';
+import { type Scheduler, schedulerOf } from './scheduler.js';
+
+/**
+ * A stored schedule. It never shows the job's arguments. If the stored data is corrupt, only `name` and `error` are set.
+ *
+ * @publicApi
+ */
+export interface Schedule {
+  readonly name: string;
+  /** `code` is from `provideSchedules()`, and `runtime` is from `upsert()`. */
+  readonly source: 'code' | 'runtime' | null;
+  /** The job's name. */
+  readonly job: string | null;
+  readonly queue: string | null;
+  readonly cron: string | null;
+  readonly timeZone: string | null;
+  readonly everySeconds: number | null;
+  readonly missed: MissedPolicy | null;
+  readonly overlap: OverlapPolicy | null;
+  readonly paused: boolean;
+  /** The next due time, or null while the schedule is paused. A past time means that no worker has fired it yet. */
+  readonly nextRunAt: Date | null;
+  /** The due time of the latest job. */
+  readonly lastRunAt: Date | null;
+  readonly lastJobId: string | null;
+  /** When a worker last declared a schedule from code. Running workers update it every minute. */
+  readonly lastSeenAt: Date | null;
+  /** Why the latest job could not be pushed, or why the schedule cannot be read. */
+  readonly error: string | null;
+}
+
+/** Options of `QueueSchedules.list()`. */
+export interface ScheduleListOptions {
+  /** The most schedules on a page. Defaults to 50. */
+  readonly limit?: number;
+  /** The cursor of the previous page. */
+  readonly cursor?: string;
+}
+
+/** One page of schedules, ordered by name. */
+export interface SchedulePage {
+  readonly schedules: readonly Schedule[];
+  /** Where the next page begins, or null on the last page. */
+  readonly cursor: string | null;
+}
+
+const LIST_OPTIONS = v.object({
+  limit: v.optional(LIMIT, 50),
+  cursor: v.optional(must('the cursor of the previous page', v.string())),
+});
+
+/**
+ * Manages the schedules of one connection, from any process. Injecting it throws `QueueConfigurationException` if the
+ * connection has no state store.
+ *
+ * @publicApi
+ */
+export class QueueSchedules {
+  readonly #connection: QueueConnection;
+  readonly #scheduler: Scheduler;
+
+  constructor({ connection }: Queue) {
+    connection.state('QueueSchedules');
+    this.#connection = connection;
+    this.#scheduler = schedulerOf(connection);
+  }
+
+  /**
+   * Creates or replaces a run-time schedule. A paused schedule stays paused. An unchanged timing keeps its next due
+   * time, so it is safe to call this at every boot. A changed timing starts now.
+   */
+  async upsert(name: string, options: ScheduleOptions): Promise<Schedule> {
+    const call = 'upsert()';
+    parseArgument(`${call}: name`, SCHEDULE_NAME, name);
+    const { rules, push } = parseSettings(call, options, ['job'], InvalidQueueArgumentException);
+    const request = {
+      job: options.job,
+      definition: definitionOfPushed(options.job, call),
+      options: push,
+      call,
+    };
+    assertBelongsTo(this.#connection, request);
+    const template = templateOf(this.#connection.pusher.check([request])[0] as CheckedPush);
+    await checkTiming(this.#connection, call, name, rules, InvalidQueueArgumentException);
+    const plan = { ...rules, job: template.body.class, queue: template.queue };
+    const { record } = await this.#scheduler.update(name, ({ record: stored, now }) => {
+      const state = readableState(stored);
+      if (this.#scheduler.declared.has(name) || state?.template === null) {
+        throw new InvalidQueueArgumentException(
+          `${call}: the schedule "${name}" is declared in code. Use another name, or delete the declaration and call remove().`,
+        );
+      }
+      return withPlan(state, plan, template, now);
+    });
+    return scheduleOf(record as StateRecord);
+  }
+
+  /** Returns null if there is no such schedule. */
+  async get(name: string): Promise<Schedule | null> {
+    const { record } = await this.#read('get()', name);
+    return record && scheduleOf(record);
+  }
+
+  /** Returns a page of all schedules, including those that other processes declare in code. */
+  async list(options: ScheduleListOptions = {}): Promise<SchedulePage> {
+    const { limit, cursor } = parseArgument('list()', LIST_OPTIONS, options);
+    const { client, kind } = this.#scheduler;
+    if (cursor === undefined) await this.#scheduler.register();
+    const page = await client.store.list(kind, GROUP, cursor === undefined ? { limit } : { limit, cursor });
+    return { schedules: await Promise.all(page.records.map(scheduleOf)), cursor: page.cursor };
+  }
+
+  /** Stops a schedule from firing in every worker. Returns false if there is no such schedule. */
+  pause(name: string): Promise<boolean> {
+    return this.#setPaused('pause()', name, true);
+  }
+
+  /** Continues with the next due time, and drops those of the pause. Returns false if there is no such schedule. */
+  resume(name: string): Promise<boolean> {
+    return this.#setPaused('resume()', name, false);
+  }
+
+  /**
+   * Deletes a schedule, but not the jobs that it has pushed. Returns false if there is no such schedule. A worker that
+   * still declares the schedule in code stores it again, so pause such a schedule instead.
+   */
+  async remove(name: string): Promise<boolean> {
+    parseArgument('remove(): name', SCHEDULE_NAME, name);
+    const { client, kind, declared } = this.#scheduler;
+    if (declared.has(name)) {
+      throw new InvalidQueueArgumentException(
+        `remove(): the schedule "${name}" is declared in code. Call pause(), or delete it from provideSchedules().`,
+      );
+    }
+    let existed = false;
+    await client.update(kind, name, ({ record }) => {
+      existed = record !== null;
+      return null;
+    });
+    return existed;
+  }
+
+  /**
+   * Pushes the schedule's job now, even if the schedule is paused or its previous job is running. The next due time
+   * does not change. Returns the job's id, or null if there is no such schedule or the job's unique key is taken.
+   *
+   * If only other processes declare the schedule, one of their workers pushes the job at its next poll.
+   */
+  async runNow(name: string): Promise<string | null> {
+    const view = await this.#read('runNow()', name);
+    if (view.record === null) return null;
+    const [state, id, { now }] = [decodeState(view.record), newId(), view];
+    const schedule =
+      this.#scheduler.declared.get(name)?.on(this.#connection) ?? this.#scheduler.fireable(name, state);
+    if (schedule === null) return this.#request(name, view, id);
+    const [outcome] = await pushJobs(this.#connection, [jobOf(schedule, id, now, now)]);
+    if (outcome !== undefined && 'error' in outcome) throw outcome.error;
+    if (outcome?.status !== 'applied') return null;
+    const remember = ({ record }: StateView) =>
+      record ? withExtraJob(decodeState(record), id, now) : undefined;
+    // The job is stored, so an error here must not make the caller push it again.
+    await this.#scheduler.update(name, remember, view).catch(() => undefined);
+    return id;
+  }
+
+  /** Requests that no worker has seen yet are combined into one job. */
+  async #request(name: string, known: StateView, id: string): Promise<string | null> {
+    const change = ({ record, now }: StateView) => {
+      const state = record && decodeState(record);
+      return state?.requested === null ? { ...state, requested: { id, at: now } } : undefined;
+    };
+    const { record } = await this.#scheduler.update(name, change, known);
+    return readableState(record)?.requested?.id ?? null;
+  }
+
+  async #setPaused(call: string, name: string, paused: boolean): Promise<boolean> {
+    const change = ({ record, now }: StateView) => {
+      const state = record && decodeState(record);
+      if (state === null || state.paused === paused) return undefined;
+      return { ...state, paused, cursor: Math.max(state.cursor, now) };
+    };
+    const { record } = await this.#scheduler.update(name, change, await this.#read(call, name));
+    return record !== null;
+  }
+
+  async #read(call: string, name: string): Promise<StateView> {
+    parseArgument(`${call}: name`, SCHEDULE_NAME, name);
+    await this.#scheduler.register([name]);
+    return this.#scheduler.client.read(this.#scheduler.kind, name);
+  }
+}
+
+async function scheduleOf(record: StateRecord): Promise<Schedule> {
+  const { name } = record;
+  try {
+    const state = decodeState(record);
+    const { job, queue, cron, timeZone, everySeconds, missed, overlap, seenAt } = newestPlan(state);
+    const isDeclared = state.template === null;
+    return {
+      name,
+      source: isDeclared ? 'code' : 'runtime',
+      job,
+      queue,
+      cron,
+      timeZone,
+      everySeconds,
+      missed,
+      overlap,
+      paused: state.paused,
+      nextRunAt: state.paused ? null : new Date((await upcomingOf(name, state)).first),
+      lastRunAt: state.lastRunAt === null ? null : new Date(state.lastRunAt),
+      lastJobId: state.jobIds.at(-1) ?? null,
+      lastSeenAt: isDeclared ? new Date(seenAt) : null,
+      error: state.error,
+    };
+  } catch (error) {
+    return { name, ...UNREADABLE, error: errorText(error).message };
+  }
+}
+
+const UNREADABLE: Omit<Schedule, 'name' | 'error'> = {
+  source: null,
+  job: null,
+  queue: null,
+  cron: null,
+  timeZone: null,
+  everySeconds: null,
+  missed: null,
+  overlap: null,
+  paused: false,
+  nextRunAt: null,
+  lastRunAt: null,
+  lastJobId: null,
+  lastSeenAt: null,
+};

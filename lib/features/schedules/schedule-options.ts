@@ -1,0 +1,163 @@
+import * as v from 'valibot';
+import { NAME } from '../../contract/index.js';
+import { describe, describeType } from '../../internal/describe.js';
+import { didYouMean } from '../../internal/near-miss.js';
+import { type EntriesOf, integer, must, oneOf, parseOptions } from '../../internal/options.js';
+import type { JobInstance } from '../../jobs/index.js';
+import { errorText, parsePushOptions, type PushOptions, type QueueConnection } from '../../queue/index.js';
+import { TIMER_PREFIX } from '../../state/index.js';
+import { standardPattern, timingWarnings } from './spelling.js';
+import { nextTimeOf, offsetsOf, type TimingRule } from './timing.js';
+
+/** What happens to the due times that pass while no worker runs. */
+export type MissedPolicy = 'skip' | 'once' | 'all';
+
+/** What happens at a due time while the schedule's previous job has not finished. */
+export type OverlapPolicy = 'allow' | 'skip';
+
+/** The options that all schedules have. Set either `cron` or `everySeconds`. */
+export interface ScheduleSettings extends Pick<
+  PushOptions,
+  'queue' | 'priority' | 'maxAttempts' | 'uniqueKey' | 'metadata' | 'group'
+> {
+  /** A cron pattern with five fields, or six if the first is the second. */
+  readonly cron?: string;
+  /** The IANA time zone of `cron`, such as "Europe/Berlin". Defaults to UTC. */
+  readonly timeZone?: string;
+  /** An interval in whole seconds. The first job is due one interval after the schedule was first stored. */
+  readonly everySeconds?: number;
+  /**
+   * After downtime, `once` pushes a job for the latest due time, and `all` pushes one for each of the latest 1,000.
+   * `skip` drops a due time that is more than 60 seconds old. Defaults to `once`.
+   */
+  readonly missed?: MissedPolicy;
+  /** `skip` drops a due time while the previous job is waiting or running. Defaults to `allow`. */
+  readonly overlap?: OverlapPolicy;
+}
+
+/**
+ * A schedule for `QueueSchedules.upsert()`.
+ *
+ * @publicApi
+ */
+export interface ScheduleOptions extends ScheduleSettings {
+  /** It is serialized once, and a copy is pushed at each due time. */
+  readonly job: JobInstance;
+}
+
+/**
+ * A schedule for `provideSchedules()`.
+ *
+ * @publicApi
+ */
+export interface ScheduleDeclaration extends ScheduleSettings {
+  /** 1 to 200 printable ASCII characters. It identifies the schedule on its connection. */
+  readonly name: string;
+  /** Creates the job for a due time. It is also called once at boot, to check the job. */
+  readonly job: (scheduledAt: Date) => JobInstance;
+  /** Defaults to the job's connection, or else to `default`. */
+  readonly connection?: string;
+}
+
+/** When a schedule fires, with the defaults filled in. */
+export interface Rules extends TimingRule {
+  readonly missed: MissedPolicy;
+  readonly overlap: OverlapPolicy;
+}
+
+type Exception = new (message: string, options?: ErrorOptions) => Error;
+
+export const SCHEDULE_NAME = must(
+  `a string of 1 to 200 printable ASCII characters that does not begin with "${TIMER_PREFIX}"`,
+  v.pipe(
+    v.string(),
+    v.regex(/^[ -~]{1,200}$/),
+    v.check((name) => !name.startsWith(TIMER_PREFIX)),
+  ),
+);
+export const MISSED = oneOf('skip', 'once', 'all');
+export const OVERLAP = oneOf('allow', 'skip');
+/** At most about 100 years. */
+export const EVERY_SECONDS = integer(1, 3_200_000_000);
+
+const PUSH_KEYS = ['queue', 'priority', 'maxAttempts', 'uniqueKey', 'metadata', 'group'] as const;
+
+const RULES = v.object({
+  cron: v.optional(must('a cron pattern such as "0 3 * * *"', v.string())),
+  timeZone: v.optional(must('an IANA time zone such as "Europe/Berlin"', v.custom<string>(isTimeZone))),
+  everySeconds: v.optional(EVERY_SECONDS),
+  missed: v.optional(MISSED, 'once'),
+  overlap: v.optional(OVERLAP, 'allow'),
+} satisfies EntriesOf<Omit<ScheduleSettings, (typeof PUSH_KEYS)[number]>>);
+
+export const DECLARATION = v.object({
+  name: SCHEDULE_NAME,
+  job: must('a function that returns a job, as in () => new BuildReport()', v.function(), { secret: true }),
+  connection: v.optional(NAME),
+} satisfies EntriesOf<Omit<ScheduleDeclaration, keyof ScheduleSettings>>);
+
+function isTimeZone(value: unknown): boolean {
+  try {
+    return typeof value === 'string' && Number.isFinite(offsetsOf(value)(0));
+  } catch {
+    return false;
+  }
+}
+
+/** Validates everything but the cron pattern and `otherKeys`. `call` begins the error message. */
+export function parseSettings(
+  call: string,
+  settings: ScheduleSettings,
+  otherKeys: readonly string[],
+  Exception: Exception,
+): { readonly rules: Rules; readonly push: PushOptions } {
+  if (typeof settings !== 'object' || settings === null)
+    throw new Exception(`${call}: options must be an object, but got ${describeType(settings)}.`);
+  const known = [...otherKeys, ...Object.keys(RULES.entries), ...PUSH_KEYS];
+  const unknown = Object.keys(settings).find((key) => !known.includes(key));
+  if (unknown !== undefined) {
+    throw new Exception(
+      `${call}: the option "${unknown}" is unknown.${didYouMean(unknown, known)} The options are ${known.join(', ')}.`,
+    );
+  }
+  const {
+    cron = null,
+    timeZone,
+    everySeconds = null,
+    ...policies
+  } = parseOptions(call, RULES, settings, Exception);
+  if ((cron === null) === (everySeconds === null))
+    throw new Exception(`${call}: set exactly one of cron and everySeconds.`);
+  if (cron === null && timeZone !== undefined)
+    throw new Exception(`${call}: timeZone has no effect on everySeconds. Remove it, or use cron.`);
+  const push = parsePushOptions(call, Object.fromEntries(PUSH_KEYS.map((key) => [key, settings[key]])));
+  return {
+    rules: {
+      cron: cron && standardPattern(cron),
+      timeZone: cron === null ? null : (timeZone ?? 'UTC'),
+      everySeconds,
+      ...policies,
+    },
+    push: { ...push, track: true },
+  };
+}
+
+/** Rejects a pattern that is invalid or never due, and warns of a misleading timing. It loads the parser. */
+export async function checkTiming(
+  connection: QueueConnection,
+  call: string,
+  name: string,
+  rules: Rules,
+  Exception: Exception,
+): Promise<void> {
+  try {
+    (await nextTimeOf(name, { ...rules, since: 0 }))(Date.now());
+  } catch (cause) {
+    throw new Exception(
+      `${call}: cron must be a pattern such as "0 3 * * *", but got ${describe(rules.cron)}. ${errorText(cause).message}.`,
+      { cause },
+    );
+  }
+  for (const warning of timingWarnings(rules))
+    connection.warnOnce(`The schedule "${name}": ${warning}`, warning);
+}

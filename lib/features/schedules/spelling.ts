@@ -1,0 +1,128 @@
+import { describe } from '../../internal/describe.js';
+import { offsetsOf, type TimingRule } from './timing.js';
+
+interface Field {
+  readonly unit: string;
+  /** The period at whose start a step begins again. */
+  readonly period: string;
+  readonly min: number;
+  readonly max: number;
+  /** The names of the values, from `min`. */
+  readonly names?: readonly string[];
+}
+
+const MONTHS = 'january february march april may june july august september october november december';
+const WEEKDAYS = 'sunday monday tuesday wednesday thursday friday saturday';
+
+const FIELDS: readonly Field[] = [
+  { unit: 'second', period: 'minute', min: 0, max: 59 },
+  { unit: 'minute', period: 'hour', min: 0, max: 59 },
+  { unit: 'hour', period: 'day', min: 0, max: 23 },
+  { unit: 'day', period: 'month', min: 1, max: 31 },
+  { unit: 'month', period: 'year', min: 1, max: 12, names: MONTHS.split(' ') },
+  { unit: 'weekday', period: 'week', min: 0, max: 6, names: WEEKDAYS.split(' ') },
+];
+
+/** Splits a pattern into its list items, each with its field. The result is empty if the number of fields is wrong. */
+function fieldsOf(cron: string): { readonly field: Field; readonly items: readonly string[] }[] {
+  const texts = cron.trim().split(/\s+/);
+  if (texts.length !== 5 && texts.length !== 6) return [];
+  return FIELDS.slice(-texts.length).map((field, index) => ({
+    field,
+    items: texts[index]?.split(',') ?? [],
+  }));
+}
+
+/**
+ * Rewrites what other schedulers accept and the parser does not, such as `@DAILY`, `MON, WED` and `SAT-SUN`. The result is
+ * stored, so that workers of every version can read it. A pattern that the parser accepts stays as it is, because a
+ * changed pattern restarts its schedule.
+ */
+export function standardPattern(cron: string): string {
+  const trimmed = cron.trim();
+  if (trimmed.startsWith('@')) return trimmed.toLowerCase().replace(/^@midnight$/, '@daily');
+  const spaced = trimmed.replaceAll(/\s+/g, ' ');
+  const standard = fieldsOf(spaced.replaceAll(/ ?([,-]) ?/g, '$1'))
+    .map(({ field, items }) => standardList(items, field))
+    .join(' ');
+  return standard === '' || standard === spaced ? cron : standard;
+}
+
+/** Shortens whole names. A list whose items overlap, and a range that wraps around, become a list of values. */
+function standardList(items: readonly string[], field: Field): string {
+  const shorten = (word: string): string =>
+    field.names?.includes(word.toLowerCase()) ? word.slice(0, 3) : word;
+  const short = items.map((item) => item.replaceAll(/[a-z]+/gi, shorten));
+  const ranges = short.map((item) => rangeOf(item, field));
+  const values = ranges.flatMap((range) => range?.values ?? []);
+  const distinct = [...new Set(values)];
+  if (distinct.length === values.length && !ranges.some((range) => range?.wraps)) return short.join(',');
+  return [...distinct, ...short.filter((_, index) => ranges[index] === null)].join(',');
+}
+
+/** Returns null unless the item is a valid value or a range of them. */
+function rangeOf(item: string, { unit, min, max, names = [] }: Field) {
+  const numberOf = (word = ''): number => {
+    const index = names.findIndex((name) => name.slice(0, 3) === word.toLowerCase());
+    return index === -1 ? Number.parseInt(word, 10) : min + index;
+  };
+  const [, first, last = first, step = 1] =
+    /^(\d+|[a-z]{3})(?:-(\d+|[a-z]{3})(?:\/([1-9]\d*))?)?$/i.exec(item) ?? [];
+  const [from, to, size] = [numberOf(first), numberOf(last), max - min + 1];
+  // Sunday is both 0 and 7.
+  if (![from, to].every((value) => value >= min && value <= (unit === 'weekday' ? 7 : max))) return null;
+  const values = new Set<number>();
+  for (let value = from; value <= (from > to ? to + size : to); value += Number(step))
+    values.add(min + ((value - min) % size));
+  return { values: [...values], wraps: from > to };
+}
+
+/** Explains the parts of a valid timing that probably do not mean what their author thought. */
+export function timingWarnings({ cron, timeZone }: Pick<TimingRule, 'cron' | 'timeZone'>): string[] {
+  const steps = fieldsOf(cron ?? '').flatMap(({ field, items }) =>
+    items.flatMap((item) => stepWarning(item, field) ?? []),
+  );
+  const zone = timeZone === null ? null : zoneWarning(timeZone);
+  return [...steps, yearWarning(cron ?? ''), zone].filter((warning) => warning !== null);
+}
+
+/** A step is an interval only if it divides its field. With a range, the author has seen where the values end. */
+function stepWarning(item: string, { unit, period, min, max }: Field): string | null {
+  const [, start, end, digits] = /^([*?H]|\d+)(-\d+)?\/(\d+)$/.exec(item) ?? [];
+  const [step, size] = [Number(digits), max - min + 1];
+  if (digits === undefined || (step <= size && (size % step === 0 || end !== undefined))) return null;
+  const values: number[] = [];
+  for (let value = Number(start) || min; value <= max; value += step) values.push(value);
+  const listed = values.length > 4 ? [values[0], values[1], '…', values.at(-1)] : values;
+  const matches = start === 'H' ? 'starts again in' : `matches ${unit} ${listed.join(', ')} of`;
+  return (
+    `"${item}" in cron does not mean every ${step} ${unit}s. It ${matches} every ${period}. Use everySeconds for an ` +
+    'even interval, or list the values if you want them.'
+  );
+}
+
+/** AWS begins with the minute and ends with the year. Its "?" stands for a day, so it is then in the wrong field. */
+function yearWarning(cron: string): string | null {
+  const fields = fieldsOf(cron);
+  const isShifted = fields.some(
+    ({ field, items }) => ['hour', 'month'].includes(field.unit) && items[0] === '?',
+  );
+  if (fields.length !== 6 || !isShifted) return null;
+  return `cron ${describe(cron)} looks like a pattern of AWS, but the first of six fields is the second. Remove the year at its end.`;
+}
+
+/** The three-letter names that mean what they say. */
+const CLEAR_ZONES = ['UTC', 'UCT', 'GMT', 'CET', 'EET', 'MET', 'WET', 'PRC', 'ROC', 'ROK'];
+
+function zoneWarning(timeZone: string): string | null {
+  const isAbbreviation = /^[a-z]{3}$/i.test(timeZone) && !CLEAR_ZONES.includes(timeZone.toUpperCase());
+  if (!isAbbreviation && !/^Etc\/GMT[+-][1-9]/i.test(timeZone)) return null;
+  const offsetAt = offsetsOf(timeZone);
+  const year = new Date().getUTCFullYear();
+  const hours = new Set([0, 6].map((month) => offsetAt(Date.UTC(year, month)) / 3_600_000));
+  const offsets = [...hours].map((each) => `UTC${each < 0 ? '' : '+'}${each}`).join(' or ');
+  const meaning = `${offsets}${hours.size === 1 ? ' all year' : ', by the season'}`;
+  const { timeZone: place } = new Intl.DateTimeFormat('en-US', { timeZone }).resolvedOptions();
+  const reason = isAbbreviation ? `It is read as ${place}.` : 'Such names have the opposite sign.';
+  return `timeZone ${describe(timeZone)} means ${meaning}. ${reason} Name the place that you mean, as in "Europe/London".`;
+}

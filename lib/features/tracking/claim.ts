@@ -1,0 +1,186 @@
+import { JobCancelledException, LeaseLostException, type WireValue } from '../../contract/index.js';
+import { endsWithin } from '../../internal/deadline.js';
+import { randomText } from '../../internal/random.js';
+import { secretsOf } from '../../jobs/index.js';
+import { redactor } from '../../queue/failure-of.js';
+import type { HeldDelivery } from '../../queue/feature.js';
+import type { StateView } from '../../state/state-client.js';
+import { claimLeftMs, type JobRecord, waitingRecord } from './job-record.js';
+import { NEW_RECORD_VERSION, type JobRecords, recordIn } from './job-records.js';
+import { POLL_MS, type RecordWatcher } from '../../state/record-poll.js';
+import { type Redact, storedProgress } from '../../queue/reported-value.js';
+
+/** The length of a claim if neither the backend nor the job has a lease. */
+const DEFAULT_CLAIM_SECONDS = 30;
+/** Claims are renewed after a poll, so a shorter one could expire between two polls. */
+const SHORTEST_CLAIM_MS = 4 * POLL_MS;
+/** A claim is renewed when this share of it has passed. */
+const RENEW_AFTER = 1 / 3;
+/** `progress()` waits for its write for this long at most, so that an outage does not hold up the job. */
+const PROGRESS_WAIT_MS = 1_000;
+
+export interface ClaimOptions {
+  readonly renews: boolean;
+  /** The backend counts every delivery as an attempt, even one that was requeued without running. */
+  readonly countsDeliveries: boolean;
+  onError(delivery: HeldDelivery, error: unknown): void;
+}
+
+/**
+ * One run's hold on a tracked job. While it lasts, no other delivery of the job runs. Each write checks that the record
+ * still names this run, and is safe to repeat after an error.
+ */
+export class Claim implements RecordWatcher {
+  readonly lengthMs: number;
+  readonly #run = randomText(9, 'base64url');
+  readonly #records: JobRecords;
+  readonly #delivery: HeldDelivery;
+  readonly #options: ClaimOptions;
+  /** The record as it was last seen. At first it is a guess, which saves a read if the job is new. */
+  #view: StateView;
+  /** The record that this run wrote when it took the claim. */
+  #taken: JobRecord | null = null;
+  #progress: WireValue | undefined;
+  #redact: Redact | undefined;
+  #isProgressStored = true;
+  #isWriting = false;
+  #wroteAt = -Infinity;
+  #hasEnded = false;
+  #isFailing = false;
+
+  constructor(records: JobRecords, delivery: HeldDelivery, options: ClaimOptions) {
+    const { id, leaseSeconds, header } = delivery.job;
+    const seconds = leaseSeconds ?? header.leaseSeconds ?? DEFAULT_CLAIM_SECONDS;
+    this.lengthMs = Math.max(seconds * 1_000, SHORTEST_CLAIM_MS);
+    this.#records = records;
+    this.#delivery = delivery;
+    this.#options = options;
+    this.#view = { now: 0, record: { name: id, version: NEW_RECORD_VERSION, value: '', updatedAt: 0 } };
+  }
+
+  get view(): StateView {
+    return this.#view;
+  }
+
+  owns(record: JobRecord | null): boolean {
+    return record?.run === this.#run;
+  }
+
+  /** Takes the claim, unless the job has succeeded, is cancelled or is claimed by another run. Returns the record. */
+  async take(): Promise<JobRecord | null> {
+    const { job } = this.#delivery;
+    const record = await this.#update((stored, view) => {
+      const fresh = waitingRecord(job.body, job.queue);
+      const found = view.record?.version === NEW_RECORD_VERSION ? fresh : stored;
+      const { completed } = job.body;
+      const isCancelled = found?.state === 'cancelled' && completed === undefined;
+      if (found?.state === 'succeeded' || isCancelled || this.owns(found)) return undefined;
+      if (claimLeftMs(found, view) > 0) return undefined;
+      // This delivery only records the end of an earlier attempt.
+      if (completed !== undefined) this.#progress = found?.progress;
+      return {
+        ...fresh,
+        state: 'running',
+        attempts: completed?.attempts ?? this.#attemptAfter(found),
+        startedAt: (completed && found?.startedAt) ?? Date.now(),
+        error: found?.state === 'failed' ? undefined : found?.error,
+        run: this.#run,
+        claimMs: this.lengthMs,
+      };
+    });
+    if (!this.owns(record) || record?.state !== 'running') return record;
+    this.#taken = record;
+    if (!this.#hasEnded) this.#records.poll.add(job.id, this);
+    return record;
+  }
+
+  /** The record also counts the attempts of a duplicate message, and crashes that the backend does not count. */
+  #attemptAfter(record: JobRecord | null): number {
+    const { attempts } = this.#delivery.job;
+    // An operator's retry starts to count again, which only the message shows.
+    if (record === null || record.state === 'failed') return attempts;
+    return Math.max(record.attempts + 1, this.#options.countsDeliveries ? 0 : attempts);
+  }
+
+  /**
+   * Stores a value now if the last write is old enough. Otherwise the next poll or the end of the run stores it. Rejects
+   * only for an invalid value, which leaves the earlier one in place.
+   */
+  async progress(value: unknown): Promise<void> {
+    if (this.#hasEnded) return;
+    const { job, definition } = this.#delivery;
+    this.#redact ??= redactor(secretsOf(definition, job.args));
+    this.#progress = storedProgress(job.class, value, this.#redact);
+    this.#isProgressStored = false;
+    if (this.#isWriting || this.#isFailing || performance.now() - this.#wroteAt < POLL_MS) return;
+    await endsWithin(PROGRESS_WAIT_MS, this.#renew());
+  }
+
+  onView(view: StateView): void {
+    const record = recordIn(view);
+    const { id, class: name } = this.#delivery.job;
+    if (record?.state === 'cancelled') {
+      this.#lose(new JobCancelledException(`Job ${name} (${id}) was cancelled, so the handler should stop.`));
+    } else if (record !== null && !this.owns(record)) {
+      this.#lose(
+        new LeaseLostException(
+          `Job ${name} (${id}) lost its claim to another worker, so the handler should stop. If this happens often, ` +
+            'raise leaseSeconds.',
+        ),
+      );
+    } else if (!this.#isWriting) {
+      const isDue = this.#options.renews && claimLeftMs(record, view) <= this.lengthMs * (1 - RENEW_AFTER);
+      if (isDue || !this.#isProgressStored) void this.#renew();
+    }
+  }
+
+  /** Stops the renewals, and ignores later progress. */
+  stop(): void {
+    this.#hasEnded = true;
+    this.#records.poll.remove(this.#delivery.job.id, this);
+  }
+
+  /**
+   * Ends the claim with `outcome`, unless the job was cancelled or another run has it. A cancellation cannot undo a
+   * committed `complete()`. Returns the record.
+   */
+  end(outcome: (running: JobRecord) => JobRecord): Promise<JobRecord | null> {
+    return this.#update((stored) => {
+      const isTooLate = stored?.state === 'cancelled' && this.#delivery.isCompleted;
+      const running = isTooLate ? { ...stored, isQueued: undefined } : this.#running(stored);
+      return running && { ...outcome(running), claimMs: undefined };
+    });
+  }
+
+  #lose(reason: Error): void {
+    this.stop();
+    this.#delivery.abort(reason);
+  }
+
+  async #renew(): Promise<void> {
+    this.#isWriting = true;
+    this.#isProgressStored = true;
+    try {
+      await this.#update((stored) => this.#running(stored));
+      this.#isFailing = false;
+    } catch (error) {
+      this.#isProgressStored = this.#progress === undefined;
+      if (!this.#isFailing && !this.#hasEnded) this.#options.onError(this.#delivery, error);
+      this.#isFailing = true;
+    }
+    this.#isWriting = false;
+    this.#wroteAt = performance.now();
+  }
+
+  /** Returns the record with the latest progress, if this run may write it. A record that the store lost is restored. */
+  #running(stored: JobRecord | null): JobRecord | undefined {
+    const record = stored ?? this.#taken;
+    if (record?.state !== 'running' || !this.owns(record)) return undefined;
+    return { ...record, progress: this.#progress };
+  }
+
+  async #update(change: Parameters<JobRecords['update']>[1]): Promise<JobRecord | null> {
+    this.#view = await this.#records.update(this.#delivery.job.id, change, this.#view);
+    return recordIn(this.#view);
+  }
+}

@@ -1,0 +1,153 @@
+import * as v from 'valibot';
+import {
+  isCompleted,
+  JobCancelledException,
+  JobFailedException,
+  parseArgument,
+  ResultTimeoutException,
+  TIMEOUT_SECONDS,
+  UnknownJobException,
+  UnserializableResultException,
+} from '../../contract/index.js';
+import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
+import type { StateView } from '../../state/state-client.js';
+import { finished, isFinished, type JobRecord, type JobStatus, statusOf } from './job-record.js';
+import { type JobRecords, recordIn } from './job-records.js';
+import { exactResultOf } from '../../queue/reported-value.js';
+import { removeCancelled } from './tracked-admin.js';
+import type { Tracker } from './tracker.js';
+
+/** The options of `watch()`. */
+export interface WatchOptions {
+  /** Ends the wait, but does not cancel the job. */
+  readonly signal?: AbortSignal;
+}
+
+/** The options of `result()`. */
+export interface ResultOptions extends WatchOptions {
+  /** How many seconds to wait, or 0 to wait forever. Defaults to 300. */
+  readonly timeoutSeconds?: number;
+}
+
+const SIGNAL = v.optional(must('an AbortSignal', v.instance(AbortSignal)));
+export const WATCH_OPTIONS = strictOptions({ signal: SIGNAL } satisfies EntriesOf<WatchOptions>);
+export const RESULT_OPTIONS = strictOptions({
+  signal: SIGNAL,
+  timeoutSeconds: v.optional(TIMEOUT_SECONDS, 300),
+} satisfies EntriesOf<ResultOptions>);
+
+/**
+ * A tracked job, from `queue.job(id)`. It works in any process that has the job's connection.
+ *
+ * @publicApi
+ */
+export class TrackedJob<Result = unknown> {
+  readonly id: string;
+  readonly #tracker: Tracker;
+  readonly #records: JobRecords;
+
+  /** @internal */
+  constructor(tracker: Tracker, id: string) {
+    this.id = id;
+    this.#tracker = tracker;
+    this.#records = tracker.records('job()');
+  }
+
+  /** Returns null if the job is unknown: it was not tracked, or its retention has ended. */
+  status(): Promise<JobStatus<Result> | null> {
+    return this.#tracker.status(this.id);
+  }
+
+  /**
+   * Waits until the job has finished, and returns what its `handle()` returned, with its dates, bigints, buffers and
+   * secrets. It keeps waiting through retries and through an outage of the state store. If the signal aborts, it rejects
+   * with the signal's reason.
+   *
+   * @throws JobFailedException, JobCancelledException, UnknownJobException, ResultTimeoutException or
+   *   UnserializableResultException
+   */
+  async result(options: ResultOptions = {}): Promise<Result> {
+    const { signal, timeoutSeconds } = parseArgument('result()', RESULT_OPTIONS, options);
+    const hasEnded = (view: StateView): boolean => isFinished(recordIn(view)?.state ?? 'failed');
+    const timeout = {
+      seconds: timeoutSeconds,
+      errorOf: (outage: unknown) => timedOut(timeoutSeconds, outage),
+    };
+    const view = await this.#records.poll.until(this.id, hasEnded, { signal, readsNow: true, timeout });
+    const record = this.#recordIn(view);
+    const { name, state, error = null } = record;
+    const job = `Job ${name} (${this.id})`;
+    if (state === 'cancelled') throw new JobCancelledException(`${job} was cancelled, so it has no result.`);
+    if (state === 'failed')
+      throw new JobFailedException(`${job} failed permanently: ${error?.name}: ${error?.message}`);
+    if (error !== null) throw new UnserializableResultException(error.message);
+    return exactResultOf(name, record) as Result;
+  }
+
+  /**
+   * Yields the status now and after each change, and ends after a finished one or when the signal aborts. Changes that
+   * follow each other quickly may be combined.
+   *
+   * @throws UnknownJobException
+   */
+  async *watch(options: WatchOptions = {}): AsyncGenerator<JobStatus<Result>, void, undefined> {
+    const { signal } = parseArgument('watch()', WATCH_OPTIONS, options);
+    for await (const view of this.#records.poll.changes(this.id, signal)) {
+      const status = this.#statusIn(view);
+      yield status;
+      if (isFinished(status.state)) return;
+    }
+  }
+
+  /**
+   * Cancels the job, and the rest of its chain. A waiting job never runs. The signal of a running job aborts, its outcome
+   * is ignored, and it is not retried. Returns false if the job is unknown, had already finished, or has committed
+   * `delivery.complete()`.
+   */
+  async cancel(): Promise<boolean> {
+    const known = await this.#records.read(this.id);
+    if (await this.#isCompleted(recordIn(known))) return false;
+    let before = null as JobStatus['state'] | null;
+    const view = await this.#records.update(
+      this.id,
+      (record) => {
+        before = record?.state ?? null;
+        if (record === null || isFinished(record.state)) return undefined;
+        return { ...finished(record, 'cancelled'), isQueued: true };
+      },
+      known,
+    );
+    for (const place of before === 'waiting' ? this.#tracker.waitingPlaces : []) {
+      // This frees the job's unique key now. If it fails, a worker drops the job when it is due.
+      await removeCancelled(this.#records, place, this.#statusIn(view)).catch(() => undefined);
+    }
+    return before !== null && !isFinished(before);
+  }
+
+  /** If this misses a commit, the job's worker corrects the status. */
+  async #isCompleted(record: JobRecord | null): Promise<boolean> {
+    if (record?.startedAt === undefined || isFinished(record.state)) return false;
+    return isCompleted(this.#tracker.backend, record.queue, this.id).catch(() => false);
+  }
+
+  #statusIn(view: StateView): JobStatus<Result> {
+    return statusOf(this.id, this.#recordIn(view));
+  }
+
+  #recordIn(view: StateView): JobRecord {
+    const record = recordIn(view);
+    if (record !== null) return record;
+    throw new UnknownJobException(
+      'No tracked job has this id. Check that the job was pushed with `track` on this connection, and that its ' +
+        'retention has not ended.',
+    );
+  }
+}
+
+function timedOut(seconds: number, outage: unknown): Error {
+  const problem = outage === undefined ? 'the job did not finish' : 'the state store could not be read';
+  return new ResultTimeoutException(
+    `result(): ${problem} within ${seconds} s. The job was not cancelled. Call result() again, or raise timeoutSeconds.`,
+    outage === undefined ? undefined : { cause: outage },
+  );
+}

@@ -1,0 +1,125 @@
+import { types } from 'node:util';
+import { type StoredResult, UnserializableResultException, type WireValue } from '../contract/index.js';
+import { dateCodec } from '../jobs/arguments/built-in-codecs.js';
+import { taggedCodec } from '../jobs/arguments/tagged-codec.js';
+import { InvalidValue, toWireValue, type WireFormat } from '../jobs/arguments/wire-value.js';
+import { BudgetExceeded, REDACTED, SizeBudget } from '../jobs/index.js';
+import { redactor } from './failure-of.js';
+
+/** The limits in bytes of JSON. Progress is smaller, because every poll of a running job reads it. */
+const MAX_BYTES = { result: 256 * 1_024, progress: 16 * 1_024 } as const;
+
+const ADVICE = {
+  result: 'Return plain objects and arrays, which may contain dates, bigints and buffers.',
+  progress: 'Report JSON data or dates.',
+} as const;
+
+const JSON_DATA: WireFormat = { tagger: null, repairsText: true };
+const PROGRESS: WireFormat = { tagger: isoTextOf, repairsText: true };
+const EXACT = taggedCodec([], true);
+
+export type Redact = (text: string) => string;
+
+/** Stands for what a handler returned, if that is already in its stored form. It must not be redacted a second time. */
+export class EarlierResult {
+  constructor(readonly stored: StoredResult) {}
+}
+
+/** Copies a progress value as JSON data. Throws `UnserializableResultException`. */
+export function storedProgress(job: string, value: unknown, redact: Redact): WireValue {
+  try {
+    const copy = toWireValue(value, new SizeBudget(MAX_BYTES.progress), PROGRESS);
+    return withinLimit(displayed(copy, redact), MAX_BYTES.progress);
+  } catch (error) {
+    throw notStored('progress', job, error);
+  }
+}
+
+/** Copies a result for display, and also exactly if that differs. Throws `UnserializableResultException`. */
+export function storedResult(job: string, value: unknown, secrets: () => readonly string[]): StoredResult {
+  try {
+    if (value === undefined) return { result: undefined };
+    if (value instanceof EarlierResult)
+      return { result: value.stored.result, exactResult: value.stored.exactResult };
+    const limit = MAX_BYTES.result;
+    const exactOf = (given: unknown): WireValue =>
+      withinLimit(EXACT.encode(given, new SizeBudget(limit), []), limit);
+    const found = secrets();
+    const plain = asJsonData(value);
+    if (plain === undefined) {
+      const exactResult = exactOf(value);
+      return {
+        result: withinLimit(displayed(EXACT.decode(exactResult, []), redactor(found)), limit),
+        exactResult,
+      };
+    }
+    const result = withinLimit(found.length === 0 ? plain : displayed(plain, redactor(found)), limit);
+    const isExact = result === plain || JSON.stringify(result) === JSON.stringify(plain);
+    return isExact ? { result } : { result, exactResult: exactOf(plain) };
+  } catch (error) {
+    throw notStored('result', job, error);
+  }
+}
+
+/** Returns what the handler returned. Throws `UnserializableResultException`. */
+export function exactResultOf(job: string, { result, exactResult }: StoredResult): unknown {
+  try {
+    return exactResult === undefined ? result : EXACT.decode(exactResult, []);
+  } catch {
+    throw new UnserializableResultException(
+      `The stored result of job ${job} cannot be read. Check whether another program writes to the state store.`,
+    );
+  }
+}
+
+/** Returns undefined if the value is not JSON data. */
+function asJsonData(value: unknown): WireValue | undefined {
+  try {
+    return toWireValue(value, new SizeBudget(MAX_BYTES.result), JSON_DATA);
+  } catch (error) {
+    if (error instanceof InvalidValue) return undefined;
+    throw error;
+  }
+}
+
+function isoTextOf(value: unknown): string | null {
+  if (!types.isDate(value)) return null;
+  if (!Number.isNaN(Date.prototype.getTime.call(value))) return Date.prototype.toISOString.call(value);
+  throw new InvalidValue('an invalid Date', 'Check the value that it was created from.');
+}
+
+function withinLimit(value: WireValue, limit: number): WireValue {
+  if (Buffer.byteLength(JSON.stringify(value)) > limit) throw new BudgetExceeded();
+  return value;
+}
+
+/** Turns a copy that the codec has checked into JSON data, with `[redacted]` in place of each secret. */
+function displayed(value: unknown, redact: Redact): WireValue {
+  if (typeof value === 'string' || typeof value === 'bigint') return redact(String(value));
+  if (typeof value !== 'object' || value === null) return value as WireValue;
+  if (Array.isArray(value)) return value.map((each: unknown) => displayed(each, redact));
+  const hasSecret = (text: string): boolean => redact(text) !== text;
+  // A sensitive date is known by its stored form, and base64 would disguise a secret inside a buffer.
+  if (types.isDate(value))
+    return hasSecret(dateCodec.write(value, new SizeBudget(Infinity)))
+      ? REDACTED
+      : redact(value.toISOString());
+  if (Buffer.isBuffer(value))
+    return hasSecret(value.toString()) ? REDACTED : redact(value.toString('base64'));
+  return Object.fromEntries(
+    Object.entries(value).map(([key, each]) => [redact(key), displayed(each, redact)]),
+  );
+}
+
+function notStored(what: keyof typeof MAX_BYTES, job: string, error: unknown): Error {
+  // A proxy may throw anything.
+  let problem = `it cannot be read. ${ADVICE[what]}`;
+  if (types.isNativeError(error) && error instanceof BudgetExceeded)
+    problem = `it has more than ${MAX_BYTES[what]} bytes. Store large data elsewhere and use a reference.`;
+  if (types.isNativeError(error) && error instanceof InvalidValue) {
+    const place = error.path === '' ? 'it' : `the value at ${error.path}`;
+    // The codec's advice on `undefined` is about arrays.
+    problem = `${place} is ${error.problem}. ${(error.path !== '' && error.advice) || ADVICE[what]}`;
+  }
+  return new UnserializableResultException(`The ${what} of job ${job} cannot be stored, because ${problem}`);
+}
