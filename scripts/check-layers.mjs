@@ -6,7 +6,8 @@ import ts from 'typescript';
 import { root } from './run.mjs';
 
 const NEST = ['@nestjs/common', '@nestjs/core', 'reflect-metadata'];
-const CORE = ['contract', 'jobs', 'state', 'queue', 'features', 'api', 'events', 'worker', ...NEST];
+const FEATURE = ['contract', 'jobs', 'state', 'queue', 'worker'];
+const CORE = [...FEATURE, 'features', 'api', 'events', ...NEST];
 
 /**
  * The layers and packages that each layer may import, in addition to `node:*`, valibot and `internal`. A file belongs to
@@ -17,11 +18,16 @@ const LAYERS = {
   contract: [],
   jobs: ['contract', 'acorn', ...NEST],
   events: ['contract', ...NEST],
-  state: CORE,
-  queue: CORE,
-  features: [...CORE, 'cron-parser'],
-  api: CORE,
-  worker: CORE,
+  state: ['contract'],
+  queue: ['contract', 'jobs', 'state'],
+  worker: ['contract', 'jobs', 'state', 'queue', 'events', ...NEST],
+  'features/limits': FEATURE,
+  'features/outbox': FEATURE,
+  'features/tracking': FEATURE,
+  'features/batches': [...FEATURE, 'features/tracking'],
+  'features/debounce': [...FEATURE, 'features/tracking'],
+  'features/schedules': [...FEATURE, 'features/tracking', 'cron-parser'],
+  api: ['contract', 'jobs', 'queue', 'features'],
   'backends/memory': ['contract'],
   'backends/sync': ['contract'],
   'backends/sql': ['contract', '@mikro-orm/core', 'pg', 'mysql2', 'better-sqlite3'],

@@ -12,12 +12,18 @@ import {
   QueueNotAdministrableException,
   QueueNotClearableException,
 } from '../contract/index.js';
-import { BatchList } from '../features/batches/batch.js';
-import type { QueueConnection } from '../queue/queue-connection.js';
+import { Batches, BatchList } from '../features/batches/index.js';
+import { Limits } from '../features/limits/index.js';
+import {
+  JobHistory,
+  type JobRecords,
+  Tracker,
+  trackingFailedJobs,
+  trackingRemovals,
+} from '../features/tracking/index.js';
+import type { QueueConnection } from '../queue/index.js';
 import type { Queue } from './queue.js';
 import { FailedJobs, JobBrowser } from './stored-jobs.js';
-import { JobHistory } from '../features/tracking/job-history.js';
-import { trackingFailedJobs, trackingRemovals } from '../features/tracking/tracked-admin.js';
 
 /**
  * Manages failed jobs, browses stored and finished jobs, and pauses and resumes queues. An operation that the backend does
@@ -39,27 +45,27 @@ export class QueueAdmin {
 
   /** The jobs that failed permanently. */
   get failed(): FailedJobs {
-    const { backend, hasStateStore, tracker } = this.#connection;
+    const { backend, hasStateStore } = this.#connection;
     if (!keepsFailedJobs(backend))
       throw this.#unsupported('failed', 'keep failed jobs', backend.whyNot?.failedJobs);
-    return new FailedJobs(backend, hasStateStore ? trackingFailedJobs(backend, tracker.records()) : backend);
+    return new FailedJobs(backend, hasStateStore ? trackingFailedJobs(backend, this.#records()) : backend);
   }
 
   /** The jobs that are ready, delayed or reserved. */
   get browse(): JobBrowser {
-    const { backend, hasStateStore, tracker } = this.#connection;
+    const { backend, hasStateStore } = this.#connection;
     if (!canBrowse(backend)) throw this.#unsupported('browse', 'browse jobs');
-    return new JobBrowser(backend, hasStateStore ? trackingRemovals(backend, tracker.records()) : backend);
+    return new JobBrowser(backend, hasStateStore ? trackingRemovals(backend, this.#records()) : backend);
   }
 
   /** The tracked jobs that have finished. Throws `QueueConfigurationException` if the connection has no state store. */
   get history(): JobHistory {
-    return new JobHistory(this.#connection.tracker.records('history'));
+    return new JobHistory(this.#records('history'));
   }
 
   /** The batches and flows. Throws `QueueConfigurationException` if the connection has no state store. */
   get batches(): BatchList {
-    return new BatchList(this.#connection.batches.records('batches'));
+    return new BatchList(this.#connection.feature(Batches).records('batches'));
   }
 
   /** Stops all workers from fetching jobs of the queue. Pushes still work, and running jobs finish. */
@@ -77,7 +83,11 @@ export class QueueAdmin {
   /** Returns the limits of a queue, the one that holds it back, and its largest groups. `groups` defaults to 10. */
   async limits(queue: string, { groups = 10 }: { readonly groups?: number } = {}): Promise<LimitStatus> {
     parseArgument('limits(): queue', NAME, queue);
-    return this.#connection.limits.status(queue, parseArgument('limits(): groups', LIMIT, groups));
+    return this.#connection.feature(Limits).status(queue, parseArgument('limits(): groups', LIMIT, groups));
+  }
+
+  #records(call?: string): JobRecords {
+    return this.#connection.feature(Tracker).records(call);
   }
 
   #pausing(call: string): PausingBackend {

@@ -1,8 +1,6 @@
 import { QueuedJob } from '../contract/index.js';
-import type { QueueConnection } from '../queue/queue-connection.js';
+import type { DelayOption, QueueConnection, ReserveAnswer } from '../queue/index.js';
 import type { Queue } from './queue.js';
-import type { ReserveAnswer } from '../queue/receiver.js';
-import type { DelayOption } from '../queue/settler.js';
 
 /**
  * Fetches and settles jobs without a worker, for tests, migrations and tools. Settle every job that you fetch. An
@@ -51,7 +49,7 @@ export class QueueConsumer {
 
   /** Removes a job that succeeded, and stores the next job of its chain. */
   async ack(job: QueuedJob): Promise<void> {
-    await this.#connection.tracker.settling(job);
+    await this.#connection.recordEnd(job, { state: 'succeeded' });
     return this.#connection.settler.ack(job);
   }
 
@@ -67,7 +65,7 @@ export class QueueConsumer {
 
   /** Fails the job permanently. */
   async fail(job: QueuedJob, error: unknown): Promise<void> {
-    await this.#connection.tracker.settling(job, { error });
+    await this.#connection.recordEnd(job, { state: 'failed', error });
     return this.#connection.settler.fail(job, error);
   }
 

@@ -1,37 +1,38 @@
 import { InvalidQueueArgumentException, JOB_ID, parseArgument, type QueueCounts } from '../contract/index.js';
-import { describeType } from '../internal/describe.js';
-import { isJobClass, type JobClass, jobDefinition, JobDelivery, type JobInstance } from '../jobs/index.js';
-import { Batch } from '../features/batches/batch.js';
 import {
+  Batch,
   type BatchEntry,
   type BatchOptions,
   type BatchRequest,
+  createBatch,
   type FlowEntry,
   type FlowOptions,
   parseBatch,
   parseFlow,
-} from '../features/batches/batch-options.js';
-import { createBatch } from '../features/batches/batch-producer.js';
-import { assertChainLength, assertJobCount } from '../queue/call-limits.js';
-import { pushChain } from '../queue/chains.js';
-import { definitionOfPushed, type PushRequest } from '../queue/prepare-push.js';
+} from '../features/batches/index.js';
+import { Debouncer } from '../features/debounce/index.js';
+import { TrackedJob, Tracker } from '../features/tracking/index.js';
+import { describeType } from '../internal/describe.js';
+import { isJobClass, type JobClass, jobDefinition, JobDelivery, type JobInstance } from '../jobs/index.js';
 import {
+  assertChainLength,
+  assertJobCount,
+  type ConnectionDirectory,
+  DEFAULT_CONNECTION,
+  definitionOfPushed,
   hasOptions,
   NO_OPTIONS,
   parseDefaults,
   parseEntryOptions,
   parsePushOptions,
+  pushChain,
   type PushEntry,
   type PushManyOptions,
   type PushOptions,
+  type PushRequest,
   type PushResult,
-} from '../queue/push-options.js';
-import {
-  type ConnectionDirectory,
-  DEFAULT_CONNECTION,
   type QueueConnection,
-} from '../queue/queue-connection.js';
-import { TrackedJob } from '../features/tracking/tracked-job.js';
+} from '../queue/index.js';
 
 /**
  * Pushes jobs. Inject the class for the connection `default`, or use `@InjectQueue(name)` for another connection.
@@ -67,9 +68,11 @@ export class Queue {
     try {
       const definition = definitionOfPushed(job, call);
       const request = { job, definition, options: parsePushOptions(call, options), call };
-      const { pusher, debouncer } = this.#route(request);
+      const connection = this.#route(request);
       const { debounce } = request.options;
-      return debounce === undefined ? pusher.push(request) : debouncer.push(request, debounce);
+      return debounce === undefined
+        ? connection.pusher.push(request)
+        : connection.feature(Debouncer).push(request, debounce);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -112,13 +115,13 @@ export class Queue {
   ): TrackedJob<Awaited<ReturnType<J['handle']>>> {
     const call = 'job()';
     parseArgument(`${call}: id`, JOB_ID, id);
-    if (jobClass === undefined) return new TrackedJob(this.connection.tracker, id);
+    if (jobClass === undefined) return new TrackedJob(this.connection.feature(Tracker), id);
     if (!isJobClass(jobClass)) {
       throw new InvalidQueueArgumentException(
         `${call}: the second argument must be a class that has @Job(), but got ${describeType(jobClass)}.`,
       );
     }
-    return new TrackedJob(this.#route({ definition: jobDefinition(jobClass), call }).tracker, id);
+    return new TrackedJob(this.#route({ definition: jobDefinition(jobClass), call }).feature(Tracker), id);
   }
 
   /**

@@ -18,9 +18,9 @@ import {
   type StoredFailedJob,
   type StoredJob,
 } from '../contract/index.js';
+import { unwrapped } from '../features/outbox/index.js';
+import type { FailedJobChanges, Removal } from '../features/tracking/index.js';
 import { oneOf } from '../internal/options.js';
-import { unwrapped } from '../features/outbox/outbox-row.js';
-import type { FailedJobChanges, Removal } from '../features/tracking/tracked-admin.js';
 
 /** The fields of a stored job. Arguments are not redacted. */
 export type JobView = Pick<

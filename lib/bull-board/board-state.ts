@@ -1,7 +1,12 @@
-import { canBrowse, keepsFailedJobs, type QueueBackend } from '../contract/index.js';
-import type { FinishedJobState, JobHistory, JobStatus } from '../features/tracking/index.js';
 import { type Queue, QueueAdmin } from '../api/index.js';
+import { canBrowse, keepsFailedJobs, type QueueBackend } from '../contract/index.js';
 import { QueueSchedules, type Schedule } from '../features/schedules/index.js';
+import {
+  type FinishedJobState,
+  type JobHistory,
+  type JobStatus,
+  Tracker,
+} from '../features/tracking/index.js';
 import { BoardError, type BoardGuard, readRange } from './board-guard.js';
 
 /** Bull Board lists schedules without pages, so later ones are not shown. */
@@ -76,16 +81,16 @@ export class BoardState {
 
   /** Returns the statuses that exist, by id. */
   async statuses(ids: readonly string[]): Promise<Map<string, JobStatus>> {
-    const { tracker } = this.#facade.connection;
+    const tracker = this.#facade.connection.feature(Tracker);
     const found = await this.#readIfAvailable(() => Promise.all(ids.map((id) => tracker.status(id))));
     return new Map((found ?? []).flatMap((status) => (status === null ? [] : [[status.id, status]])));
   }
 
   /** Finds a job that the backend does not have or cannot show. */
   async find(id: string): Promise<JobStatus | null> {
-    const { tracker, backend } = this.#facade.connection;
-    const status = await this.guard.act(() => tracker.status(id));
-    return status?.queue === this.#queue && !isShownByBackend(status, backend) ? status : null;
+    const { connection } = this.#facade;
+    const status = await this.guard.act(() => connection.feature(Tracker).status(id));
+    return status?.queue === this.#queue && !isShownByBackend(status, connection.backend) ? status : null;
   }
 
   async cancel(id: string): Promise<void> {

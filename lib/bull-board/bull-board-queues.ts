@@ -1,12 +1,13 @@
 import type { BaseAdapter } from '@bull-board/api/dist/queueAdapters/base.js';
 import type { INestApplicationContext } from '@nestjs/common';
 import * as v from 'valibot';
+import { Queue } from '../api/index.js';
 import { LIMIT, NAME, parseArgument, QueueConfigurationException } from '../contract/index.js';
+import { outboxOf } from '../features/outbox/index.js';
 import { BOOLEAN, type EntriesOf, must, strictOptions } from '../internal/options.js';
 import { checkPeer, type Peer } from '../internal/peer.js';
 import { QueueApplication } from '../module/queue-application.js';
 import { ConnectionDirectory, DEFAULT_CONNECTION } from '../queue/index.js';
-import { Queue } from '../api/index.js';
 import { watchedQueues } from '../worker/index.js';
 import { BoardGuard } from './board-guard.js';
 import { BoardQueue } from './board-queue.js';
@@ -87,7 +88,8 @@ export function bullBoardQueues(
     for (const name of extra) parseArgument('bullBoardQueues(): each name in queues', NAME, name);
     const outboxes = directory
       .all()
-      .flatMap(({ outbox }) => (outbox?.name === connection.name ? outbox.queue : []));
+      .map(outboxOf)
+      .flatMap((outbox) => (outbox?.name === connection.name ? outbox.queue : []));
     const facade = new Queue(connection, directory);
     const schedules = connection.hasStateStore ? new ScheduleList(facade) : null;
     return [...new Set([...registered, ...extra, ...outboxes])].map((name) => {

@@ -2,15 +2,16 @@ import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { Queue } from '../api/index.js';
 import { type BackendContext, QueueConfigurationException } from '../contract/index.js';
+import { linkOutbox, type Outbox } from '../features/outbox/index.js';
 import { describe } from '../internal/describe.js';
 import { inspectEnvironment } from '../module/configuration/inspect-environment.js';
 import { type Environment, Variables } from '../module/configuration/variables.js';
 import { assertBackend, type ConnectionFactories, quoted } from '../module/connections.js';
 import { dotEnvAdvice, environmentFactories, environmentNames } from '../module/environment-connections.js';
+import { createConnection } from '../module/features.js';
 import { ConnectionDirectory, DEFAULT_CONNECTION, QueueConnection } from '../queue/index.js';
-import type { Outbox } from '../features/outbox/index.js';
-import { Queue } from '../api/index.js';
 import { CommandRefusedException } from './command.js';
 import { CONNECTION } from './options.js';
 
@@ -60,8 +61,7 @@ export class Connections {
     const name = connection.settings.outbox;
     if (name !== undefined && Object.hasOwn(await this.#readFactories(), name))
       await this.#create(name, warn);
-    this.#directory.linkOutbox(connection);
-    return connection.outbox;
+    return linkOutbox(this.#directory, connection);
   }
 
   /** This also opens the connection of the holder's own state store, whose warnings go to `warn`. */
@@ -105,7 +105,7 @@ export class Connections {
     }
     const backend: unknown = await factory(backendContext(name, warn));
     assertBackend(name, backend);
-    const connection = new QueueConnection({ name, backend, reporter: { warn, error: warn } });
+    const connection = createConnection({ name, backend, reporter: { warn, error: warn } });
     this.#directory.add(connection);
     if (name === DEFAULT_CONNECTION && config === undefined) this.#warnOfMikroOrm(warn);
     return connection;

@@ -1,6 +1,7 @@
-import { type GroupLimits, hasGroups, type LimitReason, type LimitStatus } from '../contract/index.js';
-import { errorText } from '../queue/index.js';
 import type { Queue } from '../api/index.js';
+import { type GroupLimits, hasGroups, type LimitReason, type LimitStatus } from '../contract/index.js';
+import { Limits } from '../features/limits/index.js';
+import { errorText } from '../queue/index.js';
 import type { Connections } from './connections.js';
 import type { NamedCounts } from './queue-counts.js';
 import { formatCount, formatTable, type Terminal } from './terminal.js';
@@ -38,7 +39,7 @@ export async function openLimits(
 async function withLimits({ connection }: Queue, rows: readonly NamedCounts[]): Promise<LimitedCounts[]> {
   const result: LimitedCounts[] = [];
   for (const row of rows) {
-    const status = await connection.limits.status(row.queue, LARGEST_GROUPS);
+    const status = await connection.feature(Limits).status(row.queue, LARGEST_GROUPS);
     // A limit holds nothing back while no job is ready.
     const heldBy = row.ready > 0 || status.heldBy === 'paused' ? status.heldBy : null;
     const isPlain = status.limits === null && status.groups === 0;
@@ -52,7 +53,7 @@ export async function limitHolding(
   { connection }: Queue,
   { queue, ready }: NamedCounts,
 ): Promise<string | null> {
-  const { heldBy, groups, largestGroups } = await connection.limits.status(queue, CHECKED_GROUPS);
+  const { heldBy, groups, largestGroups } = await connection.feature(Limits).status(queue, CHECKED_GROUPS);
   if (heldBy !== null) return `its ${REASONS[heldBy]}`;
   const grouped = largestGroups.reduce((sum, { waiting }) => sum + waiting, 0);
   const areHeld = largestGroups.every((group) => group.heldBy !== null || group.waiting === 0);

@@ -7,6 +7,7 @@ import {
   QueueConfigurationException,
   type QueueCounts,
 } from '../contract/index.js';
+import { outboxOf } from '../features/outbox/index.js';
 import { within } from '../internal/deadline.js';
 import { checkPeer, type Peer } from '../internal/peer.js';
 import { InAppWorker } from '../module/worker/in-app-worker.js';
@@ -86,10 +87,11 @@ export class QueueHealthIndicator {
     options: OutboxCheckOptions = {},
   ): Promise<HealthResult<Key>> {
     const settings = parseArgument('outboxCheck()', OUTBOX_CHECK, options);
-    const { outbox, description } = this.#connection(settings.connection);
+    const connection = this.#connection(settings.connection);
+    const outbox = outboxOf(connection);
     if (outbox !== null) return this.#checkBacklog(key, outbox, { ...settings, queue: outbox.queue });
     throw new InvalidQueueArgumentException(
-      `outboxCheck(): ${description} has no outbox. Name the connection that has the \`outbox\` option.`,
+      `outboxCheck(): ${connection.description} has no outbox. Name the connection that has the \`outbox\` option.`,
     );
   }
 

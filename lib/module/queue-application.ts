@@ -14,6 +14,7 @@ import {
   type QueueTelemetry,
   type StopObserving,
 } from '../contract/index.js';
+import { type DeclaredSchedule, Scheduler } from '../features/schedules/index.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { type JobDefinition, type JobMiddleware, JobRegistry, type ProviderRef } from '../jobs/index.js';
 import { checkNest, discoverJobs, NestDeliveryScopes } from '../jobs/scope/index.js';
@@ -22,19 +23,19 @@ import {
   ConnectionDirectory,
   DEFAULT_CONNECTION,
   errorText,
-  QueueConnection,
+  type QueueConnection,
   type QueueReporter,
 } from '../queue/index.js';
-import { type DeclaredSchedule, schedulerOf } from '../features/schedules/index.js';
 import { InlineRunner, type JobEventListener } from '../worker/index.js';
-import { assertBackend, assertConnectionNames, assertFactories, quoted } from './connections.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
-import { applicationReader, environmentNames } from './environment-connections.js';
+import { assertBackend, assertConnectionNames, assertFactories, quoted } from './connections.js';
 import { discoverListeners, findMiddleware } from './discovery.js';
+import { applicationReader, environmentNames } from './environment-connections.js';
+import { createConnection, linkConnections } from './features.js';
 import { type DeliveryContext, mikroOrmContext } from './mikro-orm-context.js';
 import { discoverSchedules } from './provide-schedules.js';
-import { assertKnownConnections } from './queue-token.js';
 import type { InAppWorkerOptions } from './queue-module-options.js';
+import { assertKnownConnections } from './queue-token.js';
 
 export interface QueueApplicationSettings {
   readonly connections: readonly string[];
@@ -97,10 +98,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
   /** Runs after every `onModuleDestroy`, which may still push, and before the application's databases close. */
   async beforeApplicationShutdown(): Promise<void> {
     for (const stop of this.#stopObserving) stop();
-    for (const { tracker, batches } of this.connections.all()) {
-      tracker.close();
-      batches.close();
-    }
+    await Promise.all(this.connections.all().map((connection) => connection.closeFeatures()));
     for (const { name, backend } of this.connections.inClosingOrder()) {
       try {
         await backend.close();
@@ -118,17 +116,17 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
       const backend: unknown = await factory(this.backendContext(name));
       assertBackend(name, backend);
       this.addConnection(
-        new QueueConnection({ name, backend, reporter: this.reporter, captureMetadata, telemetry }),
+        createConnection({ name, backend, reporter: this.reporter, captureMetadata, telemetry }),
       );
     }
-    this.connections.link();
+    linkConnections(this.connections);
     return this.connections;
   }
 
   addConnection(connection: QueueConnection): void {
     this.connections.add(connection);
     for (const schedule of this.#schedules)
-      if (schedule.connection === connection.name) schedulerOf(connection).declare(schedule);
+      if (schedule.connection === connection.name) connection.feature(Scheduler).declare(schedule);
     this.#stopObserving.push(connection.telemetry.openConnection(connection));
   }
 

@@ -1,17 +1,19 @@
-import type { FailureCause, NewJob, QueuedJob, StoreOutcome } from '../contract/index.js';
+import type { FailureCause, LimitStatus, NewJob, QueuedJob, StoreOutcome } from '../contract/index.js';
 import type { DeliveryScope, JobDefinition } from '../jobs/index.js';
 import type { CheckedPush } from './prepare-push.js';
 
 type Awaitable<T> = T | Promise<T>;
 
 /**
- * The points at which a feature of this package joins a push or a worker. It is not a public API.
+ * The points at which a feature of this package joins a connection or a worker. It is not a public API.
  *
  * Hooks are called in the order of the features. Only a returned promise is awaited, so a hook should return `undefined`
  * synchronously for a job that does not use its feature. The three delivery hooks must handle their own server errors.
  * If one throws, that is an internal error, which stops the worker.
  */
 export interface Feature {
+  /** Names the option that needs a state store, if the connection sets one. It begins the error if there is no store. */
+  readonly needsStateStore?: string | undefined;
   /** Called with the validated and serializable jobs of one call, just before they are stored. Throw to reject the push. */
   beforePush?(pushes: readonly CheckedPush[], jobs: readonly NewJob[]): Awaitable<unknown>;
   /** Called with the backend's outcome for each of `jobs`. A chain has several pushes, but only one job. */
@@ -20,6 +22,17 @@ export interface Feature {
     jobs: readonly NewJob[],
     outcomes: readonly StoreOutcome[],
   ): Awaitable<unknown>;
+  /**
+   * Records the end of a job that no worker will settle, such as one that is removed, rejected by its backend or settled by
+   * `QueueConsumer`. It must be safe to repeat.
+   */
+  recordEnd?(job: QueuedJob, end: JobEnd): Awaitable<unknown>;
+  /** Called before the ready and delayed jobs of a queue are deleted. */
+  beforeClear?(queue: string): Promise<void>;
+  /** Returns the limits of a queue for telemetry, or null if the connection has none for it. */
+  limitStatus?(queue: string, largest: number): Promise<LimitStatus | null>;
+  /** Called before the backends close. It rejects the callers that wait, and finishes what was left in the background. */
+  close?(): Awaitable<void>;
   /** Called when a worker has connected, before it fetches a job. An error counts as one of the backend's `connect()`. */
   beforeStart?(): Promise<void>;
   /**
@@ -32,6 +45,10 @@ export interface Feature {
    * timeout has not started. A returned verdict skips the job's code and the remaining `beforeRun` hooks.
    */
   beforeRun?(delivery: HeldDelivery): Awaitable<Verdict | undefined>;
+  /** These three answer the methods of `JobDelivery`. The first feature that has the hook is called. */
+  onProgress?(delivery: HeldDelivery, value: unknown): Promise<void> | undefined;
+  readResults?(delivery: HeldDelivery): Promise<object> | undefined;
+  pauseFor?(call: string, queue: string, group: string | null, seconds: number): Promise<void>;
   /**
    * Called before every settlement, also if the handler was skipped, timed out or is being requeued. The lease is still
    * renewed. A returned verdict replaces the given one. If the backend rejects the follow-ups of a success, the job fails
@@ -54,6 +71,10 @@ export interface Feature {
    */
   whileFetching?(signal: AbortSignal): Promise<void>;
 }
+
+/** How a job ended outside a worker. */
+export type JobEnd =
+  { readonly state: 'succeeded' | 'cancelled' } | { readonly state: 'failed'; readonly error: unknown };
 
 /** Bounds how many jobs of one queue a worker holds. A job needs a permit before it is reserved. */
 export interface FetchLimit {
@@ -89,12 +110,8 @@ export interface HeldDelivery {
   readonly handling: Promise<unknown> | null;
   /** The job has committed `JobDelivery.complete()`. A commit in this delivery is known from `afterRun` on. */
   readonly isCompleted: boolean;
-  /** Receives the values of `JobDelivery.progress()`. */
-  onProgress: ((value: unknown) => Promise<void>) | undefined;
-  /** Answers `JobDelivery.results()`. */
-  readResults: (() => Promise<object>) | undefined;
-  /** What tracking keeps between its hooks. A map of deliveries would keep finished ones alive through minor collections. */
-  trackedRun: unknown;
+  /** What the features keep between their hooks. Use it through a `DeliveryData`. */
+  data: unknown[] | undefined;
   /** The time since the worker received the job. */
   readonly durationMs: number;
   /** Aborts on a timeout, a lost lease, a forced stop or `abort()`. */
@@ -105,6 +122,20 @@ export interface HeldDelivery {
   abort(reason: Error): void;
   /** Runs `work` in the telemetry context of the delivery. */
   withinSpan<T>(work: () => T): T;
+}
+
+/** A value that a feature keeps with each delivery. A map would keep finished deliveries alive through minor collections. */
+export class DeliveryData<Value> {
+  static #count = 0;
+  readonly #index = DeliveryData.#count++;
+
+  get({ data }: HeldDelivery): Value | undefined {
+    return data?.[this.#index] as Value | undefined;
+  }
+
+  set(delivery: HeldDelivery, value: Value | undefined): void {
+    (delivery.data ??= [])[this.#index] = value;
+  }
 }
 
 /** What the worker does with a delivery. `error` is the reason, usually what the job threw. */

@@ -1,4 +1,5 @@
 import {
+  type BrowsingBackend,
   InvalidQueueArgumentException,
   type NewJob,
   PushManyException,
@@ -9,7 +10,6 @@ import {
 } from '../contract/index.js';
 import { encodeAll } from './call-limits.js';
 import type { Feature } from './feature.js';
-import type { Outbox } from '../features/outbox/outbox.js';
 import { type CheckedPush, checkPush, encodePush, type PushRequest } from './prepare-push.js';
 import { assertSameTransaction } from './push-options.js';
 import type { PushSpans, TelemetryGuard } from './telemetry.js';
@@ -21,10 +21,19 @@ const MAX_BYTES = 8 * 1_024 * 1_024;
 /** Called on each push. It returns metadata to store with the job, such as a tenant or a correlation id. */
 export type CaptureMetadata = () => Readonly<Record<string, string>> | undefined;
 
+/** A place from which a job that has not started can be removed. */
+export type WaitingJobs = Pick<BrowsingBackend, 'findJob' | 'removeJob'>;
+
+/** A place where some jobs wait before they reach the backend, such as an outbox. */
+export interface Staging extends WaitingJobs, Pick<QueueBackend, 'store'> {
+  /** Whether the jobs of one call go there. They stay together, so that the call has one outcome. */
+  takes(jobs: readonly Pick<NewJob, 'delaySeconds'>[], transaction?: unknown): boolean;
+}
+
 /** What is needed of a `QueueConnection` to store jobs. */
 export interface JobStore {
   readonly backend: QueueBackend;
-  readonly outbox: Outbox | null;
+  readonly staging: Staging | null;
   store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]>;
 }
 
@@ -69,7 +78,7 @@ export class Pusher {
     if (pushes.length === 0) return [];
     const transaction = pushes[0]?.options.transaction;
     for (const { call, options } of pushes) assertSameTransaction(call, options, transaction);
-    const isAtomic = isAlwaysAtomic || this.#connection.outbox?.takes(pushes, transaction);
+    const isAtomic = isAlwaysAtomic || this.#connection.staging?.takes(pushes, transaction);
     if (isAtomic) assertFewEntries(pushes.length);
     const spans = this.#telemetry.startPushMany(pushes);
     const maxBytes = isAtomic ? MAX_BYTES : Infinity;

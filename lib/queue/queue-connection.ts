@@ -8,7 +8,6 @@ import {
   hasStateStore,
   InvalidQueueArgumentException,
   LIMIT,
-  limitsOf,
   type LimitStatus,
   MalformedJobSettledException,
   NAME,
@@ -29,13 +28,11 @@ import {
   type WaitOptions,
 } from '../contract/index.js';
 import { parseOptions } from '../internal/options.js';
-import { Batches } from '../features/batches/batches.js';
+import { StateClient } from '../state/state-client.js';
+import { Timers } from '../state/timers.js';
 import { Chains } from './chains.js';
-import { Debouncer } from '../features/debounce/debouncer.js';
-import type { Feature } from './feature.js';
-import { ConnectionLimits } from '../features/limits/limits.js';
-import { Outbox } from '../features/outbox/outbox.js';
-import { type CaptureMetadata, Pusher } from './pusher.js';
+import type { Feature, JobEnd } from './feature.js';
+import { type CaptureMetadata, Pusher, type Staging, type WaitingJobs } from './pusher.js';
 import {
   type ConsumerOptions,
   type PollOptions,
@@ -44,11 +41,7 @@ import {
   type ReserveAnswer,
 } from './receiver.js';
 import { Settler } from './settler.js';
-import { StoredLimits } from '../features/limits/stored-limits.js';
-import { StateClient } from '../state/state-client.js';
 import { TelemetryGuard } from './telemetry.js';
-import { Timers } from '../state/timers.js';
-import { Tracker } from '../features/tracking/tracker.js';
 
 /** The name of the connection that `Queue` injects by class. */
 export const DEFAULT_CONNECTION = 'default';
@@ -65,8 +58,8 @@ export interface QueueConnectionOptions {
   readonly reporter: QueueReporter;
   readonly captureMetadata?: CaptureMetadata | undefined;
   readonly telemetry?: QueueTelemetry | undefined;
-  /** Optional features. Their hooks run before those of the built-in features. */
-  readonly features?: readonly Feature[];
+  /** Creates the features, in the order of their hooks. A feature must not look for another in its constructor. */
+  readonly features?: (connection: QueueConnection) => readonly Feature[];
 }
 
 /** One backend, with the validation, serialization, decoding and telemetry that are the same for all backends. */
@@ -78,39 +71,33 @@ export class QueueConnection implements ObservedConnection {
   readonly pusher: Pusher;
   readonly settler: Settler;
   readonly settings: FeatureSettings;
-  readonly limits: ConnectionLimits;
-  readonly tracker = new Tracker(this);
   readonly timers: Timers;
-  readonly batches: Batches;
-  readonly debouncer: Debouncer;
-  /** The queues of this connection that are the outboxes of others. */
-  readonly heldOutboxes = new Set<string>();
+  readonly reporter: QueueReporter;
+  /** Set before anything is pushed. */
+  staging: Staging | null = null;
+  /** The queues of this connection that hold the staged jobs of others. No worker can run them. */
+  readonly stagingQueues = new Set<string>();
   readonly #receiver: Receiver;
-  readonly #reporter: QueueConnectionOptions['reporter'];
   readonly #warned = new Set<string>();
   #state: StateClient | null = null;
-  #outbox: Outbox | null = null;
 
   constructor(options: QueueConnectionOptions) {
-    const { name, backend, reporter, captureMetadata, telemetry, features = [] } = options;
+    const { name, backend, reporter, captureMetadata, telemetry, features } = options;
     this.name = name;
     this.backend = backend;
-    this.#reporter = reporter;
+    this.reporter = reporter;
     this.timers = new Timers(name);
-    this.batches = new Batches(this);
     this.settings = parseOptions(
       `connections.${name}: featureOptions`,
       FEATURE_SETTINGS,
       backend.featureOptions ?? {},
       QueueConfigurationException,
     );
-    this.limits = new ConnectionLimits(this, new StoredLimits(this));
     this.telemetry = new TelemetryGuard(telemetry, name, (hook, error) =>
       reporter.warn(`The hook ${hook} threw. Jobs are not affected.`, error),
     );
     const chains = new Chains(this.telemetry);
-    this.debouncer = new Debouncer(this);
-    this.features = [...features, this.tracker, this.debouncer, chains];
+    this.features = [...(features?.(this) ?? []), chains];
     const pushHooks = this.features.filter((feature) => 'beforePush' in feature || 'afterPush' in feature);
     this.pusher = new Pusher(this, this.telemetry, pushHooks, captureMetadata);
     this.settler = new Settler(this, chains);
@@ -121,33 +108,39 @@ export class QueueConnection implements ObservedConnection {
     return this.backend.driver;
   }
 
+  /** Returns the connection's feature of this class. */
+  feature<Found extends object>(type: abstract new (...parameters: never[]) => Found): Found {
+    for (const feature of this.features) if (feature instanceof type) return feature;
+    throw new TypeError(`Internal error: ${this.description} lacks the feature ${type.name}.`);
+  }
+
   /** Logs the first warning of each `kind`. After 100 kinds it logs nothing, so that memory stays bounded. */
   warnOnce(message: string, kind = message): void {
     if (this.#warned.has(kind) || this.#warned.size >= 100) return;
     this.#warned.add(kind);
-    this.#reporter.warn(message);
+    this.reporter.warn(message);
   }
 
-  /** Stores encoded jobs, in the outbox if they need it. Features call this, and not the backend's `store()`. */
+  /** Stores encoded jobs, and stages them if they need it. Features call this, and not the backend's `store()`. */
   store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {
-    const outbox = this.#outbox;
-    return (outbox?.takes(jobs, options?.transaction) ? outbox : this.backend).store(jobs, options);
+    const { staging } = this;
+    return (staging?.takes(jobs, options?.transaction) ? staging : this.backend).store(jobs, options);
   }
 
-  get outbox(): Outbox | null {
-    return this.#outbox;
+  /** The places from which a job that has not started can be removed, in the order in which it passes them. */
+  get waitingPlaces(): readonly WaitingJobs[] {
+    const { backend, staging } = this;
+    return [...(staging === null ? [] : [staging]), ...(canBrowse(backend) ? [backend] : [])];
   }
 
-  /** Call this once, with the connection that `settings.outbox` names, before anything is pushed. */
-  useOutbox({ name, backend, description, heldOutboxes }: QueueConnection): void {
-    if (name === this.name || !backend.capabilities.transactionalPush || !canBrowse(backend)) {
-      throw new QueueConfigurationException(
-        `The outbox of ${this.description} cannot be ${description}. Set outbox or ` +
-          `${variableOf(this.name, 'OUTBOX')} to the name of another connection that uses SQL, or remove it.`,
-      );
-    }
-    this.#outbox = new Outbox({ name, backend }, this);
-    heldOutboxes.add(this.#outbox.queue);
+  /** See `Feature.recordEnd`. */
+  async recordEnd(job: QueuedJob, end: JobEnd): Promise<void> {
+    for (const feature of this.features) await feature.recordEnd?.(job, end);
+  }
+
+  /** Call this before any backend closes, because a feature may still write to another connection. */
+  async closeFeatures(): Promise<void> {
+    await Promise.all(this.features.map((feature) => feature.close?.()));
   }
 
   /** Whether the state store is in the database whose transactions a push accepts, so that it can write in them too. */
@@ -243,7 +236,7 @@ export class QueueConnection implements ObservedConnection {
   }
 
   async limitStatus(queue: string, largest: number): Promise<LimitStatus | null> {
-    return limitsOf(this.settings.limits, queue) === undefined ? null : this.limits.status(queue, largest);
+    return this.features.find((feature) => feature.limitStatus)?.limitStatus?.(queue, largest) ?? null;
   }
 
   async size(queue: string): Promise<number> {
@@ -253,7 +246,7 @@ export class QueueConnection implements ObservedConnection {
 
   async queues(): Promise<readonly string[]> {
     if (canListQueues(this.backend))
-      return (await this.backend.queues()).filter((name) => !this.heldOutboxes.has(name));
+      return (await this.backend.queues()).filter((name) => !this.stagingQueues.has(name));
     throw new QueueNotAdministrableException(
       `queues(): ${this.description} cannot list its queues. Call counts() with the name of each queue.`,
     );
@@ -285,7 +278,8 @@ function stateStoreVariable(connection: string): string {
   return variableOf(connection, 'STATE_STORE');
 }
 
-function variableOf(connection: string, option: string): string {
+/** Returns the environment variable of one of a connection's options. */
+export function variableOf(connection: string, option: string): string {
   const word = connection === DEFAULT_CONNECTION ? '' : `${connection.toUpperCase().replaceAll('-', '_')}_`;
   return `QUEUE_${word}${option}`;
 }
@@ -308,40 +302,30 @@ export class ConnectionDirectory {
     );
   }
 
-  /** Gives each connection the state store and the outbox that it names. Call this after all connections were added. */
-  link(): void {
-    for (const connection of this.all()) {
-      this.linkStateStore(connection);
-      this.linkOutbox(connection);
-    }
-  }
-
-  linkOutbox(connection: QueueConnection): void {
-    const name = connection.settings.outbox;
-    if (name === undefined) return;
-    const holder = this.#connections.get(name);
-    if (holder === undefined) {
-      throw new QueueConfigurationException(
-        `The outbox of ${connection.description} is "${name}", but there is no such connection. Add it, or correct ` +
-          `outbox or ${variableOf(connection.name, 'OUTBOX')}.`,
-      );
-    }
-    connection.useOutbox(holder);
+  /** Returns the connection that an option of another one names. `role` is what an error calls it. */
+  namedBy(
+    { name, description }: QueueConnection,
+    role: string,
+    option: string,
+    holder: string,
+  ): QueueConnection {
+    const found = this.#connections.get(holder);
+    if (found !== undefined) return found;
+    const variable = variableOf(name, role.toUpperCase().replace(' ', '_'));
+    throw new QueueConfigurationException(
+      `The ${role} of ${description} is "${holder}", but there is no such connection. Add it, or correct ${option} or ${variable}.`,
+    );
   }
 
   /** Returns the connection whose server is the state store, or null if it is off. */
   linkStateStore(connection: QueueConnection): QueueConnection | null {
     const name = connection.stateStoreName;
-    if (name === null && connection.settings.track) connection.state('The option `track`');
-    if (name === null && connection.limits.needsStateStore) connection.state('The option `limits`');
-    if (name === null) return null;
-    const holder = this.#connections.get(name);
-    if (holder === undefined) {
-      throw new QueueConfigurationException(
-        `The state store of ${connection.description} is "${name}", but there is no such connection. Add it, or correct ` +
-          `stateStore or ${stateStoreVariable(connection.name)}.`,
-      );
+    if (name === null) {
+      for (const { needsStateStore } of connection.features)
+        if (needsStateStore) connection.state(needsStateStore);
+      return null;
     }
+    const holder = this.namedBy(connection, 'state store', 'stateStore', name);
     connection.useStateStore(holder);
     return holder;
   }

@@ -129,7 +129,7 @@ export class Settler {
 
   #isAtomic(job: QueuedJob, followUps: readonly NewJob[]): boolean {
     if (followUps.length === 0) return true;
-    if (this.#connection.outbox?.takes(followUps)) return false;
+    if (this.#connection.staging?.takes(followUps)) return false;
     const { atomicFollowUps } = this.#backend.capabilities;
     if (atomicFollowUps !== 'same-queue') return atomicFollowUps;
     return followUps.every(({ queue }) => queue === job.queue);

@@ -1,16 +1,5 @@
-import {
-  type DueRecords,
-  type JobBody,
-  type JobHeader,
-  type NewJob,
-  type StateRecord,
-  type StoreOutcome,
-  UnserializableJobException,
-} from '../contract/index.js';
-import { asError } from '../queue/failure-of.js';
-import { type CheckedPush, encodePush } from '../queue/prepare-push.js';
+import type { DueRecords, StateRecord } from '../contract/index.js';
 import type { StateClient, StateView } from './state-client.js';
-import type { Tracker } from '../features/tracking/tracker.js';
 
 /** How long a worker has to handle a due record before another one takes over. */
 export const TIMER_LEASE_MS = 5_000;
@@ -74,36 +63,4 @@ export class Timers {
       report({ event: 'timer.failed', timer, error });
     }
   }
-}
-
-/** A job as it is stored inside a record, until it is pushed. */
-export interface JobTemplate {
-  readonly queue: string;
-  readonly header: JobHeader;
-  readonly body: JobBody;
-}
-
-/** Throws `UnserializableJobException`. */
-export function templateOf(push: CheckedPush, span: Parameters<typeof encodePush>[1] = null): JobTemplate {
-  const { queue, header, body } = encodePush(push, span);
-  const bytes = Buffer.byteLength(body);
-  if (bytes <= MAX_TEMPLATE_BYTES) return { queue, header, body: JSON.parse(body) as JobBody };
-  throw new UnserializableJobException(
-    `${push.call}: job ${push.definition.name} has ${bytes} bytes, but the limit for a job that waits in the state store ` +
-      `is ${MAX_TEMPLATE_BYTES}. Store large data elsewhere and pass a reference.`,
-  );
-}
-
-/** Stores tracked jobs with their status records. It is safe to repeat, and returns errors as outcomes. */
-export function pushTemplates(
-  tracker: Tracker,
-  templates: readonly JobTemplate[],
-): Promise<readonly StoreOutcome[]> {
-  const jobs = templates.map(({ queue, header, body }): NewJob => {
-    const job = { id: body.id, queue, header, body: JSON.stringify(body), delaySeconds: 0 };
-    return body.group === undefined ? job : { ...job, group: body.group };
-  });
-  return tracker
-    .push(jobs)
-    .catch((error: unknown) => jobs.map((): StoreOutcome => ({ status: 'unknown', error: asError(error) })));
 }

@@ -2,5 +2,5 @@ export * from './health-server.js';
 export * from './inline-runner.js';
 export * from './options.js';
 export * from './queue-worker.js';
-export { WorkerLog, type WorkerLogger } from './report/log.js';
+export { errorFields, WorkerLog, type WorkerLogger } from './report/log.js';
 export * from './worker-group.js';

@@ -1,8 +1,8 @@
 import type { QueueTelemetry } from '../contract/index.js';
 import type { MarkedListener } from '../events/index.js';
 import type { DeliveryScopes, JobRegistry, ProviderRef } from '../jobs/index.js';
-import type { Feature, QueueConnection } from '../queue/index.js';
-import type { WorkerLogger } from './report/log.js';
+import type { Feature, HeldDelivery, QueueConnection } from '../queue/index.js';
+import type { WorkerLog, WorkerLogger } from './report/log.js';
 
 /** The validated options of a worker. `lib/module/configuration` has their schemas, defaults and descriptions. */
 export interface WorkerOptions {
@@ -32,6 +32,25 @@ export interface WorkerOptions {
 /** A provider's method with `@OnJobEvent()`. */
 export interface JobEventListener extends MarkedListener {
   readonly provider: ProviderRef;
+}
+
+/** What a feature knows of a worker. */
+export interface WorkerContext {
+  readonly options: WorkerOptions;
+  readonly registry: JobRegistry;
+  readonly log: WorkerLog;
+  /** Aborts when the worker stops fetching. */
+  readonly stopping: AbortSignal;
+  /** Aborts when the worker has stopped. */
+  readonly stopped: AbortSignal;
+  /** The deliveries that have a slot. */
+  running(): readonly HeldDelivery[];
+}
+
+/** A feature that keeps something for each worker. */
+export interface WorkerFeature extends Feature {
+  /** Returns the hooks that one worker calls in place of the feature's own. */
+  inWorker?(worker: WorkerContext): Feature;
 }
 
 export interface WorkerDependencies {

@@ -11,20 +11,11 @@ import { inCleanContext } from '../internal/clean-context.js';
 import { endsWithin, LONGEST_TIMER_MS } from '../internal/deadline.js';
 import { InFlight } from '../internal/in-flight.js';
 import { backoffMs, sleep } from '../internal/time.js';
-import { BatchRuns } from '../features/batches/index.js';
-import { DEFAULT_CONNECTION, type Feature, TelemetryGuard } from '../queue/index.js';
-import { TrackedRuns } from '../features/tracking/index.js';
+import { type Feature, TelemetryGuard } from '../queue/index.js';
 import { skipCompleted } from './delivery/completion.js';
 import { byHook, Delivery, type DeliveryContext } from './delivery/delivery.js';
 import { SettlementSender } from './delivery/settlement.js';
 import { leaseOptions, Watchdog } from './delivery/watchdog.js';
-import { crashLimit } from './hooks/crash-limit.js';
-import { failedJobHook } from './hooks/failed-job-hook.js';
-import { fireSchedules } from '../features/schedules/fire-schedules.js';
-import { pausedQueues } from './hooks/paused-queues.js';
-import { queueConcurrency } from './hooks/queue-concurrency.js';
-import { relayOutbox } from '../features/outbox/relay-outbox.js';
-import { sharedLimits } from '../features/limits/shared-limits.js';
 import { FetchLoop, resultOfError } from './fetch/fetch-loop.js';
 import { type FetchContext, QueueOrder } from './fetch/poller.js';
 import { whyNoPrefetch } from './fetch/prefetch.js';
@@ -32,7 +23,17 @@ import { RunLimits } from './fetch/run-limits.js';
 import { Slots } from './fetch/slots.js';
 import { WaitingArea } from './fetch/waiting-area.js';
 import type { WorkerStatus } from './health-server.js';
-import type { WorkerDependencies, WorkerOptions, WorkerResult } from './options.js';
+import { crashLimit } from './hooks/crash-limit.js';
+import { failedJobHook } from './hooks/failed-job-hook.js';
+import { pausedQueues } from './hooks/paused-queues.js';
+import { queueConcurrency } from './hooks/queue-concurrency.js';
+import type {
+  WorkerContext,
+  WorkerDependencies,
+  WorkerFeature,
+  WorkerOptions,
+  WorkerResult,
+} from './options.js';
 import { errorFields, WorkerLog } from './report/log.js';
 import { Reporter } from './report/reporter.js';
 
@@ -82,11 +83,6 @@ export class QueueWorker {
     const reason = given.prefetch ? whyNoPrefetch(connection, given) : null;
     if (reason !== null) log.worker('warn', 'worker.prefetch-off', { reason });
     const options = reason === null ? given : { ...given, prefetch: 0 };
-    const expectsTrackedJobs =
-      connection.settings.track ||
-      registry
-        .definitions()
-        .some((job) => job.track && (job.connection ?? DEFAULT_CONNECTION) === connection.name);
     this.#options = options;
     this.#log = log;
     this.#order = new QueueOrder(connection, options.queues, options.queuesTakeTurns);
@@ -95,28 +91,21 @@ export class QueueWorker {
     setMaxListeners(0, this.#stopping.signal, this.#stopped.signal);
     this.#slots = new Slots(backend, options);
     this.#watchdog = new Watchdog(() => this.#slots.all().concat(this.#waiting?.all() ?? []), log);
+    const worker: WorkerContext = {
+      options,
+      registry,
+      log,
+      stopping: this.#stopping.signal,
+      stopped: this.#stopped.signal,
+      running: () => this.#slots.all(),
+    };
     const features: readonly Feature[] = [
       queueConcurrency(options),
-      sharedLimits(connection, options, log, {
-        stopping: this.#stopping.signal,
-        stopped: this.#stopped.signal,
-      }),
-      ...new BatchRuns(
-        connection,
-        new TrackedRuns(connection.tracker, {
-          ...options,
-          log,
-          expectsTrackedJobs,
-          stopped: this.#stopped.signal,
-        }),
-      ).features,
-      ...connection.features,
+      ...connection.features.map((feature: WorkerFeature) => feature.inWorker?.(worker) ?? feature),
       ...(dependencies.features ?? []),
       skipCompleted(log),
       crashLimit(options.crashAllowance, backend.capabilities, log),
       failedJobHook(log),
-      fireSchedules(connection, log),
-      relayOutbox(connection, options.queues, log),
       pausedQueues(backend, options.queues, log),
     ];
     this.#context = {

@@ -1,9 +1,10 @@
 import { readFileSync } from 'node:fs';
 import Database from 'better-sqlite3';
 import { describe, expect, test } from 'vitest';
-import { Handle, Job, type QueuedJob } from '../../lib/index.js';
 import { Queue, QueueConsumer } from '../../lib/api/index.js';
-import { ConnectionDirectory, QueueConnection } from '../../lib/queue/index.js';
+import { Handle, Job, type QueuedJob } from '../../lib/index.js';
+import { createConnection } from '../../lib/module/features.js';
+import { ConnectionDirectory } from '../../lib/queue/index.js';
 import { mentions } from '../support/mentions.js';
 import { freePorts } from '../support/network/free-port.mjs';
 import { privateRedis } from '../support/redis/queue.js';
@@ -42,8 +43,8 @@ describe.each(STORES)('a state store on %s', (_, open) => {
   test('is updated when a command retries a job of another connection', async () => {
     const [jobs, state] = [await sqliteStore(), await open('state')];
     const reporter = { warn: () => undefined, error: () => undefined };
-    const connection = new QueueConnection({ name: 'default', backend: jobs.backend, reporter });
-    connection.useStateStore(new QueueConnection({ name: 'state', backend: state.backend, reporter }));
+    const connection = createConnection({ name: 'default', backend: jobs.backend, reporter });
+    connection.useStateStore(createConnection({ name: 'state', backend: state.backend, reporter }));
     const queue = new Queue(connection, new ConnectionDirectory());
     const id = await queue.push(new Report());
     const consumer = new QueueConsumer(queue);

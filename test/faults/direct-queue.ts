@@ -1,11 +1,12 @@
+import { Queue, QueueConsumer } from '../../lib/api/index.js';
 import {
   type BackendFactory,
   type FailedJobsBackend,
   keepsFailedJobs,
   type QueueBackend,
 } from '../../lib/contract/index.js';
-import { ConnectionDirectory, QueueConnection } from '../../lib/queue/index.js';
-import { Queue, QueueConsumer } from '../../lib/api/index.js';
+import { createConnection } from '../../lib/module/features.js';
+import { ConnectionDirectory } from '../../lib/queue/index.js';
 import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 import { type DirectQueue, FAULT_QUEUES, type Leftovers } from './target.js';
 
@@ -13,7 +14,7 @@ import { type DirectQueue, FAULT_QUEUES, type Leftovers } from './target.js';
 export function directQueueOver(backend: QueueBackend): DirectQueue {
   const directory = new ConnectionDirectory();
   const reporter = { warn: () => undefined, error: () => undefined };
-  const connection = new QueueConnection({ name: 'default', backend, reporter });
+  const connection = createConnection({ name: 'default', backend, reporter });
   directory.add(connection);
   const queue = new Queue(connection, directory);
   return { backend, queue, consumer: new QueueConsumer(queue), close: () => backend.close() };

@@ -1,5 +1,5 @@
-import { HealthCheckService, TerminusModule } from '@nestjs/terminus';
 import { ServiceUnavailableException } from '@nestjs/common';
+import { HealthCheckService, TerminusModule } from '@nestjs/terminus';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { memory } from '../../lib/backends/memory/memory.js';
@@ -14,8 +14,9 @@ import {
   SchemaOutdatedException,
 } from '../../lib/contract/index.js';
 import { KinetisQueueHealthModule, QueueHealthIndicator } from '../../lib/health.js';
+import { createConnection } from '../../lib/module/features.js';
+import { ConnectionDirectory } from '../../lib/queue/index.js';
 import { resultsOf } from './results-of.js';
-import { ConnectionDirectory, QueueConnection } from '../../lib/queue/index.js';
 
 const SECRET = 'hunter2';
 const silent = { warn: () => {}, error: () => {} };
@@ -36,7 +37,7 @@ beforeEach(async () => {
   vi.spyOn(backend, 'count').mockImplementation((queue) => (answer === null ? count(queue) : answer()));
   const directory = new ConnectionDirectory();
   for (const name of ['default', 'ledger']) {
-    directory.add(new QueueConnection({ name, backend, reporter: silent }));
+    directory.add(createConnection({ name, backend, reporter: silent }));
   }
   app = await Test.createTestingModule({
     imports: [TerminusModule.forRoot({ logger: false }), KinetisQueueHealthModule],

@@ -1,17 +1,17 @@
+import { inspect } from 'node:util';
 import { Handle, InvalidQueueArgumentException, Job, type Queue, Sensitive } from '@kinetis/nestjs-queue';
 import Sqlite from 'better-sqlite3';
 import { drizzle } from 'drizzle-orm/better-sqlite3';
-import { inspect } from 'node:util';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { memory } from '../../lib/backends/memory/memory.js';
 import { MAX_DELAY_SECONDS } from '../../lib/contract/checks.js';
 import type { QueueBackend, StateStoreBackend } from '../../lib/contract/index.js';
-import { memory } from '../../lib/backends/memory/memory.js';
-import { QueueConnection } from '../../lib/queue/index.js';
-import { Relay } from '../../lib/features/outbox/index.js';
+import { outboxOf, Relay, useOutbox } from '../../lib/features/outbox/index.js';
+import { createConnection } from '../../lib/module/features.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
+import { backendContext, openBackend } from '../support/sql/files.js';
 import { queueOver } from '../support/sql/server-queue.js';
 import { KIND, namesOf, write } from '../support/sql/state.js';
-import { backendContext, openBackend } from '../support/sql/files.js';
 import { createDatabase, type Database, isAvailable, type Kind } from './databases.js';
 import { type Client, LIBRARIES, type Library, openKysely } from './libraries.js';
 
@@ -103,7 +103,7 @@ function sharedCases(): void {
     const broker = await memory({ outbox: 'db' })(backendContext());
     const target = queueOver(broker);
     const { connection } = target;
-    connection.useOutbox(new QueueConnection({ name: 'db', backend, reporter: console }));
+    useOutbox(connection, createConnection({ name: 'db', backend, reporter: console }));
     const failed = client.transaction(async (transaction) => {
       await target.push(new BookOrder(), { transaction });
       throw DECLINED;
@@ -115,7 +115,7 @@ function sharedCases(): void {
       ...(await target.pushMany([new BookOrder(note), new BookOrder(note)], { transaction })),
       (await target.chain([new BookOrder(note), new BookOrder()], { transaction }))[0],
     ]);
-    await new Relay(connection, connection.outbox, { succeeded() {}, failed() {}, rejected() {} }).flush();
+    await new Relay(connection, outboxOf(connection), { succeeded() {}, failed() {}, rejected() {} }).flush();
     const relayed = await connection.reserve(['orders'], 10);
     expect(relayed).toMatchObject(ids.map((id) => ({ id, args: { note } })));
     expect(await storedIds()).toEqual([]);

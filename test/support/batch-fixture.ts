@@ -1,5 +1,5 @@
 import { onTestFinished } from 'vitest';
-import { schedulerOf } from '../../lib/features/schedules/index.js';
+import { Scheduler } from '../../lib/features/schedules/index.js';
 import { FeatureFixture, type FeatureFixtureOptions, memoryServers } from './feature-fixture.js';
 
 /** A process whose calls are recorded, on a memory backend whose clock can skip ahead. */
@@ -25,7 +25,7 @@ export async function open(options: FeatureFixtureOptions = {}) {
     },
     async skip(ms: number, by = fixture): Promise<void> {
       skippedMs += ms;
-      await schedulerOf(by.connection).fireDue();
+      await by.connection.feature(Scheduler).fireDue();
     },
   };
 }

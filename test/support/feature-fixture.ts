@@ -1,10 +1,10 @@
+import { QueueAdmin } from '../../lib/api/index.js';
 import { memory, type MemoryOptions } from '../../lib/backends/memory/memory.js';
 import { type FeatureOptions, hasStateStore, type QueueBackend } from '../../lib/contract/index.js';
 import type { JobClass } from '../../lib/jobs/index.js';
-import { QueueAdmin } from '../../lib/api/index.js';
-import { QueueConnection } from '../../lib/queue/index.js';
-import type { WorkerOptions } from '../../lib/worker/index.js';
+import { createConnection } from '../../lib/module/features.js';
 import { testBackendContext } from '../../lib/testing.js';
+import type { WorkerOptions } from '../../lib/worker/index.js';
 import { WorkerFixture } from './worker/worker-fixture.js';
 
 /** A backend for the jobs, and the one that is their state store. They may be the same. */
@@ -47,7 +47,7 @@ export class FeatureFixture extends WorkerFixture<QueueBackend> {
     super(wrap(jobs, { featureOptions }, intercept), classes);
     const backend = wrap(state, { stateStore: () => wrap(state.stateStore(), {}, intercept, 'state.') });
     const reporter = { warn: () => undefined, error: () => undefined };
-    this.connection.useStateStore(new QueueConnection({ name: 'state', backend, reporter }));
+    this.connection.useStateStore(createConnection({ name: 'state', backend, reporter }));
   }
 
   get admin(): QueueAdmin {
@@ -62,8 +62,7 @@ export class FeatureFixture extends WorkerFixture<QueueBackend> {
   }
 
   async stop(): Promise<void> {
-    this.connection.tracker.close();
-    this.connection.batches.close();
+    await this.connection.closeFeatures();
     await Promise.all(this.#stops.splice(0).map((stop) => stop()));
   }
 }

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { Queue } from '../../lib/api/index.js';
 import { sync } from '../../lib/backends/sync/sync.js';
 import {
   type BackendContext,
@@ -12,8 +13,8 @@ import {
   type JobDelivery,
   JobRegistry,
 } from '../../lib/jobs/index.js';
-import { ConnectionDirectory, QueueConnection } from '../../lib/queue/index.js';
-import { Queue } from '../../lib/api/index.js';
+import { createConnection } from '../../lib/module/features.js';
+import { ConnectionDirectory } from '../../lib/queue/index.js';
 import { InlineRunner } from '../../lib/worker/index.js';
 
 class Greeting {
@@ -60,7 +61,7 @@ class InlineBench {
     const reporter = { warn: () => undefined, error: () => undefined };
     const backend = sync()(context) as QueueBackend;
     this.queue = new Queue(
-      new QueueConnection({ name: 'default', backend, reporter }),
+      createConnection({ name: 'default', backend, reporter }),
       new ConnectionDirectory(),
     );
   }

@@ -3,10 +3,11 @@ import { InvalidQueueArgumentException, parseArgument } from '../../contract/ind
 import { describeType } from '../../internal/describe.js';
 import { didYouMean } from '../../internal/near-miss.js';
 import { BOOLEAN, must, positive } from '../../internal/options.js';
-import { assertChainLength, assertJobCount } from '../../queue/call-limits.js';
-import { definitionOfPushed, type PushRequest } from '../../queue/prepare-push.js';
 import {
+  assertChainLength,
+  assertJobCount,
   assertKnownOptions,
+  definitionOfPushed,
   hasOptions,
   type JobEntry,
   OPTION_NAMES,
@@ -15,9 +16,10 @@ import {
   type PushEntry,
   type PushManyOptions,
   type PushOptions,
+  type PushRequest,
   SINGLE_JOB_OPTIONS,
-} from '../../queue/push-options.js';
-import { MAX_TEMPLATE_BYTES } from '../../state/timers.js';
+} from '../../queue/index.js';
+import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
 import { type Callback, CALLBACKS } from './batch-record.js';
 import { CHUNK_SIZE, type Dependent } from './member-states.js';
 

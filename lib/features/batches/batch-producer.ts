@@ -12,17 +12,22 @@ import {
   UnserializableJobException,
 } from '../../contract/index.js';
 import { batchFiller } from '../../internal/batcher.js';
-import { encodeAll } from '../../queue/call-limits.js';
-import { assertChain } from '../../queue/chains.js';
-import { type CheckedPush, encodePush, newId } from '../../queue/prepare-push.js';
-import { assertSameTransaction } from '../../queue/push-options.js';
-import type { QueueConnection } from '../../queue/queue-connection.js';
-import type { PushSpans } from '../../queue/telemetry.js';
-import { MAX_TEMPLATE_BYTES } from '../../state/timers.js';
+import {
+  assertChain,
+  assertSameTransaction,
+  type CheckedPush,
+  encodeAll,
+  encodePush,
+  newId,
+  type PushSpans,
+  type QueueConnection,
+} from '../../queue/index.js';
+import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
 import { type BatchRequest, MAX_MEMBERS, type Steps } from './batch-options.js';
 import type { MemberReport } from './batch-progress.js';
 import type { BatchRecord, Callback } from './batch-record.js';
 import { assertWritten, type BatchRecords } from './batch-records.js';
+import { Batches } from './batches.js';
 import { chunkOf, MEMBER, MemberStates, type Tally } from './member-states.js';
 
 /** One call of the backend stays below the limits of `pushMany()`. A character has at most three bytes. */
@@ -48,7 +53,7 @@ type MemberIds = (string | null)[];
  */
 export async function createBatch(connection: QueueConnection, request: BatchRequest) {
   const { call, flow, transaction } = request;
-  const records = connection.batches.records(call);
+  const records = connection.feature(Batches).records(call);
   const heldIndexes = new Set(flow?.dependents.map(({ index }) => index));
   const all = check(connection, [...request.members, ...request.callbacks.map(([, steps]) => steps)]);
   const members = all.slice(0, request.members.length);
@@ -56,7 +61,7 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
     if (index >= members.length || heldIndexes.has(index)) assertCanBeHeld(pushes[0]);
     else assertMember(pushes, transaction, request.deadlineSeconds);
     if (flow !== null) assertNoUniqueKey(pushes[0]);
-    if (pushes[0].uniqueKey !== null && connection.outbox?.takes(pushes, transaction)) {
+    if (pushes[0].uniqueKey !== null && connection.staging?.takes(pushes, transaction)) {
       throw new InvalidQueueArgumentException(
         `${pushes[0].call}: a member with a uniqueKey cannot go through the outbox, which cannot report a duplicate. ` +
           'Remove the key, or create the batch after the commit.',
@@ -110,7 +115,7 @@ export async function addMembers(
     );
   }
   let first = 0;
-  const batch = await connection.batches.progress.update(id, (current) => {
+  const batch = await connection.feature(Batches).progress.update(id, (current) => {
     assertOpen(id, current, isOwnJob, members.length);
     for (const pushes of members) assertMember(pushes, undefined, current.deadlineSeconds);
     first = current.numbered;
@@ -128,7 +133,7 @@ export async function addMembers(
       job: jobs[place] as NewJob,
     }));
     const outcomes = await push(connection, encoded, spans);
-    await connection.batches.apply(id, reportsOf(encoded, outcomes));
+    await connection.feature(Batches).apply(id, reportsOf(encoded, outcomes));
     if (outcomes.some((outcome) => 'error' in outcome))
       throw new PushManyException(
         encoded.map(({ job }) => job.id),
@@ -157,7 +162,7 @@ interface Creation {
 
 async function storeBatch(creation: Creation): Promise<readonly StoreOutcome[]> {
   const { connection, records, id, request, queued, spans } = creation;
-  const { batches } = connection;
+  const batches = connection.feature(Batches);
   const { batch, parts } = firstRecords(creation, []);
   assertWritten(await Promise.all(parts.map((write) => records.client.write(write))));
   try {

@@ -1,7 +1,6 @@
 import { keepsFailedJobs, type NewJob, type StoreOutcome } from '../../contract/index.js';
-import type { StateView } from '../../state/state-client.js';
-import type { JobTemplate } from '../../state/timers.js';
-import type { Tracker } from '../tracking/tracker.js';
+import type { StateView } from '../../state/index.js';
+import type { JobTemplate, Tracker } from '../tracking/index.js';
 import { batchIn, type BatchRecord, type Callback, dueCallbacks } from './batch-record.js';
 import { assertWritten, type BatchRecords, type MemberFailure, type MemberResult } from './batch-records.js';
 import { storeResults } from './flow-results.js';

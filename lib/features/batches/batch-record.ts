@@ -1,4 +1,4 @@
-import type { StateView } from '../../state/state-client.js';
+import type { StateView } from '../../state/index.js';
 import type { Counts, Tally } from './member-states.js';
 
 /** The state of a batch or flow. A `failed` one continues if its members are retried, or finish after the deadline. */

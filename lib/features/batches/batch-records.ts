@@ -7,9 +7,14 @@ import {
   type StoreOutcome,
 } from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
-import type { StateClient, StateView } from '../../state/state-client.js';
-import { type JobTemplate, TIMER_LEASE_MS, timerName } from '../../state/timers.js';
-import { RecordPoll } from '../../state/record-poll.js';
+import {
+  RecordPoll,
+  type StateClient,
+  type StateView,
+  TIMER_LEASE_MS,
+  timerName,
+} from '../../state/index.js';
+import type { JobTemplate } from '../tracking/index.js';
 import {
   batchIn,
   type BatchRecord,

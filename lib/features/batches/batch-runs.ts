@@ -1,13 +1,24 @@
 import { JobCancelledException, type QueuedJob } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
-import type { Feature, HeldDelivery, Verdict } from '../../queue/feature.js';
-import type { QueueConnection } from '../../queue/queue-connection.js';
-import { finished, waitingRecord } from '../tracking/job-record.js';
-import { POLL_MS, type RecordWatcher } from '../../state/record-poll.js';
-import { EarlierResult } from '../../queue/reported-value.js';
-import { OUTAGE_DELAY_SECONDS, SHORT_PATIENCE_MS, type TrackedRuns } from '../tracking/tracked-runs.js';
+import {
+  EarlierResult,
+  type Feature,
+  type HeldDelivery,
+  type QueueConnection,
+  type Verdict,
+} from '../../queue/index.js';
+import { POLL_MS, type RecordWatcher } from '../../state/index.js';
+import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
+import {
+  finished,
+  OUTAGE_DELAY_SECONDS,
+  SHORT_PATIENCE_MS,
+  TrackedRuns,
+  Tracker,
+  waitingRecord,
+} from '../tracking/index.js';
 import { batchIn } from './batch-record.js';
-import type { MemberOutcome } from './batches.js';
+import { Batches, type MemberOutcome } from './batches.js';
 import { readResults } from './flow-results.js';
 import { chunkOf, MEMBER, type MemberStates } from './member-states.js';
 
@@ -27,7 +38,7 @@ interface Seen extends RecordWatcher {
  * Batches in a worker. A member takes no claim. It checks what the worker has read of its batch within the last poll
  * interval, and records its outcome before it is settled. Until the ack, a redelivery repairs what a crash interrupted.
  */
-export class BatchRuns {
+class BatchRuns {
   /** In order. A cancellation must come before tracking, which has the last word on the outcome of a tracked member. */
   readonly features: readonly Feature[];
   readonly #connection: QueueConnection;
@@ -40,23 +51,26 @@ export class BatchRuns {
     this.features = [
       {
         beforeRun: (delivery) => (delivery.job.body.batch ? this.#admit(delivery) : undefined),
+        readResults: ({
+          job: {
+            body: { batch },
+          },
+        }) => (batch?.name === undefined ? undefined : this.#resultsFor(batch.id, batch.index ?? 0)),
         afterRun: (delivery, verdict) =>
           delivery.job.body.batch ? this.#leave(delivery, verdict) : undefined,
       },
-      tracking,
       {
         afterRun: (delivery, verdict) =>
           delivery.job.body.batch ? this.#record(delivery, verdict) : undefined,
-        beforeStop: () => connection.batches.idle(),
+        beforeStop: () => connection.feature(Batches).idle(),
       },
     ];
   }
 
   /** Returns a verdict if the handler must not run. */
   #admit(delivery: HeldDelivery): Promise<Verdict | undefined> | Verdict | undefined {
-    const { id = '', index, name } = delivery.job.body.batch ?? {};
+    const { id = '', index } = delivery.job.body.batch ?? {};
     if (index === undefined) return undefined;
-    if (name !== undefined) delivery.readResults = () => this.#resultsFor(id, index);
     const seen = this.#join(id, delivery);
     const decide = (states: MemberStates): Verdict | undefined => {
       if (states.get(index) === MEMBER.succeeded) return { action: 'succeed' };
@@ -77,7 +91,7 @@ export class BatchRuns {
       seen.readAt = now;
     }
     if (seen.running.push(delivery) === 1 && this.#connection.hasStateStore)
-      this.#connection.batches.records().poll.add(id, seen);
+      this.#connection.feature(Batches).records().poll.add(id, seen);
     return seen;
   }
 
@@ -102,7 +116,7 @@ export class BatchRuns {
   /** A member whose batch is unknown runs, because a job must not be lost with the state store. */
   #read(id: string, chunk: number, seen: Seen, delivery: HeldDelivery): Promise<MemberStates> {
     const reading = this.#tracking.repeat(delivery, SHORT_PATIENCE_MS, async () => {
-      const records = this.#connection.batches.records();
+      const records = this.#connection.feature(Batches).records();
       const [view, states] = await Promise.all([records.read(id), records.readStates(id, chunk)]);
       seen.onView(view);
       return states;
@@ -123,13 +137,13 @@ export class BatchRuns {
     if (seen === undefined || place < 0) return undefined;
     seen.running.splice(place, 1);
     if (seen.running.length === 0 && this.#connection.hasStateStore)
-      this.#connection.batches.records().poll.remove(id, seen);
+      this.#connection.feature(Batches).records().poll.remove(id, seen);
     return seen.isCancelled && verdict.action !== 'succeed' ? this.#discard(delivery) : undefined;
   }
 
   async #discard(delivery: HeldDelivery): Promise<Verdict> {
     const { job } = delivery;
-    const records = this.#connection.tracker.records();
+    const records = this.#connection.feature(Tracker).records();
     try {
       await this.#tracking.repeat(delivery, SHORT_PATIENCE_MS, async () => {
         await records.cancelLaterSteps(job.body);
@@ -160,7 +174,7 @@ export class BatchRuns {
           secrets,
           ...(job.body.batch?.name && (await this.#resultOf(delivery))),
         };
-      await this.#connection.batches.record(job, outcome);
+      await this.#connection.feature(Batches).record(job, outcome);
     };
     try {
       await this.#tracking.repeat(delivery, OUTCOME_PATIENCE_MS, write);
@@ -179,17 +193,32 @@ export class BatchRuns {
     // A middleware may have swallowed the handler's error.
     if (job.body.track === undefined) return { result: await handling?.catch(() => undefined) };
     const stored = async () => {
-      const record = await this.#connection.tracker.record(job.id);
+      const record = await this.#connection.feature(Tracker).record(job.id);
       return { result: new EarlierResult(record ?? {}), problem: record?.error?.message };
     };
     return handling === null || signal.aborted ? stored() : handling.then((result) => ({ result }), stored);
   }
 
   async #resultsFor(id: string, index: number): Promise<Record<string, unknown>> {
-    const records = this.#connection.batches.records();
+    const records = this.#connection.feature(Batches).records();
     const after = (await records.readGraph(id)).find((dependent) => dependent.index === index)?.after ?? [];
     return readResults(records, id, after);
   }
+}
+
+function runsOf(connection: QueueConnection, worker: WorkerContext): readonly Feature[] {
+  return new BatchRuns(
+    connection,
+    new TrackedRuns(connection, () => connection.feature(Tracker).records(), worker),
+  ).features;
+}
+
+export function admitMembers(connection: QueueConnection): WorkerFeature {
+  return { inWorker: (worker) => runsOf(connection, worker)[0] as Feature };
+}
+
+export function recordMembers(connection: QueueConnection): WorkerFeature {
+  return { inWorker: (worker) => runsOf(connection, worker)[1] as Feature };
 }
 
 function cancellationOf({ class: name, id }: QueuedJob): Error {

@@ -1,15 +1,9 @@
 import * as v from 'valibot';
 import { LIMIT, parseArgument, ResultTimeoutException } from '../../contract/index.js';
 import { type EntriesOf, must, oneOf, strictOptions } from '../../internal/options.js';
-import { NO_OPTIONS, parseDefaults, type PushManyOptions } from '../../queue/push-options.js';
-import type { QueueConnection } from '../../queue/queue-connection.js';
-import type { StateView } from '../../state/state-client.js';
-import {
-  RESULT_OPTIONS,
-  type ResultOptions,
-  WATCH_OPTIONS,
-  type WatchOptions,
-} from '../tracking/tracked-job.js';
+import { NO_OPTIONS, parseDefaults, type PushManyOptions, type QueueConnection } from '../../queue/index.js';
+import type { StateView } from '../../state/index.js';
+import { RESULT_OPTIONS, type ResultOptions, WATCH_OPTIONS, type WatchOptions } from '../tracking/index.js';
 import { type BatchEntry, parseMembers } from './batch-options.js';
 import { addMembers, unknownBatch } from './batch-producer.js';
 import { PUSH_LIMIT } from './batch-progress.js';
@@ -22,6 +16,7 @@ import {
   countsOf,
 } from './batch-record.js';
 import { type BatchRecords, lifetimeMs } from './batch-records.js';
+import { Batches } from './batches.js';
 import { readResults } from './flow-results.js';
 import { chunkOf, MEMBER, type MemberStates } from './member-states.js';
 
@@ -82,7 +77,7 @@ export class Batch {
     this.id = id;
     this.#connection = connection;
     this.#isOwnJob = isOwnJob;
-    this.#records = connection.batches.records('batch()');
+    this.#records = connection.feature(Batches).records('batch()');
   }
 
   /** Reads one small record, however many members there are. Returns null if the batch is unknown or its retention has ended. */
@@ -148,7 +143,7 @@ export class Batch {
    * @throws UnknownBatchException
    */
   async seal(): Promise<void> {
-    const { progress } = this.#connection.batches;
+    const { progress } = this.#connection.feature(Batches);
     if ((await progress.update(this.id, (batch) => ({ ...batch, sealed: true }))) === null)
       throw unknownBatch('seal()');
   }
@@ -159,7 +154,7 @@ export class Batch {
    */
   async cancel(): Promise<boolean> {
     let isCancelled = false;
-    await this.#connection.batches.progress.update(this.id, (batch) => {
+    await this.#connection.feature(Batches).progress.update(this.id, (batch) => {
       isCancelled = batch.state !== 'cancelled' && (!batch.sealed || countsOf(batch).pending > 0);
       return isCancelled ? { ...batch, state: 'cancelled', reason: 'cancelled' } : batch;
     });
@@ -171,7 +166,7 @@ export class Batch {
    * continues with the jobs that it skipped. It does nothing if the batch is unknown or was cancelled.
    */
   async retry(): Promise<number> {
-    const { batches } = this.#connection;
+    const batches = this.#connection.feature(Batches);
     const batch = await batches.progress.update(this.id, (current, now) => {
       if (current.state === 'cancelled' || countsOf(current).failed === 0) return current;
       const deadlineMs = now - current.createdAt + Math.ceil(current.deadlineSeconds * 1_000);

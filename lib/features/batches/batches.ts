@@ -1,21 +1,21 @@
-import {
-  ConnectionFailed,
-  encodeEnvelope,
-  type FeatureSettings,
-  type JobBody,
-  type QueuedJob,
-} from '../../contract/index.js';
+import { ConnectionFailed, encodeEnvelope, type JobBody, type QueuedJob } from '../../contract/index.js';
 import { type Batch, Batcher, type Pending, rejectAll } from '../../internal/batcher.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { randomText } from '../../internal/random.js';
 import { sleep } from '../../internal/time.js';
 import { secretsOf } from '../../jobs/index.js';
-import { errorText, failureOf } from '../../queue/failure-of.js';
-import type { StateClient, StateView } from '../../state/state-client.js';
-import { TIMER_LEASE_MS, timerName, type Timers } from '../../state/timers.js';
-import { EarlierResult, storedResult } from '../../queue/reported-value.js';
-import type { Tracker } from '../tracking/tracker.js';
+import {
+  EarlierResult,
+  errorText,
+  failureOf,
+  type Feature,
+  type JobEnd,
+  type QueueConnection,
+  storedResult,
+} from '../../queue/index.js';
+import { type StateView, TIMER_LEASE_MS, timerName } from '../../state/index.js';
+import { Tracker } from '../tracking/index.js';
 import { BatchProgress, type MemberReport } from './batch-progress.js';
 import { assertWritten, BatchRecords, lifetimeMs } from './batch-records.js';
 import { MEMBER } from './member-states.js';
@@ -27,16 +27,6 @@ const JOURNAL_MS = lifetimeMs({ deadlineSeconds: 0 });
 const REPORT_BYTES = 40;
 /** A busy process waits this many times as long as it took to apply its reports, so that processes rarely collide. */
 const PAUSE = { factor: 4, shortestMs: 20, longestMs: 1_000 };
-
-/** What batches need of their `QueueConnection`. */
-interface Connection {
-  readonly name: string;
-  readonly settings: FeatureSettings;
-  readonly tracker: Tracker;
-  readonly timers: Timers;
-  readonly hasStateStore: boolean;
-  state(feature: string): StateClient;
-}
 
 /** How a job ended. `secrets` are removed from what is stored, and default to every argument. */
 export type MemberOutcome = (
@@ -64,8 +54,8 @@ interface Update {
  * member waits for. The process then applies its journals in the background and deletes them. If it dies first, they become
  * due and another worker applies them.
  */
-export class Batches {
-  readonly #connection: Connection;
+export class Batches implements Feature {
+  readonly #connection: QueueConnection;
   readonly #journal = new Batcher<Entry, void>({
     maxSize: MAX_JOURNAL_BYTES,
     sizeOf: ({ report }) =>
@@ -77,7 +67,7 @@ export class Batches {
   readonly #inFlight = new InFlight();
   #records: BatchRecords | null = null;
 
-  constructor(connection: Connection) {
+  constructor(connection: QueueConnection) {
     this.#connection = connection;
     connection.timers.on('batch', (name, view) => this.#handleDue(name, view));
   }
@@ -93,7 +83,7 @@ export class Batches {
   }
 
   get progress(): BatchProgress {
-    return new BatchProgress(this.records(), this.#connection.tracker);
+    return new BatchProgress(this.records(), this.#connection.feature(Tracker));
   }
 
   /** Rejects the callers that still wait for a batch. */
@@ -118,18 +108,12 @@ export class Batches {
     return this.#journal.add({ id: batch.id, report: reportOf(job, batch.index, outcome) });
   }
 
-  /** Records that `QueueConsumer` is about to ack a job, or to fail it with `thrown.error`. */
-  async settling(job: QueuedJob, thrown?: { readonly error: unknown }): Promise<void> {
+  async recordEnd(job: QueuedJob, end: JobEnd): Promise<void> {
     const { batch, completed } = job.body;
-    const outcome: MemberOutcome = thrown
-      ? { state: 'failed', error: thrown.error }
-      : { state: 'succeeded', ...(batch?.name && completed && { result: new EarlierResult(completed) }) };
-    await this.record(job, outcome)?.then(() => this.idle());
-  }
-
-  /** Records that a job was removed from its queue. */
-  async removed(job: QueuedJob): Promise<void> {
-    await this.record(job, { state: 'cancelled' })?.then(() => this.idle());
+    const earlier = end.state === 'succeeded' &&
+      batch?.name &&
+      completed && { result: new EarlierResult(completed) };
+    await this.record(job, { ...end, ...earlier })?.then(() => this.idle());
   }
 
   /** Applies reports that need no repair after a crash, together with the other updates of this process. */

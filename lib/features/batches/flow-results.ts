@@ -1,5 +1,5 @@
 import { UnserializableResultException } from '../../contract/index.js';
-import { exactResultOf } from '../../queue/reported-value.js';
+import { exactResultOf } from '../../queue/index.js';
 import type { BatchRecord } from './batch-record.js';
 import { assertWritten, type BatchRecords, type MemberResult } from './batch-records.js';
 

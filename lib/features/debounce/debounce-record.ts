@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { StateRecord } from '../../contract/index.js';
-import type { StateChange } from '../../state/state-client.js';
-import { type JobTemplate, timerName } from '../../state/timers.js';
+import { type StateChange, timerName } from '../../state/index.js';
+import type { JobTemplate } from '../tracking/index.js';
 
 export const DEBOUNCE = 'debounce';
 

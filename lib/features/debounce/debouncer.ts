@@ -1,31 +1,38 @@
 import {
   canBrowse,
   InvalidQueueArgumentException,
-  type QueueBackend,
   QueueServerException,
   type StoreOutcome,
 } from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
 import { sleep } from '../../internal/time.js';
-import { errorText } from '../../queue/failure-of.js';
-import type { Feature, HeldDelivery, Verdict } from '../../queue/feature.js';
-import type { CheckedPush, PushRequest } from '../../queue/prepare-push.js';
-import type { DebounceOptions } from '../../queue/push-options.js';
-import type { Pusher } from '../../queue/pusher.js';
-import type { StateClient, StateView } from '../../state/state-client.js';
-import type { TelemetryGuard } from '../../queue/telemetry.js';
 import {
+  type CheckedPush,
+  type DebounceOptions,
+  errorText,
+  type Feature,
+  type HeldDelivery,
+  type PushRequest,
+  type QueueConnection,
+  type Verdict,
+} from '../../queue/index.js';
+import { type StateClient, type StateView, TIMER_LEASE_MS } from '../../state/index.js';
+import {
+  claimLeftMs,
+  finished,
+  isFinished,
+  JOB_KIND,
   type JobTemplate,
+  NEW_RECORD_VERSION,
+  OUTAGE_DELAY_SECONDS,
   pushTemplates,
+  recordIn,
+  removeCancelled,
+  statusOf,
   templateOf,
-  TIMER_LEASE_MS,
-  type Timers,
-} from '../../state/timers.js';
-import { claimLeftMs, finished, isFinished, statusOf, waitingRecord } from '../tracking/job-record.js';
-import { NEW_RECORD_VERSION, JOB_KIND, recordIn } from '../tracking/job-records.js';
-import { removeCancelled } from '../tracking/tracked-admin.js';
-import { OUTAGE_DELAY_SECONDS } from '../tracking/tracked-runs.js';
-import type { Tracker } from '../tracking/tracker.js';
+  Tracker,
+  waitingRecord,
+} from '../tracking/index.js';
 import {
   DEBOUNCE,
   type DebounceState,
@@ -44,16 +51,6 @@ const LONGEST_REQUEUE_SECONDS = 60;
  */
 const QUIET = { periodMs: 1_000, lengthMs: 200 };
 
-/** What debouncing needs of its `QueueConnection`. */
-interface Connection {
-  readonly backend: QueueBackend;
-  readonly pusher: Pusher;
-  readonly telemetry: TelemetryGuard;
-  readonly timers: Timers;
-  readonly tracker: Tracker;
-  state(feature: string): StateClient;
-}
-
 interface Push {
   readonly hash: string;
   readonly template: JobTemplate;
@@ -67,11 +64,11 @@ interface Push {
  * says that a key is busy. Only the claim of a running job holds the next one back, and a claim expires.
  */
 export class Debouncer implements Feature {
-  readonly #connection: Connection;
+  readonly #connection: QueueConnection;
   /** The pushes of one key are combined, because their conditional writes would all conflict with each other. */
   readonly #pushes = new Map<string, Batcher<Push, string>>();
 
-  constructor(connection: Connection) {
+  constructor(connection: QueueConnection) {
     this.#connection = connection;
     connection.timers.on(DEBOUNCE, (name, view) => this.#fire(name, view, view.now));
   }
@@ -109,8 +106,7 @@ export class Debouncer implements Feature {
   /** Frees the record, or makes a job that waited for this one due again. If that fails, the record's lease or expiry does. */
   afterSettle({ job }: HeldDelivery, { action }: Verdict): Promise<void> | undefined {
     const { debounce } = job.body;
-    if (debounce === undefined || !this.#connection.tracker.hasStore || action === 'requeue')
-      return undefined;
+    if (debounce === undefined || !this.#connection.hasStateStore || action === 'requeue') return undefined;
     const hasEnded = action === 'succeed' || action === 'fail' || action === 'discard';
     // A cancelled job may not have started, and has then not replaced the earlier ones.
     const ended = new Set(hasEnded ? [job.id, ...(action === 'discard' ? [] : debounce.replaces)] : []);
@@ -130,7 +126,7 @@ export class Debouncer implements Feature {
    * earlier job of its key still runs.
    */
   async next(): Promise<{ dueAt: number; isDue: boolean; promote(): Promise<boolean> } | null> {
-    if (!this.#connection.tracker.hasStore) return null;
+    if (!this.#connection.hasStateStore) return null;
     const { now, records } = await this.#client.store.list(this.#connection.timers.kind, DEBOUNCE, {
       limit: 1,
     });
@@ -171,7 +167,7 @@ export class Debouncer implements Feature {
 
   /** The status of a new job is written first, so an id that a push returns is always known. */
   async #store({ hash, template, options: { seconds, maxWaitSeconds = Infinity } }: Push): Promise<string> {
-    const records = this.#connection.tracker.records();
+    const records = this.#connection.feature(Tracker).records();
     let created = null as string | null;
     let cancelled = null as string | null;
     let id = '';
@@ -207,14 +203,16 @@ export class Debouncer implements Feature {
 
   async #createStatus({ body, queue }: JobTemplate, seconds: number): Promise<string> {
     const creation = { id: body.id, record: waitingRecord(body, queue, seconds) };
-    const outcome = await this.#client.write(this.#connection.tracker.records().creationOf(creation));
+    const outcome = await this.#client.write(
+      this.#connection.feature(Tracker).records().creationOf(creation),
+    );
     if ('error' in outcome) throw outcome.error;
     return body.id;
   }
 
   /** Pushes the job that a crash left pending, or else the waiting job if it is due by `time` and no earlier one runs. */
   async #fire(name: string, known: StateView, time: number): Promise<readonly string[]> {
-    const records = this.#connection.tracker.records();
+    const records = this.#connection.feature(Tracker).records();
     let outdated: readonly string[] = [];
     let cancelled = null as string | null;
     const decide = async (state: DebounceState, now: number): Promise<DebounceState | undefined> => {
@@ -252,7 +250,7 @@ export class Debouncer implements Feature {
   }
 
   async #pushPending(name: string, pending: JobTemplate, known: StateView): Promise<readonly string[]> {
-    const { tracker } = this.#connection;
+    const tracker = this.#connection.feature(Tracker);
     const { body, queue } = pending;
     const [outcome] = (await pushTemplates(tracker, [pending])) as [StoreOutcome];
     const error = 'error' in outcome ? outcome.error : null;
@@ -290,8 +288,8 @@ export class Debouncer implements Feature {
 
   /** Cancels a job that has not finished and returns null. If the job is running, it returns when that run started. */
   async #cancel(id: string): Promise<number | null> {
-    const { tracker, backend } = this.#connection;
-    const records = tracker.records();
+    const { backend } = this.#connection;
+    const records = this.#connection.feature(Tracker).records();
     const view = await records.update(id, (record, current) => {
       if (record === null || isFinished(record.state) || claimLeftMs(record, current) > 0) return undefined;
       return { ...finished(record, 'cancelled'), isQueued: true };

@@ -1,5 +1,4 @@
 import {
-  type FeatureSettings,
   hasGroups,
   InvalidQueueArgumentException,
   type Limiter,
@@ -7,28 +6,22 @@ import {
   type LimitStatus,
   parseArgument,
   POSITIVE_SECONDS,
-  type QueueBackend,
   QueueConfigurationException,
 } from '../../contract/index.js';
-
-interface Connection {
-  readonly backend: QueueBackend;
-  readonly settings: FeatureSettings;
-  readonly description: string;
-  readonly hasStateStore: boolean;
-}
+import type { Feature, QueueConnection } from '../../queue/index.js';
+import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
+import { sharedLimits } from './shared-limits.js';
+import { StoredLimits } from './stored-limits.js';
 
 const UNLIMITED: LimitStatus = { limits: null, heldBy: null, groups: 0, largestGroups: [] };
 
-/** The limits of one connection. A backend with groups applies them itself, and `fallback` serves the other backends. */
-export class ConnectionLimits {
-  readonly #connection: Connection;
-  readonly #fallback: Limiter | undefined;
+/** The limits of one connection. A backend with groups applies them itself, and the state store serves the others. */
+export class Limits implements WorkerFeature {
+  readonly #connection: QueueConnection;
 
   /** Throws if the backend cannot apply the connection's limits. */
-  constructor(connection: Connection, fallback?: Limiter) {
+  constructor(connection: QueueConnection) {
     this.#connection = connection;
-    this.#fallback = fallback;
     const { backend, settings, description } = connection;
     const [queue] = Object.entries(settings.limits).find(([, limits]) => limits.perGroup !== undefined) ?? [];
     if (queue === undefined || hasGroups(backend) || !backend.capabilities.delivers) return;
@@ -38,9 +31,21 @@ export class ConnectionLimits {
     );
   }
 
-  get needsStateStore(): boolean {
+  get needsStateStore(): string | undefined {
     const { backend, settings } = this.#connection;
-    return Object.keys(settings.limits).length > 0 && backend.capabilities.delivers && !hasGroups(backend);
+    const isNeeded =
+      Object.keys(settings.limits).length > 0 && backend.capabilities.delivers && !hasGroups(backend);
+    return isNeeded ? 'The option `limits`' : undefined;
+  }
+
+  inWorker(worker: WorkerContext): Feature {
+    return { ...sharedLimits(this.#connection, worker), pauseFor: (...given) => this.pauseFor(...given) };
+  }
+
+  async limitStatus(queue: string, largest: number): Promise<LimitStatus | null> {
+    return limitsOf(this.#connection.settings.limits, queue) === undefined
+      ? null
+      : this.status(queue, largest);
   }
 
   /** `largest` is the most groups to list. */
@@ -63,10 +68,10 @@ export class ConnectionLimits {
     );
   }
 
-  /** The CLI does not know the application's limits, so the fallback is asked about every queue. */
+  /** The CLI does not know the application's limits, so the state store is asked about every queue. */
   get #limiter(): Limiter | undefined {
     const { backend, hasStateStore } = this.#connection;
     if (hasGroups(backend)) return backend;
-    return hasStateStore ? this.#fallback : undefined;
+    return hasStateStore ? new StoredLimits(this.#connection) : undefined;
   }
 }

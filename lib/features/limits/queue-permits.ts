@@ -2,7 +2,7 @@ import { type Acquired, type AcquireRequest, intervalMs, type LimitSettings } fr
 import { Batcher } from '../../internal/batcher.js';
 import { endsWithin, LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { randomText } from '../../internal/random.js';
-import type { FetchLimit, HeldDelivery, Verdict } from '../../queue/feature.js';
+import type { FetchLimit, HeldDelivery, Verdict } from '../../queue/index.js';
 
 /** How early a job is fetched before the rate lets it start. It covers the time that fetching takes. */
 const AHEAD_MS = 250;

@@ -1,9 +1,8 @@
 import { hasGroups, limitsOf, QueueServerException } from '../../contract/index.js';
 import type { Feature, QueueConnection } from '../../queue/index.js';
+import { errorFields, type WorkerContext } from '../../worker/index.js';
 import { QueuePermits } from './queue-permits.js';
 import { StoredLimits } from './stored-limits.js';
-import type { WorkerOptions } from '../../worker/options.js';
-import { errorFields, type WorkerLog } from '../../worker/report/log.js';
 
 /** How long the permits of a dead worker last if the backend has no lease. */
 const DEFAULT_LEASE_SECONDS = 30;
@@ -11,9 +10,7 @@ const DEFAULT_LEASE_SECONDS = 30;
 /** Applies the limits of a backend that cannot do that itself. It must come first, because a job that waits is not running. */
 export function sharedLimits(
   connection: QueueConnection,
-  { queues, concurrency }: WorkerOptions,
-  log: WorkerLog,
-  signals: { readonly stopping: AbortSignal; readonly stopped: AbortSignal },
+  { options: { queues, concurrency }, log, stopping, stopped }: WorkerContext,
 ): Feature {
   const { backend, settings } = connection;
   const limited = queues.filter((queue) => limitsOf(settings.limits, queue) !== undefined);
@@ -31,7 +28,8 @@ export function sharedLimits(
       const limits = limitsOf(settings.limits, queue);
       if (limits === undefined) return undefined;
       const permits = new QueuePermits({
-        ...signals,
+        stopping,
+        stopped,
         limits,
         leaseMs: Math.ceil((backend.leaseSeconds ?? DEFAULT_LEASE_SECONDS) * 1_000),
         waitingSlots: queues.length === 1 ? concurrency : Math.floor(concurrency / (limited.length + 1)),

@@ -9,7 +9,7 @@ import {
   NO_PERMITS,
   statusOfPermits,
 } from '../../contract/index.js';
-import type { StateClient } from '../../state/state-client.js';
+import type { StateClient } from '../../state/index.js';
 
 /** What the limits need of their `QueueConnection`. */
 interface Connection {

@@ -1,17 +1,50 @@
-import type {
-  BrowsingBackend,
-  JobState,
-  NewJob,
-  QueueBackend,
-  QueueCounts,
-  StoredJob,
-  StoreOptions,
-  StoreOutcome,
+import {
+  type BrowsingBackend,
+  canBrowse,
+  type JobState,
+  type NewJob,
+  type QueueBackend,
+  QueueConfigurationException,
+  type QueueCounts,
+  type StoredJob,
+  type StoreOptions,
+  type StoreOutcome,
 } from '../../contract/index.js';
+import {
+  type ConnectionDirectory,
+  type QueueConnection,
+  type Staging,
+  variableOf,
+} from '../../queue/index.js';
 import { entryOf, outboxQueueOf, rowOf, unwrapped } from './outbox-row.js';
 
+export function outboxOf({ staging }: QueueConnection): Outbox | null {
+  return staging instanceof Outbox ? staging : null;
+}
+
+/** Gives a connection the outbox that it names. Call this once, before anything is pushed. */
+export function linkOutbox(directory: ConnectionDirectory, connection: QueueConnection): Outbox | null {
+  const { outbox } = connection.settings;
+  return outbox === undefined
+    ? null
+    : useOutbox(connection, directory.namedBy(connection, 'outbox', 'outbox', outbox));
+}
+
+export function useOutbox(connection: QueueConnection, holder: QueueConnection): Outbox {
+  const { name, backend } = holder;
+  if (name === connection.name || !backend.capabilities.transactionalPush || !canBrowse(backend)) {
+    throw new QueueConfigurationException(
+      `The outbox of ${connection.description} cannot be ${holder.description}. Set outbox or ` +
+        `${variableOf(connection.name, 'OUTBOX')} to the name of another connection that uses SQL, or remove it.`,
+    );
+  }
+  const outbox = new Outbox({ name, backend }, connection);
+  holder.stagingQueues.add(outbox.queue);
+  return (connection.staging = outbox);
+}
+
 /** The jobs of one connection that wait in a queue of a SQL connection until a worker relays them. */
-export class Outbox {
+export class Outbox implements Staging {
   /** The name of the connection that holds the outbox. */
   readonly name: string;
   readonly backend: BrowsingBackend;
@@ -32,7 +65,6 @@ export class Outbox {
     return this.backend.driver;
   }
 
-  /** Whether the jobs of one call go through the outbox. They stay together, so that the call has one outcome. */
   takes(jobs: readonly Pick<NewJob, 'delaySeconds'>[], transaction?: unknown): boolean {
     return transaction !== undefined || jobs.some((job) => this.holdsDelayOf(job));
   }

@@ -1,17 +1,22 @@
 import { QueueConfigurationException, QueueServerException } from '../../contract/index.js';
 import type { Feature, QueueConnection } from '../../queue/index.js';
+import { errorFields, type WorkerContext, type WorkerFeature, type WorkerLog } from '../../worker/index.js';
+import { outboxOf } from './outbox.js';
 import { Relay, type RelayObserver } from './relay.js';
-import { errorFields, type WorkerLog } from '../../worker/report/log.js';
 
 /** Failures of the relay are logged at most this often. */
 const LOG_INTERVAL_MS = 60_000;
 
-/** Makes the worker relay the outbox of its connection, whichever queues it watches. */
-export function relayOutbox(connection: QueueConnection, queues: readonly string[], log: WorkerLog): Feature {
-  const { outbox } = connection;
+/** Makes each worker relay the outbox of its connection, whichever queues it watches. */
+export function relayOutbox(connection: QueueConnection): WorkerFeature {
+  return { inWorker: (worker) => relayIn(connection, worker) };
+}
+
+function relayIn(connection: QueueConnection, { options: { queues }, log }: WorkerContext): Feature {
+  const outbox = outboxOf(connection);
   return {
     async beforeStart() {
-      const reserved = queues.find((queue) => connection.heldOutboxes.has(queue));
+      const reserved = queues.find((queue) => connection.stagingQueues.has(queue));
       if (reserved !== undefined) {
         throw new QueueConfigurationException(
           `The queue "${reserved}" is an outbox, so no worker can run its jobs. Start a worker for the connection that ` +

@@ -13,17 +13,18 @@ import {
   type StoreOutcome,
 } from '../../contract/index.js';
 import { backoffMs, sleep } from '../../internal/time.js';
-import { asError, failureOf } from '../../queue/failure-of.js';
-import type { QueueConnection } from '../../queue/queue-connection.js';
 import {
+  asError,
+  failureOf,
   isQueued,
   isRejection,
   MAX_REQUEST_LENGTH,
+  type QueueConnection,
   requeueOf,
   settleAll,
   splitBySize,
   storeEach,
-} from '../../queue/transfer.js';
+} from '../../queue/index.js';
 import type { Outbox } from './outbox.js';
 import { entryOf } from './outbox-row.js';
 
@@ -203,7 +204,7 @@ export class Relay {
   /** No worker will see the job, so its status is recorded here. */
   async #recordFailure({ queue, header, body }: NewJob, error: Error): Promise<void> {
     const decoded = decodeItem({ queue, header, body, receipt: null, leaseSeconds: null });
-    if (decoded.kind === 'job') await this.#target.tracker.settling(decoded.job, { error });
+    if (decoded.kind === 'job') await this.#target.recordEnd(decoded.job, { state: 'failed', error });
   }
 
   #unreadable(row: ReservedItem): Settlement {

@@ -9,7 +9,7 @@ import {
   type PushRequest,
   type QueueConnection,
 } from '../../queue/index.js';
-import { templateOf } from '../../state/index.js';
+import { templateOf } from '../tracking/index.js';
 import type { Fireable } from './firing.js';
 import {
   checkTiming,

@@ -1,7 +1,8 @@
 import { createHash } from 'node:crypto';
 import { QueueServerException, type StoreOutcome } from '../../contract/index.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
-import { type JobTemplate, MAX_TEMPLATE_BYTES, pushTemplates } from '../../state/index.js';
+import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
+import { type JobTemplate, pushTemplates, Tracker } from '../tracking/index.js';
 import type { Rules } from './schedule-options.js';
 import { type ScheduleState, type Upcoming, withExtraJob } from './schedule-record.js';
 import { lastDueTimes } from './timing.js';
@@ -101,7 +102,7 @@ export function withJob(
 }
 
 async function unfinishedJob(connection: QueueConnection, state: ScheduleState): Promise<string | undefined> {
-  const statuses = await Promise.all(state.jobIds.map((id) => connection.tracker.status(id)));
+  const statuses = await Promise.all(state.jobIds.map((id) => connection.feature(Tracker).status(id)));
   const job = statuses.findLast((status) => status?.state === 'waiting' || status?.state === 'running');
   if (!job || !connection.backend.capabilities.exactCounts) return job?.id;
   // Clearing a queue changes no status, so a deleted job would block the schedule until its record expires.
@@ -111,11 +112,13 @@ async function unfinishedJob(connection: QueueConnection, state: ScheduleState):
 
 /** Like `pushTemplates()`, with a span for each job. */
 export async function pushJobs(
-  { tracker, telemetry }: QueueConnection,
+  connection: QueueConnection,
   templates: readonly JobTemplate[],
 ): Promise<readonly StoreOutcome[]> {
-  const spans = templates.map(({ queue, body }) => telemetry.startPush(body.id, body.class, queue));
-  const outcomes = await pushTemplates(tracker, templates);
+  const spans = templates.map(({ queue, body }) =>
+    connection.telemetry.startPush(body.id, body.class, queue),
+  );
+  const outcomes = await pushTemplates(connection.feature(Tracker), templates);
   for (const [index, outcome] of outcomes.entries())
     spans[index]?.end('error' in outcome ? outcome.error : undefined, [outcome]);
   return outcomes;

@@ -13,8 +13,8 @@ import {
   newId,
   type QueueConnection,
 } from '../../queue/index.js';
-import type { Queue } from '../../api/index.js';
-import { type StateView, templateOf } from '../../state/index.js';
+import type { StateView } from '../../state/index.js';
+import { templateOf } from '../tracking/index.js';
 import { assertBelongsTo } from './declared-schedule.js';
 import { jobOf, pushJobs } from './firing.js';
 import {
@@ -34,7 +34,7 @@ import {
   withExtraJob,
   withPlan,
 } from './schedule-record.js';
-import { type Scheduler, schedulerOf } from './scheduler.js';
+import { Scheduler } from './scheduler.js';
 
 /**
  * A stored schedule. It never shows the job's arguments. If the stored data is corrupt, only `name` and `error` are set.
@@ -95,10 +95,10 @@ export class QueueSchedules {
   readonly #connection: QueueConnection;
   readonly #scheduler: Scheduler;
 
-  constructor({ connection }: Queue) {
+  constructor({ connection }: { readonly connection: QueueConnection }) {
     connection.state('QueueSchedules');
     this.#connection = connection;
-    this.#scheduler = schedulerOf(connection);
+    this.#scheduler = connection.feature(Scheduler);
   }
 
   /**

@@ -1,7 +1,8 @@
 import * as v from 'valibot';
 import { NAME, type StateRecord } from '../../contract/index.js';
 import { parseOptions } from '../../internal/options.js';
-import { type JobTemplate, type StateChange, TIMER_LEASE_MS } from '../../state/index.js';
+import { type StateChange, TIMER_LEASE_MS } from '../../state/index.js';
+import type { JobTemplate } from '../tracking/index.js';
 import { EVERY_SECONDS, MISSED, OVERLAP, type Rules } from './schedule-options.js';
 import { isSameTiming, type NextTime, nextTimeOf } from './timing.js';
 

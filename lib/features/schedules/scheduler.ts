@@ -1,6 +1,12 @@
-import { QueueConfigurationException, type StateRecord, type StoreOutcome } from '../../contract/index.js';
-import type { QueueConnection } from '../../queue/index.js';
+import {
+  QueueConfigurationException,
+  SchemaOutdatedException,
+  type StateRecord,
+  type StoreOutcome,
+} from '../../contract/index.js';
+import type { Feature, QueueConnection } from '../../queue/index.js';
 import { type StateClient, type StateView, TIMER_PREFIX, type TimerReport } from '../../state/index.js';
+import { errorFields, type WorkerContext, type WorkerFeature, type WorkerLog } from '../../worker/index.js';
 import type { DeclaredSchedule } from './declared-schedule.js';
 import {
   afterPush,
@@ -36,21 +42,13 @@ export interface Poll {
   readonly nextDueAt: number;
 }
 
-const schedulers = new WeakMap<QueueConnection, Scheduler>();
-
-export function schedulerOf(connection: QueueConnection): Scheduler {
-  let scheduler = schedulers.get(connection);
-  if (scheduler === undefined) schedulers.set(connection, (scheduler = new Scheduler(connection)));
-  return scheduler;
-}
-
 /**
  * Fires the schedules of one connection. Every worker runs one, and conditional writes decide which of them fires.
  *
  * One write moves a schedule past a due time and adds that time's job as pending. The job is then pushed, and a second
  * write removes it. After a crash in between, another worker claims the schedule and pushes the same job.
  */
-export class Scheduler {
+export class Scheduler implements WorkerFeature {
   readonly kind: string;
   readonly #connection: QueueConnection;
   readonly #declared = new Map<string, DeclaredSchedule>();
@@ -68,6 +66,10 @@ export class Scheduler {
 
   get client(): StateClient {
     return this.#connection.state('A schedule');
+  }
+
+  inWorker({ log }: WorkerContext): Feature {
+    return fireSchedules(this.#connection, this, log);
   }
 
   declare(schedule: DeclaredSchedule): void {
@@ -267,4 +269,41 @@ export class Scheduler {
     if (state.requested !== null) return now;
     return state.paused ? Infinity : (await upcomingOf(name, state, schedule.plan)).first;
   }
+}
+
+/** How soon a worker notices a schedule that another process has created or changed. */
+const POLL_MS = 1_000;
+
+const LEVELS = {
+  'schedule.fired': 'debug',
+  'schedule.skipped': 'warn',
+  'schedule.failed': 'error',
+  'timer.fired': 'debug',
+  'timer.failed': 'error',
+} as const;
+
+/** Makes the worker take part in firing the schedules and other timers of its connection. Without a state store it does nothing. */
+function fireSchedules(connection: QueueConnection, scheduler: Scheduler, log: WorkerLog): Feature {
+  if (!connection.hasStateStore) return {};
+  return {
+    async beforeStart() {
+      if (scheduler.declared.size > 0) await scheduler.client.store.connect();
+    },
+    async periodicTask(signal) {
+      const report = ({ event, error, ...fields }: ScheduleReport | TimerReport): void => {
+        if (error === undefined) log.worker(LEVELS[event], event, fields);
+        else if (!signal.aborted) log.worker(LEVELS[event], event, { ...fields, ...errorFields(error) });
+      };
+      const startedAt = performance.now();
+      try {
+        const { now, nextDueAt } = await scheduler.poll(report, signal);
+        return Math.max(0, Math.min(POLL_MS, Math.ceil(nextDueAt - now - (performance.now() - startedAt))));
+      } catch (error) {
+        if (signal.aborted) return null;
+        // Without the tables no schedule can exist, and the worker may not need them.
+        if (error instanceof SchemaOutdatedException && scheduler.declared.size === 0) return 30 * POLL_MS;
+        throw error;
+      }
+    },
+  };
 }

@@ -2,13 +2,10 @@ import { JobCancelledException, LeaseLostException, type WireValue } from '../..
 import { endsWithin } from '../../internal/deadline.js';
 import { randomText } from '../../internal/random.js';
 import { secretsOf } from '../../jobs/index.js';
-import { redactor } from '../../queue/failure-of.js';
-import type { HeldDelivery } from '../../queue/feature.js';
-import type { StateView } from '../../state/state-client.js';
+import { type HeldDelivery, type Redact, redactor, storedProgress } from '../../queue/index.js';
+import { POLL_MS, type RecordWatcher, type StateView } from '../../state/index.js';
 import { claimLeftMs, type JobRecord, waitingRecord } from './job-record.js';
-import { NEW_RECORD_VERSION, type JobRecords, recordIn } from './job-records.js';
-import { POLL_MS, type RecordWatcher } from '../../state/record-poll.js';
-import { type Redact, storedProgress } from '../../queue/reported-value.js';
+import { type JobRecords, NEW_RECORD_VERSION, recordIn } from './job-records.js';
 
 /** The length of a claim if neither the backend nor the job has a lease. */
 const DEFAULT_CLAIM_SECONDS = 30;

@@ -1,3 +1,4 @@
+export * from './templates.js';
 export * from './job-history.js';
 export * from './job-record.js';
 export * from './job-records.js';

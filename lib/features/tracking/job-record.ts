@@ -1,5 +1,5 @@
 import type { ChainStep, JobBody, StoredResult, Tracking, WireValue } from '../../contract/index.js';
-import type { StateView } from '../../state/state-client.js';
+import type { StateView } from '../../state/index.js';
 
 /** The states in which a tracked job has ended. A `failed` job runs again if an operator retries it. */
 export type FinishedJobState = 'succeeded' | 'failed' | 'cancelled';

@@ -7,7 +7,7 @@ import {
   type StatePut,
   type StateWrite,
 } from '../../contract/index.js';
-import type { StateClient, StateView } from '../../state/state-client.js';
+import { RecordPoll, type StateClient, type StateView } from '../../state/index.js';
 import {
   finished,
   type FinishedJobState,
@@ -17,7 +17,6 @@ import {
   parseRecord,
   recordsOfSteps,
 } from './job-record.js';
-import { RecordPoll } from '../../state/record-poll.js';
 
 /** Job ids are unique everywhere, so connections that share a store share this kind. A moved job keeps its status. */
 export const JOB_KIND = 'job';

@@ -1,18 +1,18 @@
 import {
   type BrowsingBackend,
   decodeItem,
-  FEATURES_VERSION,
   type FailedJobsBackend,
+  FEATURES_VERSION,
   MAX_FAILED_SCAN,
   type QueuedJob,
   type StoredFailedJob,
   type StoredJob,
 } from '../../contract/index.js';
+import type { WaitingJobs } from '../../queue/index.js';
 import { claimLeftMs, finished, type JobStatus, waitingRecord } from './job-record.js';
 import { type JobRecords, recordIn } from './job-records.js';
 
 export type Removal = Pick<BrowsingBackend, 'removeJob'>;
-export type WaitingJobs = Pick<BrowsingBackend, 'findJob' | 'removeJob'>;
 export type FailedJobChanges = Pick<
   FailedJobsBackend,
   'retryFailed' | 'retryAllFailed' | 'forgetFailed' | 'flushFailed'

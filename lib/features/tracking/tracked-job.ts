@@ -10,10 +10,10 @@ import {
   UnserializableResultException,
 } from '../../contract/index.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
-import type { StateView } from '../../state/state-client.js';
+import { exactResultOf } from '../../queue/index.js';
+import type { StateView } from '../../state/index.js';
 import { finished, isFinished, type JobRecord, type JobStatus, statusOf } from './job-record.js';
 import { type JobRecords, recordIn } from './job-records.js';
-import { exactResultOf } from '../../queue/reported-value.js';
 import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
 

@@ -1,19 +1,27 @@
 import { setMaxListeners } from 'node:events';
 import {
   JobCancelledException,
-  type QueuedJob,
   QueueServerException,
   SchemaOutdatedException,
 } from '../../contract/index.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { secretsOf } from '../../jobs/index.js';
-import { errorText, failureOf } from '../../queue/failure-of.js';
-import type { Feature, HeldDelivery, Verdict } from '../../queue/feature.js';
+import {
+  DEFAULT_CONNECTION,
+  DeliveryData,
+  errorText,
+  failureOf,
+  type Feature,
+  type HeldDelivery,
+  type QueueConnection,
+  storedResult,
+  type Verdict,
+} from '../../queue/index.js';
+import type { WorkerContext } from '../../worker/index.js';
 import { Claim, type ClaimOptions } from './claim.js';
 import { HistorySweeper } from './job-history.js';
 import { claimLeftMs, finished, isFinished, type JobRecord } from './job-record.js';
-import { storedResult } from '../../queue/reported-value.js';
-import type { Tracker } from './tracker.js';
+import type { JobRecords } from './job-records.js';
 
 /** How long a job waits in its queue after the state store failed. */
 export const OUTAGE_DELAY_SECONDS = 5;
@@ -21,48 +29,33 @@ export const OUTAGE_DELAY_SECONDS = 5;
 export const SHORT_PATIENCE_MS = 1_000;
 const BACKOFF = { firstMs: 50, longestMs: 1_000, jitter: true };
 
-type LogEvent = 'job.skipped' | 'job.result-dropped' | 'job.status-unavailable';
-
-interface Worker {
-  readonly queues: readonly string[];
-  readonly renewLeases: boolean;
-  /** The connection or one of the registered jobs has `track`. */
-  readonly expectsTrackedJobs: boolean;
-  readonly stopped: AbortSignal;
-  readonly log: {
-    job(
-      level: 'log' | 'warn',
-      event: LogEvent,
-      job: QueuedJob,
-      durationMs: null,
-      fields?: { error: string },
-    ): void;
-  };
-}
-
 /** A claim, and whether it was taken. That is still open if the worker is forced to stop in the meantime. */
 interface Run {
   readonly claim: Claim;
   readonly skipping: Promise<Verdict | undefined>;
 }
 
+const RUN = new DeliveryData<Run>();
+
 /**
  * Tracking in a worker. A delivery claims its job before it runs, and records the outcome before it is settled. Until the
  * ack, a redelivery repairs whatever a crash or an outage of the state store interrupted.
  */
 export class TrackedRuns implements Feature {
-  readonly #tracker: Tracker;
-  readonly #worker: Worker;
+  readonly #connection: QueueConnection;
+  readonly #records: () => JobRecords;
+  readonly #worker: WorkerContext;
   readonly #claimOptions: ClaimOptions;
   readonly #sweeper: HistorySweeper | null;
 
-  constructor(tracker: Tracker, worker: Worker) {
-    const { extend, freeDeferral } = tracker.backend.capabilities;
-    this.#tracker = tracker;
+  constructor(connection: QueueConnection, records: () => JobRecords, worker: WorkerContext) {
+    const { extend, freeDeferral } = connection.backend.capabilities;
+    this.#connection = connection;
+    this.#records = records;
     this.#worker = worker;
-    this.#sweeper = tracker.hasStore ? new HistorySweeper(tracker.records(), worker.queues) : null;
+    this.#sweeper = connection.hasStateStore ? new HistorySweeper(records(), worker.options.queues) : null;
     this.#claimOptions = {
-      renews: worker.renewLeases || !extend,
+      renews: worker.options.renewLeases || !extend,
       countsDeliveries: !freeDeferral,
       onError: (delivery, error) => this.#logOutage(delivery, error),
     };
@@ -72,9 +65,12 @@ export class TrackedRuns implements Feature {
 
   /** An outage does not keep the worker from starting, because its other jobs need no store. */
   async beforeStart(): Promise<void> {
-    if (!this.#worker.expectsTrackedJobs) return;
+    const { name, settings } = this.#connection;
+    const jobs = this.#worker.registry.definitions();
+    if (!settings.track && !jobs.some((job) => job.track && (job.connection ?? DEFAULT_CONNECTION) === name))
+      return;
     try {
-      await this.#tracker.records().client.store.connect();
+      await this.#records().client.store.connect();
     } catch (error) {
       if (!(error instanceof QueueServerException)) throw error;
     }
@@ -94,28 +90,32 @@ export class TrackedRuns implements Feature {
     if (delivery.job.body.track === undefined) return undefined;
     let claim: Claim;
     try {
-      claim = new Claim(this.#tracker.records(), delivery, this.#claimOptions);
+      claim = new Claim(this.#records(), delivery, this.#claimOptions);
     } catch (error) {
       // The producer has a state store and this worker has none. The job waits until that is corrected.
       this.#logOutage(delivery, error);
       return this.requeue(error, 30);
     }
     const skipping = this.#claim(delivery, claim);
-    delivery.trackedRun = { claim, skipping } satisfies Run;
+    RUN.set(delivery, { claim, skipping });
     return skipping;
   }
 
+  onProgress(delivery: HeldDelivery, value: unknown): Promise<void> | undefined {
+    return RUN.get(delivery)?.claim.progress(value);
+  }
+
   afterRun(delivery: HeldDelivery, verdict: Verdict): Promise<Verdict | undefined> | undefined {
-    const run = delivery.trackedRun as Run | undefined;
+    const run = RUN.get(delivery);
     if (run === undefined) return undefined;
-    delivery.trackedRun = undefined;
+    RUN.set(delivery, undefined);
     return this.#conclude(delivery, run, verdict);
   }
 
   /** The record of a cancelled job is kept for as long as the job could be redelivered. */
   afterSettle(delivery: HeldDelivery, verdict: Verdict): Promise<void> | undefined {
     if (verdict.action !== 'discard' || delivery.job.body.track === undefined) return undefined;
-    const dequeued = this.#tracker.records().dequeued(delivery.job.id);
+    const dequeued = this.#records().dequeued(delivery.job.id);
     return dequeued.catch((error: unknown) => this.#logOutage(delivery, error));
   }
 
@@ -128,7 +128,6 @@ export class TrackedRuns implements Feature {
         return await this.#yieldTo(record, delivery, claim);
       }
       delivery.setAttempts(record.attempts);
-      delivery.onProgress = (value) => claim.progress(value);
       return undefined;
     } catch (error) {
       return this.requeue(error, OUTAGE_DELAY_SECONDS);
@@ -189,7 +188,7 @@ export class TrackedRuns implements Feature {
     // The earlier delivery may have ended before it stored the next job of the chain.
     if (record?.state === 'succeeded') return { action: 'succeed' };
     if (record?.state === 'cancelled') {
-      const records = this.#tracker.records();
+      const records = this.#records();
       await this.repeat(delivery, SHORT_PATIENCE_MS, () => records.cancelLaterSteps(job.body));
       this.#sweeper?.noteFinished(job.queue);
       return {
@@ -203,7 +202,7 @@ export class TrackedRuns implements Feature {
   }
 
   async requeue(error: unknown, seconds: number): Promise<Verdict> {
-    const delaySeconds = Math.min(seconds, this.#tracker.backend.capabilities.maxReleaseDelaySeconds);
+    const delaySeconds = Math.min(seconds, this.#connection.backend.capabilities.maxReleaseDelaySeconds);
     // A backend without delays would redeliver the job in a busy loop.
     if (delaySeconds === 0) await sleep(1_000, this.#worker.stopped);
     return { action: 'requeue', error, delaySeconds };

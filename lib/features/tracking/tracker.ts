@@ -1,20 +1,22 @@
-import {
-  canBrowse,
-  type FeatureSettings,
-  type JobBody,
-  type NewJob,
-  type QueueBackend,
-  type QueuedJob,
-  type StateOutcome,
-  type StoreOutcome,
+import type {
+  JobBody,
+  NewJob,
+  QueueBackend,
+  QueuedJob,
+  StateOutcome,
+  StoreOutcome,
 } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
-import { failureOf } from '../../queue/failure-of.js';
-import type { Feature } from '../../queue/feature.js';
-import type { CheckedPush } from '../../queue/prepare-push.js';
-import type { JobStore } from '../../queue/pusher.js';
-import type { StateClient } from '../../state/state-client.js';
-import { isQueued } from '../../queue/transfer.js';
+import {
+  type CheckedPush,
+  failureOf,
+  type Feature,
+  isQueued,
+  type JobEnd,
+  type QueueConnection,
+  type WaitingJobs,
+} from '../../queue/index.js';
+import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   claimLeftMs,
   finished,
@@ -25,22 +27,8 @@ import {
   statusOf,
   waitingRecord,
 } from './job-record.js';
-import { NEW_RECORD_VERSION, JOB_KIND, JobRecords, recordIn } from './job-records.js';
-import type { WaitingJobs } from './tracked-admin.js';
-
-/** What tracking needs of its `QueueConnection`. */
-interface Connection extends JobStore {
-  readonly name: string;
-  readonly settings: FeatureSettings;
-  readonly stateJoinsTransaction: boolean;
-  readonly hasStateStore: boolean;
-  /** A member of a batch can also end outside a worker. */
-  readonly batches: {
-    settling(job: QueuedJob, thrown?: { readonly error: unknown }): Promise<void>;
-    removed(job: QueuedJob): Promise<void>;
-  };
-  state(feature: string): StateClient;
-}
+import { JOB_KIND, JobRecords, NEW_RECORD_VERSION, recordIn } from './job-records.js';
+import { TrackedRuns } from './tracked-runs.js';
 
 /**
  * The tracking of one connection. It creates the record of each tracked push.
@@ -48,11 +36,11 @@ interface Connection extends JobStore {
  * A record is written before its job is stored, so an id that a push returns is always known. A crash in between leaves a
  * record whose id nobody has, and that record expires.
  */
-export class Tracker implements Feature {
-  readonly #connection: Connection;
+export class Tracker implements WorkerFeature {
+  readonly #connection: QueueConnection;
   #records: JobRecords | null = null;
 
-  constructor(connection: Connection) {
+  constructor(connection: QueueConnection) {
     this.#connection = connection;
   }
 
@@ -62,8 +50,15 @@ export class Tracker implements Feature {
 
   /** The places from which a waiting job can be removed. */
   get waitingPlaces(): readonly WaitingJobs[] {
-    const { backend, outbox } = this.#connection;
-    return [...(outbox === null ? [] : [outbox]), ...(canBrowse(backend) ? [backend] : [])];
+    return this.#connection.waitingPlaces;
+  }
+
+  get needsStateStore(): string | undefined {
+    return this.#connection.settings.track ? 'The option `track`' : undefined;
+  }
+
+  inWorker(worker: WorkerContext): Feature {
+    return new TrackedRuns(this.#connection, () => this.records(), worker);
   }
 
   get hasStore(): boolean {
@@ -77,7 +72,7 @@ export class Tracker implements Feature {
       connection.state(feature),
       connection.name,
       connection.settings.history,
-      (job) => connection.batches.removed(job),
+      (job) => connection.recordEnd(job, { state: 'cancelled' }),
     );
     return this.#records;
   }
@@ -151,12 +146,11 @@ export class Tracker implements Feature {
     return outcomes;
   }
 
-  /** Records that `QueueConsumer` is about to ack a job, or to fail it with `thrown.error`. */
-  async settling(job: QueuedJob, thrown?: { readonly error: unknown }): Promise<void> {
-    await this.#connection.batches.settling(job, thrown);
-    if (job.body.track === undefined || !this.hasStore) return;
+  async recordEnd(job: QueuedJob, end: JobEnd): Promise<void> {
+    if (job.body.track === undefined || !this.hasStore || end.state === 'cancelled') return;
     // The job's class is not known here, so every argument counts as sensitive.
-    const failure = thrown && failureOf(thrown.error, 'fatal', secretsOf(null, job.args));
+    const failure =
+      end.state === 'failed' ? failureOf(end.error, 'fatal', secretsOf(null, job.args)) : undefined;
     const error = failure && { name: failure.error, message: failure.message };
     await this.records().update(job.id, (stored, view) => {
       const record = stored ?? waitingRecord(job.body, job.queue);

@@ -1,7 +1,7 @@
 import { hostname } from 'node:os';
 import { QueueConfigurationException } from '../../contract/index.js';
+import { Scheduler } from '../../features/schedules/index.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
-import { schedulerOf } from '../../features/schedules/index.js';
 import {
   QueueWorker,
   watchedQueues,
@@ -84,7 +84,7 @@ function planWorker(
   const connection = application.connections.get(name);
   const { registry } = application.jobs;
   // A schedule may push a registered job to a queue that no job class names.
-  const scheduled = [...schedulerOf(connection).declared.values()]
+  const scheduled = [...connection.feature(Scheduler).declared.values()]
     .filter(({ definition }) => registry.definitions().includes(definition))
     .map(({ queue }) => queue);
   const listed = [...new Set([...watchedQueues(registry, name, DEFAULT_CONNECTION), ...scheduled])];

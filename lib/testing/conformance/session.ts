@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { ClearableQueue, Queue } from '../../api/index.js';
 import type {
   QueueBackend,
   QueueCounts,
@@ -10,7 +11,7 @@ import type {
   ReservedItem,
 } from '../../contract/index.js';
 import type { JobInstance } from '../../jobs/index.js';
-import { ClearableQueue, Queue } from '../../api/index.js';
+import { createConnection } from '../../module/features.js';
 import {
   ConnectionDirectory,
   type PushOptions,
@@ -18,8 +19,8 @@ import {
   type ReserveAnswer,
 } from '../../queue/index.js';
 import { at, expectSame, jobOf, textOf, textsOf } from './expect.js';
-import type { ConformanceHarness, OpenedStore, RawItem } from './harness.js';
 import { Note } from './fixtures.js';
+import type { ConformanceHarness, OpenedStore, RawItem } from './harness.js';
 
 const DEFAULT_PATIENCE_MS = 3_000;
 
@@ -318,6 +319,6 @@ export class Session {
     const report = (message: string): void => {
       this.warnings.push(message);
     };
-    return new QueueConnection({ name: 'default', backend, reporter: { warn: report, error: report } });
+    return createConnection({ name: 'default', backend, reporter: { warn: report, error: report } });
   }
 }

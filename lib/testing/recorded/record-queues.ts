@@ -1,4 +1,6 @@
 import { ModuleRef } from '@nestjs/core';
+import { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from '../../api/index.js';
+import { memory } from '../../backends/memory/memory.js';
 import {
   type NewJob,
   type QueueBackend,
@@ -7,12 +9,13 @@ import {
   type Settlement,
   type SettleOutcome,
 } from '../../contract/index.js';
-import { memory } from '../../backends/memory/memory.js';
+import { Debouncer } from '../../features/debounce/index.js';
+import { QueueSchedules } from '../../features/schedules/index.js';
 import { quoted } from '../../module/connections.js';
+import { allFeatures, linkConnections } from '../../module/features.js';
 import { QueueApplication, type QueueApplicationSettings } from '../../module/queue-application.js';
 import { CONNECTION_FACTORIES, CONNECTIONS_CLASS, QUEUE_SETTINGS } from '../../module/queue-providers.js';
 import { getQueueToken } from '../../module/queue-token.js';
-import { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from '../../api/index.js';
 import {
   ConnectionDirectory,
   DEFAULT_CONNECTION,
@@ -20,7 +23,6 @@ import {
   QueueConnection,
   type QueueConnectionOptions,
 } from '../../queue/index.js';
-import { QueueSchedules } from '../../features/schedules/index.js';
 import { type EmptiableStore, PushRecord } from './push-record.js';
 import { RecordedQueues } from './recorded-queues.js';
 
@@ -79,7 +81,7 @@ async function openRecorded(
   for (const name of application.settings.connections) {
     application.addConnection(await RecordedConnection.open(name, application, record, options));
   }
-  application.connections.link();
+  linkConnections(application.connections);
   return application.connections;
 }
 
@@ -125,11 +127,12 @@ export class RecordedConnection extends QueueConnection {
     const learnClasses: Feature = {
       beforePush: (pushes) => pushes.forEach(({ definition }) => record.know(definition)),
     };
-    super({ ...options, features: [learnClasses] });
+    super({ ...options, features: (connection) => [learnClasses, ...allFeatures(connection)] });
     this.record = record;
     // A debounced push stores no job yet, so it calls no hook.
-    const pushDebounced = this.debouncer.push.bind(this.debouncer);
-    this.debouncer.push = (request, debounce) => {
+    const debouncer = this.feature(Debouncer);
+    const pushDebounced = debouncer.push.bind(debouncer);
+    debouncer.push = (request, debounce) => {
       record.know(request.definition);
       return pushDebounced(request, debounce);
     };

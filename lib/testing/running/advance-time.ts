@@ -1,9 +1,9 @@
 import { AssertionError } from 'node:assert';
 import * as v from 'valibot';
 import { InvalidQueueArgumentException, LIMIT, parseArgument } from '../../contract/index.js';
+import { Scheduler } from '../../features/schedules/index.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import type { QueueConnection } from '../../queue/index.js';
-import { schedulerOf } from '../../features/schedules/index.js';
 import { RecordedConnection } from '../recorded/record-queues.js';
 import { applicationOf, type ApplicationUnderTest } from './observed-worker.js';
 
@@ -63,7 +63,7 @@ export async function advanceTime(
   }
   const ids = await fireDue(connections);
   while (now() < until) {
-    const dueTimes = await Promise.all(connections.map((each) => schedulerOf(each).nextDueAt()));
+    const dueTimes = await Promise.all(connections.map((each) => each.feature(Scheduler).nextDueAt()));
     const next = Math.min(until, now() + LONGEST_STEP_MS, ...dueTimes.filter((each) => each !== null));
     record.advanceTo(Math.max(next, now() + 1));
     ids.push(...(await fireDue(connections)));
@@ -92,7 +92,7 @@ async function fireDue(connections: readonly QueueConnection[]): Promise<string[
   const ids: string[] = [];
   const errors: unknown[] = [];
   for (const connection of connections) {
-    const fired = await schedulerOf(connection).fireDue(({ event, error }) => {
+    const fired = await connection.feature(Scheduler).fireDue(({ event, error }) => {
       if (event.endsWith('.failed')) errors.push(error);
     });
     ids.push(...fired);

@@ -1,5 +1,6 @@
 import { AssertionError } from 'node:assert';
 import * as v from 'valibot';
+import { MemoryBackend } from '../../backends/memory/memory-backend.js';
 import {
   canBrowse,
   InvalidQueueArgumentException,
@@ -7,12 +8,13 @@ import {
   parseArgument,
   type StoredJob,
 } from '../../contract/index.js';
-import { MemoryBackend } from '../../backends/memory/memory-backend.js';
+import { Batches } from '../../features/batches/index.js';
+import { Debouncer } from '../../features/debounce/index.js';
+import { outboxOf, Relay } from '../../features/outbox/index.js';
 import { type EntriesOf, unknownOptions } from '../../internal/options.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import { InAppWorker } from '../../module/worker/in-app-worker.js';
 import type { QueueConnection } from '../../queue/index.js';
-import { Relay } from '../../features/outbox/index.js';
 import { RecordedConnection } from '../recorded/record-queues.js';
 import {
   applicationOf,
@@ -83,7 +85,7 @@ export async function drain(app: ApplicationUnderTest, options: DrainOptions = {
       outcomes.push(next);
       if (outcomes.length > maxJobs) throw endless(outcomes, maxJobs);
     }
-    const pushed = await Promise.all(connections.map(({ batches }) => batches.handleAllDue()));
+    const pushed = await Promise.all(connections.map((each) => each.feature(Batches).handleAllDue()));
     if (pushed.flat().length > 0) continue;
     if (!(await advanceToNext(connections, Boolean(delayed)))) return outcomes;
   }
@@ -113,9 +115,10 @@ async function runNext(drained: readonly Drained[]): Promise<JobOutcome | null> 
 
 /** Does what a worker's relay would do, and throws the error of a job that it could not relay. */
 async function relayOutbox(connection: QueueConnection): Promise<void> {
-  if (connection.outbox === null) return;
+  const outbox = outboxOf(connection);
+  if (outbox === null) return;
   const errors: unknown[] = [];
-  await new Relay(connection, connection.outbox, {
+  await new Relay(connection, outbox, {
     succeeded: () => undefined,
     failed: (_, error) => errors.push(error),
     rejected: (_, __, error) => errors.push(error),
@@ -198,8 +201,8 @@ interface Upcoming {
 async function advanceToNext(connections: readonly QueueConnection[], delayed: boolean): Promise<boolean> {
   const upcoming: Upcoming[] = [];
   for (const connection of connections) {
-    const { backend, debouncer } = connection;
-    const debounced = await debouncer.next();
+    const { backend } = connection;
+    const debounced = await connection.feature(Debouncer).next();
     if (debounced !== null && (delayed || debounced.isDue)) upcoming.push({ connection, ...debounced });
     for (const job of delayed ? await delayedJobs(connection) : []) {
       // The clock of a recorded queue makes the job ready.

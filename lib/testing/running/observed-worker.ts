@@ -11,12 +11,12 @@ import {
   JobSettlementUnknown,
   JobSucceeded,
 } from '../../events/index.js';
+import { type JobStatus, Tracker } from '../../features/tracking/index.js';
+import { statusOf } from '../../features/tracking/job-record.js';
 import type { DeliveryScope, DeliveryScopes, ProviderRef } from '../../jobs/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { planWorkers, type WorkerPlan } from '../../module/worker/build-worker.js';
 import type { Feature, HeldDelivery, QueueConnection, Verdict } from '../../queue/index.js';
-import type { JobStatus } from '../../features/tracking/index.js';
-import { statusOf } from '../../features/tracking/job-record.js';
 import { exactResultOf } from '../../queue/reported-value.js';
 import { type JobEventListener, QueueWorker } from '../../worker/index.js';
 
@@ -110,9 +110,12 @@ export class ObservedWorker {
   /** Runs the next job of a queue, or returns null if there is none. */
   async next(queue: string): Promise<JobOutcome | null> {
     if (!(await this.#worker.processNext(POLL_SECONDS, [queue]))) return null;
-    const { name, hasStateStore, tracker } = this.#connection;
+    const { name, hasStateStore } = this.#connection;
     const outcome = this.#watch.outcome(name);
-    const record = this.#watch.wasTracked && hasStateStore ? await tracker.record(outcome.id) : null;
+    const record =
+      this.#watch.wasTracked && hasStateStore
+        ? await this.#connection.feature(Tracker).record(outcome.id)
+        : null;
     if (record === null) return outcome;
     const result = exactResultOf(record.name, record);
     return { ...outcome, status: { ...statusOf(outcome.id, record), result } };

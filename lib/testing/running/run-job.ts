@@ -1,17 +1,18 @@
 import * as v from 'valibot';
+import { MemoryStateStore } from '../../backends/memory/memory-state-store.js';
 import {
   canComplete,
   type Capabilities,
   decodeItem,
   type FeatureOptions,
-  parseArgument,
-  JobDeclarationException,
   type GroupingBackend,
   hasGroups,
+  JobDeclarationException,
   type JobHeader,
-  type LimitStatus,
   leaseSecondsOf,
+  type LimitStatus,
   type NewJob,
+  parseArgument,
   type QueueBackend,
   type QueueCounts,
   type ReservedItem,
@@ -21,16 +22,16 @@ import {
   type StateStoreBackend,
   type StoreOutcome,
 } from '../../contract/index.js';
-import { MemoryStateStore } from '../../backends/memory/memory-state-store.js';
+import { Tracker } from '../../features/tracking/index.js';
 import { integer, must } from '../../internal/options.js';
 import { type JobDefinition, type JobInstance, rebuildJob } from '../../jobs/index.js';
+import { createConnection } from '../../module/features.js';
 import type { QueueApplication } from '../../module/queue-application.js';
 import {
   DEFAULT_CONNECTION,
   definitionOfPushed,
   parsePushOptions,
   type PushOptions,
-  QueueConnection,
 } from '../../queue/index.js';
 import {
   applicationOf,
@@ -96,13 +97,13 @@ export async function runJob(
   const { captureMetadata, telemetry } = application.settings;
   const { reporter } = application;
   const parts = { name: served.name, backend: delivery, reporter, captureMetadata, telemetry };
-  const connection = new QueueConnection(parts);
+  const connection = createConnection(parts);
   connection.useStateStore(connection);
   const call = 'runJob()';
   await connection.pusher.push({ job, definition, options: parsePushOptions(call, push), call });
   assertRebuilds(delivery, definition);
   // Without this, a tracked job's attempts would be counted by its new record, and not by the option `attempts`.
-  if (await connection.tracker.status(delivery.job?.id ?? ''))
+  if (await connection.feature(Tracker).status(delivery.job?.id ?? ''))
     Object.assign(delivery.capabilities, { freeDeferral: true });
   const queue = push.queue ?? definition.queue;
   const outcome = await new ObservedWorker(application, connection).next(queue);

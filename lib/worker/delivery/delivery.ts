@@ -80,9 +80,7 @@ export class Delivery implements HeldDelivery {
   readonly lease: Lease<Delivery> | null = null;
   handling: Promise<unknown> | null = null;
   isCompleted: boolean;
-  onProgress: HeldDelivery['onProgress'];
-  readResults: HeldDelivery['readResults'];
-  trackedRun: unknown;
+  data: unknown[] | undefined;
   /** Releases the permits with which the job was fetched. `Slots` calls it once. */
   onFree: (() => void) | undefined;
   /** The place of the delivery in `Slots`, or -1 while it has none. */
@@ -359,8 +357,20 @@ export class Delivery implements HeldDelivery {
     return this.#completion.complete(options);
   }
 
-  pauseFor(call: string, group: string | null, seconds: number): Promise<void> {
-    return this.#context.connection.limits.pauseFor(call, this.job.queue, group, seconds);
+  async pauseFor(call: string, group: string | null, seconds: number): Promise<void> {
+    return this.#feature('pauseFor')?.pauseFor?.(call, this.job.queue, group, seconds);
+  }
+
+  async onProgress(value: unknown): Promise<void> {
+    await this.#feature('onProgress')?.onProgress?.(this, value);
+  }
+
+  async readResults(): Promise<object> {
+    return this.#feature('readResults')?.readResults?.(this) ?? {};
+  }
+
+  #feature(hook: keyof Feature): Feature | undefined {
+    return this.#context.features.find((feature) => feature[hook] !== undefined);
   }
 
   warn(event: DeliveryWarning, call: string, error: unknown): void {

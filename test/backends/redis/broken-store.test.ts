@@ -7,7 +7,7 @@ import {
   ServerRefused,
   type Settlement,
 } from '../../../lib/contract/index.js';
-import { QueueConnection } from '../../../lib/queue/index.js';
+import { createConnection } from '../../../lib/module/features.js';
 import { waitFor } from '../../support/eventually.js';
 import { clientOf, idOf, newJob, newPrefix, openRedis, privateRedis } from '../../support/redis/queue.js';
 import { isTested } from '../../support/servers.js';
@@ -140,7 +140,7 @@ describe.runIf(isTested('redis'))('a server at its memory limit', () => {
 
   it('continues a chain on a queue that is new', async () => {
     const backend = await fullWith([newJob()]);
-    const connection = new QueueConnection({ name: 'default', backend, reporter: console });
+    const connection = createConnection({ name: 'default', backend, reporter: console });
     const [job] = await connection.reserve(['mail'], 1);
     await connection.settler.ack(job as QueuedJob, [newJob({ queue: 'next' })]);
     expect(await backend.queues()).toEqual(['next']);

@@ -2,6 +2,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { findJob } from '../../../lib/backends/redis/job-browser.js';
 import { type Keyspace, queueKey } from '../../../lib/backends/redis/keyspace.js';
 import { SCRIPTS } from '../../../lib/backends/redis/scripts.generated.js';
+import { Tracker } from '../../../lib/features/tracking/index.js';
 import { isQueued } from '../../../lib/queue/index.js';
 import { FeatureFixture, wrap } from '../../support/feature-fixture.js';
 import { newJob, newPrefix, openRedis } from '../../support/redis/queue.js';
@@ -55,6 +56,6 @@ describe.runIf(isTested('redis'))('the search for a job', () => {
       body: Buffer.from(body).toString(),
       delaySeconds: 0,
     };
-    expect(await producer.connection.tracker.push([job])).toEqual([{ status: 'applied' }]);
+    expect(await producer.connection.feature(Tracker).push([job])).toEqual([{ status: 'applied' }]);
   });
 });

@@ -1,10 +1,11 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { sync } from '../../../lib/backends/sync/sync.js';
 import { memory } from '../../../lib/backends/memory/memory.js';
+import { sync } from '../../../lib/backends/sync/sync.js';
 import { UnserializableJobException } from '../../../lib/contract/index.js';
+import { Scheduler } from '../../../lib/features/schedules/index.js';
+import { Tracker } from '../../../lib/features/tracking/index.js';
 import { sleep } from '../../../lib/internal/time.js';
-import { type PushOptions } from '../../../lib/queue/index.js';
-import { schedulerOf } from '../../../lib/features/schedules/index.js';
+import type { PushOptions } from '../../../lib/queue/index.js';
 import { testBackendContext } from '../../../lib/testing.js';
 import { forEachCrashPoint } from '../../support/crash-points.js';
 import { deferred, eventually } from '../../support/eventually.js';
@@ -21,7 +22,7 @@ async function open(options: FeatureFixtureOptions = {}) {
   const fixture = new FeatureFixture(servers, options);
   const fireAfter = (seconds: number, by = fixture): Promise<string[]> => {
     clock.ms += seconds * 1_000;
-    return schedulerOf(by.connection).fireDue();
+    return by.connection.feature(Scheduler).fireDue();
   };
   const push = (label: string, more: PushOptions = {}) =>
     fixture.push(label, { debounce, ...more }) as Promise<string>;
@@ -46,7 +47,7 @@ it('loses no push and repeats no finished run after a crash between any two call
         await doomed.worker().processNext(1);
       }
     });
-    doomed.connection.tracker.close();
+    doomed.connection.feature(Tracker).close();
     const recover = async (): Promise<void> => {
       for (let round = 0; round < 3; round += 1) await fireAfter(11).then(drain);
     };

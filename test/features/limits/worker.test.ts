@@ -1,7 +1,9 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { memory } from '../../../lib/backends/memory/memory.js';
 import { ConnectionFailed, type QueueBackend, type QueueLimits } from '../../../lib/contract/index.js';
+import { Limits } from '../../../lib/features/limits/index.js';
 import { sleep } from '../../../lib/internal/time.js';
+import { linkConnections } from '../../../lib/module/features.js';
 import { ConnectionDirectory } from '../../../lib/queue/index.js';
 import { testBackendContext } from '../../../lib/testing.js';
 import type { WorkerOptions } from '../../../lib/worker/index.js';
@@ -185,7 +187,7 @@ it('starts nothing while the store is down, and keeps the limit when expired per
 
 /** Pauses the queue just after each of the first jobs was fetched. */
 function pausingOnFetch(times: number, seconds: number): Interceptor {
-  const { limits } = process({}).connection;
+  const limits = process({}).connection.feature(Limits);
   return async (name, call) => {
     const result = await call();
     if (name === 'reserve' && (result as unknown[]).length > 0 && (times -= 1) >= 0)
@@ -227,7 +229,7 @@ it('pauses every worker after pauseQueue(), and shows that to a process without 
   work({ concurrency: 1 });
   work({ concurrency: 1 });
   await sleep(100);
-  const status = await new FeatureFixture(servers).connection.limits.status('default', 5);
+  const status = await new FeatureFixture(servers).connection.feature(Limits).status('default', 5);
   expect(status).toMatchObject({ limits: { concurrency: 1 }, heldBy: 'paused' });
   await started(2);
   expect(Math.round(((starts[1] as number) - (starts[0] as number)) / 1_000)).toBe(2);
@@ -236,5 +238,5 @@ it('pauses every worker after pauseQueue(), and shows that to a process without 
 it('does not boot without a state store', async () => {
   const directory = new ConnectionDirectory();
   directory.add(new WorkerFixture(await withoutGroups({ limits: { mail: { concurrency: 1 } } })).connection);
-  expect(() => directory.link()).toThrow(expect.objectContaining({ code: 'QUEUE_CONFIGURATION' }));
+  expect(() => linkConnections(directory)).toThrow(expect.objectContaining({ code: 'QUEUE_CONFIGURATION' }));
 });

@@ -1,4 +1,5 @@
 import { onTestFinished } from 'vitest';
+import { Queue, QueueAdmin } from '../../../lib/api/index.js';
 import { memory, type MemoryOptions } from '../../../lib/backends/memory/memory.js';
 import type {
   Capabilities,
@@ -6,9 +7,10 @@ import type {
   QueueBackend,
   StateStoreBackend,
 } from '../../../lib/contract/index.js';
+import { type Outbox, outboxOf } from '../../../lib/features/outbox/index.js';
+import { Tracker } from '../../../lib/features/tracking/index.js';
+import { createConnection, linkConnections } from '../../../lib/module/features.js';
 import { ConnectionDirectory, QueueConnection } from '../../../lib/queue/index.js';
-import type { Outbox } from '../../../lib/features/outbox/index.js';
-import { Queue, QueueAdmin } from '../../../lib/api/index.js';
 import { testBackendContext } from '../../../lib/testing.js';
 import type { QueueWorker, WorkerOptions } from '../../../lib/worker/index.js';
 import { waitFor } from '../../support/eventually.js';
@@ -33,7 +35,7 @@ export class OutboxFixture extends WorkerFixture<QueueBackend> {
     super(wrap(broker, { featureOptions: { ...options, outbox: 'db' } }, intercept));
     const reporter = { warn: () => undefined, error: () => undefined };
     const stateStore = () => wrap((db as StateStoreBackend).stateStore(), {}, intercept, 'state.');
-    this.db = new QueueConnection({
+    this.db = createConnection({
       name: 'db',
       backend: wrap(db, { stateStore }, intercept, 'db.'),
       reporter,
@@ -41,12 +43,12 @@ export class OutboxFixture extends WorkerFixture<QueueBackend> {
     const directory = new ConnectionDirectory();
     directory.add(this.connection);
     directory.add(this.db);
-    directory.link();
-    onTestFinished(() => this.connection.tracker.close());
+    linkConnections(directory);
+    onTestFinished(() => this.connection.feature(Tracker).close());
   }
 
   get outbox(): Outbox {
-    return this.connection.outbox as Outbox;
+    return outboxOf(this.connection) as Outbox;
   }
 
   get dbAdmin(): QueueAdmin {

@@ -7,9 +7,9 @@ import {
   ServerRefused,
   UnserializableJobException,
 } from '../../../lib/contract/index.js';
+import { Relay, useOutbox } from '../../../lib/features/outbox/index.js';
 import { sleep } from '../../../lib/internal/time.js';
-import { QueueConnection } from '../../../lib/queue/index.js';
-import { Relay } from '../../../lib/features/outbox/index.js';
+import { createConnection } from '../../../lib/module/features.js';
 import { forEachCrashPoint } from '../../support/crash-points.js';
 import { deferred, waitFor } from '../../support/eventually.js';
 import type { Interceptor } from '../../support/feature-fixture.js';
@@ -335,7 +335,7 @@ describe('the outbox queue', () => {
   it('stops a worker that watches it', async () => {
     const { broker, db } = await memoryOutbox();
     const holder = new WorkerFixture(db);
-    new QueueConnection({ name: 'broker', backend: broker, reporter: console }).useOutbox(holder.connection);
+    useOutbox(createConnection({ name: 'broker', backend: broker, reporter: console }), holder.connection);
     expect(await holder.worker({ queues: ['kinetis-outbox-broker'] }).run()).toMatchObject({ exitCode: 64 });
   });
 

@@ -3,8 +3,8 @@ import {
   DeclaredSchedule,
   QueueSchedules,
   type ScheduleDeclaration,
+  Scheduler,
   type ScheduleReport,
-  schedulerOf,
 } from '../../../lib/features/schedules/index.js';
 import {
   FeatureFixture,
@@ -21,7 +21,7 @@ export const job = new LabelledJob('tick');
 /** Stands for one process, with the schedules that its code declares. */
 export class ScheduleFixture extends FeatureFixture {
   readonly schedules = new QueueSchedules(this.queue);
-  readonly scheduler = schedulerOf(this.connection);
+  readonly scheduler = this.connection.feature(Scheduler);
   readonly reports: ScheduleReport[] = [];
 
   constructor(servers: Servers, declared: readonly Declared[] = [], intercept?: Interceptor) {

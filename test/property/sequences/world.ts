@@ -1,8 +1,9 @@
-import type { ConformanceHarness, OpenedStore } from '../../../lib/testing.js';
 import { randomBytes } from 'node:crypto';
-import type { Capabilities } from '../../../lib/contract/index.js';
 import { ClearableQueue, Queue, QueueAdmin } from '../../../lib/api/index.js';
+import type { Capabilities } from '../../../lib/contract/index.js';
+import { createConnection } from '../../../lib/module/features.js';
 import { ConnectionDirectory, QueueConnection } from '../../../lib/queue/index.js';
+import type { ConformanceHarness, OpenedStore } from '../../../lib/testing.js';
 import { DEADLINE_MS } from '../../support/eventually.js';
 import { Model } from './model.js';
 import { LEASE_UNITS, passingSecondsOf, secondsOf } from './time.js';
@@ -67,7 +68,7 @@ function accessOf(accesses: readonly Access[], process: number): Access {
 
 function accessTo(backend: OpenedStore['backend']): Access {
   const ignore = (): void => undefined;
-  const connection = new QueueConnection({
+  const connection = createConnection({
     name: 'default',
     backend,
     reporter: { warn: ignore, error: ignore },

@@ -1,3 +1,5 @@
+import { Queue } from '../../../lib/api/index.js';
+import { MEMORY_CAPABILITIES } from '../../../lib/backends/memory/memory-backend.js';
 import type {
   Capabilities,
   NewJob,
@@ -5,13 +7,8 @@ import type {
   StoreOptions,
   StoreOutcome,
 } from '../../../lib/contract/index.js';
-import { MEMORY_CAPABILITIES } from '../../../lib/backends/memory/memory-backend.js';
-import {
-  ConnectionDirectory,
-  QueueConnection,
-  type QueueConnectionOptions,
-} from '../../../lib/queue/index.js';
-import { Queue } from '../../../lib/api/index.js';
+import { createConnection } from '../../../lib/module/features.js';
+import { ConnectionDirectory, type QueueConnectionOptions } from '../../../lib/queue/index.js';
 
 /** A backend that only records stored jobs and returns scripted outcomes. Every other method rejects. */
 export class StoringBackend implements QueueBackend {
@@ -48,7 +45,7 @@ export function queuesOver<Name extends string>(
   const directory = new ConnectionDirectory();
   const reporter = { warn: () => {}, error: () => {} };
   const queues = Object.entries<QueueBackend>(backends).map(([name, backend]) => {
-    const connection = new QueueConnection({ name, backend, reporter, ...options });
+    const connection = createConnection({ name, backend, reporter, ...options });
     directory.add(connection);
     return [name, new Queue(connection, directory)];
   });

@@ -1,6 +1,7 @@
-import type { QueueBackend } from '../../../lib/contract/index.js';
-import { ConnectionDirectory, QueueConnection } from '../../../lib/queue/index.js';
 import { Queue } from '../../../lib/api/index.js';
+import type { QueueBackend } from '../../../lib/contract/index.js';
+import { createConnection } from '../../../lib/module/features.js';
+import { ConnectionDirectory } from '../../../lib/queue/index.js';
 import { migrateSqlQueue, type SqlServerConnectionOptions } from '../../../lib/sql.js';
 import { ProcessFixture } from '../processes/process-fixture.js';
 import { connectionTo, driverNamed, newDatabase, type ServerDriver } from './servers.js';
@@ -22,7 +23,7 @@ export async function newPostgresFixture(): Promise<ProcessFixture> {
 export function queueOver(backend: QueueBackend): Queue {
   const directory = new ConnectionDirectory();
   const reporter = { warn: () => {}, error: () => {} };
-  const connection = new QueueConnection({ name: 'default', backend, reporter });
+  const connection = createConnection({ name: 'default', backend, reporter });
   directory.add(connection);
   return new Queue(connection, directory);
 }

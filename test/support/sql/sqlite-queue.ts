@@ -1,8 +1,9 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ConnectionDirectory, QueueConnection } from '../../../lib/queue/index.js';
 import { Queue } from '../../../lib/api/index.js';
+import { createConnection } from '../../../lib/module/features.js';
+import { ConnectionDirectory } from '../../../lib/queue/index.js';
 import { migrateSqlQueue, sql, type SqlConnectionOptions } from '../../../lib/sql.js';
 import { testBackendContext } from '../../../lib/testing/conformance/harness.js';
 
@@ -20,7 +21,7 @@ export async function openSqlQueue(
   const backend = await sql({ connection: connectionOptions, leaseSeconds })(testBackendContext());
   const directory = new ConnectionDirectory();
   const reporter = { warn: () => {}, error: () => {} };
-  const connection = new QueueConnection({ name: 'default', backend, reporter });
+  const connection = createConnection({ name: 'default', backend, reporter });
   directory.add(connection);
   return { queue: new Queue(connection, directory), close: () => backend.close() };
 }

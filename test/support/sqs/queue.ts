@@ -1,9 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { onTestFinished } from 'vitest';
+import { Queue } from '../../../lib/api/index.js';
 import { SqsBackend } from '../../../lib/backends/sqs/sqs.backend.js';
 import { type SqsOptions, sqsSettings } from '../../../lib/backends/sqs/sqs.options.js';
+import { createConnection } from '../../../lib/module/features.js';
 import { ConnectionDirectory, QueueConnection } from '../../../lib/queue/index.js';
-import { Queue } from '../../../lib/api/index.js';
 import { optionsOf } from '../conformance/sqs-harness.js';
 import type { SqsEmulator } from './emulator.js';
 import { SqsGateway } from './gateway.js';
@@ -58,7 +59,7 @@ export async function openSqs(emulator: SqsEmulator, options: OpenSqsOptions = {
     await gateway.close();
   });
   const reporter = { warn: () => undefined, error: () => undefined };
-  const connection = new QueueConnection({ name: 'default', backend, reporter });
+  const connection = createConnection({ name: 'default', backend, reporter });
   const directory = new ConnectionDirectory();
   directory.add(connection);
   return {

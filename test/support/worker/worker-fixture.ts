@@ -1,3 +1,4 @@
+import { Queue } from '../../../lib/api/index.js';
 import type { QueueBackend, QueueTelemetry } from '../../../lib/contract/index.js';
 import type { AnyJobEvent, JobEventClass } from '../../../lib/events/index.js';
 import {
@@ -10,13 +11,13 @@ import {
   JobRegistry,
   Sensitive,
 } from '../../../lib/jobs/index.js';
+import { allFeatures } from '../../../lib/module/features.js';
 import {
   ConnectionDirectory,
   type Feature,
   type PushOptions,
   QueueConnection,
 } from '../../../lib/queue/index.js';
-import { Queue } from '../../../lib/api/index.js';
 import { QueueWorker, type WorkerLogger, type WorkerOptions } from '../../../lib/worker/index.js';
 import { ScriptedBackend } from '../backends/scripted-backend.js';
 
@@ -80,7 +81,7 @@ export class WorkerFixture<B extends QueueBackend = ScriptedBackend> {
       backend,
       reporter,
       telemetry: telemetry ?? undefined,
-      features,
+      features: (connection) => [...allFeatures(connection), ...features],
     });
     const directory = new ConnectionDirectory();
     directory.add(this.connection);

@@ -1,0 +1,37 @@
+import { admitMembers, Batches, recordMembers } from '../features/batches/index.js';
+import { Debouncer } from '../features/debounce/index.js';
+import { Limits } from '../features/limits/index.js';
+import { linkOutbox, relayOutbox } from '../features/outbox/index.js';
+import { Scheduler } from '../features/schedules/index.js';
+import { Tracker } from '../features/tracking/index.js';
+import { type ConnectionDirectory, QueueConnection, type QueueConnectionOptions } from '../queue/index.js';
+import type { WorkerFeature } from '../worker/index.js';
+
+/** Every feature of a connection, in the order of their hooks. */
+export function allFeatures(connection: QueueConnection): WorkerFeature[] {
+  return [
+    // A job that waits for a limit is not running yet, so it takes no claim.
+    new Limits(connection),
+    // Tracking has the last word on the outcome of a member, so it comes between the two halves of batches.
+    admitMembers(connection),
+    new Tracker(connection),
+    new Batches(connection),
+    recordMembers(connection),
+    // A debounced job holds its claim before it looks at those of the others, so two can never both start.
+    new Debouncer(connection),
+    new Scheduler(connection),
+    relayOutbox(connection),
+  ];
+}
+
+export function createConnection(options: QueueConnectionOptions): QueueConnection {
+  return new QueueConnection({ features: allFeatures, ...options });
+}
+
+/** Gives each connection the state store and the outbox that it names. Call this after all connections were added. */
+export function linkConnections(directory: ConnectionDirectory): void {
+  for (const connection of directory.all()) {
+    directory.linkStateStore(connection);
+    linkOutbox(directory, connection);
+  }
+}
