@@ -14,7 +14,7 @@ import {
 import { Queue, QueueAdmin, QueueConsumer } from '../../lib/api/index.js';
 import { bullBoardQueues } from '../../lib/bull-board.js';
 import { mentions } from '../support/mentions.js';
-import { BoardBench } from './support/board-bench.js';
+import { BoardFixture } from './support/board-fixture.js';
 import { Post, QUEUE, SECRET, SendInvoice } from './support/jobs.js';
 
 const providers = [Post, ...provideJobs(SendInvoice)];
@@ -32,8 +32,8 @@ class Foreign {
   handle(): void {}
 }
 
-async function failNext(bench: BoardBench, error: Error): Promise<void> {
-  const consumer = await bench.app.resolve(QueueConsumer);
+async function failNext(fixture: BoardFixture, error: Error): Promise<void> {
+  const consumer = await fixture.app.resolve(QueueConsumer);
   const job = await consumer.pop(5, [QUEUE]);
   if (job === null) throw new Error('Expected a job.');
   await consumer.fail(job, error);
@@ -62,13 +62,13 @@ function breakable(only?: keyof QueueBackend): { readonly factory: BackendFactor
 }
 
 test('of a class that the application does not list no argument is shown, neither in the error', async () => {
-  const bench = await BoardBench.open({ default: memory() }, providers);
+  const fixture = await BoardFixture.open({ default: memory() }, providers);
   const job = new Foreign('plain-value-1', SECRET, { deep: ['deep-value-2'] });
-  const id = await bench.app.get(Queue).push(job);
-  await failNext(bench, new Error(`plain-value-1, ${SECRET}, deep-value-2`));
-  const { text } = await bench.ask('GET', `/queues/${QUEUE}/${id}`);
+  const id = await fixture.app.get(Queue).push(job);
+  await failNext(fixture, new Error(`plain-value-1, ${SECRET}, deep-value-2`));
+  const { text } = await fixture.ask('GET', `/queues/${QUEUE}/${id}`);
   for (const value of ['plain-value-1', SECRET, 'deep-value-2']) expect(text).not.toContain(value);
-  const { job: shown } = await bench.job(QUEUE, id);
+  const { job: shown } = await fixture.job(QUEUE, id);
   expect(shown).toMatchObject({
     name: 'Foreign',
     data: { plain: '[redacted]', token: '[redacted]', nested: '[redacted]' },
@@ -78,32 +78,32 @@ test('of a class that the application does not list no argument is shown, neithe
 
 test('bytes that do not decode are counted, not shown', async () => {
   const backend = await memory()({ connection: 'default', warn: () => {} } as never);
-  const bench = await BoardBench.open({ default: () => backend }, providers);
+  const fixture = await BoardFixture.open({ default: () => backend }, providers);
   const header = newHeader({ leaseSeconds: null, priority: 0, uniqueKey: null });
   await backend.store([
     { id: 'f'.repeat(32), queue: QUEUE, delaySeconds: 0, header, body: `{"x":"${SECRET}` },
   ]);
-  const { jobs } = await bench.queue(QUEUE, 'waiting');
+  const { jobs } = await fixture.queue(QUEUE, 'waiting');
   expect(jobs).toMatchObject([{ id: 'f'.repeat(32), data: { bytes: 23 } }]);
   expect(JSON.stringify(jobs)).not.toContain(SECRET);
 });
 
 test('long payloads and errors are cut, and say so', async () => {
-  const bench = await BoardBench.open({ default: memory() }, providers, { maxTextLength: 50 });
-  const id = await bench.app.get(Queue).push(new SendInvoice('c'.repeat(200_000)));
-  expect((await bench.job(QUEUE, id)).job.data['customer']).toMatch(/^c{50}[^c].*200,?000/);
-  await failNext(bench, new Error('m'.repeat(5_000)));
-  const { text } = await bench.ask('GET', `/queues/${QUEUE}/${id}`);
+  const fixture = await BoardFixture.open({ default: memory() }, providers, { maxTextLength: 50 });
+  const id = await fixture.app.get(Queue).push(new SendInvoice('c'.repeat(200_000)));
+  expect((await fixture.job(QUEUE, id)).job.data['customer']).toMatch(/^c{50}[^c].*200,?000/);
+  await failNext(fixture, new Error('m'.repeat(5_000)));
+  const { text } = await fixture.ask('GET', `/queues/${QUEUE}/${id}`);
   expect(text.length).toBeLessThan(2_000);
-  expect((await bench.job(QUEUE, id)).job.failedReason).toMatch(/^Error: m{43}[^m].*5,?007/);
+  expect((await fixture.job(QUEUE, id)).job.failedReason).toMatch(/^Error: m{43}[^m].*5,?007/);
 });
 
 test('metadata is shown only where the option says so', async () => {
   for (const showMetadata of [false, true]) {
-    const bench = await BoardBench.open({ default: memory() }, providers, { showMetadata });
+    const fixture = await BoardFixture.open({ default: memory() }, providers, { showMetadata });
     const metadata = { tenant: 'tenant-4712' };
-    const id = await bench.app.get(Queue).push(new SendInvoice('Ada'), { metadata });
-    const { text } = await bench.ask('GET', `/queues/${QUEUE}/${id}`);
+    const id = await fixture.app.get(Queue).push(new SendInvoice('Ada'), { metadata });
+    const { text } = await fixture.ask('GET', `/queues/${QUEUE}/${id}`);
     expect(text.includes('tenant-4712')).toBe(showMetadata);
   }
 });
@@ -119,37 +119,37 @@ it.each([
   ['PATCH', `/queues/${QUEUE}/ID/priority`, { priority: 1 }, /JOB_EDIT_NOT_SUPPORTED/],
   ['PUT', `/queues/${QUEUE}/clean/active`, {}, OWN_REASON],
 ] as const)('%s %s is refused, and says why', async (method, path, body, why) => {
-  const bench = await BoardBench.open({ default: memory() }, providers);
-  const id = await bench.app.get(Queue).push(new SendInvoice('Ada'));
-  await bench.put(`/queues/${QUEUE}/pause`);
-  const answer = await bench.ask(method, path.replace('ID', id), body);
+  const fixture = await BoardFixture.open({ default: memory() }, providers);
+  const id = await fixture.app.get(Queue).push(new SendInvoice('Ada'));
+  await fixture.put(`/queues/${QUEUE}/pause`);
+  const answer = await fixture.ask(method, path.replace('ID', id), body);
   expect(answer.status).toBe(400);
   expect(answer.text).toMatch(why);
-  expect((await bench.job(QUEUE, id)).job.data['customer']).toBe('Ada');
+  expect((await fixture.job(QUEUE, id)).job.data['customer']).toBe('Ada');
 });
 
 test('a backend that is down takes no other queue off the board and shows nothing of its driver', async () => {
   const ledger = breakable();
-  const bench = await BoardBench.open({ default: memory(), ledger: ledger.factory }, providers, {
+  const fixture = await BoardFixture.open({ default: memory(), ledger: ledger.factory }, providers, {
     queues: { ledger: ['invoices'] },
   });
-  const id = await bench.app
+  const id = await fixture.app
     .get<Queue>(getQueueToken('ledger'))
     .push(new SendInvoice('Ada'), { queue: 'invoices' });
-  await bench.app.get(Queue).push(new SendInvoice('Ada'));
+  await fixture.app.get(Queue).push(new SendInvoice('Ada'));
   ledger.broken = new Error(`connect redis://admin:${SECRET}@10.0.0.7 refused`);
-  const [first, second] = await bench.queues('activeQueue=ledger.invoices');
+  const [first, second] = await fixture.queues('activeQueue=ledger.invoices');
   expect(first).toMatchObject({ name: QUEUE, counts: { waiting: 1 } });
   expect(second).toMatchObject({
     name: 'ledger.invoices',
     displayName: expect.stringMatching(/^ledger\.invoices./),
     jobs: [],
   });
-  const answer = await bench.ask('GET', `/queues/ledger.invoices/${id}`);
+  const answer = await fixture.ask('GET', `/queues/ledger.invoices/${id}`);
   expect(answer.status).toBe(503);
   expect(answer.text + JSON.stringify(second)).not.toMatch(/10\.0\.0\.7|secret-token/);
   ledger.broken = null;
-  const [, back] = await bench.queues('activeQueue=ledger.invoices');
+  const [, back] = await fixture.queues('activeQueue=ledger.invoices');
   expect(back).toMatchObject({ counts: { waiting: 1 }, jobs: [{ id }] });
   expect(back?.displayName).toBeUndefined();
   expect(back?.description).not.toBe(second?.description);
@@ -157,11 +157,11 @@ test('a backend that is down takes no other queue off the board and shows nothin
 
 test('numbers that are missing are said to be, also where jobs can be listed', async () => {
   const backend = breakable('count');
-  const bench = await BoardBench.open({ default: backend.factory }, providers);
-  await bench.app.get(Queue).push(new SendInvoice('Ada'));
-  const healthy = await bench.queue(QUEUE, 'waiting');
+  const fixture = await BoardFixture.open({ default: backend.factory }, providers);
+  await fixture.app.get(Queue).push(new SendInvoice('Ada'));
+  const healthy = await fixture.queue(QUEUE, 'waiting');
   backend.broken = new Error('no count');
-  const queue = await bench.queue(QUEUE, 'waiting');
+  const queue = await fixture.queue(QUEUE, 'waiting');
   expect(queue.jobs).toHaveLength(1);
   expect(queue.displayName).toMatch(new RegExp(`^${QUEUE}.`));
   expect(queue.description).not.toBe(healthy.description);
@@ -170,36 +170,38 @@ test('numbers that are missing are said to be, also where jobs can be listed', a
 test('a backend that never answers is given up on after the timeout', async () => {
   const stalled: BackendFactory = async (context) =>
     Object.assign(await memory()(context), { count: () => new Promise<never>(() => undefined) });
-  const bench = await BoardBench.open({ default: stalled }, providers, { timeoutMs: 50 });
-  expect((await bench.queue(QUEUE)).description).toMatch(mentions(50));
+  const fixture = await BoardFixture.open({ default: stalled }, providers, { timeoutMs: 50 });
+  expect((await fixture.queue(QUEUE)).description).toMatch(mentions(50));
 });
 
 test('a backend that stores nothing is only watched', async () => {
-  const bench = await BoardBench.open({ default: sync() }, providers);
-  const queue = await bench.queue(QUEUE);
+  const fixture = await BoardFixture.open({ default: sync() }, providers);
+  const queue = await fixture.queue(QUEUE);
   expect(queue).toMatchObject({ readOnlyMode: true, allowRetries: false });
-  expect((await bench.put(`/queues/${QUEUE}/pause`)).status).toBe(405);
+  expect((await fixture.put(`/queues/${QUEUE}/pause`)).status).toBe(405);
 });
 
 test('with readOnly everything is shown and nothing is changed', async () => {
-  const bench = await BoardBench.open({ default: memory() }, providers, { readOnly: true });
-  const id = await bench.app.get(Queue).push(new SendInvoice('Ada'));
-  await failNext(bench, new Error('no'));
-  expect((await bench.queue(QUEUE)).jobs).toMatchObject([{ id }]);
+  const fixture = await BoardFixture.open({ default: memory() }, providers, { readOnly: true });
+  const id = await fixture.app.get(Queue).push(new SendInvoice('Ada'));
+  await failNext(fixture, new Error('no'));
+  expect((await fixture.queue(QUEUE)).jobs).toMatchObject([{ id }]);
   for (const path of [`${id}/retry`, `${id}/clean`, 'pause', 'empty', 'retry/failed', 'clean/failed']) {
-    expect((await bench.put(`/queues/${QUEUE}/${path}`)).status).toBe(405);
+    expect((await fixture.put(`/queues/${QUEUE}/${path}`)).status).toBe(405);
   }
-  expect((await (await bench.app.resolve(QueueAdmin)).failed.list()).jobs).toHaveLength(1);
+  expect((await (await fixture.app.resolve(QueueAdmin)).failed.list()).jobs).toHaveLength(1);
 });
 
 test('a job of another queue is not found by its id', async () => {
-  const bench = await BoardBench.open({ default: memory() }, providers, { queues: { default: ['other'] } });
-  const id = await bench.app.get(Queue).push(new SendInvoice('Ada'));
-  expect((await bench.ask('GET', `/queues/other/${id}`)).status).toBe(404);
-  await failNext(bench, new Error('no'));
-  expect((await bench.ask('GET', `/queues/other/${id}`)).status).toBe(404);
-  expect((await bench.put(`/queues/other/${id}/clean`)).status).toBe(404);
-  expect((await bench.ask('GET', `/queues/${QUEUE}/${id}`)).status).toBe(200);
+  const fixture = await BoardFixture.open({ default: memory() }, providers, {
+    queues: { default: ['other'] },
+  });
+  const id = await fixture.app.get(Queue).push(new SendInvoice('Ada'));
+  expect((await fixture.ask('GET', `/queues/other/${id}`)).status).toBe(404);
+  await failNext(fixture, new Error('no'));
+  expect((await fixture.ask('GET', `/queues/other/${id}`)).status).toBe(404);
+  expect((await fixture.put(`/queues/other/${id}/clean`)).status).toBe(404);
+  expect((await fixture.ask('GET', `/queues/${QUEUE}/${id}`)).status).toBe(200);
 });
 
 it.each([
@@ -211,7 +213,7 @@ it.each([
   ['a timeout of 0', { timeoutMs: 0 }, 'timeoutMs'],
   ['readOnly as a text', { readOnly: 'no' }, 'readOnly'],
 ])('%s is refused', async (_what, options, named) => {
-  const { app } = await BoardBench.open({ default: memory() }, providers);
+  const { app } = await BoardFixture.open({ default: memory() }, providers);
   const make = () => bullBoardQueues(app, options as never);
   expect(make).toThrow(InvalidQueueArgumentException);
   expect(make).toThrow(named);

@@ -16,7 +16,7 @@ import { Queue } from '../../lib/api/index.js';
 import { drain } from '../../lib/testing.js';
 import { deferred, waitFor } from '../support/eventually.js';
 import { describeOnEachSite } from '../support/feature-sites.js';
-import { BoardBench } from './support/board-bench.js';
+import { BoardFixture } from './support/board-fixture.js';
 import { QUEUE, SECRET } from './support/jobs.js';
 
 let whileRunning = async (): Promise<void> => undefined;
@@ -38,7 +38,11 @@ class Export {
 }
 
 async function open(providers: Provider[] = [], options = {}, backend = memory({ stateStore: true })) {
-  const board = await BoardBench.open({ default: backend }, [...provideJobs(Export), ...providers], options);
+  const board = await BoardFixture.open(
+    { default: backend },
+    [...provideJobs(Export), ...providers],
+    options,
+  );
   return { board, queue: board.app.get(Queue), schedules: await board.app.resolve(QueueSchedules) };
 }
 
@@ -185,7 +189,7 @@ describeOnEachSite('the dashboard', (servers) => {
     const { jobs, state } = servers;
     Object.assign(jobs, { featureOptions: { stateStore: jobs === state || 'state' } });
     const connections = { default: () => jobs, ...(jobs !== state && { state: () => state }) };
-    const board = await BoardBench.open(connections, provideJobs(Export), {
+    const board = await BoardFixture.open(connections, provideJobs(Export), {
       worker: { pollTimeoutSeconds: 1 },
     });
     const queue = board.app.get(Queue);

@@ -12,7 +12,7 @@ async function findingsWith(told: Partial<Finding>, warning: string): Promise<re
       export default {
         default: async (context) => {
           const connect = async () => context.warn(${JSON.stringify(warning)});
-          const diagnose = async () => [${JSON.stringify({ level: 'warning', mend: null, ...told })}];
+          const diagnose = async () => [${JSON.stringify({ level: 'warning', mend: null, ...eventNames })}];
           return ${OVERRIDE}(await open(context), { connect, diagnose });
         },
       };`,

@@ -17,20 +17,20 @@ const dockerfile = readFileSync('docs/deploying/Dockerfile', 'utf8');
 const [, cmd = ''] = /^CMD (.*)$/m.exec(dockerfile) ?? [];
 const folder = temporaryFolder();
 
-let bench: ProcessFixture;
+let fixture: ProcessFixture;
 let queue: Queue;
 let started: ProcessOne | null = null;
 
 beforeEach(async () => {
-  bench = new ProcessFixture();
-  queue = await bench.open(90);
+  fixture = new ProcessFixture();
+  queue = await fixture.open(90);
   await queue.push(new Work(0, 'hold'));
 });
 
 afterEach(async () => {
   await started?.kill();
   started = null;
-  await bench.close();
+  await fixture.close();
 });
 
 afterAll(() => folder.remove());
@@ -48,31 +48,31 @@ test('CMD is in exec form, with flags that a worker takes', () => {
 });
 
 test('the command of the image drains after SIGTERM, live and not ready, and exits with 0', async () => {
-  const process = bench.startWorker('work-worker', { leaseSeconds: 90, args: ['--health-port=0'] });
-  await bench.seen('start');
+  const process = fixture.startWorker('work-worker', { leaseSeconds: 90, args: ['--health-port=0'] });
+  await fixture.seen('start');
   const [, port] = /"event":"worker\.health".*"port":(\d+)/.exec(process.output) ?? [];
   const probe = async (path: string) => (await fetch(`http://127.0.0.1:${port}${path}`)).status;
   expect([await probe('/live'), await probe('/ready')]).toEqual([200, 200]);
   process.signal('SIGTERM');
   await waitFor('the drain', () => process.output.includes('worker.draining'));
   expect([await probe('/live'), await probe('/ready')]).toEqual([200, 503]);
-  bench.letGo();
+  fixture.letGo();
   expect(await process.exit()).toBe(0);
   expect(await queue.counts('work')).toMatchObject({ ready: 0, reserved: 0 });
 });
 
 async function startInJob(command: readonly string[], cwd?: string): Promise<ProcessOne> {
-  // Those of the bench's own workers, which read and write beside its database.
-  const files = dirname(bench.databaseFile);
+  // Those of the fixture's own workers, which read and write beside its database.
+  const files = dirname(fixture.databaseFile);
   const env = {
     ...process.env,
-    DATABASE_FILE: bench.databaseFile,
+    DATABASE_FILE: fixture.databaseFile,
     HISTORY_FILE: join(files, 'history'),
     HOLD_FILE: join(files, 'hold'),
     LEASE_SECONDS: '90',
   };
   started = new ProcessOne(command, { env, ...(cwd === undefined ? {} : { cwd }) });
-  await bench.seen('start');
+  await fixture.seen('start');
   return started;
 }
 
@@ -84,7 +84,7 @@ describe('as process 1, in the middle of a job', { tags: ['release'] }, () => {
     const one = await startInJob(worker);
     one.signal('SIGTERM');
     await waitFor('the drain', () => one.output.includes('worker.draining'));
-    bench.letGo();
+    fixture.letGo();
     expect(await one.exit()).toBe(0);
     expect(await queue.counts('work')).toMatchObject({ ready: 0, reserved: 0 });
   });
@@ -94,8 +94,8 @@ describe('as process 1, in the middle of a job', { tags: ['release'] }, () => {
     const one = await startInJob(['/bin/sh', '-c', `${worker.join(' ')}; true`]);
     one.signal('SIGTERM');
     await queue.push(new Work(1, 'quick'));
-    bench.letGo();
-    await bench.seen('JobSucceeded', 2);
+    fixture.letGo();
+    await fixture.seen('JobSucceeded', 2);
     expect(one.hasExited).toBe(false);
     expect(one.output).not.toContain('worker.stopping');
   });

@@ -61,20 +61,20 @@ async function measure(): Promise<readonly Series[]> {
 }
 
 /** Deliveries that succeed, are tried again, are given up on, whose settlements are lost and without an answer, and no job. */
-async function deliver(bench: WorkerFixture): Promise<void> {
-  const worker = bench.worker({ maxAttempts: 2 });
+async function deliver(fixture: WorkerFixture): Promise<void> {
+  const worker = fixture.worker({ maxAttempts: 2 });
   for (const settlement of ['applied', 'stale', 'unknown'] as const) {
-    if (settlement !== 'applied') bench.backend.nextSettlements.push(settlement);
-    await bench.push('a');
+    if (settlement !== 'applied') fixture.backend.nextSettlements.push(settlement);
+    await fixture.push('a');
     await worker.processNext(1);
   }
-  bench.handler = ({ attempts }) => {
+  fixture.handler = ({ attempts }) => {
     throw attempts === 1 ? new Error('again') : new FailJobException('enough');
   };
-  await bench.push('b');
+  await fixture.push('b');
   await worker.processNext(1);
   await worker.processNext(1);
-  bench.backend.extraItems.push(ScriptedBackend.malformedItem());
+  fixture.backend.extraItems.push(ScriptedBackend.malformedItem());
   await worker.processNext(1);
 }
 

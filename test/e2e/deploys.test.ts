@@ -12,25 +12,25 @@ import { waitFor } from '../support/eventually.js';
 // Several processes start one after another, on a machine that may be busy.
 vi.setConfig({ testTimeout: 180_000 });
 
-let bench: ProcessFixture;
+let fixture: ProcessFixture;
 let queue: Queue;
 let admin: QueueAdmin;
 
 beforeEach(async () => {
-  bench = await newPostgresFixture();
-  queue = await bench.open(90);
+  fixture = await newPostgresFixture();
+  queue = await fixture.open(90);
   admin = new QueueAdmin(queue);
 });
 
 afterEach(async () => {
   vi.unstubAllEnvs();
-  await bench.close();
+  await fixture.close();
 });
 
 type Version = 'v1' | 'v2';
 
 const startWorker = (version: Version): WorkerProcess =>
-  bench.startWorker(`deploy-${version}-worker`, { leaseSeconds: 90 });
+  fixture.startWorker(`deploy-${version}-worker`, { leaseSeconds: 90 });
 
 /** What each version pushes during the deploy. */
 const pushedBy: { readonly [V in Version]: (n: number) => readonly JobInstance[] } = {
@@ -91,8 +91,8 @@ async function settled(): Promise<void> {
   await waitFor('the last settlement', async () => (await queue.counts('deploy')).reserved === 0);
 }
 
-const done = (): number => bench.lines('done').length;
-const deferred = (): number => bench.lines('JobDeferred').length;
+const done = (): number => fixture.lines('done').length;
+const deferred = (): number => fixture.lines('JobDeferred').length;
 
 describe.runIf(isTested('postgres')).each([
   ['version 1 works on while version 2 pushes', 'v1', 'v2'],
@@ -107,7 +107,7 @@ describe.runIf(isTested('postgres')).each([
       () => done() === pushed.size - strangers.length && deferred() === strangers.length,
     );
     expect(await queue.counts('deploy')).toMatchObject({ ready: 0, delayed: strangers.length, failed: 0 });
-    const reasons = new Map(bench.lines('JobDeferred').map(({ id, reason }) => [id, reason]));
+    const reasons = new Map(fixture.lines('JobDeferred').map(({ id, reason }) => [id, reason]));
     expect(strangers.map(([id, { name }]) => [name, reasons.get(id)])).toEqual(
       strangers.map(([, { name }]) => [name, refusals[running][name]]),
     );
@@ -125,18 +125,18 @@ describe.runIf(isTested('postgres')).each([
     await settled();
     expect(await queue.counts('deploy')).toMatchObject({ ready: 0, delayed: 0, failed: 0 });
     expect(
-      bench
+      fixture
         .lines('done')
         .map(({ id }) => id ?? '')
         .toSorted(),
     ).toEqual([...pushed.keys()].toSorted());
-    const doers = new Map(bench.lines('done').map(({ id, pid }) => [id, pid]));
+    const doers = new Map(fixture.lines('done').map(({ id, pid }) => [id, pid]));
     expect(strangers.map(([id, { name }]) => [name, doers.get(id)])).toEqual(
       strangers.map(([, { name }]) => [name, other.pid]),
     );
-    expect(bench.lines('done').filter(({ attempt }) => attempt !== 1)).toEqual([]);
-    expect(bench.lines('JobReleased')).toEqual([]);
-    expect(bench.lines('JobFailedPermanently')).toEqual([]);
+    expect(fixture.lines('done').filter(({ attempt }) => attempt !== 1)).toEqual([]);
+    expect(fixture.lines('JobReleased')).toEqual([]);
+    expect(fixture.lines('JobFailedPermanently')).toEqual([]);
   });
 });
 
@@ -145,9 +145,9 @@ describe.runIf(isTested('postgres'))('a job that no version of the application k
     vi.stubEnv('QUEUE_SCHEMA_GRACE', '30');
     const old = startWorker('v1');
     const id = await queue.push(new v2.Sweep(1));
-    await bench.seen('JobDeferred');
+    await fixture.seen('JobDeferred');
     await waitFor('the job to be promoted', async () => (await promoteAll()) === 1);
-    await bench.seen('JobFailedPermanently');
+    await fixture.seen('JobFailedPermanently');
     expect(await admin.failed.find(id)).toMatchObject({
       queue: 'deploy',
       failure: { cause: 'unknown-class' },
@@ -156,13 +156,13 @@ describe.runIf(isTested('postgres'))('a job that no version of the application k
     await old.exit();
     expect(await admin.failed.retry(id)).toBe('retried');
     const current = startWorker('v2');
-    expect(await bench.seen('done', 1, current.pid)).toMatchObject([{ id, attempt: 1 }]);
+    expect(await fixture.seen('done', 1, current.pid)).toMatchObject([{ id, attempt: 1 }]);
   });
 });
 
 /** Writes an envelope's version as code of another version would have. */
 async function setVersion(id: string, version: number): Promise<void> {
-  expect(await bench.execute(`update kinetis_queue_jobs set v = ${version} where id = '${id}'`)).toBe(1);
+  expect(await fixture.execute(`update kinetis_queue_jobs set v = ${version} where id = '${id}'`)).toBe(1);
 }
 
 describe.runIf(isTested('postgres'))('an envelope of a higher version than the worker reads', () => {
@@ -171,8 +171,8 @@ describe.runIf(isTested('postgres'))('an envelope of a higher version than the w
     await setVersion(id, 3);
     const next = await queue.push(new v1.Receipt(2));
     const worker = startWorker('v1');
-    await bench.seen('done');
-    expect(bench.lines('done')).toMatchObject([{ id: next, n: 2 }]);
+    await fixture.seen('done');
+    expect(fixture.lines('done')).toMatchObject([{ id: next, n: 2 }]);
     await waitFor('a warning that names the version', () =>
       worker.logged().some(({ level, message }) => level === 'warn' && /\b3\b/.test(JSON.stringify(message))),
     );
@@ -180,7 +180,7 @@ describe.runIf(isTested('postgres'))('an envelope of a higher version than the w
     expect(await queue.counts('deploy')).toMatchObject({ ready: 0, delayed: 1, failed: 0 });
     await setVersion(id, 1);
     expect(await promoteAll()).toBe(1);
-    const [, late] = await bench.seen('done', 2);
+    const [, late] = await fixture.seen('done', 2);
     expect(late).toMatchObject({ id, n: 1, attempt: 1 });
   });
 });

@@ -11,19 +11,19 @@ import { waitFor } from '../support/eventually.js';
 // Several processes start one after another, on a machine that may be busy.
 vi.setConfig({ testTimeout: 180_000 });
 
-let bench: ProcessFixture;
+let fixture: ProcessFixture;
 let queue: Queue;
 let leaseSeconds: number;
 
 async function open(opened: ProcessFixture, lease: number): Promise<void> {
-  [bench, leaseSeconds] = [opened, lease];
-  queue = await bench.open(leaseSeconds);
+  [fixture, leaseSeconds] = [opened, lease];
+  queue = await fixture.open(leaseSeconds);
 }
 
-afterEach(() => bench.close());
+afterEach(() => fixture.close());
 
 const startWorker = (...args: string[]): WorkerProcess =>
-  bench.startWorker('failing-worker', { leaseSeconds, args });
+  fixture.startWorker('failing-worker', { leaseSeconds, args });
 
 /** Keeps so many workers alive, starting another for each that ended, until `done`; answers how many had ended. */
 async function supervise(
@@ -36,13 +36,13 @@ async function supervise(
   await waitFor(
     'the end of the work of workers that are killed',
     async () => {
-      const missing = count - bench.workers.filter(alive).length;
+      const missing = count - fixture.workers.filter(alive).length;
       for (let started = 0; started < missing; started += 1) startWorker(...args);
       return done();
     },
     240_000,
   );
-  return bench.workers.filter((worker) => !alive(worker)).length;
+  return fixture.workers.filter((worker) => !alive(worker)).length;
 }
 
 // Release tier: it starts more than fifty processes, and waits for real leases.
@@ -70,14 +70,14 @@ describe.runIf(isTested('sqlite'))('a chain whose worker is killed at every step
       });
       const seen: string[] = [];
       const acked = new Set<string>();
-      for (const { event, id = '' } of bench.history()) {
+      for (const { event, id = '' } of fixture.history()) {
         if (event === 'JobSucceeded') acked.add(id);
         if (event !== 'start') continue;
         expect(acked.has(id), `step ${ids.get(id)} ran again after its ack`).toBe(false);
         if (!seen.includes(id)) seen.push(id);
       }
       console.log(
-        `${killed} workers were killed over ${ids.size} steps; ${bench.lines('start').length} deliveries`,
+        `${killed} workers were killed over ${ids.size} steps; ${fixture.lines('start').length} deliveries`,
       );
       expect(killed).toBeGreaterThanOrEqual(KILLS);
       expect(new Set(seen)).toEqual(new Set(ids.keys()));
@@ -98,15 +98,15 @@ describe.runIf(isTested('postgres'))('a job that ends its worker each time', () 
     // One attempt that the cap allows, and three crashes beyond it.
     for (let crash = 0; crash < 4; crash += 1) {
       expect(await startWorker('--queue=exits').exit()).toBe(1);
-      await bench.expireLeases();
+      await fixture.expireLeases();
     }
     startWorker('--queue=exits');
-    const [told] = await bench.seen('JobFailedPermanently');
+    const [told] = await fixture.seen('JobFailedPermanently');
     expect(await backend.findFailed(id)).toMatchObject({
       queue: 'exits',
       failure: { cause: 'crash-limit', error: 'MaxAttemptsExceededException' },
     });
-    expect(bench.lines('start').map((line) => line.attempt)).toEqual([1, 2, 3, 4]);
+    expect(fixture.lines('start').map((line) => line.attempt)).toEqual([1, 2, 3, 4]);
     expect(told).toMatchObject({ id, cause: 'crash-limit' });
   });
 });
@@ -116,10 +116,10 @@ describe.runIf(isTested('postgres'))('a handler that ignores its signal', () => 
     await open(await newPostgresFixture(), 90);
     await queue.pushMany([new Deaf(), new Deaf()]);
     const worker = startWorker('--queue=deaf', '--concurrency=2');
-    await bench.seen('aborted', 2);
+    await fixture.seen('aborted', 2);
     expect(await worker.exit()).toBe(1);
-    expect(bench.lines('start')).toHaveLength(2);
-    expect(bench.lines('JobFailedPermanently')).toHaveLength(2);
+    expect(fixture.lines('start')).toHaveLength(2);
+    expect(fixture.lines('JobFailedPermanently')).toHaveLength(2);
     expect(await queue.counts('deaf')).toMatchObject({ ready: 0, reserved: 0, failed: 2 });
   });
 });

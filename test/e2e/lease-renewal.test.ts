@@ -10,38 +10,38 @@ const LEASE_SECONDS = 2;
 const SLOW = 0;
 const MARKER = 1;
 
-let bench: ProcessFixture;
+let fixture: ProcessFixture;
 let queue: Queue;
 
 beforeEach(async () => {
-  bench = new ProcessFixture();
-  queue = await bench.open(LEASE_SECONDS);
+  fixture = new ProcessFixture();
+  queue = await fixture.open(LEASE_SECONDS);
 });
 
-afterEach(() => bench.close());
+afterEach(() => fixture.close());
 
 /** Which jobs the rival has begun once three leases of the slow job have passed, told by a job that is due then. */
 async function rivalBegan(args: readonly string[]): Promise<readonly unknown[]> {
   await queue.push(new Work(SLOW, 'hold'));
-  const owner = bench.startWorker('work-worker', { leaseSeconds: LEASE_SECONDS, args });
-  await bench.seen('start', 1, owner.pid);
-  const rival = bench.startWorker('work-worker', {
+  const owner = fixture.startWorker('work-worker', { leaseSeconds: LEASE_SECONDS, args });
+  await fixture.seen('start', 1, owner.pid);
+  const rival = fixture.startWorker('work-worker', {
     leaseSeconds: LEASE_SECONDS,
     args: ['--concurrency=2'],
     holdFile: 'never',
   });
   await queue.push(new Work(MARKER, 'quick'), { delaySeconds: 3 * LEASE_SECONDS });
-  await bench.seen('end', 1, rival.pid);
-  return bench.lines('start', rival.pid).map((line) => line.n);
+  await fixture.seen('end', 1, rival.pid);
+  return fixture.lines('start', rival.pid).map((line) => line.n);
 }
 
 describe('a job that runs longer than its lease', () => {
   it('is not stolen by a rival while its worker renews the lease', async () => {
     expect(await rivalBegan([])).toEqual([MARKER]);
-    bench.letGo();
-    await bench.seen('JobSucceeded', 2);
-    expect(bench.lines('JobSettlementLost')).toEqual([]);
-    expect(bench.lines('start').filter((line) => line.n === SLOW)).toHaveLength(1);
+    fixture.letGo();
+    await fixture.seen('JobSucceeded', 2);
+    expect(fixture.lines('JobSettlementLost')).toEqual([]);
+    expect(fixture.lines('start').filter((line) => line.n === SLOW)).toHaveLength(1);
   });
 
   it('is stolen when renewal is off', async () => {
@@ -50,19 +50,19 @@ describe('a job that runs longer than its lease', () => {
 
   it('has its signal aborted within a lease and a busy timeout of the last renewal that another process lets through', async () => {
     await queue.push(new Work(SLOW, 'hold'));
-    const worker = bench.startWorker('work-worker', { leaseSeconds: LEASE_SECONDS });
-    await bench.seen('start', 1, worker.pid);
-    const lock = lockFile(bench.databaseFile);
+    const worker = fixture.startWorker('work-worker', { leaseSeconds: LEASE_SECONDS });
+    await fixture.seen('start', 1, worker.pid);
+    const lock = lockFile(fixture.databaseFile);
     const lockedAt = performance.now();
     try {
-      await bench.seen('aborted');
+      await fixture.seen('aborted');
     } finally {
       lock.release();
     }
     // A renewal may have been answered just before the lock; the deadline of the wait for a lock is a sixth of a lease.
     expect(performance.now() - lockedAt).toBeLessThan((1 + 1 / 6) * LEASE_SECONDS * 1_000 + 1_000);
-    bench.letGo();
-    await bench.seen('end');
+    fixture.letGo();
+    await fixture.seen('end');
     expect(worker.child.exitCode).toBeNull();
   });
 });

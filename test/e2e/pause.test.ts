@@ -22,26 +22,26 @@ const BACKLOG = 20;
 const MARKERS = 1_000;
 const BACKLOG_CHECK = { queue: PAUSED, maxWaiting: 100, timeoutMs: 45_000 };
 
-let bench: ProcessFixture;
+let fixture: ProcessFixture;
 let queue: Queue;
 let admin: QueueAdmin;
 let markers = 0;
 
 beforeEach(async () => {
-  bench = await newPostgresFixture();
-  queue = await bench.open(90);
+  fixture = await newPostgresFixture();
+  queue = await fixture.open(90);
   admin = new QueueAdmin(queue);
   markers = 0;
 });
 
-afterEach(() => bench.close());
+afterEach(() => fixture.close());
 
 function startWorker(): WorkerProcess {
-  return bench.startWorker('work-worker', { leaseSeconds: 90, args: [`--queue=${PAUSED},${OTHER}`] });
+  return fixture.startWorker('work-worker', { leaseSeconds: 90, args: [`--queue=${PAUSED},${OTHER}`] });
 }
 
 const markersOf = (worker: WorkerProcess): number =>
-  bench.lines('end', worker.pid).filter(({ n = 0 }) => n >= MARKERS).length;
+  fixture.lines('end', worker.pid).filter(({ n = 0 }) => n >= MARKERS).length;
 
 /**
  * Proves that each worker swept past the paused queue: both take its jobs first, so that one which ends a job of the
@@ -60,7 +60,7 @@ async function eachHasLookedTwice(workers: readonly WorkerProcess[]): Promise<vo
 }
 
 const begunOfBacklog = (): readonly unknown[] =>
-  bench
+  fixture
     .lines('start')
     .map(({ n = 0 }) => n)
     .filter((n) => n > 0 && n < MARKERS);
@@ -82,17 +82,17 @@ describe.runIf(isTested('postgres'))('a queue that is paused', () => {
   it('gives nothing to any worker, takes pushes and settlements, says so, and goes on when it is resumed', async () => {
     const workers = [startWorker(), startWorker()];
     await queue.push(new Work(0, 'hold'));
-    await bench.seen('start');
+    await fixture.seen('start');
     await admin.pause(PAUSED);
     await queue.pushMany(Array.from({ length: BACKLOG }, (_, n) => new Work(n + 1, 'quick')));
     // What ran already ends and is settled; both are free to take more then.
-    bench.letGo();
-    await bench.seen('JobSucceeded');
+    fixture.letGo();
+    await fixture.seen('JobSucceeded');
     await eachHasLookedTwice(workers);
     expect(begunOfBacklog()).toEqual([]);
     expect(await queue.counts(PAUSED)).toMatchObject({ ready: BACKLOG, reserved: 0, paused: true });
     expect(await queue.counts(OTHER)).toMatchObject({ paused: false });
-    const health = await healthOf(bench.connection);
+    const health = await healthOf(fixture.connection);
     expect(await health.backlogCheck('work', BACKLOG_CHECK)).toMatchObject({
       work: { status: 'up', waiting: BACKLOG, paused: true },
     });

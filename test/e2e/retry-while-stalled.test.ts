@@ -12,18 +12,18 @@ vi.setConfig({ testTimeout: 180_000 });
 /** Long enough that no worker renews it: the tests end it, as a stall of the worker would. */
 const LEASE_SECONDS = 3_600;
 
-let bench: ProcessFixture;
+let fixture: ProcessFixture;
 let queue: Queue;
 
 beforeEach(async () => {
-  bench = await newPostgresFixture();
-  queue = await bench.open(LEASE_SECONDS);
+  fixture = await newPostgresFixture();
+  queue = await fixture.open(LEASE_SECONDS);
 });
 
-afterEach(() => bench.close());
+afterEach(() => fixture.close());
 
 function startWorker(holdFile: string): WorkerProcess {
-  return bench.startWorker('work-worker', {
+  return fixture.startWorker('work-worker', {
     leaseSeconds: LEASE_SECONDS,
     holdFile,
     args: ['--queue=work', '--concurrency=1'],
@@ -34,8 +34,8 @@ function startWorker(holdFile: string): WorkerProcess {
 async function retriedBehindItsBack(): Promise<{ readonly id: string; readonly sleeper: WorkerProcess }> {
   const id = await queue.push(new Work(0, 'hold'));
   const sleeper = startWorker('hold-sleeper');
-  await bench.seen('start', 1, sleeper.pid);
-  await bench.expireLeases();
+  await fixture.seen('start', 1, sleeper.pid);
+  await fixture.expireLeases();
   const consumer = new QueueConsumer(queue);
   const again = await consumer.pop(45, ['work']);
   if (again === null) throw new Error('Expected the job of the stalled worker to come back after its lease.');
@@ -51,29 +51,29 @@ describe.runIf(isTested('postgres'))(
     it('is not touched by the late ack while another worker runs it again', async () => {
       const { id, sleeper } = await retriedBehindItsBack();
       const successor = startWorker('hold-successor');
-      const [retried] = await bench.seen('start', 1, successor.pid);
+      const [retried] = await fixture.seen('start', 1, successor.pid);
       expect(retried).toMatchObject({ id, attempt: 1 });
-      bench.letGo('hold-sleeper');
-      await bench.seen('JobSettlementLost', 1, sleeper.pid);
+      fixture.letGo('hold-sleeper');
+      await fixture.seen('JobSettlementLost', 1, sleeper.pid);
       expect(await queue.counts('work')).toMatchObject({ ready: 0, reserved: 1, failed: 0 });
-      bench.letGo('hold-successor');
-      await bench.seen('JobSucceeded', 1, successor.pid);
-      expect(bench.lines('JobSucceeded')).toHaveLength(1);
+      fixture.letGo('hold-successor');
+      await fixture.seen('JobSucceeded', 1, successor.pid);
+      expect(fixture.lines('JobSucceeded')).toHaveLength(1);
       expect(await queue.counts('work')).toMatchObject({ ready: 0, reserved: 0, failed: 0 });
     });
 
     it('is not taken away by the late ack while it waits, and is delivered afterwards', async () => {
       const { id, sleeper } = await retriedBehindItsBack();
-      bench.letGo('hold-sleeper');
-      await bench.seen('JobSettlementLost', 1, sleeper.pid);
+      fixture.letGo('hold-sleeper');
+      await fixture.seen('JobSettlementLost', 1, sleeper.pid);
       // The sleeper goes on working, so it is the one that meets the retried job now.
-      await bench.seen('JobSucceeded', 1, sleeper.pid);
-      expect(bench.lines('start')).toMatchObject([
+      await fixture.seen('JobSucceeded', 1, sleeper.pid);
+      expect(fixture.lines('start')).toMatchObject([
         { id, attempt: 1 },
         { id, attempt: 1 },
       ]);
-      expect(bench.lines('JobSucceeded')).toHaveLength(1);
-      expect(bench.lines('JobSettlementLost')).toHaveLength(1);
+      expect(fixture.lines('JobSucceeded')).toHaveLength(1);
+      expect(fixture.lines('JobSettlementLost')).toHaveLength(1);
       expect(await queue.counts('work')).toMatchObject({ ready: 0, reserved: 0, failed: 0 });
     });
   },
@@ -83,16 +83,16 @@ describe.runIf(isTested('postgres'))('a worker that stalled past its lease', () 
   it('gets a stale settlement, which changes nothing', async () => {
     await queue.push(new Work(0, 'hold'));
     const sleeper = startWorker('hold');
-    await bench.seen('start');
-    await bench.expireLeases();
+    await fixture.seen('start');
+    await fixture.expireLeases();
     const consumer = new QueueConsumer(queue);
     const again = await consumer.pop(45, ['work']);
     if (again === null) throw new Error('Expected the job to be redelivered after its lease.');
-    bench.letGo();
-    await bench.seen('JobSettlementLost', 1, sleeper.pid);
+    fixture.letGo();
+    await fixture.seen('JobSettlementLost', 1, sleeper.pid);
     expect(await queue.counts('work')).toMatchObject({ ready: 0, reserved: 1 });
     await consumer.ack(again);
-    expect(bench.lines('JobSucceeded')).toEqual([]);
+    expect(fixture.lines('JobSucceeded')).toEqual([]);
     expect(await queue.counts('work')).toMatchObject({ ready: 0, reserved: 0 });
   });
 });

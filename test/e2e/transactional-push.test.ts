@@ -31,21 +31,21 @@ const orderRow = new EntitySchema<OrderRow>({
   properties: { n: { type: 'number', primary: true } },
 });
 
-let bench: ProcessFixture;
+let fixture: ProcessFixture;
 let orm: MikroORM;
 
 beforeEach(async () => {
-  bench = new ProcessFixture();
-  await bench.open(90);
-  orm = await openOrm(bench.databaseFile, { entities: [orderRow] });
+  fixture = new ProcessFixture();
+  await fixture.open(90);
+  orm = await openOrm(fixture.databaseFile, { entities: [orderRow] });
   await orm.schema.updateSchema({ safe: true, dropTables: false });
 });
 
-afterEach(() => bench.close());
+afterEach(() => fixture.close());
 
 /** An application whose queue goes over the application's own connection. */
 async function application(worker: boolean, acquireTimeoutMs = 15_000): Promise<INestApplicationContext> {
-  const history = new History(join(dirname(bench.databaseFile), 'history'));
+  const history = new History(join(dirname(fixture.databaseFile), 'history'));
   @Module({
     imports: [
       KinetisQueueModule.forRoot({
@@ -102,15 +102,15 @@ async function transactAll(queue: Queue): Promise<void> {
 /** Shows that the worker takes jobs, before the first transaction begins. */
 async function opened(queue: Queue): Promise<void> {
   await queue.push(new Order(OPENING));
-  await bench.seen('JobSucceeded');
+  await fixture.seen('JobSucceeded');
 }
 
 async function expectTheCommittedHalf(queue: Queue): Promise<void> {
   const committed = Array.from({ length: TRANSACTIONS / 2 }, (_, half) => 2 * half);
-  await bench.seen('JobSucceeded', 1 + committed.length);
+  await fixture.seen('JobSucceeded', 1 + committed.length);
   // Every transaction is over: what is not stored by now never will be.
   expect(await queue.counts('orders')).toMatchObject({ ready: 0, delayed: 0, reserved: 0, failed: 0 });
-  const numbers = bench.lines('start').map(({ n = -1 }) => n);
+  const numbers = fixture.lines('start').map(({ n = -1 }) => n);
   expect(numbers.toSorted((a, b) => a - b)).toEqual([OPENING, ...committed]);
   const rows = await orm.em.fork().findAll(orderRow, { orderBy: { n: 'asc' } });
   expect(rows.map(({ n }) => n)).toEqual(committed);
@@ -119,7 +119,7 @@ async function expectTheCommittedHalf(queue: Queue): Promise<void> {
 describe('100 transactions of an application, half of them rolled back, that push with their transaction', () => {
   it('have exactly the committed half delivered by a worker in a process of its own', async () => {
     const app = await application(false);
-    const worker = bench.startWorker('transaction-worker', { leaseSeconds: 90 });
+    const worker = fixture.startWorker('transaction-worker', { leaseSeconds: 90 });
     const queue = app.get(Queue);
     await opened(queue);
     await transactAll(queue);
@@ -149,9 +149,9 @@ describe('a push without `transaction` while a transaction of the application is
   it('is refused by name within its bound and never stored; settlements are tried again, and the worker goes on', async () => {
     const app = await application(true, 100);
     const queue = app.get(Queue);
-    const holdFile = join(dirname(bench.databaseFile), 'hold');
+    const holdFile = join(dirname(fixture.databaseFile), 'hold');
     await queue.push(new Order(1, holdFile));
-    await bench.seen('start');
+    await fixture.seen('start');
     const outcomes = settleOutcomes(queue);
     await orm.em.fork().transactional(async (em) => {
       em.persist(em.create(orderRow, { n: 2 }));
@@ -164,20 +164,20 @@ describe('a push without `transaction` while a transaction of the application is
       await waitFor('a settlement to be refused', () =>
         outcomes().some(({ status }) => status === 'refused'),
       );
-      expect(bench.lines('JobSucceeded')).toEqual([]);
+      expect(fixture.lines('JobSucceeded')).toEqual([]);
       await queue.push(new Order(3), { transaction: em });
     });
-    await bench.seen('JobSucceeded', 2);
-    expect(bench.lines('start').map(({ n, attempt }) => [n, attempt])).toEqual([
+    await fixture.seen('JobSucceeded', 2);
+    expect(fixture.lines('start').map(({ n, attempt }) => [n, attempt])).toEqual([
       [1, 1],
       [3, 1],
     ]);
-    expect(bench.lines('JobSettlementUnknown')).toEqual([]);
+    expect(fixture.lines('JobSettlementUnknown')).toEqual([]);
     expect(await queue.counts('orders')).toMatchObject({ ready: 0, delayed: 0, reserved: 0, failed: 0 });
     expect(await orm.em.fork().count(orderRow)).toBe(1);
     await queue.push(new Order(4));
-    await bench.seen('JobSucceeded', 3);
-    expect(bench.lines('start').map(({ n }) => n)).toEqual([1, 3, 4]);
+    await fixture.seen('JobSucceeded', 3);
+    expect(fixture.lines('start').map(({ n }) => n)).toEqual([1, 3, 4]);
     expect(app.get(InAppWorker, { strict: false })).toMatchObject({ running: true, result: null });
   });
 });

@@ -5,21 +5,24 @@ import { ProcessFixture } from '../support/processes/process-fixture.js';
 import type { WorkerProcess } from '../support/processes/worker-process.js';
 import { waitFor } from '../support/eventually.js';
 
-let bench: ProcessFixture;
+let fixture: ProcessFixture;
 let queue: Queue;
 
 beforeEach(() => {
-  bench = new ProcessFixture();
+  fixture = new ProcessFixture();
 });
 
-afterEach(() => bench.close());
+afterEach(() => fixture.close());
 
 async function open(leaseSeconds: number): Promise<void> {
-  queue = await bench.open(leaseSeconds);
+  queue = await fixture.open(leaseSeconds);
 }
 
 function startWorker(leaseSeconds: number): WorkerProcess {
-  return bench.startWorker('work-worker', { leaseSeconds, args: ['--queue=work', '--shutdown-timeout=600'] });
+  return fixture.startWorker('work-worker', {
+    leaseSeconds,
+    args: ['--queue=work', '--shutdown-timeout=600'],
+  });
 }
 
 async function pushAll(count: number, kindOf: (n: number) => WorkKind): Promise<void> {
@@ -41,13 +44,13 @@ describe('workers in processes of their own', () => {
       );
       await pushAll(600, () => 'quick');
       await waitFor('an empty queue', async () => (await queue.size('work')) === 0, 60_000);
-      await bench.seen('JobSucceeded', 600);
+      await fixture.seen('JobSucceeded', 600);
       for (const worker of six) worker.signal('SIGTERM');
       expect(await Promise.all(six.map((worker) => worker.exit()))).toEqual([0, 0, 0, 0, 0, 0]);
-      const started = bench.lines('start').map((line) => line.n);
+      const started = fixture.lines('start').map((line) => line.n);
       expect(started).toHaveLength(600);
       expect(new Set(started).size).toBe(600);
-      expect(new Set(bench.lines('start').map((line) => line.pid)).size).toBeGreaterThan(1);
+      expect(new Set(fixture.lines('start').map((line) => line.pid)).size).toBeGreaterThan(1);
     },
   );
 
@@ -55,15 +58,15 @@ describe('workers in processes of their own', () => {
     await open(90);
     await pushAll(1, () => 'hold');
     const first = startWorker(90);
-    await bench.seen('start');
+    await fixture.seen('start');
     first.signal('SIGKILL');
     await first.exit();
-    await bench.expireLeases();
+    await fixture.expireLeases();
     startWorker(90);
-    const [, second] = await bench.seen('start', 2);
+    const [, second] = await fixture.seen('start', 2);
     expect(second).toMatchObject({ n: 0, attempt: 2 });
-    bench.letGo();
-    await bench.seen('JobSucceeded');
+    fixture.letGo();
+    await fixture.seen('JobSucceeded');
     expect(await queue.counts('work')).toMatchObject({ ready: 0, delayed: 0, reserved: 0 });
   });
 });
@@ -72,7 +75,7 @@ describe('workers in processes of their own', () => {
 function zombieSettlements(): number {
   const latest = new Map<unknown, number>();
   let zombies = 0;
-  for (const { event, id, attempt = 0 } of bench.history()) {
+  for (const { event, id, attempt = 0 } of fixture.history()) {
     if (event === 'start') latest.set(id, Math.max(attempt, latest.get(id) ?? 0));
     if (event === 'JobSucceeded' && attempt < (latest.get(id) ?? 0)) zombies += 1;
   }
@@ -93,15 +96,15 @@ describe('six workers that lose leases all the time', { tags: ['release'] }, () 
       async () => {
         const counts = await queue.counts('work');
         const open = counts.ready + (counts.delayed ?? 0) + (counts.reserved ?? 0);
-        return open === 0 && new Set(bench.lines('end').map((line) => line.n)).size === JOBS;
+        return open === 0 && new Set(fixture.lines('end').map((line) => line.n)).size === JOBS;
       },
       180_000,
     );
-    for (const worker of bench.workers) worker.signal('SIGTERM');
-    await Promise.all(bench.workers.map((worker) => worker.exit()));
+    for (const worker of fixture.workers) worker.signal('SIGTERM');
+    await Promise.all(fixture.workers.map((worker) => worker.exit()));
     expect(zombieSettlements()).toBe(0);
-    expect(bench.lines('JobSettlementLost').length).toBeGreaterThan(0);
-    expect(bench.lines('JobSucceeded')).toHaveLength(JOBS);
+    expect(fixture.lines('JobSettlementLost').length).toBeGreaterThan(0);
+    expect(fixture.lines('JobSucceeded')).toHaveLength(JOBS);
   });
 });
 
@@ -110,13 +113,13 @@ describe('a worker that is told to stop in mid-job', () => {
     await open(90);
     await pushAll(2, () => 'hold');
     const worker = startWorker(90);
-    await bench.seen('start');
+    await fixture.seen('start');
     worker.signal('SIGTERM');
     await waitFor('the stop in the log', () => worker.hasLogged('worker.stopping'));
-    bench.letGo();
+    fixture.letGo();
     expect(await worker.exit()).toBe(0);
-    expect(bench.lines('end')).toMatchObject([{ n: 0, databaseOpen: true }]);
-    expect(bench.lines('JobSucceeded')).toHaveLength(1);
+    expect(fixture.lines('end')).toMatchObject([{ n: 0, databaseOpen: true }]);
+    expect(fixture.lines('JobSucceeded')).toHaveLength(1);
     expect(await queue.counts('work')).toMatchObject({ ready: 1, reserved: 0 });
   });
 
@@ -128,7 +131,7 @@ describe('a worker that is told to stop in mid-job', () => {
       await open(90);
       await pushAll(1, () => 'hold');
       const worker = startWorker(90);
-      await bench.seen('start');
+      await fixture.seen('start');
       worker.signal('SIGTERM');
       await waitFor('the stop in the log', () => worker.hasLogged('worker.stopping'));
       worker.signal('SIGTERM');

@@ -70,9 +70,9 @@ async function application(metadata: ModuleMetadata) {
 }
 
 /** The final failure of one job, as a listener is told of it. */
-async function failureOf(bench: WorkerFixture, options: Partial<WorkerOptions> = {}): Promise<unknown> {
-  await bench.worker(options, [JobFailedPermanently]).processNext(1);
-  const [event] = bench.events;
+async function failureOf(fixture: WorkerFixture, options: Partial<WorkerOptions> = {}): Promise<unknown> {
+  await fixture.worker(options, [JobFailedPermanently]).processNext(1);
+  const [event] = fixture.events;
   return event instanceof JobFailedPermanently ? event.error : undefined;
 }
 
@@ -94,24 +94,24 @@ async function syncQueue(): Promise<Queue> {
   return app.get(Queue);
 }
 
-async function delivered(bench: WorkerFixture): Promise<{ consumer: QueueConsumer; job: QueuedJob }> {
-  await bench.queue.push(new LabelledJob(PAYLOAD));
-  const consumer = new QueueConsumer(bench.queue);
+async function delivered(fixture: WorkerFixture): Promise<{ consumer: QueueConsumer; job: QueuedJob }> {
+  await fixture.queue.push(new LabelledJob(PAYLOAD));
+  const consumer = new QueueConsumer(fixture.queue);
   return { consumer, job: (await consumer.pop(1, ['default'])) as QueuedJob };
 }
 
 /** What the signal of a running delivery aborts with. */
 async function abortedBy(
-  bench: WorkerFixture,
+  fixture: WorkerFixture,
   meanwhile: (delivery: JobDelivery) => unknown,
 ): Promise<unknown> {
   let reason: unknown;
-  bench.handler = async (delivery) => {
+  fixture.handler = async (delivery) => {
     await meanwhile(delivery);
     reason = delivery.signal.reason;
   };
-  await bench.push(PAYLOAD);
-  await bench.worker().processNext(1);
+  await fixture.push(PAYLOAD);
+  await fixture.worker().processNext(1);
   return reason;
 }
 
@@ -173,46 +173,46 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
   },
   JobReconstructionException: {
     by: async () => {
-      const bench = new WorkerFixture();
-      await bench.backend.store([stored({ secret: PAYLOAD })]);
-      return failureOf(bench, { schemaGraceSeconds: 0 });
+      const fixture = new WorkerFixture();
+      await fixture.backend.store([stored({ secret: PAYLOAD })]);
+      return failureOf(fixture, { schemaGraceSeconds: 0 });
     },
     code: 'JOB_RECONSTRUCTION',
     names: ['label'],
   },
   JobTimeoutException: {
     by: async () => {
-      const bench = new WorkerFixture(new ScriptedBackend(), [Timed]);
-      bench.handler = ({ signal }) => (signal.aborted ? undefined : once(signal, 'abort'));
-      await bench.queue.push(new Timed(PAYLOAD));
-      return failureOf(bench);
+      const fixture = new WorkerFixture(new ScriptedBackend(), [Timed]);
+      fixture.handler = ({ signal }) => (signal.aborted ? undefined : once(signal, 'abort'));
+      await fixture.queue.push(new Timed(PAYLOAD));
+      return failureOf(fixture);
     },
     code: 'JOB_TIMEOUT',
     names: ['0.01'],
   },
   LeaseLostException: {
     by: () => {
-      const bench = new WorkerFixture();
-      bench.backend.nextSettlements.push('stale');
-      return abortedBy(bench, (delivery) => thrownBy(() => delivery.extend({ seconds: 5 })));
+      const fixture = new WorkerFixture();
+      fixture.backend.nextSettlements.push('stale');
+      return abortedBy(fixture, (delivery) => thrownBy(() => delivery.extend({ seconds: 5 })));
     },
     code: 'LEASE_LOST',
     names: ['leaseSeconds'],
   },
   MalformedJobSettledException: {
     by: async () => {
-      const bench = new WorkerFixture();
-      bench.backend.extraItems.push(ScriptedBackend.malformedItem());
-      return thrownBy(() => new QueueConsumer(bench.queue).pop(1, ['default']));
+      const fixture = new WorkerFixture();
+      fixture.backend.extraItems.push(ScriptedBackend.malformedItem());
+      return thrownBy(() => new QueueConsumer(fixture.queue).pop(1, ['default']));
     },
     code: 'MALFORMED_JOB_SETTLED',
     names: ['default'],
   },
   MalformedQueuedJobDataException: {
     by: async () => {
-      const bench = new WorkerFixture();
-      await bench.backend.store([{ ...newJob({ queue: 'default' }), body: `{"id":"${PAYLOAD}"}` }]);
-      const [answer] = await bench.connection.reserve(['default'], 1);
+      const fixture = new WorkerFixture();
+      await fixture.backend.store([{ ...newJob({ queue: 'default' }), body: `{"id":"${PAYLOAD}"}` }]);
+      const [answer] = await fixture.connection.reserve(['default'], 1);
       return answer instanceof Error ? answer.cause : undefined;
     },
     code: 'MALFORMED_QUEUED_JOB_DATA',
@@ -220,9 +220,9 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
   },
   MaxAttemptsExceededException: {
     by: async () => {
-      const bench = new WorkerFixture();
-      await bench.backend.store([stored({ label: PAYLOAD, secret: PAYLOAD }, 9)]);
-      return failureOf(bench);
+      const fixture = new WorkerFixture();
+      await fixture.backend.store([stored({ label: PAYLOAD, secret: PAYLOAD }, 9)]);
+      return failureOf(fixture);
     },
     code: 'MAX_ATTEMPTS_EXCEEDED',
     names: ['4', '10'],

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { type GroupingBackend, memory, provideJobs } from '../../lib/index.js';
 import { Queue, QueueAdmin } from '../../lib/api/index.js';
 import { drain } from '../../lib/testing.js';
-import { BoardBench } from '../bull-board/support/board-bench.js';
+import { BoardFixture } from '../bull-board/support/board-fixture.js';
 import { commandLine, jsonOf } from '../cli/support/command-line.js';
 import { folderWith, OVERRIDE, sqliteFactory } from '../cli/support/config-file.js';
 import { sqliteStore, type Store } from '../cli/support/sqlite-store.js';
@@ -12,7 +12,7 @@ import { mentions } from '../support/mentions.js';
 import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
 import { Notify } from '../telemetry/support/order.jobs.js';
 import { startApplication } from '../telemetry/support/start-application.js';
-import { TelemetryBench } from '../telemetry/support/telemetry-bench.js';
+import { TelemetryFixture } from '../telemetry/support/telemetry-fixture.js';
 
 const MOVE = ['move', '--from=default', '--to=target'];
 
@@ -117,9 +117,9 @@ test.each(['mail:5', '{"mail":{"concurrency":"5"}}'])('QUEUE_LIMITS=%s is reject
 });
 
 test('metrics show the limit that holds a queue back and its largest groups, and only spans name a group', async () => {
-  const bench = new TelemetryBench(AggregationTemporality.DELTA);
+  const fixture = new TelemetryFixture(AggregationTemporality.DELTA);
   const backend = memory({ limits: { mail: { rate: { max: 1, perSeconds: 3_600 } } } });
-  const telemetry = bench.telemetry({ measureQueues: { default: ['mail', 'unlimited'] } });
+  const telemetry = fixture.telemetry({ measureQueues: { default: ['mail', 'unlimited'] } });
   const app = await startApplication(backend, { telemetry }, provideJobs(Notify));
   await app
     .get(Queue)
@@ -127,7 +127,7 @@ test('metrics show the limit that holds a queue back and its largest groups, and
   await drain(app);
   const values = async (metric: string, key: string) =>
     Object.fromEntries(
-      (await bench.measured(`kinetis_queue.${metric}`)).map(({ attributes, value }) => [
+      (await fixture.measured(`kinetis_queue.${metric}`)).map(({ attributes, value }) => [
         attributes[key],
         value,
       ]),
@@ -139,13 +139,13 @@ test('metrics show the limit that holds a queue back and its largest groups, and
   });
   expect(await values('queue.groups', 'messaging.destination.name')).toEqual({ mail: 6 });
   expect(await values('group.waiting', 'kinetis_queue.group.rank')).toEqual({ 1: 3, 2: 2, 3: 1, 4: 1, 5: 1 });
-  expect(bench.spans.flatMap(({ attributes }) => attributes['kinetis_queue.job.group'] ?? [])).toEqual([
+  expect(fixture.spans.flatMap(({ attributes }) => attributes['kinetis_queue.job.group'] ?? [])).toEqual([
     'tenant-a',
   ]);
 });
 
 test("Bull Board shows a job's group", async () => {
-  const board = await BoardBench.open({ default: memory() }, provideJobs(Notify), {});
+  const board = await BoardFixture.open({ default: memory() }, provideJobs(Notify), {});
   await board.app.get(Queue).push(new Notify('1'), { group: 'acme' });
   expect((await board.queue('mail', 'waiting')).jobs).toMatchObject([{ opts: { group: { id: 'acme' } } }]);
 });

@@ -5,39 +5,39 @@ import { ProcessFixture } from '../support/processes/process-fixture.js';
 const ORDERS = 20;
 const LEASE_SECONDS = 600;
 
-let bench: ProcessFixture;
+let fixture: ProcessFixture;
 let queue: Queue;
 
 beforeEach(async () => {
-  bench = new ProcessFixture();
-  queue = await bench.open(LEASE_SECONDS);
+  fixture = new ProcessFixture();
+  queue = await fixture.open(LEASE_SECONDS);
 });
 
-afterEach(() => bench.close());
+afterEach(() => fixture.close());
 
 it('a web process that emits and closes at once leaves a job for each event, which a worker without emitter runs', async () => {
   const env = { ORDERS: String(ORDERS) };
-  const web = bench.startWorker('listeners-web', { leaseSeconds: LEASE_SECONDS, env });
+  const web = fixture.startWorker('listeners-web', { leaseSeconds: LEASE_SECONDS, env });
   expect([await web.exit(), web.output.includes('ERROR')]).toEqual([0, false]);
   expect(await queue.counts('receipts')).toMatchObject({ ready: ORDERS });
-  expect(bench.history()).toEqual([]);
+  expect(fixture.history()).toEqual([]);
 
-  const worker = bench.startWorker('listeners-worker', {
+  const worker = fixture.startWorker('listeners-worker', {
     leaseSeconds: LEASE_SECONDS,
     env: { WITHOUT_EMITTER: '1' },
   });
-  await bench.seen('JobSucceeded', ORDERS);
+  await fixture.seen('JobSucceeded', ORDERS);
   worker.signal('SIGTERM');
   expect(await worker.exit()).toBe(0);
 
-  const heard = bench.lines('heard');
+  const heard = fixture.lines('heard');
   expect(heard.every(({ pid, rebuilt }) => pid === worker.pid && rebuilt === true)).toBe(true);
   expect(new Set(heard.map(({ n }) => n)).size).toBe(ORDERS);
   expect(heard.filter(({ n }) => n === 0).map(({ attempt }) => attempt)).toEqual([1, 2]);
   expect(heard.find(({ n }) => n === 1)?.['name']).toBe('order.invoiced');
   // Once an attempt, and never where it was emitted.
-  expect(bench.lines('made')).toHaveLength(ORDERS + 1);
-  expect(bench.lines('made', worker.pid)).toHaveLength(ORDERS + 1);
+  expect(fixture.lines('made')).toHaveLength(ORDERS + 1);
+  expect(fixture.lines('made', worker.pid)).toHaveLength(ORDERS + 1);
   expect(await queue.counts('receipts')).toMatchObject({ ready: 0, delayed: 0, reserved: 0 });
   const remark = worker.output.split('\n').find((line) => line.includes('EventEmitter2'));
   expect(remark).toContain('"level":"debug"');
@@ -45,13 +45,13 @@ it('a web process that emits and closes at once leaves a job for each event, whi
 
 it('a worker with the same module as the web process calls each listener once, and pushes nothing', async () => {
   const env = { ORDERS: '3' };
-  const worker = bench.startWorker('listeners-worker', { leaseSeconds: LEASE_SECONDS });
-  const web = bench.startWorker('listeners-web', { leaseSeconds: LEASE_SECONDS, env });
+  const worker = fixture.startWorker('listeners-worker', { leaseSeconds: LEASE_SECONDS });
+  const web = fixture.startWorker('listeners-web', { leaseSeconds: LEASE_SECONDS, env });
   expect(await web.exit()).toBe(0);
-  await bench.seen('JobSucceeded', 3);
+  await fixture.seen('JobSucceeded', 3);
   worker.signal('SIGTERM');
   expect(await worker.exit()).toBe(0);
-  expect(bench.lines('heard', worker.pid)).toHaveLength(4);
-  expect(bench.lines('heard')).toHaveLength(4);
+  expect(fixture.lines('heard', worker.pid)).toHaveLength(4);
+  expect(fixture.lines('heard')).toHaveLength(4);
   expect(await queue.counts('receipts')).toMatchObject({ ready: 0, delayed: 0, reserved: 0 });
 });

@@ -30,7 +30,7 @@ describe.each((['postgresql', 'mysql', 'sqlite'] as const).filter(isAvailable))(
     app.handler = handler;
     await app.push('a');
     await app.worker({}, [JobSucceeded, JobFailedPermanently, JobSettlementLost]).processNext(30);
-    return [...app.told, (await database.query('select n from payments')).length];
+    return [...app.eventNames, (await database.query('select n from payments')).length];
   }
 
   describe.each(LIBRARIES.filter(({ kinds }) => kinds.includes(kind)))('$name', (library) => {

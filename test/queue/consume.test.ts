@@ -13,12 +13,12 @@ import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 async function consuming(jobs: number) {
   const backend = new SendingBackend();
-  const bench = new WorkerFixture(backend);
-  for (let index = 0; index < jobs; index += 1) await bench.push(`${index}`);
+  const fixture = new WorkerFixture(backend);
+  for (let index = 0; index < jobs; index += 1) await fixture.push(`${index}`);
   const answers: ReserveAnswer[] = [];
   const times: number[] = [];
   const ends: Error[] = [];
-  const connection: QueueConnection = bench.connection;
+  const connection: QueueConnection = fixture.connection;
   const consumption = await connection.consume('default', {
     prefetch: 10,
     take: (answer, arrivedAt) => {
@@ -27,19 +27,19 @@ async function consuming(jobs: number) {
     },
     ended: (error) => ends.push(error),
   });
-  return { backend, bench, answers, times, ends, consumption };
+  return { backend, fixture, answers, times, ends, consumption };
 }
 
 const labels = (answers: readonly ReserveAnswer[]) =>
   answers.map((answer) => (answer instanceof QueuedJob ? answer.args['label'] : answer.constructor.name));
 
 test('answers come in the order in which the server sent, also behind one that takes long to settle', async () => {
-  const { backend, bench, answers, times, consumption } = await consuming(1);
+  const { backend, fixture, answers, times, consumption } = await consuming(1);
   await eventually('the first job', () => answers.length === 1);
   const settled = deferred();
   backend.nextSettlements.push(settled.promise);
   await backend.send(ScriptedBackend.malformedItem());
-  await bench.push('behind');
+  await fixture.push('behind');
   await eventually('the job behind to be sent', () => backend.sent === 3);
   const sentBy = performance.now();
   expect(labels(answers)).toEqual(['0']);
@@ -77,11 +77,11 @@ test('the end is reported once, whatever ends it again', async () => {
 });
 
 test('an internal error of a settlement ends it, and what arrived behind is handed on', async () => {
-  const { backend, bench, answers, ends, consumption } = await consuming(0);
+  const { backend, fixture, answers, ends, consumption } = await consuming(0);
   const defect = new TypeError('a defect of the backend');
   backend.nextSettlements.push(defect);
   await backend.send(ScriptedBackend.malformedItem());
-  await bench.push('behind');
+  await fixture.push('behind');
   await eventually('the job behind', () => answers.length === 1);
   expect(ends).toEqual([defect]);
   expect(labels(answers)).toEqual(['behind']);
@@ -89,13 +89,15 @@ test('an internal error of a settlement ends it, and what arrived behind is hand
 });
 
 test('an error of the opening is its own, and nothing is reported alongside it', async () => {
-  const bench = new WorkerFixture(new SendingBackend());
+  const fixture = new WorkerFixture(new SendingBackend());
   const refused = new ConnectionFailed('refused');
-  (bench.backend as SendingBackend).nextConsumes.push(refused);
+  (fixture.backend as SendingBackend).nextConsumes.push(refused);
   const ends: Error[] = [];
   const options = { prefetch: 1, take: () => undefined, ended: (error: Error) => ends.push(error) };
-  await expect(bench.connection.consume('default', options)).rejects.toBe(refused);
-  await expect(bench.connection.consume('no name', options)).rejects.toThrow(InvalidQueueArgumentException);
-  await expect(bench.connection.consume('default', { ...options, prefetch: 0 })).rejects.toThrow(/prefetch/);
+  await expect(fixture.connection.consume('default', options)).rejects.toBe(refused);
+  await expect(fixture.connection.consume('no name', options)).rejects.toThrow(InvalidQueueArgumentException);
+  await expect(fixture.connection.consume('default', { ...options, prefetch: 0 })).rejects.toThrow(
+    /prefetch/,
+  );
   expect(ends).toEqual([]);
 });

@@ -212,7 +212,7 @@ describe('a class name that nobody listed', () => {
 
   test('fails its job, for which nothing is constructed or run, and the worker goes on', async () => {
     const backend = await memory()(testBackendContext());
-    const bench = new WorkerFixture(backend);
+    const fixture = new WorkerFixture(backend);
     const before = snapshot();
     const header = newHeader({ leaseSeconds: null, priority: 0, uniqueKey: null });
     const jobs = NAMES.map((name, at) => {
@@ -230,14 +230,14 @@ describe('a class name that nobody listed', () => {
       return { id, queue: 'default', header, body, delaySeconds: 0 };
     });
     await backend.store(jobs);
-    await bench.push('after them');
-    const worker = bench.worker({ schemaGraceSeconds: 0 });
+    await fixture.push('after them');
+    const worker = fixture.worker({ schemaGraceSeconds: 0 });
     for (let left = NAMES.length + 1; left > 0; left -= 1) {
       expect(await worker.processNext(1, ['default'])).toBe(true);
     }
-    expect(bench.begun).toEqual(['after them']);
-    expect(bench.opened).toBe(NAMES.length + 1);
-    const failed = bench.logged('job.failed');
+    expect(fixture.begun).toEqual(['after them']);
+    expect(fixture.opened).toBe(NAMES.length + 1);
+    const failed = fixture.logged('job.failed');
     expect(failed.map((line) => line['cause'])).toEqual(NAMES.map(() => 'unknown-class'));
     expect(snapshot()).toEqual(before);
     await backend.close();

@@ -18,7 +18,7 @@ import {
   Sensitive,
 } from '../../lib/index.js';
 import { Queue, QueueAdmin } from '../../lib/api/index.js';
-import { TelemetryBench } from '../telemetry/support/telemetry-bench.js';
+import { TelemetryFixture } from '../telemetry/support/telemetry-fixture.js';
 import { LogLines } from '../module/support/run.js';
 import { waitFor } from '../support/eventually.js';
 import { everythingIn, spellingsOf } from './support/said.js';
@@ -126,7 +126,7 @@ describe.each(testedStores)('jobs that fail on $name', ({ open }) => {
 
   test('leave no secret in logs, health, traces, metrics, the failed store’s errors and the board', async () => {
     const opened = await store.harness.open({ leaseSeconds: 600 });
-    const telemetry = new TelemetryBench();
+    const telemetry = new TelemetryFixture();
     const log = new LogLines();
     const { backend } = opened;
     const { unique, failedJobs } = backend.capabilities;

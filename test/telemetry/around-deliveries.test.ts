@@ -17,7 +17,7 @@ import {
 import { Queue, QueueConsumer } from '../../lib/api/index.js';
 import { Notify, SendReceipt } from './support/order.jobs.js';
 import { startApplication } from './support/start-application.js';
-import { TelemetryBench } from './support/telemetry-bench.js';
+import { TelemetryFixture } from './support/telemetry-fixture.js';
 import { traceLines } from './support/trace-lines.js';
 
 @Job({ queue: 'orders' })
@@ -45,12 +45,12 @@ class Watch {
 }
 
 test('what failed() and a listener push is a child of the delivery that failed', async () => {
-  const bench = new TelemetryBench();
+  const fixture = new TelemetryFixture();
   const worker = { queues: ['orders', 'mail'] };
   const providers = [Watch, ...provideJobs(Refuse, Notify, SendReceipt)];
-  const app = await startApplication(memory(), { telemetry: bench.telemetry(), worker }, providers);
+  const app = await startApplication(memory(), { telemetry: fixture.telemetry(), worker }, providers);
   await app.get(Queue).push(new Refuse('1'));
-  expect(traceLines(await bench.ended(6))).toEqual([
+  expect(traceLines(await fixture.ended(6))).toEqual([
     'PRODUCER push orders, Refuse, stored',
     '  CONSUMER process orders, Refuse, #1, failed, FailJobException',
     '    PRODUCER push mail, Notify, stored',
@@ -61,14 +61,14 @@ test('what failed() and a listener push is a child of the delivery that failed',
 });
 
 test('a job that runs inside its push is a child of it, and so is the rest of its chain', async () => {
-  const bench = new TelemetryBench();
+  const fixture = new TelemetryFixture();
   const providers = provideJobs(Refuse, Notify, SendReceipt);
-  const app = await startApplication(sync(), { telemetry: bench.telemetry() }, providers);
+  const app = await startApplication(sync(), { telemetry: fixture.telemetry() }, providers);
   await app
     .get(Queue)
     .chain([new Notify('1'), new SendReceipt('1'), new Refuse('1')])
     .catch(() => undefined);
-  expect(traceLines(bench.spans)).toEqual([
+  expect(traceLines(fixture.spans)).toEqual([
     'PRODUCER push mail, Notify, refused, FailJobException',
     '  CONSUMER process mail, Notify, #1, succeeded',
     '    PRODUCER push mail, SendReceipt, refused, FailJobException',
@@ -76,17 +76,17 @@ test('a job that runs inside its push is a child of it, and so is the rest of it
     '        PRODUCER push orders, Refuse, refused, FailJobException',
     '          CONSUMER process orders, Refuse, #1, failed, FailJobException',
   ]);
-  expect(bench.open).toEqual([]);
+  expect(fixture.open).toEqual([]);
 });
 
 test('a chain that is acked by hand goes on in the context of whoever acks', async () => {
-  const bench = new TelemetryBench();
-  const app = await startApplication(memory(), { telemetry: bench.telemetry() }, provideJobs(Notify));
+  const fixture = new TelemetryFixture();
+  const app = await startApplication(memory(), { telemetry: fixture.telemetry() }, provideJobs(Notify));
   await app.get(Queue).chain([new Notify('1'), new Notify('2')]);
   const consumer = await app.resolve(QueueConsumer);
   const job = await consumer.pop(1, ['mail']);
-  await bench.request('by hand', async () => job && consumer.ack(job));
-  expect(traceLines(bench.spans)).toEqual([
+  await fixture.request('by hand', async () => job && consumer.ack(job));
+  expect(traceLines(fixture.spans)).toEqual([
     'PRODUCER push mail, Notify, stored',
     'SERVER by hand',
     '  PRODUCER push mail, Notify, stored',
@@ -124,14 +124,14 @@ class Look {
 test.each(['parent', 'link'] as const)(
   'a delivery that follows its push as %s sees baggage and what a middleware set',
   async (follows) => {
-    const bench = new TelemetryBench();
-    const options = { telemetry: bench.telemetry({ follows }), middleware: [TenantMiddleware], worker: {} };
+    const fixture = new TelemetryFixture();
+    const options = { telemetry: fixture.telemetry({ follows }), middleware: [TenantMiddleware], worker: {} };
     const app = await startApplication(memory(), options, [TenantMiddleware, Seen, ...provideJobs(Look)]);
     const baggage = propagation.createBaggage({ region: { value: 'eu' } });
     await context.with(propagation.setBaggage(context.active(), baggage), () =>
       app.get(Queue).push(new Look()),
     );
-    const [push, delivery] = await bench.ended(2);
+    const [push, delivery] = await fixture.ended(2);
     const pushed = push?.spanContext();
     const { traceId } = delivery?.spanContext() ?? {};
     expect(app.get(Seen).values).toEqual(['acme', 'eu', traceId]);
@@ -142,16 +142,22 @@ test.each(['parent', 'link'] as const)(
 );
 
 test('a job that carries no context begins a trace, whatever span is active where its worker runs', async () => {
-  const bench = new TelemetryBench();
+  const fixture = new TelemetryFixture();
   const backend = memory();
-  await bench.request('deploy', async () => {
+  await fixture.request('deploy', async () => {
     const app = await startApplication(
       backend,
-      { telemetry: { startJob: bench.telemetry().startJob?.bind(bench.telemetry()) }, worker: {} } as never,
+      {
+        telemetry: { startJob: fixture.telemetry().startJob?.bind(fixture.telemetry()) },
+        worker: {},
+      } as never,
       [Seen, ...provideJobs(Look)],
     );
     await app.get(Queue).push(new Look());
-    await bench.ended(1);
+    await fixture.ended(1);
   });
-  expect(traceLines(bench.spans)).toEqual(['CONSUMER process default, Look, #1, succeeded', 'SERVER deploy']);
+  expect(traceLines(fixture.spans)).toEqual([
+    'CONSUMER process default, Look, #1, succeeded',
+    'SERVER deploy',
+  ]);
 });

@@ -6,7 +6,7 @@ import { QueueWorker } from '../../lib/worker/index.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { type ScriptedAnswer, ScriptedBackend } from '../support/backends/scripted-backend.js';
 import { DEFAULTS, type Handler, LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js';
-import { TelemetryBench } from './support/telemetry-bench.js';
+import { TelemetryFixture } from './support/telemetry-fixture.js';
 import { traceLines } from './support/trace-lines.js';
 
 class CardDeclined extends Error {}
@@ -33,13 +33,13 @@ class Slow {
 }
 Job({ args: ['label'], timeoutSeconds: 0.01 })(Slow);
 
-let telemetry: TelemetryBench;
-let bench: WorkerFixture;
+let telemetry: TelemetryFixture;
+let fixture: WorkerFixture;
 
 beforeEach(() => {
-  telemetry = new TelemetryBench();
-  bench = new WorkerFixture();
-  bench.telemetry = telemetry.telemetry();
+  telemetry = new TelemetryFixture();
+  fixture = new WorkerFixture();
+  fixture.telemetry = telemetry.telemetry();
 });
 
 const throwing = (error: unknown) => (): never => {
@@ -65,10 +65,10 @@ const ENDINGS: readonly [what: string, handler: Handler, answer: ScriptedAnswer,
 ];
 
 test.each(ENDINGS)('%s closes its span and says so', async (_what, handler, answer, said) => {
-  bench.handler = handler;
-  bench.backend.nextSettlements.push(answer);
-  await bench.push('a', { maxAttempts: 2 });
-  await bench
+  fixture.handler = handler;
+  fixture.backend.nextSettlements.push(answer);
+  await fixture.push('a', { maxAttempts: 2 });
+  await fixture
     .worker()
     .processNext(1)
     .catch(() => undefined);
@@ -77,9 +77,9 @@ test.each(ENDINGS)('%s closes its span and says so', async (_what, handler, answ
 });
 
 test('a delivery is a span by the conventions for messaging', async () => {
-  bench.handler = throwing(new FailJobException('no'));
-  const id = await bench.push('a');
-  await bench.worker().processNext(1);
+  fixture.handler = throwing(new FailJobException('no'));
+  const id = await fixture.push('a');
+  await fixture.worker().processNext(1);
   expect(telemetry.spans).toMatchObject([{ name: 'process default', kind: SpanKind.CONSUMER }]);
   expect(telemetry.spans[0]?.attributes).toEqual({
     'messaging.system': 'kinetis_queue',
@@ -97,19 +97,19 @@ test('a delivery is a span by the conventions for messaging', async () => {
 });
 
 test('a job that waits for a deploy is deferred, with what keeps it from being rebuilt', async () => {
-  await bench.queue.push(new Unlisted());
-  await bench.worker().processNext(1);
+  await fixture.queue.push(new Unlisted());
+  await fixture.worker().processNext(1);
   expect(traceLines(telemetry.spans)).toEqual([
     'CONSUMER process default, Unlisted, #1, deferred, JobReconstructionException',
   ]);
 });
 
 test('a scope that does not open, and a job that ended too many workers, have a span', async () => {
-  bench.hooks.open = throwing(new CardDeclined('no tenant'));
-  await bench.push('a', { maxAttempts: 2 });
-  await bench.worker().processNext(1);
-  bench.hooks.open = () => undefined;
-  await bench.worker({ crashAllowance: -2 }).processNext(1);
+  fixture.hooks.open = throwing(new CardDeclined('no tenant'));
+  await fixture.push('a', { maxAttempts: 2 });
+  await fixture.worker().processNext(1);
+  fixture.hooks.open = () => undefined;
+  await fixture.worker({ crashAllowance: -2 }).processNext(1);
   expect(traceLines(telemetry.spans)).toEqual([
     'CONSUMER process default, LabelledJob, #1, released, CardDeclined',
     'CONSUMER process default, LabelledJob, #2, failed, MaxAttemptsExceededException',
@@ -120,12 +120,12 @@ test('a scope that does not open, and a job that ended too many workers, have a 
 test('a forced stop closes the span of a handler that does not end', async () => {
   const begun = deferred();
   const end = deferred();
-  bench.handler = () => {
+  fixture.handler = () => {
     begun.resolve();
     return end.promise;
   };
-  await bench.push('a');
-  const worker = bench.worker();
+  await fixture.push('a');
+  const worker = fixture.worker();
   const running = worker.run();
   await begun.promise;
   await worker.forceStop();
@@ -144,10 +144,10 @@ test.each([
 ] as const)(
   'the span of a follow-up, stored with the ack (%s) that is %s, says what became of it',
   async (atomicFollowUps, answer, pushed, processed) => {
-    bench = new WorkerFixture(new FollowUpsBackend(atomicFollowUps), [LabelledJob], telemetry.telemetry());
-    bench.backend.nextSettlements.push(answer);
-    await bench.queue.chain([new LabelledJob('a'), new LabelledJob('b')]);
-    await bench
+    fixture = new WorkerFixture(new FollowUpsBackend(atomicFollowUps), [LabelledJob], telemetry.telemetry());
+    fixture.backend.nextSettlements.push(answer);
+    await fixture.queue.chain([new LabelledJob('a'), new LabelledJob('b')]);
+    await fixture
       .worker()
       .processNext(1)
       .catch(() => undefined);
@@ -162,11 +162,11 @@ test.each([
 
 /** A worker whose deliveries go through a middleware. */
 function workerThrough(use: JobMiddleware['use']): QueueWorker {
-  const scopes = bench.scopes();
+  const scopes = fixture.scopes();
   return new QueueWorker(
     {
-      connection: bench.connection,
-      registry: bench.registry,
+      connection: fixture.connection,
+      registry: fixture.registry,
       scopes: {
         ...scopes,
         open: (definition, delivery) => ({
@@ -176,15 +176,15 @@ function workerThrough(use: JobMiddleware['use']): QueueWorker {
       },
       listeners: [],
       middleware: [{ name: 'Middleware', wrapper: null, host: null }],
-      telemetry: bench.telemetry,
-      logger: bench.logger,
+      telemetry: fixture.telemetry,
+      logger: fixture.logger,
     },
     DEFAULTS,
   );
 }
 
 test('a delivery that never comes as far as its handler has a span', async () => {
-  await bench.push('a');
+  await fixture.push('a');
   await workerThrough(declined).processNext(1);
   expect(traceLines(telemetry.spans)).toEqual([
     'CONSUMER process default, LabelledJob, #1, failed, CardDeclined',
@@ -200,25 +200,25 @@ test('a job that a forced stop requeued during its middleware does not begin, an
     await open.promise;
     return next();
   });
-  await bench.push('a');
+  await fixture.push('a');
   const running = worker.run();
   await waiting.promise;
   await worker.forceStop();
   await running;
   open.resolve();
-  await eventually('the delivery to end', () => bench.disposed === 1);
-  expect(bench.begun).toEqual([]);
+  await eventually('the delivery to end', () => fixture.disposed === 1);
+  expect(fixture.begun).toEqual([]);
   expect(traceLines(telemetry.spans)).toEqual(['CONSUMER process default, LabelledJob, #1, given_back']);
   expect(telemetry.open).toEqual([]);
 });
 
 test('a handler that does not end in time leaves no span open', async () => {
   const end = deferred();
-  bench = new WorkerFixture(new ScriptedBackend(), [Slow]);
-  bench.telemetry = telemetry.telemetry();
-  bench.handler = () => end.promise;
-  await bench.queue.push(new Slow('a'));
-  const running = bench.worker({ timeoutGraceSeconds: 0.01 }).run();
+  fixture = new WorkerFixture(new ScriptedBackend(), [Slow]);
+  fixture.telemetry = telemetry.telemetry();
+  fixture.handler = () => end.promise;
+  await fixture.queue.push(new Slow('a'));
+  const running = fixture.worker({ timeoutGraceSeconds: 0.01 }).run();
   await eventually('the span to end', () => telemetry.spans.length === 1);
   expect(traceLines(telemetry.spans)).toEqual([
     'CONSUMER process default, Slow, #1, failed, JobTimeoutException',
@@ -231,11 +231,11 @@ test('a handler that does not end in time leaves no span open', async () => {
 
 test('deliveries are counted and timed by outcome, lost and unknown settlements apart', async () => {
   const handlers = [succeeds, succeeds, declined, succeeds, declined];
-  bench.backend.nextSettlements.push('applied', 'applied', 'applied', 'stale', 'unknown');
-  const worker = bench.worker();
+  fixture.backend.nextSettlements.push('applied', 'applied', 'applied', 'stale', 'unknown');
+  const worker = fixture.worker();
   for (const handler of handlers) {
-    bench.handler = handler;
-    await bench.push('a', { priority: 1 });
+    fixture.handler = handler;
+    await fixture.push('a', { priority: 1 });
     await worker.processNext(1);
   }
   const of = async (metric: string) =>
@@ -262,9 +262,9 @@ test('deliveries are counted and timed by outcome, lost and unknown settlements 
 });
 
 test('the status of a failed span is an error without a message', async () => {
-  bench.handler = declined;
-  await bench.push('a');
-  await bench.worker().processNext(1);
+  fixture.handler = declined;
+  await fixture.push('a');
+  await fixture.worker().processNext(1);
   expect(telemetry.spans[0]?.status).toEqual({ code: SpanStatusCode.ERROR });
   expect(telemetry.spans[0]?.events).toEqual([]);
 });

@@ -68,11 +68,11 @@ test('a push of many stands with a telemetry that breaks, or has nothing to say,
 
 test('a worker runs with a telemetry that cannot follow it, or stop to', async () => {
   for (const startWorker of [broken, () => broken, () => 'nothing' as never]) {
-    const bench = new WorkerFixture();
-    bench.telemetry = { startWorker };
-    await bench.push('a');
-    expect(await bench.worker({ maxJobs: 1 }).run()).toMatchObject({ exitCode: 0 });
-    expect(bench.begun).toEqual(['a']);
+    const fixture = new WorkerFixture();
+    fixture.telemetry = { startWorker };
+    await fixture.push('a');
+    expect(await fixture.worker({ maxJobs: 1 }).run()).toMatchObject({ exitCode: 0 });
+    expect(fixture.begun).toEqual(['a']);
   }
 });
 

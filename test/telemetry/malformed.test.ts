@@ -4,20 +4,20 @@ import { testBackendContext } from '../../lib/testing/conformance/harness.js';
 import { newJob } from '../support/backends/jobs.js';
 import { WorkerFixture } from '../support/worker/worker-fixture.js';
 import { tracedBackends } from './support/backends.js';
-import { TelemetryBench } from './support/telemetry-bench.js';
+import { TelemetryFixture } from './support/telemetry-fixture.js';
 
 const METRIC = 'kinetis_queue.items.malformed';
 
 test.each(tracedBackends)(
   'an item that is no job is counted, by what became of it, on $name',
   async ({ name, open }) => {
-    const telemetry = new TelemetryBench();
+    const telemetry = new TelemetryFixture();
     const backend = await (await open())(testBackendContext());
     onTestFinished(() => backend.close());
-    const bench = new WorkerFixture(backend);
-    bench.telemetry = telemetry.telemetry();
+    const fixture = new WorkerFixture(backend);
+    fixture.telemetry = telemetry.telemetry();
     await backend.store([{ ...newJob({ queue: 'default' }), body: 'no job' }]);
-    await bench.worker({ maxJobs: 1 }).run();
+    await fixture.worker({ maxJobs: 1 }).run();
     expect(await telemetry.measured(METRIC)).toEqual([
       {
         attributes: expect.objectContaining({
@@ -34,14 +34,14 @@ test.each(tracedBackends)(
 
 test('a worker goes on with a telemetry that cannot count it', async () => {
   const backend = await memory()(testBackendContext());
-  const bench = new WorkerFixture(backend);
-  bench.telemetry = {
+  const fixture = new WorkerFixture(backend);
+  fixture.telemetry = {
     malformed() {
       throw new Error('an observer broke');
     },
   };
   await backend.store([{ ...newJob({ queue: 'default' }), body: 'no job' }]);
-  await bench.push('a');
-  expect(await bench.worker({ maxJobs: 2 }).run()).toMatchObject({ exitCode: 0 });
-  expect(bench.begun).toEqual(['a']);
+  await fixture.push('a');
+  expect(await fixture.worker({ maxJobs: 2 }).run()).toMatchObject({ exitCode: 0 });
+  expect(fixture.begun).toEqual(['a']);
 });

@@ -4,7 +4,7 @@ import { OutcomeUnknown } from '../../lib/index.js';
 import { Job } from '../../lib/jobs/index.js';
 import type { Queue } from '../../lib/api/index.js';
 import { queuesOver, StoringBackend } from '../support/backends/fake-backend.js';
-import { TelemetryBench } from './support/telemetry-bench.js';
+import { TelemetryFixture } from './support/telemetry-fixture.js';
 import { traceLines } from './support/trace-lines.js';
 
 class Send {
@@ -14,14 +14,14 @@ class Send {
 }
 Job({ queue: 'mail', args: ['to'] })(Send);
 
-let bench: TelemetryBench;
+let fixture: TelemetryFixture;
 let backend: StoringBackend;
 let queue: Queue;
 
 beforeEach(() => {
-  bench = new TelemetryBench();
+  fixture = new TelemetryFixture();
   backend = new StoringBackend();
-  queue = queuesOver({ default: backend }, { telemetry: bench.telemetry() }).default;
+  queue = queuesOver({ default: backend }, { telemetry: fixture.telemetry() }).default;
 });
 
 const storedMetadata = () =>
@@ -29,7 +29,7 @@ const storedMetadata = () =>
 
 test('a push is a span by the conventions for messaging', async () => {
   const id = await queue.push(new Send('a'));
-  expect(bench.spans).toMatchObject([
+  expect(fixture.spans).toMatchObject([
     {
       name: 'push mail',
       kind: SpanKind.PRODUCER,
@@ -37,7 +37,7 @@ test('a push is a span by the conventions for messaging', async () => {
       instrumentationScope: { name: '@kinetis/nestjs-queue' },
     },
   ]);
-  expect(bench.spans[0]?.attributes).toEqual({
+  expect(fixture.spans[0]?.attributes).toEqual({
     'messaging.system': 'kinetis_queue',
     'messaging.operation.name': 'push',
     'messaging.operation.type': 'send',
@@ -50,8 +50,8 @@ test('a push is a span by the conventions for messaging', async () => {
 });
 
 test('its context is in the metadata of the job, as W3C has it, and its parent is the active span', async () => {
-  await bench.request('GET /', () => queue.push(new Send('a'), { metadata: { tenant: 't' } }));
-  const [push, request] = bench.spans;
+  await fixture.request('GET /', () => queue.push(new Send('a'), { metadata: { tenant: 't' } }));
+  const [push, request] = fixture.spans;
   const { traceId, spanId } = push?.spanContext() ?? {};
   expect(storedMetadata()).toEqual([{ tenant: 't', traceparent: `00-${traceId}-${spanId}-01` }]);
   expect(push?.parentSpanContext?.spanId).toBe(request?.spanContext().spanId);
@@ -82,13 +82,13 @@ test('baggage travels along; what is too long stays behind, and the trace goes o
 test('what a client library traces of a push is a child of it', async () => {
   const store = backend.store.bind(backend);
   backend.store = async (jobs) => {
-    bench.tracer.startSpan('INSERT').end();
+    fixture.tracer.startSpan('INSERT').end();
     return store(jobs);
   };
   await queue.push(new Send('a'));
   await queue.pushMany([new Send('a'), new Send('b')]);
   await queue.chain([new Send('a'), new Send('b')]);
-  expect(traceLines(bench.spans)).toEqual([
+  expect(traceLines(fixture.spans)).toEqual([
     'PRODUCER push mail, Send',
     '  INTERNAL INSERT',
     'PRODUCER push mail, Send, stored',
@@ -101,14 +101,14 @@ test('what a client library traces of a push is a child of it', async () => {
 test('pushMany is one span with the number of its jobs, whose context each of them carries', async () => {
   await queue.pushMany([new Send('a'), { job: new Send('b'), queue: 'bulk' }]);
   await queue.pushMany([new Send('a')]);
-  expect(bench.spans).toMatchObject([
+  expect(fixture.spans).toMatchObject([
     { name: 'push', kind: SpanKind.PRODUCER, attributes: { 'messaging.batch.message_count': 2 } },
     { name: 'push mail', attributes: { 'messaging.batch.message_count': 1 } },
   ]);
-  expect(bench.spans[0]?.attributes).not.toHaveProperty('messaging.message.id');
-  expect(bench.spans[0]?.attributes).not.toHaveProperty('messaging.destination.name');
+  expect(fixture.spans[0]?.attributes).not.toHaveProperty('messaging.message.id');
+  expect(fixture.spans[0]?.attributes).not.toHaveProperty('messaging.destination.name');
   const [one, other] = storedMetadata();
-  expect(one?.['traceparent']).toContain(bench.spans[0]?.spanContext().spanId);
+  expect(one?.['traceparent']).toContain(fixture.spans[0]?.spanContext().spanId);
   expect(other).toEqual(one);
 });
 
@@ -133,11 +133,11 @@ test.each([
 ])('the span of %s says so and is closed', async (_what, answer, outcome, errorType, status) => {
   backend.answer = answer;
   await queue.push(new Send('a')).catch(() => undefined);
-  const [span] = bench.spans;
+  const [span] = fixture.spans;
   expect(span?.attributes['kinetis_queue.outcome']).toBe(outcome);
   expect(span?.attributes['error.type']).toBe(errorType);
   expect(span?.status).toEqual(status);
-  expect(bench.open).toEqual([]);
+  expect(fixture.open).toEqual([]);
 });
 
 test('a push whose argument cannot be stored, or whose backend breaks, closes its span too', async () => {
@@ -146,13 +146,13 @@ test('a push whose argument cannot be stored, or whose backend breaks, closes it
   await expect(queue.push(new Send('a'))).rejects.toThrow();
   await expect(queue.pushMany([new Send('a')])).rejects.toThrow();
   await expect(queue.chain([new Send('a'), new Send('b')])).rejects.toThrow();
-  expect(bench.spans.map(({ attributes }) => attributes['error.type'])).toEqual([
+  expect(fixture.spans.map(({ attributes }) => attributes['error.type'])).toEqual([
     'UnserializableJobException',
     'TypeError',
     'TypeError',
     'TypeError',
   ]);
-  expect(bench.open).toEqual([]);
+  expect(fixture.open).toEqual([]);
 });
 
 test('pushes are counted by outcome, one a job, and timed once a call; what was never sent is neither', async () => {
@@ -162,7 +162,7 @@ test('pushes are counted by outcome, one a job, and timed once a call; what was 
   await queue.pushMany([new Send('a'), new Send('b')]).catch(() => undefined);
   await queue.push(new Send(Number.NaN)).catch(() => undefined);
   const of = async (metric: string) =>
-    (await bench.measured(metric)).map(({ attributes, value }) => ({
+    (await fixture.measured(metric)).map(({ attributes, value }) => ({
       queue: attributes['messaging.destination.name'],
       outcome: attributes['kinetis_queue.outcome'],
       error: attributes['error.type'],

@@ -9,7 +9,7 @@ import { WorkerFixture } from '../support/worker/worker-fixture.js';
 import { mentions } from '../support/mentions.js';
 import { Notify } from './support/order.jobs.js';
 import { startApplication } from './support/start-application.js';
-import { TelemetryBench } from './support/telemetry-bench.js';
+import { TelemetryFixture } from './support/telemetry-fixture.js';
 
 const WAITING = 'kinetis_queue.queue.waiting';
 const OLDEST = 'kinetis_queue.queue.oldest_age';
@@ -19,36 +19,36 @@ class Later {
   handle(): void {}
 }
 
-const byQueue = async (bench: TelemetryBench, metric: string) =>
+const byQueue = async (fixture: TelemetryFixture, metric: string) =>
   Object.fromEntries(
-    (await bench.measured(metric)).map(({ attributes, value }) => [
+    (await fixture.measured(metric)).map(({ attributes, value }) => [
       attributes['messaging.destination.name'],
       value,
     ]),
   );
 
 test('queues that are named are measured, until their application closes', async () => {
-  const bench = new TelemetryBench(AggregationTemporality.DELTA);
+  const fixture = new TelemetryFixture(AggregationTemporality.DELTA);
   let now = Date.now();
   const backend = memory({ clock: { now: () => now } });
-  const telemetry = bench.telemetry({ measureQueues: { default: ['mail', 'bulk'], ledger: ['mail'] } });
+  const telemetry = fixture.telemetry({ measureQueues: { default: ['mail', 'bulk'], ledger: ['mail'] } });
   const app = await startApplication(backend, { telemetry }, provideJobs(Notify, Later));
   await app.get(Queue).pushMany([new Notify('1'), new Notify('2')]);
   now += 90_000;
-  expect(await byQueue(bench, WAITING)).toEqual({ mail: 2, bulk: 0 });
-  expect(await byQueue(bench, OLDEST)).toEqual({ mail: 90, bulk: 0 });
-  const [point] = await bench.measured(WAITING);
+  expect(await byQueue(fixture, WAITING)).toEqual({ mail: 2, bulk: 0 });
+  expect(await byQueue(fixture, OLDEST)).toEqual({ mail: 90, bulk: 0 });
+  const [point] = await fixture.measured(WAITING);
   expect(point?.attributes).toMatchObject({ 'kinetis_queue.connection': 'default' });
   await app.close();
-  expect(await byQueue(bench, WAITING)).toEqual({});
+  expect(await byQueue(fixture, WAITING)).toEqual({});
 });
 
 test('queues that a worker watches are measured while it runs, unless that is turned off', async () => {
   for (const measureWatchedQueues of [true, false]) {
-    const telemetry = new TelemetryBench(AggregationTemporality.DELTA);
-    const bench = new WorkerFixture();
-    bench.telemetry = telemetry.telemetry({ measureWatchedQueues });
-    const worker = bench.worker({ queues: ['mail', 'bulk'] });
+    const telemetry = new TelemetryFixture(AggregationTemporality.DELTA);
+    const fixture = new WorkerFixture();
+    fixture.telemetry = telemetry.telemetry({ measureWatchedQueues });
+    const worker = fixture.worker({ queues: ['mail', 'bulk'] });
     expect(await byQueue(telemetry, WAITING)).toEqual({});
     const running = worker.run();
     expect(await byQueue(telemetry, WAITING)).toEqual(measureWatchedQueues ? { mail: 0, bulk: 0 } : {});
@@ -82,39 +82,40 @@ class Connection implements ObservedConnection {
   }
 }
 
-function gaugesOf(bench: TelemetryBench, longestMs?: number): QueueGauges {
-  return new QueueGauges(createInstruments(bench.meterProvider), longestMs);
+function gaugesOf(fixture: TelemetryFixture, longestMs?: number): QueueGauges {
+  return new QueueGauges(createInstruments(fixture.meterProvider), longestMs);
 }
 
 test('a queue that is observed twice is asked for once, until nobody observes it', async () => {
-  const bench = new TelemetryBench(AggregationTemporality.DELTA);
-  const gauges = gaugesOf(bench);
+  const fixture = new TelemetryFixture(AggregationTemporality.DELTA);
+  const gauges = gaugesOf(fixture);
   const connection = new Connection('default', async () => COUNTS);
   const stops = [gauges.observe(connection, ['mail']), gauges.observe(connection, ['mail', 'bulk'])];
-  await bench.measured(WAITING);
+  await fixture.measured(WAITING);
   expect(connection.asked).toEqual(['mail', 'bulk']);
   stops[1]?.();
   stops[1]?.();
-  expect(await byQueue(bench, WAITING)).toEqual({ mail: 3 });
+  expect(await byQueue(fixture, WAITING)).toEqual({ mail: 3 });
   stops[0]?.();
-  expect(await byQueue(bench, WAITING)).toEqual({});
+  expect(await byQueue(fixture, WAITING)).toEqual({});
 });
 
 test('of jobs whose age the backend cannot know no age is told', async () => {
-  const bench = new TelemetryBench(AggregationTemporality.DELTA);
-  gaugesOf(bench).observe(new Connection('default', async () => ({ ...COUNTS, oldestReadySeconds: null })), [
-    'mail',
-  ]);
-  expect(await byQueue(bench, WAITING)).toEqual({ mail: 3 });
-  expect(await byQueue(bench, OLDEST)).toEqual({});
+  const fixture = new TelemetryFixture(AggregationTemporality.DELTA);
+  gaugesOf(fixture).observe(
+    new Connection('default', async () => ({ ...COUNTS, oldestReadySeconds: null })),
+    ['mail'],
+  );
+  expect(await byQueue(fixture, WAITING)).toEqual({ mail: 3 });
+  expect(await byQueue(fixture, OLDEST)).toEqual({});
 });
 
 test('every queue is counted while the store of the limits is down', async () => {
-  const bench = new TelemetryBench(AggregationTemporality.DELTA);
+  const fixture = new TelemetryFixture(AggregationTemporality.DELTA);
   const limitStatus = () => Promise.reject(new RangeError('down'));
   const connection = Object.assign(new Connection('default', async () => COUNTS), { limitStatus });
-  gaugesOf(bench).observe(connection, ['mail', 'bulk']);
-  expect(await byQueue(bench, WAITING)).toEqual({ mail: 3, bulk: 3 });
+  gaugesOf(fixture).observe(connection, ['mail', 'bulk']);
+  expect(await byQueue(fixture, WAITING)).toEqual({ mail: 3, bulk: 3 });
 });
 
 afterEach(() => diag.disable());
@@ -125,8 +126,8 @@ test('a server that fails, or never answers, costs its own queues only, and is n
     warn: (message: string) => void warned.push(message),
   } as Partial<DiagLogger> as DiagLogger;
   diag.setLogger(logger, { suppressOverrideMessage: true });
-  const bench = new TelemetryBench(AggregationTemporality.DELTA);
-  const gauges = gaugesOf(bench, 50);
+  const fixture = new TelemetryFixture(AggregationTemporality.DELTA);
+  const gauges = gaugesOf(fixture, 50);
   const silent = new Connection('silent', () => new Promise(() => undefined));
   gauges.observe(silent, ['mail']);
   gauges.observe(new Connection('broken', () => Promise.reject(new RangeError('password hunter2'))), [
@@ -134,7 +135,7 @@ test('a server that fails, or never answers, costs its own queues only, and is n
   ]);
   gauges.observe(new Connection('good', async () => COUNTS), ['mail']);
   const connections = async () =>
-    (await bench.measured(WAITING)).map(({ attributes }) => attributes['kinetis_queue.connection']);
+    (await fixture.measured(WAITING)).map(({ attributes }) => attributes['kinetis_queue.connection']);
   expect(await connections()).toEqual(['good']);
   expect(await connections()).toEqual(['good']);
   expect(silent.asked).toEqual(['mail']);

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { Handle, Job, JobDelivery, memory, provideJobs, Sensitive } from '../../lib/index.js';
 import { Queue } from '../../lib/api/index.js';
 import { startApplication } from './support/start-application.js';
-import { TelemetryBench } from './support/telemetry-bench.js';
+import { TelemetryFixture } from './support/telemetry-fixture.js';
 
 const PLAIN = 'plain-argument-4711';
 const SENSITIVE = 'sensitive-argument-4712';
@@ -27,16 +27,16 @@ class Leaky {
 
 /** Everything that was exported, as text. */
 async function exported(recordExceptions: boolean): Promise<string> {
-  const bench = new TelemetryBench();
-  const telemetry = bench.telemetry({ recordExceptions });
+  const fixture = new TelemetryFixture();
+  const telemetry = fixture.telemetry({ recordExceptions });
   const app = await startApplication(memory(), { telemetry, worker: {} }, provideJobs(Leaky));
   const queue = app.get(Queue);
   const metadata = { customer: METADATA };
   await queue.push(new Leaky(PLAIN, SENSITIVE), { metadata, uniqueKey: KEY });
   await queue.pushMany([{ job: new Leaky(PLAIN, SENSITIVE), metadata }]);
   await queue.push(new Leaky(PLAIN, Symbol(SENSITIVE) as never)).catch(() => undefined);
-  await bench.ended(7);
-  const spans = bench.spans.map(({ name, attributes, events, links, status }) => ({
+  await fixture.ended(7);
+  const spans = fixture.spans.map(({ name, attributes, events, links, status }) => ({
     name,
     attributes,
     events,
@@ -45,10 +45,10 @@ async function exported(recordExceptions: boolean): Promise<string> {
   }));
   const metrics = await Promise.all(
     ['messaging.client.sent.messages', 'messaging.process.duration', 'kinetis_queue.queue.waiting'].map(
-      (name) => bench.measured(name),
+      (name) => fixture.measured(name),
     ),
   );
-  expect(bench.spans).toHaveLength(7);
+  expect(fixture.spans).toHaveLength(7);
   expect(metrics.flat().length).toBeGreaterThan(3);
   return JSON.stringify([spans, metrics]);
 }

@@ -4,7 +4,7 @@ import { Queue } from '../../lib/api/index.js';
 import { tracedBackends } from './support/backends.js';
 import { Book, Charge, Notify, SendReceipt } from './support/order.jobs.js';
 import { startApplication } from './support/start-application.js';
-import { TelemetryBench } from './support/telemetry-bench.js';
+import { TelemetryFixture } from './support/telemetry-fixture.js';
 import { traceLines } from './support/trace-lines.js';
 
 const JOBS = provideJobs(Charge, Notify, Book, SendReceipt);
@@ -26,21 +26,21 @@ const STORY = [
 test.each(tracedBackends)(
   'on $name one trace leads from the request through its jobs, their retries and chains',
   async ({ name, open }) => {
-    const bench = new TelemetryBench();
-    onTestFinished(() => bench.close());
+    const fixture = new TelemetryFixture();
+    onTestFinished(() => fixture.close());
     const backend = await open();
     const worker = { queues: ['orders', 'mail'] };
     // What is kept in a process is seen by no other application.
     const alone = name === 'memory';
-    const telemetry = bench.telemetry();
+    const telemetry = fixture.telemetry();
     const web = await startApplication(backend, { telemetry, ...(alone ? { worker } : {}) }, JOBS);
-    if (!alone) await startApplication(backend, { telemetry: bench.telemetry(), worker }, JOBS);
+    if (!alone) await startApplication(backend, { telemetry: fixture.telemetry(), worker }, JOBS);
 
     const order = new Charge('42');
-    await bench.request('POST /orders', () =>
+    await fixture.request('POST /orders', () =>
       web.get(Queue).chain([order, new Book('42'), new SendReceipt('42')]),
     );
 
-    expect(traceLines(await bench.ended(STORY.length))).toEqual(STORY);
+    expect(traceLines(await fixture.ended(STORY.length))).toEqual(STORY);
   },
 );

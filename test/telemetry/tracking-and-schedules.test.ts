@@ -12,7 +12,7 @@ import {
 } from '../../lib/index.js';
 import { Queue } from '../../lib/api/index.js';
 import { advanceTime, drain, recordQueues } from '../../lib/testing.js';
-import { TelemetryBench } from './support/telemetry-bench.js';
+import { TelemetryFixture } from './support/telemetry-fixture.js';
 
 @Job({ track: true })
 class Export {
@@ -26,21 +26,24 @@ class Export {
 }
 
 async function open() {
-  const bench = new TelemetryBench();
+  const fixture = new TelemetryFixture();
   const builder = Test.createTestingModule({
     imports: [
-      KinetisQueueModule.forRoot({ connections: { default: memory() }, telemetry: bench.telemetry() }),
+      KinetisQueueModule.forRoot({ connections: { default: memory() }, telemetry: fixture.telemetry() }),
     ],
     providers: provideJobs(Export),
   });
   const queues = recordQueues(builder);
   const app = await builder.compile();
   app.useLogger(false);
-  onTestFinished(() => app.close().then(() => bench.close()));
+  onTestFinished(() => app.close().then(() => fixture.close()));
   const deliver = async () => {
     await drain(app);
-    const [counted] = await bench.measured('messaging.client.consumed.messages');
-    return { span: bench.spans.find(({ kind }) => kind === SpanKind.CONSUMER), counted: counted?.attributes };
+    const [counted] = await fixture.measured('messaging.client.consumed.messages');
+    return {
+      span: fixture.spans.find(({ kind }) => kind === SpanKind.CONSUMER),
+      counted: counted?.attributes,
+    };
   };
   return { app, queues, deliver };
 }

@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { Handle, Job, JobDelivery, KinetisQueueModule, provideJobs, sync } from '../../lib/index.js';
 import { Queue } from '../../lib/api/index.js';
 import { advanceTime, drain, recordQueues } from '../../lib/testing.js';
-import { TelemetryBench } from '../telemetry/support/telemetry-bench.js';
+import { TelemetryFixture } from '../telemetry/support/telemetry-fixture.js';
 
 @Job()
 class Add {
@@ -23,21 +23,23 @@ class Notify {
 }
 
 async function compile() {
-  const bench = new TelemetryBench();
+  const fixture = new TelemetryFixture();
   const builder = Test.createTestingModule({
-    imports: [KinetisQueueModule.forRoot({ connections: { default: sync() }, telemetry: bench.telemetry() })],
+    imports: [
+      KinetisQueueModule.forRoot({ connections: { default: sync() }, telemetry: fixture.telemetry() }),
+    ],
     providers: provideJobs(Add, Notify),
   });
   const queues = recordQueues(builder);
   const app = await builder.compile();
   app.useLogger(false);
-  onTestFinished(() => app.close().then(() => bench.close()));
+  onTestFinished(() => app.close().then(() => fixture.close()));
   const drained = async (delayed = false) => (await drain(app, { delayed })).map(({ job }) => job);
-  return { app, bench, queues, drained, queue: app.get(Queue) };
+  return { app, fixture, queues, drained, queue: app.get(Queue) };
 }
 
 test('drain() runs a flow to its end, and all its jobs are in one trace', async () => {
-  const { bench, queue, queues, drained } = await compile();
+  const { fixture, queue, queues, drained } = await compile();
   const flow = await queue.flow(
     { a: new Add(1), b: new Add(2), sum: { job: new Add(4), after: ['a', 'b'], delaySeconds: 60 } },
     { onSuccess: new Notify() },
@@ -47,8 +49,8 @@ test('drain() runs a flow to its end, and all its jobs are in one trace', async 
   expect(await flow.results()).toEqual({ a: 1, b: 2, sum: 7 });
   expect(queues.pushed(Notify).jobs).toEqual([new Notify()]);
 
-  const [push, ...others] = bench.spans.filter(({ kind }) => kind === SpanKind.PRODUCER);
-  const runs = bench.spans.filter(({ kind }) => kind === SpanKind.CONSUMER);
+  const [push, ...others] = fixture.spans.filter(({ kind }) => kind === SpanKind.PRODUCER);
+  const runs = fixture.spans.filter(({ kind }) => kind === SpanKind.CONSUMER);
   expect(others).toEqual([]);
   expect(runs.map(({ attributes }) => attributes['kinetis_queue.flow.node'])).toEqual([
     'a',

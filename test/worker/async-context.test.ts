@@ -10,48 +10,48 @@ const tenant = new AsyncLocalStorage<string>();
 
 // This test comes first, because it needs a process in which no store has been set yet.
 test('the first store of a process does not reach the jobs that are already running', async () => {
-  const bench = new WorkerFixture();
+  const fixture = new WorkerFixture();
   const seen: unknown[] = [];
   const bothRun = deferred();
   let running = 0;
-  bench.handler = async (_delivery, { label }) => {
+  fixture.handler = async (_delivery, { label }) => {
     running += 1;
     if (running === 2) bothRun.resolve();
     await bothRun.promise;
     seen.push(tenant.getStore());
     tenant.enterWith(label);
   };
-  await bench.queue.pushMany([new LabelledJob('a'), new LabelledJob('b')]);
-  await bench.worker({ concurrency: 2, maxJobs: 2 }).run();
+  await fixture.queue.pushMany([new LabelledJob('a'), new LabelledJob('b')]);
+  await fixture.worker({ concurrency: 2, maxJobs: 2 }).run();
   expect(seen).toEqual([undefined, undefined]);
 });
 
 test.each([1, 5])(
   'a job starts without the store of an earlier job, at concurrency %d',
   async (concurrency) => {
-    const bench = new WorkerFixture();
+    const fixture = new WorkerFixture();
     const seen = [];
-    bench.handler = (_delivery, { label }) => {
+    fixture.handler = (_delivery, { label }) => {
       seen.push(tenant.getStore());
       tenant.enterWith(label);
     };
-    for (let n = 0; n < 20; n += 1) await bench.push(`tenant ${n}`);
-    await bench.worker({ concurrency, maxJobs: 20 }).run();
+    for (let n = 0; n < 20; n += 1) await fixture.push(`tenant ${n}`);
+    await fixture.worker({ concurrency, maxJobs: 20 }).run();
     expect(seen).toEqual(Array.from({ length: 20 }, () => undefined));
   },
 );
 
 test('a job neither sees nor changes the store of the code that runs the worker', async () => {
-  const bench = new WorkerFixture();
+  const fixture = new WorkerFixture();
   const seen = [];
-  bench.handler = () => {
+  fixture.handler = () => {
     seen.push(tenant.getStore());
     tenant.enterWith('job');
   };
-  bench.listener = () => void seen.push(tenant.getStore() === 'request');
-  await bench.push('a');
+  fixture.listener = () => void seen.push(tenant.getStore() === 'request');
+  await fixture.push('a');
   await tenant.run('request', async () => {
-    await bench.worker({}, [JobSucceeded]).processNext(1);
+    await fixture.worker({}, [JobSucceeded]).processNext(1);
     expect(tenant.getStore()).toBe('request');
   });
   expect(seen).toEqual([undefined, false]);
@@ -61,16 +61,16 @@ class Timed extends LabelledJob {}
 Job({ args: ['label', 'secret'], timeoutSeconds: 0.05 })(Timed);
 
 test("an abort listener does not run with another job's store", async () => {
-  const bench = new WorkerFixture(new ScriptedBackend(), [LabelledJob, Timed]);
+  const fixture = new WorkerFixture(new ScriptedBackend(), [LabelledJob, Timed]);
   const aborted = deferred();
-  bench.handler = async (delivery, { label }) => {
+  fixture.handler = async (delivery, { label }) => {
     tenant.enterWith(label);
     // A short lease makes this job the one that sets the worker's shared timer.
     if (label === 'other') await delivery.extend(0.03);
     else delivery.signal.addEventListener('abort', () => aborted.resolve(tenant.getStore()));
     await aborted.promise;
   };
-  await bench.queue.pushMany([new Timed('timed'), new LabelledJob('other')]);
-  await bench.worker({ concurrency: 2, maxJobs: 2 }).run();
+  await fixture.queue.pushMany([new Timed('timed'), new LabelledJob('other')]);
+  await fixture.worker({ concurrency: 2, maxJobs: 2 }).run();
   expect(await aborted.promise).not.toBe('other');
 });

@@ -13,7 +13,7 @@ const QUEUE = 'default';
 describe.runIf(isTested('rabbitmq'))('a worker of one queue of RabbitMQ', () => {
   let vhost: TestVhost;
   let backend: RabbitMqBackend;
-  let bench: WorkerFixture;
+  let fixture: WorkerFixture;
 
   beforeAll(async () => {
     vhost = await newVhost();
@@ -23,11 +23,11 @@ describe.runIf(isTested('rabbitmq'))('a worker of one queue of RabbitMQ', () => 
     backend = await openRabbitMq(vhost.url, { queuePrefix: 'test-' });
     await backend.clear(QUEUE);
     // Nothing is prescribed here: any backend serves.
-    bench = new WorkerFixture(backend as never);
+    fixture = new WorkerFixture(backend as never);
   });
 
   const pushAll = (jobs: number): Promise<unknown> =>
-    Promise.all(Array.from({ length: jobs }, (_, index) => bench.push(`${index}`)));
+    Promise.all(Array.from({ length: jobs }, (_, index) => fixture.push(`${index}`)));
   const ready = async (): Promise<number> => (await backend.count(QUEUE)).ready;
 
   it.each([1, 5])(
@@ -35,38 +35,40 @@ describe.runIf(isTested('rabbitmq'))('a worker of one queue of RabbitMQ', () => 
     async (slots) => {
       await pushAll(100);
       const gate = deferred();
-      bench.handler = () => gate.promise;
-      const worker = bench.worker({ concurrency: slots }, EVENTS);
+      fixture.handler = () => gate.promise;
+      const worker = fixture.worker({ concurrency: slots }, EVENTS);
       const run = worker.run();
-      await eventually('every slot to be taken', () => bench.begun.length === slots);
+      await eventually('every slot to be taken', () => fixture.begun.length === slots);
       worker.stop();
       // Settled while the broker has yet to answer that it sends no more.
       gate.resolve();
       expect(await run).toMatchObject({ exitCode: 0 });
-      expect(bench.told).toEqual(Array.from({ length: slots }, () => 'JobSucceeded'));
+      expect(fixture.eventNames).toEqual(Array.from({ length: slots }, () => 'JobSucceeded'));
       await waitFor('the others', async () => (await ready()) === 100 - slots);
     },
   );
 
   it('meets maxJobs, and takes nothing that it would have to requeue', async () => {
     await pushAll(50);
-    expect(await bench.worker({ concurrency: 4, maxJobs: 23 }, EVENTS).run()).toMatchObject({ exitCode: 0 });
-    expect(bench.told).toEqual(Array.from({ length: 23 }, () => 'JobSucceeded'));
+    expect(await fixture.worker({ concurrency: 4, maxJobs: 23 }, EVENTS).run()).toMatchObject({
+      exitCode: 0,
+    });
+    expect(fixture.eventNames).toEqual(Array.from({ length: 23 }, () => 'JobSucceeded'));
     await waitFor('the others', async () => (await ready()) === 27);
   });
 
   it('goes on when its connection is closed, and again', async () => {
-    const worker = bench.worker({ concurrency: 2 }, EVENTS);
+    const worker = fixture.worker({ concurrency: 2 }, EVENTS);
     const run = worker.run();
     for (let cut = 1; cut <= 2; cut += 1) {
-      await waitFor('a push', () => bench.push(`before cut ${cut}`).then(Boolean, () => false));
-      await eventually('the job', () => bench.begun.includes(`before cut ${cut}`));
+      await waitFor('a push', () => fixture.push(`before cut ${cut}`).then(Boolean, () => false));
+      await eventually('the job', () => fixture.begun.includes(`before cut ${cut}`));
       await rabbitmqctl('close_all_connections', '-p', vhost.name, 'for a test');
-      await eventually('the worker to notice', () => bench.logged('worker.connection-lost').length === cut);
-      await eventually('it to be back', () => bench.logged('worker.connection-restored').length === cut);
+      await eventually('the worker to notice', () => fixture.logged('worker.connection-lost').length === cut);
+      await eventually('it to be back', () => fixture.logged('worker.connection-restored').length === cut);
     }
-    await waitFor('a push', () => bench.push('after all').then(Boolean, () => false));
-    await eventually('the last job', () => bench.begun.includes('after all'));
+    await waitFor('a push', () => fixture.push('after all').then(Boolean, () => false));
+    await eventually('the last job', () => fixture.begun.includes('after all'));
     worker.stop();
     expect(await run).toMatchObject({ exitCode: 0 });
   });

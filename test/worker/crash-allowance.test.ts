@@ -21,20 +21,20 @@ test.each([
 ])(
   'with max attempts of %i and an allowance of %d a job that ended %i workers runs again: %s',
   async (maxAttempts, crashAllowance, attempts, runs) => {
-    const bench = new WorkerFixture(new Attempted(attempts));
-    await bench.push('a', { maxAttempts });
-    await bench.worker({ crashAllowance }, OUTCOMES).processNext(1);
-    expect(bench.begun).toEqual(runs ? ['a'] : []);
-    expect(bench.backend.applied).toEqual([runs ? 'ack' : 'fail']);
-    expect(bench.told).toEqual(runs ? ['JobStarted', 'JobSucceeded'] : ['JobFailedPermanently']);
+    const fixture = new WorkerFixture(new Attempted(attempts));
+    await fixture.push('a', { maxAttempts });
+    await fixture.worker({ crashAllowance }, OUTCOMES).processNext(1);
+    expect(fixture.begun).toEqual(runs ? ['a'] : []);
+    expect(fixture.backend.applied).toEqual([runs ? 'ack' : 'fail']);
+    expect(fixture.eventNames).toEqual(runs ? ['JobStarted', 'JobSucceeded'] : ['JobFailedPermanently']);
   },
 );
 
 test('a job beyond the allowance fails with its own cause, in event, log and failed jobs, and its scope is disposed', async () => {
-  const bench = new WorkerFixture(new Attempted(4));
-  await bench.push('a');
-  await bench.worker({}, OUTCOMES).processNext(1);
-  expect(bench.events).toMatchObject([
+  const fixture = new WorkerFixture(new Attempted(4));
+  await fixture.push('a');
+  await fixture.worker({}, OUTCOMES).processNext(1);
+  expect(fixture.events).toMatchObject([
     {
       cause: 'crash-limit',
       attempts: 5,
@@ -42,28 +42,28 @@ test('a job beyond the allowance fails with its own cause, in event, log and fai
       args: { label: 'a', secret: '[redacted]' },
     },
   ]);
-  expect(bench.logged('job.failed')).toMatchObject([{ cause: 'crash-limit' }]);
-  expect(bench.backend.settlements[0]?.settlement).toMatchObject({
+  expect(fixture.logged('job.failed')).toMatchObject([{ cause: 'crash-limit' }]);
+  expect(fixture.backend.settlements[0]?.settlement).toMatchObject({
     failure: { cause: 'crash-limit', error: 'MaxAttemptsExceededException' },
   });
-  expect([bench.opened, bench.disposed]).toEqual([1, 1]);
+  expect([fixture.opened, fixture.disposed]).toEqual([1, 1]);
 });
 
 test('where crashes are not counted, no number of attempts keeps a job from running', async () => {
-  const bench = new WorkerFixture(new Attempted(99, false));
-  await bench.push('a');
-  await bench.worker().processNext(1);
-  expect(bench.begun).toEqual(['a']);
+  const fixture = new WorkerFixture(new Attempted(99, false));
+  await fixture.push('a');
+  await fixture.worker().processNext(1);
+  expect(fixture.begun).toEqual(['a']);
 });
 
 test('a job whose leases ran out in worker after worker fails permanently', async () => {
   const clock = { ms: 0 };
-  const bench = new WorkerFixture(new ScriptedBackend(90, { now: () => clock.ms }));
-  await bench.push('a');
+  const fixture = new WorkerFixture(new ScriptedBackend(90, { now: () => clock.ms }));
+  await fixture.push('a');
   for (let crash = 0; crash < 4; crash += 1) {
-    await bench.backend.reserve(['default'], 1);
+    await fixture.backend.reserve(['default'], 1);
     clock.ms += 90_000;
   }
-  await bench.worker({}, OUTCOMES).processNext(1);
-  expect(bench.events).toMatchObject([{ cause: 'crash-limit', attempts: 5 }]);
+  await fixture.worker({}, OUTCOMES).processNext(1);
+  expect(fixture.events).toMatchObject([{ cause: 'crash-limit', attempts: 5 }]);
 });

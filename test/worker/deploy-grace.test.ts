@@ -14,33 +14,36 @@ import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js'
 const OUTCOMES = [JobStarted, JobSucceeded, JobReleased, JobFailedPermanently, JobDeferred];
 
 /** A memory backend whose time is moved by hand. */
-function benchWithClock() {
+function fixtureWithClock() {
   const clock = { ms: Date.now() };
   const backend = new ScriptedBackend(90, { now: () => clock.ms });
-  return { bench: new WorkerFixture(backend, []), pass: (seconds: number) => (clock.ms += seconds * 1_000) };
+  return {
+    fixture: new WorkerFixture(backend, []),
+    pass: (seconds: number) => (clock.ms += seconds * 1_000),
+  };
 }
 
 test('a job that the deployed version does not know is redelivered after 30 s without spending an attempt, reported as deferred', async () => {
-  const { bench, pass } = benchWithClock();
-  await bench.push('a');
-  const worker = bench.worker({}, OUTCOMES);
+  const { fixture, pass } = fixtureWithClock();
+  await fixture.push('a');
+  const worker = fixture.worker({}, OUTCOMES);
   await worker.processNext(0.001);
-  expect(bench.backend.settlements).toMatchObject([
+  expect(fixture.backend.settlements).toMatchObject([
     { operation: 'release', settlement: { delaySeconds: 30, changes: { graceRounds: 1 } } },
   ]);
-  expect(bench.backend.settlements[0]?.settlement).not.toHaveProperty('changes.attempts');
-  expect(bench.told).toEqual(['JobStarted', 'JobDeferred']);
-  expect(bench.events[1]).toMatchObject({
+  expect(fixture.backend.settlements[0]?.settlement).not.toHaveProperty('changes.attempts');
+  expect(fixture.eventNames).toEqual(['JobStarted', 'JobDeferred']);
+  expect(fixture.events[1]).toMatchObject({
     delaySeconds: 30,
     attempts: 1,
     error: expect.any(JobReconstructionException),
   });
-  expect(bench.logged('job.not-rebuilt')).toMatchObject([{ level: 'warn', graceRounds: 1 }]);
+  expect(fixture.logged('job.not-rebuilt')).toMatchObject([{ level: 'warn', graceRounds: 1 }]);
   pass(29);
   expect(await worker.processNext(0.001)).toBe(false);
   pass(1);
   expect(await worker.processNext(0.001)).toBe(true);
-  expect(bench.events.at(-1)).toMatchObject({ attempts: 1 });
+  expect(fixture.events.at(-1)).toMatchObject({ attempts: 1 });
 });
 
 test.each([
@@ -50,35 +53,35 @@ test.each([
   [0.5, 1],
   [0, 0],
 ])('a grace of %d s is %i rounds, then it is the failure of the job', async (schemaGraceSeconds, rounds) => {
-  const { bench, pass } = benchWithClock();
-  await bench.push('a');
-  const worker = bench.worker({ schemaGraceSeconds }, [JobDeferred, JobFailedPermanently]);
+  const { fixture, pass } = fixtureWithClock();
+  await fixture.push('a');
+  const worker = fixture.worker({ schemaGraceSeconds }, [JobDeferred, JobFailedPermanently]);
   while (await worker.processNext(0.001)) pass(30);
-  expect(bench.told).toEqual([
+  expect(fixture.eventNames).toEqual([
     ...Array.from({ length: rounds }, () => 'JobDeferred'),
     'JobFailedPermanently',
   ]);
-  expect(bench.events.at(-1)).toMatchObject({ cause: 'unknown-class', attempts: 1 });
+  expect(fixture.events.at(-1)).toMatchObject({ cause: 'unknown-class', attempts: 1 });
 });
 
 test('after its grace a job has the attempts of its max attempts', async () => {
-  const { bench, pass } = benchWithClock();
-  await bench.push('a', { maxAttempts: 2 });
-  const worker = bench.worker({ schemaGraceSeconds: 30 }, [JobDeferred, JobReleased, JobFailedPermanently]);
+  const { fixture, pass } = fixtureWithClock();
+  await fixture.push('a', { maxAttempts: 2 });
+  const worker = fixture.worker({ schemaGraceSeconds: 30 }, [JobDeferred, JobReleased, JobFailedPermanently]);
   while (await worker.processNext(0.001)) pass(30);
-  expect(bench.told).toEqual(['JobDeferred', 'JobReleased', 'JobFailedPermanently']);
+  expect(fixture.eventNames).toEqual(['JobDeferred', 'JobReleased', 'JobFailedPermanently']);
 });
 
 test('newer code that knows the job runs it within the grace, as its first attempt', async () => {
-  const { bench, pass } = benchWithClock();
-  await bench.push('a');
-  const worker = bench.worker({}, OUTCOMES);
+  const { fixture, pass } = fixtureWithClock();
+  await fixture.push('a');
+  const worker = fixture.worker({}, OUTCOMES);
   await worker.processNext(0.001);
-  bench.registry.add(jobDefinition(LabelledJob));
+  fixture.registry.add(jobDefinition(LabelledJob));
   pass(30);
   await worker.processNext(0.001);
-  expect(bench.told).toEqual(['JobStarted', 'JobDeferred', 'JobStarted', 'JobSucceeded']);
-  expect(bench.events.at(-1)).toMatchObject({ attempts: 1 });
+  expect(fixture.eventNames).toEqual(['JobStarted', 'JobDeferred', 'JobStarted', 'JobSucceeded']);
+  expect(fixture.events.at(-1)).toMatchObject({ attempts: 1 });
 });
 
 @Job({ name: 'LabelledJob', args: ['label'] })
@@ -103,21 +106,21 @@ test.each([
   ['an argument too many', Earlier, 'extra-argument'],
   ['an argument too few', Later, 'missing-argument'],
 ])('%s has a grace too', async (_, target, reason) => {
-  const { bench } = benchWithClock();
-  bench.registry.add(jobDefinition(target));
-  await bench.push('a');
-  await bench.worker({}, [JobDeferred]).processNext(0.001);
-  expect(bench.events).toMatchObject([{ error: { reason } }]);
+  const { fixture } = fixtureWithClock();
+  fixture.registry.add(jobDefinition(target));
+  await fixture.push('a');
+  await fixture.worker({}, [JobDeferred]).processNext(0.001);
+  expect(fixture.events).toMatchObject([{ error: { reason } }]);
 });
 
 test('the same exception from the handler itself has no grace', async () => {
-  const bench = new WorkerFixture();
-  bench.handler = () => {
+  const fixture = new WorkerFixture();
+  fixture.handler = () => {
     throw new JobReconstructionException('unknown-class', 'from within');
   };
-  await bench.push('a');
-  await bench.worker({}, OUTCOMES).processNext(0.001);
-  expect(bench.told).toEqual(['JobStarted', 'JobFailedPermanently']);
+  await fixture.push('a');
+  await fixture.worker({}, OUTCOMES).processNext(0.001);
+  expect(fixture.eventNames).toEqual(['JobStarted', 'JobFailedPermanently']);
 });
 
 /** As a broker that counts every delivery. */
@@ -136,14 +139,14 @@ class NoFreeDeferral extends ScriptedBackend {
 }
 
 test('where nothing is requeued for free, each delivery is a round, and the delay is what the backend keeps', async () => {
-  const bench = new WorkerFixture(new NoFreeDeferral(), []);
-  await bench.push('a');
-  await bench.worker({ schemaGraceSeconds: 30 }, OUTCOMES).processNext(0.001);
-  expect(bench.backend.settlements).toMatchObject([
+  const fixture = new WorkerFixture(new NoFreeDeferral(), []);
+  await fixture.push('a');
+  await fixture.worker({ schemaGraceSeconds: 30 }, OUTCOMES).processNext(0.001);
+  expect(fixture.backend.settlements).toMatchObject([
     { operation: 'release', settlement: { delaySeconds: 10 } },
   ]);
   const counted = new WorkerFixture(new NoFreeDeferral(1), []);
   await counted.push('a');
   await counted.worker({ schemaGraceSeconds: 30 }, OUTCOMES).processNext(0.001);
-  expect(counted.told.at(-1)).toBe('JobFailedPermanently');
+  expect(counted.eventNames.at(-1)).toBe('JobFailedPermanently');
 });

@@ -24,10 +24,10 @@ async function statusOf(url: string): Promise<number> {
 }
 
 test('a worker is ready from when it has reached its backend until it is asked to stop', async () => {
-  const bench = new WorkerFixture();
+  const fixture = new WorkerFixture();
   const connected = deferred();
-  bench.backend.nextConnects.push(connected.promise);
-  const worker = bench.worker();
+  fixture.backend.nextConnects.push(connected.promise);
+  const worker = fixture.worker();
   const url = await serve(worker);
   expect(await statusOf(`${url}/ready`)).toBe(503);
   const run = worker.run();
@@ -42,12 +42,12 @@ test('a worker is ready from when it has reached its backend until it is asked t
 });
 
 test('a worker is not ready while its server is lost, but live', async () => {
-  const bench = new WorkerFixture();
-  bench.backend.serverDown = new ConnectionFailed('redis://user:s3cret@host refused');
-  const worker = bench.worker();
+  const fixture = new WorkerFixture();
+  fixture.backend.serverDown = new ConnectionFailed('redis://user:s3cret@host refused');
+  const worker = fixture.worker();
   const url = await serve(worker);
   const run = worker.run();
-  await eventually('the outage', () => bench.logged('worker.connection-lost').length === 1);
+  await eventually('the outage', () => fixture.logged('worker.connection-lost').length === 1);
   const response = await fetch(`${url}/ready`);
   expect(response.status).toBe(503);
   expect(await response.text()).not.toContain('s3cret');
@@ -72,15 +72,15 @@ test('a loop that has not turned within a lease is not live', async () => {
 });
 
 test('a reserve that never returns makes the loop late, a job that takes long does not', async () => {
-  const bench = new WorkerFixture();
+  const fixture = new WorkerFixture();
   const hung = deferred();
-  bench.backend.holdReserve = hung.promise;
-  const worker = bench.worker();
+  fixture.backend.holdReserve = hung.promise;
+  const worker = fixture.worker();
   const run = worker.run();
   await eventually('the loop to be late', () => worker.status.sinceLastTurnMs > 5);
-  await bench.push('a');
+  await fixture.push('a');
   const job = deferred();
-  bench.handler = () => job.promise;
+  fixture.handler = () => job.promise;
   hung.resolve();
   await eventually('the job to run', () => worker.status.running === 1);
   await eventually('the loop to wait for a slot', () => worker.status.sinceLastTurnMs === 0);

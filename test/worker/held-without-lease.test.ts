@@ -14,67 +14,67 @@ import { LabelledJob, WorkerFixture } from '../support/worker/worker-fixture.js'
 useVirtualTime();
 
 /** A store where nothing but its channel ends a delivery, and that stores follow-ups before the ack. */
-async function open(): Promise<{ store: OpenedStore; bench: WorkerFixture<OpenedStore['backend']> }> {
+async function open(): Promise<{ store: OpenedStore; fixture: WorkerFixture<OpenedStore['backend']> }> {
   const store = await rabbitmqHarness().open({ leaseSeconds: 600 });
   onTestFinished(() => store.close());
-  return { store, bench: new WorkerFixture(store.backend) };
+  return { store, fixture: new WorkerFixture(store.backend) };
 }
 
 test('a job whose follow-up could not be stored comes again, although its worker stays connected', async () => {
-  const { store, bench } = await open();
-  await bench.queue.chain([new LabelledJob('first'), new LabelledJob('second')]);
+  const { store, fixture } = await open();
+  await fixture.queue.chain([new LabelledJob('first'), new LabelledJob('second')]);
   const unknown = [{ status: 'unknown', error: new OutcomeUnknown('no answer') }] as const;
   vi.spyOn(store.backend, 'store').mockResolvedValueOnce(unknown).mockResolvedValueOnce(unknown);
-  const worker = bench.worker();
+  const worker = fixture.worker();
   const run = worker.run();
-  await eventually('the whole chain', () => bench.begun.includes('second'));
+  await eventually('the whole chain', () => fixture.begun.includes('second'));
   worker.stop();
   expect(await run).toMatchObject({ exitCode: 0 });
-  expect(bench.begun).toEqual(['first', 'first', 'second']);
-  expect(bench.logged('job.settlement-unknown')).toHaveLength(1);
-  expect(await bench.queue.size('default')).toBe(0);
+  expect(fixture.begun).toEqual(['first', 'first', 'second']);
+  expect(fixture.logged('job.settlement-unknown')).toHaveLength(1);
+  expect(await fixture.queue.size('default')).toBe(0);
 });
 
 test.each([
   { status: 'unknown', error: new OutcomeUnknown('no answer') },
   { status: 'refused', error: new ServerRefused('not now') },
 ] as const)('a job does not run again when the store of its follow-up is $status once', async (outcome) => {
-  const { store, bench } = await open();
-  await bench.queue.chain([new LabelledJob('first'), new LabelledJob('second')]);
+  const { store, fixture } = await open();
+  await fixture.queue.chain([new LabelledJob('first'), new LabelledJob('second')]);
   vi.spyOn(store.backend, 'store').mockResolvedValueOnce([outcome]);
-  await bench.worker({ maxJobs: 2 }).run();
-  expect(bench.begun).toEqual(['first', 'second']);
+  await fixture.worker({ maxJobs: 2 }).run();
+  expect(fixture.begun).toEqual(['first', 'second']);
 });
 
 test('a follow-up that is too large for its queue fails the job, and the worker goes on', async () => {
-  const { store, bench } = await open();
-  await bench.queue.chain([new LabelledJob('first'), new LabelledJob('second')]);
-  await bench.push('other');
+  const { store, fixture } = await open();
+  await fixture.queue.chain([new LabelledJob('first'), new LabelledJob('second')]);
+  await fixture.push('other');
   const error = new UnserializableJobException('too large');
   vi.spyOn(store.backend, 'store').mockResolvedValueOnce([{ status: 'refused', error }]);
-  expect(await bench.worker({ maxJobs: 2 }).run()).toMatchObject({ exitCode: 0 });
-  expect(bench.begun).toEqual(['first', 'other']);
-  expect(bench.logged('job.failed')).toMatchObject([{ cause: 'fatal' }]);
-  expect(await bench.queue.size('default')).toBe(0);
+  expect(await fixture.worker({ maxJobs: 2 }).run()).toMatchObject({ exitCode: 0 });
+  expect(fixture.begun).toEqual(['first', 'other']);
+  expect(fixture.logged('job.failed')).toMatchObject([{ cause: 'fatal' }]);
+  expect(await fixture.queue.size('default')).toBe(0);
 });
 
 test('a job that cannot be settled is held for a while before it is requeued', async () => {
-  const { store, bench } = await open();
-  await bench.push('a', { maxAttempts: 1 });
-  bench.handler = () => Promise.reject(new Error('no'));
+  const { store, fixture } = await open();
+  await fixture.push('a', { maxAttempts: 1 });
+  fixture.handler = () => Promise.reject(new Error('no'));
   const settle = store.backend.settle.bind(store.backend);
   vi.spyOn(store.backend, 'settle').mockImplementation(async (settlements) =>
     settlements[0].operation === 'fail'
       ? [{ status: 'refused', error: new ServerRefused('down') }]
       : settle(settlements),
   );
-  expect(await msUntil(bench.worker().processNext(1))).toBeGreaterThanOrEqual(30_000);
-  expect(await bench.queue.size('default')).toBe(1);
+  expect(await msUntil(fixture.worker().processNext(1))).toBeGreaterThanOrEqual(30_000);
+  expect(await fixture.queue.size('default')).toBe(1);
 });
 
 test('an item that an internal error of the decoder met is back, although its worker stays connected', async () => {
-  const { store, bench } = await open();
-  await bench.push('a');
+  const { store, fixture } = await open();
+  await fixture.push('a');
   const deliver = store.backend.reserve.bind(store.backend);
   vi.spyOn(store.backend, 'reserve').mockImplementationOnce(async (...args) =>
     (await deliver(...args)).map((item) => ({
@@ -84,7 +84,7 @@ test('an item that an internal error of the decoder met is back, although its wo
       },
     })),
   );
-  await expect(bench.worker().processNext(1)).rejects.toBeInstanceOf(DecodingDefectException);
-  expect(await bench.worker().processNext(1)).toBe(true);
-  expect(bench.begun).toEqual(['a']);
+  await expect(fixture.worker().processNext(1)).rejects.toBeInstanceOf(DecodingDefectException);
+  expect(await fixture.worker().processNext(1)).toBe(true);
+  expect(fixture.begun).toEqual(['a']);
 });

@@ -28,7 +28,7 @@ class Greeting {
 Reflect.defineMetadata('design:paramtypes', [String, Date], Greeting);
 Job({ args: ['name', 'at'] })(Greeting);
 
-class InlineBench {
+class InlineFixture {
   readonly registry = new JobRegistry();
   readonly lines: object[] = [];
   readonly seen: { job: object; delivery: JobDelivery }[] = [];
@@ -86,45 +86,45 @@ class InlineBench {
 const at = new Date('2026-01-02T03:04:05.678Z');
 
 test('a push runs a job that was rebuilt from its bytes, in a scope of its own', async () => {
-  const bench = new InlineBench();
+  const fixture = new InlineFixture();
   const pushed = new Greeting('Ada', at);
-  await bench.queue.push(pushed, { maxAttempts: 7 });
-  expect(bench.seen).toHaveLength(1);
-  expect(bench.seen[0]?.job).toEqual(pushed);
-  expect(bench.seen[0]?.job).not.toBe(pushed);
-  expect(bench.seen[0]?.delivery).toMatchObject({ attempts: 1, name: 'Greeting', connection: 'default' });
-  expect(bench.disposed).toBe(1);
+  await fixture.queue.push(pushed, { maxAttempts: 7 });
+  expect(fixture.seen).toHaveLength(1);
+  expect(fixture.seen[0]?.job).toEqual(pushed);
+  expect(fixture.seen[0]?.job).not.toBe(pushed);
+  expect(fixture.seen[0]?.delivery).toMatchObject({ attempts: 1, name: 'Greeting', connection: 'default' });
+  expect(fixture.disposed).toBe(1);
 });
 
 test("the job's own error is the push's, and the scope is disposed", async () => {
-  const bench = new InlineBench();
+  const fixture = new InlineFixture();
   const own = new Error('no');
-  bench.handle = () => Promise.reject(own);
-  await expect(bench.queue.push(new Greeting('Ada', at))).rejects.toBe(own);
-  expect(bench.disposed).toBe(1);
+  fixture.handle = () => Promise.reject(own);
+  await expect(fixture.queue.push(new Greeting('Ada', at))).rejects.toBe(own);
+  expect(fixture.disposed).toBe(1);
 });
 
 test("when the disposal fails too, the job's error wins and the other is logged", async () => {
-  const bench = new InlineBench();
+  const fixture = new InlineFixture();
   const own = new Error('no');
-  bench.handle = () => Promise.reject(own);
-  bench.dispose = () => {
+  fixture.handle = () => Promise.reject(own);
+  fixture.dispose = () => {
     throw new Error('disposal');
   };
-  await expect(bench.queue.push(new Greeting('Ada', at))).rejects.toBe(own);
-  expect(bench.lines).toMatchObject([
+  await expect(fixture.queue.push(new Greeting('Ada', at))).rejects.toBe(own);
+  expect(fixture.lines).toMatchObject([
     { event: 'job.disposal-failed', error: 'Error: disposal', attempts: 1 },
   ]);
 });
 
 test('when only the disposal fails, that is what the push rejects with', async () => {
-  const bench = new InlineBench();
+  const fixture = new InlineFixture();
   const failure = new Error('disposal');
-  bench.dispose = () => {
+  fixture.dispose = () => {
     throw failure;
   };
-  await expect(bench.queue.push(new Greeting('Ada', at))).rejects.toBe(failure);
-  expect(bench.lines).toEqual([]);
+  await expect(fixture.queue.push(new Greeting('Ada', at))).rejects.toBe(failure);
+  expect(fixture.lines).toEqual([]);
 });
 
 class Unlisted {
@@ -133,26 +133,26 @@ class Unlisted {
 Job()(Unlisted);
 
 test('a class that is not listed is refused as in a worker', async () => {
-  const bench = new InlineBench();
-  await expect(bench.queue.push(new Unlisted())).rejects.toThrow(JobReconstructionException);
+  const fixture = new InlineFixture();
+  await expect(fixture.queue.push(new Unlisted())).rejects.toThrow(JobReconstructionException);
 });
 
 test('a signal can be read and a lease extended without effect', async () => {
-  const bench = new InlineBench();
-  await bench.queue.push(new Greeting('Ada', at));
-  const delivery = bench.seen[0]?.delivery;
+  const fixture = new InlineFixture();
+  await fixture.queue.push(new Greeting('Ada', at));
+  const delivery = fixture.seen[0]?.delivery;
   expect(delivery?.signal.aborted).toBe(false);
   await delivery?.extend({ seconds: 5 });
 });
 
 test('the steps of a chain run one after the other within the push, and a step that throws ends it', async () => {
-  const bench = new InlineBench();
-  await bench.queue.chain([new Greeting('Ada', at), new Greeting('Bo', at), new Greeting('Cy', at)]);
-  expect(bench.seen.map(({ job }) => (job as Greeting).name)).toEqual(['Ada', 'Bo', 'Cy']);
-  expect(bench.disposed).toBe(3);
+  const fixture = new InlineFixture();
+  await fixture.queue.chain([new Greeting('Ada', at), new Greeting('Bo', at), new Greeting('Cy', at)]);
+  expect(fixture.seen.map(({ job }) => (job as Greeting).name)).toEqual(['Ada', 'Bo', 'Cy']);
+  expect(fixture.disposed).toBe(3);
   const own = new Error('no');
-  bench.handle = () => (bench.seen.length === 5 ? Promise.reject(own) : undefined);
+  fixture.handle = () => (fixture.seen.length === 5 ? Promise.reject(own) : undefined);
   const names = ['Di', 'Ed', 'Flo'].map((name) => new Greeting(name, at));
-  await expect(bench.queue.chain(names)).rejects.toBe(own);
-  expect(bench.seen.map(({ job }) => (job as Greeting).name)).toEqual(['Ada', 'Bo', 'Cy', 'Di', 'Ed']);
+  await expect(fixture.queue.chain(names)).rejects.toBe(own);
+  expect(fixture.seen.map(({ job }) => (job as Greeting).name)).toEqual(['Ada', 'Bo', 'Cy', 'Di', 'Ed']);
 });

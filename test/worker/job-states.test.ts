@@ -257,8 +257,10 @@ test.each(TRANSITIONS)('$cause moves a job from $step.from to $step.to', async (
   expect(states.steps).toContainEqual(step);
   const logged = states.fixture.lines.map(({ event }) => event).filter((event) => event.startsWith('job.'));
   expect(logged).toEqual(expect.arrayContaining(lines));
-  expect(states.fixture.told).toEqual(expect.arrayContaining(events));
+  expect(states.fixture.eventNames).toEqual(expect.arrayContaining(events));
   if (reportsMore) return;
   expect(logged.filter((event) => event !== 'job.started').sort()).toEqual(lines.toSorted());
-  expect(states.fixture.told.filter((event) => event !== 'JobStarted').sort()).toEqual(events.toSorted());
+  expect(states.fixture.eventNames.filter((event) => event !== 'JobStarted').sort()).toEqual(
+    events.toSorted(),
+  );
 });

@@ -28,17 +28,17 @@ const pass = (seconds: number): Promise<unknown> => vi.advanceTimersByTimeAsync(
 /** A worker whose job runs until `end()`. */
 async function running(options: { renewLeases?: boolean; backend?: ScriptedBackend } = {}) {
   const { backend = new ScriptedBackend(LEASE), ...workerOptions } = options;
-  const bench = new WorkerFixture(backend);
+  const fixture = new WorkerFixture(backend);
   const handler = deferred();
   let delivery: JobDelivery | null = null;
-  bench.handler = (given) => {
+  fixture.handler = (given) => {
     delivery = given;
     // Made before anything happens to it, as by a handler that hands it on.
     void given.signal;
     return handler.promise;
   };
-  await bench.push('slow');
-  const worker = bench.worker(workerOptions, [JobSucceeded, JobSettlementLost]);
+  await fixture.push('slow');
+  const worker = fixture.worker(workerOptions, [JobSucceeded, JobSettlementLost]);
   const processed = worker.processNext(1);
   await pass(0);
   const held = delivery as JobDelivery | null;
@@ -49,7 +49,7 @@ async function running(options: { renewLeases?: boolean; backend?: ScriptedBacke
     await processed;
   };
   const extensions = () => backend.settlements.filter(({ operation }) => operation === 'extend');
-  return { bench, backend, worker, delivery: held, handler, processed, end, extensions };
+  return { fixture, backend, worker, delivery: held, handler, processed, end, extensions };
 }
 
 test('a lease is renewed at each third of its length while the job runs, to its full length', async () => {
@@ -77,13 +77,13 @@ class ShortLease {
 }
 
 test("a job's own lease length is the one that is renewed", async () => {
-  const bench = new WorkerFixture(new ScriptedBackend(LEASE), [ShortLease]);
+  const fixture = new WorkerFixture(new ScriptedBackend(LEASE), [ShortLease]);
   const handler = deferred();
-  bench.handler = () => handler.promise;
-  await bench.queue.push(new ShortLease('short', ''));
-  const processed = bench.worker().processNext(1);
+  fixture.handler = () => handler.promise;
+  await fixture.queue.push(new ShortLease('short', ''));
+  const processed = fixture.worker().processNext(1);
   await pass(1);
-  expect(bench.backend.settlements).toMatchObject([{ operation: 'extend', settlement: { seconds: 3 } }]);
+  expect(fixture.backend.settlements).toMatchObject([{ operation: 'extend', settlement: { seconds: 3 } }]);
   handler.resolve(undefined);
   await processed;
 });
@@ -98,7 +98,7 @@ test('a rival finds nothing while the lease is renewed, and the job once it is n
   expect(kept.extensions()).toEqual([]);
   expect(await kept.backend.reserve(['default'], 1)).toHaveLength(1);
   await kept.end();
-  expect(kept.bench.told).toEqual(['JobSettlementLost']);
+  expect(kept.fixture.eventNames).toEqual(['JobSettlementLost']);
 });
 
 test('without renewal the signal still aborts when the lease is over', async () => {
@@ -125,17 +125,17 @@ test('no renewal is in flight when the settlement is sent', async () => {
 });
 
 test('a renewal that is stale aborts the signal at once; the outcome still goes to the backend', async () => {
-  const { backend, bench, delivery, end, extensions } = await running();
+  const { backend, fixture, delivery, end, extensions } = await running();
   backend.nextSettlements.push('stale');
   await pass(LEASE / 3);
   expect(delivery.signal.reason).toBeInstanceOf(LeaseLostException);
   expect(delivery.signal.reason).toMatchObject({ cause: expect.any(StaleJobHandleException) });
-  expect(bench.logged('job.lease-lost')).toMatchObject([{ level: 'warn', job: 'LabelledJob' }]);
+  expect(fixture.logged('job.lease-lost')).toMatchObject([{ level: 'warn', job: 'LabelledJob' }]);
   await pass(LEASE);
   expect(extensions()).toHaveLength(1);
   backend.nextSettlements.push('stale');
   await end();
-  expect(bench.told).toEqual(['JobSettlementLost']);
+  expect(fixture.eventNames).toEqual(['JobSettlementLost']);
 });
 
 test('a full lease without a confirmed renewal aborts the signal, counted from the last one that was sent', async () => {
@@ -180,27 +180,27 @@ test('a renewal whose reply waited behind a blocked event loop keeps the lease',
 });
 
 test('a handler that obeys its signal after a lost lease is treated like a crash', async () => {
-  const bench = new WorkerFixture(new ScriptedBackend(LEASE));
-  bench.handler = ({ signal }) => once(signal, 'abort').then(() => Promise.reject(new Error('aborted')));
-  await bench.push('slow', { maxAttempts: 1 });
-  const worker = bench.worker({ renewLeases: false, crashAllowance: 2 });
+  const fixture = new WorkerFixture(new ScriptedBackend(LEASE));
+  fixture.handler = ({ signal }) => once(signal, 'abort').then(() => Promise.reject(new Error('aborted')));
+  await fixture.push('slow', { maxAttempts: 1 });
+  const worker = fixture.worker({ renewLeases: false, crashAllowance: 2 });
   for (let attempt = 1; attempt <= 4; attempt += 1)
     await Promise.all([worker.processNext(1), pass(LEASE + 1)]);
-  expect(bench.begun).toHaveLength(3);
-  expect(bench.logged('job.failed')).toMatchObject([{ cause: 'crash-limit', attempts: 4 }]);
+  expect(fixture.begun).toHaveLength(3);
+  expect(fixture.logged('job.failed')).toMatchObject([{ cause: 'crash-limit', attempts: 4 }]);
 });
 
 test('an expired lease that nobody took is settled as ever, whatever the signal said', async () => {
-  const { bench, end } = await running({ renewLeases: false });
+  const { fixture, end } = await running({ renewLeases: false });
   await pass(2 * LEASE);
   await end();
-  expect(bench.told).toEqual(['JobSucceeded']);
+  expect(fixture.eventNames).toEqual(['JobSucceeded']);
 });
 
 test.each(['refused', 'unknown'] as const)(
   'a renewal that is %s is warned about and tried again before the lease is over',
   async (answer) => {
-    const { backend, bench, delivery, end, extensions } = await running();
+    const { backend, fixture, delivery, end, extensions } = await running();
     backend.nextSettlements.push(answer, answer);
     await pass(LEASE);
     expect(
@@ -210,13 +210,13 @@ test.each(['refused', 'unknown'] as const)(
     ).toEqual([answer, answer, 'applied']);
     expect(delivery.signal.aborted).toBe(false);
     const error = answer === 'refused' ? ServerRefused.name : OutcomeUnknown.name;
-    expect(bench.logged('job.renewal-failed')).toHaveLength(2);
-    expect(bench.logged('job.renewal-failed')[0]).toMatchObject({
+    expect(fixture.logged('job.renewal-failed')).toHaveLength(2);
+    expect(fixture.logged('job.renewal-failed')[0]).toMatchObject({
       level: 'warn',
       error: expect.stringContaining(error),
     });
     await end();
-    expect(bench.told).toEqual(['JobSucceeded']);
+    expect(fixture.eventNames).toEqual(['JobSucceeded']);
   },
 );
 
@@ -275,47 +275,47 @@ test('an extend by no positive number of seconds is refused and changes nothing'
 });
 
 test('short jobs come and go without setting a timer each', async () => {
-  const bench = new WorkerFixture(new ScriptedBackend(LEASE));
-  const worker = bench.worker();
+  const fixture = new WorkerFixture(new ScriptedBackend(LEASE));
+  const worker = fixture.worker();
   const set = vi.spyOn(globalThis, 'setTimeout');
   for (let index = 0; index < 50; index += 1) {
-    await bench.push(`job ${index}`);
+    await fixture.push(`job ${index}`);
     await worker.processNext(1);
   }
   expect(set.mock.calls.length).toBeLessThanOrEqual(2);
 });
 
 test('all that runs is renewed by one timer', async () => {
-  const bench = new WorkerFixture(new ScriptedBackend(LEASE));
+  const fixture = new WorkerFixture(new ScriptedBackend(LEASE));
   const handler = deferred();
-  bench.handler = () => handler.promise;
-  for (let index = 0; index < 100; index += 1) await bench.push(`job ${index}`);
-  const worker = bench.worker();
+  fixture.handler = () => handler.promise;
+  for (let index = 0; index < 100; index += 1) await fixture.push(`job ${index}`);
+  const worker = fixture.worker();
   const all = Array.from({ length: 100 }, () => worker.processNext(1));
   await pass(1);
   expect(vi.getTimerCount()).toBe(1);
   await pass(LEASE);
   expect(vi.getTimerCount()).toBe(1);
-  expect(bench.backend.settlements).toHaveLength(300);
+  expect(fixture.backend.settlements).toHaveLength(300);
   handler.resolve(undefined);
   await Promise.all(all);
 });
 
 test('a job that blocks the event loop for more than a third of a lease is named in a warning, once', async () => {
-  const bench = new WorkerFixture(new ScriptedBackend(LEASE));
+  const fixture = new WorkerFixture(new ScriptedBackend(LEASE));
   let blockedMs = 0;
-  bench.handler = () => {
+  fixture.handler = () => {
     vi.setSystemTime(Date.now() + blockedMs);
     const now = performance.now();
     vi.spyOn(performance, 'now').mockImplementation(() => now + blockedMs);
   };
-  await bench.push('swift');
-  await bench.worker().processNext(1);
-  expect(bench.logged('job.loop-blocked')).toEqual([]);
+  await fixture.push('swift');
+  await fixture.worker().processNext(1);
+  expect(fixture.logged('job.loop-blocked')).toEqual([]);
   blockedMs = (LEASE / 2) * 1_000;
-  await bench.push('blocking');
-  await bench.worker().processNext(1);
-  expect(bench.logged('job.loop-blocked')).toMatchObject([
+  await fixture.push('blocking');
+  await fixture.worker().processNext(1);
+  expect(fixture.logged('job.loop-blocked')).toMatchObject([
     { level: 'warn', job: 'LabelledJob', attempts: 1 },
   ]);
 });

@@ -5,10 +5,10 @@ import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 const EVENTS = [JobStarted, JobSucceeded, JobSettlementLost];
 
-/** A bench whose next reserve hands out one delivery that came by a channel. */
+/** A fixture whose next reserve hands out one delivery that came by a channel. */
 function deliveredBy(channel: AbortSignal): WorkerFixture {
-  const bench = new WorkerFixture();
-  bench.backend.extraItems.push({
+  const fixture = new WorkerFixture();
+  fixture.backend.extraItems.push({
     queue: 'default',
     receipt: { entry: { state: 'gone' }, serial: 1 },
     header: newHeader({ leaseSeconds: null, priority: 0, uniqueKey: null }),
@@ -24,43 +24,43 @@ function deliveredBy(channel: AbortSignal): WorkerFixture {
     leaseSeconds: null,
     lost: channel,
   });
-  return bench;
+  return fixture;
 }
 
 test('the signal of a delivery aborts when the channel that it arrived through is closed', async () => {
   const channel = new AbortController();
-  const bench = deliveredBy(channel.signal);
+  const fixture = deliveredBy(channel.signal);
   let reason: unknown;
-  bench.handler = (delivery) => {
+  fixture.handler = (delivery) => {
     channel.abort(new Error('connection reset'));
     reason = delivery.signal.reason;
   };
-  await bench.worker({}, EVENTS).processNext(1);
+  await fixture.worker({}, EVENTS).processNext(1);
   expect(reason).toBeInstanceOf(LeaseLostException);
   expect(reason).toMatchObject({ cause: { message: 'connection reset' } });
-  expect(bench.told).toEqual(['JobStarted', 'JobSettlementLost']);
+  expect(fixture.eventNames).toEqual(['JobStarted', 'JobSettlementLost']);
 });
 
 test('so does a signal that the handler took before', async () => {
   const channel = new AbortController();
-  const bench = deliveredBy(channel.signal);
+  const fixture = deliveredBy(channel.signal);
   let reason: unknown;
-  bench.handler = ({ signal }) => {
+  fixture.handler = ({ signal }) => {
     channel.abort(new Error('connection reset'));
     reason = signal.reason;
   };
-  await bench.worker({}, EVENTS).processNext(1);
+  await fixture.worker({}, EVENTS).processNext(1);
   expect(reason).toBeInstanceOf(LeaseLostException);
 });
 
 test('a delivery that was lost before it began is not run, and is reported as lost', async () => {
   const channel = new AbortController();
   channel.abort(new Error('connection reset'));
-  const bench = deliveredBy(channel.signal);
-  await bench.worker({}, EVENTS).processNext(1);
-  expect(bench.begun).toEqual([]);
-  expect(bench.backend.settlements).toEqual([]);
-  expect(bench.told).toEqual(['JobSettlementLost']);
+  const fixture = deliveredBy(channel.signal);
+  await fixture.worker({}, EVENTS).processNext(1);
+  expect(fixture.begun).toEqual([]);
+  expect(fixture.backend.settlements).toEqual([]);
+  expect(fixture.eventNames).toEqual(['JobSettlementLost']);
 });
 
 test('a channel that outlives many deliveries keeps none of their listeners', async () => {
@@ -76,14 +76,14 @@ test('a channel that outlives many deliveries keeps none of their listeners', as
     listeners -= 1;
     remove(...args);
   };
-  const bench = deliveredBy(channel.signal);
+  const fixture = deliveredBy(channel.signal);
   const meanwhile: number[] = [];
-  bench.handler = (delivery) => {
+  fixture.handler = (delivery) => {
     meanwhile.push(listeners);
     delivery.signal.throwIfAborted();
     meanwhile.push(listeners);
   };
-  await bench.worker({}, EVENTS).processNext(1);
+  await fixture.worker({}, EVENTS).processNext(1);
   expect(meanwhile).toEqual([0, 1]);
   expect(listeners).toBe(0);
 });

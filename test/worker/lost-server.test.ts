@@ -14,93 +14,93 @@ useVirtualTime();
 const down = new ConnectionFailed('refused by 10.0.0.1');
 
 test('a server that is lost while the worker polls is waited for, and the worker goes on', async () => {
-  const bench = new WorkerFixture();
-  const worker = bench.worker({ maxJobs: 2 });
-  await bench.push('before');
+  const fixture = new WorkerFixture();
+  const worker = fixture.worker({ maxJobs: 2 });
+  await fixture.push('before');
   const run = worker.run();
-  await eventually('the first job', () => bench.begun.length === 1);
-  bench.backend.serverDown = down;
-  await bench.push('wakes the look');
-  const tries = bench.backend.reserveLimits.length;
-  await eventually('some tries', () => bench.backend.reserveLimits.length >= tries + 2);
+  await eventually('the first job', () => fixture.begun.length === 1);
+  fixture.backend.serverDown = down;
+  await fixture.push('wakes the look');
+  const tries = fixture.backend.reserveLimits.length;
+  await eventually('some tries', () => fixture.backend.reserveLimits.length >= tries + 2);
   expect(worker.status.reached).toBe(false);
-  bench.backend.serverDown = null;
+  fixture.backend.serverDown = null;
   expect(await run).toMatchObject({ exitCode: 0 });
-  expect(bench.begun).toEqual(['before', 'wakes the look']);
+  expect(fixture.begun).toEqual(['before', 'wakes the look']);
 });
 
 test('an outage is one error line, and its end another line', async () => {
-  const bench = new WorkerFixture();
-  bench.backend.serverDown = down;
-  await bench.push('a');
-  const run = bench.worker({ maxJobs: 1 }).run();
-  await eventually('some tries', () => bench.backend.reserveLimits.length >= 3);
-  bench.backend.serverDown = null;
+  const fixture = new WorkerFixture();
+  fixture.backend.serverDown = down;
+  await fixture.push('a');
+  const run = fixture.worker({ maxJobs: 1 }).run();
+  await eventually('some tries', () => fixture.backend.reserveLimits.length >= 3);
+  fixture.backend.serverDown = null;
   await run;
-  expect(bench.logged('worker.connection-lost')).toMatchObject([
+  expect(fixture.logged('worker.connection-lost')).toMatchObject([
     { level: 'error', error: expect.stringContaining('ConnectionFailed') },
   ]);
-  expect(bench.logged('worker.connection-restored')).toMatchObject([
+  expect(fixture.logged('worker.connection-restored')).toMatchObject([
     { level: 'log', failures: expect.any(Number) },
   ]);
 });
 
 test('a server that rejects to hand out work is one that is lost', async () => {
-  const bench = new WorkerFixture();
-  bench.backend.serverDown = new ServerRefused('loading');
-  const result = await bench.worker({ maxConnectionFailures: 2 }).run();
+  const fixture = new WorkerFixture();
+  fixture.backend.serverDown = new ServerRefused('loading');
+  const result = await fixture.worker({ maxConnectionFailures: 2 }).run();
   expect(result).toMatchObject({ exitCode: 69 });
 });
 
 test('a stop ends the pause between two tries at once', async () => {
-  const bench = new WorkerFixture();
-  bench.backend.serverDown = down;
-  const worker = bench.worker();
+  const fixture = new WorkerFixture();
+  fixture.backend.serverDown = down;
+  const worker = fixture.worker();
   const run = worker.run();
-  await eventually('the outage', () => bench.logged('worker.connection-lost').length === 1);
+  await eventually('the outage', () => fixture.logged('worker.connection-lost').length === 1);
   worker.stop();
   expect(await msUntil(run)).toBeLessThan(10);
   expect(await run).toMatchObject({ exitCode: 0 });
 });
 
 test('maxConnectionFailures bounds the tries in a row, at start too, and ends with 69', async () => {
-  const bench = new WorkerFixture();
-  bench.backend.nextConnects.push(down, down, down);
-  const result = await bench.worker({ maxConnectionFailures: 2 }).run();
+  const fixture = new WorkerFixture();
+  fixture.backend.nextConnects.push(down, down, down);
+  const result = await fixture.worker({ maxConnectionFailures: 2 }).run();
   expect(result).toMatchObject({ exitCode: 69, error: down });
-  expect(bench.backend.connects).toBe(2);
-  expect(bench.backend.reserveLimits).toEqual([]);
+  expect(fixture.backend.connects).toBe(2);
+  expect(fixture.backend.reserveLimits).toEqual([]);
 });
 
 test('a worker that gives up on its server lets its running jobs end', async () => {
-  const bench = new WorkerFixture();
+  const fixture = new WorkerFixture();
   let end = (): void => undefined;
-  bench.handler = () => new Promise<void>((resolve) => (end = resolve));
-  await bench.push('a');
-  const worker = bench.worker({ concurrency: 2, maxConnectionFailures: 1 });
+  fixture.handler = () => new Promise<void>((resolve) => (end = resolve));
+  await fixture.push('a');
+  const worker = fixture.worker({ concurrency: 2, maxConnectionFailures: 1 });
   const run = worker.run();
-  await eventually('a to run', () => bench.begun.length === 1);
-  bench.backend.serverDown = down;
-  await bench.push('wakes the look');
+  await eventually('a to run', () => fixture.begun.length === 1);
+  fixture.backend.serverDown = down;
+  await fixture.push('wakes the look');
   await eventually('the worker to give up', () => worker.stopping);
   end();
   expect(await run).toMatchObject({ exitCode: 69 });
-  expect(bench.backend.applied).toEqual(['ack']);
+  expect(fixture.backend.applied).toEqual(['ack']);
 });
 
 test('failures that do not follow one another are not added up', async () => {
-  const bench = new WorkerFixture();
-  bench.backend.nextConnects.push(down);
-  await bench.push('a');
-  const worker = bench.worker({ maxConnectionFailures: 2, maxJobs: 2 });
-  bench.handler = async () => {
-    bench.backend.serverDown = down;
-    setTimeout(() => (bench.backend.serverDown = null), 5);
-    if (bench.begun.length === 1) await bench.push('b');
+  const fixture = new WorkerFixture();
+  fixture.backend.nextConnects.push(down);
+  await fixture.push('a');
+  const worker = fixture.worker({ maxConnectionFailures: 2, maxJobs: 2 });
+  fixture.handler = async () => {
+    fixture.backend.serverDown = down;
+    setTimeout(() => (fixture.backend.serverDown = null), 5);
+    if (fixture.begun.length === 1) await fixture.push('b');
   };
   expect(await worker.run()).toMatchObject({ exitCode: 0 });
-  expect(bench.begun).toEqual(['a', 'b']);
-  expect(bench.logged('worker.connection-lost')).toHaveLength(2);
+  expect(fixture.begun).toEqual(['a', 'b']);
+  expect(fixture.logged('worker.connection-lost')).toHaveLength(2);
 });
 
 test('an older schema ends with 64, and what is not a server error with 70', async () => {
@@ -109,9 +109,9 @@ test('an older schema ends with 64, and what is not a server error with 70', asy
     [new QueueConfigurationException('there is no MikroORM'), 64],
     [new TypeError('a defect'), 70],
   ] as const) {
-    const bench = new WorkerFixture();
-    bench.backend.nextConnects.push(error);
-    expect(await bench.worker().run()).toMatchObject({ exitCode, error });
+    const fixture = new WorkerFixture();
+    fixture.backend.nextConnects.push(error);
+    expect(await fixture.worker().run()).toMatchObject({ exitCode, error });
     const looking = new WorkerFixture();
     looking.backend.serverDown = error;
     expect(await looking.worker().run()).toMatchObject({ exitCode, error });
@@ -119,14 +119,14 @@ test('an older schema ends with 64, and what is not a server error with 70', asy
 });
 
 test('once does not wait for a lost server longer than for work', async () => {
-  const bench = new WorkerFixture();
-  bench.backend.serverDown = down;
-  const result = await bench.worker({ once: true, pollTimeoutSeconds: 0.05 }).run();
+  const fixture = new WorkerFixture();
+  fixture.backend.serverDown = down;
+  const result = await fixture.worker({ once: true, pollTimeoutSeconds: 0.05 }).run();
   expect(result).toMatchObject({ exitCode: 69, error: down });
 });
 
 test('an error of the backend propagates out of processNext', async () => {
-  const bench = new WorkerFixture();
-  bench.backend.serverDown = down;
-  await expect(bench.worker().processNext(1)).rejects.toBe(down);
+  const fixture = new WorkerFixture();
+  fixture.backend.serverDown = down;
+  await expect(fixture.worker().processNext(1)).rejects.toBe(down);
 });

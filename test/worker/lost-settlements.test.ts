@@ -36,16 +36,19 @@ describe.each(Object.keys(HARNESSES).filter(isTested))('a worker on %s', async (
       async ({ event, maxAttempts, counts }) => {
         const store = await harness.open({ leaseSeconds: 600 });
         onTestFinished(() => store.close());
-        const bench = new WorkerFixture(store.backend);
+        const fixture = new WorkerFixture(store.backend);
         const queue = `${lost}-${event}`;
-        await bench.queue.chain([new LabelledJob('first'), new LabelledJob('next')], { queue, maxAttempts });
-        bench.handler = async () => {
+        await fixture.queue.chain([new LabelledJob('first'), new LabelledJob('next')], {
+          queue,
+          maxAttempts,
+        });
+        fixture.handler = async () => {
           await store.silence(lost);
           if (event !== 'JobSucceeded') throw new Error('no');
         };
-        await bench.worker({ queues: [queue] }, OUTCOMES).processNext(30);
-        expect(bench.told).toEqual([event]);
-        expect(await bench.queue.counts(queue)).toMatchObject({ ...counts, reserved: 0 });
+        await fixture.worker({ queues: [queue] }, OUTCOMES).processNext(30);
+        expect(fixture.eventNames).toEqual([event]);
+        expect(await fixture.queue.counts(queue)).toMatchObject({ ...counts, reserved: 0 });
       },
     );
   });

@@ -44,21 +44,21 @@ const broken = (): never => {
   throw new Error('an observer broke');
 };
 
-/** Each breaks one observer of the bench. */
-const OBSERVERS: Readonly<Record<string, (bench: WorkerFixture) => void>> = {
-  'a listener that throws': (bench) => void (bench.listener = broken),
-  'a listener that rejects': (bench) => void (bench.listener = () => Promise.reject(new Error('late'))),
-  'a logger that throws': (bench) =>
-    void (bench.logger = { log: broken, warn: broken, error: broken, debug: broken }),
-  'a logger that rejects': (bench) => {
+/** Each breaks one observer of the fixture. */
+const OBSERVERS: Readonly<Record<string, (fixture: WorkerFixture) => void>> = {
+  'a listener that throws': (fixture) => void (fixture.listener = broken),
+  'a listener that rejects': (fixture) => void (fixture.listener = () => Promise.reject(new Error('late'))),
+  'a logger that throws': (fixture) =>
+    void (fixture.logger = { log: broken, warn: broken, error: broken, debug: broken }),
+  'a logger that rejects': (fixture) => {
     const rejecting = (): unknown => Promise.reject(new Error('late'));
-    bench.logger = { log: rejecting, warn: rejecting, error: rejecting };
+    fixture.logger = { log: rejecting, warn: rejecting, error: rejecting };
   },
-  'a telemetry that cannot start': (bench) => void (bench.telemetry = { startJob: broken }),
-  'a span that cannot run': (bench) =>
-    void (bench.telemetry = { startJob: () => ({ run: broken, end: () => undefined }) }),
-  'a span that throws after it ran': (bench) =>
-    void (bench.telemetry = {
+  'a telemetry that cannot start': (fixture) => void (fixture.telemetry = { startJob: broken }),
+  'a span that cannot run': (fixture) =>
+    void (fixture.telemetry = { startJob: () => ({ run: broken, end: () => undefined }) }),
+  'a span that throws after it ran': (fixture) =>
+    void (fixture.telemetry = {
       startJob: () => ({
         run: (work) => {
           work();
@@ -67,79 +67,80 @@ const OBSERVERS: Readonly<Record<string, (bench: WorkerFixture) => void>> = {
         end: () => undefined,
       }),
     }),
-  'a span that cannot end': (bench) =>
-    void (bench.telemetry = { startJob: () => ({ run: (work) => work(), end: broken }) }),
-  'a span whose end rejects': (bench) =>
-    void (bench.telemetry = {
+  'a span that cannot end': (fixture) =>
+    void (fixture.telemetry = { startJob: () => ({ run: (work) => work(), end: broken }) }),
+  'a span whose end rejects': (fixture) =>
+    void (fixture.telemetry = {
       startJob: () => ({ run: (work) => work(), end: () => Promise.reject(new Error('late')) as never }),
     }),
-  'a telemetry that starts no span': (bench) =>
-    void (bench.telemetry = { startJob: () => undefined as never }),
-  'a redaction that throws': (bench) => breakRedaction(bench.registry),
-  'a disposal that throws': (bench) => void (bench.hooks.dispose = broken),
-  'a disposal that rejects': (bench) => void (bench.hooks.dispose = () => Promise.reject(new Error('late'))),
-  'all of them at once': (bench) => {
-    bench.listener = broken;
-    bench.logger = { log: broken, warn: broken, error: broken };
-    bench.telemetry = { startJob: () => ({ run: broken, end: broken }) };
-    bench.hooks.dispose = broken;
-    breakRedaction(bench.registry);
+  'a telemetry that starts no span': (fixture) =>
+    void (fixture.telemetry = { startJob: () => undefined as never }),
+  'a redaction that throws': (fixture) => breakRedaction(fixture.registry),
+  'a disposal that throws': (fixture) => void (fixture.hooks.dispose = broken),
+  'a disposal that rejects': (fixture) =>
+    void (fixture.hooks.dispose = () => Promise.reject(new Error('late'))),
+  'all of them at once': (fixture) => {
+    fixture.listener = broken;
+    fixture.logger = { log: broken, warn: broken, error: broken };
+    fixture.telemetry = { startJob: () => ({ run: broken, end: broken }) };
+    fixture.hooks.dispose = broken;
+    breakRedaction(fixture.registry);
   },
 };
 
 describe.each(OUTCOMES)('$outcome', ({ throws, maxAttempts, answer, settlement, event }) => {
   test.each(Object.keys(OBSERVERS))('stands with %s, settled once, and the worker goes on', async (name) => {
-    const bench = new WorkerFixture();
-    OBSERVERS[name]?.(bench);
-    bench.handler = (_delivery, { label }) => {
+    const fixture = new WorkerFixture();
+    OBSERVERS[name]?.(fixture);
+    fixture.handler = (_delivery, { label }) => {
       if (label === 'first' && throws) throw new Error('no');
     };
-    await bench.push('first', { maxAttempts });
-    bench.backend.nextSettlements.push(answer);
-    const worker = bench.worker({ maxJobs: 2 }, EVENTS);
+    await fixture.push('first', { maxAttempts });
+    fixture.backend.nextSettlements.push(answer);
+    const worker = fixture.worker({ maxJobs: 2 }, EVENTS);
     expect(await worker.processNext(1)).toBe(true);
-    expect(bench.backend.settlements).toMatchObject([{ operation: settlement, answer }]);
-    expect(bench.begun).toEqual(['first']);
-    expect(bench.told).toEqual(['JobStarted', event]);
-    expect(bench.disposed).toBe(1);
+    expect(fixture.backend.settlements).toMatchObject([{ operation: settlement, answer }]);
+    expect(fixture.begun).toEqual(['first']);
+    expect(fixture.eventNames).toEqual(['JobStarted', event]);
+    expect(fixture.disposed).toBe(1);
 
-    await bench.push('second', { priority: 1 });
+    await fixture.push('second', { priority: 1 });
     expect(await worker.processNext(1)).toBe(true);
-    expect(bench.begun).toEqual(['first', 'second']);
-    expect(bench.backend.settlements).toHaveLength(2);
+    expect(fixture.begun).toEqual(['first', 'second']);
+    expect(fixture.backend.settlements).toHaveLength(2);
   });
 });
 
 test('a failing observer is reported by the logger, and named', async () => {
-  const bench = new WorkerFixture();
-  bench.listener = broken;
-  bench.telemetry = { startJob: () => ({ run: (work) => work(), end: broken }) };
-  await bench.push('a');
-  await bench.worker({}, [JobSucceeded]).processNext(1);
-  expect(bench.logged('worker.observer-failed')).toMatchObject([
+  const fixture = new WorkerFixture();
+  fixture.listener = broken;
+  fixture.telemetry = { startJob: () => ({ run: (work) => work(), end: broken }) };
+  await fixture.push('a');
+  await fixture.worker({}, [JobSucceeded]).processNext(1);
+  expect(fixture.logged('worker.observer-failed')).toMatchObject([
     { level: 'warn', observer: expect.stringContaining('telemetry'), job: 'LabelledJob' },
     { level: 'warn', observer: 'Audit.on', error: 'Error: an observer broke' },
   ]);
 });
 
 test('a failing redaction shows every argument as redacted, without a report of its own', async () => {
-  const bench = new WorkerFixture();
-  breakRedaction(bench.registry);
-  bench.handler = broken;
-  await bench.push('a');
-  await bench.worker({}, [JobFailedPermanently]).processNext(1);
+  const fixture = new WorkerFixture();
+  breakRedaction(fixture.registry);
+  fixture.handler = broken;
+  await fixture.push('a');
+  await fixture.worker({}, [JobFailedPermanently]).processNext(1);
   const args = { label: '[redacted]', secret: '[redacted]' };
-  expect(bench.logged('job.failed')).toMatchObject([{ args }]);
-  expect(bench.events).toMatchObject([{ args }]);
-  expect(bench.logged('worker.observer-failed')).toEqual([]);
+  expect(fixture.logged('job.failed')).toMatchObject([{ args }]);
+  expect(fixture.events).toMatchObject([{ args }]);
+  expect(fixture.logged('worker.observer-failed')).toEqual([]);
 });
 
 test('a disposal failure is logged with class, queue and attempt', async () => {
-  const bench = new WorkerFixture();
-  bench.hooks.dispose = broken;
-  await bench.push('a');
-  await bench.worker().processNext(1);
-  expect(bench.logged('job.disposal-failed')).toMatchObject([
+  const fixture = new WorkerFixture();
+  fixture.hooks.dispose = broken;
+  await fixture.push('a');
+  await fixture.worker().processNext(1);
+  expect(fixture.logged('job.disposal-failed')).toMatchObject([
     { level: 'error', job: 'LabelledJob', queue: 'default', attempts: 1 },
   ]);
 });

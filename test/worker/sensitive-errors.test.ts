@@ -67,18 +67,18 @@ test('an error that cannot be read is handled', () => {
 });
 
 test('what the failed jobs and the log keep of an error shows no sensitive argument', async () => {
-  const bench = new WorkerFixture();
-  bench.handler = (_, job) => {
+  const fixture = new WorkerFixture();
+  fixture.handler = (_, job) => {
     throw new Error(`refused: ${String(Reflect.get(job, 'secret'))} of ${job.label}`);
   };
-  await bench.push('label', { maxAttempts: 2 });
-  const worker = bench.worker();
+  await fixture.push('label', { maxAttempts: 2 });
+  const worker = fixture.worker();
   await worker.processNext(1);
   await worker.processNext(1);
-  const [, fail] = bench.backend.settlements;
+  const [, fail] = fixture.backend.settlements;
   expect(fail?.settlement).toMatchObject({
     operation: 'fail',
     failure: { message: 'refused: [redacted] of label', stack: expect.stringContaining('[redacted]') },
   });
-  expect(JSON.stringify(bench.lines)).not.toContain('s3cret');
+  expect(JSON.stringify(fixture.lines)).not.toContain('s3cret');
 });

@@ -49,11 +49,11 @@ async function turns(): Promise<void> {
 }
 
 const OUTCOMES = [JobSucceeded, JobReleased, JobFailedPermanently];
-const bench = (): WorkerFixture => new WorkerFixture(new ScriptedBackend(LEASE), [Limited, Unlimited]);
+const fixture = (): WorkerFixture => new WorkerFixture(new ScriptedBackend(LEASE), [Limited, Unlimited]);
 
 /** One step of a worker with a handler that runs until it is told to end. */
 async function limited(options: Partial<WorkerOptions> = {}, maxAttempts = 1) {
-  const held = bench();
+  const held = fixture();
   const handler = deferred<unknown>();
   let signal: AbortSignal | null = null;
   held.handler = (delivery) => {
@@ -66,7 +66,7 @@ async function limited(options: Partial<WorkerOptions> = {}, maxAttempts = 1) {
   const processed = worker.processNext(1).finally(() => (ended = true));
   await pass(0);
   return {
-    bench: held,
+    fixture: held,
     worker,
     handler,
     processed,
@@ -88,9 +88,9 @@ test('the signal aborts when the time is over, and a handler that then ends in t
   expect(run.settled()).toMatchObject([
     { operation: 'fail', settlement: { failure: { cause: 'exhausted', error: 'JobTimeoutException' } } },
   ]);
-  expect(run.bench.told).toEqual(['JobFailedPermanently']);
-  expect(run.bench.events[0]).toMatchObject({ error: run.aborted() });
-  expect(run.bench.disposed).toBe(1);
+  expect(run.fixture.eventNames).toEqual(['JobFailedPermanently']);
+  expect(run.fixture.events[0]).toMatchObject({ error: run.aborted() });
+  expect(run.fixture.disposed).toBe(1);
 });
 
 test.each([[new Error('aborted')], [new FailJobException('never again')]])(
@@ -101,7 +101,7 @@ test.each([[new Error('aborted')], [new FailJobException('never again')]])(
     run.handler.reject(error);
     await run.processed;
     expect(run.settled()).toMatchObject([{ operation: 'release', settlement: { changes: { attempts: 1 } } }]);
-    expect(run.bench.events).toMatchObject([{ error: expect.any(JobTimeoutException) }]);
+    expect(run.fixture.events).toMatchObject([{ error: expect.any(JobTimeoutException) }]);
   },
 );
 
@@ -111,18 +111,18 @@ test('a handler that ends before its time is over is none of this', async () => 
   run.handler.resolve(undefined);
   await run.processed;
   await pass(TIMEOUT);
-  expect(run.bench.told).toEqual(['JobSucceeded']);
+  expect(run.fixture.eventNames).toEqual(['JobSucceeded']);
   expect(run.settled()).toHaveLength(1);
 });
 
 test('the lease is renewed while a handler has its grace, and not after the settlement', async () => {
   const run = await limited({ concurrency: 2 });
   await pass(TIMEOUT + GRACE);
-  const before = run.bench.backend.settlements.length;
+  const before = run.fixture.backend.settlements.length;
   expect(before - 1).toBeGreaterThanOrEqual(Math.floor((TIMEOUT + GRACE - 1) / (LEASE / 3)));
   expect(run.settled()).toHaveLength(1);
   await pass(2 * LEASE);
-  expect(run.bench.backend.settlements).toHaveLength(before);
+  expect(run.fixture.backend.settlements).toHaveLength(before);
   run.handler.resolve(undefined);
   await run.processed;
 });
@@ -133,14 +133,14 @@ test('a handler that ignores its signal is settled once when the grace ends, and
   expect(run.settled()).toEqual([]);
   await pass(0.2);
   expect(run.settled()).toMatchObject([{ operation: 'fail' }]);
-  expect(run.bench.told).toEqual(['JobFailedPermanently']);
-  expect(run.bench.logged('job.abandoned')).toMatchObject([{ level: 'error', job: 'Limited' }]);
-  expect([run.bench.disposed, run.ended(), run.worker.status.running]).toEqual([0, false, 1]);
+  expect(run.fixture.eventNames).toEqual(['JobFailedPermanently']);
+  expect(run.fixture.logged('job.abandoned')).toMatchObject([{ level: 'error', job: 'Limited' }]);
+  expect([run.fixture.disposed, run.ended(), run.worker.status.running]).toEqual([0, false, 1]);
   run.handler.resolve('late');
   await run.processed;
   expect(run.settled()).toHaveLength(1);
-  expect(run.bench.told).toEqual(['JobFailedPermanently']);
-  expect([run.bench.disposed, run.worker.status.running]).toEqual([1, 0]);
+  expect(run.fixture.eventNames).toEqual(['JobFailedPermanently']);
+  expect([run.fixture.disposed, run.worker.status.running]).toEqual([1, 0]);
 });
 
 test('the grace is an option of the worker; with 0 the handler is abandoned at once', async () => {
@@ -153,18 +153,18 @@ test('the grace is an option of the worker; with 0 the handler is abandoned at o
 
 /** A worker over handlers that never end of their own, told by label. */
 async function stubborn(labels: readonly string[], options: Partial<WorkerOptions>) {
-  const held = bench();
+  const held = fixture();
   const handlers = new Map(labels.map((label) => [label, deferred<unknown>()]));
   held.handler = (_delivery, { label }) => handlers.get(label)?.promise;
   for (const label of labels) await held.queue.push(new Limited(label));
   const worker = held.worker(options, OUTCOMES);
   const run = worker.run();
   await pass(0.1);
-  return { bench: held, worker, run, end: (label: string) => handlers.get(label)?.resolve(undefined) };
+  return { fixture: held, worker, run, end: (label: string) => handlers.get(label)?.resolve(undefined) };
 }
 
 test('an abandoned handler keeps its slot: there are never more handlers than slots', async () => {
-  const { bench: held, worker, run, end } = await stubborn(['deaf'], { concurrency: 2 });
+  const { fixture: held, worker, run, end } = await stubborn(['deaf'], { concurrency: 2 });
   await pass(TIMEOUT + GRACE + 1);
   let alive = 0;
   let most = 0;
@@ -183,10 +183,10 @@ test('an abandoned handler keeps its slot: there are never more handlers than sl
 });
 
 test('a worker whose slots are all abandoned stops with 1, after every settlement was reported', async () => {
-  const { bench: held, run } = await stubborn(['a', 'b', 'waits'], { concurrency: 2 });
+  const { fixture: held, run } = await stubborn(['a', 'b', 'waits'], { concurrency: 2 });
   await pass(TIMEOUT + GRACE + 1);
   expect(await run).toMatchObject({ exitCode: 1 });
-  expect(held.told).toEqual(['JobFailedPermanently', 'JobFailedPermanently']);
+  expect(held.eventNames).toEqual(['JobFailedPermanently', 'JobFailedPermanently']);
   expect(held.begun).toEqual(['a', 'b']);
   expect(await held.queue.counts()).toMatchObject({ ready: 1, reserved: 0, failed: 2 });
 });
@@ -201,7 +201,7 @@ test('a stop waits for an abandoned handler no longer than the shutdown timeout,
 
 test('a run that has reached its limit does not wait for an abandoned handler for ever', async () => {
   const options = { concurrency: 2, maxJobs: 1, shutdownTimeoutSeconds: 10 };
-  const { bench: held, run } = await stubborn(['deaf'], options);
+  const { fixture: held, run } = await stubborn(['deaf'], options);
   await pass(TIMEOUT + GRACE + 13);
   expect(await run).toMatchObject({ exitCode: 1 });
   expect(held.backend.applied.filter((operation) => operation !== 'extend')).toEqual(['fail']);
@@ -209,27 +209,27 @@ test('a run that has reached its limit does not wait for an abandoned handler fo
 
 test('nor does one that reaches its limit after a handler was abandoned', async () => {
   const options = { concurrency: 2, maxJobs: 2, shutdownTimeoutSeconds: 10 };
-  const { bench: held, run } = await stubborn(['deaf'], options);
+  const { fixture: held, run } = await stubborn(['deaf'], options);
   await pass(TIMEOUT + GRACE + 1);
   await held.queue.push(new Unlimited('quick'));
   await pass(12);
   expect(await run).toMatchObject({ exitCode: 1 });
-  expect(held.told).toEqual(['JobFailedPermanently', 'JobSucceeded']);
+  expect(held.eventNames).toEqual(['JobFailedPermanently', 'JobSucceeded']);
 });
 
 test('a forced stop that has given a delivery back settles it no second time when its time is over', async () => {
-  const { bench: held, worker, run } = await stubborn(['slow'], { concurrency: 1 });
+  const { fixture: held, worker, run } = await stubborn(['slow'], { concurrency: 1 });
   const forced = worker.forceStop();
   await pass(2);
   await forced;
   expect(await run).toMatchObject({ exitCode: 1 });
   await pass(TIMEOUT + GRACE);
   expect(held.backend.applied.filter((operation) => operation !== 'extend')).toEqual(['release']);
-  expect(held.told).toEqual([]);
+  expect(held.eventNames).toEqual([]);
 });
 
 test('an internal error of the settlement of an abandoned handler stops the worker with 70', async () => {
-  const { bench: held, run } = await stubborn(['deaf'], {
+  const { fixture: held, run } = await stubborn(['deaf'], {
     concurrency: 2,
     renewLeases: false,
     shutdownTimeoutSeconds: 3,

@@ -12,18 +12,18 @@ const LEASE = 90;
 @Job({ args: ['label', 'secret'], timeoutSeconds: 100_000 })
 class Bounded extends LabelledJob {}
 
-function pausing(bench: WorkerFixture): PausingBackend {
-  return bench.backend.inner as PausingBackend;
+function pausing(fixture: WorkerFixture): PausingBackend {
+  return fixture.backend.inner as PausingBackend;
 }
 
 test('a job that begins is a debug line', async () => {
-  const bench = new WorkerFixture();
-  await bench.push('a');
-  await bench.worker().processNext(1);
-  expect(bench.logged('job.started')).toMatchObject([
+  const fixture = new WorkerFixture();
+  await fixture.push('a');
+  await fixture.worker().processNext(1);
+  expect(fixture.logged('job.started')).toMatchObject([
     { level: 'debug', job: 'LabelledJob', queue: 'default', attempts: 1, durationMs: null },
   ]);
-  expect(bench.lines.map(({ event }) => event)).toEqual(['job.started', 'job.succeeded']);
+  expect(fixture.lines.map(({ event }) => event)).toEqual(['job.started', 'job.succeeded']);
 });
 
 /** Cap, completed attempts, whether crashes are counted, and how many more deliveries the line promises. */
@@ -38,34 +38,36 @@ test.each([
 ])(
   'with max attempts of %i a delivery after %i attempts (crashes counted: %s) says how many are left: %j',
   async (maxAttempts, attempts, counts, left) => {
-    const bench = new WorkerFixture(new Attempted(attempts, counts));
-    await bench.push('a', { maxAttempts });
-    await bench.worker({ crashAllowance: 3 }).processNext(1);
-    expect(bench.logged('job.reclaimed').map(({ attemptsLeft }) => attemptsLeft)).toEqual(left);
-    expect(bench.logged('job.reclaimed').every(({ level }) => level === 'warn')).toBe(true);
+    const fixture = new WorkerFixture(new Attempted(attempts, counts));
+    await fixture.push('a', { maxAttempts });
+    await fixture.worker({ crashAllowance: 3 }).processNext(1);
+    expect(fixture.logged('job.reclaimed').map(({ attemptsLeft }) => attemptsLeft)).toEqual(left);
+    expect(fixture.logged('job.reclaimed').every(({ level }) => level === 'warn')).toBe(true);
   },
 );
 
 test('a lease that ended with its worker is reported by the next delivery', async () => {
   const clock = { ms: 0 };
-  const bench = new WorkerFixture(new ScriptedBackend(LEASE, { now: () => clock.ms }));
-  const id = await bench.push('a');
-  await bench.backend.reserve(['default'], 1);
+  const fixture = new WorkerFixture(new ScriptedBackend(LEASE, { now: () => clock.ms }));
+  const id = await fixture.push('a');
+  await fixture.backend.reserve(['default'], 1);
   clock.ms += LEASE * 1_000;
-  await bench.worker().processNext(1);
-  expect(bench.logged('job.reclaimed')).toMatchObject([{ id, attempts: 2, maxAttempts: 0, attemptsLeft: 2 }]);
+  await fixture.worker().processNext(1);
+  expect(fixture.logged('job.reclaimed')).toMatchObject([
+    { id, attempts: 2, maxAttempts: 0, attemptsLeft: 2 },
+  ]);
 });
 
 test('what runs is listed on /ready and in the line of a stop, longest first, without arguments', async () => {
-  const bench = new WorkerFixture();
+  const fixture = new WorkerFixture();
   const gate = deferred();
-  bench.handler = () => gate.promise;
-  const ids = [await bench.push('first'), await bench.push('second')];
-  const worker = bench.worker({ concurrency: 2 });
+  fixture.handler = () => gate.promise;
+  const ids = [await fixture.push('first'), await fixture.push('second')];
+  const worker = fixture.worker({ concurrency: 2 });
   const server = new WorkerHealthServer(worker, { port: 0, host: '127.0.0.1', leaseSeconds: LEASE });
   const port = await server.listen();
   const run = worker.run();
-  await eventually('both to run', () => bench.begun.length === 2);
+  await eventually('both to run', () => fixture.begun.length === 2);
   const expected = ids.map((id) => ({
     job: 'LabelledJob',
     id,
@@ -83,7 +85,7 @@ test('what runs is listed on /ready and in the line of a stop, longest first, wi
   });
   expect(text).not.toContain('s3cret');
   worker.stop();
-  expect(bench.logged('worker.draining')).toMatchObject([{ running: expected }]);
+  expect(fixture.logged('worker.draining')).toMatchObject([{ running: expected }]);
   gate.resolve();
   await run;
   await server.close();
@@ -107,50 +109,50 @@ test('no more than a hundred running jobs are listed on /ready, and all are coun
 });
 
 test('a watched queue that is paused is named when the worker starts, and once only', async () => {
-  const bench = new WorkerFixture();
-  await pausing(bench).pauseQueue('mail');
-  const worker = bench.worker({ queues: ['mail', 'default'] });
+  const fixture = new WorkerFixture();
+  await pausing(fixture).pauseQueue('mail');
+  const worker = fixture.worker({ queues: ['mail', 'default'] });
   const run = worker.run();
-  await eventually('the line', () => bench.logged('worker.queues-paused').length > 0);
-  expect(bench.logged('worker.queues-paused')).toMatchObject([{ level: 'log', queues: ['mail'] }]);
+  await eventually('the line', () => fixture.logged('worker.queues-paused').length > 0);
+  expect(fixture.logged('worker.queues-paused')).toMatchObject([{ level: 'log', queues: ['mail'] }]);
   worker.stop();
   await run;
-  expect(bench.logged('worker.queues-paused')).toHaveLength(1);
+  expect(fixture.logged('worker.queues-paused')).toHaveLength(1);
 });
 
 test('a worker whose queues are not paused says nothing of it, and one that cannot find out goes on', async () => {
-  const bench = new WorkerFixture();
+  const fixture = new WorkerFixture();
   let asked = 0;
-  bench.backend.count = () => {
+  fixture.backend.count = () => {
     asked += 1;
     return Promise.reject(new ConnectionFailed('refused'));
   };
-  await bench.push('a');
-  expect(await bench.worker({ maxJobs: 1 }).run()).toMatchObject({ exitCode: 0 });
+  await fixture.push('a');
+  expect(await fixture.worker({ maxJobs: 1 }).run()).toMatchObject({ exitCode: 0 });
   await eventually('the question', () => asked > 0);
-  expect(bench.logged('worker.queues-paused')).toEqual([]);
+  expect(fixture.logged('worker.queues-paused')).toEqual([]);
   expect(asked).toBe(1);
 });
 
 test('the line of an outage distinguishes a server that rejects requests from one that is gone', async () => {
-  const bench = new WorkerFixture();
+  const fixture = new WorkerFixture();
   for (const error of [new ConnectionFailed('refused'), new ServerRefused('locked')]) {
-    bench.backend.serverDown = error;
-    await bench.worker({ maxConnectionFailures: 1 }).run();
+    fixture.backend.serverDown = error;
+    await fixture.worker({ maxConnectionFailures: 1 }).run();
   }
-  const reasons = bench.logged('worker.connection-lost').map(({ reason }) => reason);
+  const reasons = fixture.logged('worker.connection-lost').map(({ reason }) => reason);
   expect(reasons).toEqual([expect.any(String), expect.any(String)]);
   expect(reasons[0]).not.toBe(reasons[1]);
 });
 
 test('a handler that was abandoned is logged with advice', async () => {
-  const bench = new WorkerFixture(new ScriptedBackend(LEASE), [Brief]);
+  const fixture = new WorkerFixture(new ScriptedBackend(LEASE), [Brief]);
   const gate = deferred();
-  bench.handler = () => gate.promise;
-  await bench.queue.push(new Brief('deaf'));
-  const processed = bench.worker({ timeoutGraceSeconds: 0 }).processNext(1);
-  await eventually('the line', () => bench.logged('job.abandoned').length > 0);
-  expect(bench.logged('job.abandoned')).toMatchObject([
+  fixture.handler = () => gate.promise;
+  await fixture.queue.push(new Brief('deaf'));
+  const processed = fixture.worker({ timeoutGraceSeconds: 0 }).processNext(1);
+  await eventually('the line', () => fixture.logged('job.abandoned').length > 0);
+  expect(fixture.logged('job.abandoned')).toMatchObject([
     { timeoutGraceSeconds: 0, advice: expect.any(String) },
   ]);
   gate.resolve();
@@ -161,12 +163,12 @@ test('a handler that was abandoned is logged with advice', async () => {
 class Brief extends LabelledJob {}
 
 test('a worker whose slots are all abandoned says what to do', async () => {
-  const bench = new WorkerFixture(new ScriptedBackend(LEASE), [Brief]);
+  const fixture = new WorkerFixture(new ScriptedBackend(LEASE), [Brief]);
   const gate = deferred();
-  bench.handler = () => gate.promise;
-  await bench.queue.push(new Brief('deaf'));
-  await bench.worker({ timeoutGraceSeconds: 0 }).run();
-  expect(bench.logged('worker.stopped')).toMatchObject([
+  fixture.handler = () => gate.promise;
+  await fixture.queue.push(new Brief('deaf'));
+  await fixture.worker({ timeoutGraceSeconds: 0 }).run();
+  expect(fixture.logged('worker.stopped')).toMatchObject([
     { level: 'error', exitCode: 1, reason: expect.stringContaining('signal') },
   ]);
   gate.resolve();
@@ -181,15 +183,15 @@ for (const [target, hasLeases] of [
     vi.useFakeTimers();
     const backend = new ScriptedBackend(LEASE);
     vi.spyOn(backend, 'capabilities', 'get').mockReturnValue({ ...backend.capabilities, extend: hasLeases });
-    const bench = new WorkerFixture(backend, [target]);
+    const fixture = new WorkerFixture(backend, [target]);
     const gate = deferred();
-    bench.handler = () => gate.promise;
-    await bench.queue.push(new target('slow'));
-    const processed = bench.worker().processNext(1);
+    fixture.handler = () => gate.promise;
+    await fixture.queue.push(new target('slow'));
+    const processed = fixture.worker().processNext(1);
     await vi.advanceTimersByTimeAsync(10 * LEASE * 1_000 - 1_000);
-    expect(bench.logged('job.still-running')).toEqual([]);
+    expect(fixture.logged('job.still-running')).toEqual([]);
     await vi.advanceTimersByTimeAsync(20 * LEASE * 1_000);
-    expect(bench.logged('job.still-running')).toHaveLength(1);
+    expect(fixture.logged('job.still-running')).toHaveLength(1);
     gate.resolve();
     await vi.advanceTimersByTimeAsync(0);
     await processed;
@@ -197,13 +199,13 @@ for (const [target, hasLeases] of [
 }
 
 test('every log entry has a message for pino and for winston, without a secret or a long error', async () => {
-  const bench = new WorkerFixture();
+  const fixture = new WorkerFixture();
   const entries = [];
   const write = (entry) => entries.push(entry);
-  bench.logger = { debug: write, log: write, warn: write, error: write };
-  bench.handler = () => Promise.reject(new Error(`declined s3cret ${'x'.repeat(5_000)}`));
-  await bench.push('a');
-  await bench.worker({ maxJobs: 1 }).run();
+  fixture.logger = { debug: write, log: write, warn: write, error: write };
+  fixture.handler = () => Promise.reject(new Error(`declined s3cret ${'x'.repeat(5_000)}`));
+  await fixture.push('a');
+  await fixture.worker({ maxJobs: 1 }).run();
   for (const entry of entries) {
     expect(entry.msg).toMatch(/^\w+ .{5,300}$/);
     expect(entry.message).toBe(entry.msg);

@@ -42,15 +42,15 @@ describe.runIf(isTested('rabbitmq-quorum'))('a cluster of three RabbitMQ 4 nodes
       const holder = await openRabbitMq(victim.url, holding);
       expect(await holder.store([newJob({ delaySeconds: 60 })])).toEqual([{ status: 'applied' }]);
 
-      const bench = new WorkerFixture(await openRabbitMq(urls, OPTIONS));
+      const fixture = new WorkerFixture(await openRabbitMq(urls, OPTIONS));
       const producer = new WorkerFixture(await openRabbitMq(urls, OPTIONS));
       const started = new Set<string>();
-      bench.handler = ({ id }, { label }) => {
+      fixture.handler = ({ id }, { label }) => {
         const isFirst = !started.has(id);
         started.add(id);
         if (label === 'failing' || (label === 'retried' && isFirst)) throw new Error('The job failed.');
       };
-      const worker = bench.worker({ concurrency: 5 }, [JobSucceeded, JobFailedPermanently]);
+      const worker = fixture.worker({ concurrency: 5 }, [JobSucceeded, JobFailedPermanently]);
       const run = worker.run();
       onTestFinished(() => worker.stop());
       const accepted = new Map<string, string>();
@@ -67,7 +67,7 @@ describe.runIf(isTested('rabbitmq-quorum'))('a cluster of three RabbitMQ 4 nodes
           await pause(100);
         }
       });
-      const ended = (): Set<string> => new Set(bench.events.map(({ id }) => id));
+      const ended = (): Set<string> => new Set(fixture.events.map(({ id }) => id));
       const everyKindProgresses = async (): Promise<void> => {
         const earlier = new Set(accepted.keys());
         await waitFor(
@@ -93,7 +93,7 @@ describe.runIf(isTested('rabbitmq-quorum'))('a cluster of three RabbitMQ 4 nodes
         'every accepted job to succeed or be listed as failed',
         async () => {
           const succeeded = new Set(
-            bench.events.filter((event) => event instanceof JobSucceeded).map(({ id }) => id),
+            fixture.events.filter((event) => event instanceof JobSucceeded).map(({ id }) => id),
           );
           const failed = new Set(
             (await reader.listFailed({ queue: 'default', limit: 1_000 })).jobs.map(({ id }) => id),
@@ -104,7 +104,7 @@ describe.runIf(isTested('rabbitmq-quorum'))('a cluster of three RabbitMQ 4 nodes
       );
       worker.stop();
       expect(await run).toMatchObject({ exitCode: 0 });
-      expect(bench.begun.length, 'no job loops').toBeLessThan(3 * accepted.size);
+      expect(fixture.begun.length, 'no job loops').toBeLessThan(3 * accepted.size);
 
       // What is on the stopped node is reported as unavailable, never as empty.
       expect(warnings[0]).toContain('default.dead');

@@ -36,31 +36,31 @@ describe.runIf(isTested('redis'))('a worker process', () => {
     const server = await privateRedis(['--appendonly', 'yes']);
     const client = clientOf(server);
     const queue = queueOver(await openRedis({ url: server.url }));
-    const bench = new ServerWorkers({ driver: 'redis', url: server.url, ...LONG_TIMEOUT }, 90);
-    onTestFinished(() => bench.close());
-    const worker = bench.startWorker();
+    const fixture = new ServerWorkers({ driver: 'redis', url: server.url, ...LONG_TIMEOUT }, 90);
+    onTestFinished(() => fixture.close());
+    const worker = fixture.startWorker();
     await queue.push(new Work(0, 'quick'));
-    await bench.history.seen('JobSucceeded', 1);
+    await fixture.history.seen('JobSucceeded', 1);
     for (const [index, { what, code, begin, end }] of troubles.entries()) {
       await queue.push(new Work(index + 1, 'quick'), { delaySeconds: 3_600 });
       // The job becomes due and the store breaks in one transaction, so the worker cannot get in between.
       const [member = ''] = await client.zrangeBuffer(DELAYED, '0', '0');
       await begin(client.multi().zadd(DELAYED, 'XX', 1, member)).exec();
       await waitFor(`the worker to meet ${what}`, () =>
-        bench.logged('error').some((line) => JSON.stringify(line).includes(code)),
+        fixture.logged('error').some((line) => JSON.stringify(line).includes(code)),
       );
       expect(await client.zcard(DELAYED), 'it is where it was').toBe(1);
-      expect(bench.history.count('start')).toBe(index + 1);
+      expect(fixture.history.count('start')).toBe(index + 1);
       await end(client);
-      await bench.history.seen('JobSucceeded', index + 2);
+      await fixture.history.seen('JobSucceeded', index + 2);
     }
     expect(worker.child.exitCode).toBeNull();
-    expect(await bench.stop()).toEqual([0]);
-    expect(bench.history.of('start').map(({ n, attempt }) => [n, attempt])).toEqual([
+    expect(await fixture.stop()).toEqual([0]);
+    expect(fixture.history.of('start').map(({ n, attempt }) => [n, attempt])).toEqual([
       [0, 1],
       [1, 1],
       [2, 1],
     ]);
-    expect(bench.printed()).toEqual([]);
+    expect(fixture.printed()).toEqual([]);
   });
 });

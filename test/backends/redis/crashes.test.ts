@@ -23,20 +23,20 @@ describe.runIf(isTested('redis'))(`a Redis that is killed ${CRASHES} times under
     async () => {
       const server = await privateRedis(['--appendonly', 'yes', '--appendfsync', 'always']);
       const queue = queueOver(await openRedis({ url: server.url }));
-      const bench = new ServerWorkers({ driver: 'redis', url: server.url }, LEASE_SECONDS);
-      onTestFinished(() => bench.close());
-      const worker = bench.startWorker('--concurrency=8');
-      const done = (): number => bench.history.count('JobSucceeded');
+      const fixture = new ServerWorkers({ driver: 'redis', url: server.url }, LEASE_SECONDS);
+      onTestFinished(() => fixture.close());
+      const worker = fixture.startWorker('--concurrency=8');
+      const done = (): number => fixture.history.count('JobSucceeded');
       const pusher = new RedisPusher(queue, done, MOST_WAITING);
 
       const stop = new AbortController();
       const pushing = Promise.all([1, 2, 3].map(() => pusher.push(stop.signal)));
       pushing.catch(() => undefined);
-      await bench.history.seen('JobSucceeded', BETWEEN_CRASHES);
+      await fixture.history.seen('JobSucceeded', BETWEEN_CRASHES);
       for (let crash = 0; crash < CRASHES; crash += 1) {
         await server.kill();
         await server.start();
-        await bench.history.seen('JobSucceeded', done() + BETWEEN_CRASHES);
+        await fixture.history.seen('JobSucceeded', done() + BETWEEN_CRASHES);
       }
       stop.abort();
       await pushing;
@@ -45,23 +45,23 @@ describe.runIf(isTested('redis'))(`a Redis that is killed ${CRASHES} times under
         return ready + (reserved ?? 0) === 0;
       });
       expect(worker.child.exitCode, 'the worker that was started first is the one that works').toBeNull();
-      expect(await bench.stop()).toEqual([0]);
+      expect(await fixture.stop()).toEqual([0]);
 
-      const lines = bench.history.lines();
+      const lines = fixture.history.lines();
       const { ids, again, unreported, afterSuccess, withoutCause } = deliveriesOf(lines);
       console.log(
         `${CRASHES} crashes: ${pusher.accepted.size} pushes accepted, ${pusher.refused.size} refused, ${pusher.unknown} unknown; ` +
-          `${bench.history.count('start')} deliveries, ${again} of them repeated`,
+          `${fixture.history.count('start')} deliveries, ${again} of them repeated`,
       );
       expect([...pusher.accepted].filter((id) => !ids.has(id))).toEqual([]);
-      expect(bench.history.of('start').filter(({ n = 0 }) => pusher.refused.has(n))).toEqual([]);
+      expect(fixture.history.of('start').filter(({ n = 0 }) => pusher.refused.has(n))).toEqual([]);
       expect({ unreported, afterSuccess, withoutCause }).toEqual({
         unreported: [],
         afterSuccess: [],
         withoutCause: [],
       });
       expect(pusher.unknown, 'the crashes came in mid-work').toBeGreaterThan(0);
-      expect(bench.printed()).toEqual([]);
+      expect(fixture.printed()).toEqual([]);
       expect(await queue.counts('work')).toMatchObject({ failed: 0 });
     },
   );

@@ -20,19 +20,19 @@ describe.runIf(isTested('redis'))('six worker processes on Redis', () => {
     for (let n = 0; n < JOBS; n += PUSH_SIZE) {
       await queue.pushMany(Array.from({ length: PUSH_SIZE }, (_, index) => new Work(n + index, 'quick')));
     }
-    const bench = new ServerWorkers({ driver: 'redis', url: redisTestUrl().href, prefix }, 90);
-    onTestFinished(() => bench.close());
-    for (let count = 0; count < PROCESSES; count += 1) bench.startWorker('--concurrency=10');
-    await bench.history.seen('JobSucceeded', JOBS, 150_000);
-    expect(await bench.stop()).toEqual(Array.from({ length: PROCESSES }, () => 0));
-    const started = bench.history.of('start');
+    const fixture = new ServerWorkers({ driver: 'redis', url: redisTestUrl().href, prefix }, 90);
+    onTestFinished(() => fixture.close());
+    for (let count = 0; count < PROCESSES; count += 1) fixture.startWorker('--concurrency=10');
+    await fixture.history.seen('JobSucceeded', JOBS, 150_000);
+    expect(await fixture.stop()).toEqual(Array.from({ length: PROCESSES }, () => 0));
+    const started = fixture.history.of('start');
     expect(started).toHaveLength(JOBS);
     expect(new Set(started.map(({ n }) => n)).size).toBe(JOBS);
-    expect(bench.history.count('JobSucceeded')).toBe(JOBS);
+    expect(fixture.history.count('JobSucceeded')).toBe(JOBS);
     // A test's server may well persist nothing, of which each process warns.
-    const logged = bench.logged('warn', 'error', 'fatal').map((line) => JSON.stringify(line));
+    const logged = fixture.logged('warn', 'error', 'fatal').map((line) => JSON.stringify(line));
     expect(logged.filter((line) => !line.includes('redis(): '))).toEqual([]);
-    expect(bench.printed()).toEqual([]);
+    expect(fixture.printed()).toEqual([]);
     expect(await queue.counts('work')).toMatchObject({ ready: 0, delayed: 0, reserved: 0, failed: 0 });
   });
 });

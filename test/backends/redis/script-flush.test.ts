@@ -52,26 +52,26 @@ describe.each(stores)('on %s whose script cache is flushed repeatedly', (name, b
   it.runIf(isTested(backend))(`a worker runs ${JOBS} jobs once each, without an error`, async () => {
     const { options, masters } = await open();
     const queue = queueOver(await openRedis(options));
-    const bench = new ServerWorkers({ driver: 'redis', ...options }, 90);
-    onTestFinished(() => bench.close());
-    bench.startWorker('--concurrency=10');
+    const fixture = new ServerWorkers({ driver: 'redis', ...options }, 90);
+    onTestFinished(() => fixture.close());
+    fixture.startWorker('--concurrency=10');
     const stop = new AbortController();
     const forgetting = forgetScripts(masters, stop.signal);
     for (let n = 0; n < JOBS; n += PUSH_SIZE) {
       await queue.pushMany(Array.from({ length: PUSH_SIZE }, (_, index) => new Work(n + index, 'quick')));
     }
-    await bench.history.seen('JobSucceeded', JOBS);
+    await fixture.history.seen('JobSucceeded', JOBS);
     stop.abort();
     const times = await forgetting;
-    expect(await bench.stop()).toEqual([0]);
-    const started = bench.history.of('start');
+    expect(await fixture.stop()).toEqual([0]);
+    const started = fixture.history.of('start');
     console.log(`${name}: scripts were forgotten ${times} times while ${started.length} jobs ran`);
     expect(times).toBeGreaterThan(100);
     expect(started).toHaveLength(JOBS);
     expect(new Set(started.map(({ n }) => n)).size).toBe(JOBS);
-    expect(bench.history.count('JobSucceeded')).toBe(JOBS);
-    expect(bench.logged('warn', 'error', 'fatal')).toEqual([]);
-    expect(bench.printed()).toEqual([]);
+    expect(fixture.history.count('JobSucceeded')).toBe(JOBS);
+    expect(fixture.logged('warn', 'error', 'fatal')).toEqual([]);
+    expect(fixture.printed()).toEqual([]);
     expect(await queue.counts('work')).toMatchObject({ ready: 0, delayed: 0, reserved: 0, failed: 0 });
   });
 });

@@ -37,7 +37,7 @@ function interruptionCases(): void {
     await eventually('the settlement', () => app.events.length === 2);
     finish.resolve();
     await running;
-    expect(app.told).toEqual(['JobStarted', 'JobSucceeded']);
+    expect(app.eventNames).toEqual(['JobStarted', 'JobSucceeded']);
     expect(await app.queue.job(id).status()).toMatchObject({ state: 'succeeded', result: 7 });
   });
 
@@ -68,7 +68,7 @@ function interruptionCases(): void {
     });
     await app.push('a');
     await app.runNext();
-    expect(app.told).toEqual(['JobStarted', event]);
+    expect(app.eventNames).toEqual(['JobStarted', event]);
   });
 
   it('acks a committed job at a forced stop', async () => {
@@ -81,7 +81,7 @@ function interruptionCases(): void {
     await worker.forceStop();
     await eventually('the settlement', () => app.events.length === 2);
     finish.resolve();
-    expect(app.told).toEqual(['JobStarted', 'JobSucceeded']);
+    expect(app.eventNames).toEqual(['JobStarted', 'JobSucceeded']);
     expect(await counts()).toMatchObject(EMPTY);
   });
 
@@ -234,7 +234,7 @@ function concurrentCases(isPostgresql: boolean): void {
     await other.runNext();
     commit.resolve();
     await running;
-    expect([await payments(), slow.told]).toEqual([
+    expect([await payments(), slow.eventNames]).toEqual([
       ['other', 'slow'],
       ['JobStarted', 'JobSucceeded'],
     ]);
@@ -254,7 +254,7 @@ function concurrentCases(isPostgresql: boolean): void {
     await expireLeases();
     const next = open();
     await next.runNext();
-    expect([stopped.told.includes('JobSucceeded'), next.told]).toEqual([false, ['JobSucceeded']]);
+    expect([stopped.eventNames.includes('JobSucceeded'), next.eventNames]).toEqual([false, ['JobSucceeded']]);
     expect(await payments()).toEqual(['paid']);
   });
 
@@ -277,7 +277,7 @@ function concurrentCases(isPostgresql: boolean): void {
     await app.runNext();
     if (isPostgresql) expect(errors).toMatchObject([{ cause: { code: '40001' } }]);
     for (const error of errors) expect(error).toBeInstanceOf(ServerRefused);
-    expect([await payments(), app.told]).toEqual([['paid'], ['JobStarted', 'JobSucceeded']]);
+    expect([await payments(), app.eventNames]).toEqual([['paid'], ['JobStarted', 'JobSucceeded']]);
   });
 }
 

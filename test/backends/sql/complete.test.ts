@@ -21,7 +21,7 @@ describeWithPayments('complete()', () => {
     await app.queue.chain([new LabelledJob('first'), new LabelledJob('second')]);
     for (let job = 0; job < 3; job += 1) await app.runNext();
     expect(await payments()).toEqual(['first', 'second', 'unique']);
-    expect(app.told.filter((name) => name !== 'JobStarted')).toEqual(Array(3).fill('JobSucceeded'));
+    expect(app.eventNames.filter((name) => name !== 'JobStarted')).toEqual(Array(3).fill('JobSucceeded'));
     expect(await counts()).toMatchObject(EMPTY);
     expect(await app.push('again', { uniqueKey: 'a' })).not.toBeNull();
   });
@@ -37,7 +37,7 @@ describeWithPayments('complete()', () => {
     await slow.runNext();
     expect(thrown).toMatchObject({ code: 'LEASE_LOST' });
     expect(await payments()).toEqual(['other']);
-    expect(slow.told).toEqual(['JobStarted', 'JobSettlementLost']);
+    expect(slow.eventNames).toEqual(['JobStarted', 'JobSettlementLost']);
   });
 
   it('does not mistake a rollback for a commit after another worker has finished the job', async () => {
@@ -49,7 +49,7 @@ describeWithPayments('complete()', () => {
     await slow.push('other');
     await slow.runNext();
     expect(await payments()).toEqual(['other']);
-    expect(slow.told).toEqual(['JobStarted', 'JobSettlementLost']);
+    expect(slow.eventNames).toEqual(['JobStarted', 'JobSettlementLost']);
   });
 
   it('fails the attempt of a handler that rolls back and returns', async () => {
@@ -59,7 +59,7 @@ describeWithPayments('complete()', () => {
     await app.queue.chain([{ job: new LabelledJob('first'), maxAttempts: 2 }, new LabelledJob('second')]);
     await app.runNext();
     await app.runNext();
-    expect(app.told).toEqual(['JobStarted', 'JobReleased', 'JobStarted', 'JobFailedPermanently']);
+    expect(app.eventNames).toEqual(['JobStarted', 'JobReleased', 'JobStarted', 'JobFailedPermanently']);
     expect(app.events[1]).toMatchObject({ error: { code: 'JOB_NOT_COMPLETED' } });
     expect(await counts()).toMatchObject({ ...EMPTY, failed: 1 });
     expect(await payments()).toEqual([]);
@@ -96,7 +96,7 @@ describeWithPayments('complete()', () => {
       });
       await app.push('a', { maxAttempts: 3 });
       await app.runNext();
-      expect(app.told).toEqual(['JobStarted', 'JobSucceeded']);
+      expect(app.eventNames).toEqual(['JobStarted', 'JobSucceeded']);
       expect(app.logged('job.threw-after-completion')).toHaveLength(1);
       expect(await counts()).toMatchObject(EMPTY);
     },

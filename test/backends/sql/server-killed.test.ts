@@ -82,20 +82,24 @@ describe.each(servers)('a $name that is killed again and again', ({ name, isTher
       const connection: SqlServerConnectionOptions = { ...at, host: '127.0.0.1', port: server.port };
       await migrateSqlQueue(connection);
       const queue = queueOver(await openBackend({ connection, leaseSeconds: LEASE_SECONDS }));
-      const bench = new ServerWorkers(connection, LEASE_SECONDS);
-      onTestFinished(() => bench.close());
-      for (let count = 0; count < 2; count += 1) bench.startWorker('--concurrency=8');
+      const fixture = new ServerWorkers(connection, LEASE_SECONDS);
+      onTestFinished(() => fixture.close());
+      for (let count = 0; count < 2; count += 1) fixture.startWorker('--concurrency=8');
 
       const stop = new AbortController();
-      const pusher = new Pusher(queue, () => bench.history.count('JobSucceeded'));
+      const pusher = new Pusher(queue, () => fixture.history.count('JobSucceeded'));
       const pushing = Promise.all([1, 2, 3].map(() => pusher.push(stop.signal)));
       pushing.catch(() => undefined);
       for (let kill = 0; kill < KILLS; kill += 1) {
-        await bench.history.seen('JobSucceeded', bench.history.count('JobSucceeded') + LEAST_WORK, 60_000);
+        await fixture.history.seen(
+          'JobSucceeded',
+          fixture.history.count('JobSucceeded') + LEAST_WORK,
+          60_000,
+        );
         await server.kill();
         await server.start();
       }
-      await bench.history.seen('JobSucceeded', bench.history.count('JobSucceeded') + LEAST_WORK, 60_000);
+      await fixture.history.seen('JobSucceeded', fixture.history.count('JobSucceeded') + LEAST_WORK, 60_000);
       stop.abort();
       await pushing;
       await waitFor(
@@ -106,18 +110,18 @@ describe.each(servers)('a $name that is killed again and again', ({ name, isTher
         },
         60_000,
       );
-      const running = bench.workers.filter(({ child }) => child.exitCode === null);
-      expect(await bench.stop()).toEqual([0, 0]);
+      const running = fixture.workers.filter(({ child }) => child.exitCode === null);
+      expect(await fixture.stop()).toEqual([0, 0]);
 
-      const { ids, again, unreported, afterSuccess, withoutCause } = deliveriesOf(bench.history.lines());
-      const unknown = bench.history.count('JobSettlementUnknown');
-      const restored = bench
+      const { ids, again, unreported, afterSuccess, withoutCause } = deliveriesOf(fixture.history.lines());
+      const unknown = fixture.history.count('JobSettlementUnknown');
+      const restored = fixture
         .logged('log')
         .filter(({ message }) => message.event === 'worker.connection-restored');
       console.log(
         `${name}, ${KILLS} kills: ${pusher.accepted.size} pushes accepted, ${JSON.stringify(Object.fromEntries(pusher.rejected))}, ` +
-          `${bench.history.count('start')} deliveries, ${again} of them repeated, ` +
-          `${unknown} settlements unknown, ${bench.history.count('JobSettlementLost')} stale, ` +
+          `${fixture.history.count('start')} deliveries, ${again} of them repeated, ` +
+          `${unknown} settlements unknown, ${fixture.history.count('JobSettlementLost')} stale, ` +
           `${restored.length} outages told as over`,
       );
       expect(running).toHaveLength(2);
@@ -126,7 +130,7 @@ describe.each(servers)('a $name that is killed again and again', ({ name, isTher
       expect(afterSuccess).toEqual([]);
       expect(withoutCause).toEqual([]);
       expect(restored.length).toBeGreaterThan(0);
-      expect(bench.printed()).toEqual([]);
+      expect(fixture.printed()).toEqual([]);
       expect(await queue.counts('work')).toMatchObject({ failed: 0 });
     },
   );

@@ -17,27 +17,27 @@ describeOnEachServer('six worker processes', (driver) => {
   it(`run ${JOBS} jobs exactly once each, and none of them sees an error`, { timeout: 180_000 }, async () => {
     const connection = await newQueueDatabase(driver);
     const queue = queueOver(await openBackend({ connection }));
-    const bench = new ServerWorkers(connection, 90);
-    onTestFinished(() => bench.close());
-    for (let count = 0; count < PROCESSES; count += 1) bench.startWorker('--concurrency=10');
+    const fixture = new ServerWorkers(connection, 90);
+    onTestFinished(() => fixture.close());
+    for (let count = 0; count < PROCESSES; count += 1) fixture.startWorker('--concurrency=10');
     await waitFor(
       'all workers to start',
-      () => bench.workers.every((worker) => worker.hasLogged('worker.started')),
+      () => fixture.workers.every((worker) => worker.hasLogged('worker.started')),
       120_000,
     );
     for (let n = 0; n < JOBS; n += PUSH_SIZE) {
       await queue.pushMany(Array.from({ length: PUSH_SIZE }, (_, index) => new Work(n + index, 'quick')));
     }
-    await bench.history.seen('JobSucceeded', JOBS, 150_000);
-    expect(await bench.stop()).toEqual(Array.from({ length: PROCESSES }, () => 0));
+    await fixture.history.seen('JobSucceeded', JOBS, 150_000);
+    expect(await fixture.stop()).toEqual(Array.from({ length: PROCESSES }, () => 0));
 
-    const started = bench.history.of('start');
+    const started = fixture.history.of('start');
     expect(started).toHaveLength(JOBS);
     expect(new Set(started.map(({ n }) => n)).size).toBe(JOBS);
-    expect(bench.history.count('JobSucceeded')).toBe(JOBS);
+    expect(fixture.history.count('JobSucceeded')).toBe(JOBS);
     expect(new Set(started.map(({ pid }) => pid)).size).toBeGreaterThan(1);
-    expect(bench.logged('warn', 'error', 'fatal')).toEqual([]);
-    expect(bench.printed()).toEqual([]);
+    expect(fixture.logged('warn', 'error', 'fatal')).toEqual([]);
+    expect(fixture.printed()).toEqual([]);
     expect(await queue.counts('work')).toMatchObject({ ready: 0, delayed: 0, reserved: 0, failed: 0 });
   });
 });

@@ -36,7 +36,7 @@ const JOBS = 4;
 class Application {
   readonly started: number[] = [];
   readonly aborted: unknown[] = [];
-  readonly told: string[] = [];
+  readonly eventNames: string[] = [];
   holding = 0;
   mostHolding = 0;
 
@@ -75,7 +75,7 @@ class Outcomes {
 
   @OnJobEvent(JobSucceeded, JobReleased, JobFailedPermanently, JobSettlementLost, JobSettlementUnknown)
   record(event: JobEvent): void {
-    this.application.told.push(event.constructor.name);
+    this.application.eventNames.push(event.constructor.name);
   }
 }
 
@@ -112,12 +112,12 @@ describeOnEachServer('handlers', (driver) => {
     const rival = await openBackend({ connection });
     await waitFor('the end of all handlers', async () => {
       expect(await rival.reserve(['hoard'], JOBS)).toEqual([]);
-      return application.told.length >= JOBS;
+      return application.eventNames.length >= JOBS;
     });
     expect(application.mostHolding).toBe(poolSize);
     expect(application.started).toEqual([1, 1, 1, 1]);
     expect(application.aborted).toEqual([]);
-    expect(application.told).toEqual(Array.from({ length: JOBS }, () => 'JobSucceeded'));
+    expect(application.eventNames).toEqual(Array.from({ length: JOBS }, () => 'JobSucceeded'));
     expect(await rival.count('hoard')).toMatchObject({ ready: 0, delayed: 0, reserved: 0, failed: 0 });
   });
 });

@@ -29,17 +29,17 @@ const WAITS_AFTER_COPYING = `
   create trigger wait_for_locks after insert on kinetis_queue_jobs execute function wait_for_locks()`;
 
 /** A queue's database, its backend, and another session, which says how far it goes. */
-class Bench {
+class Fixture {
   private constructor(
     private readonly driver: ServerDriver,
     readonly backend: SqlBackend,
     private readonly orm: ServerOrm,
   ) {}
 
-  static async open(driver: ServerDriver): Promise<Bench> {
+  static async open(driver: ServerDriver): Promise<Fixture> {
     const connection = await newQueueDatabase(driver);
     const orm = await openServerOrm(driver, connection.database ?? '');
-    return new Bench(driver, await openBackend({ connection }), orm);
+    return new Fixture(driver, await openBackend({ connection }), orm);
   }
 
   rows(sql: string, ...values: readonly unknown[]): Promise<{ readonly [column: string]: unknown }[]> {
@@ -74,23 +74,23 @@ class Bench {
 
 describeOnEachServer('what another session has in hand', (driver) => {
   it('is passed over by a reserve', async () => {
-    const bench = await Bench.open(driver);
-    await bench.backend.store([newJob(), newJob()]);
-    const [row] = await bench.rows('select min(seq) as seq from kinetis_queue_jobs');
-    const { came, waited } = await bench.besides([TAKES, row?.['seq']], () =>
-      bench.backend.reserve(['mail'], 2),
+    const fixture = await Fixture.open(driver);
+    await fixture.backend.store([newJob(), newJob()]);
+    const [row] = await fixture.rows('select min(seq) as seq from kinetis_queue_jobs');
+    const { came, waited } = await fixture.besides([TAKES, row?.['seq']], () =>
+      fixture.backend.reserve(['mail'], 2),
     );
     expect({ reserved: came.length, waited }).toEqual({ reserved: 1, waited: false });
   });
 
   it('is passed over by a reserve that is asked for together with an ack', async () => {
-    const bench = await Bench.open(driver);
-    const { backend } = bench;
+    const fixture = await Fixture.open(driver);
+    const { backend } = fixture;
     await backend.connect();
     await backend.store([newJob(), newJob(), newJob()]);
     const [first] = await backend.reserve(['mail'], 1);
-    const [row] = await bench.rows('select min(seq) as seq from kinetis_queue_jobs where state = 0');
-    const { came, waited } = await bench.besides([TAKES, row?.['seq']], async () => {
+    const [row] = await fixture.rows('select min(seq) as seq from kinetis_queue_jobs where state = 0');
+    const { came, waited } = await fixture.besides([TAKES, row?.['seq']], async () => {
       const acked = backend.settle([SETTLEMENTS.ack(first?.receipt)]);
       const reserved = await backend.reserve(['mail'], 2);
       return { acked: await acked, reserved: reserved.length };
@@ -103,52 +103,52 @@ describeOnEachServer('what another session has in hand', (driver) => {
     ['delay', 1],
     ['lease', 2],
   ])('is left to it where a %s ended: the promoter does not bring it back again', async (_what, state) => {
-    const bench = await Bench.open(driver);
-    await bench.backend.store([newJob()]);
-    const [row] = await bench.rows('select seq from kinetis_queue_jobs');
-    await bench.rows('update kinetis_queue_jobs set state = ?, due_at = 0', state);
-    const { came, waited } = await bench.besides([TAKES, row?.['seq']], () =>
-      bench.backend.reserve(['mail'], 1),
+    const fixture = await Fixture.open(driver);
+    await fixture.backend.store([newJob()]);
+    const [row] = await fixture.rows('select seq from kinetis_queue_jobs');
+    await fixture.rows('update kinetis_queue_jobs set state = ?, due_at = 0', state);
+    const { came, waited } = await fixture.besides([TAKES, row?.['seq']], () =>
+      fixture.backend.reserve(['mail'], 1),
     );
     expect(came).toEqual([]);
-    expect(await bench.rows('select state, token from kinetis_queue_jobs')).toMatchObject([
+    expect(await fixture.rows('select state, token from kinetis_queue_jobs')).toMatchObject([
       { state: 2, token: 'another' },
     ]);
     expect(waited).toBe(false);
   });
 
   it.each(Object.entries(SETTLEMENTS))('is no longer settled by %s', async (operation, settlement) => {
-    const bench = await Bench.open(driver);
-    await bench.backend.store([newJob(), newJob()]);
-    const items = await bench.backend.reserve(['mail'], 2);
-    const [first] = await bench.rows('select * from kinetis_queue_jobs order by seq');
+    const fixture = await Fixture.open(driver);
+    await fixture.backend.store([newJob(), newJob()]);
+    const items = await fixture.backend.reserve(['mail'], 2);
+    const [first] = await fixture.rows('select * from kinetis_queue_jobs order by seq');
     let outcomes: Promise<readonly SettleOutcome[]>[] = [];
-    await bench.besides([TAKES, first?.['seq']], () => {
-      outcomes = items.map(({ receipt }) => bench.backend.settle([settlement(receipt)]));
+    await fixture.besides([TAKES, first?.['seq']], () => {
+      outcomes = items.map(({ receipt }) => fixture.backend.settle([settlement(receipt)]));
       return Promise.race(outcomes);
     });
     expect((await Promise.all(outcomes)).flat()).toEqual([{ status: 'stale' }, { status: 'applied' }]);
-    const [row] = await bench.rows('select * from kinetis_queue_jobs where seq = ?', first?.['seq']);
+    const [row] = await fixture.rows('select * from kinetis_queue_jobs where seq = ?', first?.['seq']);
     expect({ ...row, due_at: Number(row?.['due_at']) }).toEqual({
       ...first,
       token: 'another',
       due_at: LATER_MS,
     });
-    const failed = await bench.rows('select seq from kinetis_queue_failed_jobs');
+    const failed = await fixture.rows('select seq from kinetis_queue_failed_jobs');
     expect(failed).toHaveLength(operation === 'fail' ? 1 : 0);
   });
 
   it('is not retried a second time', async () => {
-    const bench = await Bench.open(driver);
+    const fixture = await Fixture.open(driver);
     const job = newJob();
-    await bench.backend.store([job]);
-    const [item] = await bench.backend.reserve(['mail'], 1);
-    await bench.backend.settle([SETTLEMENTS.fail(item?.receipt)]);
-    if (driver.backend === 'postgres') await bench.rows(WAITS_AFTER_COPYING);
-    const { came } = await bench.besides(['delete from kinetis_queue_failed_jobs'], () =>
-      bench.backend.retryFailed(job.id),
+    await fixture.backend.store([job]);
+    const [item] = await fixture.backend.reserve(['mail'], 1);
+    await fixture.backend.settle([SETTLEMENTS.fail(item?.receipt)]);
+    if (driver.backend === 'postgres') await fixture.rows(WAITS_AFTER_COPYING);
+    const { came } = await fixture.besides(['delete from kinetis_queue_failed_jobs'], () =>
+      fixture.backend.retryFailed(job.id),
     );
     expect(came).toBe('missing');
-    expect(await bench.rows('select seq from kinetis_queue_jobs')).toEqual([]);
+    expect(await fixture.rows('select seq from kinetis_queue_jobs')).toEqual([]);
   });
 });

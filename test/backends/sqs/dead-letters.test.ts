@@ -41,95 +41,95 @@ describe.runIf(isTested('sqs'))('a job on SQS that fails permanently', () => {
   }
 
   it('is deleted if there is no dead-letter queue', async () => {
-    const bench = await openSqs(emulator);
-    const { fail } = await failing(bench);
-    expect((await bench.backend.settle([fail]))[0]?.status).toBe('applied');
-    expect(await emulator.inspect(bench.queue)).toEqual({ ready: [], delayed: [], inflight: [] });
+    const fixture = await openSqs(emulator);
+    const { fail } = await failing(fixture);
+    expect((await fixture.backend.settle([fail]))[0]?.status).toBe('applied');
+    expect(await emulator.inspect(fixture.queue)).toEqual({ ready: [], delayed: [], inflight: [] });
   });
 
   it('is first copied to the dead-letter queue with its failure, and can be sent back unchanged', async () => {
-    const bench = await openWithDeadLetters({ queuePrefix: 'app-' });
-    const { item, fail } = await failing(bench);
-    expect((await bench.backend.settle([fail]))[0]?.status).toBe('applied');
-    const names = bench.gateway.namesSince();
+    const fixture = await openWithDeadLetters({ queuePrefix: 'app-' });
+    const { item, fail } = await failing(fixture);
+    expect((await fixture.backend.settle([fail]))[0]?.status).toBe('applied');
+    const names = fixture.gateway.namesSince();
     expect(names.indexOf('DeleteMessageBatch')).toBeGreaterThan(names.lastIndexOf('SendMessageBatch'));
-    expect(await emulator.inspect(`app-${bench.queue}`)).toEqual({ ready: [], delayed: [], inflight: [] });
-    const [copy] = (await emulator.inspect(`app-${bench.dead}`))?.ready ?? [];
+    expect(await emulator.inspect(`app-${fixture.queue}`)).toEqual({ ready: [], delayed: [], inflight: [] });
+    const [copy] = (await emulator.inspect(`app-${fixture.dead}`))?.ready ?? [];
     expect(copy?.body).toBe(item.body);
     const attributes = copy?.messageAttributes ?? {};
-    expect(attributes['failedQueue']?.StringValue).toBe(bench.queue);
+    expect(attributes['failedQueue']?.StringValue).toBe(fixture.queue);
     expect(JSON.parse(attributes['failure']?.StringValue ?? '')).toEqual(FAILURE);
     expect(Date.parse(attributes['failedAt']?.StringValue ?? '')).not.toBeNaN();
     expect(attributes['leaseSeconds']?.StringValue).toBe('30');
-    const [dead] = await bench.backend.reserve([bench.dead], 1);
+    const [dead] = await fixture.backend.reserve([fixture.dead], 1);
     expect(dead?.header).toEqual({ ...item.header, attempts: 0, serial: 1 });
   });
 
   it('keeps the attributes of other programs in its copy', async () => {
-    const bench = await openWithDeadLetters();
+    const fixture = await openWithDeadLetters();
     const foreign = { DataType: 'String', StringValue: 'abc' };
-    bench.gateway.next(['SendMessageBatch'], ({ input }, pass) =>
+    fixture.gateway.next(['SendMessageBatch'], ({ input }, pass) =>
       pass({
         ...input,
         Entries: input.Entries?.map((entry) => ({ ...entry, MessageAttributes: { foreign } })) ?? [],
       }),
     );
-    const { fail } = await failing(bench);
-    await bench.backend.settle([fail]);
-    const [copy] = (await emulator.inspect(bench.dead))?.ready ?? [];
+    const { fail } = await failing(fixture);
+    await fixture.backend.settle([fail]);
+    const [copy] = (await emulator.inspect(fixture.dead))?.ready ?? [];
     expect(copy?.messageAttributes['foreign']).toEqual(foreign);
   });
 
   it.each([true, false])(
     'reports where a malformed message went, with dead-letter queue: %s',
     async (kept) => {
-      const bench = kept ? await openWithDeadLetters() : await openSqs(emulator);
-      await bench.backend.store([{ ...newJob({ queue: bench.queue }), body: '{}' }]);
-      const [answer] = await bench.connection.reserve([bench.queue], 1);
+      const fixture = kept ? await openWithDeadLetters() : await openSqs(emulator);
+      await fixture.backend.store([{ ...newJob({ queue: fixture.queue }), body: '{}' }]);
+      const [answer] = await fixture.connection.reserve([fixture.queue], 1);
       expect(answer).toMatchObject({ disposition: kept ? 'dead-letter' : 'removed' });
     },
   );
 
   it('stays in its queue if the copy is rejected', async () => {
-    const bench = await openWithDeadLetters();
-    const { fail } = await failing(bench);
-    await emulator.deleteQueue(bench.dead);
-    const [outcome] = await bench.backend.settle([fail]);
+    const fixture = await openWithDeadLetters();
+    const { fail } = await failing(fixture);
+    await emulator.deleteQueue(fixture.dead);
+    const [outcome] = await fixture.backend.settle([fail]);
     expect(outcome?.status).toBe('refused');
-    for (const fact of [bench.dead, 'deadLetterQueue']) {
+    for (const fact of [fixture.dead, 'deadLetterQueue']) {
       expect(outcome).toHaveProperty('error.message', expect.stringContaining(fact));
     }
-    expect((await emulator.inspect(bench.queue))?.inflight.length).toBe(1);
+    expect((await emulator.inspect(fixture.queue))?.inflight.length).toBe(1);
   });
 
   it('stays in its queue while the copy is not confirmed, and the fail can be repeated', async () => {
-    const bench = await openWithDeadLetters();
-    const { fail } = await failing(bench);
-    const end = bench.gateway.every(['SendMessageBatch'], lost('request'));
-    expect(await bench.backend.settle([fail])).toMatchObject([{ status: 'unknown', safeToRepeat: true }]);
-    expect((await emulator.inspect(bench.queue))?.inflight.length).toBe(1);
+    const fixture = await openWithDeadLetters();
+    const { fail } = await failing(fixture);
+    const end = fixture.gateway.every(['SendMessageBatch'], lost('request'));
+    expect(await fixture.backend.settle([fail])).toMatchObject([{ status: 'unknown', safeToRepeat: true }]);
+    expect((await emulator.inspect(fixture.queue))?.inflight.length).toBe(1);
     end();
-    bench.gateway.next(['SendMessageBatch'], refuses(500, 'InternalError'));
-    expect(await bench.backend.settle([fail])).toEqual([{ status: 'applied' }]);
-    expect((await emulator.inspect(bench.dead))?.ready.length).toBe(1);
+    fixture.gateway.next(['SendMessageBatch'], refuses(500, 'InternalError'));
+    expect(await fixture.backend.settle([fail])).toEqual([{ status: 'applied' }]);
+    expect((await emulator.inspect(fixture.dead))?.ready.length).toBe(1);
   });
 
   it('is not copied again when a fail is repeated because its delete failed', async () => {
-    const bench = await openWithDeadLetters();
-    const { fail } = await failing(bench);
-    const end = bench.gateway.every(['DeleteMessageBatch'], refuses(400, 'RequestThrottled'));
-    expect(await bench.backend.settle([fail])).toMatchObject([{ status: 'unknown', safeToRepeat: true }]);
+    const fixture = await openWithDeadLetters();
+    const { fail } = await failing(fixture);
+    const end = fixture.gateway.every(['DeleteMessageBatch'], refuses(400, 'RequestThrottled'));
+    expect(await fixture.backend.settle([fail])).toMatchObject([{ status: 'unknown', safeToRepeat: true }]);
     end();
-    expect(await bench.backend.settle([fail])).toEqual([{ status: 'applied' }]);
-    expect((await emulator.inspect(bench.dead))?.ready.length).toBe(1);
-    expect((await emulator.inspect(bench.queue))?.inflight).toEqual([]);
+    expect(await fixture.backend.settle([fail])).toEqual([{ status: 'applied' }]);
+    expect((await emulator.inspect(fixture.dead))?.ready.length).toBe(1);
+    expect((await emulator.inspect(fixture.queue))?.inflight).toEqual([]);
   });
 
   it('loses details of its failure if the dead-letter queue has a lower size limit', async () => {
-    const bench = await openWithDeadLetters({}, { MaximumMessageSize: '1024' });
-    const { item, fail } = await failing(bench, { ...FAILURE, stack: 's'.repeat(2_000) });
-    expect(await bench.backend.settle([fail])).toEqual([{ status: 'applied' }]);
-    const [copy] = (await emulator.inspect(bench.dead))?.ready ?? [];
+    const fixture = await openWithDeadLetters({}, { MaximumMessageSize: '1024' });
+    const { item, fail } = await failing(fixture, { ...FAILURE, stack: 's'.repeat(2_000) });
+    expect(await fixture.backend.settle([fail])).toEqual([{ status: 'applied' }]);
+    const [copy] = (await emulator.inspect(fixture.dead))?.ready ?? [];
     expect(copy?.body).toBe(item.body);
     expect(JSON.parse(copy?.messageAttributes['failure']?.StringValue ?? '')).toEqual({
       ...FAILURE,
@@ -138,15 +138,15 @@ describe.runIf(isTested('sqs'))('a job on SQS that fails permanently', () => {
   });
 
   it('is neither lost nor redelivered after every lease if it does not fit into the dead-letter queue', async () => {
-    const bench = await openWithDeadLetters({}, { MaximumMessageSize: '1024' });
-    const { item, fail } = await failing(bench, FAILURE, { text: 'x'.repeat(2_000) });
-    const [outcome] = await bench.backend.settle([fail]);
+    const fixture = await openWithDeadLetters({}, { MaximumMessageSize: '1024' });
+    const { item, fail } = await failing(fixture, FAILURE, { text: 'x'.repeat(2_000) });
+    const [outcome] = await fixture.backend.settle([fail]);
     expect(outcome).toMatchObject({ status: 'unknown', safeToRepeat: false });
     expect(outcome).toHaveProperty('error.message', expect.stringContaining('1024'));
-    await bench.advance(40_000);
-    expect(await bench.backend.reserve([bench.queue], 1)).toEqual([]);
-    await bench.advance(3_200);
-    expect(await bench.backend.reserve([bench.queue], 1)).toMatchObject([{ body: item.body }]);
+    await fixture.advance(40_000);
+    expect(await fixture.backend.reserve([fixture.queue], 1)).toEqual([]);
+    await fixture.advance(3_200);
+    expect(await fixture.backend.reserve([fixture.queue], 1)).toMatchObject([{ body: item.body }]);
   });
 });
 

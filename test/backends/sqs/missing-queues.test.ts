@@ -81,13 +81,13 @@ describe.runIf(isTested('sqs'))('one missing queue among several on SQS', () => 
   it('is not an outage for a worker', async () => {
     const { backend, queue, warnings } = await openSqs(emulator, { waitTimeSeconds: 1 });
     const missing = newQueueName();
-    const bench = new WorkerFixture(backend);
-    const run = bench.worker({ queues: [missing, queue], maxJobs: 2, maxConnectionFailures: 1 }).run();
-    await bench.push('a', { queue });
-    await eventually('the first job', () => bench.begun.length === 1);
-    await bench.push('b', { queue });
+    const fixture = new WorkerFixture(backend);
+    const run = fixture.worker({ queues: [missing, queue], maxJobs: 2, maxConnectionFailures: 1 }).run();
+    await fixture.push('a', { queue });
+    await eventually('the first job', () => fixture.begun.length === 1);
+    await fixture.push('b', { queue });
     expect(await run).toMatchObject({ exitCode: 0 });
-    expect(bench.logged('worker.connection-lost')).toEqual([]);
+    expect(fixture.logged('worker.connection-lost')).toEqual([]);
     expect(warnings.length).toBe(1);
   });
 });

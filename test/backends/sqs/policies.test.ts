@@ -45,9 +45,9 @@ describe.runIf(isTested('sqs'))('the policies of the documentation', () => {
       await emulator.deleteQueue(`shop-${queue}`);
       await emulator.createQueue(`shop-${queue}`);
     }
-    const bench = await openSqs(emulator, { queuePrefix: 'shop-', ...options });
-    enforce(bench.gateway, statements);
-    return bench;
+    const fixture = await openSqs(emulator, { queuePrefix: 'shop-', ...options });
+    enforce(fixture.gateway, statements);
+    return fixture;
   }
 
   it('allow exactly what a producer needs', async () => {
@@ -69,17 +69,17 @@ describe.runIf(isTested('sqs'))('the policies of the documentation', () => {
 
   it('allow exactly what a worker needs', async () => {
     const shop = await openShop(worker, { deadLetterQueue: 'dead', waitTimeSeconds: 1 });
-    const bench = new WorkerFixture<SqsBackend>(shop.backend);
-    bench.handler = async (delivery, { label }) => {
+    const fixture = new WorkerFixture<SqsBackend>(shop.backend);
+    fixture.handler = async (delivery, { label }) => {
       if (label === 'fails' && delivery.attempts === 1) throw new Error('once more');
       if (label === 'fails') throw new Error('no');
       if (label === 'long') await delivery.extend({ seconds: 30 });
     };
-    await bench.push('done', { queue: 'mail' });
-    await bench.push('long', { queue: 'mail' });
-    await bench.push('fails', { queue: 'mail', maxAttempts: 2 });
+    await fixture.push('done', { queue: 'mail' });
+    await fixture.push('long', { queue: 'mail' });
+    await fixture.push('fails', { queue: 'mail', maxAttempts: 2 });
     await shop.connection.counts('mail');
-    const run = bench.worker({ queues: ['mail'], concurrency: 3 });
+    const run = fixture.worker({ queues: ['mail'], concurrency: 3 });
     const running = run.run();
     await waitFor('a dead letter, and nothing else to be left', async () => {
       const [mail, dead] = [await emulator.inspect('shop-mail'), await emulator.inspect('shop-dead')];

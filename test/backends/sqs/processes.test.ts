@@ -24,14 +24,16 @@ describe.runIf(isTested('sqs'))('worker processes on SQS', () => {
     await emulator.createQueue('work');
   });
 
-  async function openBench(leaseSeconds: number): Promise<SqsFixture & { readonly bench: ServerWorkers }> {
+  async function openFixture(
+    leaseSeconds: number,
+  ): Promise<SqsFixture & { readonly fixture: ServerWorkers }> {
     const sqs = await openSqs(emulator);
-    const bench = new ServerWorkers(
+    const fixture = new ServerWorkers(
       { driver: 'sqs', requestTimeoutMs: 40_000, ...optionsOf(sqs.gateway) },
       leaseSeconds,
     );
-    onTestFinished(() => bench.close());
-    return { ...sqs, bench };
+    onTestFinished(() => fixture.close());
+    return { ...sqs, fixture };
   }
 
   const left = async (): Promise<number> => {
@@ -41,14 +43,14 @@ describe.runIf(isTested('sqs'))('worker processes on SQS', () => {
 
   // A volume test with three processes.
   it(`run ${JOBS} jobs once each, and none of them sees an error`, { tags: ['release'] }, async () => {
-    const { api, bench } = await openBench(90);
+    const { api, fixture } = await openFixture(90);
     await api.pushMany(Array.from({ length: JOBS }, (_, n) => new Work(n, 'quick')));
-    for (let count = 0; count < PROCESSES; count += 1) bench.startWorker('--concurrency=20');
-    await bench.history.seen('JobSucceeded', JOBS);
-    expect(await bench.stop()).toEqual(Array.from({ length: PROCESSES }, () => 0));
-    expect(new Set(bench.history.of('start').map(({ n }) => n)).size).toBe(JOBS);
-    expect(bench.history.count('start')).toBe(JOBS);
-    expect(bench.logged('warn', 'error', 'fatal')).toEqual([]);
+    for (let count = 0; count < PROCESSES; count += 1) fixture.startWorker('--concurrency=20');
+    await fixture.history.seen('JobSucceeded', JOBS);
+    expect(await fixture.stop()).toEqual(Array.from({ length: PROCESSES }, () => 0));
+    expect(new Set(fixture.history.of('start').map(({ n }) => n)).size).toBe(JOBS);
+    expect(fixture.history.count('start')).toBe(JOBS);
+    expect(fixture.logged('warn', 'error', 'fatal')).toEqual([]);
     expect(await left()).toBe(0);
   });
 
@@ -58,18 +60,18 @@ describe.runIf(isTested('sqs'))('worker processes on SQS', () => {
     const holdFile = join(folder.path, 'hold');
     vi.stubEnv('HOLD_FILE', holdFile);
     onTestFinished(() => void vi.unstubAllEnvs());
-    const { api, bench } = await openBench(600);
+    const { api, fixture } = await openFixture(600);
     await api.push(new Work(1, 'hold'));
-    const killed = bench.startWorker();
-    await bench.history.seen('start', 1);
+    const killed = fixture.startWorker();
+    await fixture.history.seen('start', 1);
     await killed.kill();
     await emulator.advance(601);
-    bench.startWorker();
-    await bench.history.seen('start', 2);
+    fixture.startWorker();
+    await fixture.history.seen('start', 2);
     writeFileSync(holdFile, '');
-    await bench.history.seen('JobSucceeded', 1);
+    await fixture.history.seen('JobSucceeded', 1);
     await waitFor('the queue to be empty', async () => (await left()) === 0);
-    expect(bench.history.of('start').map(({ attempt }) => attempt)).toEqual([1, 2]);
-    expect((await bench.stop()).at(-1)).toBe(0);
+    expect(fixture.history.of('start').map(({ attempt }) => attempt)).toEqual([1, 2]);
+    expect((await fixture.stop()).at(-1)).toBe(0);
   });
 });

@@ -192,8 +192,8 @@ describe.runIf(isTested('sqs'))('receiving from SQS', () => {
   });
 
   it('sets the lease of a job, and reports the lease that it really got', async () => {
-    const bench = await openSqs(emulator, { leaseSeconds: 60 });
-    const { backend, gateway, queue } = bench;
+    const fixture = await openSqs(emulator, { leaseSeconds: 60 });
+    const { backend, gateway, queue } = fixture;
     const leaseOf = async (): Promise<ReservedItem['leaseSeconds'] | undefined> =>
       (await backend.reserve([queue], 1))[0]?.leaseSeconds;
     const store = (leaseSeconds: number | null) => backend.store([newJob({ queue, leaseSeconds })]);

@@ -25,12 +25,12 @@ describe.runIf(isTested('sqs'))('retries of requests to SQS', () => {
 
   /** Opens a backend that holds one job, with a lease of 90 seconds. */
   async function holding(options: OpenSqsOptions = {}) {
-    const bench = await openSqs(emulator, options);
-    const { backend, queue } = bench;
+    const fixture = await openSqs(emulator, options);
+    const { backend, queue } = fixture;
     await backend.store([newJob({ queue })]);
     const receipt = (await backend.reserve([queue], 1))[0]?.receipt;
     return {
-      ...bench,
+      ...fixture,
       ack: () => backend.settle([{ operation: 'ack', receipt, followUps: [] }]),
       extend: (seconds: number) => backend.settle([{ operation: 'extend', receipt, seconds }]),
       release: (delaySeconds: number) =>
@@ -109,10 +109,12 @@ describe.runIf(isTested('sqs'))('retries of requests to SQS', () => {
   ] as const)(
     'do not repeat %s(%i) after %i seconds, when another worker may have the job',
     async (operation, seconds, passed) => {
-      const bench = await holding();
-      bench.gateway.next(HIDE, (call, pass) => bench.advance(passed).then(() => INTERNAL_ERROR(call, pass)));
-      expect(await bench[operation](seconds)).toMatchObject([{ status: 'unknown', safeToRepeat: false }]);
-      expect(bench.gateway.callsOf('ChangeMessageVisibilityBatch').length).toBe(1);
+      const fixture = await holding();
+      fixture.gateway.next(HIDE, (call, pass) =>
+        fixture.advance(passed).then(() => INTERNAL_ERROR(call, pass)),
+      );
+      expect(await fixture[operation](seconds)).toMatchObject([{ status: 'unknown', safeToRepeat: false }]);
+      expect(fixture.gateway.callsOf('ChangeMessageVisibilityBatch').length).toBe(1);
     },
   );
 

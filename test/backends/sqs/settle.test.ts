@@ -23,8 +23,8 @@ async function deliveries({ backend, queue }: SqsFixture, count: number): Promis
   return items;
 }
 
-async function delivery(bench: SqsFixture): Promise<ReservedItem> {
-  return (await deliveries(bench, 1))[0] as ReservedItem;
+async function delivery(fixture: SqsFixture): Promise<ReservedItem> {
+  return (await deliveries(fixture, 1))[0] as ReservedItem;
 }
 
 function acks(items: readonly ReservedItem[]): Settlement[] {
@@ -61,83 +61,86 @@ describe.runIf(isTested('sqs'))('settlements on SQS', () => {
   afterAll(() => emulator.stop());
 
   it('a batch in which entries 2 and 5 fail reports exactly those, and settles the others', async () => {
-    const bench = await openSqs(emulator);
-    const items = await deliveries(bench, 8);
-    bench.gateway.next(DELETE, entriesFail([2, 5], { Code: 'InvalidParameterValue', SenderFault: true }));
-    expect(statuses(await bench.backend.settle(acks(items)))).toEqual(
+    const fixture = await openSqs(emulator);
+    const items = await deliveries(fixture, 8);
+    fixture.gateway.next(DELETE, entriesFail([2, 5], { Code: 'InvalidParameterValue', SenderFault: true }));
+    expect(statuses(await fixture.backend.settle(acks(items)))).toEqual(
       Array.from({ length: 8 }, (_, entry) => ([2, 5].includes(entry) ? 'refused' : 'applied')),
     );
-    const left = (await emulator.inspect(bench.queue))?.inflight.map(({ message }) => idOf(message));
+    const left = (await emulator.inspect(fixture.queue))?.inflight.map(({ message }) => idOf(message));
     expect(new Set(left)).toEqual(new Set([items[2], items[5]].map((item) => idOf(item as ReservedItem))));
   });
 
   it('of one tick are sent in batches of ten', async () => {
-    const bench = await openSqs(emulator);
-    const items = await deliveries(bench, 25);
-    await bench.backend.settle(acks(items));
-    expect(sizesOf(bench.gateway, 'DeleteMessageBatch').toSorted((a, b) => b - a)).toEqual([10, 10, 5]);
+    const fixture = await openSqs(emulator);
+    const items = await deliveries(fixture, 25);
+    await fixture.backend.settle(acks(items));
+    expect(sizesOf(fixture.gateway, 'DeleteMessageBatch').toSorted((a, b) => b - a)).toEqual([10, 10, 5]);
   });
 
   it('are sent at once when idle, and combined while a request is in flight', async () => {
-    const bench = await openSqs(emulator);
-    const [first, ...others] = await deliveries(bench, 4);
+    const fixture = await openSqs(emulator);
+    const [first, ...others] = await deliveries(fixture, 4);
     let go = (): void => undefined;
     const held = new Promise<void>((resolve) => (go = resolve));
-    bench.gateway.next(DELETE, async (_call, pass) => {
+    fixture.gateway.next(DELETE, async (_call, pass) => {
       await held;
       return pass();
     });
-    const settling = [bench.backend.settle(acks([first as ReservedItem]))];
-    await eventually('the first to arrive', () => sizesOf(bench.gateway, 'DeleteMessageBatch').length === 1);
+    const settling = [fixture.backend.settle(acks([first as ReservedItem]))];
+    await eventually(
+      'the first to arrive',
+      () => sizesOf(fixture.gateway, 'DeleteMessageBatch').length === 1,
+    );
     for (const item of others) {
-      settling.push(bench.backend.settle(acks([item])));
+      settling.push(fixture.backend.settle(acks([item])));
       await new Promise((resolve) => setImmediate(resolve));
     }
-    expect(sizesOf(bench.gateway, 'DeleteMessageBatch')).toEqual([1]);
+    expect(sizesOf(fixture.gateway, 'DeleteMessageBatch')).toEqual([1]);
     go();
     expect((await Promise.all(settling)).flat().map(({ status }) => status)).toEqual(
       Array(4).fill('applied'),
     );
-    expect(sizesOf(bench.gateway, 'DeleteMessageBatch')).toEqual([1, 3]);
+    expect(sizesOf(fixture.gateway, 'DeleteMessageBatch')).toEqual([1, 3]);
   });
 
   it('do not delay a receive when they renew a lease', async () => {
-    const bench = await openSqs(emulator);
-    const item = await delivery(bench);
+    const fixture = await openSqs(emulator);
+    const item = await delivery(fixture);
     const answer = deferred();
-    bench.gateway.next(HIDE, (_call, pass) => answer.promise.then(() => pass()));
-    const renewing = statusOf(bench, extend(item, 60));
-    await delivery(bench);
+    fixture.gateway.next(HIDE, (_call, pass) => answer.promise.then(() => pass()));
+    const renewing = statusOf(fixture, extend(item, 60));
+    await delivery(fixture);
     answer.resolve();
     expect(await renewing).toBe('applied');
   });
 
   it('finish before a receive when they requeue a job at once', async () => {
-    const bench = await openSqs(emulator);
-    const item = await delivery(bench);
-    bench.gateway.next(HIDE, (_call, pass) => bench.backend.count(bench.queue).then(() => pass()));
-    const releasing = statusOf(bench, release(item));
-    expect((await bench.backend.reserve([bench.queue], 1)).map(idOf)).toEqual([idOf(item)]);
+    const fixture = await openSqs(emulator);
+    const item = await delivery(fixture);
+    fixture.gateway.next(HIDE, (_call, pass) => fixture.backend.count(fixture.queue).then(() => pass()));
+    const releasing = statusOf(fixture, release(item));
+    expect((await fixture.backend.reserve([fixture.queue], 1)).map(idOf)).toEqual([idOf(item)]);
     await releasing;
   });
 
   it('each get an outcome when the whole request fails', async () => {
-    const bench = await openSqs(emulator);
-    const items = await deliveries(bench, 2);
-    bench.gateway.next(DELETE, refuses(403, 'AccessDenied'));
-    expect(statuses(await bench.backend.settle(acks(items)))).toEqual(['refused', 'refused']);
-    bench.gateway.every(DELETE, lost('answer'));
-    expect(statuses(await bench.backend.settle(acks(items)))).toEqual(['unknown', 'unknown']);
+    const fixture = await openSqs(emulator);
+    const items = await deliveries(fixture, 2);
+    fixture.gateway.next(DELETE, refuses(403, 'AccessDenied'));
+    expect(statuses(await fixture.backend.settle(acks(items)))).toEqual(['refused', 'refused']);
+    fixture.gateway.every(DELETE, lost('answer'));
+    expect(statuses(await fixture.backend.settle(acks(items)))).toEqual(['unknown', 'unknown']);
   });
 
   it('are unknown if the response omits their entry', async () => {
-    const bench = await openSqs(emulator);
-    const items = await deliveries(bench, 2);
-    bench.gateway.every(DELETE, async () => ({
+    const fixture = await openSqs(emulator);
+    const items = await deliveries(fixture, 2);
+    fixture.gateway.every(DELETE, async () => ({
       status: 200,
       body: { Successful: [{ Id: '1' }], Failed: [] },
     }));
-    expect(statuses(await bench.backend.settle(acks(items)))).toEqual(['unknown', 'applied']);
+    expect(statuses(await fixture.backend.settle(acks(items)))).toEqual(['unknown', 'applied']);
   });
 
   it.each([
@@ -154,75 +157,75 @@ describe.runIf(isTested('sqs'))('settlements on SQS', () => {
       Message: 'Reason: Message does not exist or is not available for visibility timeout change.',
     },
   ])('are stale if SQS reports an expired receipt: $Code $Message', async (failure) => {
-    const bench = await openSqs(emulator);
-    const item = await delivery(bench);
-    bench.gateway.next(DELETE, entriesFail([0], failure));
-    expect(await statusOf(bench, acks([item])[0] as Settlement)).toBe('stale');
-    bench.gateway.next(HIDE, entriesFail([0], failure));
-    expect(await statusOf(bench, extend(item, 60))).toBe('stale');
+    const fixture = await openSqs(emulator);
+    const item = await delivery(fixture);
+    fixture.gateway.next(DELETE, entriesFail([0], failure));
+    expect(await statusOf(fixture, acks([item])[0] as Settlement)).toBe('stale');
+    fixture.gateway.next(HIDE, entriesFail([0], failure));
+    expect(await statusOf(fixture, extend(item, 60))).toBe('stale');
   });
 
   it('report the response of SQS after the lease has ended', async () => {
-    const bench = await openSqs(emulator, { leaseSeconds: 60 });
-    const item = await delivery(bench);
-    await bench.advance(61);
-    const [again] = await bench.backend.reserve([bench.queue], 1);
+    const fixture = await openSqs(emulator, { leaseSeconds: 60 });
+    const item = await delivery(fixture);
+    await fixture.advance(61);
+    const [again] = await fixture.backend.reserve([fixture.queue], 1);
     expect(idOf(again as ReservedItem)).toBe(idOf(item));
-    expect(await statusOf(bench, extend(item, 60))).toBe('stale');
-    expect(await statusOf(bench, release(item))).toBe('stale');
+    expect(await statusOf(fixture, extend(item, 60))).toBe('stale');
+    expect(await statusOf(fixture, release(item))).toBe('stale');
   });
 
   it('a release with a delay hides the message for whole seconds, and it keeps its attributes', async () => {
-    const bench = await openSqs(emulator);
-    const item = await delivery(bench);
-    expect(await statusOf(bench, release(item, 299.5))).toBe('applied');
-    expect(hiddenFor(bench)).toEqual([300]);
-    await bench.advance(200);
-    expect(await bench.backend.reserve([bench.queue], 1)).toEqual([]);
-    await bench.advance(101);
-    const [again] = await bench.backend.reserve([bench.queue], 1);
+    const fixture = await openSqs(emulator);
+    const item = await delivery(fixture);
+    expect(await statusOf(fixture, release(item, 299.5))).toBe('applied');
+    expect(hiddenFor(fixture)).toEqual([300]);
+    await fixture.advance(200);
+    expect(await fixture.backend.reserve([fixture.queue], 1)).toEqual([]);
+    await fixture.advance(101);
+    const [again] = await fixture.backend.reserve([fixture.queue], 1);
     expect(again?.body).toBe(item.body);
     expect(again?.header).toEqual({ ...item.header, serial: 2, attempts: 1 });
   });
 
   it('cap a delay at 12 hours from the receive', async () => {
-    const bench = await openSqs(emulator);
-    const item = await delivery(bench);
-    await bench.backend.settle([extend(item, 3_600)]);
-    await bench.advance(3_000);
-    expect(await statusOf(bench, release(item, TWELVE_HOURS))).toBe('applied');
-    const [seconds] = hiddenFor(bench) as number[];
+    const fixture = await openSqs(emulator);
+    const item = await delivery(fixture);
+    await fixture.backend.settle([extend(item, 3_600)]);
+    await fixture.advance(3_000);
+    expect(await statusOf(fixture, release(item, TWELVE_HOURS))).toBe('applied');
+    const [seconds] = hiddenFor(fixture) as number[];
     expect(seconds).toBeLessThanOrEqual(TWELVE_HOURS - 3_000);
     expect(seconds).toBeGreaterThan(TWELVE_HOURS - 3_000 - 15);
   });
 
   it('cap a renewal at 12 hours, and then abort the signal', async () => {
-    const bench = await openSqs(emulator, { leaseSeconds: 90 });
-    const item = await delivery(bench);
-    await bench.backend.settle([extend(item, 43_000)]);
-    await bench.advance(TWELVE_HOURS - 60);
+    const fixture = await openSqs(emulator, { leaseSeconds: 90 });
+    const item = await delivery(fixture);
+    await fixture.backend.settle([extend(item, 43_000)]);
+    await fixture.advance(TWELVE_HOURS - 60);
     expect(item.lost?.aborted).toBe(false);
-    expect(await statusOf(bench, extend(item, 90))).toBe('applied');
-    const [seconds] = hiddenFor(bench) as number[];
+    expect(await statusOf(fixture, extend(item, 90))).toBe('applied');
+    const [seconds] = hiddenFor(fixture) as number[];
     expect(seconds).toBeLessThanOrEqual(60);
     expect(seconds).toBeGreaterThan(45);
-    await bench.advance(59);
-    const calls = bench.gateway.calls.length;
-    expect(await statusOf(bench, extend(item, 90))).toBe('applied');
-    expect(bench.gateway.calls.length).toBe(calls);
+    await fixture.advance(59);
+    const calls = fixture.gateway.calls.length;
+    expect(await statusOf(fixture, extend(item, 90))).toBe('applied');
+    expect(fixture.gateway.calls.length).toBe(calls);
     await eventually('the delivery to be told', () => item.lost?.aborted === true);
-    await bench.advance(2);
-    expect(await statusOf(bench, extend(item, 90))).toBe('stale');
-    expect(await statusOf(bench, release(item))).toBe('stale');
-    expect(bench.gateway.calls.length).toBe(calls);
+    await fixture.advance(2);
+    expect(await statusOf(fixture, extend(item, 90))).toBe('stale');
+    expect(await statusOf(fixture, release(item))).toBe('stale');
+    expect(fixture.gateway.calls.length).toBe(calls);
   });
 
   it('do not report a settled delivery as lost when its 12 hours end', async () => {
     const timeouts = manualTimeouts();
-    const bench = await openSqs(emulator);
-    const items = await deliveries(bench, 2);
-    await bench.backend.settle(items.map((item) => extend(item, TWELVE_HOURS)));
-    await bench.backend.settle(acks(items.slice(0, 1)));
+    const fixture = await openSqs(emulator);
+    const items = await deliveries(fixture, 2);
+    await fixture.backend.settle(items.map((item) => extend(item, TWELVE_HOURS)));
+    await fixture.backend.settle(acks(items.slice(0, 1)));
     timeouts.expire();
     expect(items.map((item) => item.lost?.aborted)).toEqual([false, true]);
   });

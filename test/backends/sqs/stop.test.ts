@@ -30,18 +30,18 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
   });
   afterAll(() => emulator.stop());
 
-  /** Returns a running worker for the queue of the bench. */
+  /** Returns a running worker for the queue of the fixture. */
   async function openWorker(
     options: OpenSqsOptions = {},
     workerOptions: Partial<WorkerOptions> = {},
   ): Promise<
-    SqsFixture & { readonly bench: WorkerFixture<SqsFixture['backend']>; readonly worker: QueueWorker }
+    SqsFixture & { readonly fixture: WorkerFixture<SqsFixture['backend']>; readonly worker: QueueWorker }
   > {
     const sqs = await openSqs(emulator, options);
-    const bench = new WorkerFixture(sqs.backend);
-    const worker = bench.worker({ queues: [sqs.queue], ...workerOptions });
+    const fixture = new WorkerFixture(sqs.backend);
+    const worker = fixture.worker({ queues: [sqs.queue], ...workerOptions });
     onTestFinished(() => worker.forceStop());
-    return { ...sqs, bench, worker };
+    return { ...sqs, fixture, worker };
   }
 
   const receives = (gateway: SqsGateway): number => gateway.callsOf('ReceiveMessage').length;
@@ -60,47 +60,47 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
   });
 
   it('runs the jobs of its last receive at shutdown', async () => {
-    const { gateway, queue, worker, bench } = await openWorker();
+    const { gateway, queue, worker, fixture } = await openWorker();
     const poll = holdLongPoll(gateway);
     const run = worker.run();
     await poll.begun;
     const before = receives(gateway);
     worker.stop();
-    await bench.push('late', { queue });
+    await fixture.push('late', { queue });
     poll.release();
     expect((await run).exitCode).toBe(0);
-    expect(bench.begun).toEqual(['late']);
+    expect(fixture.begun).toEqual(['late']);
     expect(receives(gateway)).toBe(before);
     expect(await emulator.inspect(queue)).toEqual({ ready: [], delayed: [], inflight: [] });
   });
 
   it('requeues the jobs of its last receive at a forced shutdown', async () => {
-    const { gateway, queue, worker, bench } = await openWorker();
+    const { gateway, queue, worker, fixture } = await openWorker();
     const poll = holdLongPoll(gateway);
     const run = worker.run();
     await poll.begun;
     await worker.forceStop();
     expect((await run).exitCode).toBe(1);
-    await bench.push('late', { queue });
+    await fixture.push('late', { queue });
     poll.release();
     await waitFor('the job to be requeued', async () => {
       const held = await emulator.inspect(queue);
       return held?.ready.find(({ approximateReceiveCount }) => approximateReceiveCount === 1);
     });
-    expect(bench.begun).toEqual([]);
+    expect(fixture.begun).toEqual([]);
     expect(gateway.callsOf('ChangeMessageVisibilityBatch').at(-1)?.input.Entries).toMatchObject([
       { VisibilityTimeout: 0 },
     ]);
   });
 
   it('requeues its running jobs at a forced shutdown', async () => {
-    const { queue, worker, bench } = await openWorker();
+    const { queue, worker, fixture } = await openWorker();
     const begun = deferred();
-    bench.handler = () => {
+    fixture.handler = () => {
       begun.resolve();
       return new Promise(() => undefined);
     };
-    await bench.push('endless', { queue });
+    await fixture.push('endless', { queue });
     const run = worker.run();
     await begun.promise;
     await worker.forceStop();
@@ -112,14 +112,14 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
   });
 
   it('runs many jobs at a time, each once, and settles them in batches', async () => {
-    const { gateway, queue, worker, bench } = await openWorker({ waitTimeSeconds: 1 }, { concurrency: 50 });
-    await Promise.all(Array.from({ length: 200 }, (_, index) => bench.push(String(index), { queue })));
+    const { gateway, queue, worker, fixture } = await openWorker({ waitTimeSeconds: 1 }, { concurrency: 50 });
+    await Promise.all(Array.from({ length: 200 }, (_, index) => fixture.push(String(index), { queue })));
     const run = worker.run();
-    await eventually('all to be run', () => bench.begun.length >= 200);
+    await eventually('all to be run', () => fixture.begun.length >= 200);
     worker.stop();
     await run;
-    expect(new Set(bench.begun).size).toBe(200);
-    expect(bench.begun.length).toBe(200);
+    expect(new Set(fixture.begun).size).toBe(200);
+    expect(fixture.begun.length).toBe(200);
     expect(await emulator.inspect(queue)).toEqual({ ready: [], delayed: [], inflight: [] });
     expect(gateway.callsOf('DeleteMessageBatch').length).toBeLessThan(100);
     const most = Math.max(
@@ -129,59 +129,59 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
   });
 
   it('deletes a finished job after an outage that outlasts the retries of one call', async () => {
-    const { gateway, queue, worker, bench } = await openWorker({}, { maxJobs: 1 });
+    const { gateway, queue, worker, fixture } = await openWorker({}, { maxJobs: 1 });
     for (let failures = 0; failures < 5; failures += 1) {
       gateway.next(['DeleteMessageBatch'], refuses(500, 'InternalError'));
     }
-    await bench.push('a', { queue });
+    await fixture.push('a', { queue });
     expect((await worker.run()).exitCode).toBe(0);
     expect(await emulator.inspect(queue)).toEqual({ ready: [], delayed: [], inflight: [] });
   });
 
   it('fails a chain whose next job has a queue name that is too long, and does not stop', async () => {
-    const { queue, worker, bench } = await openWorker({ queuePrefix: 'shop-' }, { maxJobs: 1 });
-    await bench.queue.chain([
+    const { queue, worker, fixture } = await openWorker({ queuePrefix: 'shop-' }, { maxJobs: 1 });
+    await fixture.queue.chain([
       { job: new LabelledJob('a'), queue },
       { job: new LabelledJob('b'), queue: 'q'.repeat(80) },
     ]);
     expect((await worker.run()).exitCode).toBe(0);
-    expect(bench.logged('job.failed')).toMatchObject([{ error: expect.stringContaining('80') }]);
+    expect(fixture.logged('job.failed')).toMatchObject([{ error: expect.stringContaining('80') }]);
   });
 
   it('fails a chain whose next job is too large for its queue, and does not stop', async () => {
-    const { queue, worker, bench } = await openWorker({}, { maxJobs: 1 });
+    const { queue, worker, fixture } = await openWorker({}, { maxJobs: 1 });
     const small = newQueueName();
     await emulator.createQueue(small, { MaximumMessageSize: '1024' });
-    await bench.queue.chain([
+    await fixture.queue.chain([
       { job: new LabelledJob('a'), queue },
       { job: new LabelledJob('x'.repeat(2_000)), queue: small },
     ]);
     expect((await worker.run()).exitCode).toBe(0);
-    expect(bench.logged('job.failed')).toMatchObject([{ error: expect.stringContaining('1024') }]);
+    expect(fixture.logged('job.failed')).toMatchObject([{ error: expect.stringContaining('1024') }]);
     expect(await emulator.inspect(queue)).toEqual({ ready: [], delayed: [], inflight: [] });
   });
 
   // The renewals must beat a lease of three real seconds.
   it('renews the visibility of a job that takes longer than its lease', { tags: ['release'] }, async () => {
-    const { gateway, queue, worker, bench } = await openWorker({ leaseSeconds: 3 });
+    const { gateway, queue, worker, fixture } = await openWorker({ leaseSeconds: 3 });
     const done = deferred();
-    bench.handler = () => done.promise;
-    await bench.push('long', { queue });
+    fixture.handler = () => done.promise;
+    await fixture.push('long', { queue });
     const run = worker.run();
     await eventually('four renewals', () => gateway.callsOf('ChangeMessageVisibilityBatch').length >= 4);
     done.resolve();
     await eventually('its settlement', () => gateway.callsOf('DeleteMessageBatch').length === 1);
     worker.stop();
     await run;
-    expect(bench.begun).toEqual(['long']);
+    expect(fixture.begun).toEqual(['long']);
   });
 
   // The renewals must beat a lease of four real seconds.
   it('aborts its job when the 12 hours end', { tags: ['release'] }, async () => {
-    const { queue, worker, bench, advance, gateway } = await openWorker({ leaseSeconds: 4 });
+    const { queue, worker, fixture, advance, gateway } = await openWorker({ leaseSeconds: 4 });
     const aborted = deferred<unknown>();
     const begun = deferred();
-    bench.handler = (delivery) => {
+    fixture.handler = (delivery) => {
       begun.resolve();
       return new Promise((resolve) => {
         delivery.signal.addEventListener('abort', () => {
@@ -190,7 +190,7 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
         });
       });
     };
-    await bench.push('endless', { queue });
+    await fixture.push('endless', { queue });
     const run = worker.run();
     await begun.promise;
     await eventually('a renewal', () => gateway.callsOf('ChangeMessageVisibilityBatch').length >= 1);

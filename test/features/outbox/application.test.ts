@@ -24,7 +24,7 @@ import { resultsOf } from '../../health/results-of.js';
 import { waitFor } from '../../support/eventually.js';
 import { temporaryFile } from '../../support/sql/files.js';
 import { WorkerFixture } from '../../support/worker/worker-fixture.js';
-import { TelemetryBench } from '../../telemetry/support/telemetry-bench.js';
+import { TelemetryFixture } from '../../telemetry/support/telemetry-fixture.js';
 import { OutboxFixture } from './outbox-fixture.js';
 
 const OUTBOX = 'kinetis-outbox-default';
@@ -120,18 +120,18 @@ it('the health check is down while jobs wait for a relay, and Bull Board has the
 });
 
 it('the trace continues from the push to the handler, and a worker measures the outbox', async () => {
-  const bench = new TelemetryBench();
-  const { app, push } = await open({ telemetry: bench.telemetry(), worker: {} });
+  const fixture = new TelemetryFixture();
+  const { app, push } = await open({ telemetry: fixture.telemetry(), worker: {} });
   await app.init();
   await push();
-  const spans = await bench.ended(2);
+  const spans = await fixture.ended(2);
   const [pushed, handled] = [SpanKind.PRODUCER, SpanKind.CONSUMER].map((kind) =>
     spans.find((span) => span.kind === kind),
   );
   expect(handled?.parentSpanContext?.spanId).toBe(pushed?.spanContext().spanId);
   expect(handled?.spanContext().traceId).toEqual(expect.any(String));
   for (const metric of ['kinetis_queue.queue.waiting', 'kinetis_queue.queue.oldest_age']) {
-    const queues = (await bench.measured(metric)).map(
+    const queues = (await fixture.measured(metric)).map(
       ({ attributes }) => attributes['messaging.destination.name'],
     );
     expect(queues).toContain(OUTBOX);

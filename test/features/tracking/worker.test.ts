@@ -116,7 +116,7 @@ describe('a tracked delivery', () => {
       (waitedMs = await msUntil(Promise.all([once(signal, 'abort'), job.cancel()])));
     await fixture.worker({}, StateFixture.eventClasses).processNext(1);
     expect(waitedMs).toBeLessThanOrEqual(255);
-    expect(fixture.told).toEqual(['JobStarted']);
+    expect(fixture.eventNames).toEqual(['JobStarted']);
     expect(outcomes).toMatchObject([
       [undefined, { became: 'failed', cause: null, jobFailed: false, cancelled: true }],
     ]);

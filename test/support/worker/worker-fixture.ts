@@ -116,7 +116,7 @@ export class WorkerFixture<B extends QueueBackend = ScriptedBackend> {
   }
 
   /** Names of the emitted events, in order. */
-  get told(): string[] {
+  get eventNames(): string[] {
     return this.events.map((event) => event.constructor.name);
   }
 

@@ -25,7 +25,7 @@ import { isTested } from '../../../support/servers.js';
 const id = '0123456789abcdef0123456789abcdef';
 
 /** One queue on the broker, declared with the given options. */
-class Bench {
+class Fixture {
   readonly settings: RabbitMqSettings;
   readonly name: string;
 
@@ -38,12 +38,12 @@ class Bench {
     this.name = workQueueName(this.settings.queuePrefix, queue);
   }
 
-  static async open(connection: ChannelModel, options: TopologyOptions): Promise<Bench> {
+  static async open(connection: ChannelModel, options: TopologyOptions): Promise<Fixture> {
     const channel = await connection.createConfirmChannel();
     onTestFinished(() => channel.close());
-    const bench = new Bench(channel, randomUUID().slice(0, 8), options);
-    await declare(channel, workTopology(bench.settings, bench.queue));
-    return bench;
+    const fixture = new Fixture(channel, randomUUID().slice(0, 8), options);
+    await declare(channel, workTopology(fixture.settings, fixture.queue));
+    return fixture;
   }
 
   async push(text: string, delaySeconds = 0, priority = 0, rank: number = priority): Promise<void> {
@@ -87,45 +87,45 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
   ];
 
   it.each(kinds)('the topology of %j can be declared twice', async (options) => {
-    const bench = await Bench.open(connection, options);
-    const { settings, queue } = bench;
+    const fixture = await Fixture.open(connection, options);
+    const { settings, queue } = fixture;
     const longest = settings.delays === 'ladder' ? 7 : 2_147_483;
     const all = [
       ...workTopology(settings, queue),
       deadQueue(settings, queue),
       ...routeOf(settings, queue, longest).topology,
     ];
-    await declare(bench.channel, all);
-    await declare(bench.channel, all);
+    await declare(fixture.channel, all);
+    await declare(fixture.channel, all);
   });
 
   it('the whole ladder is accepted', async () => {
-    const bench = await Bench.open(connection, {});
-    await declare(bench.channel, routeOf(bench.settings, bench.queue, 4_194_303).topology);
-    for (const name of ladderQueues(bench.name)) await bench.channel.checkQueue(name);
+    const fixture = await Fixture.open(connection, {});
+    await declare(fixture.channel, routeOf(fixture.settings, fixture.queue, 4_194_303).topology);
+    for (const name of ladderQueues(fixture.name)) await fixture.channel.checkQueue(name);
   });
 
   async function expectShortDelayFirst(options: TopologyOptions): Promise<void> {
-    const bench = await Bench.open(connection, options);
-    await bench.push('long', 64);
+    const fixture = await Fixture.open(connection, options);
+    await fixture.push('long', 64);
     const start = Date.now();
     // On the ladder it passes two tiers.
-    await bench.push('short', 3);
-    const { text, headers } = await bench.take();
+    await fixture.push('short', 3);
+    const { text, headers } = await fixture.take();
     expect(text).toBe('short');
     expect(Date.now() - start).toBeGreaterThanOrEqual(3_000);
-    expect(readHeader(headers, bench.settings.queueType)).toMatchObject({ attempts: 0, serial: 0 });
+    expect(readHeader(headers, fixture.settings.queueType)).toMatchObject({ attempts: 0, serial: 0 });
   }
 
   async function expectDeferredFirst(options: TopologyOptions): Promise<void> {
-    const bench = await Bench.open(connection, options);
-    await bench.push('high', 0, 100);
-    await bench.push('deferred', 1, -100, DEFERRED_RANK);
+    const fixture = await Fixture.open(connection, options);
+    await fixture.push('high', 0, 100);
+    await fixture.push('deferred', 1, -100, DEFERRED_RANK);
     await waitFor('both jobs to be ready', async () => {
-      const { messageCount } = await bench.channel.checkQueue(bench.name);
+      const { messageCount } = await fixture.channel.checkQueue(fixture.name);
       return messageCount === 2;
     });
-    expect((await bench.take()).text).toBe('deferred');
+    expect((await fixture.take()).text).toBe('deferred');
   }
 
   it.each(['classic', 'quorum'] as const)(
@@ -146,15 +146,15 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
   });
 
   it('a job that is delayed a second time arrives a second time', async () => {
-    const bench = await Bench.open(connection, {});
-    await bench.push('again', 1);
-    const { headers } = await bench.take();
+    const fixture = await Fixture.open(connection, {});
+    await fixture.push('again', 1);
+    const { headers } = await fixture.take();
     expect(headers).toHaveProperty('x-death');
-    const { exchange, routingKey } = routeOf(bench.settings, bench.queue, 1);
+    const { exchange, routingKey } = routeOf(fixture.settings, fixture.queue, 1);
     const returned = returnedHeaders(headers, 'classic', { attempts: 1 });
-    bench.channel.publish(exchange, routingKey, Buffer.from('again'), { headers: returned });
-    await bench.channel.waitForConfirms();
-    const second = await bench.take();
+    fixture.channel.publish(exchange, routingKey, Buffer.from('again'), { headers: returned });
+    await fixture.channel.waitForConfirms();
+    const second = await fixture.take();
     expect(readHeader(second.headers, 'classic')).toMatchObject({ attempts: 1, serial: 1 });
   });
 
@@ -163,49 +163,49 @@ describe.runIf(isTested('rabbitmq'))('on a broker', () => {
     'a queue that was deleted and declared again still gets its delayed jobs',
     { tags: ['release'] },
     async () => {
-      const bench = await Bench.open(connection, {});
-      await bench.push('by the binding', 2);
-      await bench.push('by the default exchange', 3);
-      await bench.channel.deleteQueue(bench.name);
-      await declare(bench.channel, workTopology(bench.settings, bench.queue));
-      expect((await bench.take()).text).toBe('by the binding');
-      expect((await bench.take()).text).toBe('by the default exchange');
+      const fixture = await Fixture.open(connection, {});
+      await fixture.push('by the binding', 2);
+      await fixture.push('by the default exchange', 3);
+      await fixture.channel.deleteQueue(fixture.name);
+      await declare(fixture.channel, workTopology(fixture.settings, fixture.queue));
+      expect((await fixture.take()).text).toBe('by the binding');
+      expect((await fixture.take()).text).toBe('by the default exchange');
     },
   );
 
   it('deferred jobs come first, then the higher levels', async () => {
-    const bench = await Bench.open(connection, {});
-    await bench.push('low', 0, -100);
-    await bench.push('high', 0, 100);
-    await bench.push('usual');
-    await bench.push('deferred', 0, -100, DEFERRED_RANK);
+    const fixture = await Fixture.open(connection, {});
+    await fixture.push('low', 0, -100);
+    await fixture.push('high', 0, 100);
+    await fixture.push('usual');
+    await fixture.push('deferred', 0, -100, DEFERRED_RANK);
     const order = [];
-    while (order.length < 4) order.push((await bench.take()).text);
+    while (order.length < 4) order.push((await fixture.take()).text);
     expect(order).toEqual(['deferred', 'high', 'usual', 'low']);
   });
 
   it.each(['classic', 'quorum'] as const)(
     'a job on a %s queue is dead-lettered after messageTtl',
     async (queueType) => {
-      const bench = await Bench.open(connection, { queueType, messageTtl: 50 });
-      await bench.push('late');
-      const { text, headers } = await bench.take(deadQueue(bench.settings, bench.queue).name);
+      const fixture = await Fixture.open(connection, { queueType, messageTtl: 50 });
+      await fixture.push('late');
+      const { text, headers } = await fixture.take(deadQueue(fixture.settings, fixture.queue).name);
       expect(text).toBe('late');
-      expect(readDeath(headers, bench.name)).toMatchObject({ id, failure: { error: 'MessageExpired' } });
+      expect(readDeath(headers, fixture.name)).toMatchObject({ id, failure: { error: 'MessageExpired' } });
     },
   );
 
   it('the largest headers of a dead letter are accepted', async () => {
-    const bench = await Bench.open(connection, {});
-    const dead = deadQueue(bench.settings, bench.queue);
-    await declare(bench.channel, [dead]);
+    const fixture = await Fixture.open(connection, {});
+    const dead = deadQueue(fixture.settings, fixture.queue);
+    await declare(fixture.channel, [dead]);
     const long = 'é'.repeat(100_000);
     const failure = { cause: 'fatal', error: long, message: long, stack: long } as const;
-    const death = { queue: bench.queue, id, failure, failedAt: new Date() };
+    const death = { queue: fixture.queue, id, failure, failedAt: new Date() };
     const headers = deadHeaders({ carried: 'x'.repeat(16_000) }, 'classic', death);
-    bench.channel.publish('', dead.name, Buffer.from('dead'), { headers });
-    await bench.channel.waitForConfirms();
-    const read = readDeath((await bench.take(dead.name)).headers, bench.name);
+    fixture.channel.publish('', dead.name, Buffer.from('dead'), { headers });
+    await fixture.channel.waitForConfirms();
+    const read = readDeath((await fixture.take(dead.name)).headers, fixture.name);
     expect(read).toMatchObject({ id, failure: { cause: 'fatal' }, failedAt: death.failedAt });
   });
 });

@@ -40,7 +40,7 @@ export interface Answer {
 }
 
 /** A board over an application, as a browser talks to it. Bull Board checks each answer against its own schemas. */
-export class BoardBench {
+export class BoardFixture {
   readonly app: INestApplicationContext;
   readonly #address: string;
 
@@ -53,7 +53,7 @@ export class BoardBench {
     connections: Readonly<Record<string, BackendFactory>> & { readonly default: BackendFactory },
     providers: readonly Provider[],
     options: BullBoardOptions & Pick<QueueModuleOptions, 'worker'> = {},
-  ): Promise<BoardBench> {
+  ): Promise<BoardFixture> {
     const { worker, ...boardOptions } = options;
     @Module({
       imports: [KinetisQueueModule.forRoot({ connections, ...(worker === undefined ? {} : { worker }) })],
@@ -68,7 +68,7 @@ export class BoardBench {
     const server = createServer(serverAdapter.getRouter()).listen(0, '127.0.0.1');
     await once(server, 'listening');
     onTestFinished(() => void server.close().closeAllConnections());
-    return new BoardBench(app, `http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+    return new BoardFixture(app, `http://127.0.0.1:${(server.address() as AddressInfo).port}`);
   }
 
   async ask(method: 'GET' | 'PUT' | 'POST' | 'PATCH', path: string, body?: object): Promise<Answer> {

@@ -45,7 +45,7 @@ class OpenSpans implements SpanProcessor {
 }
 
 /** An SDK of a test's own, which keeps in memory what it would export. */
-export class TelemetryBench {
+export class TelemetryFixture {
   readonly #spans = new InMemorySpanExporter();
   readonly #metrics: InMemoryMetricExporter;
   readonly #reader: MetricReader;
@@ -57,7 +57,7 @@ export class TelemetryBench {
 
   /** Where metrics are cumulative, the SDK goes on to export the last value of a gauge that nobody observes any more. */
   constructor(temporality = AggregationTemporality.CUMULATIVE) {
-    // What every SDK registers globally; the providers are the bench's own. Another test may have removed it.
+    // What every SDK registers globally; the providers are the fixture's own. Another test may have removed it.
     context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
     propagation.setGlobalPropagator(
       new CompositePropagator({ propagators: [new W3CTraceContextPropagator(), new W3CBaggagePropagator()] }),
