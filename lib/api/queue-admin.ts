@@ -14,13 +14,7 @@ import {
 } from '../contract/index.js';
 import { Batches, BatchList } from '../features/batches/index.js';
 import { Limits } from '../features/limits/index.js';
-import {
-  JobHistory,
-  type JobRecords,
-  Tracker,
-  trackingFailedJobs,
-  trackingRemovals,
-} from '../features/tracking/index.js';
+import { JobHistory, Tracker, trackingFailedJobs, trackingRemovals } from '../features/tracking/index.js';
 import type { QueueConnection } from '../queue/index.js';
 import type { Queue } from './queue.js';
 import { FailedJobs, JobBrowser } from './stored-jobs.js';
@@ -48,19 +42,19 @@ export class QueueAdmin {
     const { backend, hasStateStore } = this.#connection;
     if (!keepsFailedJobs(backend))
       throw this.#unsupported('failed', 'keep failed jobs', backend.whyNot?.failedJobs);
-    return new FailedJobs(backend, hasStateStore ? trackingFailedJobs(backend, this.#records()) : backend);
+    return new FailedJobs(backend, hasStateStore ? trackingFailedJobs(backend, this.#tracker) : backend);
   }
 
   /** The jobs that are ready, delayed or reserved. */
   get browse(): JobBrowser {
     const { backend, hasStateStore } = this.#connection;
     if (!canBrowse(backend)) throw this.#unsupported('browse', 'browse jobs');
-    return new JobBrowser(backend, hasStateStore ? trackingRemovals(backend, this.#records()) : backend);
+    return new JobBrowser(backend, hasStateStore ? trackingRemovals(backend, this.#tracker) : backend);
   }
 
   /** The tracked jobs that have finished. Throws `QueueConfigurationException` if the connection has no state store. */
   get history(): JobHistory {
-    return new JobHistory(this.#records('history'));
+    return new JobHistory(this.#tracker.records('history'));
   }
 
   /** The batches and flows. Throws `QueueConfigurationException` if the connection has no state store. */
@@ -86,8 +80,8 @@ export class QueueAdmin {
     return this.#connection.feature(Limits).status(queue, parseArgument('limits(): groups', LIMIT, groups));
   }
 
-  #records(call?: string): JobRecords {
-    return this.#connection.feature(Tracker).records(call);
+  get #tracker(): Tracker {
+    return this.#connection.feature(Tracker);
   }
 
   #pausing(call: string): PausingBackend {
@@ -109,6 +103,7 @@ export class QueueAdmin {
  */
 export class ClearableQueue {
   readonly #backend: ClearingBackend;
+  readonly #connection: QueueConnection;
 
   constructor({ connection }: Queue) {
     const { backend } = connection;
@@ -117,11 +112,15 @@ export class ClearableQueue {
       throw new QueueNotClearableException(message);
     }
     this.#backend = backend;
+    this.#connection = connection;
   }
 
   /** Deletes the ready and delayed jobs, but no reserved job. Returns how many it deleted. */
   async clear(queue: string): Promise<number> {
-    return this.#backend.clear(parseArgument('clear(): queue', NAME, queue));
+    parseArgument('clear(): queue', NAME, queue);
+    // An outage of the state store must not keep an operator from clearing a queue.
+    await Promise.allSettled(this.#connection.features.map((feature) => feature.beforeClear?.(queue)));
+    return this.#backend.clear(queue);
   }
 }
 

@@ -13,13 +13,14 @@ import {
   usageError,
 } from '../module/configuration/flags.js';
 import { inspectEnvironment } from '../module/configuration/inspect-environment.js';
-import { environmentNames } from '../module/environment-connections.js';
 import { type Given, withDefaults } from '../module/configuration/option.js';
+import { environmentNames } from '../module/environment-connections.js';
 import { errorText } from '../queue/index.js';
 import { type Command, type ExitCode, exitCodeOf } from './command.js';
 import {
   batchCancelCommand,
   batchListCommand,
+  batchRemoveCommand,
   batchRetryCommand,
   batchShowCommand,
 } from './commands/batches.js';
@@ -55,6 +56,7 @@ export const COMMANDS: readonly Command[] = [
   batchShowCommand,
   batchCancelCommand,
   batchRetryCommand,
+  batchRemoveCommand,
   schedulesListCommand,
   schedulesPauseCommand,
   schedulesResumeCommand,

@@ -1,4 +1,5 @@
 import { QueueServerException } from './exceptions.js';
+import type { StoreOutcome } from './store.js';
 
 interface FailedOutcome {
   readonly status: 'refused' | 'unknown';
@@ -15,4 +16,9 @@ export function failedStore(error: unknown): FailedOutcome {
 export function failedSettlement(error: unknown): FailedOutcome {
   if (!(error instanceof QueueServerException)) throw error;
   return { status: error.code === 'QUEUE_SERVER_REFUSED' ? 'refused' : 'unknown', error };
+}
+
+/** Whether the job was not stored for a reason other than a server error, so that it may be the job's own fault. */
+export function isRejection(outcome: StoreOutcome): outcome is { status: 'refused'; error: Error } {
+  return outcome.status === 'refused' && !(outcome.error instanceof QueueServerException);
 }

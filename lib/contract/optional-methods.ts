@@ -107,15 +107,18 @@ export interface BrowsePage {
   readonly cursor: string | null;
 }
 
+/** With `newest`, a backend that has to scan for an id may give up after its newest jobs. Others can ignore it. */
+export type JobSearch = 'all' | 'newest';
+
 /** A backend whose jobs can be listed and changed one by one. Declared by `capabilities.browse`. */
 export interface BrowsingBackend extends QueueBackend {
   listJobs(query: BrowseQuery): Promise<BrowsePage>;
-  findJob(queue: string, id: string): Promise<StoredJob | null>;
+  findJob(queue: string, id: string, search?: JobSearch): Promise<StoredJob | null>;
   /**
    * Removes a ready or delayed job and frees its unique key. Returns false if there is no such job. Like `clear()`, it
    * never removes a reservation, even an expired one.
    */
-  removeJob(queue: string, id: string): Promise<boolean>;
+  removeJob(queue: string, id: string, search?: JobSearch): Promise<boolean>;
   /** Makes a delayed job ready. Returns false if there is no such job. */
   promoteJob(queue: string, id: string): Promise<boolean>;
   /**

@@ -1,6 +1,6 @@
 import type { Capabilities } from './capabilities.js';
-import type { FeatureOptions } from './feature-options.js';
 import type { RawHeader } from './envelope.js';
+import type { FeatureOptions } from './feature-options.js';
 import type { Receipt, Settlement, SettleOutcome } from './settlement.js';
 import type { NewJob, StoreOptions, StoreOutcome } from './store.js';
 
@@ -74,7 +74,7 @@ export interface QueueBackend {
 
   /**
    * Returns the error with which `store()` would certainly reject one of the jobs, or null. It does no I/O and ignores
-   * delays. A push calls it before it stores jobs in an outbox.
+   * delays. A push calls it before it stores jobs in an outbox or in the state store.
    */
   checkJobs?(jobs: readonly NewJob[]): Error | null;
 

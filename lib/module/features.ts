@@ -3,24 +3,26 @@ import { Debouncer } from '../features/debounce/index.js';
 import { Limits } from '../features/limits/index.js';
 import { linkOutbox, relayOutbox } from '../features/outbox/index.js';
 import { Scheduler } from '../features/schedules/index.js';
-import { Tracker } from '../features/tracking/index.js';
+import { Tracker, warnOfBlockedSlots } from '../features/tracking/index.js';
 import { type ConnectionDirectory, QueueConnection, type QueueConnectionOptions } from '../queue/index.js';
 import type { WorkerFeature } from '../worker/index.js';
 
 /** Every feature of a connection, in the order of their hooks. */
 export function allFeatures(connection: QueueConnection): WorkerFeature[] {
+  const tracker = new Tracker(connection);
   return [
     // A job that waits for a limit is not running yet, so it takes no claim.
     new Limits(connection),
     // Tracking has the last word on the outcome of a member, so it comes between the two halves of batches.
     admitMembers(connection),
-    new Tracker(connection),
-    new Batches(connection),
+    tracker,
+    new Batches(connection, tracker),
     recordMembers(connection),
     // A debounced job holds its claim before it looks at those of the others, so two can never both start.
-    new Debouncer(connection),
+    new Debouncer(connection, tracker),
     new Scheduler(connection),
     relayOutbox(connection),
+    warnOfBlockedSlots(connection),
   ];
 }
 

@@ -31,7 +31,7 @@ export interface Feature {
   beforeClear?(queue: string): Promise<void>;
   /** Returns the limits of a queue for telemetry, or null if the connection has none for it. */
   limitStatus?(queue: string, largest: number): Promise<LimitStatus | null>;
-  /** Called before the backends close. It rejects the callers that wait, and finishes what was left in the background. */
+  /** Called before the backends close. It rejects the callers that wait, and finishes the calls in flight. */
   close?(): Awaitable<void>;
   /** Called when a worker has connected, before it fetches a job. An error counts as one of the backend's `connect()`. */
   beforeStart?(): Promise<void>;
@@ -112,6 +112,8 @@ export interface HeldDelivery {
   readonly isCompleted: boolean;
   /** What the features keep between their hooks. Use it through a `DeliveryData`. */
   data: unknown[] | undefined;
+  /** Null on a backend without leases. `endsAt` is a `performance.now()` time. */
+  readonly lease: { readonly endsAt: number } | null;
   /** The time since the worker received the job. */
   readonly durationMs: number;
   /** Aborts on a timeout, a lost lease, a forced stop or `abort()`. */

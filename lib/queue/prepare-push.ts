@@ -4,6 +4,7 @@ import {
   encodeEnvelope,
   hasGroups,
   InvalidQueueArgumentException,
+  type JobBody,
   JobDeclarationException,
   MAX_BODY_BYTES,
   MAX_DELAY_SECONDS,
@@ -12,6 +13,7 @@ import {
   type PushSpan,
   type QueueBackend,
   type Tracking,
+  UnserializableJobException,
 } from '../contract/index.js';
 import { randomText } from '../internal/random.js';
 import {
@@ -26,6 +28,7 @@ import {
   SizeBudget,
   uniqueKeyOf,
 } from '../jobs/index.js';
+import { type JobTemplate, MAX_TEMPLATE_BYTES } from '../state/index.js';
 import { mergeMetadata, type PushOptions } from './push-options.js';
 import { carrierOf } from './telemetry.js';
 
@@ -191,6 +194,25 @@ export function encodePush(
   )
     throw jobTooLarge(definition);
   return { id: push.id, queue: push.queue, delaySeconds: push.delaySeconds, header, body, group: push.group };
+}
+
+/** Serializes a job that will wait in the state store. It throws now if the backend would certainly reject the job later. */
+export function templateOf(
+  push: CheckedPush,
+  backend: QueueBackend,
+  job = encodePush(push, null),
+): JobTemplate {
+  const { queue, header, body } = job;
+  const bytes = Buffer.byteLength(body);
+  if (bytes > MAX_TEMPLATE_BYTES) {
+    throw new UnserializableJobException(
+      `${push.call}: job ${push.definition.name} has ${bytes} bytes, but the limit for a job that waits in the state store ` +
+        `is ${MAX_TEMPLATE_BYTES}. Store large data elsewhere and pass a reference.`,
+    );
+  }
+  const rejection = backend.checkJobs?.([job]);
+  if (rejection) throw rejection;
+  return { queue, header, body: JSON.parse(body) as JobBody };
 }
 
 function encodeSteps(

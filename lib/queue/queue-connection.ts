@@ -58,7 +58,7 @@ export interface QueueConnectionOptions {
   readonly reporter: QueueReporter;
   readonly captureMetadata?: CaptureMetadata | undefined;
   readonly telemetry?: QueueTelemetry | undefined;
-  /** Creates the features, in the order of their hooks. A feature must not look for another in its constructor. */
+  /** Creates the features, in the order of their hooks. They cannot call `feature()` yet. */
   readonly features?: (connection: QueueConnection) => readonly Feature[];
 }
 
@@ -86,7 +86,7 @@ export class QueueConnection implements ObservedConnection {
     this.name = name;
     this.backend = backend;
     this.reporter = reporter;
-    this.timers = new Timers(name);
+    this.timers = new Timers(name, () => this.state('A timer'));
     this.settings = parseOptions(
       `connections.${name}: featureOptions`,
       FEATURE_SETTINGS,
@@ -168,7 +168,7 @@ export class QueueConnection implements ObservedConnection {
     if (!hasStateStore(backend)) throw invalid('that backend cannot hold state');
     if (this.backend.capabilities.durable && !backend.capabilities.durable)
       throw invalid('it is not durable');
-    this.#state = new StateClient(backend.stateStore());
+    this.#state = new StateClient(backend.stateStore(), (message) => this.warnOnce(message));
   }
 
   /** Returns the state store, or throws an error that says how to turn it on. `feature` begins that error. */

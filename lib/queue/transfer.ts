@@ -2,9 +2,9 @@
 // its destination before it is acked at its source, so a crash in between repeats it and never loses it.
 import {
   canBrowse,
+  isRejection,
   type NewJob,
   type QueueBackend,
-  QueueServerException,
   type Settlement,
   type StoreOutcome,
 } from '../contract/index.js';
@@ -31,16 +31,14 @@ export function splitBySize<Job extends NewJob>(jobs: Iterable<Job>): Job[][] {
   return groups;
 }
 
-/** Whether the job was not stored for a reason other than a server error, so that it may be the job's own fault. */
-export function isRejection(outcome: StoreOutcome): boolean {
-  return outcome.status === 'refused' && !(outcome.error instanceof QueueServerException);
-}
-
 /**
  * Stores jobs so that each outcome is the job's own. A backend may reject a whole batch because of one job, so rejected jobs
  * are tried again in halves, in their order.
  */
-export async function storeEach(to: QueueBackend, jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
+export async function storeEach(
+  to: Pick<QueueBackend, 'store'>,
+  jobs: readonly NewJob[],
+): Promise<readonly StoreOutcome[]> {
   const outcomes = await to.store(jobs);
   if (outcomes.length < jobs.length) throw new TypeError("The backend's store() returned too few outcomes.");
   if (jobs.length === 1 || !outcomes.some(isRejection)) return outcomes;

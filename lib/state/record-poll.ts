@@ -1,13 +1,14 @@
 import { QueueServerException } from '../contract/index.js';
 import { setDeadline } from '../internal/deadline.js';
-import type { StateView } from './state-client.js';
 
 /** How often a process reads the records that it watches. */
 export const POLL_MS = 250;
 
-export interface RecordWatcher {
+export interface RecordWatcher<View> {
+  /** Set if a caller waits. */
+  readonly since?: number;
   /** Called after every poll, even if the record has not changed, and after each write of this process. */
-  onView(view: StateView): void;
+  onView(view: View): void;
   /** `isClosed` is true if the connection was closed, and false if a read failed. */
   onError?(error: unknown, isClosed: boolean): void;
 }
@@ -19,34 +20,35 @@ interface Wait {
   readonly timeout?: { readonly seconds: number; errorOf(outage: unknown): Error };
 }
 
-interface Watched {
-  readonly watchers: RecordWatcher[];
+interface Watched<View> {
+  readonly watchers: RecordWatcher<View>[];
   /** Counts the views that were passed on. A read that another view has overtaken may be out of date. */
   views: number;
+  latest: View | null;
 }
 
 /** One poll for all the records that a process watches. It has no timer while nothing is watched. */
-export class RecordPoll {
-  readonly #read: (id: string) => Promise<StateView>;
-  readonly #watched = new Map<string, Watched>();
+export class RecordPoll<View> {
+  readonly #read: (id: string) => Promise<View>;
+  readonly #watched = new Map<string, Watched<View>>();
   #timer: NodeJS.Timeout | undefined;
   #isPolling = false;
   #closedWith: Error | null = null;
 
   /** `read` must combine the calls of one tick into batches. */
-  constructor(read: (id: string) => Promise<StateView>) {
+  constructor(read: (id: string) => Promise<View>) {
     this.#read = read;
   }
 
-  add(id: string, watcher: RecordWatcher): void {
+  add(id: string, watcher: RecordWatcher<View>): void {
     const watched = this.#watched.get(id);
-    if (watched === undefined) this.#watched.set(id, { watchers: [watcher], views: 0 });
+    if (watched === undefined) this.#watched.set(id, { watchers: [watcher], views: 0, latest: null });
     else watched.watchers.push(watcher);
     if (this.#closedWith === null) this.#schedule();
     else watcher.onError?.(this.#closedWith, true);
   }
 
-  remove(id: string, watcher: RecordWatcher): void {
+  remove(id: string, watcher: RecordWatcher<View>): void {
     const watchers = this.#watched.get(id)?.watchers ?? [];
     const index = watchers.indexOf(watcher);
     if (index < 0) return;
@@ -57,10 +59,11 @@ export class RecordPoll {
     this.#timer = undefined;
   }
 
-  publish(id: string, view: StateView): void {
+  publish(id: string, view: View): void {
     const watched = this.#watched.get(id);
     if (watched === undefined) return;
     watched.views += 1;
+    watched.latest = view;
     for (const watcher of watched.watchers.slice()) watcher.onView(view);
   }
 
@@ -78,11 +81,7 @@ export class RecordPoll {
   }
 
   /** Watches a record until a view is accepted. It keeps waiting through an outage of the store. */
-  until(
-    id: string,
-    accepts: (view: StateView) => boolean,
-    { signal, readsNow, timeout }: Wait,
-  ): Promise<StateView> {
+  until(id: string, accepts: (view: View) => boolean, { signal, readsNow, timeout }: Wait): Promise<View> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
       let outage: unknown;
@@ -94,7 +93,8 @@ export class RecordPoll {
       };
       const onAbort = (): void => end(() => reject(signal?.reason));
       const onTimeout = (): void => end(() => reject(timeout?.errorOf(outage)));
-      const watcher: RecordWatcher = {
+      const watcher: RecordWatcher<View> = {
+        since: performance.now(),
         onView(view) {
           outage = undefined;
           if (accepts(view)) end(() => resolve(view));
@@ -111,23 +111,34 @@ export class RecordPoll {
     });
   }
 
-  /** Yields a record now and whenever its value has changed, until the signal aborts. A claim's renewal changes no value. */
-  async *changes(id: string, signal: AbortSignal | undefined): AsyncGenerator<StateView, void, undefined> {
-    let seen: string | undefined | null = null;
+  /** Yields a status of a record now and whenever it has changed, until the signal aborts. */
+  async *changes<Status>(
+    id: string,
+    statusOf: (view: View) => Status,
+    signal: AbortSignal | undefined,
+  ): AsyncGenerator<Status, void, undefined> {
+    let seen: string | undefined;
+    const hasChanged = (view: View): boolean => JSON.stringify(statusOf(view)) !== seen;
     for (;;) {
-      let view: StateView;
+      let status: Status;
       try {
-        view = await this.until(id, ({ record }) => record?.value !== seen, {
-          signal,
-          readsNow: seen === null,
-        });
+        status = statusOf(await this.until(id, hasChanged, { signal, readsNow: seen === undefined }));
       } catch (error) {
         if (signal?.aborted === true) return;
         throw error;
       }
-      seen = view.record?.value;
-      yield view;
+      seen = JSON.stringify(status);
+      yield status;
     }
+  }
+
+  /** The calls that are waiting for a record: when each began by `performance.now()`, and what it saw last. */
+  waits(): { readonly since: number; readonly view: View }[] {
+    return [...this.#watched.values()].flatMap(({ watchers, latest }) =>
+      watchers.flatMap(({ since }) =>
+        since === undefined || latest === null ? [] : { since, view: latest },
+      ),
+    );
   }
 
   close(reason: Error): void {

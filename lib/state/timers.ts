@@ -1,66 +1,145 @@
-import type { DueRecords, StateRecord } from '../contract/index.js';
+import type { DueRecords } from '../contract/index.js';
 import type { StateClient, StateView } from './state-client.js';
 
 /** How long a worker has to handle a due record before another one takes over. */
 export const TIMER_LEASE_MS = 5_000;
-/** The limit of a job inside a record. A record can hold a few of them. */
-export const MAX_TEMPLATE_BYTES = 256 * 1_024;
 /** Begins the name of every timer that is not a schedule. */
 export const TIMER_PREFIX = 'kinetis:';
+/** A stored time that is this far ahead of the store's clock was written while that clock was wrong. */
+export const CLOCK_TOLERANCE_MS = 60_000;
 
 const CLAIM_LIMIT = 100;
+/** The most due timers that one process handles at a time. */
+const MAX_RUNNING = 500;
+/** The wait after a poll that could not claim a due timer, such as a locked row. */
+const BUSY_MS = 100;
 
-export function timerName(feature: string, id: string): string {
-  return `${TIMER_PREFIX}${feature}:${id}`;
+/** Returns the start of the names of a feature's timers. */
+export function timerPrefix(feature: string): string {
+  return `${TIMER_PREFIX}${feature}:`;
 }
 
-/**
- * Handles a due record, and returns the ids of the jobs that it pushed. Unless it writes the record, it is called again
- * after `TIMER_LEASE_MS`. The signal aborts when the worker has stopped.
- */
-export type TimerHandler = (
-  name: string,
-  view: StateView,
-  signal?: AbortSignal,
-) => Promise<readonly string[]>;
-
-/** What happened to a timer that is not a schedule. `timer` is the name of its record. */
+/** What happened to a timer. It becomes a log entry with these fields. */
 export interface TimerReport {
-  readonly event: 'timer.fired' | 'timer.failed';
-  readonly timer: string;
+  readonly event: `${'timer' | 'schedule'}.${'fired' | 'failed'}` | 'schedule.skipped';
+  readonly timer?: string;
+  readonly schedule?: string;
+  readonly scheduledAt?: string | undefined;
+  /** The id of the job that was pushed, or could not be. */
   readonly id?: string;
+  readonly reason?: string;
   readonly error?: unknown;
+}
+
+export type Report = (report: TimerReport) => void;
+
+/**
+ * Handles a due record. Unless it writes the record, it is called again after `TIMER_LEASE_MS`. It may return the next due
+ * time, which a worker otherwise learns from its next poll.
+ */
+export type TimerHandler = (id: string, view: StateView, report: Report) => Promise<number | void>;
+
+/** The result of one poll. Times are on the store's clock, and Infinity means never. */
+export interface TimerPoll {
+  readonly now: number;
+  /** It may be too early. It is too late only for the timers in `started`. */
+  readonly nextDueAt: number;
+  /** Each resolves with the next due time of its timer, and never rejects. */
+  readonly started: readonly Promise<number>[];
 }
 
 /**
  * The records of one connection that have a due time. All features keep them under one kind, so that an idle worker needs
- * only one poll for all of them. The scheduler sends that poll.
+ * only one poll for all of them. Each runs on its own, so a slow one delays no other.
  */
 export class Timers {
   readonly kind: string;
+  /** The records that are read at every poll, because only some processes can handle them. */
+  readonly watched = new Map<string, TimerHandler>();
+  /**
+   * Each repairs the times that were stored while the store's clock was ahead. It is called when that clock has gone back,
+   * and with `isCertain` false at the first poll.
+   */
+  readonly onClockBack: ((isCertain: boolean) => Promise<void>)[] = [];
+  readonly #client: () => StateClient;
   readonly #handlers = new Map<string, TimerHandler>();
+  readonly #runningWatched = new Set<string>();
+  #running = 0;
+  /** The store's time at the last poll. It is Infinity while a repair must be repeated. */
+  #polledAt: number | null = null;
 
-  constructor(connection: string) {
+  constructor(connection: string, client: () => StateClient) {
     this.kind = `timer:${connection}`;
+    this.#client = client;
   }
 
-  on(feature: string, handler: TimerHandler): void {
-    this.#handlers.set(feature, handler);
+  /** `prefix` is from `timerPrefix()`, or empty for the names without one. */
+  on(prefix: string, handler: TimerHandler): void {
+    this.#handlers.set(prefix, handler);
   }
 
-  claim({ store }: StateClient): Promise<DueRecords> {
-    return store.claimDue(this.kind, { limit: CLAIM_LIMIT, leaseMs: TIMER_LEASE_MS });
+  /** Starts the timers that are due, unless the signal has aborted. It throws if the store cannot be polled. */
+  async poll(report: Report, signal?: AbortSignal): Promise<TimerPoll> {
+    const client = this.#client();
+    const watched = [...this.watched].filter(([name]) => !this.#runningWatched.has(name));
+    const [{ now, records, nextDueAt }, ...views] = await Promise.all([
+      this.#claim(client),
+      ...watched.map(([name]) => client.read(this.kind, name)),
+    ]);
+    if (signal?.aborted) return { now, nextDueAt: Infinity, started: [] };
+    this.#running += records.length;
+    const started = [
+      ...records.map((record) =>
+        this.fire(record.name, { record, now }, report).finally(() => (this.#running -= 1)),
+      ),
+      ...watched.map(([name, handler], index) => {
+        this.#runningWatched.add(name);
+        const handling = handler(name, views[index] as StateView, report);
+        return reported(name, handling, report).finally(() => this.#runningWatched.delete(name));
+      }),
+      ...this.#checkClock(now),
+    ];
+    const isBusy = records.length === 0 && (nextDueAt ?? Infinity) <= now;
+    return { now, nextDueAt: isBusy ? now + BUSY_MS : (nextDueAt ?? Infinity), started };
   }
 
-  /** Passes a claimed record to its feature, and never rejects. The record of an unknown feature waits for a newer worker. */
-  async fire(record: StateRecord, now: number, report: (report: TimerReport) => void, signal?: AbortSignal) {
-    const timer = record.name;
-    const handler = this.#handlers.get(timer.split(':')[1] ?? '');
-    try {
-      const ids = (await handler?.(timer, { record, now }, signal)) ?? [];
-      for (const id of ids) report({ event: 'timer.fired', timer, id });
-    } catch (error) {
-      report({ event: 'timer.failed', timer, error });
-    }
+  /** Passes a due record to its feature, and never rejects. The record of an unknown feature waits for a newer worker. */
+  fire(name: string, view: StateView, report: Report): Promise<number> {
+    const prefix = name.startsWith(TIMER_PREFIX) ? timerPrefix(name.split(':')[1] ?? '') : '';
+    const named: Report = prefix === '' ? report : (each) => report({ timer: name, ...each });
+    return reported(name, this.#handlers.get(prefix)?.(name.slice(prefix.length), view, named), report);
+  }
+
+  async #claim({ store }: StateClient): Promise<DueRecords> {
+    const limit = Math.min(CLAIM_LIMIT, MAX_RUNNING - this.#running);
+    if (limit > 0) return store.claimDue(this.kind, { limit, leaseMs: TIMER_LEASE_MS });
+    return { now: (await store.read(this.kind, [])).now, records: [], nextDueAt: 0 };
+  }
+
+  #checkClock(now: number): Promise<number>[] {
+    const before = this.#polledAt;
+    this.#polledAt = now;
+    if (before !== null && now > before - CLOCK_TOLERANCE_MS) return [];
+    // The poll reports an outage of the store.
+    return this.onClockBack.map((repair) =>
+      repair(before !== null).then(
+        () => Infinity,
+        () => (this.#polledAt = Infinity),
+      ),
+    );
+  }
+}
+
+async function reported(
+  name: string,
+  handling: Promise<number | void> | undefined,
+  report: Report,
+): Promise<number> {
+  try {
+    return (await handling) ?? Infinity;
+  } catch (error) {
+    if (name.startsWith(TIMER_PREFIX)) report({ event: 'timer.failed', timer: name, error });
+    else report({ event: 'schedule.failed', schedule: name, error });
+    return Infinity;
   }
 }

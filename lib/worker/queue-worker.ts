@@ -27,6 +27,7 @@ import { crashLimit } from './hooks/crash-limit.js';
 import { failedJobHook } from './hooks/failed-job-hook.js';
 import { pausedQueues } from './hooks/paused-queues.js';
 import { queueConcurrency } from './hooks/queue-concurrency.js';
+import { runTimers } from './hooks/run-timers.js';
 import type {
   WorkerContext,
   WorkerDependencies,
@@ -106,6 +107,7 @@ export class QueueWorker {
       skipCompleted(log),
       crashLimit(options.crashAllowance, backend.capabilities, log),
       failedJobHook(log),
+      runTimers(connection, log),
       pausedQueues(backend, options.queues, log),
     ];
     this.#context = {

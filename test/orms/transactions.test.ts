@@ -115,7 +115,11 @@ function sharedCases(): void {
       ...(await target.pushMany([new BookOrder(note), new BookOrder(note)], { transaction })),
       (await target.chain([new BookOrder(note), new BookOrder()], { transaction }))[0],
     ]);
-    await new Relay(connection, outboxOf(connection), { succeeded() {}, failed() {}, rejected() {} }).flush();
+    await new Relay(connection, outboxOf(connection), {
+      succeeded() {},
+      failed() {},
+      rejected() {},
+    }).relayOnce();
     const relayed = await connection.reserve(['orders'], 10);
     expect(relayed).toMatchObject(ids.map((id) => ({ id, args: { note } })));
     expect(await storedIds()).toEqual([]);

@@ -1,6 +1,5 @@
 import { onTestFinished } from 'vitest';
-import { Scheduler } from '../../lib/features/schedules/index.js';
-import { FeatureFixture, type FeatureFixtureOptions, memoryServers } from './feature-fixture.js';
+import { FeatureFixture, type FeatureFixtureOptions, firedBy, memoryServers } from './feature-fixture.js';
 
 /** A process whose calls are recorded, on a memory backend whose clock can skip ahead. */
 export async function open(options: FeatureFixtureOptions = {}) {
@@ -25,7 +24,7 @@ export async function open(options: FeatureFixtureOptions = {}) {
     },
     async skip(ms: number, by = fixture): Promise<void> {
       skippedMs += ms;
-      await by.connection.feature(Scheduler).fireDue();
+      await firedBy(by.connection);
     },
   };
 }

@@ -3,7 +3,9 @@ import { memory, type MemoryOptions } from '../../lib/backends/memory/memory.js'
 import { type FeatureOptions, hasStateStore, type QueueBackend } from '../../lib/contract/index.js';
 import type { JobClass } from '../../lib/jobs/index.js';
 import { createConnection } from '../../lib/module/features.js';
+import type { QueueConnection } from '../../lib/queue/index.js';
 import { testBackendContext } from '../../lib/testing.js';
+import { fireTimers } from '../../lib/testing/running/timers.js';
 import type { WorkerOptions } from '../../lib/worker/index.js';
 import { WorkerFixture } from './worker/worker-fixture.js';
 
@@ -62,7 +64,8 @@ export class FeatureFixture extends WorkerFixture<QueueBackend> {
   }
 
   async stop(): Promise<void> {
-    await this.connection.closeFeatures();
+    // The calls of a crashed process never end.
+    void this.connection.closeFeatures();
     await Promise.all(this.#stops.splice(0).map((stop) => stop()));
   }
 }
@@ -71,4 +74,9 @@ export class FeatureFixture extends WorkerFixture<QueueBackend> {
 export async function memoryServers(options: MemoryOptions = {}): Promise<Servers> {
   const backend = await memory(options)(testBackendContext());
   return { jobs: backend, state: backend };
+}
+
+/** Fires the timers that are due, and returns the ids of the jobs that they pushed. */
+export async function firedBy(connection: QueueConnection): Promise<string[]> {
+  return (await fireTimers(connection)).ids;
 }

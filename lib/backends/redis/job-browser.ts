@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import {
   type BrowsePage,
   type BrowseQuery,
+  type JobSearch,
   type JobState,
   pageOf,
   placeOfCursor,
@@ -46,7 +47,12 @@ export async function listJobs(keyspace: Keyspace, query: BrowseQuery): Promise<
   return { jobs: jobs.flat(), cursor };
 }
 
-export async function findJob(keyspace: Keyspace, queue: string, id: string): Promise<FoundJob | null> {
+export async function findJob(
+  keyspace: Keyspace,
+  queue: string,
+  id: string,
+  search: JobSearch = 'all',
+): Promise<FoundJob | null> {
   type Reply = [
     found?: number,
     member?: Buffer,
@@ -56,7 +62,7 @@ export async function findJob(keyspace: Keyspace, queue: string, id: string): Pr
     value?: Buffer,
   ];
   for (const [key, state] of Object.entries(STATES)) {
-    for (let from = 0; ; from += SCAN_SIZE) {
+    for (let from = 0; search === 'all' || from < 2 * SCAN_SIZE; from += SCAN_SIZE) {
       const reply = await keyspace.run<Reply>('findJob', queue, [key, id, from, SCAN_SIZE]);
       const [found, member, score, isDue, largeBody, value] = reply;
       if (found === undefined) break;

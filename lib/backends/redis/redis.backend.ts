@@ -12,6 +12,7 @@ import {
   type FailedJobsQuery,
   type Finding,
   type GroupingBackend,
+  type JobSearch,
   limitsOf,
   type LimitStatus,
   type ListingBackend,
@@ -32,8 +33,8 @@ import {
   type WaitOptions,
   withFeatures,
 } from '../../contract/index.js';
-import { bindMembers } from '../../internal/bind-members.js';
 import { deleteInBatches } from '../../internal/batcher.js';
+import { bindMembers } from '../../internal/bind-members.js';
 import { RedisConnection } from './connection.js';
 import { diagnoseRedis, durabilityWarnings } from './diagnose.js';
 import { FailedJobs } from './failed-jobs.js';
@@ -43,10 +44,10 @@ import { readLimitStatus } from './limit-status.js';
 import { delayMsOf } from './member.js';
 import { Notifications } from './notifications.js';
 import { importIoRedis } from './open-client.js';
-import { type RedisOptions, type RedisSettings, redisSettings } from './redis.options.js';
-import { isFromReplica, translated } from './server-errors.js';
 import { receiptOf, RedisReceipt } from './receipt.js';
+import { type RedisOptions, type RedisSettings, redisSettings } from './redis.options.js';
 import { Reserves } from './reserves.js';
+import { isFromReplica, translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
 import { SizeLimit } from './size-limit.js';
 import { RedisStateStore } from './state/redis-state-store.js';
@@ -288,8 +289,8 @@ export class RedisBackend
     return translated('browse()', listJobs(this.#keyspace, query));
   }
 
-  async findJob(queue: string, id: string): Promise<StoredJob | null> {
-    return (await translated('browse()', findJob(this.#keyspace, queue, id)))?.job ?? null;
+  async findJob(queue: string, id: string, search?: JobSearch): Promise<StoredJob | null> {
+    return (await translated('browse()', findJob(this.#keyspace, queue, id, search)))?.job ?? null;
   }
 
   async uniqueKeyHolder(queue: string, uniqueKey: string): Promise<string | null> {
@@ -301,8 +302,8 @@ export class RedisBackend
     return id === null ? null : String(id);
   }
 
-  async removeJob(queue: string, id: string): Promise<boolean> {
-    const found = await translated('remove()', findJob(this.#keyspace, queue, id));
+  async removeJob(queue: string, id: string, search?: JobSearch): Promise<boolean> {
+    const found = await translated('remove()', findJob(this.#keyspace, queue, id, search));
     if (found === null || found.key.endsWith('leased')) return false;
     const removed = await translated('remove()', this.#keyspace.run('removeJob', queue, [found.value]));
     // A job that waited for its retry may have held its group.

@@ -1,9 +1,9 @@
+import { type Queue, QueueAdmin } from '../../api/index.js';
 import type { Finding } from '../../contract/index.js';
-import { oneOf } from '../../internal/options.js';
-import { COUNT, TEXT } from '../../module/configuration/option.js';
 import { BATCH_STATES, type BatchStatus } from '../../features/batches/batch-record.js';
 import type { FailedMember } from '../../features/batches/index.js';
-import { type Queue, QueueAdmin } from '../../api/index.js';
+import { oneOf } from '../../internal/options.js';
+import { COUNT, TEXT } from '../../module/configuration/option.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
 import { CONNECTION, CURSOR, REQUIRED, required } from '../options.js';
 import { formatAge, formatCount, formatFields, formatJobs, formatTable, UNKNOWN } from '../terminal.js';
@@ -130,6 +130,22 @@ export const batchRetryCommand = command({
     const retried = await batch.retry();
     context.terminal.print(`${batch.id}: retried ${formatJobs(retried)}`);
     context.terminal.printJson({ connection, id: batch.id, retried });
+    return 0;
+  },
+});
+
+export const batchRemoveCommand = command({
+  name: 'batch remove',
+  summary: 'Deletes a batch or flow that has ended.',
+  details: ['Its results and its copies of jobs are deleted too, so it can no longer be retried.'],
+  options,
+  async run({ id }, context) {
+    const { connection, batch, status } = await find(id, context);
+    if (status.state === 'running')
+      throw new CommandRefusedException(`The ${status.kind} is still running. Run \`batch cancel\` first.`);
+    await batch.remove();
+    context.terminal.print(`${batch.id}: removed`);
+    context.terminal.printJson({ connection, id: batch.id, removed: true });
     return 0;
   },
 });

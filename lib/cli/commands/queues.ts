@@ -54,6 +54,8 @@ export const clearCommand = command({
   async run({ queues, force }, { terminal, connections, stop }) {
     const names = required('queue', queues);
     const queue = await connections.openJobs();
+    // Schedules learn of the deleted jobs through the state store, but the command also works without it.
+    await connections.openStateStore(queue.connection).catch(() => undefined);
     const clearable = new ClearableQueue(queue);
     const rows = await countQueues(queue, names);
     await warnOfEmptyQueues(queue, rows, terminal);

@@ -3,6 +3,7 @@ import {
   ConnectionFailed,
   decodeItem,
   hasGroups,
+  isRejection,
   type NewJob,
   type QueueBackend,
   type ReservedItem,
@@ -10,7 +11,7 @@ import {
   type StoredJob,
   type StoreOutcome,
 } from '../../contract/index.js';
-import { isQueued, isRejection, storeEach } from '../../queue/index.js';
+import { isQueued, storeEach } from '../../queue/index.js';
 import type { MoveTally, SkipReason } from './move-tally.js';
 
 /** A killed move leaves at most this many jobs in both stores. */

@@ -61,6 +61,11 @@ export interface FlowOptions extends PushManyOptions {
   readonly name?: string;
   /** After this many seconds, an unfinished batch counts as failed. Its members still run. Defaults to one day. */
   readonly deadlineSeconds?: number;
+  /**
+   * How long the batch is kept after it has ended, for 30 days at most. Defaults to the connection's `history.maxAgeSeconds`
+   * if it succeeds, and otherwise to 30 days after its deadline.
+   */
+  readonly retentionSeconds?: number;
   /** Pushed once, when every member has succeeded. */
   readonly onSuccess?: BatchEntry;
   /** Pushed once, when every member has ended and not all have succeeded, or at the deadline. */
@@ -88,6 +93,7 @@ export interface BatchRequest {
   readonly name: string | null;
   readonly open: boolean;
   readonly deadlineSeconds: number;
+  readonly retentionSeconds: number | undefined;
   readonly transaction: unknown;
   readonly members: readonly Steps[];
   readonly callbacks: readonly (readonly [Callback, Steps])[];
@@ -103,6 +109,7 @@ const OWN_OPTIONS = v.object({
   name: v.optional(LABEL),
   open: v.optional(BOOLEAN, false),
   deadlineSeconds: v.optional(positive('seconds', 365 * 24 * 3_600), 24 * 3_600),
+  retentionSeconds: v.optional(positive('seconds', 30 * 24 * 3_600)),
 });
 const DEPENDENCIES = v.object({
   after: v.optional(
@@ -155,9 +162,15 @@ export function parseFlow(entries: Readonly<Record<string, FlowEntry>>, options:
 function parseBatchOptions(call: string, options: BatchOptions) {
   if (typeof options !== 'object' || options === null)
     throw invalid(`${call}: options must be an object, but got ${describeType(options)}.`);
-  const own = ['name', 'deadlineSeconds', ...CALLBACKS, ...(call === 'batch()' ? ['open'] : [])];
+  const own = [
+    'name',
+    'deadlineSeconds',
+    'retentionSeconds',
+    ...CALLBACKS,
+    ...(call === 'batch()' ? ['open'] : []),
+  ];
   assertKnownOptions(call, options, [...own, ...OPTION_NAMES], SINGLE_JOB_OPTIONS);
-  const { name = null, open, deadlineSeconds } = parseArgument(call, OWN_OPTIONS, options);
+  const { name = null, open, deadlineSeconds, retentionSeconds } = parseArgument(call, OWN_OPTIONS, options);
   const defaults = parseDefaults(
     call,
     Object.fromEntries(Object.entries(options).filter(([key]) => !own.includes(key))),
@@ -166,7 +179,16 @@ function parseBatchOptions(call: string, options: BatchOptions) {
     const entry = options[key];
     return entry === undefined ? [] : [[key, parseSteps(`${call}: ${key}`, entry, {})] as const];
   });
-  return { call, name, open, deadlineSeconds, transaction: defaults.transaction, callbacks, defaults };
+  return {
+    call,
+    name,
+    open,
+    deadlineSeconds,
+    retentionSeconds,
+    transaction: defaults.transaction,
+    callbacks,
+    defaults,
+  };
 }
 
 function parseSteps(call: string, entry: BatchEntry, defaults: PushOptions): Steps {

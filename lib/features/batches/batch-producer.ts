@@ -5,7 +5,9 @@ import {
   type JobBody,
   type Membership,
   type NewJob,
+  OutcomeUnknown,
   PushManyException,
+  QueueServerException,
   type StateWrite,
   type StoreOutcome,
   UnknownBatchException,
@@ -22,11 +24,11 @@ import {
   type PushSpans,
   type QueueConnection,
 } from '../../queue/index.js';
-import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
+import { assertWritten, MAX_TEMPLATE_BYTES } from '../../state/index.js';
 import { type BatchRequest, MAX_MEMBERS, type Steps } from './batch-options.js';
 import type { MemberReport } from './batch-progress.js';
 import type { BatchRecord, Callback } from './batch-record.js';
-import { assertWritten, type BatchRecords } from './batch-records.js';
+import type { BatchRecords } from './batch-records.js';
 import { Batches } from './batches.js';
 import { chunkOf, MEMBER, MemberStates, type Tally } from './member-states.js';
 
@@ -86,6 +88,8 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
     const encoded = all.map((pushes, index) => ({ key: keyOf(index), pushes, job: jobs[index] as NewJob }));
     const queued = encoded.filter((_, index) => !isHeld(index)) as Encoded[];
     const held = encoded.filter((_, index) => isHeld(index));
+    const rejection = connection.backend.checkJobs?.(jobs);
+    if (rejection) throw rejection;
     const creation = { connection, records, id, request, queued, held, spans };
     const outcomes = await (transaction === undefined ? storeBatch(creation) : storeInTransaction(creation));
     // A flow's jobs without dependencies come first, so the places of the outcomes are those of the members.
@@ -133,7 +137,12 @@ export async function addMembers(
       job: jobs[place] as NewJob,
     }));
     const outcomes = await push(connection, encoded, spans);
-    await connection.feature(Batches).apply(id, reportsOf(encoded, outcomes));
+    await connection
+      .feature(Batches)
+      .apply(id, reportsOf(encoded, outcomes))
+      .catch((error: unknown) => {
+        throw outcomes.some(mayBeStored) ? partlyStored('add()', error) : error;
+      });
     if (outcomes.some((outcome) => 'error' in outcome))
       throw new PushManyException(
         encoded.map(({ job }) => job.id),
@@ -165,9 +174,12 @@ async function storeBatch(creation: Creation): Promise<readonly StoreOutcome[]> 
   const batches = connection.feature(Batches);
   const { batch, parts } = firstRecords(creation, []);
   assertWritten(await Promise.all(parts.map((write) => records.client.write(write))));
+  const created = await records.client.write(records.creationOf(id, batch));
+  if (created.status === 'refused') throw created.error;
+  let outcomes: readonly StoreOutcome[] = [];
   try {
-    assertWritten([await records.client.write(records.creationOf(id, batch))]);
-    const outcomes = await push(connection, queued, spans);
+    assertWritten([created]);
+    outcomes = await push(connection, queued, spans);
     assertWritten(outcomes);
     if (queued.length > 0) await batches.apply(id, reportsOf(queued, outcomes));
     // The batch has usually sealed itself, but not if a number has no member, as after a duplicate.
@@ -179,9 +191,21 @@ async function storeBatch(creation: Creation): Promise<readonly StoreOutcome[]> 
       current.state === 'running'
         ? { ...current, state: 'cancelled', reason: 'not-stored', callbacks: {} }
         : current;
-    await batches.progress.update(id, abandon).catch(() => undefined);
-    throw error;
+    const abandoned = await batches.progress.update(id, abandon).catch(() => undefined);
+    const mayRun = outcomes.some(mayBeStored) || (abandoned !== null && abandoned?.reason !== 'not-stored');
+    throw mayRun ? partlyStored(request.call, error) : error;
   }
+}
+
+function mayBeStored({ status }: StoreOutcome): boolean {
+  return status === 'applied' || status === 'unknown';
+}
+
+/** The error of one request may say that nothing was stored, which is not true of the call. */
+function partlyStored(call: string, cause: unknown): unknown {
+  if (!(cause instanceof QueueServerException) || cause instanceof OutcomeUnknown) return cause;
+  const message = `${call}: a request failed (${cause.code}) after others had succeeded. Some of the jobs may run, so calling again can create duplicates.`;
+  return new OutcomeUnknown(message, { cause });
 }
 
 /** A transaction can only create records, so they follow the jobs and already count them. */
@@ -198,7 +222,7 @@ async function storeInTransaction(creation: Creation): Promise<readonly StoreOut
 
 /** Returns a new batch that has the held jobs and the `stored` members, and the writes that create its parts. */
 function firstRecords({ records, id, request, held }: Creation, stored: readonly MemberReport[]) {
-  const { flow, deadlineSeconds } = request;
+  const { flow, deadlineSeconds, retentionSeconds } = request;
   const tallies: Record<number, Tally> = {};
   const batch: BatchRecord = {
     kind: flow === null ? 'batch' : 'flow',
@@ -209,6 +233,7 @@ function firstRecords({ records, id, request, held }: Creation, stored: readonly
     createdAt: 0,
     deadlineSeconds,
     deadlineMs: Math.ceil(deadlineSeconds * 1_000),
+    retentionMs: retentionSeconds && Math.ceil(retentionSeconds * 1_000),
     finishedAt: null,
     numbered: request.members.length,
     sealsWhenFull: !request.open,
@@ -216,14 +241,17 @@ function firstRecords({ records, id, request, held }: Creation, stored: readonly
     callbacks: Object.fromEntries(request.callbacks.map(([name]) => [name, 'held'])),
   };
   const parts: StateWrite[] = held.map(({ key, job: { queue, header, body, delaySeconds } }) =>
-    records.partCreation(id, batch, 'held', key, {
+    records.parts(id, 'held', batch).creationOf(String(key), {
       queue,
       header,
       body: JSON.parse(body) as JobBody,
       delaySeconds,
     }),
   );
-  if (flow !== null) parts.push(records.graphCreation(id, batch, flow.dependents));
+  const graph = flow?.dependents.map(
+    ({ index, runAnyway, after }) => [index, Number(runAnyway), ...after] as const,
+  );
+  if (graph !== undefined) parts.push(records.parts(id, 'graph', batch).creationOf('0', graph));
   const chunks = new Map<number, MemberStates>();
   const waiting = flow?.dependents.map(({ index }) => ({ index, state: MEMBER.held })) ?? [];
   for (const { index, state } of [...stored, ...waiting]) {
@@ -234,7 +262,7 @@ function firstRecords({ records, id, request, held }: Creation, stored: readonly
   for (const [chunk, states] of chunks) {
     const { value, tally } = states.encode();
     tallies[chunk] = tally;
-    parts.push(records.statesCreation(id, batch, chunk, value));
+    parts.push(records.parts(id, 'states', batch).creationOf(String(chunk), value));
   }
   return { batch, parts };
 }

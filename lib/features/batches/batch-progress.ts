@@ -1,8 +1,17 @@
-import { keepsFailedJobs, type NewJob, type StoreOutcome } from '../../contract/index.js';
-import type { StateView } from '../../state/index.js';
-import type { JobTemplate, Tracker } from '../tracking/index.js';
+import { isRejection, keepsFailedJobs, type StoreOutcome } from '../../contract/index.js';
+import { errorText, storeEach } from '../../queue/index.js';
+import {
+  assertWritten,
+  type JobTemplate,
+  pushPending,
+  type PushTarget,
+  type Report,
+  type StateView,
+  staysPending,
+} from '../../state/index.js';
+import { prepareRetry, type Tracker } from '../tracking/index.js';
 import { batchIn, type BatchRecord, type Callback, dueCallbacks } from './batch-record.js';
-import { assertWritten, type BatchRecords, type MemberFailure, type MemberResult } from './batch-records.js';
+import { type BatchRecords, isReplaced, type MemberFailure, type MemberResult } from './batch-records.js';
 import { storeResults } from './flow-results.js';
 import { chunkOf, MEMBER, type MemberState, type MemberStates, type Tally } from './member-states.js';
 
@@ -45,7 +54,7 @@ export class BatchProgress {
     if (before === null || before.state === 'succeeded') return;
     const [graph, outdated] = await Promise.all([
       before.kind === 'flow' ? this.#records.readGraph(id) : [],
-      this.#storeDetails(id, before, reports, isRepair),
+      this.#storeDetails(id, before, reports),
     ]);
     const chunks = await Promise.all(
       [...new Set(reports.map(({ index }) => chunkOf(index)))].map((chunk) =>
@@ -62,28 +71,49 @@ export class BatchProgress {
   }
 
   /** Changes a batch, and pushes the callbacks that become due. Returns null if the batch is unknown. */
-  async update(id: string, change: Parameters<BatchRecords['update']>[1], known?: StateView) {
-    const { view, due } = await this.#records.update(id, change, known);
+  async update(id: string, change: Parameters<BatchRecords['change']>[1], known?: StateView) {
+    const { view, due } = await this.#records.change(id, change, known);
     // The change is stored. A callback that is still due makes the batch due, and that repair reports the error.
     await this.#pushCallbacks(id, due, view).catch(() => undefined);
     return batchIn(view);
   }
 
   /** Handles a batch whose deadline has come, whose callbacks were not pushed, or whose retention has ended. */
-  async handleDue(id: string, known: StateView): Promise<string[]> {
-    const { view } = await this.#records.update(id, (batch) => batch, known);
+  async handleDue(id: string, known: StateView, report: Report): Promise<void> {
+    const { view } = await this.#records.change(id, (batch) => batch, known);
     const batch = batchIn(view);
-    if (batch === null) return [];
+    // The record is corrupt, or its removal was interrupted.
+    if (batch === null) return view.record === null ? undefined : this.#records.finishRemoval(id);
     const due = dueCallbacks(batch);
-    if (due.length === 0 && this.#records.removalAt(batch) <= view.now) await this.#records.remove(id, view);
-    return this.#pushCallbacks(id, due, view);
+    if (due.length > 0) return this.#pushCallbacks(id, due, view, report);
+    await this.remove(id, (current, now) => this.#records.removalAt(current) <= now, view);
+  }
+
+  /** Deletes a batch if `isDue` says so, after its callbacks were pushed. Returns whether it did. */
+  async remove(
+    id: string,
+    isDue: (batch: BatchRecord, now: number) => boolean,
+    known: StateView,
+  ): Promise<boolean> {
+    let due: Callback[] = [];
+    let isRemoved = false;
+    const start = (batch: BatchRecord, now: number): BatchRecord => {
+      due = dueCallbacks(batch);
+      isRemoved = isDue(batch, now) && due.length === 0;
+      return isRemoved ? { ...batch, removal: 'started' } : batch;
+    };
+    const { view } = await this.#records.change(id, start, known);
+    if (view.value?.removal === 'started') await this.#records.finishRemoval(id);
+    if (due.length === 0 || batchIn(view) === null) return isRemoved;
+    await this.#pushCallbacks(id, due, view);
+    return this.remove(id, isDue, await this.#records.read(id));
   }
 
   /**
    * A result is stored before its member counts as succeeded, so that its dependents find it. Returns the members that
    * were retried after the reported failure.
    */
-  async #storeDetails(id: string, batch: BatchRecord, reports: readonly MemberReport[], isRepair: boolean) {
+  async #storeDetails(id: string, batch: BatchRecord, reports: readonly MemberReport[]) {
     const records = this.#records;
     const results = reports.flatMap(({ index, result }) => (result ? [[index, result] as const] : []));
     // A member's latest failure replaces the one before it.
@@ -94,10 +124,15 @@ export class BatchProgress {
     await Promise.all([
       storeResults(records, id, batch, results),
       ...[...failures].map(([index, failure]) =>
-        records.updatePart(id, batch, 'failure', index, (stored) => {
-          if (!isRepair || !stored?.isRetried || stored.failedAt !== failure.failedAt) return failure;
+        records.parts(id, 'failure', batch).update(String(index), (stored) => {
+          const isSame = stored?.body.id === failure.body.id;
+          if (
+            !stored ||
+            !(isReplaced(failure.body, stored) || (stored.isRetried && stored.failedAt === failure.failedAt))
+          )
+            return { ...failure, replacedUntil: isSame ? stored.replacedUntil : undefined };
           outdated.add(index);
-          return stored;
+          return undefined;
         }),
       ),
     ]);
@@ -124,69 +159,142 @@ export class BatchProgress {
     return { chunk, tally, released, retried };
   }
 
+  /** The journal that holds the reports is the pending push of these members. */
   async #pushMembers(id: string, batch: BatchRecord, due: Due): Promise<void> {
     for (const state of ['released', 'retried'] as const) {
       for (let start = 0; start < due[state].length; start += PUSH_LIMIT) {
         const indexes = due[state].slice(start, start + PUSH_LIMIT);
-        const outcomes =
-          state === 'released'
-            ? (await this.#pushHeld(id, indexes)).outcomes
-            : await this.#pushFailed(id, batch, indexes);
-        const withStatus = (status: string) =>
-          indexes.filter((_, place) => outcomes[place]?.status === status);
+        const found = await Promise.all(
+          indexes.map((index) =>
+            state === 'released' ? this.#heldJob(id, index) : this.#copyOfFailed(id, batch, index),
+          ),
+        );
+        const outcomes = await this.#push(
+          id,
+          state === 'released' ? this.#tracker : this.#retryTarget,
+          found,
+        );
+        const ended: MemberReport[] = [];
+        for (const [place, index] of indexes.entries()) {
+          const [job, outcome] = [found[place], outcomes[place] as StoreOutcome];
+          if (!job) ended.push({ index, state: MEMBER.cancelled });
+          else if (isRejection(outcome))
+            ended.push({ index, state: MEMBER.failed, failure: rejectionOf(job, outcome.error) });
+          else if (outcome.status === 'duplicate') ended.push(await this.#keepFailed(id, batch, index));
+        }
         await this.#records.updateStates(id, batch, due.chunk, (states) => {
           // A member may have finished already.
-          for (const index of withStatus('applied'))
-            if (states.get(index) === MEMBER[state]) states.set(index, MEMBER.queued);
+          for (const [place, index] of indexes.entries())
+            if (outcomes[place]?.status === 'applied' && states.get(index) === MEMBER[state])
+              states.set(index, MEMBER.queued);
         });
-        // Another job has taken the unique key of these members, so they stay failed.
-        const duplicates = withStatus('duplicate').map((index) => ({ index, state: MEMBER.failed }));
-        if (duplicates.length > 0) await this.apply(id, duplicates, false);
-        assertWritten(outcomes);
+        if (ended.length > 0) await this.apply(id, ended, false);
+        assertWritten(outcomes.filter(staysPending));
       }
     }
   }
 
-  async #pushCallbacks(id: string, names: readonly Callback[], known: StateView): Promise<string[]> {
-    if (names.length === 0) return [];
-    const { jobs, outcomes } = await this.#pushHeld(id, names);
-    const stored = names.filter((_, place) => outcomes[place]?.status === 'applied');
-    const pushed = Object.fromEntries(stored.map((name) => [name, 'pushed']));
-    await this.#records.update(
+  async #pushCallbacks(
+    id: string,
+    names: readonly Callback[],
+    known: StateView,
+    report?: Report,
+  ): Promise<void> {
+    if (names.length === 0) return;
+    const jobs = await Promise.all(names.map((name) => this.#heldJob(id, name)));
+    const renew = () =>
+      this.#records.update(id, (batch) => (batch && dueCallbacks(batch).length > 0 ? batch : undefined));
+    const outcomes = await this.#push(id, this.#tracker, jobs, renew);
+    const done = names.filter((_, place) => !staysPending(outcomes[place] as StoreOutcome));
+    const pushed = Object.fromEntries(done.map((name) => [name, 'pushed']));
+    await this.#records.change(
       id,
       (batch) => ({ ...batch, callbacks: { ...batch.callbacks, ...pushed } }),
       known,
     );
-    assertWritten(outcomes);
-    return jobs.map((job) => job.id);
+    for (const [place, job] of jobs.entries())
+      if (job !== null && outcomes[place]?.status === 'applied')
+        report?.({ event: 'timer.fired', id: job.body.id });
+    assertWritten(outcomes.filter(staysPending));
   }
 
-  /** Held jobs are tracked, so one that is pushed twice still runs once. */
-  async #pushHeld(id: string, keys: readonly (number | Callback)[]) {
-    const held = await Promise.all(keys.map((key) => this.#records.readPart(id, 'held', key)));
-    const jobs = held.map((job) => newJobOf(id, job, job?.delaySeconds));
-    return { jobs, outcomes: await this.#tracker.push(jobs) };
-  }
-
-  /** The copy replaces the backend's failed job, so that an operator cannot retry the member a second time. */
-  async #pushFailed(
+  /** Returns an outcome for each job. One that the state store has lost counts as rejected. */
+  async #push(
     id: string,
-    batch: BatchRecord,
-    indexes: readonly number[],
-  ): Promise<readonly StoreOutcome[]> {
-    const { backend } = this.#tracker;
-    const jobs: NewJob[] = [];
-    await Promise.all(
-      indexes.map((index, place) =>
-        this.#records.updatePart(id, batch, 'failure', index, (failure) => {
-          jobs[place] = newJobOf(id, failure);
-          return { ...(failure as MemberFailure), isRetried: true };
-        }),
-      ),
-    );
-    if (keepsFailedJobs(backend)) for (const job of jobs) await backend.forgetFailed(job.id, job.queue);
-    // Without a delay or a transaction, no job needs the outbox.
-    return backend.store(jobs);
+    target: PushTarget,
+    jobs: readonly (JobTemplate | null)[],
+    renew?: () => Promise<unknown>,
+  ) {
+    const pushed = [
+      ...(await pushPending(
+        target,
+        jobs.filter((job) => job !== null),
+        renew,
+      )),
+    ];
+    return jobs.map((job): StoreOutcome => {
+      const outcome = (job && pushed.shift()) ?? {
+        status: 'refused',
+        error: new Error('It is missing from the state store.'),
+      };
+      if (isRejection(outcome))
+        this.#tracker.connection.reporter.error(
+          `A job of the batch ${id} could not be pushed, and has failed.`,
+          outcome.error,
+        );
+      return outcome;
+    });
+  }
+
+  /** Held jobs are tracked, so one that is pushed twice still succeeds once. */
+  async #heldJob(id: string, key: number | Callback): Promise<JobTemplate | null> {
+    const job = await this.#records.readPart(id, 'held', key);
+    return job && pushedAt(job, Date.now());
+  }
+
+  /** From this write on, workers drop the failed job, should a redelivery or an operator's retry bring it back. */
+  async #copyOfFailed(id: string, batch: BatchRecord, index: number): Promise<JobTemplate | null> {
+    const { value } = await this.#records
+      .parts(id, 'failure', batch)
+      .update(
+        String(index),
+        (failure) =>
+          failure && { ...failure, isRetried: true, replacedUntil: Date.parse(failure.body.pushedAt) },
+      );
+    return value && pushedAt(value, Math.max(Date.now(), Date.parse(value.body.pushedAt) + 1));
+  }
+
+  /** Another job has the member's unique key. That may be the failed job itself, so it must not be dropped. */
+  async #keepFailed(id: string, batch: BatchRecord, index: number): Promise<MemberReport> {
+    await this.#records
+      .parts(id, 'failure', batch)
+      .update(
+        String(index),
+        (failure) => failure && { ...failure, replacedUntil: Date.parse(failure.body.pushedAt) - 1 },
+      );
+    return { index, state: MEMBER.failed };
+  }
+
+  /** A copy replaces the backend's failed job. That is deleted first, because the copy has the same id and may fail too. */
+  get #retryTarget(): PushTarget {
+    const tracker = this.#tracker;
+    const { backend } = tracker.connection;
+    return {
+      reject: async () => undefined,
+      async push(jobs) {
+        const marks = await Promise.all(
+          jobs.map(async ({ id, queue, body }) => {
+            if (keepsFailedJobs(backend)) await backend.forgetFailed(id, queue);
+            return prepareRetry(tracker.records(), { queue, body: JSON.parse(body) as JobTemplate['body'] });
+          }),
+        );
+        const outcomes = jobs.length === 0 ? [] : await storeEach(backend, jobs);
+        await Promise.all(
+          marks.map((markWaiting, index) => outcomes[index]?.status === 'applied' && markWaiting?.()),
+        );
+        return outcomes;
+      },
+    };
   }
 }
 
@@ -199,10 +307,11 @@ function withTallies(batch: BatchRecord, chunks: readonly Due[]): BatchRecord {
   return { ...batch, tallies };
 }
 
-function newJobOf(batchId: string, template: JobTemplate | null, delaySeconds = 0): NewJob {
-  if (template === null)
-    throw new Error(`A job of the batch ${batchId} is missing from the state store. Cancel the batch.`);
-  const { queue, header, body } = template;
-  const text = JSON.stringify({ ...body, pushedAt: new Date().toISOString() });
-  return { id: body.id, queue, header, body: text, delaySeconds, group: body.group };
+function pushedAt({ queue, header, body, delaySeconds }: JobTemplate, time: number): JobTemplate {
+  return { queue, header, body: { ...body, pushedAt: new Date(time).toISOString() }, delaySeconds };
+}
+
+function rejectionOf({ queue, header, body }: JobTemplate, error: Error): MemberFailure {
+  const { message } = errorText(error);
+  return { queue, header, body, attempts: 0, error: { name: error.name, message }, failedAt: Date.now() };
 }

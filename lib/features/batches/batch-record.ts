@@ -1,4 +1,4 @@
-import type { StateView } from '../../state/index.js';
+import type { RecordView } from '../../state/index.js';
 import type { Counts, Tally } from './member-states.js';
 
 /** The state of a batch or flow. A `failed` one continues if its members are retried, or finish after the deadline. */
@@ -66,12 +66,19 @@ export interface BatchRecord extends Pick<BatchStatus, 'kind' | 'name' | 'state'
   readonly tallies: Readonly<Record<number, Tally>>;
   /** A `due` callback must be pushed. */
   readonly callbacks: Readonly<Partial<Record<Callback, 'held' | 'due' | 'pushed'>>>;
+  /** The option `retentionSeconds`. */
+  readonly retentionMs?: number | undefined;
+  /** `retry()` has replaced a failed member with a copy. */
+  readonly isRetried?: true;
+  /** The batch counts as unknown. Its parts are being deleted, or are gone and only its cancellation is kept. */
+  readonly removal?: 'started' | 'done';
 }
 
+export type BatchView = RecordView<BatchRecord>;
+
 /** Returns the batch as it is at the time of the view, even if no worker has noticed its deadline yet. */
-export function batchIn({ record, now }: StateView): BatchRecord | null {
-  if (record === null) return null;
-  const batch = JSON.parse(record.value) as BatchRecord;
+export function batchIn({ value: batch, record, now }: BatchView): BatchRecord | null {
+  if (batch === null || record === null || batch.removal !== undefined) return null;
   return concluded({ ...batch, createdAt: batch.createdAt || record.updatedAt }, now);
 }
 
@@ -122,6 +129,12 @@ export function countsOf({ tallies }: BatchRecord): Counts {
     cancelled: sum('cancelled'),
     skipped: sum('skipped'),
   };
+}
+
+/** Whether a job may still be queued that only the batch's cancellation keeps from running. */
+export function hasCancelledJobs(batch: BatchRecord): boolean {
+  const counts = countsOf(batch);
+  return batch.state === 'cancelled' && totalOf(counts) - counts.pending < batch.numbered;
 }
 
 function totalOf({ pending, succeeded, failed, cancelled, skipped }: Counts): number {

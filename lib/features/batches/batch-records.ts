@@ -1,30 +1,30 @@
-import {
-  ID_PATTERN,
-  type StateOutcome,
-  type StatePut,
-  type StateWrite,
-  type StoredResult,
-  type StoreOutcome,
-} from '../../contract/index.js';
+import * as v from 'valibot';
+import type { JobBody, StateWrite, StoredResult } from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
 import {
-  RecordPoll,
+  type JobTemplate,
+  Records,
   type StateClient,
   type StateView,
+  type Storage,
+  TEMPLATE,
   TIMER_LEASE_MS,
-  timerName,
+  timerPrefix,
 } from '../../state/index.js';
-import type { JobTemplate } from '../tracking/index.js';
+import type { FailedDelivery } from '../tracking/index.js';
 import {
   batchIn,
   type BatchRecord,
   type Callback,
   concluded,
+  countsOf,
   deadlineOf,
   dueCallbacks,
+  hasCancelledJobs,
 } from './batch-record.js';
 import { type Dependent, MemberStates, type Tally } from './member-states.js';
 
+export const BATCH_PREFIX = timerPrefix('batch');
 /** Batch ids are unique everywhere, so connections that share a store share this kind. */
 const PART_KIND = 'batch-part';
 
@@ -32,20 +32,18 @@ const PART_KIND = 'batch-part';
 const KEPT_MS = 30 * 24 * 3_600_000;
 const DELETE_LIMIT = 1_000;
 const MAX_CACHED_GRAPHS = 16;
-const ABSENT: StateView = { now: 0, record: null };
-
-/** A callback or a job of a flow that has not been pushed yet. */
-export interface HeldJob extends JobTemplate {
-  readonly delaySeconds: number;
-}
 
 /** A member that failed permanently. It has a copy of the job, because not every backend keeps failed jobs. */
 export interface MemberFailure extends JobTemplate {
   readonly attempts: number;
   readonly error: { readonly name: string; readonly message: string };
   readonly failedAt: number;
+  /** Set if a worker failed the job. */
+  readonly failedDelivery?: FailedDelivery | undefined;
   /** Set before the copy is pushed, so that a repair does not apply this failure a second time. */
-  readonly isRetried?: true;
+  readonly isRetried?: true | undefined;
+  /** The jobs with this id that were pushed until this time have been replaced by a copy. */
+  readonly replacedUntil?: number | undefined;
 }
 
 /** What a job of a flow returned, or why that could not be stored. */
@@ -56,150 +54,138 @@ export interface MemberResult extends StoredResult {
 
 /** The records that belong to a batch, besides its own. They are numbered by member, by chunk or by page. */
 interface Parts {
-  readonly held: HeldJob;
+  /** A callback or a job of a flow that has not been pushed yet. */
+  readonly held: JobTemplate;
   readonly failure: MemberFailure;
   /** By member. Null stands for a large result, which is a `result` of its own. */
   readonly results: Readonly<Record<number, MemberResult | null>>;
   readonly result: MemberResult;
+  /** Lists of numbers, so that the largest graph fits into a record. */
   readonly graph: readonly (readonly [index: number, runAnyway: number, ...after: number[]])[];
   readonly states: string;
 }
 
-type Part = keyof Parts;
-type PartKey = number | Callback;
+const RESULT = v.object({ name: v.string() });
+const PART_SCHEMAS: Readonly<Record<keyof Parts, v.GenericSchema>> = {
+  held: TEMPLATE,
+  failure: TEMPLATE,
+  results: v.record(v.string(), v.nullable(RESULT)),
+  result: RESULT,
+  graph: v.array(v.array(v.number())),
+  states: v.pipe(v.string(), v.regex(/^\d+:/)),
+};
+const SCHEMA = v.object({
+  state: v.string(),
+  deadlineMs: v.number(),
+  tallies: v.object({}),
+  callbacks: v.object({}),
+});
 
 /** When every record of a batch expires at the latest, counted from its creation. */
 export function lifetimeMs({ deadlineSeconds }: Pick<BatchRecord, 'deadlineSeconds'>): number {
   return Math.ceil(deadlineSeconds * 1_000) + KEPT_MS;
 }
 
-export function assertWritten(outcomes: readonly (StateOutcome | StoreOutcome)[]): void {
-  for (const outcome of outcomes) if ('error' in outcome) throw outcome.error;
+/** Whether the member has moved on from this job: a copy has replaced the job, or a later step of its chain has failed. */
+export function isReplaced(
+  { id, pushedAt, chain }: JobBody,
+  { body, replacedUntil = -Infinity }: MemberFailure,
+): boolean {
+  return body.id === id ? Date.parse(pushedAt) <= replacedUntil : chain.some((step) => step.id === body.id);
 }
 
-/** The records of one connection's batches: their names, their content and how long each is kept. */
-export class BatchRecords {
-  readonly client: StateClient;
-  /** The kind of a batch's own record, which is a timer. */
-  readonly kind: string;
-  readonly poll = new RecordPoll((id) => this.read(id));
+/** The records of one connection's batches: their names, their content and how long each is kept. A batch is a timer. */
+export class BatchRecords extends Records<BatchRecord> {
   readonly #retentionMs: number;
   /** By flow. The one that was used last comes last. */
   readonly #graphs = new Map<string, Promise<readonly Dependent[]>>();
 
   constructor(client: StateClient, kind: string, retentionSeconds: number) {
-    this.client = client;
-    this.kind = kind;
+    super(client, {
+      kind,
+      prefix: BATCH_PREFIX,
+      schema: SCHEMA,
+      storage: (batch, id) => this.#storageOf(batch, id),
+    });
     this.#retentionMs = Math.min(Math.ceil(retentionSeconds * 1_000), KEPT_MS);
   }
 
-  /** An id may come from a URL. One that no batch can have is not sent to the store, where it could fail other reads. */
-  async read(id: string): Promise<StateView> {
-    return ID_PATTERN.test(id) ? this.client.read(this.kind, timerName('batch', id)) : ABSENT;
-  }
-
-  /** The write that creates a batch. */
-  creationOf(id: string, batch: BatchRecord): StateWrite {
+  /** The writer of a new batch does not know the store's time. */
+  override creationOf(id: string, batch: BatchRecord): StateWrite {
     const isEmpty = batch.sealed && Object.keys(batch.tallies).length === 0;
-    const put = {
-      version: 'new',
-      value: JSON.stringify(batch),
-      due: { inMs: isEmpty ? 0 : batch.deadlineMs },
-      expires: { inMs: lifetimeMs(batch) },
-      listed: { group: `batch:${batch.state}`, position: positionOf(id) },
-    };
-    return { kind: this.kind, name: timerName('batch', id), ifVersion: null, put };
+    const times = { due: { inMs: isEmpty ? 0 : batch.deadlineMs }, expires: { inMs: lifetimeMs(batch) } };
+    return super.creationOf(id, batch, { ...this.#storageOf(batch, id), ...times });
   }
 
-  /**
-   * Changes a batch unless it is unknown, and stores the state that follows. `change` is called again whenever another
-   * writer came first. `due` has the callbacks that this very write made due.
-   */
-  async update(id: string, change: (batch: BatchRecord, now: number) => BatchRecord, known?: StateView) {
+  /** Changes a batch unless it is unknown, and stores the state that follows. `due` has the callbacks that this made due. */
+  async change(id: string, change: (batch: BatchRecord, now: number) => BatchRecord, known?: StateView) {
     let due: Callback[] = [];
-    const view = await this.client.update(
-      this.kind,
-      timerName('batch', id),
-      (current) => {
+    const view = await this.update(
+      id,
+      (stored, current) => {
         const before = batchIn(current);
         due = [];
-        if (before === null || current.record === null) return undefined;
+        if (before === null || stored === null) return undefined;
         const batch = concluded(change(before, current.now), current.now);
-        const content = this.#contentOf(id, batch);
-        if (content.value === current.record.value) return undefined;
-        const wereDue = dueCallbacks(JSON.parse(current.record.value) as BatchRecord);
-        due = dueCallbacks(batch).filter((name) => !wereDue.includes(name));
-        return content;
+        if (JSON.stringify(batch) === current.record?.value) return undefined;
+        due = dueCallbacks(batch).filter((name) => stored.callbacks[name] !== 'due');
+        return batch;
       },
-      known ?? (await this.read(id)),
+      known ?? (await this.find(id)),
     );
-    if (view !== known) this.poll.publish(id, view);
     return { view, due };
   }
 
-  /** Returns when a batch that succeeded is removed. */
-  removalAt({ state, finishedAt }: BatchRecord): number {
-    return state === 'succeeded' ? (finishedAt ?? 0) + this.#retentionMs : Infinity;
+  /** Returns when a batch is removed. Members that are only late keep a failed batch, because it can still succeed. */
+  removalAt(batch: BatchRecord): number {
+    const { state, finishedAt, retentionMs = state === 'succeeded' ? this.#retentionMs : Infinity } = batch;
+    return finishedAt === null || (state === 'failed' && countsOf(batch).pending > 0)
+      ? Infinity
+      : finishedAt + retentionMs;
   }
 
-  /** The batch's own record goes last, so that it is due again after a crash. */
-  async remove(id: string, known: StateView): Promise<void> {
-    for (const part of ['held', 'failure'] as const) {
+  /** Deletes a batch whose removal has started. Its own record goes last, so that it is due again after a crash. */
+  async finishRemoval(id: string): Promise<void> {
+    for (const part of ['held', 'failure'] as const)
       await deleteInBatches(DELETE_LIMIT, (limit) =>
         this.client.store.trim(PART_KIND, groupOf(id, part), { keep: 0, limit }),
       );
-    }
-    await this.client.update(this.kind, timerName('batch', id), () => null, known);
+    await this.update(id, (batch) =>
+      batch && hasCancelledJobs(batch) ? { ...batch, removal: 'done' } : null,
+    );
   }
 
-  async readPart<Name extends Part>(id: string, part: Name, key: PartKey): Promise<Parts[Name] | null> {
-    const { record } = await this.client.read(PART_KIND, nameOf(id, part, key));
-    return record && (JSON.parse(record.value) as Parts[Name]);
-  }
-
-  /** `change` is called again whenever another writer came first. */
-  async updatePart<Name extends 'failure' | 'results'>(
+  /** Returns one sort of a batch's parts. Only a write needs the batch. */
+  parts<Name extends keyof Parts>(
     id: string,
-    batch: BatchRecord,
     part: Name,
-    key: number,
-    change: (stored: Parts[Name] | null) => Parts[Name],
-  ): Promise<void> {
-    await this.client.update(PART_KIND, nameOf(id, part, key), ({ record }) => {
-      const value = JSON.stringify(change(record && (JSON.parse(record.value) as Parts[Name])));
-      return value === record?.value ? undefined : partContent(id, batch, part, key, value);
+    batch = { deadlineSeconds: 0 },
+  ): Records<Parts[Name]> {
+    const storage = (_: unknown, key: string): Storage => ({
+      expires: { inMs: lifetimeMs(batch) },
+      listed: { group: groupOf(id, part), position: Number(key) || 0 },
     });
+    const type = {
+      kind: PART_KIND,
+      prefix: `${id}:${part}:`,
+      schema: PART_SCHEMAS[part],
+      isText: part === 'states',
+      storage,
+    };
+    return new Records<Parts[Name]>(this.client, type);
+  }
+
+  async readPart<Name extends keyof Parts>(
+    id: string,
+    part: Name,
+    key: number | Callback,
+  ): Promise<Parts[Name] | null> {
+    return (await this.parts(id, part).read(String(key))).value;
   }
 
   /** Returns a page of the failures, in the order of their members. */
-  async listFailures(id: string, limit: number, cursor?: string) {
-    const query = cursor === undefined ? { limit } : { limit, cursor };
-    const page = await this.client.store.list(PART_KIND, groupOf(id, 'failure'), query);
-    return {
-      failures: page.records.map(({ value }) => JSON.parse(value) as MemberFailure),
-      cursor: page.cursor,
-    };
-  }
-
-  /** The write that creates a part, unless it exists. */
-  partCreation<Name extends 'held' | 'result'>(
-    id: string,
-    batch: BatchRecord,
-    part: Name,
-    key: PartKey,
-    content: Parts[Name],
-  ): StateWrite {
-    return creationOf(id, batch, part, key, JSON.stringify(content));
-  }
-
-  statesCreation(id: string, batch: BatchRecord, chunk: number, encoded: string): StateWrite {
-    return creationOf(id, batch, 'states', chunk, encoded);
-  }
-
-  /** The graph is stored as lists of numbers, so that the largest one fits into a record. */
-  graphCreation(id: string, batch: BatchRecord, dependents: readonly Dependent[]): StateWrite {
-    const lists = dependents.map(({ index, runAnyway, after }) => [index, Number(runAnyway), ...after]);
-    return creationOf(id, batch, 'graph', 0, JSON.stringify(lists));
+  listFailures(id: string, limit: number, cursor?: string) {
+    return this.parts(id, 'failure').list(groupOf(id, 'failure'), limit, cursor);
   }
 
   /** A graph never changes. Without the cache, each job of a flow would read a record that grows with the flow. */
@@ -218,8 +204,7 @@ export class BatchRecords {
   }
 
   async readStates(id: string, chunk: number): Promise<MemberStates> {
-    const { record } = await this.client.read(PART_KIND, nameOf(id, 'states', chunk));
-    return new MemberStates(chunk, record?.value);
+    return new MemberStates(chunk, (await this.readPart(id, 'states', chunk)) ?? undefined);
   }
 
   /** Changes the states of one chunk, and returns its counts. `change` is called again whenever another writer came first. */
@@ -230,48 +215,30 @@ export class BatchRecords {
     change: (states: MemberStates) => void,
   ): Promise<Tally> {
     let tally!: Tally;
-    await this.client.update(PART_KIND, nameOf(id, 'states', chunk), ({ record }) => {
-      const states = new MemberStates(chunk, record?.value);
+    await this.parts(id, 'states', batch).update(String(chunk), (stored) => {
+      const states = new MemberStates(chunk, stored ?? undefined);
       change(states);
       const encoded = states.encode();
       tally = encoded.tally;
-      return states.hasChanged ? partContent(id, batch, 'states', chunk, encoded.value) : undefined;
+      return states.hasChanged ? encoded.value : undefined;
     });
     return tally;
   }
 
-  #contentOf(id: string, batch: BatchRecord): Omit<StatePut, 'version'> {
-    const content = {
-      value: JSON.stringify(batch),
-      expires: { at: batch.createdAt + lifetimeMs(batch) },
-      listed: { group: `batch:${batch.state}`, position: positionOf(id) },
-    };
-    if (dueCallbacks(batch).length > 0) return { ...content, due: { inMs: TIMER_LEASE_MS } };
+  #storageOf(batch: BatchRecord, id: string): Storage {
+    const expires = { at: batch.createdAt + lifetimeMs(batch) };
+    const afterLease = { inMs: TIMER_LEASE_MS };
+    if (batch.removal !== undefined)
+      return batch.removal === 'done' ? { expires } : { expires, due: afterLease };
+    // An id begins with its time, so the newest batch is listed first.
+    const listed = { group: `batch:${batch.state}`, position: -Number.parseInt(id.slice(0, 12), 16) };
+    if (dueCallbacks(batch).length > 0) return { expires, listed, due: afterLease };
     const at = batch.state === 'running' ? deadlineOf(batch) : this.removalAt(batch);
-    return at === Infinity ? content : { ...content, due: { at } };
+    return at === Infinity ? { expires, listed } : { expires, listed, due: { at } };
   }
 }
 
-/** An id begins with its time, so the newest batch is listed first. */
-function positionOf(id: string): number {
-  return -Number.parseInt(id.slice(0, 12), 16);
-}
-
-function nameOf(id: string, part: Part, key: PartKey): string {
-  return `${id}:${part}:${key}`;
-}
-
 /** Only failures are listed. The other parts share a group, through which they are removed. */
-function groupOf(id: string, part: Part): string {
+function groupOf(id: string, part: keyof Parts): string {
   return part === 'failure' ? `${id}:${part}` : id;
-}
-
-function partContent(id: string, batch: BatchRecord, part: Part, key: PartKey, value: string) {
-  const listed = { group: groupOf(id, part), position: typeof key === 'number' ? key : 0 };
-  return { value, expires: { inMs: lifetimeMs(batch) }, listed };
-}
-
-function creationOf(id: string, batch: BatchRecord, part: Part, key: PartKey, value: string): StateWrite {
-  const put = { version: 'new', ...partContent(id, batch, part, key, value) };
-  return { kind: PART_KIND, name: nameOf(id, part, key), ifVersion: null, put };
 }

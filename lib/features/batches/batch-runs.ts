@@ -1,6 +1,9 @@
+// Batches in a worker. A member takes no claim. It checks what the worker has read of its batch within the last poll
+// interval, and records its outcome before it is settled. Until the ack, a redelivery repairs what a crash interrupted.
 import { JobCancelledException, type QueuedJob } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
+  DeliveryData,
   EarlierResult,
   type Feature,
   type HeldDelivery,
@@ -10,77 +13,124 @@ import {
 import { POLL_MS, type RecordWatcher } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
-  finished,
-  OUTAGE_DELAY_SECONDS,
-  SHORT_PATIENCE_MS,
-  TrackedRuns,
+  cancelled,
+  LONG_RETRY_MS,
+  Outages,
+  repeatedFailure,
+  SHORT_RETRY_MS,
   Tracker,
   waitingRecord,
 } from '../tracking/index.js';
-import { batchIn } from './batch-record.js';
+import type { BatchView } from './batch-record.js';
+import { isReplaced } from './batch-records.js';
 import { Batches, type MemberOutcome } from './batches.js';
 import { readResults } from './flow-results.js';
 import { chunkOf, MEMBER, type MemberStates } from './member-states.js';
 
-/** How long the outcome of a member is retried before the member is requeued, which runs it again. */
-const OUTCOME_PATIENCE_MS = 30_000;
+/** Set on a delivery that is dropped because its member has moved on. Its end says nothing about the member. */
+const IS_REPLACED = new DeliveryData<true>();
 
 /** What this worker knows of a batch whose members it has received lately. */
-interface Seen extends RecordWatcher {
+interface Seen extends RecordWatcher<BatchView> {
   /** The value of `performance.now()` when the reads of `chunks` began. */
   readAt: number;
   readonly chunks: Map<number, MemberStates | Promise<MemberStates>>;
   isCancelled: boolean;
+  isRetried: boolean;
   readonly running: HeldDelivery[];
 }
 
-/**
- * Batches in a worker. A member takes no claim. It checks what the worker has read of its batch within the last poll
- * interval, and records its outcome before it is settled. Until the ack, a redelivery repairs what a crash interrupted.
- */
-class BatchRuns {
-  /** In order. A cancellation must come before tracking, which has the last word on the outcome of a tracked member. */
-  readonly features: readonly Feature[];
+/** Decides whether a member runs, and stops it if its batch is cancelled. */
+export function admitMembers(connection: QueueConnection): WorkerFeature {
+  return { inWorker: (worker) => new Admission(connection, worker) };
+}
+
+class Admission implements Feature {
   readonly #connection: QueueConnection;
-  readonly #tracking: TrackedRuns;
+  readonly #batches: Batches;
+  readonly #outages: Outages;
   readonly #seen = new Map<string, Seen>();
 
-  constructor(connection: QueueConnection, tracking: TrackedRuns) {
+  constructor(connection: QueueConnection, worker: WorkerContext) {
     this.#connection = connection;
-    this.#tracking = tracking;
-    this.features = [
-      {
-        beforeRun: (delivery) => (delivery.job.body.batch ? this.#admit(delivery) : undefined),
-        readResults: ({
-          job: {
-            body: { batch },
-          },
-        }) => (batch?.name === undefined ? undefined : this.#resultsFor(batch.id, batch.index ?? 0)),
-        afterRun: (delivery, verdict) =>
-          delivery.job.body.batch ? this.#leave(delivery, verdict) : undefined,
-      },
-      {
-        afterRun: (delivery, verdict) =>
-          delivery.job.body.batch ? this.#record(delivery, verdict) : undefined,
-        beforeStop: () => connection.feature(Batches).idle(),
-      },
-    ];
+    this.#batches = connection.feature(Batches);
+    this.#outages = new Outages(connection, worker);
   }
 
-  /** Returns a verdict if the handler must not run. */
-  #admit(delivery: HeldDelivery): Promise<Verdict | undefined> | Verdict | undefined {
-    const { id = '', index } = delivery.job.body.batch ?? {};
-    if (index === undefined) return undefined;
+  beforeRun(delivery: HeldDelivery): Promise<Verdict | undefined> | Verdict | undefined {
+    const { job } = delivery;
+    if (job.body.batch?.index === undefined) return undefined;
+    const { id, index } = job.body.batch;
     const seen = this.#join(id, delivery);
-    const decide = (states: MemberStates): Verdict | undefined => {
-      if (states.get(index) === MEMBER.succeeded) return { action: 'succeed' };
+    const decide = (states: MemberStates): Promise<Verdict | undefined> | Verdict | undefined => {
+      const state = states.get(index);
+      if (state === MEMBER.succeeded) return { action: 'succeed' };
       // The effect of a completed job has been committed.
-      const isDropped = seen.isCancelled && delivery.job.body.completed === undefined;
-      return isDropped ? { action: 'discard', error: cancellationOf(delivery.job) } : undefined;
+      if (job.body.completed !== undefined) return undefined;
+      if (seen.isCancelled && state !== MEMBER.failed)
+        return { action: 'discard', error: cancellationOf(job) };
+      return seen.isRetried || state === MEMBER.failed
+        ? this.#afterFailure(id, index, seen, delivery)
+        : undefined;
     };
     const states = seen.chunks.get(chunkOf(index)) ?? this.#read(id, chunkOf(index), seen, delivery);
     if (!(states instanceof Promise)) return decide(states);
-    return states.then(decide, (error: unknown) => this.#tracking.requeue(error, OUTAGE_DELAY_SECONDS));
+    return states.then(decide, (error: unknown) => this.#outages.requeue(error));
+  }
+
+  /**
+   * A member of a cancelled batch is not retried. If it has succeeded, the next step of its chain is dropped instead. If it
+   * has failed permanently with an error of its own, that failure is kept.
+   */
+  afterRun(delivery: HeldDelivery, verdict: Verdict): Promise<Verdict> | undefined {
+    const id = delivery.job.body.batch?.id;
+    const seen = id === undefined ? undefined : this.#seen.get(id);
+    const place = seen?.running.indexOf(delivery) ?? -1;
+    if (id === undefined || seen === undefined || place < 0) return undefined;
+    seen.running.splice(place, 1);
+    if (seen.running.length === 0 && this.#connection.hasStateStore)
+      this.#batches.records().poll.remove(id, seen);
+    const isKept = verdict.action === 'succeed' || (verdict.action === 'fail' && !isAbort(verdict.error));
+    return seen.isCancelled && !isKept ? this.#discard(delivery) : undefined;
+  }
+
+  readResults({ job }: HeldDelivery): Promise<object> | undefined {
+    const { id = '', index, name } = job.body.batch ?? {};
+    if (name === undefined) return undefined;
+    const records = this.#batches.records();
+    return records
+      .readGraph(id)
+      .then((graph) => readResults(records, id, graph.find((each) => each.index === index)?.after ?? []));
+  }
+
+  /** A member that has failed runs again only as a copy from `retry()`, or after an operator's retry. */
+  async #afterFailure(
+    id: string,
+    index: number,
+    seen: Seen,
+    delivery: HeldDelivery,
+  ): Promise<Verdict | undefined> {
+    const { job } = delivery;
+    try {
+      const read = () => this.#batches.records().readPart(id, 'failure', index);
+      const failure = await this.#outages.retry(delivery, SHORT_RETRY_MS, read);
+      if (failure !== null && isReplaced(job.body, failure)) {
+        IS_REPLACED.set(delivery, true);
+        const error = new JobCancelledException(
+          `Job ${job.class} (${job.id}) was replaced by a retry of its batch.`,
+        );
+        return { action: 'discard', error };
+      }
+      // The status of a tracked job makes the same decision, and knows of an operator's retry.
+      const isSame = failure?.body.id === job.id && failure.body.pushedAt === job.body.pushedAt;
+      const isDecided = isSame && (job.body.track === undefined || seen.isCancelled);
+      const repeated = isDecided
+        ? repeatedFailure(job.header, failure, this.#connection.backend.capabilities)
+        : undefined;
+      return repeated ?? (seen.isCancelled ? { action: 'discard', error: cancellationOf(job) } : undefined);
+    } catch (error) {
+      return this.#outages.requeue(error);
+    }
   }
 
   #join(id: string, delivery: HeldDelivery): Seen {
@@ -91,7 +141,7 @@ class BatchRuns {
       seen.readAt = now;
     }
     if (seen.running.push(delivery) === 1 && this.#connection.hasStateStore)
-      this.#connection.feature(Batches).records().poll.add(id, seen);
+      this.#batches.records().poll.add(id, seen);
     return seen;
   }
 
@@ -102,9 +152,11 @@ class BatchRuns {
       readAt: now,
       chunks: new Map(),
       isCancelled: false,
+      isRetried: false,
       running: [],
-      onView(view) {
-        if (seen.isCancelled || batchIn(view)?.state !== 'cancelled') return;
+      onView({ value: batch }) {
+        seen.isRetried ||= batch?.isRetried === true;
+        if (seen.isCancelled || batch?.state !== 'cancelled') return;
         seen.isCancelled = true;
         for (const delivery of seen.running) delivery.abort(cancellationOf(delivery.job));
       },
@@ -115,8 +167,8 @@ class BatchRuns {
 
   /** A member whose batch is unknown runs, because a job must not be lost with the state store. */
   #read(id: string, chunk: number, seen: Seen, delivery: HeldDelivery): Promise<MemberStates> {
-    const reading = this.#tracking.repeat(delivery, SHORT_PATIENCE_MS, async () => {
-      const records = this.#connection.feature(Batches).records();
+    const reading = this.#outages.retry(delivery, SHORT_RETRY_MS, async () => {
+      const records = this.#batches.records();
       const [view, states] = await Promise.all([records.read(id), records.readStates(id, chunk)]);
       seen.onView(view);
       return states;
@@ -129,96 +181,86 @@ class BatchRuns {
     return reading;
   }
 
-  /** A member of a cancelled batch is not retried. If it has succeeded, the next step of its chain is dropped instead. */
-  #leave(delivery: HeldDelivery, verdict: Verdict): Promise<Verdict> | undefined {
-    const { id = '' } = delivery.job.body.batch ?? {};
-    const seen = this.#seen.get(id);
-    const place = seen?.running.indexOf(delivery) ?? -1;
-    if (seen === undefined || place < 0) return undefined;
-    seen.running.splice(place, 1);
-    if (seen.running.length === 0 && this.#connection.hasStateStore)
-      this.#connection.feature(Batches).records().poll.remove(id, seen);
-    return seen.isCancelled && verdict.action !== 'succeed' ? this.#discard(delivery) : undefined;
-  }
-
   async #discard(delivery: HeldDelivery): Promise<Verdict> {
     const { job } = delivery;
     const records = this.#connection.feature(Tracker).records();
     try {
-      await this.#tracking.repeat(delivery, SHORT_PATIENCE_MS, async () => {
+      await this.#outages.retry(delivery, SHORT_RETRY_MS, async () => {
         await records.cancelLaterSteps(job.body);
         if (job.body.track === undefined) return;
-        await records.update(job.id, (stored) => {
+        await records.update(job.id, (stored, view) => {
           const record = stored ?? waitingRecord(job.body, job.queue);
-          return record.state === 'succeeded' || record.state === 'cancelled'
-            ? undefined
-            : finished(record, 'cancelled');
+          const isOver = record.state === 'succeeded' || record.state === 'cancelled';
+          return isOver ? undefined : { ...cancelled(record, view), isQueued: undefined };
         });
       });
       return { action: 'discard', error: cancellationOf(job) };
     } catch (error) {
-      return this.#tracking.requeue(error, OUTAGE_DELAY_SECONDS);
+      return this.#outages.requeue(error);
     }
   }
-
-  async #record(delivery: HeldDelivery, verdict: Verdict): Promise<Verdict | undefined> {
-    const { job, definition } = delivery;
-    if ('delaySeconds' in verdict || job.body.batch?.index === undefined) return undefined;
-    const secrets = () => secretsOf(definition, job.args);
-    const write = async (): Promise<void> => {
-      let outcome: MemberOutcome = { state: 'cancelled' };
-      if (verdict.action === 'fail') outcome = { state: 'failed', error: verdict.error, secrets };
-      if (verdict.action === 'succeed')
-        outcome = {
-          state: 'succeeded',
-          secrets,
-          ...(job.body.batch?.name && (await this.#resultOf(delivery))),
-        };
-      await this.#connection.feature(Batches).record(job, outcome);
-    };
-    try {
-      await this.#tracking.repeat(delivery, OUTCOME_PATIENCE_MS, write);
-      return undefined;
-    } catch (error) {
-      return this.#tracking.requeue(error, OUTAGE_DELAY_SECONDS);
-    }
-  }
-
-  /** The status of a tracked job has its result, also if the handler succeeded in another delivery and not in this one. */
-  async #resultOf({
-    job,
-    handling,
-    signal,
-  }: HeldDelivery): Promise<{ result: unknown; problem?: string | undefined }> {
-    // A middleware may have swallowed the handler's error.
-    if (job.body.track === undefined) return { result: await handling?.catch(() => undefined) };
-    const stored = async () => {
-      const record = await this.#connection.feature(Tracker).record(job.id);
-      return { result: new EarlierResult(record ?? {}), problem: record?.error?.message };
-    };
-    return handling === null || signal.aborted ? stored() : handling.then((result) => ({ result }), stored);
-  }
-
-  async #resultsFor(id: string, index: number): Promise<Record<string, unknown>> {
-    const records = this.#connection.feature(Batches).records();
-    const after = (await records.readGraph(id)).find((dependent) => dependent.index === index)?.after ?? [];
-    return readResults(records, id, after);
-  }
 }
 
-function runsOf(connection: QueueConnection, worker: WorkerContext): readonly Feature[] {
-  return new BatchRuns(
-    connection,
-    new TrackedRuns(connection, () => connection.feature(Tracker).records(), worker),
-  ).features;
-}
-
-export function admitMembers(connection: QueueConnection): WorkerFeature {
-  return { inWorker: (worker) => runsOf(connection, worker)[0] as Feature };
-}
-
+/** Records the outcome of each member. If that keeps failing, the member is requeued, which runs it again. */
 export function recordMembers(connection: QueueConnection): WorkerFeature {
-  return { inWorker: (worker) => runsOf(connection, worker)[1] as Feature };
+  const record = async (delivery: HeldDelivery, verdict: Verdict): Promise<void> => {
+    const { job, definition } = delivery;
+    const secrets = () => secretsOf(definition, job.args);
+    let outcome: MemberOutcome = { state: 'cancelled' };
+    if (verdict.action === 'fail')
+      outcome = { state: 'failed', error: verdict.error, cause: verdict.cause, secrets };
+    if (verdict.action === 'succeed')
+      outcome = {
+        state: 'succeeded',
+        secrets,
+        ...(job.body.batch?.name && (await resultOf(connection, delivery))),
+      };
+    await connection.feature(Batches).record(job, outcome);
+  };
+  const inWorker = (worker: WorkerContext): Feature => {
+    const outages = new Outages(connection, worker);
+    return {
+      afterRun(delivery, verdict) {
+        if (
+          delivery.job.body.batch?.index === undefined ||
+          'delaySeconds' in verdict ||
+          IS_REPLACED.get(delivery)
+        )
+          return undefined;
+        return outages
+          .retry(delivery, LONG_RETRY_MS, () => record(delivery, verdict))
+          .then(
+            () => undefined,
+            (error: unknown) => outages.requeue(error),
+          );
+      },
+    };
+  };
+  return { inWorker };
+}
+
+/** The status of a tracked job has its result, also if the handler succeeded in another delivery and not in this one. */
+async function resultOf(
+  connection: QueueConnection,
+  { job, handling, signal }: HeldDelivery,
+): Promise<{ result: unknown; problem?: string | undefined }> {
+  // A middleware may have swallowed the handler's error.
+  if (job.body.track === undefined) return { result: await handling?.catch(() => undefined) };
+  const stored = async () => {
+    const { value: record } = await connection.feature(Tracker).records().read(job.id);
+    return { result: new EarlierResult(record ?? {}), problem: record?.error?.message };
+  };
+  return handling === null || signal.aborted ? stored() : handling.then((result) => ({ result }), stored);
+}
+
+/** Whether an error, or one of its causes, only passes on the abort of the delivery's signal. */
+function isAbort(error: unknown, depth = 0): boolean {
+  if (!(error instanceof Error) || depth > 10) return false;
+  return (
+    error instanceof JobCancelledException ||
+    ['AbortError', 'CanceledError'].includes(error.name) ||
+    isAbort(error.cause, depth + 1)
+  );
 }
 
 function cancellationOf({ class: name, id }: QueuedJob): Error {

@@ -1,8 +1,12 @@
 import * as v from 'valibot';
-import { LIMIT, parseArgument, ResultTimeoutException } from '../../contract/index.js';
+import {
+  InvalidQueueArgumentException,
+  LIMIT,
+  parseArgument,
+  ResultTimeoutException,
+} from '../../contract/index.js';
 import { type EntriesOf, must, oneOf, strictOptions } from '../../internal/options.js';
 import { NO_OPTIONS, parseDefaults, type PushManyOptions, type QueueConnection } from '../../queue/index.js';
-import type { StateView } from '../../state/index.js';
 import { RESULT_OPTIONS, type ResultOptions, WATCH_OPTIONS, type WatchOptions } from '../tracking/index.js';
 import { type BatchEntry, parseMembers } from './batch-options.js';
 import { addMembers, unknownBatch } from './batch-producer.js';
@@ -10,9 +14,11 @@ import { PUSH_LIMIT } from './batch-progress.js';
 import {
   BATCH_STATES,
   batchIn,
+  type BatchRecord,
   type BatchState,
   type BatchStatus,
   batchStatusOf,
+  type BatchView,
   countsOf,
 } from './batch-record.js';
 import { type BatchRecords, lifetimeMs } from './batch-records.js';
@@ -70,6 +76,7 @@ export class Batch {
   readonly #connection: QueueConnection;
   /** The handle was created from a delivery of one of the batch's jobs. */
   readonly #isOwnJob: boolean;
+  readonly #batches: Batches;
   readonly #records: BatchRecords;
 
   /** @internal */
@@ -77,13 +84,13 @@ export class Batch {
     this.id = id;
     this.#connection = connection;
     this.#isOwnJob = isOwnJob;
-    this.#records = connection.feature(Batches).records('batch()');
+    this.#batches = connection.feature(Batches);
+    this.#records = this.#batches.records('batch()');
   }
 
   /** Reads one small record, however many members there are. Returns null if the batch is unknown or its retention has ended. */
   async status(): Promise<BatchStatus | null> {
-    const batch = batchIn(await this.#records.read(this.id));
-    return batch && batchStatusOf(this.id, batch);
+    return statusIn(this.id, await this.#records.find(this.id));
   }
 
   /**
@@ -100,7 +107,7 @@ export class Batch {
           `${timeoutSeconds} s. The batch was not cancelled. Call wait() again, or raise timeoutSeconds.`,
         cause === undefined ? undefined : { cause },
       );
-    const hasEnded = (view: StateView): boolean => batchIn(view)?.state !== 'running';
+    const hasEnded = (view: BatchView): boolean => batchIn(view)?.state !== 'running';
     const wait = { signal, readsNow: true, timeout: { seconds: timeoutSeconds, errorOf: timedOut } };
     const batch = batchIn(await this.#records.poll.until(this.id, hasEnded, wait));
     if (batch === null) throw unknownBatch('wait()');
@@ -115,11 +122,14 @@ export class Batch {
    */
   async *watch(options: WatchOptions = {}): AsyncGenerator<BatchStatus, void, undefined> {
     const { signal } = parseArgument('watch()', WATCH_OPTIONS, options);
-    for await (const view of this.#records.poll.changes(this.id, signal)) {
-      const batch = batchIn(view);
-      if (batch === null) throw unknownBatch('watch()');
-      yield batchStatusOf(this.id, batch);
-      if (batch.state !== 'running') return;
+    for await (const status of this.#records.poll.changes(
+      this.id,
+      (view) => statusIn(this.id, view),
+      signal,
+    )) {
+      if (status === null) throw unknownBatch('watch()');
+      yield status;
+      if (status.state !== 'running') return;
     }
   }
 
@@ -134,7 +144,7 @@ export class Batch {
     options: PushManyOptions = NO_OPTIONS,
   ): Promise<(string | null)[]> {
     const members = parseMembers('add()', entries, parseDefaults('add()', options));
-    return addMembers(this.#connection, this.id, members, this.#isOwnJob);
+    return this.#batches.inFlight.track(addMembers(this.#connection, this.id, members, this.#isOwnJob));
   }
 
   /**
@@ -143,7 +153,7 @@ export class Batch {
    * @throws UnknownBatchException
    */
   async seal(): Promise<void> {
-    const { progress } = this.#connection.feature(Batches);
+    const { progress } = this.#batches;
     if ((await progress.update(this.id, (batch) => ({ ...batch, sealed: true }))) === null)
       throw unknownBatch('seal()');
   }
@@ -154,7 +164,7 @@ export class Batch {
    */
   async cancel(): Promise<boolean> {
     let isCancelled = false;
-    await this.#connection.feature(Batches).progress.update(this.id, (batch) => {
+    await this.#batches.progress.update(this.id, (batch) => {
       isCancelled = batch.state !== 'cancelled' && (!batch.sealed || countsOf(batch).pending > 0);
       return isCancelled ? { ...batch, state: 'cancelled', reason: 'cancelled' } : batch;
     });
@@ -166,11 +176,15 @@ export class Batch {
    * continues with the jobs that it skipped. It does nothing if the batch is unknown or was cancelled.
    */
   async retry(): Promise<number> {
-    const batches = this.#connection.feature(Batches);
+    const batches = this.#batches;
     const batch = await batches.progress.update(this.id, (current, now) => {
       if (current.state === 'cancelled' || countsOf(current).failed === 0) return current;
       const deadlineMs = now - current.createdAt + Math.ceil(current.deadlineSeconds * 1_000);
-      return { ...current, deadlineMs: Math.min(deadlineMs, lifetimeMs(current) - EXPIRY_MARGIN_MS) };
+      return {
+        ...current,
+        isRetried: true,
+        deadlineMs: Math.min(deadlineMs, lifetimeMs(current) - EXPIRY_MARGIN_MS),
+      };
     });
     if (batch === null || batch.state === 'cancelled') return 0;
     let count = 0;
@@ -186,6 +200,22 @@ export class Batch {
     return count;
   }
 
+  /**
+   * Deletes a batch that has ended, with its results and its copies of jobs. Returns false if the batch is unknown. Members
+   * that are still queued run, unless the batch was cancelled.
+   *
+   * @throws InvalidQueueArgumentException if the batch is running
+   */
+  async remove(): Promise<boolean> {
+    const hasEnded = ({ state, kind }: BatchRecord): boolean => {
+      if (state !== 'running') return true;
+      throw new InvalidQueueArgumentException(
+        `remove(): the ${kind} ${this.id} is still running. Cancel it first.`,
+      );
+    };
+    return this.#batches.progress.remove(this.id, hasEnded, await this.#records.find(this.id));
+  }
+
   /** Returns a page of the failed members, in the order in which they were added. `cursor` is null on the last page. */
   async failed(
     options: BatchPageOptions = {},
@@ -196,7 +226,9 @@ export class Batch {
     const chunks = new Map<number, MemberStates>();
     for (let cursor = start; ;) {
       const page = await this.#records.listFailures(this.id, limit, cursor);
-      for (const { queue, body, attempts, error, failedAt } of page.failures) {
+      for (const { queue, body, attempts, error, failedAt } of page.views.flatMap(
+        ({ value }) => value ?? [],
+      )) {
         const { index = 0, name: node = null } = body.batch ?? {};
         const states =
           chunks.get(chunkOf(index)) ?? (await this.#records.readStates(this.id, chunkOf(index)));
@@ -226,7 +258,7 @@ export class Batch {
    * @throws UnknownBatchException
    */
   async results<Results extends object = Record<string, unknown>>(): Promise<Results> {
-    const batch = batchIn(await this.#records.read(this.id));
+    const batch = batchIn(await this.#records.find(this.id));
     if (batch === null) throw unknownBatch('results()');
     const indexes = Array.from({ length: batch.kind === 'flow' ? batch.numbered : 0 }, (_, index) => index);
     return (await readResults(this.#records, this.id, indexes)) as Results;
@@ -254,17 +286,8 @@ export class BatchList {
     options: BatchListOptions = {},
   ): Promise<{ readonly batches: readonly BatchStatus[]; readonly cursor: string | null }> {
     const { state, limit, cursor } = parseArgument('batches.list()', LIST_OPTIONS, options);
-    const { client, kind } = this.#records;
-    const page = await client.store.list(
-      kind,
-      `batch:${state}`,
-      cursor === undefined ? { limit } : { limit, cursor },
-    );
-    const batches = page.records.flatMap((record) => {
-      const batch = batchIn({ record, now: page.now });
-      return batch === null ? [] : batchStatusOf(record.name.slice(-32), batch);
-    });
-    return { batches, cursor: page.cursor };
+    const page = await this.#records.list(`batch:${state}`, limit, cursor);
+    return { batches: page.views.flatMap((view) => statusIn(view.id, view) ?? []), cursor: page.cursor };
   }
 
   /** Returns the number of batches in each state. An expired batch may count until a worker removes it. */
@@ -276,4 +299,9 @@ export class BatchList {
     ]);
     return Object.fromEntries(await Promise.all(counts)) as Record<BatchState, number>;
   }
+}
+
+function statusIn(id: string, view: BatchView): BatchStatus | null {
+  const batch = batchIn(view);
+  return batch && batchStatusOf(id, batch);
 }

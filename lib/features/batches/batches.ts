@@ -1,6 +1,14 @@
-import { ConnectionFailed, encodeEnvelope, type JobBody, type QueuedJob } from '../../contract/index.js';
+import * as v from 'valibot';
+import {
+  ConnectionFailed,
+  encodeEnvelope,
+  type FailureCause,
+  type JobBody,
+  type QueuedJob,
+} from '../../contract/index.js';
 import { type Batch, Batcher, type Pending, rejectAll } from '../../internal/batcher.js';
 import { inCleanContext } from '../../internal/clean-context.js';
+import { endsWithin } from '../../internal/deadline.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { randomText } from '../../internal/random.js';
 import { sleep } from '../../internal/time.js';
@@ -14,15 +22,30 @@ import {
   type QueueConnection,
   storedResult,
 } from '../../queue/index.js';
-import { type StateView, TIMER_LEASE_MS, timerName } from '../../state/index.js';
-import { Tracker } from '../tracking/index.js';
+import {
+  assertWritten,
+  holdLease,
+  NEW_VERSION,
+  Records,
+  type Report,
+  type StateView,
+  TIMER_LEASE_MS,
+} from '../../state/index.js';
+import { failedDeliveryOf, type Tracker } from '../tracking/index.js';
 import { BatchProgress, type MemberReport } from './batch-progress.js';
-import { assertWritten, BatchRecords, lifetimeMs } from './batch-records.js';
+import { batchIn } from './batch-record.js';
+import { BATCH_PREFIX, BatchRecords, lifetimeMs } from './batch-records.js';
 import { MEMBER } from './member-states.js';
 
 /** A journal stays below the limit of a record. */
 const MAX_JOURNAL_BYTES = 900_000;
-const JOURNAL_MS = lifetimeMs({ deadlineSeconds: 0 });
+const JOURNAL = {
+  prefix: BATCH_PREFIX,
+  schema: v.array(v.object({ index: v.number(), state: v.string() })),
+  storage: () => ({ due: { inMs: TIMER_LEASE_MS }, expires: { inMs: lifetimeMs({ deadlineSeconds: 0 }) } }),
+};
+/** How long a close waits for the calls in flight. */
+const CLOSE_WAIT_MS = 5_000;
 /** Enough for a report without a failure or a result. */
 const REPORT_BYTES = 40;
 /** A busy process waits this many times as long as it took to apply its reports, so that processes rarely collide. */
@@ -31,19 +54,22 @@ const PAUSE = { factor: 4, shortestMs: 20, longestMs: 1_000 };
 /** How a job ended. `secrets` are removed from what is stored, and default to every argument. */
 export type MemberOutcome = (
   | { readonly state: 'succeeded'; readonly result?: unknown; readonly problem?: string | undefined }
-  | { readonly state: 'failed'; readonly error: unknown }
+  | { readonly state: 'failed'; readonly error: unknown; readonly cause?: FailureCause }
   | { readonly state: 'cancelled' }
 ) & { readonly secrets?: () => readonly string[] };
 
 interface Entry {
   readonly id: string;
   readonly report: MemberReport;
+  readonly isAwaited: boolean;
 }
 
 /** Reports that wait for their turn, with the journal that holds them. */
 interface Update {
   readonly reports: readonly MemberReport[];
-  readonly journal?: { readonly name: string; readonly version: string };
+  readonly journal?: { readonly id: string; readonly version: string; release(): void };
+  /** A caller waits until the reports are applied. */
+  readonly isAwaited: boolean;
   readonly isRepair?: boolean;
 }
 
@@ -55,7 +81,10 @@ interface Update {
  * due and another worker applies them.
  */
 export class Batches implements Feature {
+  /** The calls and updates that a stop or a close waits for. */
+  readonly inFlight = new InFlight();
   readonly #connection: QueueConnection;
+  readonly #tracker: Tracker;
   readonly #journal = new Batcher<Entry, void>({
     maxSize: MAX_JOURNAL_BYTES,
     sizeOf: ({ report }) =>
@@ -64,12 +93,17 @@ export class Batches implements Feature {
   });
   /** By batch. A batch has an entry while its updates are being applied. */
   readonly #waiting = new Map<string, Pick<Pending<Update, void>, 'request' | 'resolve' | 'reject'>[]>();
-  readonly #inFlight = new InFlight();
   #records: BatchRecords | null = null;
 
-  constructor(connection: QueueConnection) {
+  constructor(connection: QueueConnection, tracker: Tracker) {
     this.#connection = connection;
-    connection.timers.on('batch', (name, view) => this.#handleDue(name, view));
+    this.#tracker = tracker;
+    connection.timers.on(BATCH_PREFIX, (id, view, report) => this.#handleDue(id, view, report));
+    tracker.waits.push(() =>
+      (this.#records?.poll.waits() ?? []).flatMap(({ since, view }) =>
+        batchIn(view)?.state === 'running' ? { since, queue: null } : [],
+      ),
+    );
   }
 
   /** Throws if the connection has no state store. `feature` begins that error. */
@@ -83,29 +117,29 @@ export class Batches implements Feature {
   }
 
   get progress(): BatchProgress {
-    return new BatchProgress(this.records(), this.#connection.feature(Tracker));
+    return new BatchProgress(this.records(), this.#tracker);
   }
 
-  /** Rejects the callers that still wait for a batch. */
-  close(): void {
+  async close(): Promise<void> {
     this.#records?.poll.close(
       new ConnectionFailed(
         `The connection "${this.#connection.name}" was closed while a caller waited for a batch. The batch is not affected.`,
       ),
     );
+    if (this.#records !== null) await endsWithin(CLOSE_WAIT_MS, this.inFlight.ended());
   }
 
   /** Resolves when the outcomes that this process has recorded are applied, or are left to a repair. */
-  idle(): Promise<void> | undefined {
-    return this.#waiting.size === 0 ? undefined : this.#inFlight.ended();
+  beforeStop(): Promise<void> | undefined {
+    return this.#waiting.size === 0 ? undefined : this.inFlight.ended();
   }
 
   /** Records the outcome of a member before it is settled. It is safe to repeat, and ignores other jobs. */
-  record(job: QueuedJob, outcome: MemberOutcome): Promise<void> | undefined {
+  record(job: QueuedJob, outcome: MemberOutcome, isAwaited = false): Promise<void> | undefined {
     const { batch, chain } = job.body;
     if (batch?.index === undefined || !this.#connection.hasStateStore) return undefined;
     if (outcome.state === 'succeeded' && chain.length > 0) return undefined;
-    return this.#journal.add({ id: batch.id, report: reportOf(job, batch.index, outcome) });
+    return this.#journal.add({ id: batch.id, report: reportOf(job, batch.index, outcome), isAwaited });
   }
 
   async recordEnd(job: QueuedJob, end: JobEnd): Promise<void> {
@@ -113,29 +147,22 @@ export class Batches implements Feature {
     const earlier = end.state === 'succeeded' &&
       batch?.name &&
       completed && { result: new EarlierResult(completed) };
-    await this.record(job, { ...end, ...earlier })?.then(() => this.idle());
+    await this.record(job, { ...end, ...earlier }, true);
   }
 
   /** Applies reports that need no repair after a crash, together with the other updates of this process. */
   apply(id: string, reports: readonly MemberReport[]): Promise<void> {
-    return this.#enqueue(id, { reports });
+    return this.#enqueue(id, { reports, isAwaited: true });
   }
 
   /** Applies reports that another worker must finish after a crash. */
   async applyDurably(id: string, reports: readonly MemberReport[]): Promise<void> {
-    await this.#enqueue(id, await this.#writeJournal(id, reports));
+    await this.#enqueue(id, await this.#writeJournal(id, reports, true));
   }
 
-  /** Does the work that a worker's poll would find, and returns the ids of the pushed callbacks. It is for tests. */
-  async handleAllDue(): Promise<string[]> {
-    if (this.#records === null) return [];
-    // Without a lease, the timers of other features stay due.
-    const { now, records } = await this.#records.client.store.claimDue(this.#records.kind, {
-      limit: 1_000,
-      leaseMs: 0,
-    });
-    const due = records.filter(({ name }) => name.startsWith(timerName('batch', '')));
-    return (await Promise.all(due.map((record) => this.#handleDue(record.name, { now, record })))).flat();
+  get #journals(): Records<readonly MemberReport[]> {
+    const { client, kind } = this.records();
+    return new Records<readonly MemberReport[]>(client, { kind, ...JOURNAL });
   }
 
   async #writeJournals(entries: Batch<Entry, void>): Promise<void> {
@@ -147,10 +174,14 @@ export class Batches implements Feature {
         const update = await this.#writeJournal(
           id,
           ofBatch.map(({ request }) => request.report),
+          ofBatch.some(({ request }) => request.isAwaited),
         );
         // After an error the journal stays, and its repair reports the error if it persists.
-        this.#enqueue(id, update).catch(() => undefined);
-        for (const { resolve } of ofBatch) resolve();
+        const applying = this.#enqueue(id, update).catch(() => undefined);
+        for (const { request, resolve } of ofBatch) {
+          if (request.isAwaited) void applying.then(resolve);
+          else resolve();
+        }
       } catch (error) {
         rejectAll(ofBatch, error);
       }
@@ -158,13 +189,24 @@ export class Batches implements Feature {
     await Promise.all([...byBatch].map(write));
   }
 
-  async #writeJournal(id: string, reports: readonly MemberReport[]): Promise<Update> {
-    const { client, kind } = this.records();
-    const name = timerName('batch', `${id}:${randomText(9, 'base64url')}`);
-    const expires = { inMs: JOURNAL_MS };
-    const put = { version: 'new', value: JSON.stringify(reports), due: { inMs: TIMER_LEASE_MS }, expires };
-    assertWritten([await client.write({ kind, name, ifVersion: null, put })]);
-    return { reports, journal: { name, version: put.version } };
+  async #writeJournal(
+    batchId: string,
+    reports: readonly MemberReport[],
+    isAwaited: boolean,
+  ): Promise<Update> {
+    const id = `${batchId}:${randomText(9, 'base64url')}`;
+    const journals = this.#journals;
+    assertWritten([await journals.client.write(journals.creationOf(id, reports))]);
+    return { reports, journal: this.#hold(id, reports, NEW_VERSION), isAwaited };
+  }
+
+  /** Keeps other workers from repairing a journal, however long it takes to apply. Its version names its holder. */
+  #hold(id: string, reports: readonly MemberReport[], version: string): NonNullable<Update['journal']> {
+    const renew = () => {
+      const { put, ...write } = this.#journals.creationOf(id, reports);
+      return this.#journals.client.write({ ...write, ifVersion: version, put: put && { ...put, version } });
+    };
+    return { id, version, release: holdLease(renew) };
   }
 
   #enqueue(id: string, request: Update): Promise<void> {
@@ -172,7 +214,7 @@ export class Batches implements Feature {
       const update = { request, resolve, reject };
       if (this.#waiting.get(id)?.push(update) !== undefined) return;
       this.#waiting.set(id, [update]);
-      void this.#inFlight.track(inCleanContext(() => this.#applyWaiting(id)));
+      void this.inFlight.track(inCleanContext(() => this.#applyWaiting(id)));
     });
   }
 
@@ -192,43 +234,43 @@ export class Batches implements Feature {
       }
       const pauseMs = Math.max((performance.now() - startedAt) * PAUSE.factor, PAUSE.shortestMs);
       // A caller that waits for its update, as `add()` does, is not kept waiting.
-      if (waiting.length > 0 && waiting.every(({ request }) => request.journal !== undefined))
+      if (waiting.length > 0 && waiting.every(({ request }) => !request.isAwaited))
         await sleep(Math.min(pauseMs, PAUSE.longestMs));
     }
     this.#waiting.delete(id);
   }
 
   async #applyAll(id: string, updates: readonly Update[]): Promise<void> {
-    const { client, kind } = this.records();
-    const reports = updates.flatMap((update) => update.reports);
-    await this.progress.apply(
-      id,
-      reports,
-      updates.some(({ isRepair }) => isRepair),
-    );
-    // A journal that is not deleted is applied again, which changes nothing.
-    await Promise.allSettled(
-      updates.map(
-        ({ journal }) =>
-          journal && client.write({ kind, name: journal.name, ifVersion: journal.version, put: null }),
-      ),
-    );
+    const journals = updates.flatMap(({ journal }) => journal ?? []);
+    try {
+      const reports = updates.flatMap((update) => update.reports);
+      await this.progress.apply(
+        id,
+        reports,
+        updates.some(({ isRepair }) => isRepair),
+      );
+      // A journal that is not deleted is applied again, which changes nothing.
+      await Promise.all(journals.map((journal) => this.#journals.deleteIf(journal.id, journal.version)));
+    } finally {
+      for (const { release } of journals) release();
+    }
   }
 
-  async #handleDue(name: string, view: StateView): Promise<readonly string[]> {
-    const [, , id = '', journal] = name.split(':');
-    if (journal === undefined) return this.progress.handleDue(id, view);
-    const { client, kind } = this.records();
-    // The new version keeps a writer that is only slow from deleting the journal before this repair has pushed its jobs.
-    const takeOver = ({ record }: StateView) =>
-      record?.version === 'new'
-        ? { value: record.value, due: { inMs: TIMER_LEASE_MS }, expires: { inMs: JOURNAL_MS } }
-        : undefined;
-    const { record } = await client.update(kind, name, takeOver, view);
-    if (record === null) return [];
-    const reports = JSON.parse(record.value) as MemberReport[];
-    await this.#enqueue(id, { reports, journal: { name, version: record.version }, isRepair: true });
-    return [];
+  async #handleDue(id: string, claimed: StateView, report: Report): Promise<void> {
+    const [batchId = '', journal] = id.split(':');
+    if (journal === undefined) return this.progress.handleDue(id, claimed, report);
+    // The new version keeps a holder that is only slow from deleting the journal before this repair has pushed its jobs.
+    let isTaken = false;
+    const takeOver = (reports: readonly MemberReport[] | null, { record }: StateView) =>
+      (isTaken = record?.version === claimed.record?.version) ? reports : undefined;
+    const { value: reports, record } = await this.#journals.update(id, takeOver, claimed);
+    if (!isTaken || reports === null || record === null) return;
+    await this.#enqueue(batchId, {
+      reports,
+      journal: this.#hold(id, reports, record.version),
+      isAwaited: false,
+      isRepair: true,
+    });
   }
 }
 
@@ -240,7 +282,14 @@ function reportOf(job: QueuedJob, index: number, outcome: MemberOutcome): Member
     const { error: name, message } = failureOf(outcome.error, 'fatal', secrets());
     const { header, body } = encodeEnvelope(job.body, job.header);
     const copy = { queue: job.queue, header, body: JSON.parse(body) as JobBody };
-    const failure = { ...copy, attempts: job.attempts, error: { name, message }, failedAt: Date.now() };
+    const failedDelivery = outcome.cause && failedDeliveryOf(job.header, outcome.cause);
+    const failure = {
+      ...copy,
+      attempts: job.attempts,
+      error: { name, message },
+      failedAt: Date.now(),
+      failedDelivery,
+    };
     return { index, state, failure };
   }
   const name = job.body.batch?.name;

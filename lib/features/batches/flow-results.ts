@@ -1,7 +1,8 @@
 import { UnserializableResultException } from '../../contract/index.js';
 import { exactResultOf } from '../../queue/index.js';
+import { assertWritten } from '../../state/index.js';
 import type { BatchRecord } from './batch-record.js';
-import { assertWritten, type BatchRecords, type MemberResult } from './batch-records.js';
+import type { BatchRecords, MemberResult } from './batch-records.js';
 
 /** The results of this many neighbouring jobs share a record, so that a wide flow does not need one for each job. */
 const PAGE_SIZE = 64;
@@ -19,7 +20,8 @@ export async function storeResults(
   const writes = [];
   for (const [index, result] of results) {
     const isLarge = JSON.stringify(result).length > MAX_SHARED_CHARACTERS;
-    if (isLarge) writes.push(records.client.write(records.partCreation(id, batch, 'result', index, result)));
+    if (isLarge)
+      writes.push(records.client.write(records.parts(id, 'result', batch).creationOf(String(index), result)));
     const page = pages.get(pageOf(index)) ?? {};
     pages.set(pageOf(index), page);
     if (!(index in page)) page[index] = isLarge ? null : result;
@@ -27,7 +29,7 @@ export async function storeResults(
   assertWritten(await Promise.all(writes));
   await Promise.all(
     [...pages].map(([key, page]) =>
-      records.updatePart(id, batch, 'results', key, (stored) => ({ ...page, ...stored })),
+      records.parts(id, 'results', batch).update(String(key), (stored) => ({ ...page, ...stored })),
     ),
   );
 }

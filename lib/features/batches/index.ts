@@ -2,5 +2,6 @@ export * from './batch.js';
 export * from './batch-options.js';
 export * from './batch-producer.js';
 export * from './batch-record.js';
+export { BATCH_PREFIX } from './batch-records.js';
 export * from './batch-runs.js';
 export * from './batches.js';

@@ -1,7 +1,6 @@
 import { createHash } from 'node:crypto';
-import type { StateRecord } from '../../contract/index.js';
-import { type StateChange, timerName } from '../../state/index.js';
-import type { JobTemplate } from '../tracking/index.js';
+import * as v from 'valibot';
+import { type JobTemplate, type RecordType, type Storage, TEMPLATE, timerPrefix } from '../../state/index.js';
 
 export const DEBOUNCE = 'debounce';
 
@@ -28,39 +27,31 @@ export interface DebounceState {
   readonly overtaking: number;
 }
 
-const EMPTY: DebounceState = { waiting: null, pending: null, jobIds: [], overtaking: 0 };
+export const NO_JOBS: DebounceState = { waiting: null, pending: null, jobIds: [], overtaking: 0 };
 
 /** A key is application data, so only its hash is stored. Like a unique key, it belongs to one queue. */
 export function hashOfKey(queue: string, key: string): string {
   return createHash('sha256').update(`${queue}\n${key}`).digest('hex');
 }
 
-export function recordName(hash: string): string {
-  return timerName(DEBOUNCE, hash);
+const SCHEMA = v.object({
+  waiting: v.nullable(v.object({ template: TEMPLATE, firstPushAt: v.number(), dueAt: v.number() })),
+  pending: v.nullable(v.object({ template: TEMPLATE, retryAt: v.number() })),
+  jobIds: v.array(v.string()),
+  overtaking: v.number(),
+});
+
+/** A record's id is the hash of its key. */
+export function debounceRecordType(kind: string): RecordType<DebounceState> {
+  return { kind, prefix: timerPrefix(DEBOUNCE), schema: SCHEMA, storage: storageOf };
 }
 
-/** A record that something else has overwritten counts as absent, so that it cannot block its key. */
-export function decodeState(record: StateRecord | null): DebounceState {
-  if (record === null) return EMPTY;
-  try {
-    const state = JSON.parse(record.value) as DebounceState;
-    return Array.isArray(state.jobIds) ? { ...EMPTY, ...state } : EMPTY;
-  } catch {
-    return EMPTY;
-  }
-}
-
-/** Waiting jobs are listed by their due time, which lets the test helpers find them. */
-export function encodeState(state: DebounceState): StateChange {
-  const { waiting, pending, jobIds } = state;
-  if (waiting === null && pending === null && jobIds.length === 0) return null;
-  const value = JSON.stringify(state);
+/** A job never expires before it is pushed, however long the workers are down. Waiting jobs are listed by their due time. */
+function storageOf({ waiting, pending, jobIds }: DebounceState): Storage | null {
   const listed = waiting === null ? {} : { listed: { group: DEBOUNCE, position: waiting.dueAt } };
-  // A job never expires before it is pushed, however long the workers are down.
-  if (pending !== null) return { value, due: { at: pending.retryAt }, ...listed };
-  return waiting === null
-    ? { value, expires: { inMs: UNUSED_MS } }
-    : { value, due: { at: waiting.dueAt }, ...listed };
+  const at = pending?.retryAt ?? waiting?.dueAt;
+  if (at !== undefined) return { due: { at }, ...listed };
+  return jobIds.length === 0 ? null : { expires: { inMs: UNUSED_MS } };
 }
 
 /**

@@ -1,46 +1,47 @@
-import {
-  canBrowse,
-  InvalidQueueArgumentException,
-  QueueServerException,
-  type StoreOutcome,
-} from '../../contract/index.js';
+import { InvalidQueueArgumentException, type QueuedJob, type StoreOutcome } from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
 import { sleep } from '../../internal/time.js';
 import {
   type CheckedPush,
   type DebounceOptions,
-  errorText,
+  encodePush,
   type Feature,
   type HeldDelivery,
   type PushRequest,
   type QueueConnection,
+  templateOf,
   type Verdict,
 } from '../../queue/index.js';
-import { type StateClient, type StateView, TIMER_LEASE_MS } from '../../state/index.js';
 import {
-  claimLeftMs,
-  finished,
-  isFinished,
-  JOB_KIND,
+  CLOCK_TOLERANCE_MS,
   type JobTemplate,
-  NEW_RECORD_VERSION,
-  OUTAGE_DELAY_SECONDS,
-  pushTemplates,
-  recordIn,
-  removeCancelled,
-  statusOf,
-  templateOf,
+  NEW_VERSION,
+  pushPending,
+  Records,
+  type RecordView,
+  type Report,
+  type StateView,
+  staysPending,
+  TIMER_LEASE_MS,
+  timerPrefix,
+} from '../../state/index.js';
+import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
+import {
+  cancelUnlessRunning,
+  claimLeftMs,
+  isActive,
+  type JobRecord,
+  Outages,
   Tracker,
   waitingRecord,
 } from '../tracking/index.js';
 import {
   DEBOUNCE,
+  debounceRecordType,
   type DebounceState,
-  decodeState,
-  encodeState,
   hashOfKey,
+  NO_JOBS,
   outdatedJobs,
-  recordName,
 } from './debounce-record.js';
 
 /** The longest time for which a job is requeued while an earlier job of its key runs. */
@@ -50,6 +51,8 @@ const LONGEST_REQUEUE_SECONDS = 60;
  * therefore leave it alone at the start of each period on the store's clock.
  */
 const QUIET = { periodMs: 1_000, lengthMs: 200 };
+
+type KeyView = RecordView<DebounceState>;
 
 interface Push {
   readonly hash: string;
@@ -63,14 +66,27 @@ interface Push {
  * A push writes its job into the record of its key, and a worker moves it to the queue when it is due. The record never
  * says that a key is busy. Only the claim of a running job holds the next one back, and a claim expires.
  */
-export class Debouncer implements Feature {
+export class Debouncer implements WorkerFeature {
   readonly #connection: QueueConnection;
-  /** The pushes of one key are combined, because their conditional writes would all conflict with each other. */
+  readonly #tracker: Tracker;
+  /** Of the pushes that wait for one key, only the last is stored. */
   readonly #pushes = new Map<string, Batcher<Push, string>>();
+  #records: Records<DebounceState> | null = null;
 
-  constructor(connection: QueueConnection) {
+  constructor(connection: QueueConnection, tracker: Tracker) {
     this.#connection = connection;
-    connection.timers.on(DEBOUNCE, (name, view) => this.#fire(name, view, view.now));
+    this.#tracker = tracker;
+    connection.timers.on(timerPrefix(DEBOUNCE), (hash, view, report) => this.fire(hash, view, report));
+    connection.timers.onClockBack.push(async (isCertain) => void (isCertain && (await this.#repairTimes())));
+    tracker.onCancel.push((id, record) => this.#dropCancelled(id, record).catch(ignore));
+  }
+
+  get records(): Records<DebounceState> {
+    const connection = this.#connection;
+    return (this.#records ??= new Records(
+      connection.state('A debounced job'),
+      debounceRecordType(connection.timers.kind),
+    ));
   }
 
   /** Returns the id of the job that will run with these arguments, unless a later push replaces them. */
@@ -87,7 +103,8 @@ export class Debouncer implements Feature {
     const spans = telemetry.startPush(push.id, push.definition.name, push.queue);
     try {
       const hash = hashOfKey(push.queue, options.key);
-      const id = await this.#batcherOf(hash).add({ hash, template: templateOf(push, spans.shared), options });
+      const template = templateOf(push, backend, encodePush(push, spans.shared));
+      const id = await this.#batcherOf(hash).add({ hash, template, options });
       // A push that joins a burst creates no job with the id of its span, like one with a duplicate unique key.
       spans.end(undefined, [{ status: id === push.id ? 'applied' : 'duplicate' }]);
       return id;
@@ -97,54 +114,73 @@ export class Debouncer implements Feature {
     }
   }
 
-  /** A job starts only when the earlier jobs of its key can no longer run. */
-  beforeRun({ job }: HeldDelivery): Promise<Verdict | undefined> | undefined {
-    const earlier = job.body.debounce?.replaces;
-    return earlier === undefined || earlier.length === 0 ? undefined : this.#replace(earlier);
+  inWorker(worker: WorkerContext): Feature {
+    const outages = new Outages(this.#connection, worker);
+    return {
+      beforeRun: ({ job }) => job.body.debounce && this.#takeTurn(job, outages),
+      afterSettle: (delivery, verdict) => delivery.job.body.debounce && this.#afterSettle(delivery, verdict),
+    };
   }
 
-  /** Frees the record, or makes a job that waited for this one due again. If that fails, the record's lease or expiry does. */
-  afterSettle({ job }: HeldDelivery, { action }: Verdict): Promise<void> | undefined {
-    const { debounce } = job.body;
-    if (debounce === undefined || !this.#connection.hasStateStore || action === 'requeue') return undefined;
-    const hasEnded = action === 'succeed' || action === 'fail' || action === 'discard';
-    // A cancelled job may not have started, and has then not replaced the earlier ones.
-    const ended = new Set(hasEnded ? [job.id, ...(action === 'discard' ? [] : debounce.replaces)] : []);
-    let tries = 0;
-    const updating = this.#update(recordName(debounce.key), (state) => {
-      // The write that came first has made the waiting job due again, and the end of that wait drops the ended ids.
-      if ((tries += 1) > 1 && state.waiting !== null) return undefined;
-      const jobIds = state.jobIds.filter((id) => !ended.has(id));
-      if (state.waiting === null && jobIds.length === state.jobIds.length) return undefined;
-      return { ...state, jobIds, pending: state.pending?.template.body.id === job.id ? null : state.pending };
-    });
-    return updating.then(ignore, ignore);
+  recordEnd({ id, body: { debounce } }: QueuedJob): Promise<unknown> | undefined {
+    return debounce && this.#connection.hasStateStore ? this.#drop(debounce.key, id) : undefined;
   }
 
   /**
-   * Returns the waiting job that is due first, for the test helpers. `promote()` ends its wait, and returns false if an
-   * earlier job of its key still runs.
+   * Pushes the job that a crash left pending, or else the waiting job if it is due by `time` and no earlier one runs. Returns
+   * when the key is due again.
    */
-  async next(): Promise<{ dueAt: number; isDue: boolean; promote(): Promise<boolean> } | null> {
-    if (!this.#connection.hasStateStore) return null;
-    const { now, records } = await this.#client.store.list(this.#connection.timers.kind, DEBOUNCE, {
-      limit: 1,
-    });
-    const [record = null] = records;
-    const dueAt = decodeState(record).waiting?.dueAt;
-    if (record === null || dueAt === undefined) return null;
-    const promote = async (): Promise<boolean> => {
-      await this.#fire(record.name, { record, now }, dueAt);
-      return (
-        (await this.#client.read(this.#connection.timers.kind, record.name)).record?.version !==
-        record.version
-      );
+  async fire(hash: string, known: StateView, report: Report, time = known.now): Promise<number | void> {
+    const statuses = this.#tracker.records();
+    let outdated: readonly string[] = [];
+    let cancelled = null as string | null;
+    const decide = async (state: DebounceState | null, { now }: KeyView) => {
+      [outdated, cancelled] = [[], null];
+      if (state?.pending) return undefined;
+      if (!state?.waiting) return state;
+      const { waiting, jobIds } = state;
+      if (waiting.dueAt > time) return undefined;
+      const { body } = waiting.template;
+      const [own, ...views] = await Promise.all([
+        statuses.read(body.id),
+        ...jobIds.map((id) => statuses.read(id)),
+      ]);
+      if (own.value?.state === 'cancelled') {
+        cancelled = body.id;
+        return { ...state, waiting: null };
+      }
+      if (views.some((view) => claimLeftMs(view) > 0)) return undefined;
+      const replaces = jobIds.filter((_, index) => views[index] && isActive(views[index]));
+      const overtaking = replaces.length > 0 ? state.overtaking + 1 : 0;
+      outdated = outdatedJobs(replaces, overtaking - 1);
+      const template = { ...waiting.template, body: { ...body, debounce: { key: hash, replaces } } };
+      const pending = { template, retryAt: now + TIMER_LEASE_MS };
+      return { waiting: null, pending, jobIds: [...replaces, body.id], overtaking };
     };
-    return { dueAt, isDue: dueAt <= now, promote };
-  }
-
-  get #client(): StateClient {
-    return this.#connection.state('A debounced job');
+    const view = await this.records.update(hash, decide, known);
+    if (cancelled !== null) await statuses.dequeued(cancelled);
+    if (!view.value?.pending) return;
+    const { id } = view.value.pending.template.body;
+    const ifPending = (change: (state: DebounceState, now: number) => DebounceState, since?: KeyView) =>
+      this.records.update(
+        hash,
+        (state, { now }) => (state?.pending?.template.body.id === id ? change(state, now) : undefined),
+        since,
+      );
+    const { template } = view.value.pending;
+    const renew = () =>
+      ifPending((state, now) => ({ ...state, pending: { template, retryAt: now + TIMER_LEASE_MS } }));
+    const [outcome] = (await pushPending(this.#tracker, [template], renew)) as [StoreOutcome];
+    report(
+      'error' in outcome ? { event: 'timer.failed', id, error: outcome.error } : { event: 'timer.fired', id },
+    );
+    if (staysPending(outcome)) return;
+    const after = await ifPending(
+      (state) => ('error' in outcome ? without(state, id) : { ...state, pending: null }),
+      view,
+    );
+    await Promise.all(outdated.map((each) => cancelUnlessRunning(this.#tracker, each)));
+    return after.value?.waiting?.dueAt;
   }
 
   #batcherOf(hash: string): Batcher<Push, string> {
@@ -167,162 +203,134 @@ export class Debouncer implements Feature {
 
   /** The status of a new job is written first, so an id that a push returns is always known. */
   async #store({ hash, template, options: { seconds, maxWaitSeconds = Infinity } }: Push): Promise<string> {
-    const records = this.#connection.feature(Tracker).records();
+    const records = this.#tracker.records();
     let created = null as string | null;
     let cancelled = null as string | null;
     let id = '';
-    const name = recordName(hash);
-    const first = await this.#client.read(this.#connection.timers.kind, name);
-    const before = decodeState(first.record);
-    const pauseMs = quietMs(before, first);
+    const first = await this.records.read(hash);
+    const pauseMs = quietMs(first);
     if (pauseMs > 0) await sleep(pauseMs);
-    const change = async (state: DebounceState, now: number): Promise<DebounceState | undefined> => {
+    const change = async (
+      stored: DebounceState | null,
+      { now }: KeyView,
+    ): Promise<DebounceState | undefined> => {
+      const state = stored ?? NO_JOBS;
       const waitingId = state.waiting?.template.body.id;
       // A push that was stored during this one counts as the later of the two, so that no producer keeps losing.
-      if (waitingId !== undefined && state.waiting?.pushId !== before.waiting?.pushId) {
+      if (waitingId !== undefined && state.waiting?.pushId !== first.value?.waiting?.pushId) {
         [id, cancelled] = [waitingId, null];
         return undefined;
       }
-      const joins = waitingId !== undefined && recordIn(await records.read(waitingId))?.state === 'waiting';
-      if (!joins) created ??= await this.#createStatus(template, seconds);
+      const joins = waitingId !== undefined && (await records.read(waitingId)).value?.state === 'waiting';
+      if (!joins && created === null) {
+        const record = { ...waitingRecord(template.body, template.queue, seconds), debounceKey: hash };
+        await this.#tracker.create([{ id: template.body.id, record }]);
+        created = template.body.id;
+      }
       cancelled = joins ? null : (waitingId ?? null);
       id = joins ? waitingId : (created as string);
-      const firstPushAt = (joins ? state.waiting?.firstPushAt : undefined) ?? now;
+      const firstPushAt = Math.min((joins ? state.waiting?.firstPushAt : undefined) ?? now, now);
       const dueAt = Math.ceil(Math.min(now + seconds * 1_000, firstPushAt + maxWaitSeconds * 1_000));
       const body = { ...template.body, id, debounce: { key: hash, replaces: [] } };
       const pushId = template.body.id;
       return { ...state, waiting: { template: { ...template, body }, pushId, firstPushAt, dueAt } };
     };
-    await this.#update(name, change, first);
+    await this.records.update(hash, change, first);
     // If one of these fails, the status expires.
-    if (created !== null && created !== id)
-      await this.#client.write({ kind: JOB_KIND, name: created, ifVersion: NEW_RECORD_VERSION, put: null });
+    if (created !== null && created !== id) await records.deleteIf(created, NEW_VERSION);
     if (cancelled !== null) await records.dequeued(cancelled).catch(ignore);
     return id;
   }
 
-  async #createStatus({ body, queue }: JobTemplate, seconds: number): Promise<string> {
-    const creation = { id: body.id, record: waitingRecord(body, queue, seconds) };
-    const outcome = await this.#client.write(
-      this.#connection.feature(Tracker).records().creationOf(creation),
-    );
-    if ('error' in outcome) throw outcome.error;
-    return body.id;
-  }
-
-  /** Pushes the job that a crash left pending, or else the waiting job if it is due by `time` and no earlier one runs. */
-  async #fire(name: string, known: StateView, time: number): Promise<readonly string[]> {
-    const records = this.#connection.feature(Tracker).records();
-    let outdated: readonly string[] = [];
-    let cancelled = null as string | null;
-    const decide = async (state: DebounceState, now: number): Promise<DebounceState | undefined> => {
-      const { waiting, pending, jobIds } = state;
-      [outdated, cancelled] = [[], null];
-      if (waiting === null) return pending === null ? state : undefined;
-      if (pending !== null || waiting.dueAt > time) return undefined;
-      const { body } = waiting.template;
-      const [own, ...views] = await Promise.all([body.id, ...jobIds].map((id) => records.read(id)));
-      if (own !== undefined && recordIn(own)?.state === 'cancelled') {
-        cancelled = body.id;
-        return { ...state, waiting: null };
-      }
-      if (views.some((view) => claimLeftMs(recordIn(view), view) > 0)) return undefined;
-      const replaces = jobIds.filter(
-        (_, index) => !isFinished(recordIn(views[index] as StateView)?.state ?? 'failed'),
-      );
-      const overtaking = replaces.length > 0 ? state.overtaking + 1 : 0;
-      outdated = outdatedJobs(replaces, overtaking - 1);
-      const debounce = { key: body.debounce?.key ?? '', replaces };
-      const template = { ...waiting.template, body: { ...body, debounce } };
-      return {
-        waiting: null,
-        pending: { template, retryAt: now + TIMER_LEASE_MS },
-        jobIds: [...replaces, body.id],
-        overtaking,
-      };
-    };
-    const view = await this.#update(name, decide, known);
-    if (cancelled !== null) await records.dequeued(cancelled);
-    const { pending } = decodeState(view.record);
-    if (pending === null) return [];
-    await Promise.all(outdated.map((id) => this.#cancel(id)));
-    return this.#pushPending(name, pending.template, view);
-  }
-
-  async #pushPending(name: string, pending: JobTemplate, known: StateView): Promise<readonly string[]> {
-    const tracker = this.#connection.feature(Tracker);
-    const { body, queue } = pending;
-    const [outcome] = (await pushTemplates(tracker, [pending])) as [StoreOutcome];
-    const error = 'error' in outcome ? outcome.error : null;
-    if (error !== null && (outcome.status === 'unknown' || error instanceof QueueServerException))
-      throw error;
-    if (error !== null) {
-      // The backend will never accept the job, and it must not block its key.
-      const failure = { name: error.name, message: errorText(error).message };
-      const record = { ...finished(waitingRecord(body, queue), 'failed'), error: failure };
-      await tracker.records().update(body.id, () => record);
-    }
-    const clear = (state: DebounceState) =>
-      state.pending?.template.body.id === body.id ? { ...state, pending: null } : undefined;
-    await this.#update(name, clear, known);
-    if (error !== null) throw error;
-    return [body.id];
-  }
-
-  async #replace(earlier: readonly string[]): Promise<Verdict | undefined> {
-    const requeue = (error: unknown, seconds: number): Verdict => {
-      const longest = this.#connection.backend.capabilities.maxReleaseDelaySeconds;
-      return { action: 'requeue', error, delaySeconds: Math.min(seconds, LONGEST_REQUEUE_SECONDS, longest) };
-    };
+  /**
+   * Returns a verdict unless the job, which holds its claim, is the only one of its key that can run. The earlier jobs are
+   * cancelled. A job that an operator has retried is no longer in the record, and returns to it as the oldest.
+   */
+  async #takeTurn({ id, body }: QueuedJob, outages: Outages): Promise<Verdict | undefined> {
+    const { key = '', replaces = [] } = body.debounce ?? {};
     try {
-      const starts = await Promise.all(earlier.map((id) => this.#cancel(id)));
-      const startedAt = starts.find((each) => each !== null);
-      if (startedAt === undefined) return undefined;
+      const { value } = await this.records.update(key, (state) =>
+        state?.jobIds.includes(id)
+          ? undefined
+          : { ...(state ?? NO_JOBS), jobIds: [id, ...(state?.jobIds ?? [])] },
+      );
+      const jobIds = value?.jobIds ?? [];
+      const place = jobIds.indexOf(id);
+      const others = await Promise.all([
+        ...[...new Set([...replaces, ...jobIds.slice(0, Math.max(place, 0))])].map((each) =>
+          cancelUnlessRunning(this.#tracker, each),
+        ),
+        ...jobIds.slice(place + 1).map((each) => this.#tracker.records().read(each)),
+      ]);
+      const running = others.find((view) => claimLeftMs(view) > 0);
+      if (running === undefined) return undefined;
       // The delay grows with the run, because SQS counts each delivery towards its redrive policy.
-      const seconds = Math.max(1, Math.round((Date.now() - startedAt) / 2_000));
-      return requeue(new Error('An earlier job with the same debounce key is still running.'), seconds);
+      const seconds = Math.max(1, Math.round((Date.now() - (running.value?.startedAt ?? 0)) / 2_000));
+      const reason = new Error('Another job with the same debounce key is still running.');
+      return await outages.requeue(reason, Math.min(seconds, LONGEST_REQUEUE_SECONDS));
     } catch (error) {
-      return requeue(error, OUTAGE_DELAY_SECONDS);
+      return outages.requeue(error);
     }
   }
 
-  /** Cancels a job that has not finished and returns null. If the job is running, it returns when that run started. */
-  async #cancel(id: string): Promise<number | null> {
-    const { backend } = this.#connection;
-    const records = this.#connection.feature(Tracker).records();
-    const view = await records.update(id, (record, current) => {
-      if (record === null || isFinished(record.state) || claimLeftMs(record, current) > 0) return undefined;
-      return { ...finished(record, 'cancelled'), isQueued: true };
-    });
-    const record = recordIn(view);
-    if (record?.state === 'running') return record.startedAt ?? 0;
-    // If this fails, a worker drops the job.
-    if (record?.isQueued && canBrowse(backend))
-      await removeCancelled(records, backend, statusOf(id, record)).catch(ignore);
-    return null;
+  /** Frees the record, or makes a job that waited for this one due again. If that fails, the record's lease or expiry does. */
+  async #afterSettle({ job }: HeldDelivery, { action }: Verdict): Promise<void> {
+    if (action === 'requeue' || !this.#connection.hasStateStore) return;
+    const hasEnded = action === 'succeed' || action === 'fail' || action === 'discard';
+    await this.#drop(job.body.debounce?.key ?? '', hasEnded ? job.id : null).catch(ignore);
   }
 
-  /** `change` returns undefined to leave the record alone. */
-  #update(
-    name: string,
-    change: (
-      state: DebounceState,
-      now: number,
-    ) => Promise<DebounceState | undefined> | DebounceState | undefined,
-    known?: StateView,
-  ): Promise<StateView> {
-    const encode = async ({ record, now }: StateView) => {
-      const state = await change(decodeState(record), now);
-      return state && encodeState(state);
-    };
-    return this.#client.update(this.#connection.timers.kind, name, encode, known);
+  /** A job that is cancelled before it is due never reaches a queue. */
+  async #dropCancelled(id: string, { debounceKey }: JobRecord): Promise<void> {
+    if (debounceKey === undefined) return;
+    let wasWaiting = false;
+    await this.records.update(debounceKey, (state) => {
+      wasWaiting = state?.waiting?.template.body.id === id;
+      return state && wasWaiting ? { ...state, waiting: null } : undefined;
+    });
+    await (wasWaiting ? this.#tracker.records().dequeued(id) : this.#drop(debounceKey, null));
   }
+
+  /** Drops the jobs that have ended from a record. `ended` is known to have reached its queue. */
+  #drop(hash: string, ended: string | null): Promise<KeyView> {
+    let tries = 0;
+    return this.records.update(hash, async (state) => {
+      // The write that came first has made the waiting job due again, and the end of that wait drops the ended ids.
+      if (state === null || ((tries += 1) > 1 && state.waiting !== null)) return undefined;
+      const areActive = await Promise.all(
+        state.jobIds.map(async (id) => isActive(await this.#tracker.records().read(id))),
+      );
+      // A pending job may have no status yet, and its own push clears it.
+      const pendingId = state.pending?.template.body.id;
+      const next = state.jobIds
+        .filter((id, index) => !areActive[index] && (id === ended || id !== pendingId))
+        .reduce(without, state);
+      return next === state && state.waiting === null ? undefined : next;
+    });
+  }
+
+  /** A job that was pushed while the store's clock was ahead waits from now. */
+  #repairTimes(): Promise<void> {
+    const repair = (state: DebounceState | null, { record, now }: KeyView) => {
+      const aheadMs = (record?.updatedAt ?? 0) - now;
+      if (!state?.waiting || aheadMs < CLOCK_TOLERANCE_MS) return undefined;
+      const waiting = { ...state.waiting, firstPushAt: now, dueAt: state.waiting.dueAt - aheadMs };
+      return { ...state, waiting, pending: state.pending && { ...state.pending, retryAt: now } };
+    };
+    return this.records.forEach(DEBOUNCE, (hash, view) => this.records.update(hash, repair, view));
+  }
+}
+
+function without(state: DebounceState, id: string): DebounceState {
+  const pending = state.pending?.template.body.id === id ? null : state.pending;
+  return { ...state, pending, jobIds: state.jobIds.filter((each) => each !== id) };
 }
 
 function ignore(): void {}
 
 /** Returns how long a push must wait before it writes the record. */
-function quietMs({ waiting, pending }: DebounceState, { record, now }: StateView): number {
+function quietMs({ value, record, now }: KeyView): number {
+  const { waiting, pending } = value ?? NO_JOBS;
   const needsWorker = pending !== null || (waiting !== null && waiting.dueAt <= now);
   const isBusy = record !== null && now - record.updatedAt < QUIET.lengthMs;
   return needsWorker && isBusy ? QUIET.lengthMs - (now % QUIET.periodMs) : 0;

@@ -1,1 +1,2 @@
+export * from './debounce-record.js';
 export * from './debouncer.js';

@@ -3,6 +3,7 @@ import {
   decodeItem,
   FEATURES_VERSION,
   InvalidQueueArgumentException,
+  isRejection,
   MalformedQueuedJobDataException,
   type NewJob,
   QueueConfigurationException,
@@ -17,7 +18,6 @@ import {
   asError,
   failureOf,
   isQueued,
-  isRejection,
   MAX_REQUEST_LENGTH,
   type QueueConnection,
   requeueOf,
@@ -108,13 +108,12 @@ export class Relay {
     await this.#settling;
   }
 
-  /** Relays until no job is due or a batch fails. It is for tests, which have no running worker. */
-  async flush(): Promise<void> {
-    for (let rows = await this.#reserve(); rows.length > 0; rows = await this.#reserve()) {
-      const pauseMs = await this.#relay(rows);
-      await this.#settling;
-      if (pauseMs > 0) return;
-    }
+  /** Relays one batch. Returns whether more may be due, which is false after a failure. */
+  async relayOnce(): Promise<boolean> {
+    const rows = await this.#reserve();
+    const pauseMs = rows.length === 0 ? Infinity : await this.#relay(rows);
+    await this.#settling;
+    return pauseMs === 0;
   }
 
   async #reserve(): Promise<readonly ReservedItem[]> {

@@ -1,8 +1,15 @@
 import { createHash } from 'node:crypto';
-import { QueueServerException, type StoreOutcome } from '../../contract/index.js';
+import { canBrowse, type StoreOutcome } from '../../contract/index.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
-import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
-import { type JobTemplate, pushTemplates, Tracker } from '../tracking/index.js';
+import {
+  type JobTemplate,
+  MAX_TEMPLATE_BYTES,
+  newJobOf,
+  pushPending,
+  staysPending,
+  type TimerReport,
+} from '../../state/index.js';
+import { cancelUnlessRunning, claimLeftMs, isActive, Tracker } from '../tracking/index.js';
 import type { Rules } from './schedule-options.js';
 import { type ScheduleState, type Upcoming, withExtraJob } from './schedule-record.js';
 import { lastDueTimes } from './timing.js';
@@ -14,23 +21,12 @@ const LATE_MS = 60_000;
 /** A job that still cannot be pushed after this long is dropped, so that it does not block its schedule. */
 const RETRY_MS = 24 * 3_600_000;
 const MAX_PENDING = 100;
-
-/** What happened to a schedule. `failed` needs attention. */
-export type ScheduleEvent = 'schedule.fired' | 'schedule.skipped' | 'schedule.failed';
-
-export interface ScheduleReport {
-  readonly event: ScheduleEvent;
-  readonly schedule: string;
-  readonly scheduledAt?: string | undefined;
-  readonly id?: string;
-  readonly reason?: string;
-  readonly error?: unknown;
-}
+const MAX_SEARCHED = 1_000;
 
 /** The next state of a schedule, and what to report once that state is stored. */
 export interface Step {
   readonly state: ScheduleState;
-  readonly reports: readonly Omit<ScheduleReport, 'schedule'>[];
+  readonly reports: readonly TimerReport[];
 }
 
 /** A schedule that this process can fire. */
@@ -102,26 +98,50 @@ export function withJob(
 }
 
 async function unfinishedJob(connection: QueueConnection, state: ScheduleState): Promise<string | undefined> {
-  const statuses = await Promise.all(state.jobIds.map((id) => connection.feature(Tracker).status(id)));
-  const job = statuses.findLast((status) => status?.state === 'waiting' || status?.state === 'running');
-  if (!job || !connection.backend.capabilities.exactCounts) return job?.id;
-  // Clearing a queue changes no status, so a deleted job would block the schedule until its record expires.
-  const { ready, delayed, reserved } = await connection.backend.count(job.queue);
-  return ready === 0 && delayed === 0 && reserved === 0 ? undefined : job.id;
+  const tracker = connection.feature(Tracker);
+  for (const id of state.jobIds.toReversed()) {
+    const view = await tracker.records().read(id);
+    if (view.value === null || !isActive(view)) continue;
+    // If the search missed the job, the cancellation keeps it from overlapping the next one.
+    const isGone = claimLeftMs(view) === 0 && (await isMissing(connection, view.value.queue, id));
+    if (!isGone || isActive(await cancelUnlessRunning(tracker, id))) return id;
+  }
+  return undefined;
 }
 
-/** Like `pushTemplates()`, with a span for each job. */
+/** A job that was deleted with the server's own tools still has its status. A long queue is not searched for it. */
+async function isMissing({ backend }: QueueConnection, queue: string, id: string): Promise<boolean> {
+  if (!backend.capabilities.exactCounts) return false;
+  const { ready, delayed, reserved } = await backend.count(queue);
+  if (ready === 0 && delayed === 0 && reserved === 0) return true;
+  const size = ready + (delayed ?? 0) + (reserved ?? 0);
+  return size <= MAX_SEARCHED && canBrowse(backend) && (await backend.findJob(queue, id)) === null;
+}
+
+/** Like `pushPending()`, with a span for each job. A job that has been pending for too long fails. */
 export async function pushJobs(
   connection: QueueConnection,
   templates: readonly JobTemplate[],
+  now: number,
+  renew?: () => Promise<unknown>,
 ): Promise<readonly StoreOutcome[]> {
+  const tracker = connection.feature(Tracker);
   const spans = templates.map(({ queue, body }) =>
     connection.telemetry.startPush(body.id, body.class, queue),
   );
-  const outcomes = await pushTemplates(connection.feature(Tracker), templates);
+  const outcomes = await pushPending(tracker, templates, renew);
   for (const [index, outcome] of outcomes.entries())
     spans[index]?.end('error' in outcome ? outcome.error : undefined, [outcome]);
+  for (const [index, template] of templates.entries()) {
+    const outcome = outcomes[index] as StoreOutcome;
+    if ('error' in outcome && isOverdue(template, now))
+      await tracker.reject(newJobOf(template), outcome.error);
+  }
   return outcomes;
+}
+
+function isOverdue({ body }: JobTemplate, now: number): boolean {
+  return now - Date.parse(body.pushedAt) >= RETRY_MS;
 }
 
 /** Keeps only the pending jobs whose push should be repeated. `outcomes` are by job id. */
@@ -132,7 +152,8 @@ export function afterPush(
 ): Step {
   const reports: Step['reports'][number][] = [];
   let error: string | null = null;
-  const pending = state.pending.filter(({ body: { id, pushedAt, schedule } }) => {
+  const pending = state.pending.filter((template) => {
+    const { id, schedule } = template.body;
     const outcome = outcomes.get(id);
     if (outcome === undefined) return true;
     const firing = { id, scheduledAt: schedule && isoOf(schedule.at) };
@@ -140,8 +161,8 @@ export function afterPush(
     if (outcome.status === 'duplicate')
       reports.push({ event: 'schedule.skipped', ...firing, reason: 'another job has the same unique key' });
     if (!('error' in outcome)) return false;
-    const isRetried = outcome.error instanceof QueueServerException && now - Date.parse(pushedAt) < RETRY_MS;
-    const reason = isRetried ? 'The push is retried.' : 'The job was dropped.';
+    const isRetried = staysPending(outcome) && !isOverdue(template, now);
+    const reason = isRetried ? 'The push is retried.' : 'The job has failed.';
     reports.push({ event: 'schedule.failed', ...firing, error: outcome.error, reason });
     error = textOf(outcome.error);
     return isRetried;

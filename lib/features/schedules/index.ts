@@ -1,5 +1,4 @@
 export { DeclaredSchedule } from './declared-schedule.js';
-export type { ScheduleReport } from './firing.js';
 export * from './queue-schedules.js';
 export type {
   MissedPolicy,

@@ -1,10 +1,5 @@
 import * as v from 'valibot';
-import {
-  InvalidQueueArgumentException,
-  LIMIT,
-  parseArgument,
-  type StateRecord,
-} from '../../contract/index.js';
+import { InvalidQueueArgumentException, LIMIT, parseArgument } from '../../contract/index.js';
 import { must } from '../../internal/options.js';
 import {
   type CheckedPush,
@@ -12,9 +7,9 @@ import {
   errorText,
   newId,
   type QueueConnection,
+  templateOf,
 } from '../../queue/index.js';
 import type { StateView } from '../../state/index.js';
-import { templateOf } from '../tracking/index.js';
 import { assertBelongsTo } from './declared-schedule.js';
 import { jobOf, pushJobs } from './firing.js';
 import {
@@ -26,13 +21,15 @@ import {
   type ScheduleOptions,
 } from './schedule-options.js';
 import {
-  decodeState,
   GROUP,
   newestPlan,
-  readableState,
+  type ScheduleState,
+  type ScheduleView,
+  stateIn,
   upcomingOf,
   withExtraJob,
   withPlan,
+  withTimesUpTo,
 } from './schedule-record.js';
 import { Scheduler } from './scheduler.js';
 
@@ -116,11 +113,18 @@ export class QueueSchedules {
       call,
     };
     assertBelongsTo(this.#connection, request);
-    const template = templateOf(this.#connection.pusher.check([request])[0] as CheckedPush);
+    const template = templateOf(
+      this.#connection.pusher.check([request])[0] as CheckedPush,
+      this.#connection.backend,
+    );
     await checkTiming(this.#connection, call, name, rules, InvalidQueueArgumentException);
-    const plan = { ...rules, job: template.body.class, queue: template.queue };
-    const { record } = await this.#scheduler.update(name, ({ record: stored, now }) => {
-      const state = readableState(stored);
+    const plan = {
+      ...rules,
+      job: template.body.class,
+      queue: template.queue,
+      followsJob: push.queue === undefined,
+    };
+    const view = await this.#scheduler.update(name, (state, { now }) => {
       if (this.#scheduler.declared.has(name) || state?.template === null) {
         throw new InvalidQueueArgumentException(
           `${call}: the schedule "${name}" is declared in code. Use another name, or delete the declaration and call remove().`,
@@ -128,22 +132,24 @@ export class QueueSchedules {
       }
       return withPlan(state, plan, template, now);
     });
-    return scheduleOf(record as StateRecord);
+    return scheduleOf(name, view);
   }
 
   /** Returns null if there is no such schedule. */
   async get(name: string): Promise<Schedule | null> {
-    const { record } = await this.#read('get()', name);
-    return record && scheduleOf(record);
+    const view = await this.#read('get()', name);
+    return view.record && scheduleOf(name, view);
   }
 
   /** Returns a page of all schedules, including those that other processes declare in code. */
   async list(options: ScheduleListOptions = {}): Promise<SchedulePage> {
     const { limit, cursor } = parseArgument('list()', LIST_OPTIONS, options);
-    const { client, kind } = this.#scheduler;
     if (cursor === undefined) await this.#scheduler.register();
-    const page = await client.store.list(kind, GROUP, cursor === undefined ? { limit } : { limit, cursor });
-    return { schedules: await Promise.all(page.records.map(scheduleOf)), cursor: page.cursor };
+    const page = await this.#scheduler.records.list(GROUP, limit, cursor);
+    return {
+      schedules: await Promise.all(page.views.map((view) => scheduleOf(view.id, view))),
+      cursor: page.cursor,
+    };
   }
 
   /** Stops a schedule from firing in every worker. Returns false if there is no such schedule. */
@@ -162,14 +168,14 @@ export class QueueSchedules {
    */
   async remove(name: string): Promise<boolean> {
     parseArgument('remove(): name', SCHEDULE_NAME, name);
-    const { client, kind, declared } = this.#scheduler;
+    const { records, declared } = this.#scheduler;
     if (declared.has(name)) {
       throw new InvalidQueueArgumentException(
         `remove(): the schedule "${name}" is declared in code. Call pause(), or delete it from provideSchedules().`,
       );
     }
     let existed = false;
-    await client.update(kind, name, ({ record }) => {
+    await records.update(name, (_, { record }) => {
       existed = record !== null;
       return null;
     });
@@ -184,16 +190,15 @@ export class QueueSchedules {
    */
   async runNow(name: string): Promise<string | null> {
     const view = await this.#read('runNow()', name);
-    if (view.record === null) return null;
-    const [state, id, { now }] = [decodeState(view.record), newId(), view];
+    const [state, id, { now }] = [stateIn(view), newId(), view];
+    if (state === null) return null;
     const schedule =
       this.#scheduler.declared.get(name)?.on(this.#connection) ?? this.#scheduler.fireable(name, state);
     if (schedule === null) return this.#request(name, view, id);
-    const [outcome] = await pushJobs(this.#connection, [jobOf(schedule, id, now, now)]);
+    const [outcome] = await pushJobs(this.#connection, [jobOf(schedule, id, now, now)], now);
     if (outcome !== undefined && 'error' in outcome) throw outcome.error;
     if (outcome?.status !== 'applied') return null;
-    const remember = ({ record }: StateView) =>
-      record ? withExtraJob(decodeState(record), id, now) : undefined;
+    const remember = (stored: ScheduleState | null) => (stored ? withExtraJob(stored, id, now) : undefined);
     // The job is stored, so an error here must not make the caller push it again.
     await this.#scheduler.update(name, remember, view).catch(() => undefined);
     return id;
@@ -201,17 +206,17 @@ export class QueueSchedules {
 
   /** Requests that no worker has seen yet are combined into one job. */
   async #request(name: string, known: StateView, id: string): Promise<string | null> {
-    const change = ({ record, now }: StateView) => {
-      const state = record && decodeState(record);
+    const change = (_: unknown, view: ScheduleView) => {
+      const [state, { now }] = [stateIn(view), view];
       return state?.requested === null ? { ...state, requested: { id, at: now } } : undefined;
     };
-    const { record } = await this.#scheduler.update(name, change, known);
-    return readableState(record)?.requested?.id ?? null;
+    const { value } = await this.#scheduler.update(name, change, known);
+    return value?.requested?.id ?? null;
   }
 
   async #setPaused(call: string, name: string, paused: boolean): Promise<boolean> {
-    const change = ({ record, now }: StateView) => {
-      const state = record && decodeState(record);
+    const change = (_: unknown, view: ScheduleView) => {
+      const [state, { now }] = [stateIn(view), view];
       if (state === null || state.paused === paused) return undefined;
       return { ...state, paused, cursor: Math.max(state.cursor, now) };
     };
@@ -219,17 +224,16 @@ export class QueueSchedules {
     return record !== null;
   }
 
-  async #read(call: string, name: string): Promise<StateView> {
+  async #read(call: string, name: string): Promise<ScheduleView> {
     parseArgument(`${call}: name`, SCHEDULE_NAME, name);
     await this.#scheduler.register([name]);
-    return this.#scheduler.client.read(this.#scheduler.kind, name);
+    return this.#scheduler.records.read(name);
   }
 }
 
-async function scheduleOf(record: StateRecord): Promise<Schedule> {
-  const { name } = record;
+async function scheduleOf(name: string, view: ScheduleView): Promise<Schedule> {
   try {
-    const state = decodeState(record);
+    const state = withTimesUpTo(view.now, stateIn(view) as ScheduleState);
     const { job, queue, cron, timeZone, everySeconds, missed, overlap, seenAt } = newestPlan(state);
     const isDeclared = state.template === null;
     return {

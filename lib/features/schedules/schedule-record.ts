@@ -1,8 +1,14 @@
 import * as v from 'valibot';
-import { NAME, type StateRecord } from '../../contract/index.js';
-import { parseOptions } from '../../internal/options.js';
-import { type StateChange, TIMER_LEASE_MS } from '../../state/index.js';
-import type { JobTemplate } from '../tracking/index.js';
+import { NAME } from '../../contract/index.js';
+import {
+  CLOCK_TOLERANCE_MS,
+  type JobTemplate,
+  type RecordType,
+  type RecordView,
+  type Storage,
+  TEMPLATE,
+  TIMER_LEASE_MS,
+} from '../../state/index.js';
 import { EVERY_SECONDS, MISSED, OVERLAP, type Rules } from './schedule-options.js';
 import { isSameTiming, type NextTime, nextTimeOf } from './timing.js';
 
@@ -20,6 +26,8 @@ export interface Plan extends Rules {
   /** When this timing was first stored. Nothing is due before then. */
   readonly since: number;
   readonly seenAt: number;
+  /** Whether `upsert()` left the queue to the job's class. It is absent on declared schedules, and if it is not known. */
+  readonly followsJob?: boolean;
 }
 
 /** The stored form of a schedule. Times are milliseconds since 1970 on the store's clock. */
@@ -44,18 +52,11 @@ export interface ScheduleState {
 }
 
 const TIME = v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(8e15));
-const TEMPLATE = v.looseObject({
-  queue: NAME,
-  header: v.looseObject({ v: v.number() }),
-  body: v.looseObject({ id: v.string(), class: v.string(), pushedAt: v.string() }),
-});
-
-/** Unknown fields are kept, so that a later version can add some. */
-const STATE = v.looseObject({
+const STATE = v.object({
   v: v.literal(1),
   plans: v.pipe(
     v.array(
-      v.looseObject({
+      v.object({
         cron: v.nullable(v.string()),
         timeZone: v.nullable(v.string()),
         everySeconds: v.nullable(EVERY_SECONDS),
@@ -79,24 +80,31 @@ const STATE = v.looseObject({
   error: v.nullable(v.string()),
 });
 
-/** Throws if the record is corrupt. The error shows none of it, because it holds a job's arguments. */
-export function decodeState({ name, value }: StateRecord): ScheduleState {
-  try {
-    return parseOptions(name, STATE, JSON.parse(value), Error) as unknown as ScheduleState;
-  } catch {
-    throw new Error(
-      `The stored schedule "${name}" is corrupt, or a newer version wrote it. Upgrade, or upsert or remove the schedule.`,
-    );
-  }
+export type ScheduleView = RecordView<ScheduleState>;
+
+/** A record's id is the schedule's name. */
+export function scheduleRecordType(kind: string): RecordType<ScheduleState> {
+  return { kind, schema: STATE, storage: storageOf };
 }
 
-/** Returns null if the record is absent or corrupt. */
-export function readableState(record: StateRecord | null): ScheduleState | null {
-  try {
-    return record && decodeState(record);
-  } catch {
-    return null;
-  }
+/** Returns null if the record is absent, and throws if it is corrupt. */
+export function stateIn({ record, value }: ScheduleView): ScheduleState | null {
+  if (record === null || value !== null) return value;
+  throw new Error(
+    `The stored schedule "${record.name}" is corrupt, or a newer version wrote it. Upgrade, or upsert or remove the schedule.`,
+  );
+}
+
+/**
+ * Takes back the times that were stored while the store's clock was ahead, or returns the same state. A due time that has
+ * fired early does not run again, because its job has the same id.
+ */
+export function withTimesUpTo(now: number, state: ScheduleState): ScheduleState {
+  const isAhead = (time: number): boolean => time > now + CLOCK_TOLERANCE_MS;
+  const past = (time: number): number => (isAhead(time) ? now : time);
+  if (!isAhead(state.cursor) && !state.plans.some(({ seenAt }) => isAhead(seenAt))) return state;
+  const plans = state.plans.map((plan) => ({ ...plan, since: past(plan.since), seenAt: past(plan.seenAt) }));
+  return { ...state, cursor: past(state.cursor), plans };
 }
 
 export function newestPlan({ plans }: ScheduleState): Plan {
@@ -156,8 +164,8 @@ export function withExtraJob(state: ScheduleState, id: string, at: number): Sche
  * Any worker claims a run-time schedule that is due. A schedule from code is due in the store only while it has pending
  * jobs, because only the workers that declare it can fire it.
  */
-export async function encodeState(name: string, state: ScheduleState): Promise<NonNullable<StateChange>> {
-  const put = { value: JSON.stringify(state), listed: { group: GROUP, position: 0 } };
+async function storageOf(state: ScheduleState, name: string): Promise<Storage> {
+  const put = { listed: { group: GROUP, position: 0 } };
   const expiry = state.template === null ? { expires: { inMs: UNUSED_MS } } : {};
   if (state.pending.length > 0) return { ...put, ...expiry, due: { inMs: TIMER_LEASE_MS } };
   if (state.template === null || state.paused) return { ...put, ...expiry };

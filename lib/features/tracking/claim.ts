@@ -1,11 +1,18 @@
-import { JobCancelledException, LeaseLostException, type WireValue } from '../../contract/index.js';
+import {
+  type Capabilities,
+  JobCancelledException,
+  type JobHeader,
+  LeaseLostException,
+  type WireValue,
+} from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { randomText } from '../../internal/random.js';
 import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, type Redact, redactor, storedProgress } from '../../queue/index.js';
-import { POLL_MS, type RecordWatcher, type StateView } from '../../state/index.js';
-import { claimLeftMs, type JobRecord, waitingRecord } from './job-record.js';
-import { type JobRecords, NEW_RECORD_VERSION, recordIn } from './job-records.js';
+import { NEW_VERSION, POLL_MS, type RecordChange, type RecordWatcher } from '../../state/index.js';
+import { claimLeftMs, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
+import type { JobRecords } from './job-records.js';
+import { repeatedFailure } from './recorded-failure.js';
 
 /** The length of a claim if neither the backend nor the job has a lease. */
 const DEFAULT_CLAIM_SECONDS = 30;
@@ -18,8 +25,7 @@ const PROGRESS_WAIT_MS = 1_000;
 
 export interface ClaimOptions {
   readonly renews: boolean;
-  /** The backend counts every delivery as an attempt, even one that was requeued without running. */
-  readonly countsDeliveries: boolean;
+  readonly capabilities: Capabilities;
   onError(delivery: HeldDelivery, error: unknown): void;
 }
 
@@ -27,14 +33,16 @@ export interface ClaimOptions {
  * One run's hold on a tracked job. While it lasts, no other delivery of the job runs. Each write checks that the record
  * still names this run, and is safe to repeat after an error.
  */
-export class Claim implements RecordWatcher {
+export class Claim implements RecordWatcher<StatusView> {
+  /** The header as it was delivered, before the claim corrected its attempts. */
+  readonly header: JobHeader;
   readonly lengthMs: number;
   readonly #run = randomText(9, 'base64url');
   readonly #records: JobRecords;
   readonly #delivery: HeldDelivery;
   readonly #options: ClaimOptions;
   /** The record as it was last seen. At first it is a guess, which saves a read if the job is new. */
-  #view: StateView;
+  #view: StatusView;
   /** The record that this run wrote when it took the claim. */
   #taken: JobRecord | null = null;
   #progress: WireValue | undefined;
@@ -52,10 +60,11 @@ export class Claim implements RecordWatcher {
     this.#records = records;
     this.#delivery = delivery;
     this.#options = options;
-    this.#view = { now: 0, record: { name: id, version: NEW_RECORD_VERSION, value: '', updatedAt: 0 } };
+    this.header = header;
+    this.#view = { now: 0, record: { name: id, version: NEW_VERSION, value: '', updatedAt: 0 }, value: null };
   }
 
-  get view(): StateView {
+  get view(): StatusView {
     return this.#view;
   }
 
@@ -63,16 +72,22 @@ export class Claim implements RecordWatcher {
     return record?.run === this.#run;
   }
 
-  /** Takes the claim, unless the job has succeeded, is cancelled or is claimed by another run. Returns the record. */
+  /** Takes the claim, unless the job has ended or is claimed by another run. Returns the record. */
   async take(): Promise<JobRecord | null> {
     const { job } = this.#delivery;
     const record = await this.#update((stored, view) => {
       const fresh = waitingRecord(job.body, job.queue);
-      const found = view.record?.version === NEW_RECORD_VERSION ? fresh : stored;
+      const found = view.record?.version === NEW_VERSION ? fresh : stored;
       const { completed } = job.body;
       const isCancelled = found?.state === 'cancelled' && completed === undefined;
       if (found?.state === 'succeeded' || isCancelled || this.owns(found)) return undefined;
-      if (claimLeftMs(found, view) > 0) return undefined;
+      if (claimLeftMs(view) > 0) return undefined;
+      if (
+        found?.state === 'failed' &&
+        completed === undefined &&
+        repeatedFailure(this.header, found, this.#options.capabilities)
+      )
+        return undefined;
       // This delivery only records the end of an earlier attempt.
       if (completed !== undefined) this.#progress = found?.progress;
       return {
@@ -96,7 +111,8 @@ export class Claim implements RecordWatcher {
     const { attempts } = this.#delivery.job;
     // An operator's retry starts to count again, which only the message shows.
     if (record === null || record.state === 'failed') return attempts;
-    return Math.max(record.attempts + 1, this.#options.countsDeliveries ? 0 : attempts);
+    // Without `freeDeferral`, the backend counts even a delivery that was requeued without running.
+    return Math.max(record.attempts + 1, this.#options.capabilities.freeDeferral ? attempts : 0);
   }
 
   /**
@@ -113,21 +129,24 @@ export class Claim implements RecordWatcher {
     await endsWithin(PROGRESS_WAIT_MS, this.#renew());
   }
 
-  onView(view: StateView): void {
-    const record = recordIn(view);
-    const { id, class: name } = this.#delivery.job;
-    if (record?.state === 'cancelled') {
-      this.#lose(new JobCancelledException(`Job ${name} (${id}) was cancelled, so the handler should stop.`));
-    } else if (record !== null && !this.owns(record)) {
-      this.#lose(
-        new LeaseLostException(
-          `Job ${name} (${id}) lost its claim to another worker, so the handler should stop. If this happens often, ` +
-            'raise leaseSeconds.',
-        ),
+  onView(view: StatusView): void {
+    const { value: record } = view;
+    const { job, lease } = this.#delivery;
+    const subject = `Job ${job.class} (${job.id})`;
+    if (record?.state === 'cancelled')
+      this.#delivery.abort(
+        new JobCancelledException(`${subject} was cancelled, so the handler should stop.`),
       );
+    if (record !== null && !this.owns(record)) {
+      this.stop();
+      const advice = 'so the handler should stop. If this happens often, raise leaseSeconds.';
+      this.#delivery.abort(new LeaseLostException(`${subject} lost its claim to another worker, ${advice}`));
     } else if (!this.#isWriting) {
-      const isDue = this.#options.renews && claimLeftMs(record, view) <= this.lengthMs * (1 - RENEW_AFTER);
-      if (isDue || !this.#isProgressStored) void this.#renew();
+      const leftMs = claimLeftMs(view);
+      // Without automatic renewals, the claim follows the handler's own calls of `extend()`.
+      const renews = this.#options.renews || (lease?.endsAt ?? 0) - performance.now() > leftMs + POLL_MS;
+      if ((renews && leftMs <= this.lengthMs * (1 - RENEW_AFTER)) || !this.#isProgressStored)
+        void this.#renew();
     }
   }
 
@@ -144,21 +163,19 @@ export class Claim implements RecordWatcher {
   end(outcome: (running: JobRecord) => JobRecord): Promise<JobRecord | null> {
     return this.#update((stored) => {
       const isTooLate = stored?.state === 'cancelled' && this.#delivery.isCompleted;
-      const running = isTooLate ? { ...stored, isQueued: undefined } : this.#running(stored);
-      return running && { ...outcome(running), claimMs: undefined };
+      const held = isTooLate ? { ...stored, isQueued: undefined } : this.#held(stored);
+      return (
+        held && { ...(held.state === 'cancelled' && !isTooLate ? held : outcome(held)), claimMs: undefined }
+      );
     });
-  }
-
-  #lose(reason: Error): void {
-    this.stop();
-    this.#delivery.abort(reason);
   }
 
   async #renew(): Promise<void> {
     this.#isWriting = true;
     this.#isProgressStored = true;
     try {
-      await this.#update((stored) => this.#running(stored));
+      // A renewal that lost a race must not restore a claim that has ended since.
+      await this.#update((stored) => (this.#hasEnded ? undefined : this.#held(stored)));
       this.#isFailing = false;
     } catch (error) {
       this.#isProgressStored = this.#progress === undefined;
@@ -170,14 +187,15 @@ export class Claim implements RecordWatcher {
   }
 
   /** Returns the record with the latest progress, if this run may write it. A record that the store lost is restored. */
-  #running(stored: JobRecord | null): JobRecord | undefined {
+  #held(stored: JobRecord | null): JobRecord | undefined {
     const record = stored ?? this.#taken;
-    if (record?.state !== 'running' || !this.owns(record)) return undefined;
-    return { ...record, progress: this.#progress };
+    if (record === null || !this.owns(record)) return undefined;
+    if (record.state === 'running') return { ...record, progress: this.#progress };
+    return record.state === 'cancelled' ? { ...record, claimMs: this.lengthMs } : undefined;
   }
 
-  async #update(change: Parameters<JobRecords['update']>[1]): Promise<JobRecord | null> {
+  async #update(change: RecordChange<JobRecord>): Promise<JobRecord | null> {
     this.#view = await this.#records.update(this.#delivery.job.id, change, this.#view);
-    return recordIn(this.#view);
+    return this.#view.value;
   }
 }

@@ -1,14 +1,8 @@
 import * as v from 'valibot';
 import { LIMIT, NAME, parseArgument } from '../../contract/index.js';
 import { type EntriesOf, must, oneOf } from '../../internal/options.js';
-import {
-  FINISHED_STATES,
-  type FinishedJobState,
-  type JobStatus,
-  parseRecord,
-  statusOf,
-} from './job-record.js';
-import { JOB_KIND, type JobRecords } from './job-records.js';
+import { FINISHED_STATES, type FinishedJobState, type JobStatus, statusOf } from './job-record.js';
+import type { JobRecords } from './job-records.js';
 
 /** The options of `history.list()`. */
 export interface HistoryListOptions {
@@ -46,23 +40,16 @@ export class JobHistory {
     options: HistoryListOptions,
   ): Promise<{ readonly jobs: readonly JobStatus[]; readonly cursor: string | null }> {
     const { queue, state, limit, cursor } = parseArgument('history.list()', LIST_OPTIONS, options);
-    const page = await this.#records.client.store.list(
-      JOB_KIND,
-      this.#records.groupOf(queue, state),
-      cursor === undefined ? { limit } : { limit, cursor },
-    );
-    const jobs = page.records.flatMap(({ name, value }) => {
-      const record = parseRecord(value);
-      return record === null ? [] : statusOf(name, record);
-    });
-    return { jobs, cursor: page.cursor };
+    const page = await this.#records.list(this.#records.groupOf(queue, state), limit, cursor);
+    return { jobs: page.views.flatMap((view) => statusOf(view.id, view) ?? []), cursor: page.cursor };
   }
 
   /** Returns the number of jobs in each state. An expired job may count until a worker removes it. */
   async counts(queue: string): Promise<Readonly<Record<FinishedJobState, number>>> {
     parseArgument('history.counts(): queue', NAME, queue);
     const { store } = this.#records.client;
-    const count = (state: FinishedJobState) => store.count(JOB_KIND, this.#records.groupOf(queue, state));
+    const count = (state: FinishedJobState) =>
+      store.count(this.#records.kind, this.#records.groupOf(queue, state));
     const [succeeded, failed, cancelled] = await Promise.all([
       count('succeeded'),
       count('failed'),
@@ -104,7 +91,11 @@ export class HistorySweeper {
     for (const queue of queues) {
       for (const state of FINISHED_STATES) {
         const options = { keep: history.maxCount, limit: DELETE_LIMIT };
-        const deleted = await client.store.trim(JOB_KIND, this.#records.groupOf(queue, state), options);
+        const deleted = await client.store.trim(
+          this.#records.kind,
+          this.#records.groupOf(queue, state),
+          options,
+        );
         if (deleted >= DELETE_LIMIT) this.#grown.add(queue);
         hasMore ||= deleted >= DELETE_LIMIT;
       }

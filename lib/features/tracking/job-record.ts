@@ -1,11 +1,15 @@
 import type { ChainStep, JobBody, StoredResult, Tracking, WireValue } from '../../contract/index.js';
-import type { StateView } from '../../state/index.js';
+import { CLOCK_TOLERANCE_MS, type RecordView } from '../../state/index.js';
+import type { FailedDelivery } from './recorded-failure.js';
 
 /** The states in which a tracked job has ended. A `failed` job runs again if an operator retries it. */
 export type FinishedJobState = 'succeeded' | 'failed' | 'cancelled';
 
 /** The state of a tracked job. `waiting` includes a delay, the backoff before a retry, and a later step of a chain. */
 export type TrackedJobState = 'waiting' | 'running' | FinishedJobState;
+
+/** How long `forget()` may take, after it has marked the later steps of a chain. */
+const FORGET_MS = 60_000;
 
 export const FINISHED_STATES = ['succeeded', 'failed', 'cancelled'] as const;
 
@@ -53,11 +57,19 @@ export interface JobRecord extends Tracking, StoredResult {
   readonly delaySeconds?: number | undefined;
   /** Identifies the run that claimed the job last. Only that run may report on it. */
   readonly run?: string | undefined;
-  /** While the job is running, its claim lasts this long after each write of the record. */
+  /** The claim lasts this long after each write of the record. A cancelled job keeps it until its handler has ended. */
   readonly claimMs?: number | undefined;
   /** The job is cancelled, but may still be in its queue. Only this record keeps it from running, so it must be kept. */
   readonly isQueued?: true | undefined;
+  /** Set if a worker failed the job permanently, until the job is retried. */
+  readonly failedDelivery?: FailedDelivery | undefined;
+  /** An earlier step of the job's chain is being forgotten. If that call crashes, the job counts as cancelled. */
+  readonly isForgetting?: true | undefined;
+  /** The hash of the job's debounce key. */
+  readonly debounceKey?: string | undefined;
 }
+
+export type StatusView = RecordView<JobRecord>;
 
 /** A tracked job, with the record that it has before its first delivery. */
 export interface NewRecord {
@@ -70,14 +82,40 @@ export function isFinished(state: TrackedJobState): state is FinishedJobState {
 }
 
 /** Returns how long the claim on a job still lasts, by the store's clock. It is 0 if there is none. */
-export function claimLeftMs(record: JobRecord | null, view: StateView): number {
-  if (record?.state !== 'running' || view.record === null) return 0;
-  return Math.max(view.record.updatedAt + (record.claimMs ?? 0) - view.now, 0);
+export function claimLeftMs({ value, record, now }: StatusView): number {
+  if (record === null || (value?.state !== 'running' && value?.state !== 'cancelled')) return 0;
+  return record.updatedAt > now + CLOCK_TOLERANCE_MS
+    ? 0
+    : Math.max(record.updatedAt + (value.claimMs ?? -Infinity) - now, 0);
+}
+
+/** Returns the state at the time of the view, which is not the stored one if the last writer has crashed. */
+export function stateIn(view: StatusView): TrackedJobState | null {
+  const { value, record, now } = view;
+  if (value?.state === 'running' && claimLeftMs(view) === 0) return 'waiting';
+  const isForgotten =
+    value?.state === 'waiting' && value.isForgetting && now - (record?.updatedAt ?? now) > FORGET_MS;
+  return isForgotten ? 'cancelled' : (value?.state ?? null);
+}
+
+/** Whether the job may still start, or its handler may still be running. */
+export function isActive(view: StatusView): boolean {
+  return !isFinished(stateIn(view) ?? 'failed') || claimLeftMs(view) > 0;
+}
+
+/** Prepares a record for a write that must not prolong its claim. */
+export function withClaimLeft(record: JobRecord, view: StatusView): JobRecord {
+  return { ...record, claimMs: claimLeftMs(view) || undefined };
+}
+
+/** Cancels a job that may still be in its queue. */
+export function cancelled(record: JobRecord, view: StatusView): JobRecord {
+  return { ...withClaimLeft(finished(record, 'cancelled'), view), isQueued: true };
 }
 
 /** It has every field, because a spread that adds a field is many times slower than one that replaces it. */
 export function waitingRecord(
-  job: Pick<JobBody, 'class' | 'pushedAt' | 'track'>,
+  job: Pick<JobBody, 'class' | 'pushedAt' | 'track' | 'debounce'>,
   queue: string,
   delaySeconds = 0,
 ): JobRecord {
@@ -97,6 +135,8 @@ export function waitingRecord(
     error: undefined,
     run: undefined,
     claimMs: undefined,
+    failedDelivery: undefined,
+    debounceKey: job.debounce?.key,
   };
 }
 
@@ -117,25 +157,15 @@ export function finished(record: JobRecord, state: FinishedJobState): JobRecord 
   return { ...record, state, finishedAt: Date.now() };
 }
 
-/** A record that something else has overwritten counts as absent, so that it cannot block its job. */
-export function parseRecord(value: string | undefined): JobRecord | null {
-  // A claim's first guess is empty, and an exception for every job would be slow.
-  if (value === undefined || value === '') return null;
-  try {
-    const record = JSON.parse(value) as JobRecord;
-    return typeof record.state === 'string' && Number.isInteger(record.attempts) ? record : null;
-  } catch {
-    return null;
-  }
-}
-
-export function statusOf<Result>(id: string, record: JobRecord): JobStatus<Result> {
-  const { name, queue, state, attempts, progress = null, error = null, startedAt, finishedAt } = record;
+export function statusOf<Result>(id: string, view: StatusView): JobStatus<Result> | null {
+  const { value: record } = view;
+  if (record === null) return null;
+  const { name, queue, attempts, progress = null, error = null, startedAt, finishedAt } = record;
   return {
     id,
     name,
     queue,
-    state,
+    state: stateIn(view) ?? record.state,
     attempts,
     progress,
     result: record.result as Result | undefined,

@@ -3,14 +3,24 @@ import {
   decodeItem,
   type FailedJobsBackend,
   FEATURES_VERSION,
+  type JobBody,
+  type JobSearch,
   MAX_FAILED_SCAN,
   type QueuedJob,
   type StoredFailedJob,
   type StoredJob,
 } from '../../contract/index.js';
 import type { WaitingJobs } from '../../queue/index.js';
-import { claimLeftMs, finished, type JobStatus, waitingRecord } from './job-record.js';
-import { type JobRecords, recordIn } from './job-records.js';
+import {
+  cancelled,
+  claimLeftMs,
+  isFinished,
+  type JobRecord,
+  type StatusView,
+  waitingRecord,
+} from './job-record.js';
+import type { JobRecords } from './job-records.js';
+import type { Tracker } from './tracker.js';
 
 export type Removal = Pick<BrowsingBackend, 'removeJob'>;
 export type FailedJobChanges = Pick<
@@ -21,55 +31,93 @@ export type FailedJobChanges = Pick<
 // What an operator does to stored jobs must show in their status. A job is deleted only after its record says so, and is
 // marked as waiting only after it is back in its queue. So a crash in between never leaves a record waiting for nothing.
 
-/** Takes a job out of its queue after `cancel()` has recorded the cancellation. */
-export async function removeCancelled(
-  records: JobRecords,
-  backend: WaitingJobs,
-  { queue, id }: JobStatus,
-): Promise<void> {
-  const job = trackedJobOf(await backend.findJob(queue, id));
-  // The worker that gets a completed job corrects its status and continues its chain.
-  if (job !== null && job.body.completed === undefined) await removeWithChain(records, backend, job);
+/** Cancels a job that has not finished, unless it is running, and removes it if `search` finds it. Returns its record. */
+export async function cancelUnlessRunning(
+  tracker: Tracker,
+  id: string,
+  search: JobSearch | null = 'newest',
+): Promise<StatusView> {
+  const view = await tracker
+    .records()
+    .update(id, (record, found) =>
+      record === null || isFinished(record.state) || claimLeftMs(found) > 0
+        ? undefined
+        : cancelled(record, found),
+    );
+  if (search && view.value?.isQueued && claimLeftMs(view) === 0)
+    await removeCancelled(tracker, id, view.value, search);
+  return view;
+}
+
+/** Takes a cancelled job out of its queue, which frees its unique key. If that fails, a worker drops the job. */
+export async function removeCancelled(tracker: Tracker, id: string, { queue }: JobRecord, search: JobSearch) {
+  const remove = async (place: WaitingJobs): Promise<void> => {
+    const job = trackedJobOf(await place.findJob(queue, id, search));
+    // The worker that gets a completed job corrects its status and continues its chain.
+    if (job !== null && job.body.completed === undefined) await removeWithChain(tracker, place, job, search);
+  };
+  for (const place of tracker.connection.waitingPlaces) await remove(place).catch(() => undefined);
 }
 
 /** Removing a tracked job cancels it. */
-export function trackingRemovals(backend: BrowsingBackend, records: JobRecords): Removal {
+export function trackingRemovals(backend: BrowsingBackend, tracker: Tracker): Removal {
   return {
     async removeJob(queue, id) {
       const stored = await backend.findJob(queue, id);
       const job = trackedJobOf(stored);
       if (job === null || stored?.state === 'reserved') return backend.removeJob(queue, id);
-      if (job.body.track === undefined) return removeWithChain(records, backend, job);
-      const view = await records.update(id, (current, found) => {
+      if (job.body.track === undefined) return removeWithChain(tracker, backend, job);
+      const { value } = await tracker.records().update(id, (current, view) => {
         const record = current ?? waitingRecord(job.body, queue);
-        const isClaimed = claimLeftMs(record, found) > 0;
-        if (isClaimed || record.state === 'succeeded' || record.state === 'cancelled') return undefined;
-        return { ...finished(record, 'cancelled'), isQueued: true };
+        const isOver = record.state === 'succeeded' || record.state === 'cancelled';
+        return isOver || claimLeftMs(view) > 0 ? undefined : cancelled(record, view);
       });
-      const state = recordIn(view)?.state;
-      if (state !== 'cancelled') return state === 'succeeded' && backend.removeJob(queue, id);
+      if (value?.state !== 'cancelled') return value?.state === 'succeeded' && backend.removeJob(queue, id);
       // If a worker has reserved the job in the meantime, that worker drops it.
-      await removeWithChain(records, backend, job);
+      await removeWithChain(tracker, backend, job);
+      await Promise.all(tracker.onCancel.map((listener) => listener(id, value)));
       return true;
     },
   };
 }
 
-async function removeWithChain(records: JobRecords, backend: WaitingJobs, job: QueuedJob): Promise<boolean> {
+async function removeWithChain(
+  tracker: Tracker,
+  place: WaitingJobs,
+  job: QueuedJob,
+  search?: JobSearch,
+): Promise<boolean> {
+  const records = tracker.records();
   const isTracked = job.body.track !== undefined;
-  if (isTracked) await records.cancelLaterSteps(job.body);
-  if (!(await backend.removeJob(job.queue, job.id))) return false;
+  const recordEnd = () =>
+    tracker.finish(async () => {
+      await records.cancelLaterSteps(job.body);
+      await tracker.connection.recordEnd(job, { state: 'cancelled' });
+    });
+  if (isTracked) await recordEnd();
+  if (!(await place.removeJob(job.queue, job.id, search))) return false;
   // No record stops an untracked job, so a worker could have taken it until now, and its chain would have gone on.
-  await Promise.all([
-    isTracked ? records.dequeued(job.id) : records.cancelLaterSteps(job.body),
-    records.onRemoved(job),
-  ]);
+  await (isTracked ? tracker.finish(() => records.dequeued(job.id)) : recordEnd());
   return true;
 }
 
 /** A retried job is waiting again. A forgotten job stays failed, and the rest of its chain is cancelled. */
-export function trackingFailedJobs(backend: FailedJobsBackend, records: JobRecords): FailedJobChanges {
+export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker): FailedJobChanges {
+  const records = tracker.records();
   const find = async (id: string, queue?: string) => trackedJobOf(await backend.findFailed(id, queue));
+  /** A retry may win until the job is deleted, so the later steps are only marked until then. */
+  const forget = async ({ id, queue, body }: QueuedJob): Promise<boolean> => {
+    const mark = (isForgetting: true | undefined) =>
+      records.updateLaterSteps(body, (record) =>
+        record.state === 'waiting' && record.isForgetting !== isForgetting
+          ? { ...record, isForgetting }
+          : undefined,
+      );
+    await mark(true);
+    const isDeleted = await backend.forgetFailed(id, queue);
+    await tracker.finish(() => (isDeleted ? records.cancelLaterSteps(body) : mark(undefined)));
+    return isDeleted;
+  };
   return {
     async retryFailed(id, queue) {
       const job = await find(id, queue);
@@ -95,28 +143,39 @@ export function trackingFailedJobs(backend: FailedJobsBackend, records: JobRecor
     },
     async forgetFailed(id, queue) {
       const job = await find(id, queue);
-      if (job !== null) await records.cancelLaterSteps(job.body);
-      return backend.forgetFailed(id, queue);
+      return job === null ? backend.forgetFailed(id, queue) : forget(job);
     },
     async flushFailed(queue) {
-      await mapFailed(backend, queue, (job) => records.cancelLaterSteps(job.body));
-      return backend.flushFailed(queue);
+      const chains = await mapFailed(backend, queue, async (job) =>
+        job.body.chain.some(({ track }) => track) ? job : [],
+      );
+      const forgotten = await Promise.all(chains.flat().map(forget));
+      return forgotten.filter(Boolean).length + (await backend.flushFailed(queue));
     },
   };
 }
 
 /**
- * Reads the record before the retry, and returns the write for afterwards. That write does nothing if a worker was faster.
- * If it fails, the job is retried all the same, and its next delivery corrects the record.
+ * Lets a failed job run again, and returns the write for after it is back in its queue. That write does nothing if a worker
+ * was faster. If it fails, the job is retried all the same, and its next delivery corrects the record.
  */
-async function prepareRetry(records: JobRecords, job: QueuedJob): Promise<(() => Promise<unknown>) | null> {
-  if (job.body.track === undefined) return null;
-  const { id } = job;
-  const before = await records.read(id);
-  if ((recordIn(before)?.state ?? 'failed') !== 'failed') return null;
-  const waiting = waitingRecord(job.body, job.queue);
-  return () =>
-    records.update(id, (_, view) => (view === before ? waiting : undefined), before).catch(() => undefined);
+export async function prepareRetry(
+  records: JobRecords,
+  { body, queue }: { readonly body: JobBody; readonly queue: string },
+): Promise<(() => Promise<unknown>) | null> {
+  await records.updateLaterSteps(
+    body,
+    (record) => record.isForgetting && { ...record, isForgetting: undefined },
+  );
+  if (body.track === undefined) return null;
+  const before = await records.update(
+    body.id,
+    (record) => record?.failedDelivery && { ...record, failedDelivery: undefined },
+  );
+  if ((before.value?.state ?? 'failed') !== 'failed') return null;
+  const markWaiting = (_: unknown, { record }: StatusView) =>
+    record?.version === before.record?.version ? waitingRecord(body, queue) : undefined;
+  return () => records.update(body.id, markWaiting, before).catch(() => undefined);
 }
 
 /** Calls `visit` for each failed job that concerns tracking. A backend that scans shows only its oldest failed jobs. */

@@ -11,9 +11,17 @@ import {
 } from '../../contract/index.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import { exactResultOf } from '../../queue/index.js';
-import type { StateView } from '../../state/index.js';
-import { finished, isFinished, type JobRecord, type JobStatus, statusOf } from './job-record.js';
-import { type JobRecords, recordIn } from './job-records.js';
+import {
+  cancelled,
+  claimLeftMs,
+  isFinished,
+  type JobRecord,
+  type JobStatus,
+  stateIn,
+  statusOf,
+  type StatusView,
+} from './job-record.js';
+import type { JobRecords } from './job-records.js';
 import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
 
@@ -68,20 +76,20 @@ export class TrackedJob<Result = unknown> {
    */
   async result(options: ResultOptions = {}): Promise<Result> {
     const { signal, timeoutSeconds } = parseArgument('result()', RESULT_OPTIONS, options);
-    const hasEnded = (view: StateView): boolean => isFinished(recordIn(view)?.state ?? 'failed');
+    const hasEnded = (view: StatusView): boolean => isFinished(stateIn(view) ?? 'failed');
     const timeout = {
       seconds: timeoutSeconds,
       errorOf: (outage: unknown) => timedOut(timeoutSeconds, outage),
     };
     const view = await this.#records.poll.until(this.id, hasEnded, { signal, readsNow: true, timeout });
-    const record = this.#recordIn(view);
-    const { name, state, error = null } = record;
+    const { name, state, error } = known(statusOf(this.id, view));
     const job = `Job ${name} (${this.id})`;
     if (state === 'cancelled') throw new JobCancelledException(`${job} was cancelled, so it has no result.`);
     if (state === 'failed')
       throw new JobFailedException(`${job} failed permanently: ${error?.name}: ${error?.message}`);
     if (error !== null) throw new UnserializableResultException(error.message);
-    return exactResultOf(name, record) as Result;
+    // Other callers in this process have the same view.
+    return exactResultOf(name, structuredClone(view.value as JobRecord)) as Result;
   }
 
   /**
@@ -92,8 +100,12 @@ export class TrackedJob<Result = unknown> {
    */
   async *watch(options: WatchOptions = {}): AsyncGenerator<JobStatus<Result>, void, undefined> {
     const { signal } = parseArgument('watch()', WATCH_OPTIONS, options);
-    for await (const view of this.#records.poll.changes(this.id, signal)) {
-      const status = this.#statusIn(view);
+    for await (const found of this.#records.poll.changes(
+      this.id,
+      (view) => statusOf<Result>(this.id, view),
+      signal,
+    )) {
+      const status = structuredClone(known(found));
       yield status;
       if (isFinished(status.state)) return;
     }
@@ -105,43 +117,34 @@ export class TrackedJob<Result = unknown> {
    * `delivery.complete()`.
    */
   async cancel(): Promise<boolean> {
-    const known = await this.#records.read(this.id);
-    if (await this.#isCompleted(recordIn(known))) return false;
-    let before = null as JobStatus['state'] | null;
+    const before = await this.#records.find(this.id);
+    if (before.value === null || (await this.#isCompleted(before.value))) return false;
+    let record = undefined as JobRecord | undefined;
     const view = await this.#records.update(
       this.id,
-      (record) => {
-        before = record?.state ?? null;
-        if (record === null || isFinished(record.state)) return undefined;
-        return { ...finished(record, 'cancelled'), isQueued: true };
-      },
-      known,
+      (stored, found) =>
+        (record = stored === null || isFinished(stored.state) ? undefined : cancelled(stored, found)),
+      before,
     );
-    for (const place of before === 'waiting' ? this.#tracker.waitingPlaces : []) {
-      // This frees the job's unique key now. If it fails, a worker drops the job when it is due.
-      await removeCancelled(this.#records, place, this.#statusIn(view)).catch(() => undefined);
-    }
-    return before !== null && !isFinished(before);
+    if (record === undefined) return false;
+    if (claimLeftMs(view) === 0) await removeCancelled(this.#tracker, this.id, record, 'all');
+    for (const listener of this.#tracker.onCancel) await listener(this.id, record);
+    return true;
   }
 
   /** If this misses a commit, the job's worker corrects the status. */
   async #isCompleted(record: JobRecord | null): Promise<boolean> {
     if (record?.startedAt === undefined || isFinished(record.state)) return false;
-    return isCompleted(this.#tracker.backend, record.queue, this.id).catch(() => false);
+    return isCompleted(this.#tracker.connection.backend, record.queue, this.id).catch(() => false);
   }
+}
 
-  #statusIn(view: StateView): JobStatus<Result> {
-    return statusOf(this.id, this.#recordIn(view));
-  }
-
-  #recordIn(view: StateView): JobRecord {
-    const record = recordIn(view);
-    if (record !== null) return record;
-    throw new UnknownJobException(
-      'No tracked job has this id. Check that the job was pushed with `track` on this connection, and that its ' +
-        'retention has not ended.',
-    );
-  }
+function known<Status>(status: Status | null): Status {
+  if (status !== null) return status;
+  throw new UnknownJobException(
+    'No tracked job has this id. Check that the job was pushed with `track` on this connection, and that its ' +
+      'retention has not ended.',
+  );
 }
 
 function timedOut(seconds: number, outage: unknown): Error {

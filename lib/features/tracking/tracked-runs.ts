@@ -1,10 +1,8 @@
-import { setMaxListeners } from 'node:events';
 import {
   JobCancelledException,
   QueueServerException,
   SchemaOutdatedException,
 } from '../../contract/index.js';
-import { backoffMs, sleep } from '../../internal/time.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
   DEFAULT_CONNECTION,
@@ -22,12 +20,8 @@ import { Claim, type ClaimOptions } from './claim.js';
 import { HistorySweeper } from './job-history.js';
 import { claimLeftMs, finished, isFinished, type JobRecord } from './job-record.js';
 import type { JobRecords } from './job-records.js';
-
-/** How long a job waits in its queue after the state store failed. */
-export const OUTAGE_DELAY_SECONDS = 5;
-/** How long a write is repeated if giving up does not make a finished job run again. */
-export const SHORT_PATIENCE_MS = 1_000;
-const BACKOFF = { firstMs: 50, longestMs: 1_000, jitter: true };
+import { Outages, SHORT_RETRY_MS } from './outages.js';
+import { failedDeliveryOf, repeatedFailure } from './recorded-failure.js';
 
 /** A claim, and whether it was taken. That is still open if the worker is forced to stop in the meantime. */
 interface Run {
@@ -45,22 +39,22 @@ export class TrackedRuns implements Feature {
   readonly #connection: QueueConnection;
   readonly #records: () => JobRecords;
   readonly #worker: WorkerContext;
+  readonly #outages: Outages;
   readonly #claimOptions: ClaimOptions;
   readonly #sweeper: HistorySweeper | null;
 
   constructor(connection: QueueConnection, records: () => JobRecords, worker: WorkerContext) {
-    const { extend, freeDeferral } = connection.backend.capabilities;
+    const { capabilities } = connection.backend;
     this.#connection = connection;
     this.#records = records;
     this.#worker = worker;
+    this.#outages = new Outages(connection, worker);
     this.#sweeper = connection.hasStateStore ? new HistorySweeper(records(), worker.options.queues) : null;
     this.#claimOptions = {
-      renews: worker.options.renewLeases || !extend,
-      countsDeliveries: !freeDeferral,
-      onError: (delivery, error) => this.#logOutage(delivery, error),
+      renews: worker.options.renewLeases || !capabilities.extend,
+      capabilities,
+      onError: (delivery, error) => this.#outages.log(delivery, error),
     };
-    // Every slot may be waiting for its next repeat.
-    setMaxListeners(0, worker.stopped);
   }
 
   /** An outage does not keep the worker from starting, because its other jobs need no store. */
@@ -93,8 +87,8 @@ export class TrackedRuns implements Feature {
       claim = new Claim(this.#records(), delivery, this.#claimOptions);
     } catch (error) {
       // The producer has a state store and this worker has none. The job waits until that is corrected.
-      this.#logOutage(delivery, error);
-      return this.requeue(error, 30);
+      this.#outages.log(delivery, error);
+      return this.#outages.requeue(error, 30);
     }
     const skipping = this.#claim(delivery, claim);
     RUN.set(delivery, { claim, skipping });
@@ -116,21 +110,23 @@ export class TrackedRuns implements Feature {
   afterSettle(delivery: HeldDelivery, verdict: Verdict): Promise<void> | undefined {
     if (verdict.action !== 'discard' || delivery.job.body.track === undefined) return undefined;
     const dequeued = this.#records().dequeued(delivery.job.id);
-    return dequeued.catch((error: unknown) => this.#logOutage(delivery, error));
+    return dequeued.catch((error: unknown) => this.#outages.log(delivery, error));
   }
 
   /** Returns a verdict if the handler must not run. */
   async #claim(delivery: HeldDelivery, claim: Claim): Promise<Verdict | undefined> {
     try {
-      const record = await this.repeat(delivery, SHORT_PATIENCE_MS, () => claim.take());
+      const record = await this.#outages.retry(delivery, SHORT_RETRY_MS, () => claim.take());
       if (record?.state !== 'running' || !claim.owns(record)) {
+        // The job was cancelled in the very write that claimed it.
+        if (claim.owns(record)) await claim.end((held) => held);
         if (record?.state === 'succeeded') this.#worker.log.job('log', 'job.skipped', delivery.job, null);
         return await this.#yieldTo(record, delivery, claim);
       }
       delivery.setAttempts(record.attempts);
       return undefined;
     } catch (error) {
-      return this.requeue(error, OUTAGE_DELAY_SECONDS);
+      return this.#outages.requeue(error);
     }
   }
 
@@ -138,20 +134,24 @@ export class TrackedRuns implements Feature {
     claim.stop();
     if ((await skipping) !== undefined) return undefined;
     const isFinal = verdict.action === 'succeed' || verdict.action === 'fail';
-    const outcome = await this.#outcomeOf(delivery, verdict);
+    const outcome = await this.#outcomeOf(delivery, claim, verdict);
     try {
-      const patienceMs = isFinal ? claim.lengthMs : SHORT_PATIENCE_MS;
-      const record = await this.repeat(delivery, patienceMs, () => claim.end(outcome));
+      const retryMs = isFinal ? claim.lengthMs : SHORT_RETRY_MS;
+      const record = await this.#outages.retry(delivery, retryMs, () => claim.end(outcome));
       if (record !== null && isFinished(record.state)) this.#sweeper?.noteFinished(delivery.job.queue);
       if (claim.owns(record) && record?.state !== 'cancelled') return undefined;
       return await this.#yieldTo(record, delivery, claim);
     } catch (error) {
-      return isFinal ? this.requeue(error, OUTAGE_DELAY_SECONDS) : undefined;
+      return isFinal ? this.#outages.requeue(error) : undefined;
     }
   }
 
   /** Returns how a verdict changes the record of the running job. */
-  async #outcomeOf(delivery: HeldDelivery, verdict: Verdict): Promise<(running: JobRecord) => JobRecord> {
+  async #outcomeOf(
+    delivery: HeldDelivery,
+    claim: Claim,
+    verdict: Verdict,
+  ): Promise<(running: JobRecord) => JobRecord> {
     const { job, definition } = delivery;
     const secrets = () => secretsOf(definition, job.args);
     const errorOf = (thrown: unknown): JobRecord['error'] => {
@@ -169,10 +169,15 @@ export class TrackedRuns implements Feature {
         return (running) => ({ ...finished(running, 'succeeded'), error: errorOf(error) });
       }
     }
-    if (!('delaySeconds' in verdict))
-      return (running) => ({ ...finished(running, 'failed'), error: errorOf(verdict.error) });
+    if (verdict.action === 'discard')
+      return (running) => ({ ...finished(running, 'cancelled'), isQueued: true });
+    if (verdict.action === 'fail') {
+      const failedDelivery = failedDeliveryOf(claim.header, verdict.cause);
+      return (running) => ({ ...finished(running, 'failed'), error: errorOf(verdict.error), failedDelivery });
+    }
     const { action, delaySeconds, error } = verdict;
-    const isSpent = action === 'retry' || (action !== 'requeue' && this.#claimOptions.countsDeliveries);
+    const isSpent =
+      action === 'retry' || (action !== 'requeue' && !this.#claimOptions.capabilities.freeDeferral);
     return (running) => ({
       ...running,
       state: 'waiting',
@@ -189,40 +194,18 @@ export class TrackedRuns implements Feature {
     if (record?.state === 'succeeded') return { action: 'succeed' };
     if (record?.state === 'cancelled') {
       const records = this.#records();
-      await this.repeat(delivery, SHORT_PATIENCE_MS, () => records.cancelLaterSteps(job.body));
+      await this.#outages.retry(delivery, SHORT_RETRY_MS, () => records.cancelLaterSteps(job.body));
       this.#sweeper?.noteFinished(job.queue);
       return {
         action: 'discard',
         error: new JobCancelledException(`Job ${job.class} (${job.id}) was cancelled.`),
       };
     }
+    const failure =
+      record?.state === 'failed' && repeatedFailure(claim.header, record, this.#claimOptions.capabilities);
+    if (failure) return failure;
     // The other worker may have crashed, so this message may be the only copy of the job.
     const reason = new Error('Another delivery of this job has claimed it.');
-    return this.requeue(reason, Math.max(Math.ceil(claimLeftMs(record, claim.view) / 1_000), 1));
-  }
-
-  async requeue(error: unknown, seconds: number): Promise<Verdict> {
-    const delaySeconds = Math.min(seconds, this.#connection.backend.capabilities.maxReleaseDelaySeconds);
-    // A backend without delays would redeliver the job in a busy loop.
-    if (delaySeconds === 0) await sleep(1_000, this.#worker.stopped);
-    return { action: 'requeue', error, delaySeconds };
-  }
-
-  /** Repeats a write until it succeeds or `patienceMs` have passed. Only its first error is logged. */
-  async repeat<T>(delivery: HeldDelivery, patienceMs: number, write: () => Promise<T>): Promise<T> {
-    const until = performance.now() + patienceMs;
-    for (let failures = 1; ; failures += 1) {
-      try {
-        return await write();
-      } catch (error) {
-        if (failures === 1) this.#logOutage(delivery, error);
-        const mayRepeat = error instanceof QueueServerException && performance.now() < until;
-        if (!mayRepeat || !(await sleep(backoffMs(failures, BACKOFF), this.#worker.stopped))) throw error;
-      }
-    }
-  }
-
-  #logOutage({ job }: HeldDelivery, error: unknown): void {
-    this.#worker.log.job('warn', 'job.status-unavailable', job, null, { error: errorText(error).message });
+    return this.#outages.requeue(reason, Math.max(Math.ceil(claimLeftMs(claim.view) / 1_000), 1));
   }
 }

@@ -1,21 +1,23 @@
-import type {
-  JobBody,
-  NewJob,
-  QueueBackend,
-  QueuedJob,
-  StateOutcome,
-  StoreOutcome,
+import {
+  ConnectionFailed,
+  type JobBody,
+  type NewJob,
+  type QueuedJob,
+  type StateOutcome,
+  type StoreOutcome,
 } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
   type CheckedPush,
+  errorText,
   failureOf,
   type Feature,
   isQueued,
   type JobEnd,
   type QueueConnection,
-  type WaitingJobs,
+  storeEach,
 } from '../../queue/index.js';
+import { assertWritten, NEW_VERSION, type PushTarget } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   claimLeftMs,
@@ -24,11 +26,19 @@ import {
   type JobStatus,
   type NewRecord,
   recordsOfSteps,
+  stateIn,
   statusOf,
   waitingRecord,
 } from './job-record.js';
-import { JOB_KIND, JobRecords, NEW_RECORD_VERSION, recordIn } from './job-records.js';
+import { JobRecords } from './job-records.js';
+import { LONG_RETRY_MS, retrying } from './outages.js';
 import { TrackedRuns } from './tracked-runs.js';
+
+/** A call that waits for jobs which have not started. `since` is from `performance.now()`, and `queue` is null if unknown. */
+interface Wait {
+  readonly since: number;
+  readonly queue: string | null;
+}
 
 /**
  * The tracking of one connection. It creates the record of each tracked push.
@@ -36,59 +46,58 @@ import { TrackedRuns } from './tracked-runs.js';
  * A record is written before its job is stored, so an id that a push returns is always known. A crash in between leaves a
  * record whose id nobody has, and that record expires.
  */
-export class Tracker implements WorkerFeature {
-  readonly #connection: QueueConnection;
+export class Tracker implements WorkerFeature, PushTarget {
+  readonly connection: QueueConnection;
+  /** Each lists the waits of one feature. */
+  readonly waits: (() => readonly Wait[])[] = [];
+  /** Each is called when `cancel()` has cancelled a job. It must not reject. */
+  readonly onCancel: ((id: string, record: JobRecord) => Promise<void>)[] = [];
+  readonly #closed = new AbortController();
   #records: JobRecords | null = null;
 
   constructor(connection: QueueConnection) {
-    this.#connection = connection;
-  }
-
-  get backend(): QueueBackend {
-    return this.#connection.backend;
-  }
-
-  /** The places from which a waiting job can be removed. */
-  get waitingPlaces(): readonly WaitingJobs[] {
-    return this.#connection.waitingPlaces;
+    this.connection = connection;
+    this.waits.push(() =>
+      (this.#records?.poll.waits() ?? []).flatMap(({ since, view }) =>
+        stateIn(view) === 'waiting' ? { since, queue: view.value?.queue ?? null } : [],
+      ),
+    );
   }
 
   get needsStateStore(): string | undefined {
-    return this.#connection.settings.track ? 'The option `track`' : undefined;
+    return this.connection.settings.track ? 'The option `track`' : undefined;
   }
 
   inWorker(worker: WorkerContext): Feature {
-    return new TrackedRuns(this.#connection, () => this.records(), worker);
-  }
-
-  get hasStore(): boolean {
-    return this.#connection.hasStateStore;
+    return new TrackedRuns(this.connection, () => this.records(), worker);
   }
 
   /** Throws if the connection has no state store. `feature` begins that error. */
   records(feature = 'A tracked job'): JobRecords {
-    const connection = this.#connection;
-    this.#records ??= new JobRecords(
+    const { connection } = this;
+    return (this.#records ??= new JobRecords(
       connection.state(feature),
       connection.name,
       connection.settings.history,
-      (job) => connection.recordEnd(job, { state: 'cancelled' }),
-    );
-    return this.#records;
+    ));
   }
 
-  /** Rejects the callers that still wait for a job. */
   close(): void {
-    this.#records?.close();
-  }
-
-  async record(id: string): Promise<JobRecord | null> {
-    return recordIn(await this.records().read(id));
+    this.#closed.abort();
+    this.#records?.poll.close(
+      new ConnectionFailed(
+        `The connection "${this.connection.name}" was closed while a caller waited for a job. The job is not affected.`,
+      ),
+    );
   }
 
   async status<Result>(id: string): Promise<JobStatus<Result> | null> {
-    const record = await this.record(id);
-    return record && statusOf(id, record);
+    return statusOf(id, await this.records().find(id));
+  }
+
+  /** Runs the last step of a call, which no worker would repeat, through a short outage. */
+  finish<T>(step: () => Promise<T>): Promise<T> {
+    return retrying(LONG_RETRY_MS, step, this.#closed.signal);
   }
 
   beforePush(pushes: readonly CheckedPush[], jobs: readonly NewJob[]): Promise<unknown> | undefined {
@@ -96,7 +105,7 @@ export class Tracker implements WorkerFeature {
     if (tracked === undefined) return undefined;
     this.records(`${tracked.call}: the tracked job ${tracked.definition.name}`);
     if (pushes[0]?.options.transaction !== undefined) return undefined;
-    return this.#create(recordsOfPushes(pushes, jobs).flat());
+    return this.create(recordsOfPushes(pushes, jobs).flat());
   }
 
   afterPush(
@@ -106,13 +115,25 @@ export class Tracker implements WorkerFeature {
   ): Promise<unknown> | undefined {
     if (!pushes.some(isTracked)) return undefined;
     const transaction = pushes[0]?.options.transaction;
-    if (transaction === undefined) {
-      return outcomes.some(isNotStored) ? this.#withdraw(recordsOfPushes(pushes, jobs), outcomes) : undefined;
-    }
+    if (transaction === undefined && !outcomes.some(isNotStored)) return undefined;
+    const byJob = recordsOfPushes(pushes, jobs);
+    if (transaction === undefined)
+      return this.#withdraw(byJob.filter((_, index) => isNotStored(outcomes[index])).flat());
     // A record on another server would survive a rollback, so the first delivery creates it.
-    if (!this.#connection.stateJoinsTransaction) return undefined;
-    const stored = recordsOfPushes(pushes, jobs).filter((_, index) => outcomes[index]?.status === 'applied');
-    return this.#createInTransaction(stored.flat(), transaction);
+    if (!this.connection.stateJoinsTransaction) return undefined;
+    // The records follow the jobs, because that of a duplicate could not be deleted inside the transaction.
+    return this.create(byJob.filter((_, index) => outcomes[index]?.status === 'applied').flat(), transaction);
+  }
+
+  /** Creates the records that do not exist yet. It throws if the state store fails. */
+  async create(created: readonly NewRecord[], transaction?: unknown): Promise<readonly StateOutcome[]> {
+    const records = this.records();
+    const writes = created.map(({ id, record }) => records.creationOf(id, record));
+    const outcomes = await (transaction === undefined || writes.length === 0
+      ? Promise.all(writes.map((write) => records.client.write(write)))
+      : records.client.store.write(writes, { transaction }));
+    assertWritten(outcomes);
+    return outcomes;
   }
 
   /**
@@ -120,17 +141,12 @@ export class Tracker implements WorkerFeature {
    * meantime counts as `applied` and is not stored again. It throws if the state store fails, and has then stored no job.
    */
   async push(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
-    const records = jobs.map(({ id, queue, body, delaySeconds }) => ({
-      id,
-      record: waitingRecord(JSON.parse(body) as JobBody, queue, delaySeconds),
-    }));
-    const created = await this.#create(records);
+    const created = await this.create(jobs.map((job) => ({ id: job.id, record: waitingRecordOf(job) })));
     const isNew = created.map(
-      (each) =>
-        each.status !== 'conflict' || (each.current?.version ?? NEW_RECORD_VERSION) === NEW_RECORD_VERSION,
+      (each) => each.status !== 'conflict' || (each.current?.version ?? NEW_VERSION) === NEW_VERSION,
     );
     const fresh = jobs.filter((_, index) => isNew[index]);
-    const stored = fresh.length === 0 ? [] : [...(await this.#connection.store(fresh))];
+    const stored = fresh.length === 0 ? [] : [...(await storeEach(this.connection, fresh))];
     const outcomes = await Promise.all(
       jobs.map(async (job, index): Promise<StoreOutcome> => {
         const outcome = (isNew[index] && stored.shift()) || { status: 'applied' };
@@ -139,15 +155,21 @@ export class Tracker implements WorkerFeature {
         return mayBeOwnKey && (await this.#wasStored(job)) ? { status: 'applied' } : outcome;
       }),
     );
-    await this.#withdraw(
-      records.map((record) => [record]),
-      outcomes,
-    );
+    // After an error the record stays, because callers may have the id and the push is repeated.
+    await this.#withdraw(jobs.filter((_, index) => outcomes[index]?.status === 'duplicate'));
     return outcomes;
   }
 
+  async reject(job: NewJob, error: Error): Promise<void> {
+    const failure = { name: error.name, message: errorText(error).message };
+    await this.records().update(job.id, (stored) => {
+      const record = stored ?? waitingRecordOf(job);
+      return record.state === 'waiting' ? { ...finished(record, 'failed'), error: failure } : undefined;
+    });
+  }
+
   async recordEnd(job: QueuedJob, end: JobEnd): Promise<void> {
-    if (job.body.track === undefined || !this.hasStore || end.state === 'cancelled') return;
+    if (job.body.track === undefined || !this.connection.hasStateStore || end.state === 'cancelled') return;
     // The job's class is not known here, so every argument counts as sensitive.
     const failure =
       end.state === 'failed' ? failureOf(end.error, 'fatal', secretsOf(null, job.args)) : undefined;
@@ -160,46 +182,27 @@ export class Tracker implements WorkerFeature {
       const { completed } = job.body;
       if (completed !== undefined)
         return { ...finished(unclaimed, 'succeeded'), ...completed, error: undefined };
-      if (record.state === 'cancelled') return undefined;
       // A job that is claimed belongs to a worker, and this delivery is stale or a duplicate.
-      if (claimLeftMs(record, view) > 0) return undefined;
-      return { ...finished(unclaimed, error ? 'failed' : 'succeeded'), attempts: job.attempts, error };
+      if (record.state === 'cancelled' || claimLeftMs(view) > 0) return undefined;
+      return { ...finished(unclaimed, end.state), attempts: job.attempts, error };
     });
   }
 
   /** A job that has left its queue has changed its record before, so the record is read second. */
   async #wasStored(job: NewJob): Promise<boolean> {
-    if (await isQueued(this.backend, job)) return true;
+    if (await isQueued(this.connection.backend, job)) return true;
     const { record } = await this.records().read(job.id);
-    return record !== null && record.version !== NEW_RECORD_VERSION;
+    return record !== null && record.version !== NEW_VERSION;
   }
 
-  async #create(created: readonly NewRecord[]): Promise<readonly StateOutcome[]> {
-    const records = this.records();
-    return written(await Promise.all(created.map((each) => records.client.write(records.creationOf(each)))));
+  /** Deletes the records of jobs that were certainly not stored. */
+  #withdraw(jobs: readonly { readonly id: string }[]): Promise<unknown> {
+    return Promise.all(jobs.map(({ id }) => this.records().deleteIf(id, NEW_VERSION)));
   }
+}
 
-  /** This follows the jobs, because the record of a duplicate could not be deleted inside the transaction. */
-  async #createInTransaction(created: readonly NewRecord[], transaction: unknown): Promise<void> {
-    if (created.length === 0) return;
-    const records = this.records();
-    const writes = created.map((each) => records.creationOf(each));
-    written(await records.client.store.write(writes, { transaction }));
-  }
-
-  /** Deletes the records of the jobs that were certainly not stored. If that fails, they expire. */
-  async #withdraw(
-    byJob: readonly (readonly NewRecord[])[],
-    outcomes: readonly StoreOutcome[],
-  ): Promise<void> {
-    const { client } = this.records();
-    const unused = byJob.filter((_, index) => isNotStored(outcomes[index])).flat();
-    await Promise.allSettled(
-      unused.map(({ id }) =>
-        client.write({ kind: JOB_KIND, name: id, ifVersion: NEW_RECORD_VERSION, put: null }),
-      ),
-    );
-  }
+function waitingRecordOf({ queue, body, delaySeconds }: NewJob): JobRecord {
+  return waitingRecord(JSON.parse(body) as JobBody, queue, delaySeconds);
 }
 
 function isTracked({ track }: CheckedPush): boolean {
@@ -208,11 +211,6 @@ function isTracked({ track }: CheckedPush): boolean {
 
 function isNotStored(outcome: StoreOutcome | undefined): boolean {
   return outcome?.status === 'duplicate' || outcome?.status === 'refused';
-}
-
-function written(outcomes: readonly StateOutcome[]): readonly StateOutcome[] {
-  for (const outcome of outcomes) if ('error' in outcome) throw outcome.error;
-  return outcomes;
 }
 
 /** Returns the records that belong to each stored job. The pushes of a chain are stored as one job. */

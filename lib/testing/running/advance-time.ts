@@ -1,11 +1,12 @@
 import { AssertionError } from 'node:assert';
 import * as v from 'valibot';
 import { InvalidQueueArgumentException, LIMIT, parseArgument } from '../../contract/index.js';
-import { Scheduler } from '../../features/schedules/index.js';
 import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import type { QueueConnection } from '../../queue/index.js';
+import type { TimerReport } from '../../state/index.js';
 import { RecordedConnection } from '../recorded/record-queues.js';
 import { applicationOf, type ApplicationUnderTest } from './observed-worker.js';
+import { fireTimers, throwFailure } from './timers.js';
 
 /**
  * Options of `advanceTime()`.
@@ -61,12 +62,13 @@ export async function advanceTime(
       `advanceTime(): the queues are already at ${new Date(now()).toISOString()}. Pass a later time.`,
     );
   }
-  const ids = await fireDue(connections);
+  let fired = await fireDue(connections);
+  const { ids } = fired;
   while (now() < until) {
-    const dueTimes = await Promise.all(connections.map((each) => each.feature(Scheduler).nextDueAt()));
-    const next = Math.min(until, now() + LONGEST_STEP_MS, ...dueTimes.filter((each) => each !== null));
+    const next = Math.min(until, now() + LONGEST_STEP_MS, fired.nextDueAt);
     record.advanceTo(Math.max(next, now() + 1));
-    ids.push(...(await fireDue(connections)));
+    fired = await fireDue(connections);
+    ids.push(...fired.ids);
     if (ids.length <= maxJobs) continue;
     throw new AssertionError({
       message: `advanceTime(): schedules pushed more than ${maxJobs} jobs. Advance by less, or raise maxJobs.`,
@@ -85,18 +87,18 @@ export async function advanceTime(
  * @publicApi
  */
 export async function fireSchedules(app: ApplicationUnderTest): Promise<string[]> {
-  return fireDue(applicationOf(app, 'fireSchedules()').connections.all());
+  return (await fireDue(applicationOf(app, 'fireSchedules()').connections.all())).ids;
 }
 
-async function fireDue(connections: readonly QueueConnection[]): Promise<string[]> {
-  const ids: string[] = [];
-  const errors: unknown[] = [];
-  for (const connection of connections) {
-    const fired = await connection.feature(Scheduler).fireDue(({ event, error }) => {
-      if (event.endsWith('.failed')) errors.push(error);
-    });
-    ids.push(...fired);
-  }
-  if (errors.length > 0) throw errors[0];
-  return ids;
+async function fireDue(
+  connections: readonly QueueConnection[],
+): Promise<{ ids: string[]; nextDueAt: number }> {
+  const reports: TimerReport[] = [];
+  const all = [];
+  for (const connection of connections) all.push(await fireTimers(connection, (each) => reports.push(each)));
+  throwFailure(reports);
+  return {
+    ids: all.flatMap(({ ids }) => ids),
+    nextDueAt: Math.min(...all.map(({ nextDueAt }) => nextDueAt)),
+  };
 }

@@ -8,8 +8,6 @@ import {
   parseArgument,
   type StoredJob,
 } from '../../contract/index.js';
-import { Batches } from '../../features/batches/index.js';
-import { Debouncer } from '../../features/debounce/index.js';
 import { outboxOf, Relay } from '../../features/outbox/index.js';
 import { type EntriesOf, unknownOptions } from '../../internal/options.js';
 import type { QueueApplication } from '../../module/queue-application.js';
@@ -22,6 +20,7 @@ import {
   type JobOutcome,
   ObservedWorker,
 } from './observed-worker.js';
+import { fireBatchTimers, nextDebounced } from './timers.js';
 
 /**
  * Options of `drain()`.
@@ -85,8 +84,7 @@ export async function drain(app: ApplicationUnderTest, options: DrainOptions = {
       outcomes.push(next);
       if (outcomes.length > maxJobs) throw endless(outcomes, maxJobs);
     }
-    const pushed = await Promise.all(connections.map((each) => each.feature(Batches).handleAllDue()));
-    if (pushed.flat().length > 0) continue;
+    if ((await Promise.all(connections.map(fireBatchTimers))).includes(true)) continue;
     if (!(await advanceToNext(connections, Boolean(delayed)))) return outcomes;
   }
 }
@@ -118,11 +116,12 @@ async function relayOutbox(connection: QueueConnection): Promise<void> {
   const outbox = outboxOf(connection);
   if (outbox === null) return;
   const errors: unknown[] = [];
-  await new Relay(connection, outbox, {
+  const relay = new Relay(connection, outbox, {
     succeeded: () => undefined,
     failed: (_, error) => errors.push(error),
     rejected: (_, __, error) => errors.push(error),
-  }).flush();
+  });
+  while (await relay.relayOnce());
   if (errors.length > 0) throw errors[0];
 }
 
@@ -202,7 +201,7 @@ async function advanceToNext(connections: readonly QueueConnection[], delayed: b
   const upcoming: Upcoming[] = [];
   for (const connection of connections) {
     const { backend } = connection;
-    const debounced = await connection.feature(Debouncer).next();
+    const debounced = await nextDebounced(connection);
     if (debounced !== null && (delayed || debounced.isDue)) upcoming.push({ connection, ...debounced });
     for (const job of delayed ? await delayedJobs(connection) : []) {
       // The clock of a recorded queue makes the job ready.

@@ -112,13 +112,14 @@ export class ObservedWorker {
     if (!(await this.#worker.processNext(POLL_SECONDS, [queue]))) return null;
     const { name, hasStateStore } = this.#connection;
     const outcome = this.#watch.outcome(name);
-    const record =
+    const view =
       this.#watch.wasTracked && hasStateStore
-        ? await this.#connection.feature(Tracker).record(outcome.id)
+        ? await this.#connection.feature(Tracker).records().read(outcome.id)
         : null;
-    if (record === null) return outcome;
-    const result = exactResultOf(record.name, record);
-    return { ...outcome, status: { ...statusOf(outcome.id, record), result } };
+    const status = view && statusOf(outcome.id, view);
+    return status
+      ? { ...outcome, status: { ...status, result: exactResultOf(status.name, view?.value ?? {}) } }
+      : outcome;
   }
 }
 

@@ -47,6 +47,7 @@ const WORKER_MESSAGES = {
   'worker.environment': 'The worker read its environment variables',
   'worker.health': 'The health port is open',
   'worker.started': 'The worker started',
+  'worker.slots-blocked': 'Every slot is busy while this process waits for jobs that need one',
   'worker.prefetch-off': 'The worker does not prefetch',
   'worker.queues-paused': 'Some queues are paused',
   'worker.queues-unavailable': 'Some queues cannot be polled, and the worker continues with the others',

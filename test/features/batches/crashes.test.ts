@@ -2,9 +2,8 @@ import { describe, expect, it } from 'vitest';
 import type { Queue } from '../../../lib/api/index.js';
 import { FailJobException } from '../../../lib/contract/index.js';
 import type { Batch } from '../../../lib/features/batches/index.js';
-import { Scheduler } from '../../../lib/features/schedules/index.js';
 import { type CrashPoint, forEachCrashPoint } from '../../support/crash-points.js';
-import { FeatureFixture, type Interceptor, memoryServers } from '../../support/feature-fixture.js';
+import { FeatureFixture, firedBy, type Interceptor, memoryServers } from '../../support/feature-fixture.js';
 import { useVirtualTime } from '../../support/time.js';
 import { type Handler, LabelledJob } from '../../support/worker/worker-fixture.js';
 
@@ -46,7 +45,7 @@ async function open({ intercept }: CrashPoint) {
     async recover(): Promise<void> {
       for (let round = 0; round < 3; round += 1) {
         skippedMs += REPAIR_MS;
-        await survivor.connection.feature(Scheduler).fireDue();
+        await firedBy(survivor.connection);
         await runAll(survivor);
       }
       expect(await servers.jobs.count('default')).toMatchObject({ ready: 0, delayed: 0, reserved: 0 });

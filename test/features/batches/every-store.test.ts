@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { expect, it, type TestContext } from 'vitest';
+import { QueueConsumer } from '../../../lib/api/index.js';
 import { FailJobException, isClearing, type NewJob, type StateWrite } from '../../../lib/contract/index.js';
 import type { BatchOptions } from '../../../lib/features/batches/index.js';
-import { QueueConsumer } from '../../../lib/api/index.js';
-import { timerName } from '../../../lib/state/timers.js';
+import { timerPrefix } from '../../../lib/state/timers.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import { FeatureFixture, type FeatureFixtureOptions } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
@@ -135,7 +135,7 @@ describeOnEachSite('batches and flows', (servers, backend) => {
   it.concurrent('finish if the worker dies right after the last member', async (context) => {
     const { queue, options, worker, members, expectCallbacks } = open(context);
     const { id } = await queue.batch(jobs('a'), options);
-    const isJournal = ({ name }: StateWrite): boolean => name.startsWith(timerName('batch', `${id}:`));
+    const isJournal = ({ name }: StateWrite): boolean => name.startsWith(`${timerPrefix('batch')}${id}:`);
     let isDead = false;
     const doomed = worker(failing(), {
       // The worker of another test may push the callbacks early. This one would keep them until their leases expire.

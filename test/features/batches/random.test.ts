@@ -1,9 +1,8 @@
 import { expect, it } from 'vitest';
 import { FailJobException, OutcomeUnknown, ServerRefused } from '../../../lib/contract/index.js';
 import type { Batch, BatchStatus, FlowEntry } from '../../../lib/features/batches/index.js';
-import { Scheduler } from '../../../lib/features/schedules/index.js';
 import { sleep } from '../../../lib/internal/time.js';
-import { FeatureFixture, type Interceptor, memoryServers } from '../../support/feature-fixture.js';
+import { FeatureFixture, firedBy, type Interceptor, memoryServers } from '../../support/feature-fixture.js';
 import { Random } from '../../support/random.js';
 import { useVirtualTime } from '../../support/time.js';
 import { type Handler, LabelledJob } from '../../support/worker/worker-fixture.js';
@@ -93,7 +92,7 @@ it.for(SEEDS)('a random batch or flow ends correctly after random faults (seed %
     if (chance(0.04)) return handle.retry();
     if (chance(0.02)) return fixture.admin.failed.retryAll();
     if (mayCancel && chance(0.02)) return handle.cancel();
-    if (chance(0.3)) return fixture.connection.feature(Scheduler).fireDue();
+    if (chance(0.3)) return firedBy(fixture.connection);
     return (await isReady()) && fixture.worker({ crashAllowance: 100 }).processNext(0.01);
   };
   const processes = [startProcess(), startProcess(), startProcess()];
@@ -110,7 +109,7 @@ it.for(SEEDS)('a random batch or flow ends correctly after random faults (seed %
   const recover = async (): Promise<BatchStatus> => {
     for (let round = 0; round < 4; round += 1) {
       skippedMs += REPAIR_MS;
-      await survivor.connection.feature(Scheduler).fireDue();
+      await firedBy(survivor.connection);
       while (await isReady()) await survivor.worker({ crashAllowance: 100 }).processNext(1);
     }
     expect(await servers.jobs.count('default')).toMatchObject({ ready: 0, delayed: 0, reserved: 0 });

@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { canBrowse, type StateRecord } from '../../../lib/contract/index.js';
-import { Scheduler } from '../../../lib/features/schedules/index.js';
 import type { DebounceOptions } from '../../../lib/queue/index.js';
+import { fireTimers } from '../../../lib/testing/running/timers.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import { FeatureFixture, type Interceptor } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
@@ -40,7 +40,7 @@ describeOnEachSite('debounce', (servers) => {
   async function fireAt(time: number): Promise<unknown[]> {
     seconds = time;
     const fired: unknown[] = [];
-    await producer.connection.feature(Scheduler).poll(({ id, error }) => fired.push(id ?? error));
+    await fireTimers(producer.connection, ({ id, error }) => fired.push(id ?? error));
     return fired;
   }
 

@@ -2,14 +2,18 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { memory } from '../../../lib/backends/memory/memory.js';
 import { sync } from '../../../lib/backends/sync/sync.js';
 import { UnserializableJobException } from '../../../lib/contract/index.js';
-import { Scheduler } from '../../../lib/features/schedules/index.js';
 import { Tracker } from '../../../lib/features/tracking/index.js';
 import { sleep } from '../../../lib/internal/time.js';
 import type { PushOptions } from '../../../lib/queue/index.js';
 import { testBackendContext } from '../../../lib/testing.js';
 import { forEachCrashPoint } from '../../support/crash-points.js';
 import { deferred, eventually } from '../../support/eventually.js';
-import { FeatureFixture, type FeatureFixtureOptions, memoryServers } from '../../support/feature-fixture.js';
+import {
+  FeatureFixture,
+  type FeatureFixtureOptions,
+  firedBy,
+  memoryServers,
+} from '../../support/feature-fixture.js';
 import { useVirtualTime } from '../../support/time.js';
 import { LabelledJob, WorkerFixture } from '../../support/worker/worker-fixture.js';
 
@@ -22,7 +26,7 @@ async function open(options: FeatureFixtureOptions = {}) {
   const fixture = new FeatureFixture(servers, options);
   const fireAfter = (seconds: number, by = fixture): Promise<string[]> => {
     clock.ms += seconds * 1_000;
-    return by.connection.feature(Scheduler).fireDue();
+    return firedBy(by.connection);
   };
   const push = (label: string, more: PushOptions = {}) =>
     fixture.push(label, { debounce, ...more }) as Promise<string>;

@@ -135,9 +135,9 @@ it('a relay that is killed between any two calls loses nothing, and a duplicate 
     ];
     const doomed = new OutboxFixture(servers, { stateStore: 'db', intercept: crash.intercept });
     const observer = { succeeded() {}, failed() {}, rejected() {} };
-    await crash.run(() => new Relay(doomed.connection, doomed.outbox, observer).flush());
+    await crash.run(() => new Relay(doomed.connection, doomed.outbox, observer).relayOnce());
     await pass(2);
-    await new Relay(next.connection, next.outbox, observer).flush();
+    await new Relay(next.connection, next.outbox, observer).relayOnce();
 
     const ran: string[] = [];
     next.handler = ({ id }) => ran.push(id);

@@ -2,7 +2,6 @@ import { Injectable, Logger, Module, type Provider } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { Queue } from '../../../lib/api/index.js';
-import { Scheduler } from '../../../lib/features/schedules/index.js';
 import {
   getQueueToken,
   Handle,
@@ -19,6 +18,7 @@ import {
   sync,
 } from '../../../lib/index.js';
 import { start } from '../../module/support/run.js';
+import { firedBy } from '../../support/feature-fixture.js';
 
 const deliveries: JobDelivery[] = [];
 
@@ -192,7 +192,7 @@ it('connections that share a store keep their schedules apart', async () => {
   });
   now = nextRunAt.getTime();
   const queues = [app.get(Queue), app.get<Queue>(getQueueToken('ledger'))];
-  const ids = await Promise.all(queues.map(({ connection }) => connection.feature(Scheduler).fireDue()));
+  const ids = await Promise.all(queues.map(({ connection }) => firedBy(connection)));
   expect(new Set(ids.flat()).size).toBe(2);
 });
 

@@ -1,12 +1,13 @@
 import { describe, expect, it } from 'vitest';
+import { ClearableQueue } from '../../../lib/api/index.js';
 import {
   ConnectionFailed,
   InvalidQueueArgumentException,
   type JobBody,
   OutcomeUnknown,
 } from '../../../lib/contract/index.js';
-import { ClearableQueue } from '../../../lib/api/index.js';
-import type { Interceptor } from '../../support/feature-fixture.js';
+import { fireTimers } from '../../../lib/testing/running/timers.js';
+import { firedBy, type Interceptor } from '../../support/feature-fixture.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
 import { collecting, iso, job, SOURCES, timedSite } from './support.js';
 
@@ -44,10 +45,12 @@ describe.each(SOURCES)('a schedule from %s', (source) => {
     const fixture = (await site.create(source, { name, everySeconds: 60 }))();
     site.advance(5 * 60 + 17);
     expect(await fixture.fire()).toEqual(iso('2026-06-01T00:05Z'));
-    expect(await fixture.scheduler.nextDueAt()).toBeLessThanOrEqual(Date.parse('2026-06-01T00:06Z'));
+    expect((await fireTimers(fixture.connection)).nextDueAt).toBeLessThanOrEqual(
+      Date.parse('2026-06-01T00:06Z'),
+    );
     site.advance(42);
     expect(await fixture.fire()).toEqual([]);
-    expect(await fixture.scheduler.nextDueAt()).toBe(Date.parse('2026-06-01T00:06Z'));
+    expect((await fireTimers(fixture.connection)).nextDueAt).toBe(Date.parse('2026-06-01T00:06Z'));
     site.advance(1);
     expect(await fixture.fire()).toEqual(iso('2026-06-01T00:06Z'));
   });
@@ -209,7 +212,7 @@ describe('schedules from code', () => {
     const site = await timedSite(START);
     const fixture = (await site.create('code', { name, everySeconds: 10 }))();
     site.advance(10);
-    await fixture.scheduler.poll(() => undefined, AbortSignal.abort());
+    await fixture.connection.timers.poll(() => undefined, AbortSignal.abort());
     expect(await fixture.fire()).toEqual(iso('2026-06-01T00:00:10Z'));
   });
 
@@ -273,8 +276,8 @@ describe('schedules from code', () => {
     const worker = (await site.create('code', { name, cron: '@yearly' }))();
     await worker.fire();
     const id = await site.process().schedules.runNow(name);
-    expect(await worker.scheduler.fireDue()).toEqual([id]);
-    expect(await worker.scheduler.fireDue()).toEqual([]);
+    expect(await firedBy(worker.connection)).toEqual([id]);
+    expect(await firedBy(worker.connection)).toEqual([]);
   });
 
   it('replace a run-time schedule of the same name, and cannot be replaced by one', async () => {

@@ -4,8 +4,9 @@ import {
   QueueSchedules,
   type ScheduleDeclaration,
   Scheduler,
-  type ScheduleReport,
 } from '../../../lib/features/schedules/index.js';
+import type { TimerReport } from '../../../lib/state/index.js';
+import { fireTimers } from '../../../lib/testing/running/timers.js';
 import {
   FeatureFixture,
   type Interceptor,
@@ -22,7 +23,7 @@ export const job = new LabelledJob('tick');
 export class ScheduleFixture extends FeatureFixture {
   readonly schedules = new QueueSchedules(this.queue);
   readonly scheduler = this.connection.feature(Scheduler);
-  readonly reports: ScheduleReport[] = [];
+  readonly reports: TimerReport[] = [];
 
   constructor(servers: Servers, declared: readonly Declared[] = [], intercept?: Interceptor) {
     super(servers, intercept === undefined ? {} : { intercept });
@@ -32,13 +33,13 @@ export class ScheduleFixture extends FeatureFixture {
   /** Fires what is due, and returns the due times of the pushed jobs. */
   async fire(): Promise<string[]> {
     const before = this.reports.length;
-    await this.scheduler.fireDue((report) => this.reports.push(report));
+    await fireTimers(this.connection, (report) => this.reports.push(report));
     return this.reports
       .slice(before)
       .flatMap((each) => (each.event === 'schedule.fired' && each.scheduledAt) || []);
   }
 
-  reported(event: ScheduleReport['event']): ScheduleReport[] {
+  reported(event: TimerReport['event']): TimerReport[] {
     return this.reports.filter((report) => report.event === event);
   }
 

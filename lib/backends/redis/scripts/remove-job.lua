@@ -8,7 +8,8 @@ if redis.call('ZREM', GROUP_READY, ARGV[1]) + redis.call('ZREM', GROUP_DELAYED, 
   discard_entry(ARGV[1])
   return 1
 end
-local removed = redis.call('LREM', PENDING, -1, ARGV[1]) > 0
+-- This searches from the end at which jobs join, as find-job.lua does.
+local removed = redis.call('LREM', PENDING, 1, ARGV[1]) > 0
   or redis.call('ZREM', PRIORITIZED, ARGV[1]) > 0
   or redis.call('ZREM', DELAYED, ARGV[1]) > 0
 if not removed then return 0 end

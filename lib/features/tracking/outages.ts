@@ -1,0 +1,59 @@
+import { setMaxListeners } from 'node:events';
+import { QueueServerException } from '../../contract/index.js';
+import { backoffMs, sleep } from '../../internal/time.js';
+import { errorText, type HeldDelivery, type QueueConnection, type Verdict } from '../../queue/index.js';
+import type { WorkerContext } from '../../worker/index.js';
+
+/** How long a job waits in its queue after the state store failed. */
+const OUTAGE_DELAY_SECONDS = 5;
+/** How long a request is retried if giving up does not make a finished job run again. */
+export const SHORT_RETRY_MS = 1_000;
+/** How long a request is retried if nothing else would repeat it soon. */
+export const LONG_RETRY_MS = 30_000;
+const BACKOFF = { firstMs: 50, longestMs: 1_000, jitter: true };
+
+/** Repeats a request after server errors, until `retryMs` have passed or the signal aborts. `onError` gets the first error. */
+export async function retrying<T>(
+  retryMs: number,
+  request: () => Promise<T>,
+  signal: AbortSignal,
+  onError?: (error: unknown) => void,
+): Promise<T> {
+  const until = performance.now() + retryMs;
+  for (let failures = 1; ; failures += 1) {
+    try {
+      return await request();
+    } catch (error) {
+      if (failures === 1) onError?.(error);
+      const mayRepeat = error instanceof QueueServerException && performance.now() < until;
+      if (mayRepeat) setMaxListeners(0, signal);
+      if (!mayRepeat || !(await sleep(backoffMs(failures, BACKOFF), signal))) throw error;
+    }
+  }
+}
+
+/** What the deliveries of a worker do when the state store fails. */
+export class Outages {
+  readonly #connection: QueueConnection;
+  readonly #worker: WorkerContext;
+
+  constructor(connection: QueueConnection, worker: WorkerContext) {
+    this.#connection = connection;
+    this.#worker = worker;
+  }
+
+  retry<T>(delivery: HeldDelivery, retryMs: number, request: () => Promise<T>): Promise<T> {
+    return retrying(retryMs, request, this.#worker.stopped, (error) => this.log(delivery, error));
+  }
+
+  async requeue(error: unknown, seconds = OUTAGE_DELAY_SECONDS): Promise<Verdict> {
+    const delaySeconds = Math.min(seconds, this.#connection.backend.capabilities.maxReleaseDelaySeconds);
+    // A backend without delays would redeliver the job in a busy loop.
+    if (delaySeconds === 0) await sleep(1_000, this.#worker.stopped);
+    return { action: 'requeue', error, delaySeconds };
+  }
+
+  log({ job }: HeldDelivery, error: unknown): void {
+    this.#worker.log.job('warn', 'job.status-unavailable', job, null, { error: errorText(error).message });
+  }
+}

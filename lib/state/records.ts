@@ -1,0 +1,150 @@
+import * as v from 'valibot';
+import { ID_PATTERN, type StatePut, type StateWrite } from '../contract/index.js';
+import { RecordPoll } from './record-poll.js';
+import type { StateClient, StateView } from './state-client.js';
+
+/** The version of a record that has not changed since its creation. */
+export const NEW_VERSION = 'new';
+
+const PAGE_SIZE = 200;
+
+type Awaitable<T> = T | Promise<T>;
+
+/** When a record is due, when it expires and where it is listed. */
+export type Storage = Omit<StatePut, 'version' | 'value'>;
+
+/** One sort of record in the state store. */
+export interface RecordType<Value> {
+  readonly kind: string;
+  /** A record's name is this prefix and its id. */
+  readonly prefix?: string;
+  /** It only checks a value, so the fields of a later version are kept. */
+  readonly schema: v.GenericSchema;
+  /** The value is a string that is stored as it is. Other values are stored as JSON. */
+  readonly isText?: boolean;
+  /** Returns null for a value that needs no record. */
+  storage(value: Value, id: string): Awaitable<Storage | null>;
+}
+
+/** A record at the store's time `now`. `value` is null if the record is absent or corrupt. */
+export interface RecordView<Value> extends StateView {
+  readonly value: Value | null;
+}
+
+/** Returns the new value, null to delete the record, or undefined to leave it alone. */
+export type RecordChange<Value> = (
+  value: Value | null,
+  view: RecordView<Value>,
+) => Awaitable<Value | null | undefined>;
+
+/**
+ * Reads, updates and watches the records of one type. A corrupt record counts as absent, so that it blocks nothing. It is
+ * logged, and stays until a write replaces it.
+ */
+export class Records<Value> {
+  readonly client: StateClient;
+  readonly kind: string;
+  readonly #type: RecordType<Value>;
+  readonly #prefix: string;
+  #poll: RecordPoll<RecordView<Value>> | null = null;
+
+  constructor(client: StateClient, type: RecordType<Value>) {
+    this.client = client;
+    this.kind = type.kind;
+    this.#type = type;
+    this.#prefix = type.prefix ?? '';
+  }
+
+  get poll(): RecordPoll<RecordView<Value>> {
+    return (this.#poll ??= new RecordPoll((id) => this.find(id)));
+  }
+
+  async read(id: string): Promise<RecordView<Value>> {
+    return this.viewOf(await this.client.read(this.kind, this.#prefix + id));
+  }
+
+  /** Reads by an id that may come from a URL. One that no job or batch can have could fail other reads of its request. */
+  async find(id: string): Promise<RecordView<Value>> {
+    return ID_PATTERN.test(id) ? this.read(id) : { now: 0, record: null, value: null };
+  }
+
+  /** See `StateClient.update()`. The watchers of this process see the result at once. */
+  async update(id: string, change: RecordChange<Value>, known?: StateView): Promise<RecordView<Value>> {
+    let written: { readonly text: string; readonly value: Value } | undefined;
+    const encode = async (current: StateView) => {
+      const view = this.viewOf(current);
+      const value = await change(view.value, view);
+      if (value === undefined) return undefined;
+      const storage = value === null ? null : await this.#type.storage(value, id);
+      if (value === null || storage === null) return null;
+      written = { text: this.#textOf(value), value };
+      return { value: written.text, ...storage };
+    };
+    const after = await this.client.update(this.kind, this.#prefix + id, encode, known);
+    const { now, record } = after;
+    const isOwn = written !== undefined && written.text === record?.value;
+    const view = isOwn ? { now, record, value: written?.value ?? null } : this.viewOf(after);
+    if (after !== known) this.#poll?.publish(id, view);
+    return view;
+  }
+
+  /** The write that creates a record, unless it exists. Only such writes can be part of a transaction. */
+  creationOf(id: string, value: Value, storage = this.#type.storage(value, id) as Storage): StateWrite {
+    const put = { version: NEW_VERSION, value: this.#textOf(value), ...storage };
+    return { kind: this.kind, name: this.#prefix + id, ifVersion: null, put };
+  }
+
+  /** Deletes a record if it has this version. If that fails, the record expires or is due again. Never rejects. */
+  async deleteIf(id: string, version: string): Promise<void> {
+    await Promise.allSettled([
+      this.client.write({ kind: this.kind, name: this.#prefix + id, ifVersion: version, put: null }),
+    ]);
+  }
+
+  /** Returns a page of a group. */
+  async list(group: string, limit: number, cursor?: string) {
+    const page = await this.client.store.list(
+      this.kind,
+      group,
+      cursor === undefined ? { limit } : { limit, cursor },
+    );
+    const views = page.records.map((record) => ({
+      id: record.name.slice(this.#prefix.length),
+      ...this.viewOf({ now: page.now, record }),
+    }));
+    return { views, cursor: page.cursor };
+  }
+
+  /** Visits a whole group, one page at a time. */
+  async forEach(group: string, visit: (id: string, view: RecordView<Value>) => unknown): Promise<void> {
+    for (let cursor: string | null | undefined; cursor !== null;) {
+      const page = await this.list(group, PAGE_SIZE, cursor);
+      await Promise.all(page.views.map((view) => visit(view.id, view)));
+      cursor = page.cursor;
+    }
+  }
+
+  viewOf(view: StateView): RecordView<Value> {
+    if ('value' in view) return view as RecordView<Value>;
+    const { now, record } = view;
+    return { now, record, value: record && this.#parse(record.value) };
+  }
+
+  #textOf(value: Value): string {
+    return this.#type.isText ? String(value) : JSON.stringify(value);
+  }
+
+  #parse(text: string): Value | null {
+    try {
+      const value: unknown = this.#type.isText ? text : JSON.parse(text);
+      if (v.is(this.#type.schema, value)) return value as Value;
+    } catch {
+      // The error would show a part of the record, which may hold a job's arguments.
+    }
+    this.client.warn(
+      `A record of the kind "${this.kind}" is corrupt, or a newer version wrote it. It counts as absent. Check whether ` +
+        'another program writes to the state store.',
+    );
+    return null;
+  }
+}

@@ -1,0 +1,66 @@
+import { SchemaOutdatedException } from '../../contract/index.js';
+import { InFlight } from '../../internal/in-flight.js';
+import { backoffMs, Wakeup } from '../../internal/time.js';
+import type { Feature, QueueConnection } from '../../queue/index.js';
+import type { Report, Timers } from '../../state/index.js';
+import { errorFields, type WorkerLog } from '../report/log.js';
+
+/** How soon a worker notices a timer that another process has created or changed. */
+const POLL_MS = 1_000;
+const OUTAGE_BACKOFF = { firstMs: 1_000, longestMs: 30_000, jitter: true };
+
+const LEVELS = {
+  'schedule.fired': 'debug',
+  'schedule.skipped': 'warn',
+  'schedule.failed': 'error',
+  'timer.fired': 'debug',
+  'timer.failed': 'error',
+} as const;
+
+/** Makes the worker take part in firing the timers of its connection. Without a state store it does nothing. */
+export function runTimers(connection: QueueConnection, log: WorkerLog): Feature {
+  if (!connection.hasStateStore) return {};
+  const { timers } = connection;
+  return {
+    async beforeStart() {
+      if (timers.watched.size > 0) await connection.state('A timer').store.connect();
+    },
+    /** A stop waits for the timers that have started, but not for a poll. */
+    async whileFetching(signal) {
+      const started = new InFlight();
+      void pollUntilAborted(timers, started, log, signal);
+      if (!signal.aborted) await new Promise((resolve) => signal.addEventListener('abort', resolve));
+      await started.ended();
+    },
+  };
+}
+
+async function pollUntilAborted(timers: Timers, started: InFlight, log: WorkerLog, signal: AbortSignal) {
+  const report: Report = ({ event, error, ...fields }) =>
+    log.worker(LEVELS[event], event, error === undefined ? fields : { ...fields, ...errorFields(error) });
+  const wakeup = new Wakeup();
+  signal.addEventListener('abort', wakeup.wake);
+  let pollAt = 0;
+  for (let failures = 0; !signal.aborted;) {
+    const polledAt = performance.now();
+    pollAt = polledAt + POLL_MS;
+    try {
+      const poll = await timers.poll(report, signal);
+      const pollBy = (dueAt: number): void => {
+        pollAt = Math.min(pollAt, polledAt + dueAt - poll.now);
+        wakeup.wake();
+      };
+      for (const timer of poll.started) void started.track(timer).then(pollBy);
+      pollBy(poll.nextDueAt);
+      failures = 0;
+    } catch (error) {
+      // Without the tables no timer can exist, and the worker may not need them.
+      const isUnused = error instanceof SchemaOutdatedException && timers.watched.size === 0;
+      if (!isUnused && !signal.aborted) log.observerFailed('periodic task', error, null);
+      pollAt = performance.now() + (isUnused ? 30 * POLL_MS : backoffMs((failures += 1), OUTAGE_BACKOFF));
+    }
+    // Even a poll that is due waits for a timer, so that a store in memory cannot starve the event loop.
+    do await wakeup.wait(signal.aborted ? 0 : Math.max(Math.ceil(pollAt - performance.now()), 0));
+    while (!signal.aborted && performance.now() < pollAt);
+  }
+}
