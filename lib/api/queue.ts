@@ -192,7 +192,7 @@ export class Queue {
     const request = parse();
     const requests = [...request.members, ...request.callbacks.map(([, steps]) => steps)].flat();
     const connection = this.#routeAll(request.call, requests);
-    const { id, ids } = await connection.feature(Batches).inFlight.track(createBatch(connection, request));
+    const { id, ids } = await connection.feature(Batches).calls.track(createBatch(connection, request));
     return Object.assign(new Batch(connection, id), { ids: idsOf(ids, request) });
   }
 

@@ -144,7 +144,7 @@ export class Batch {
     options: PushManyOptions = NO_OPTIONS,
   ): Promise<(string | null)[]> {
     const members = parseMembers('add()', entries, parseDefaults('add()', options));
-    return this.#batches.inFlight.track(addMembers(this.#connection, this.id, members, this.#isOwnJob));
+    return this.#batches.calls.track(addMembers(this.#connection, this.id, members, this.#isOwnJob));
   }
 
   /**

@@ -81,8 +81,9 @@ interface Update {
  * due and another worker applies them.
  */
 export class Batches implements Feature {
-  /** The calls and updates that a stop or a close waits for. */
-  readonly inFlight = new InFlight();
+  /** The calls that store members in several requests. A close in between would leave some of them to run. */
+  readonly calls = new InFlight();
+  readonly #applying = new InFlight();
   readonly #connection: QueueConnection;
   readonly #tracker: Tracker;
   readonly #journal = new Batcher<Entry, void>({
@@ -126,12 +127,13 @@ export class Batches implements Feature {
         `The connection "${this.#connection.name}" was closed while a caller waited for a batch. The batch is not affected.`,
       ),
     );
-    if (this.#records !== null) await endsWithin(CLOSE_WAIT_MS, this.inFlight.ended());
+    if (this.#records !== null)
+      await endsWithin(CLOSE_WAIT_MS, Promise.all([this.calls.ended(), this.#applying.ended()]));
   }
 
   /** Resolves when the outcomes that this process has recorded are applied, or are left to a repair. */
   beforeStop(): Promise<void> | undefined {
-    return this.#waiting.size === 0 ? undefined : this.inFlight.ended();
+    return this.#waiting.size === 0 ? undefined : this.#applying.ended();
   }
 
   /** Records the outcome of a member before it is settled. It is safe to repeat, and ignores other jobs. */
@@ -214,7 +216,7 @@ export class Batches implements Feature {
       const update = { request, resolve, reject };
       if (this.#waiting.get(id)?.push(update) !== undefined) return;
       this.#waiting.set(id, [update]);
-      void this.inFlight.track(inCleanContext(() => this.#applyWaiting(id)));
+      void this.#applying.track(inCleanContext(() => this.#applyWaiting(id)));
     });
   }
 

@@ -117,7 +117,10 @@ describe('an outage', () => {
       intercept: (name, call) => (name === 'store' && (stores += 1) === 2 ? refusal() : call()),
     });
     const large = many(15).map(() => job('x'.repeat(200_000)));
-    await expect(queue.batch(large, { onFinish: job() })).rejects.toBeInstanceOf(ServerRefused);
+    await expect(queue.batch(large, { onFinish: job() })).rejects.toMatchObject({
+      code: 'QUEUE_OUTCOME_UNKNOWN',
+      cause: expect.any(ServerRefused),
+    });
     expect(await runAll()).toEqual([]);
     expect((await admin.batches.list({ state: 'cancelled' })).batches).toMatchObject([
       { reason: 'not-stored' },

@@ -1,8 +1,19 @@
 import { expect, it } from 'vitest';
-import { FailJobException, OutcomeUnknown, ServerRefused } from '../../../lib/contract/index.js';
+import {
+  FailJobException,
+  OutcomeUnknown,
+  ServerRefused,
+  type StateStoreBackend,
+} from '../../../lib/contract/index.js';
 import type { Batch, BatchStatus, FlowEntry } from '../../../lib/features/batches/index.js';
 import { sleep } from '../../../lib/internal/time.js';
-import { FeatureFixture, firedBy, type Interceptor, memoryServers } from '../../support/feature-fixture.js';
+import {
+  FeatureFixture,
+  firedBy,
+  type Interceptor,
+  memoryServers,
+  type Servers,
+} from '../../support/feature-fixture.js';
 import { Random } from '../../support/random.js';
 import { useVirtualTime } from '../../support/time.js';
 import { type Handler, LabelledJob } from '../../support/worker/worker-fixture.js';
@@ -17,6 +28,22 @@ const job = (label: string) => new LabelledJob(label);
 const CALLBACKS = { onSuccess: job('onSuccess'), onFailure: job('onFailure'), onFinish: job('onFinish') };
 const never = new Promise<never>(() => undefined);
 
+/** Collects the attempt with which each tracked job first succeeded. */
+function watchSuccesses({ state }: Servers): Map<string, number> {
+  const successes = new Map<string, number>();
+  const store = (state as StateStoreBackend).stateStore();
+  const write = store.write.bind(store);
+  store.write = async (writes) => {
+    const outcomes = await write(writes);
+    for (const [index, { kind, name, put }] of writes.entries()) {
+      const status = kind === 'job' && outcomes[index]?.status === 'applied' && put && JSON.parse(put.value);
+      if (status?.state === 'succeeded' && !successes.has(name)) successes.set(name, status.attempts);
+    }
+    return outcomes;
+  };
+  return successes;
+}
+
 it.for(SEEDS)('a random batch or flow ends correctly after random faults (seed %i)', async (seed) => {
   const random = new Random(seed);
   const chance = (probability: number): boolean => random.chance(probability);
@@ -24,6 +51,7 @@ it.for(SEEDS)('a random batch or flow ends correctly after random faults (seed %
   let skippedMs = 0;
   let hasFaults = true;
   const servers = await memoryServers({ leaseSeconds: 1, clock: { now: () => Date.now() + skippedMs } });
+  const successes = watchSuccesses(servers);
   const survivor = new FeatureFixture(servers);
 
   const isFlow = chance(0.6);
@@ -45,12 +73,16 @@ it.for(SEEDS)('a random batch or flow ends correctly after random faults (seed %
 
   const succeeded = new Set<string>();
   const problems: string[] = [];
+  const callbackRuns: { label: string; id: string; attempts: number }[] = [];
   let statusAtSuccess: BatchStatus | null = null;
   const handlerOf =
     ({ queue }: FeatureFixture): Handler =>
     async (delivery, { label }) => {
       if (label === 'onSuccess') statusAtSuccess ??= await batch.status();
-      if (label in CALLBACKS) return label;
+      if (label in CALLBACKS) {
+        callbackRuns.push({ label, id: delivery.id, attempts: delivery.attempts });
+        return label;
+      }
       if (isFlow && !runsAnyway.has(label)) {
         const results = await delivery.results<Record<string, string>>();
         for (const name of after.get(label) ?? [])
@@ -124,10 +156,14 @@ it.for(SEEDS)('a random batch or flow ends correctly after random faults (seed %
 
   expect(problems).toEqual([]);
   if (isFlow) expect(last.total).toBe(names.length);
-  const { jobs } = await survivor.admin.history.list({ queue: 'default', state: 'succeeded' });
-  const callbacks = jobs.filter(({ result }) => String(result) in CALLBACKS).map(({ result }) => result);
-  expect(callbacks).toEqual([...new Set(callbacks)]);
-  expect(callbacks).toContain('onFinish');
+  for (const callback of Object.keys(CALLBACKS)) {
+    // A callback runs again only after an attempt that did not record its end.
+    const runs = callbackRuns.filter(({ label }) => label === callback);
+    const [id = '', ...otherIds] = new Set(runs.map((run) => run.id));
+    expect([otherIds, new Set(runs.map(({ attempts }) => attempts)).size]).toEqual([[], runs.length]);
+    if (runs.length > 0) expect(Math.max(...runs.map(({ attempts }) => attempts))).toBe(successes.get(id));
+  }
+  expect(callbackRuns.map(({ label }) => label)).toContain('onFinish');
   if (ended.state === 'cancelled') return;
   expect(last).toMatchObject({ state: 'succeeded', succeeded: last.total });
   expect([...succeeded]).toEqual(expect.arrayContaining(names));

@@ -2,7 +2,6 @@ import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { canBrowse, type StateRecord } from '../../../lib/contract/index.js';
 import type { DebounceOptions } from '../../../lib/queue/index.js';
-import { fireTimers } from '../../../lib/testing/running/timers.js';
 import { deferred, eventually, waitFor } from '../../support/eventually.js';
 import { FeatureFixture, type Interceptor } from '../../support/feature-fixture.js';
 import { describeOnEachSite } from '../../support/feature-sites.js';
@@ -40,7 +39,8 @@ describeOnEachSite('debounce', (servers) => {
   async function fireAt(time: number): Promise<unknown[]> {
     seconds = time;
     const fired: unknown[] = [];
-    await fireTimers(producer.connection, ({ id, error }) => fired.push(id ?? error));
+    const { started } = await producer.connection.timers.poll(({ id, error }) => fired.push(error ?? id));
+    await Promise.all(started);
     return fired;
   }
 

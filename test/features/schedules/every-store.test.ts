@@ -94,7 +94,7 @@ describeOnEachSite('schedules', (servers) => {
 
   it('go on beside corrupt ones, which are listed and can be replaced', async () => {
     const fixture = process();
-    const { client, kind } = fixture.scheduler;
+    const { client, kind } = fixture.scheduler.records;
     const damages: Record<string, (value: string) => string> = {
       'bad-json': (value) => value.slice(0, -9),
       'bad-pattern': (value) => value.replace('* * * * *', 'often'),

@@ -333,6 +333,8 @@ describe('run-time schedules', () => {
     const calls: string[] = [];
     const fixture = site.process([], (method, call) => (calls.push(method), call()));
     await fixture.fire();
+    calls.length = 0;
+    await fixture.fire();
     expect(calls).toEqual(['state.claimDue']);
     site.advance(60);
     expect(await fixture.fire()).toHaveLength(500);

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { FailJobException } from '../../../lib/contract/index.js';
 import { forEachCrashPoint } from '../../support/crash-points.js';
 import { waitFor } from '../../support/eventually.js';
@@ -119,6 +119,7 @@ describe('a crash between any two calls', () => {
       const isStillFailed = (await fixture.queue.counts()).failed === 1;
       fixture.handler = () => undefined;
       await drain(servers, fixture);
+      vi.setSystemTime(Date.now() + 61_000);
       const found = (await states(ids)).map((status) => status?.state);
       if (isStillFailed) expect(found[0]).toBe('failed');
       else
