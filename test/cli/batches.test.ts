@@ -106,6 +106,15 @@ describe.each(STORES)('on %s', (_, open) => {
     await drain(app);
     expect(ran).toEqual(['finish']);
   });
+
+  test('batch remove deletes a batch that has ended', async () => {
+    const { queue, json } = await start(open);
+    const batch = await queue.batch([new Step('a')]);
+    expect((await json(`batch remove --id=${batch.id}`)).code).toBe(1);
+    await batch.cancel();
+    expect(await json(`batch remove --id=${batch.id}`)).toMatchObject({ code: 0, json: { removed: true } });
+    expect(await batch.status()).toBeNull();
+  });
 });
 
 test('batch list pages through the running batches, and counts each state', async () => {
@@ -124,7 +133,7 @@ test('batch list pages through the running batches, and counts each state', asyn
 
 test('the batch commands reject an unknown id, a missing id and an unknown state', async () => {
   const { text } = await start(sqliteStore);
-  for (const action of ['show', 'cancel', 'retry']) {
+  for (const action of ['show', 'cancel', 'retry', 'remove']) {
     expect((await text(`batch ${action} --id=unknown`)).code).toBe(1);
     expect((await text(`batch ${action}`)).code).toBe(64);
   }

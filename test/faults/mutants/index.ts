@@ -1,4 +1,5 @@
 import { clockMutants } from './clock.mutants.js';
+import { featureMutants } from './features.mutants.js';
 import { memoryMutants } from './memory.mutants.js';
 import type { SourceMutants } from './mutant.js';
 import { mysqlMutants } from './mysql.mutants.js';
@@ -6,11 +7,9 @@ import { postgresqlMutants } from './postgresql.mutants.js';
 import { queueMutants } from './queue.mutants.js';
 import { rabbitMqMutants } from './rabbitmq.mutants.js';
 import { redisMutants } from './redis.mutants.js';
-import { scheduleMutants } from './schedules.mutants.js';
 import { sqlMutants } from './sql.mutants.js';
 import { sqliteMutants } from './sqlite.mutants.js';
 import { sqsMutants } from './sqs.mutants.js';
-import { trackingMutants } from './tracking.mutants.js';
 import { workerMutants } from './worker.mutants.js';
 
 /** Deliberate, realistic bugs in the library, one per mutant. */
@@ -26,6 +25,5 @@ export const sourceMutants: SourceMutants = {
   ...clockMutants,
   ...queueMutants,
   ...workerMutants,
-  ...trackingMutants,
-  ...scheduleMutants,
+  ...featureMutants,
 };

@@ -1,0 +1,96 @@
+import type { SourceMutants, SourcePatch } from './mutant.js';
+
+function code(name: string, find: string, replace: string): SourcePatch {
+  return { file: `lib/${name}.ts`, find, replace };
+}
+
+function caughtBy(file: string, ...tests: [string, ...string[]]): SourceMutants[string]['caughtBy'] {
+  return { file: `test/features/${file}.test.ts`, tests };
+}
+
+export const featureMutants: SourceMutants = {
+  'tracking acks a job whose outcome is not recorded': {
+    patches: [code('features/tracking/tracked-runs', 'return isFinal ? this', 'return false ? this')],
+    caughtBy: caughtBy('tracking/worker', 'requeues a finished job if it lasts for a whole lease'),
+  },
+  'tracking runs a job again after its success': {
+    patches: [code('features/tracking/claim', "found?.state === 'succeeded' || ", '')],
+    caughtBy: caughtBy(
+      'tracking/crashes',
+      'of a worker leaves a chain that succeeds, with its results and progress',
+    ),
+  },
+  'tracking forgets a cancellation while the job is still queued': {
+    patches: [code('features/tracking/job-records', '!isFinished(state) || isQueued', '!isFinished(state)')],
+    caughtBy: caughtBy('tracking/worker', 'drops a cancelled job whose delay is longer than the retention'),
+  },
+  'tracking runs a job again after its recorded failure': {
+    patches: [code('features/tracking/recorded-failure', 'failed === undefined ||', 'true ||')],
+    caughtBy: caughtBy('once', 'fails without running again, until an operator retries it'),
+  },
+  'a schedule never repeats the push of a crashed worker': {
+    patches: [
+      code('features/schedules/schedule-record', '...expiry, due: { inMs: TIMER_LEASE_MS }', '...expiry'),
+    ],
+    caughtBy: caughtBy(
+      'schedules/crashes',
+      'finishes the firing of a crashed worker whose schedule no other code declares',
+    ),
+  },
+  'a schedule keeps only one timing in a rolling deploy': {
+    patches: [code('features/schedules/schedule-record', '(isShared && each', '(false && each')],
+    caughtBy: caughtBy(
+      'schedules/firing',
+      'survive a rolling deploy, in which old and new code each fire what they declare',
+    ),
+  },
+  'a pending push does not renew its lease': {
+    patches: [code('state/pending-push', 'if (isHeld)', 'if (false)')],
+    caughtBy: caughtBy('once', 'pushes each retried member once'),
+  },
+  'a batch runs a failed job alongside its copy': {
+    patches: [code('features/batches/batch-records', 'Date.parse(pushedAt) <= replacedUntil', 'false')],
+    caughtBy: caughtBy('once', 'does not run alongside the copy from retry() (tracked: true)'),
+  },
+  'a batch never repeats the push of a callback': {
+    patches: [
+      code(
+        'features/batches/batch-records',
+        'return { expires, listed, due: afterLease }',
+        'return { expires, listed }',
+      ),
+    ],
+    caughtBy: caughtBy(
+      'batches/crashes',
+      'of a worker leaves a batch that finishes, with each callback once',
+    ),
+  },
+  'a batch forgets its cancellation when it is removed': {
+    patches: [code('features/batches/batch-records', 'batch && hasCancelledJobs(batch)', 'false')],
+    caughtBy: caughtBy('stranded', 'is freed after a cancellation, which still stops the waiting members'),
+  },
+  'a flow does not repair the push of a released job': {
+    patches: [code('features/batches/batch-progress', 'isRepair ? [] :', 'false ? [] :')],
+    caughtBy: caughtBy('batches/outages', 'of the queue delays a released job and a callback'),
+  },
+  'a debounce starts a job while another one of its key runs': {
+    patches: [code('features/debounce/debouncer', 'if (running === undefined)', 'if (true)')],
+    caughtBy: caughtBy(
+      'debounce/worker',
+      'never runs two queued jobs of a key at once, and spends no attempt on the wait',
+    ),
+  },
+  'a debounce ignores the claim of a cancelled job': {
+    patches: [code('features/tracking/job-record', " && value?.state !== 'cancelled'", '')],
+    caughtBy: caughtBy('once', 'of a debounce key, if the first is cancelled and outlasts its lease'),
+  },
+  'a debounce never repeats the push of a crashed worker': {
+    patches: [
+      code('features/debounce/debounce-record', 'pending?.retryAt ?? waiting?.dueAt', 'waiting?.dueAt'),
+    ],
+    caughtBy: caughtBy(
+      'debounce/worker',
+      'loses no push and repeats no finished run after a crash between any two calls',
+    ),
+  },
+};
