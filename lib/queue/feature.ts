@@ -153,7 +153,13 @@ export type Verdict =
   | ({ readonly action: 'requeue' } & Redelivery)
   /** The job is cancelled. It is acked, and its chain ends. */
   | { readonly action: 'discard'; readonly error: unknown }
-  | { readonly action: 'fail'; readonly error: unknown; readonly cause: FailureCause };
+  /** With `isRepeated`, an earlier delivery has recorded this failure but did not settle it. */
+  | {
+      readonly action: 'fail';
+      readonly error: unknown;
+      readonly cause: FailureCause;
+      readonly isRepeated?: true;
+    };
 
 interface Redelivery {
   readonly error: unknown;

@@ -31,6 +31,7 @@ export function repeatedFailure(
   return {
     action: 'fail',
     cause: failed.cause,
+    isRepeated: true,
     error: Object.assign(new Error(error?.message), { name: error?.name }),
   };
 }

@@ -12,6 +12,7 @@ const JOB_MESSAGES = {
   'job.given-back': 'was requeued without spending an attempt',
   'job.cancelled': 'was cancelled',
   'job.skipped': 'has already succeeded, so it is not run again',
+  'job.already-failed': 'has already failed permanently, so it is not run again',
   'job.threw-after-completion': 'committed complete() and then threw or was stopped, and counts as succeeded',
   'job.result-dropped': 'succeeded, but its result was not stored',
   'job.progress-dropped': 'continues, but its progress was not stored',

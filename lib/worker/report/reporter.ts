@@ -71,7 +71,9 @@ export class Reporter {
     }
     if (verdict.action === 'defer' || verdict.action === 'requeue') return;
     const { error, stack } = errorFields(verdict.error, secretsOf(definition, job.args));
-    if (verdict.action === 'fail') {
+    if (verdict.action === 'fail' && verdict.isRepeated) {
+      this.#log.job('warn', 'job.already-failed', job, null, { cause: verdict.cause, error });
+    } else if (verdict.action === 'fail') {
       const args = redactArguments(definition, job.args);
       this.#log.job('error', 'job.failed', job, durationMs, { cause: verdict.cause, error, stack, args });
     } else if (verdict.action === 'postpone') {
