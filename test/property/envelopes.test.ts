@@ -243,7 +243,7 @@ describe('the headers of an AMQP message', () => {
             attempts: 0,
             deferrals: 0,
             graceRounds: 0,
-            serial: header.serial + 1,
+            serial: header.serial + 2,
           };
           expect(again).toMatchObject(expected);
         },

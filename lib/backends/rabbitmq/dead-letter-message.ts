@@ -2,14 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { Message } from 'amqplib';
 import type { Failure, FailureCause, StoredFailedJob } from '../../contract/index.js';
-import {
-  bodyOf,
-  keptHeaders,
-  type MessageHeaders,
-  readHeader,
-  receivedContent,
-  returnedHeaders,
-} from './message.js';
+import { bodyOf, type MessageHeaders, readHeader, receivedContent, returnedHeaders } from './message.js';
 import type { QueueType } from './rabbitmq.options.js';
 
 const DEATH_HEADERS = ['originalQueue', 'deathReason', 'error', 'errorMessage', 'errorStack', 'failedAt'];
@@ -49,7 +42,10 @@ const UNKNOWN_FAILURE = {
   message: 'Something other than a worker put this message in the dead-letter queue.',
 } as const;
 
-/** Long strings are truncated, because all headers must fit into one frame. */
+/**
+ * Long strings are truncated, because all headers must fit into one frame. The serial rises, so that a job which is shovelled
+ * back differs from a redelivery.
+ */
 export function deadHeaders(
   received: unknown,
   queueType: QueueType,
@@ -57,7 +53,7 @@ export function deadHeaders(
 ): MessageHeaders {
   const { cause, error, message, stack } = death.failure;
   return {
-    ...keptHeaders(received, queueType),
+    ...returnedHeaders(received, queueType, {}),
     id: death.id,
     originalQueue: death.queue,
     deathReason: cause,

@@ -8,6 +8,7 @@ import {
   type RetryOutcome,
   type StoredFailedJob,
 } from '../../contract/index.js';
+import { Batchers } from '../../internal/batcher.js';
 import type { Connection } from './connection.js';
 import { retriedHeaders } from './dead-letter-message.js';
 import { type DeadLetter, DeadLetterQueues, type NextLetter } from './dead-letter-queues.js';
@@ -19,11 +20,23 @@ import { sendMessage } from './publish.js';
 const BATCH_JOBS = 200;
 const BATCH_BYTES = 4 * 1_024 * 1_024;
 
+interface Lookup {
+  readonly id: string;
+  readonly use: ((letter: DeadLetter) => Promise<void>) | undefined;
+}
+
+type Found = Promise<StoredFailedJob | null>;
+
 /** The operations on failed jobs. RabbitMQ can only read them in order, starting with the oldest. */
 export class RabbitMqFailedJobs {
   readonly #queues: DeadLetterQueues;
   readonly #publishing: Connection;
   readonly #onRetried: (queue: string) => void;
+  readonly #lookups = new Batchers<Lookup, Found>((queue) => ({
+    overlap: 'never',
+    keyOf: ({ id }) => id,
+    send: (lookups) => this.#findAll(queue, lookups),
+  }));
 
   constructor(receiving: Connection, publishing: Connection, onRetried: (queue: string) => void) {
     this.#queues = new DeadLetterQueues(receiving);
@@ -41,24 +54,30 @@ export class RabbitMqFailedJobs {
   }
 
   /** Calls `use` with the job of that id and returns the job, or returns null if there is none. */
-  async find(
-    id: string,
-    queue?: string,
-    use?: (letter: DeadLetter) => Promise<void>,
-  ): Promise<StoredFailedJob | null> {
-    let found: StoredFailedJob | null = null;
-    await this.#scan(queue, async (next) => {
-      for (let read = 0; read < MAX_FAILED_SCAN; read += 1) {
+  async find(id: string, queue?: string, use?: Lookup['use']): Promise<StoredFailedJob | null> {
+    return this.#lookups.of(required(queue)).add({ id, use });
+  }
+
+  /** Serves concurrent lookups with one scan. An error rejects only the lookups that it concerns. */
+  async #findAll(queue: string, lookups: readonly Lookup[]): Promise<Found[]> {
+    const missing = new Map(lookups.map((lookup) => [lookup.id, lookup]));
+    const found = new Map<string, Found>();
+    const scanning = this.#scan(queue, async (next) => {
+      for (let read = 0; read < MAX_FAILED_SCAN && missing.size > 0; read += 1) {
         const letter = await next();
         if (letter === null) break;
-        if (letter.job.id !== id) continue;
-        await use?.(letter);
-        found = letter.job;
-        return true;
+        const { job } = letter;
+        const lookup = missing.get(job.id);
+        if (lookup === undefined) continue;
+        missing.delete(job.id);
+        const using = Promise.resolve(lookup.use?.(letter)).then(() => job);
+        found.set(job.id, using);
+        await Promise.allSettled([using]);
       }
-      return false;
+      return missing.size === 0;
     });
-    return found;
+    await Promise.allSettled([scanning]);
+    return lookups.map(({ id }) => found.get(id) ?? scanning.then(() => null));
   }
 
   async retry(id: string, queue?: string): Promise<RetryOutcome> {

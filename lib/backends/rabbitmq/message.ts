@@ -165,7 +165,7 @@ export function returnedHeaders(
 }
 
 /** Returns the headers for a copy of a message, with every counter written out. The broker's count joins `attempts`. */
-export function keptHeaders(received: unknown, queueType: QueueType): MessageHeaders {
+function keptHeaders(received: unknown, queueType: QueueType): MessageHeaders {
   const carried = carriedHeaders(received);
   const { v, serial, attempts, deferrals, graceRounds, priority } = readHeader(carried, queueType) ?? {};
   const counted = readHeader(received, queueType)?.attempts;

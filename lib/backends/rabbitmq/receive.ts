@@ -9,7 +9,7 @@ import { within } from '../../internal/deadline.js';
 import type { Connection } from './connection.js';
 import type { DeliveryChannel } from './delivery-channel.js';
 import { isMissing } from './errors.js';
-import { bodyOf, readHeader } from './message.js';
+import { bodyOf, carriedHeaders, readHeader } from './message.js';
 import type { Session } from './session.js';
 import { RabbitMqReceipt } from './settle.js';
 import { workQueueName } from './topology.js';
@@ -158,10 +158,14 @@ function reservedItem(
   channel: DeliveryChannel,
   message: Message,
 ): ReservedItem {
+  const { fields, properties } = message;
+  // A shovel keeps the delivery count of the dead-letter queue, which rises each time that queue is read.
+  if (!fields.redelivered && properties.headers?.['deathReason'] !== undefined)
+    properties.headers = carriedHeaders(properties.headers);
   return {
     queue,
     receipt: new RabbitMqReceipt(queue, channel, message),
-    header: readHeader(message.properties.headers, session.settings.queueType),
+    header: readHeader(properties.headers, session.settings.queueType),
     body: bodyOf(message),
     leaseSeconds: null,
     lost: channel.lost,

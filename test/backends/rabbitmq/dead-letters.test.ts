@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { DeliveryChannel } from '../../../lib/backends/rabbitmq/delivery-channel.js';
 import type { RabbitMqBackend } from '../../../lib/backends/rabbitmq/rabbitmq.backend.js';
+import { deadQueueName, quorumDeadQueueName } from '../../../lib/backends/rabbitmq/topology.js';
 import type { RabbitMqOptions } from '../../../lib/rabbitmq.js';
 import { waitFor } from '../../support/eventually.js';
 import { idOf, newJob } from '../../support/backends/jobs.js';
@@ -119,13 +120,15 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
 
   it('stay in place if their retry cannot be published', async () => {
     const backend = await open({ queuePrefix: 'test-refused-' });
-    const [id] = await failedJobs(backend, 1);
+    const [id, later = ''] = await failedJobs(backend, 2);
     const channel = await plainChannel(vhost.url);
     await channel.deleteQueue('test-refused-q');
     await channel.assertQueue('test-refused-q', { durable: true, arguments: { 'x-max-priority': 5 } });
     const other = await open({ queuePrefix: 'test-refused-' });
     const retrying = other.retryFailed(id as string, 'q');
+    const forgetting = other.forgetFailed(later, 'q');
     await expect(retrying).rejects.toMatchObject({ code: 'QUEUE_CONFIGURATION' });
+    expect(await forgetting).toBe(true);
     await expect(retrying).rejects.toThrow('test-refused-q');
     expect((await other.findFailed(id as string, 'q'))?.id).toBe(id);
     expect(await channel.checkQueue('test-refused-q')).toMatchObject({ messageCount: 0 });
@@ -142,6 +145,55 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
     expect(await drain(backend, 'q')).toEqual(new Map());
     expect((await backend.listFailed(all)).jobs.map(({ id }) => id)).toEqual([ids[0], ids[2]]);
   });
+
+  it.each(['classic', 'quorum'] as const)(
+    'of a %s queue are read once for concurrent calls',
+    async (queueType) => {
+      const options = { queuePrefix: `test-shared-${queueType}-`, queueType };
+      const ids = await failedJobs(await open(options), 20);
+      const wire = await openWire(vhost.url);
+      const backend = await openRabbitMq(wire.through(vhost.url), options);
+      let reads = 0;
+      wire.rewrite(({ method }) => void (reads += method === 'basic.get' ? 1 : 0));
+      const [found = '', retried = '', ...forgotten] = ids.slice(10).reverse();
+      expect(
+        await Promise.all([
+          backend.findFailed(found, 'q'),
+          backend.retryFailed(retried, 'q'),
+          backend.forgetFailed('unknown', 'q'),
+          ...forgotten.map((id) => backend.forgetFailed(id, 'q')),
+          backend.retryFailed(retried, 'q'),
+        ]),
+      ).toMatchObject([{ id: found }, 'retried', false, ...forgotten.map(() => true), 'missing']);
+      expect(reads).toBeLessThan(2 * ids.length);
+      const left = (await backend.listFailed(all)).jobs.map(({ id }) => id);
+      expect(left.sort()).toEqual([...ids.slice(0, 10), found].sort());
+      expect([...(await drain(backend, 'q')).keys()]).toEqual([retried]);
+    },
+  );
+
+  it.each(['classic', 'quorum'] as const)(
+    'of a %s queue do not look like a redelivery after a shovel has moved them back',
+    async (queueType) => {
+      const queuePrefix = `test-shovel-${queueType}-`;
+      const backend = await open({ queuePrefix, queueType });
+      await failedJobs(backend, 1);
+      // A quorum queue counts each read as a delivery.
+      await backend.listFailed(all);
+      const channel = await plainChannel(vhost.url);
+      const workQueue = `${queuePrefix}q`;
+      const deadQueue = (queueType === 'quorum' ? quorumDeadQueueName : deadQueueName)(workQueue);
+      await channel.consume(deadQueue, (message) => {
+        if (message === null) return;
+        channel.sendToQueue(workQueue, message.content, message.properties);
+        channel.ack(message);
+      });
+      const item = await new Promise(
+        (onItem, onLost) => void backend.consume('q', { prefetch: 1, onItem, onLost }),
+      );
+      expect(item).toMatchObject({ header: { serial: 1, attempts: 0 } });
+    },
+  );
 
   it('are found again although the broker requeues them only after it has confirmed the close', async () => {
     const backend = await open({ queuePrefix: 'test-late-' });

@@ -39,7 +39,7 @@ it('a dead letter records its cause, queue and attempts', () => {
   expect(deadHeaders(received, 'quorum', { queue: 'mail', id, failure, failedAt })).toEqual({
     id,
     v: 1,
-    serial: 9,
+    serial: 10,
     attempts: 3,
     deferrals: 0,
     graceRounds: 0,
@@ -81,7 +81,7 @@ it('a retried job has reset counters, the next serial and no failure headers', (
     },
   );
   const retried = retriedHeaders({ ...dead, 'x-death': [{ queue: 'q', reason: 'expired' }] });
-  expect(retried).toEqual({ id, v: 1, serial: 8, attempts: 0, deferrals: 0, graceRounds: 0, priority: -4 });
+  expect(retried).toEqual({ id, v: 1, serial: 9, attempts: 0, deferrals: 0, graceRounds: 0, priority: -4 });
 });
 
 it('a second failure replaces every detail of the first', () => {
