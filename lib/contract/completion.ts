@@ -1,4 +1,3 @@
-import { decodeItem } from './decode.js';
 import { QueueException } from './exceptions.js';
 import { canBrowse } from './optional-methods.js';
 import type { QueueBackend } from './queue-backend.js';
@@ -16,10 +15,11 @@ export type CompletionState = 'committed' | 'rolled-back' | 'open' | 'lost';
 /** A backend whose jobs can be marked as completed in a transaction of the application (ADR 0049). It is not a public API. */
 export interface CompletingBackend extends QueueBackend {
   /**
-   * Replaces the job's body in the transaction, and sets its envelope version to 2. The job stays reserved. Returns false,
-   * and changes nothing, if the delivery has ended or has already marked the job.
+   * Replaces the body of the job and of its copies in the transaction, and sets their envelope version to 2. The job stays
+   * reserved. Returns false if the delivery has ended or the job is already marked, and `contested` if a copy is marked or
+   * has changed meanwhile. The transaction must then roll back.
    */
-  markCompleted(job: QueuedJob, body: string, transaction: unknown): Promise<boolean>;
+  markCompleted(job: QueuedJob, body: string, transaction: unknown): Promise<boolean | 'contested'>;
   /** It is absent from the stand-ins of the test helpers, which ignore the transaction. */
   completionState?(job: QueuedJob): Promise<CompletionState>;
 }
@@ -31,9 +31,15 @@ export function canComplete(backend: QueueBackend): backend is CompletingBackend
 /** Whether a stored job has committed `complete()`, and only waits for its ack. */
 export async function isCompleted(backend: QueueBackend, queue: string, id: string): Promise<boolean> {
   const stored = canComplete(backend) && canBrowse(backend) ? await backend.findJob(queue, id) : null;
-  if (stored === null) return false;
-  const decoded = decodeItem({ ...stored, receipt: null, leaseSeconds: null });
-  return decoded.kind === 'job' && decoded.job.body.completed !== undefined;
+  return stored !== null && hasCompletionMark(stored.body);
+}
+
+export function hasCompletionMark(body: string | Uint8Array): boolean {
+  try {
+    return 'completed' in JSON.parse(Buffer.from(body).toString());
+  } catch {
+    return false;
+  }
 }
 
 /**

@@ -237,7 +237,7 @@ export class SqlBackend
     return outcomes;
   }
 
-  markCompleted(job: QueuedJob, body: string, transaction: unknown): Promise<boolean> {
+  markCompleted(job: QueuedJob, body: string, transaction: unknown): Promise<boolean | 'contested'> {
     return completeInTransaction(this.#client, this.#settings, job, body, transaction);
   }
 

@@ -54,7 +54,9 @@ export class Completion {
   readonly #ended = new AbortController();
   #callsInFlight = 0;
   /** The result of the last call that marked the job. An earlier call cannot have committed. */
-  #result: StoredResult = {};
+  #result: StoredResult | null = null;
+  /** The last call failed through no fault of the job, so a rollback spends no attempt. */
+  #mustRequeue = false;
 
   constructor(delivery: Completed, connection: QueueConnection, log: WorkerLog) {
     this.#delivery = delivery;
@@ -74,7 +76,9 @@ export class Completion {
     try {
       // A renewal would wait for the row's lock, or fail a transaction under repeatable read.
       await lease?.suspend();
-      if (!(await backend.markCompleted(job, body, options.transaction))) {
+      const outcome = await backend.markCompleted(job, body, options.transaction);
+      this.#mustRequeue = outcome === 'contested';
+      if (outcome !== true) {
         throw new LeaseLostException(
           `complete(): ${describeJob(job)} has lost its lease, or was already completed. Let this error roll the ` +
             'transaction back. If leases expire often, raise leaseSeconds.',
@@ -95,19 +99,23 @@ export class Completion {
     const error = 'error' in proposed ? proposed.error : undefined;
     const hasReturned = proposed.action === 'succeed';
     const state = await this.#finalState(hasReturned ? 'committed' : 'rolled-back');
+    const result = this.#result;
     const notCompleted = (problem: string): Error =>
       new JobNotCompletedException(`${describeJob(job)} called complete(), but ${problem}`);
     switch (state) {
       case 'committed':
+        // A copy has marked this job. Only the next delivery gets that copy's result.
+        if (result === null) return requeue(error);
         delivery.isCompleted = true;
-        if (!hasReturned || this.#result.result !== undefined)
-          delivery.handling = Promise.resolve(new EarlierResult(this.#result));
+        if (!hasReturned || result.result !== undefined)
+          delivery.handling = Promise.resolve(new EarlierResult(result));
         if (!hasReturned) {
           const fields = errorFields(error, secretsOf(definition, job.args));
           this.#log.job('warn', 'job.threw-after-completion', job, delivery.durationMs, fields);
         }
         return SUCCEED;
       case 'rolled-back':
+        if (this.#mustRequeue) return requeue(error);
         if (!hasReturned) return proposed;
         return delivery.verdictOn(
           notCompleted(
@@ -179,7 +187,7 @@ export class Completion {
     if (!canComplete(backend)) return 'rolled-back';
     // A statement that has not arrived yet holds no lock.
     if (this.#callsInFlight > 0) return 'open';
-    return (await backend.completionState?.(this.#delivery.job)) ?? assumed;
+    return (await backend.completionState?.(this.#delivery.job)) ?? (this.#result ? assumed : 'rolled-back');
   }
 }
 

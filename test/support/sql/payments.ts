@@ -17,7 +17,7 @@ import { advanceStatements, RESET_STATEMENTS } from '../conformance/sql-clock.js
 import { FeatureFixture, type Interceptor } from '../feature-fixture.js';
 import { isTested } from '../servers.js';
 import { backendContext } from './files.js';
-import { administer, describeOnEachServer, type ServerOrm } from './servers.js';
+import { administer, describeOnEachServer, type ServerDriver, type ServerOrm } from './servers.js';
 import { temporaryFolder } from './sqlite-queue.js';
 import { type Handler, LabelledJob } from '../worker/worker-fixture.js';
 import { MikroORM as SqliteOrm } from '@mikro-orm/better-sqlite';
@@ -123,7 +123,10 @@ export async function useLimits(limits: Record<string, QueueLimits>): Promise<vo
 }
 
 /** Describes a suite on each database, with a table of payments and a queue that uses the application's MikroORM. */
-export function describeWithPayments(title: string, suite: (database: string) => void): void {
+export function describeWithPayments(
+  title: string,
+  suite: (database: string, driver?: ServerDriver) => void,
+): void {
   describe.runIf(isTested('sqlite'))(`${title} (sqlite)`, () => {
     let folder: ReturnType<typeof temporaryFolder>;
     const options = { entities: [], discovery: { warnWhenNoEntities: false } };
@@ -145,6 +148,6 @@ export function describeWithPayments(title: string, suite: (database: string) =>
       () => administer(driver, `create database ${dbName}`).then(() => driver.open({ dbName })),
       () => administer(driver, `drop database ${dbName}${isPostgresql ? ' with (force)' : ''}`),
     );
-    suite(driver.name);
+    suite(driver.name, driver);
   });
 }

@@ -1,14 +1,15 @@
 import {
   type CompletionState,
   FEATURES_VERSION,
+  hasCompletionMark,
   InvalidQueueArgumentException,
   type QueuedJob,
   ServerRefused,
 } from '../../../contract/index.js';
 import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
-import { first, run, type Statement } from '../dialects/statement.js';
+import { all, first, run, type Statement } from '../dialects/statement.js';
 import { AcquireFailed, type SqlSession } from '../executor/sql-executor.js';
-import { asSqlReceipt, encodeStoredBody } from '../job-row.js';
+import { asSqlReceipt, decodeStoredBody, encodeStoredBody } from '../job-row.js';
 import { StatementFailed, translateError } from '../server-errors.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
@@ -17,6 +18,10 @@ import { adaptTransaction } from './orm-adapters.js';
 
 const CALL = 'complete()';
 
+/** A row as it was last seen. Its token is empty unless it is leased. */
+type Row = { readonly seq: number; readonly token: string; readonly serial: number };
+type Copy = Row & { readonly body: string | Uint8Array };
+
 /** See `CompletingBackend.markCompleted()`. */
 export async function completeInTransaction(
   client: SqlClient,
@@ -24,32 +29,24 @@ export async function completeInTransaction(
   job: QueuedJob,
   body: string,
   given: unknown,
-): Promise<boolean> {
-  const { seq, token } = asSqlReceipt(job.handle);
-  const { serial } = job.header;
-  async function mark(
-    session: SqlSession,
-    dialect: SqlDialect,
-    caller: CallersTransaction,
-  ): Promise<boolean> {
-    const { complete, leasedSerial } = dialect.sql;
-    const values = { seq, token, serial, v: FEATURES_VERSION, body: encodeStoredBody(body, caller) };
-    if (dialect.name === 'mysql') return (await run(session, complete, values)) === 1;
-    // Not every client of an application reports how many rows changed.
-    const marks = async (condition: string): Promise<boolean> => {
-      const row = await first(session, endingWith(complete, `${condition} returning serial`), values);
-      return Number(row?.['serial']) === serial + 1;
-    };
-    if (!caller.isSerializable) return marks('');
-    // PostgreSQL would record a read of the index page, which other jobs share. The row's address avoids the index.
-    const findRow = { ...leasedSerial, sql: leasedSerial.sql.replace('serial', 'ctid::text') };
-    const row = await caller.outside((own) => first(own, findRow, values)).catch(() => null);
-    const address = String(row?.['ctid']);
-    // If the snapshot shows an older version of the row, the second update reports the conflict.
-    return (/^\(\d+,\d+\)$/.test(address) && (await marks(`and ctid = '${address}'`))) || marks('');
+): Promise<boolean | 'contested'> {
+  const own = rowOf(job);
+  async function markAll(session: SqlSession, dialect: SqlDialect, caller: CallersTransaction) {
+    const read = (through: SqlSession): Promise<Copy[]> => copiesOf(through, dialect, job.id, own.seq);
+    // The caller's snapshot may be old, and under serializable its read would conflict with unrelated jobs.
+    const copies = await (dialect.name === 'sqlite'
+      ? read(session)
+      : caller.outside(read).catch(() => read(session)));
+    if (copies.some((copy) => hasCompletionMark(copy.body))) return 'contested';
+    const stored = encodeStoredBody(body, caller);
+    // Every copy locks the rows in the same order, so the first one wins and there is no deadlock.
+    for (const row of [own, ...copies].sort((a, b) => a.seq - b.seq)) {
+      if (!(await mark(session, dialect, row, stored, caller))) return row === own ? false : 'contested';
+    }
+    return true;
   }
   try {
-    return await joinTransaction(client, settings, await adaptTransaction(given), mark);
+    return await joinTransaction(client, settings, await adaptTransaction(given), markAll);
   } catch (error) {
     throw explained(error);
   }
@@ -57,23 +54,74 @@ export async function completeInTransaction(
 
 /** See `CompletingBackend.completionState()`. */
 export async function completionState(client: SqlClient, job: QueuedJob): Promise<CompletionState> {
-  const { seq, token } = asSqlReceipt(job.handle);
+  const own = rowOf(job);
   async function read(session: SqlSession, statement: Statement): Promise<CompletionState> {
-    const row = await first(session, statement, { seq, token });
+    const row = await first(session, statement, own);
     if (row === null) return 'lost';
-    return Number(row['serial']) > job.header.serial ? 'committed' : 'rolled-back';
+    return Number(row['serial']) > own.serial ? 'committed' : 'rolled-back';
   }
   try {
-    return await client.sessionUnlessBlocked(async (session, { name, sql: { leasedSerial } }) => {
-      if ((await read(session, leasedSerial)) === 'committed') return 'committed';
-      // Only a lock tells a rollback from an open transaction. On SQLite, the transaction itself takes it.
-      const locking = name === 'sqlite' ? leasedSerial : endingWith(leasedSerial, 'for update nowait');
-      return session.atomically(() => read(session, locking));
+    return await client.sessionUnlessBlocked(async (session, dialect) => {
+      if ((await read(session, dialect.sql.leasedSerial)) === 'committed') return 'committed';
+      return session.atomically(async () => {
+        // Only a lock tells a rollback from an open transaction.
+        const state = await read(session, locking(dialect));
+        if (state !== 'rolled-back') return state;
+        // A copy that was stored after the commit takes the mark over.
+        const copies = await copiesOf(session, dialect, job.id, own.seq);
+        const marked = copies.find((copy) => hasCompletionMark(copy.body));
+        return marked && (await mark(session, dialect, own, encodeStoredBody(marked.body, dialect)))
+          ? 'committed'
+          : state;
+      });
     });
   } catch (error) {
     if (isLocked(error) || (error instanceof AcquireFailed && error.reason === 'held')) return 'open';
     throw translateError(error, CALL);
   }
+}
+
+function rowOf(job: QueuedJob): Row {
+  const { seq, token } = asSqlReceipt(job.handle);
+  return { seq, token, serial: job.header.serial };
+}
+
+async function copiesOf(session: SqlSession, dialect: SqlDialect, id: string, seq: number): Promise<Copy[]> {
+  return (await all(session, dialect.sql.copies, { id, seq })).map((row) => ({
+    seq: Number(row['seq']),
+    token: String(row['token'] ?? ''),
+    serial: Number(row['serial']),
+    body: decodeStoredBody(row['body']),
+  }));
+}
+
+async function mark(
+  session: SqlSession,
+  dialect: SqlDialect,
+  { seq, token, serial }: Row,
+  body: string,
+  caller?: CallersTransaction,
+): Promise<boolean> {
+  const { complete, leasedSerial } = dialect.sql;
+  const values = { seq, token, serial, v: FEATURES_VERSION, body };
+  if (dialect.name === 'mysql') return (await run(session, complete, values)) === 1;
+  // Not every client of an application reports how many rows changed.
+  const marks = async (condition: string): Promise<boolean> => {
+    const row = await first(session, endingWith(complete, `${condition} returning serial`), values);
+    return Number(row?.['serial']) === serial + 1;
+  };
+  if (!caller?.isSerializable) return marks('');
+  // PostgreSQL would record a read of the index page, which other jobs share. The row's address avoids the index.
+  const findRow = { ...leasedSerial, sql: leasedSerial.sql.replace('serial', 'ctid::text') };
+  const row = await caller.outside((own) => first(own, findRow, values)).catch(() => null);
+  const address = String(row?.['ctid']);
+  // If the snapshot shows an older version of the row, the second update reports the conflict.
+  return (/^\(\d+,\d+\)$/.test(address) && (await marks(`and ctid = '${address}'`))) || marks('');
+}
+
+/** Reads a leased row, and fails at once if it is locked. On SQLite, the transaction itself takes the lock. */
+function locking({ name, sql: { leasedSerial } }: SqlDialect): Statement {
+  return name === 'sqlite' ? leasedSerial : endingWith(leasedSerial, 'for update nowait');
 }
 
 function endingWith(statement: Statement, clause: string): Statement {
