@@ -2,13 +2,14 @@ import { QueueException } from './exceptions.js';
 import { canBrowse } from './optional-methods.js';
 import type { QueueBackend } from './queue-backend.js';
 import type { QueuedJob } from './queued-job.js';
+import type { StateStore } from './state-store.js';
 
 /**
  * What became of a call of `complete()`.
  * - `committed`: the job is marked, and this delivery still holds it.
  * - `rolled-back`: the job is not marked, and this delivery still holds it.
  * - `open`: a transaction still holds the job.
- * - `lost`: the delivery has ended. The job's next delivery sees whether it is marked.
+ * - `lost`: the delivery has ended, or is being cancelled. The job's next delivery sees whether it is marked.
  */
 export type CompletionState = 'committed' | 'rolled-back' | 'open' | 'lost';
 
@@ -22,10 +23,26 @@ export interface CompletingBackend extends QueueBackend {
   markCompleted(job: QueuedJob, body: string, transaction: unknown): Promise<boolean | 'contested'>;
   /** It is absent from the stand-ins of the test helpers, which ignore the transaction. */
   completionState?(job: QueuedJob): Promise<CompletionState>;
+  /**
+   * Keeps the current deliveries of a job from marking it, and returns false if it is marked already. It first waits for a
+   * transaction that has marked the job, and throws if that takes too long. Later deliveries are not affected.
+   */
+  preventCompletion?(id: string): Promise<boolean>;
+}
+
+/** A state store that a transaction of the application can block. It is not a public API. */
+export interface JoiningStateStore extends StateStore {
+  /** Like `read()`, while the caller waits in a transaction that has written something. */
+  readDuring?(transaction: unknown, kind: string, names: readonly string[]): ReturnType<StateStore['read']>;
 }
 
 export function canComplete(backend: QueueBackend): backend is CompletingBackend {
   return typeof Reflect.get(backend, 'markCompleted') === 'function';
+}
+
+/** Call before a job that has started is recorded as cancelled. Returns false if it has committed `complete()`. */
+export async function preventCompletion(backend: QueueBackend, id: string): Promise<boolean> {
+  return !canComplete(backend) || ((await backend.preventCompletion?.(id)) ?? true);
 }
 
 /** Whether a stored job has committed `complete()`, and only waits for its ack. */

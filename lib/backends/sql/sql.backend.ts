@@ -66,7 +66,7 @@ import type { SqlClient, Work } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
 import { SqlStateStore } from './state/sql-state-store.js';
 import { StoreBatches } from './store-batches.js';
-import { completeInTransaction, completionState } from './transactions/complete-job.js';
+import { completeInTransaction, completionState, preventCompletion } from './transactions/complete-job.js';
 import { storeInTransaction } from './transactions/join-transaction.js';
 
 export const SQL_CAPABILITIES: Capabilities = {
@@ -243,6 +243,10 @@ export class SqlBackend
 
   completionState(job: QueuedJob): Promise<CompletionState> {
     return completionState(this.#client, job);
+  }
+
+  preventCompletion(id: string): Promise<boolean> {
+    return preventCompletion(this.#client, id);
   }
 
   async count(queue: string): Promise<QueueCounts> {

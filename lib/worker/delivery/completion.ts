@@ -5,6 +5,7 @@ import {
   type CompletionState,
   encodeEnvelope,
   JobNotCompletedException,
+  type JoiningStateStore,
   LeaseLostException,
   MAX_STORED_BODY_LENGTH,
   parseArgument,
@@ -43,14 +44,19 @@ interface Completed extends HeldDelivery {
   verdictOn(error: unknown): Verdict;
 }
 
+interface Context {
+  readonly connection: QueueConnection;
+  readonly features: readonly Feature[];
+  readonly log: WorkerLog;
+}
+
 /**
  * The calls of `complete()` in one delivery. A call marks the job in the handler's transaction. From then on, that mark
  * decides whether the job has succeeded, whatever the handler does (ADR 0049).
  */
 export class Completion {
   readonly #delivery: Completed;
-  readonly #connection: QueueConnection;
-  readonly #log: WorkerLog;
+  readonly #context: Context;
   readonly #ended = new AbortController();
   #callsInFlight = 0;
   /** The result of the last call that marked the job. An earlier call cannot have committed. */
@@ -58,10 +64,9 @@ export class Completion {
   /** The last call failed through no fault of the job, so a rollback spends no attempt. */
   #mustRequeue = false;
 
-  constructor(delivery: Completed, connection: QueueConnection, log: WorkerLog) {
+  constructor(delivery: Completed, context: Context) {
     this.#delivery = delivery;
-    this.#connection = connection;
-    this.#log = log;
+    this.#context = context;
   }
 
   async complete(options: CompleteOptions): Promise<void> {
@@ -77,14 +82,18 @@ export class Completion {
       // A renewal would wait for the row's lock, or fail a transaction under repeatable read.
       await lease?.suspend();
       const outcome = await backend.markCompleted(job, body, options.transaction);
+      if (outcome === true) this.#result = result;
+      // The state store may fail, and the job must not fail with it.
+      this.#mustRequeue = true;
+      await this.#beforeCommit(options.transaction);
       this.#mustRequeue = outcome === 'contested';
+      signal.throwIfAborted();
       if (outcome !== true) {
         throw new LeaseLostException(
-          `complete(): ${describeJob(job)} has lost its lease, or was already completed. Let this error roll the ` +
-            'transaction back. If leases expire often, raise leaseSeconds.',
+          `complete(): ${describeJob(job)} has lost its lease, is being cancelled or was already completed. Let this ` +
+            'error roll the transaction back. If leases expire often, raise leaseSeconds.',
         );
       }
-      this.#result = result;
     } finally {
       this.#callsInFlight -= 1;
       if (lease !== null) void this.#resumeAfterTransaction(lease);
@@ -111,7 +120,7 @@ export class Completion {
           delivery.handling = Promise.resolve(new EarlierResult(result));
         if (!hasReturned) {
           const fields = errorFields(error, secretsOf(definition, job.args));
-          this.#log.job('warn', 'job.threw-after-completion', job, delivery.durationMs, fields);
+          this.#context.log.job('warn', 'job.threw-after-completion', job, delivery.durationMs, fields);
         }
         return SUCCEED;
       case 'rolled-back':
@@ -138,8 +147,19 @@ export class Completion {
     }
   }
 
+  async #beforeCommit(transaction: unknown): Promise<void> {
+    const { connection, features } = this.#context;
+    const read = async (kind: string, name: string) => {
+      const store: JoiningStateStore = connection.state('complete()').store;
+      const { now, records } = await (store.readDuring?.(transaction, kind, [name]) ??
+        store.read(kind, [name]));
+      return { now, record: records[0] ?? null };
+    };
+    for (const feature of features) await feature.beforeCommit?.(this.#delivery, read);
+  }
+
   #backend(): CompletingBackend {
-    const { backend, description } = this.#connection;
+    const { backend, description } = this.#context.connection;
     if (canComplete(backend)) return backend;
     throw new QueueConfigurationException(
       `complete(): ${description} cannot join a database transaction. Run this job on a sql() connection to your ` +
@@ -183,7 +203,7 @@ export class Completion {
 
   /** `assumed` is the state on a stand-in of the test helpers, which cannot see the transaction. */
   async #state(assumed: CompletionState): Promise<CompletionState> {
-    const { backend } = this.#connection;
+    const { backend } = this.#context.connection;
     if (!canComplete(backend)) return 'rolled-back';
     // A statement that has not arrived yet holds no lock.
     if (this.#callsInFlight > 0) return 'open';

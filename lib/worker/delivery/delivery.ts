@@ -353,7 +353,7 @@ export class Delivery implements HeldDelivery {
   }
 
   complete(options: CompleteOptions): Promise<void> {
-    this.#completion ??= new Completion(this, this.#context.connection, this.#context.log);
+    this.#completion ??= new Completion(this, this.#context);
     return this.#completion.complete(options);
   }
 

@@ -155,7 +155,7 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
       const backend = await openRabbitMq(wire.through(vhost.url), options);
       let reads = 0;
       wire.rewrite(({ method }) => void (reads += method === 'basic.get' ? 1 : 0));
-      const [found = '', retried = '', ...forgotten] = ids.slice(10).reverse();
+      const [found = '', retried = '', ...forgotten] = ids.slice(10).toReversed();
       expect(
         await Promise.all([
           backend.findFailed(found, 'q'),

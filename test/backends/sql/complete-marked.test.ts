@@ -96,7 +96,9 @@ describeWithPayments('a job that complete() has marked', () => {
   it.for(['its worker', 'the next worker'])(
     'is reported by %s as succeeded if a cancellation did not see the commit',
     async (reporter) => {
-      const blind = open(undefined, (name, call) => (name === 'findJob' ? Promise.resolve(null) : call()));
+      const blind = open(undefined, (name, call) =>
+        name === 'preventCompletion' ? Promise.resolve(true) : call(),
+      );
       const app = open();
       const [id = ''] = await app.queue.chain([
         { job: new LabelledJob('a'), track: true },

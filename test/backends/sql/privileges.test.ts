@@ -246,6 +246,17 @@ describeOnEachServer('the grants of docs/sql.md', (driver) => {
     expect(await (await backendOf('monitor')).count('mail')).toMatchObject({ ready: 3, delayed: 1 });
   });
 
+  it('let the pusher cancel a running job, although it cannot reach its row', async () => {
+    const { backendOf } = await granted(driver);
+    const [pusher, worker, job] = [await backendOf('pusher'), await backendOf('worker'), newJob()];
+    await pusher.store([job]);
+    await nextOf(worker);
+    expect([await pusher.preventCompletion(job.id), await worker.preventCompletion(job.id)]).toEqual([
+      true,
+      true,
+    ]);
+  });
+
   it('let the pusher use unique keys, with no more than the page says', async () => {
     const { backendOf, ormOf, grant } = await granted(driver);
     const backend = await backendOf('pusher');

@@ -1,6 +1,7 @@
 import { failedStore } from '../../../contract/failed-outcomes.js';
 import {
   type DueRecords,
+  type JoiningStateStore,
   placeOfStateCursor,
   SchemaOutdatedException,
   stateCursorOf,
@@ -49,7 +50,7 @@ const ACTION = 'state store';
 type StateWork<T> = (session: SqlSession, dialect: StateDialect) => Promise<T>;
 
 /** Keeps each record as a row of one table (ADR 0038). */
-export class SqlStateStore implements StateStore {
+export class SqlStateStore implements JoiningStateStore {
   readonly #client: SqlClient;
   readonly #connection: string;
   readonly #settings: SqlSettings;
@@ -77,12 +78,18 @@ export class SqlStateStore implements StateStore {
   }
 
   read(kind: string, names: readonly string[]): Promise<StateSnapshot<StateRecord | null>> {
-    return this.#run(async (session, dialect) => {
-      const rows = await dialect.read(session, kind, [...new Set(names)]);
-      const { now, records } = await snapshotOf(session, dialect, rows);
-      const byName = new Map(records.map((record) => [record.name, record]));
-      return { now, records: names.map((name) => byName.get(name) ?? null) };
-    });
+    return this.#run((session, dialect) => readRecords(session, dialect, kind, names));
+  }
+
+  /** On SQLite, the transaction may hold the only connection. It has the write lock, so it sees the latest records. */
+  async readDuring(given: unknown, kind: string, names: readonly string[]): ReturnType<StateStore['read']> {
+    const dialect = await this.#open();
+    if (dialect.queue.name !== 'sqlite') return this.read(kind, names);
+    const read = (session: SqlSession) => readRecords(session, dialect, kind, names);
+    // The transaction may be on another database.
+    return joinTransaction(this.#client, this.#settings, await adaptTransaction(given), read).catch(() =>
+      this.read(kind, names),
+    );
   }
 
   async write(
@@ -246,6 +253,18 @@ function stateDialectOf({ dialect, tables }: SqlDatabase): StateDialect {
 
 function keyOf({ kind, name }: StateWrite): string {
   return `${kind}\n${name}`;
+}
+
+async function readRecords(
+  session: SqlSession,
+  dialect: StateDialect,
+  kind: string,
+  names: readonly string[],
+) {
+  const rows = await dialect.read(session, kind, [...new Set(names)]);
+  const { now, records } = await snapshotOf(session, dialect, rows);
+  const byName = new Map(records.map((record) => [record.name, record]));
+  return { now, records: names.map((name) => byName.get(name) ?? null) };
 }
 
 /** Each row has the time, so only an empty result needs a second statement. */

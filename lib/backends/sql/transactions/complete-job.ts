@@ -11,7 +11,7 @@ import { all, first, run, type Statement } from '../dialects/statement.js';
 import { AcquireFailed, type SqlSession } from '../executor/sql-executor.js';
 import { asSqlReceipt, decodeStoredBody, encodeStoredBody } from '../job-row.js';
 import { StatementFailed, translateError } from '../server-errors.js';
-import type { SqlClient } from '../sql-client.js';
+import type { SqlClient, Work } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { joinTransaction } from './join-transaction.js';
 import { adaptTransaction } from './orm-adapters.js';
@@ -32,15 +32,16 @@ export async function completeInTransaction(
 ): Promise<boolean | 'contested'> {
   const own = rowOf(job);
   async function markAll(session: SqlSession, dialect: SqlDialect, caller: CallersTransaction) {
+    const stored = encodeStoredBody(body, caller);
+    const isSqlite = dialect.name === 'sqlite';
+    // After a read, SQLite would fail the write instead of waiting for its lock.
+    if (isSqlite && !(await mark(session, dialect, own, stored))) return false;
     const read = (through: SqlSession): Promise<Copy[]> => copiesOf(through, dialect, job.id, own.seq);
     // The caller's snapshot may be old, and under serializable its read would conflict with unrelated jobs.
-    const copies = await (dialect.name === 'sqlite'
-      ? read(session)
-      : caller.outside(read).catch(() => read(session)));
+    const copies = await (isSqlite ? read(session) : caller.outside(read).catch(() => read(session)));
     if (copies.some((copy) => hasCompletionMark(copy.body))) return 'contested';
-    const stored = encodeStoredBody(body, caller);
     // Every copy locks the rows in the same order, so the first one wins and there is no deadlock.
-    for (const row of [own, ...copies].sort((a, b) => a.seq - b.seq)) {
+    for (const row of isSqlite ? copies : [own, ...copies].sort((a, b) => a.seq - b.seq)) {
       if (!(await mark(session, dialect, row, stored, caller))) return row === own ? false : 'contested';
     }
     return true;
@@ -58,7 +59,8 @@ export async function completionState(client: SqlClient, job: QueuedJob): Promis
   async function read(session: SqlSession, statement: Statement): Promise<CompletionState> {
     const row = await first(session, statement, own);
     if (row === null) return 'lost';
-    return Number(row['serial']) > own.serial ? 'committed' : 'rolled-back';
+    if (Number(row['serial']) > own.serial) return 'committed';
+    return Number(row['stored_at']) === -own.serial ? 'lost' : 'rolled-back';
   }
   try {
     return await client.sessionUnlessBlocked(async (session, dialect) => {
@@ -79,6 +81,27 @@ export async function completionState(client: SqlClient, job: QueuedJob): Promis
     if (isLocked(error) || (error instanceof AcquireFailed && error.reason === 'held')) return 'open';
     throw translateError(error, CALL);
   }
+}
+
+/** See `CompletingBackend.preventCompletion()`. */
+export async function preventCompletion(client: SqlClient, id: string): Promise<boolean> {
+  // A producer may cancel jobs without access to their table. Only the worker's check of the status applies then.
+  const unlessForbidden = (error: unknown): Copy[] => {
+    if (error instanceof StatementFailed && error.kind === 'forbidden') return [];
+    throw translateError(error, 'cancel()');
+  };
+  const read: Work<Copy[]> = (session, dialect) => copiesOf(session, dialect, id, 0);
+  const prevent: Work<void> = async (session, dialect) => {
+    for (const { seq, token } of await read(session, dialect)) {
+      if (token === '') continue;
+      await session.atomically(async () => {
+        await first(session, locking(dialect), { seq, token });
+        await run(session, dialect.sql.preventCompletion, { seq, token });
+      });
+    }
+  };
+  await client.session(prevent).catch(unlessForbidden);
+  return !(await client.session(read).catch(unlessForbidden)).some((row) => hasCompletionMark(row.body));
 }
 
 function rowOf(job: QueuedJob): Row {
