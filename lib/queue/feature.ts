@@ -1,5 +1,6 @@
 import type { FailureCause, LimitStatus, NewJob, QueuedJob, StoreOutcome } from '../contract/index.js';
 import type { DeliveryScope, JobDefinition } from '../jobs/index.js';
+import type { StateView } from '../state/index.js';
 import type { CheckedPush } from './prepare-push.js';
 
 type Awaitable<T> = T | Promise<T>;
@@ -50,6 +51,11 @@ export interface Feature {
   readResults?(delivery: HeldDelivery): Promise<object> | undefined;
   pauseFor?(call: string, queue: string, group: string | null, seconds: number): Promise<void>;
   /**
+   * Called by `complete()` in the handler's open transaction. Abort the delivery to make that call throw. Use only `read`
+   * for the state store, because the transaction may hold its connection. An error requeues the job.
+   */
+  beforeCommit?(delivery: HeldDelivery, read: ReadRecord): Promise<void>;
+  /**
    * Called before every settlement, also if the handler was skipped, timed out or is being requeued. The lease is still
    * renewed. A returned verdict replaces the given one. If the backend rejects the follow-ups of a success, the job fails
    * instead, and the hook is called again.
@@ -71,6 +77,8 @@ export interface Feature {
    */
   whileFetching?(signal: AbortSignal): Promise<void>;
 }
+
+export type ReadRecord = (kind: string, name: string) => Promise<StateView>;
 
 /** How a job ended outside a worker. */
 export type JobEnd =

@@ -3,7 +3,7 @@ import type { NewJob, StateOutcome } from '../../lib/contract/index.js';
 import { DeclaredSchedule, QueueSchedules, Scheduler } from '../../lib/features/schedules/index.js';
 import { sleep } from '../../lib/internal/time.js';
 import { deferred, eventually } from '../support/eventually.js';
-import type { Interceptor } from '../support/feature-fixture.js';
+import { firedBy, type Interceptor } from '../support/feature-fixture.js';
 import { job, jobs, never, openSite, slow } from '../support/site.js';
 import { msUntil, useVirtualTime } from '../support/time.js';
 
@@ -46,6 +46,20 @@ it('cancels a member without waiting for the updates of another batch', async ()
   await sleep(100);
   expect(await msUntil(process.queue.job(quiet.ids[0] as string).cancel())).toBeLessThan(1_000);
   expect(await quiet.status()).toMatchObject({ cancelled: 1 });
+});
+
+it('searches no whole backlog for the jobs that a debounce replaces', async () => {
+  const site = await openSite();
+  const searches: unknown[] = [];
+  const { queue, connection } = site.process(
+    (name, call, [, , search]) => (/^(find|remove)Job$/.test(name) && searches.push(search), call()),
+  );
+  for (let burst = 0; burst < 4; burst += 1) {
+    await queue.push(job(), { debounce: { key: 'doc', seconds: 1 } });
+    site.jump(1);
+    await firedBy(connection);
+  }
+  expect([new Set(searches), await queue.size()]).toEqual([new Set(['newest']), 2]);
 });
 
 describe('a slow timer', () => {

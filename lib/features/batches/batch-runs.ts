@@ -8,6 +8,7 @@ import {
   type Feature,
   type HeldDelivery,
   type QueueConnection,
+  type ReadRecord,
   type Verdict,
 } from '../../queue/index.js';
 import { POLL_MS, type RecordWatcher } from '../../state/index.js';
@@ -22,7 +23,7 @@ import {
   waitingRecord,
 } from '../tracking/index.js';
 import type { BatchView } from './batch-record.js';
-import { isReplaced } from './batch-records.js';
+import { BATCH_PREFIX, isReplaced } from './batch-records.js';
 import { Batches, type MemberOutcome } from './batches.js';
 import { readResults } from './flow-results.js';
 import { chunkOf, MEMBER, type MemberStates } from './member-states.js';
@@ -92,6 +93,14 @@ class Admission implements Feature {
       this.#batches.records().poll.remove(id, seen);
     const isKept = verdict.action === 'succeed' || (verdict.action === 'fail' && !isAbort(verdict.error));
     return seen.isCancelled && !isKept ? this.#discard(delivery) : undefined;
+  }
+
+  async beforeCommit({ job: { body } }: HeldDelivery, read: ReadRecord): Promise<void> {
+    if (body.batch?.index === undefined) return;
+    const records = this.#batches.records();
+    this.#seen
+      .get(body.batch.id)
+      ?.onView(records.viewOf(await read(records.kind, BATCH_PREFIX + body.batch.id)));
   }
 
   readResults({ job }: HeldDelivery): Promise<object> | undefined {

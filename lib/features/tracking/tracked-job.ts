@@ -1,9 +1,9 @@
 import * as v from 'valibot';
 import {
-  isCompleted,
   JobCancelledException,
   JobFailedException,
   parseArgument,
+  preventCompletion,
   ResultTimeoutException,
   TIMEOUT_SECONDS,
   UnknownJobException,
@@ -118,24 +118,22 @@ export class TrackedJob<Result = unknown> {
    */
   async cancel(): Promise<boolean> {
     const before = await this.#records.find(this.id);
-    if (before.value === null || (await this.#isCompleted(before.value))) return false;
+    const { value: seen } = before;
+    if (seen === null || isFinished(seen.state)) return false;
+    if (seen.startedAt !== undefined && !(await preventCompletion(this.#tracker.connection.backend, this.id)))
+      return false;
     let record = undefined as JobRecord | undefined;
-    const view = await this.#records.update(
-      this.id,
-      (stored, found) =>
-        (record = stored === null || isFinished(stored.state) ? undefined : cancelled(stored, found)),
-      before,
-    );
-    if (record === undefined) return false;
+    // A run that has started meanwhile could still commit `complete()`.
+    const change = (stored: JobRecord | null, found: StatusView) =>
+      (record =
+        stored === null || isFinished(stored.state) || stored.run !== seen.run
+          ? undefined
+          : cancelled(stored, found));
+    const view = await this.#records.update(this.id, change, before);
+    if (record === undefined) return this.cancel();
     if (claimLeftMs(view) === 0) await removeCancelled(this.#tracker, this.id, record, 'all');
     for (const listener of this.#tracker.onCancel) await listener(this.id, record);
     return true;
-  }
-
-  /** If this misses a commit, the job's worker corrects the status. */
-  async #isCompleted(record: JobRecord | null): Promise<boolean> {
-    if (record?.startedAt === undefined || isFinished(record.state)) return false;
-    return isCompleted(this.#tracker.connection.backend, record.queue, this.id).catch(() => false);
   }
 }
 

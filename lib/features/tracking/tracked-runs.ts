@@ -12,6 +12,7 @@ import {
   type Feature,
   type HeldDelivery,
   type QueueConnection,
+  type ReadRecord,
   storedResult,
   type Verdict,
 } from '../../queue/index.js';
@@ -97,6 +98,13 @@ export class TrackedRuns implements Feature {
 
   onProgress(delivery: HeldDelivery, value: unknown): Promise<void> | undefined {
     return RUN.get(delivery)?.claim.progress(value);
+  }
+
+  /** An outage does not stop the commit, because `cancel()` also prevents it in the job's row. */
+  async beforeCommit(delivery: HeldDelivery, read: ReadRecord): Promise<void> {
+    const claim = RUN.get(delivery)?.claim;
+    const view = claim && (await read(this.#records().kind, delivery.job.id).catch(() => undefined));
+    if (view !== undefined) claim?.onView(this.#records().viewOf(view));
   }
 
   afterRun(delivery: HeldDelivery, verdict: Verdict): Promise<Verdict | undefined> | undefined {

@@ -28,6 +28,18 @@ describe.runIf(isTested('redis'))('the search for a job', () => {
     expect(await findJob(keyspace as unknown as Keyspace, 'mail', id)).toMatchObject({ job: { id } });
   });
 
+  it('gives up after the newest jobs of a backlog if it is asked to', async () => {
+    const backend = await openRedis({ prefix: newPrefix().prefix });
+    const jobs = Array.from({ length: 2_100 }, () => newJob());
+    await backend.store(jobs);
+    const [oldest = '', newest = ''] = [jobs[0]?.id, jobs.at(-1)?.id];
+    expect([
+      await backend.removeJob('mail', oldest, 'newest'),
+      await backend.removeJob('mail', newest, 'newest'),
+    ]).toEqual([false, true]);
+    expect(await backend.removeJob('mail', oldest)).toBe(true);
+  });
+
   it('is not needed to tell whether a job holds its unique key', async () => {
     const backend = wrap(await openRedis({ prefix: newPrefix().prefix }), { findJob: async () => null });
     const [holder, other] = [newJob({ uniqueKey }), newJob({ uniqueKey })];
