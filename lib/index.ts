@@ -76,6 +76,7 @@ export type {
   DebounceOptions,
   PushResult,
   ReserveAnswer,
+  ReserveResult,
 } from './queue/index.js';
 export type {
   FinishedJobState,

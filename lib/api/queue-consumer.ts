@@ -1,5 +1,5 @@
 import { QueuedJob } from '../contract/index.js';
-import type { DelayOption, QueueConnection, ReserveAnswer } from '../queue/index.js';
+import type { DelayOption, QueueConnection, ReserveResult } from '../queue/index.js';
 import type { Queue } from './queue.js';
 
 /**
@@ -37,13 +37,13 @@ export class QueueConsumer {
   }
 
   /** Reserves up to `limit` items without waiting. An item that is not a job appears in the result as an exception. */
-  async reserve(queues: readonly string[], limit: number): Promise<ReserveAnswer[]> {
+  async reserve(queues: readonly string[], limit: number): Promise<ReserveResult[]> {
     for (;;) {
-      const answers = await this.#connection.reserve(queues, limit);
-      const others = answers.filter((answer) => !isCompletedJob(answer));
+      const items = await this.#connection.reserve(queues, limit);
+      const others = items.filter((item) => !isCompletedJob(item));
       // A job whose ack fails returns after its lease. The caller must still get the others.
-      await Promise.allSettled(answers.map(async (answer) => isCompletedJob(answer) && this.ack(answer)));
-      if (others.length > 0 || answers.length === 0) return others;
+      await Promise.allSettled(items.map(async (item) => isCompletedJob(item) && this.ack(item)));
+      if (others.length > 0 || items.length === 0) return others;
     }
   }
 
@@ -75,6 +75,6 @@ export class QueueConsumer {
   }
 }
 
-function isCompletedJob(answer: ReserveAnswer | null): answer is QueuedJob & { body: { completed: object } } {
-  return answer instanceof QueuedJob && answer.body.completed !== undefined;
+function isCompletedJob(item: ReserveResult | null): item is QueuedJob & { body: { completed: object } } {
+  return item instanceof QueuedJob && item.body.completed !== undefined;
 }

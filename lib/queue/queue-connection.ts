@@ -38,7 +38,7 @@ import {
   type PollOptions,
   type PollResult,
   Receiver,
-  type ReserveAnswer,
+  type ReserveResult,
 } from './receiver.js';
 import { Settler } from './settler.js';
 import { TelemetryGuard } from './telemetry.js';
@@ -209,7 +209,7 @@ export class QueueConnection implements ObservedConnection {
   }
 
   /** See `QueueConsumer.reserve()`. */
-  async reserve(queues: readonly string[], limit: number): Promise<ReserveAnswer[]> {
+  async reserve(queues: readonly string[], limit: number): Promise<ReserveResult[]> {
     this.assertDelivers();
     parseArgument('reserve(): queues', QUEUE_NAMES, queues);
     parseArgument('reserve(): limit', LIMIT, limit);
@@ -224,11 +224,11 @@ export class QueueConnection implements ObservedConnection {
     signal: AbortSignal,
   ): Promise<QueuedJob | null> {
     const timeoutMs = this.checkPoll('pop()', timeoutSeconds, queues);
-    const { answers } = await this.next(queues, { limit: 1, timeoutMs, signal });
-    const [answer = null] = answers;
-    if (answer === null || answer instanceof QueuedJob) return answer;
+    const { items } = await this.next(queues, { limit: 1, timeoutMs, signal });
+    const [item = null] = items;
+    if (item === null || item instanceof QueuedJob) return item;
     // If a malformed item could not be removed, the server's error is the more urgent one.
-    throw answer instanceof MalformedJobSettledException ? (answer.settlementError ?? answer) : answer;
+    throw item instanceof MalformedJobSettledException ? (item.settlementError ?? item) : item;
   }
 
   async counts(queue: string): Promise<QueueCounts> {

@@ -17,7 +17,9 @@ import {
 import { asError } from './failure-of.js';
 
 /** The result of reserving one item: a job, or the reason why the item could not be decoded. */
-export type ReserveAnswer = QueuedJob | MalformedJobSettledException | DecodingDefectException;
+export type ReserveResult = QueuedJob | MalformedJobSettledException | DecodingDefectException;
+/** @deprecated Use `ReserveResult`. */
+export type ReserveAnswer = ReserveResult;
 
 export interface PollOptions {
   /** The most items to reserve. */
@@ -30,7 +32,7 @@ export interface PollOptions {
 }
 
 export interface PollResult {
-  readonly answers: readonly ReserveAnswer[];
+  readonly items: readonly ReserveResult[];
   /** When the request that found them was sent, by `performance.now()`. No lease began earlier. */
   readonly requestedAt: number;
 }
@@ -39,7 +41,7 @@ export interface ConsumerOptions {
   /** How many unsettled deliveries the server may send. */
   readonly prefetch: number;
   /** Receives each item and must not block. `arrivedAt` is a `performance.now()` time. */
-  readonly take: (answer: ReserveAnswer, arrivedAt: number) => void;
+  readonly take: (result: ReserveResult, arrivedAt: number) => void;
   /**
    * Called at most once, if the consumer ends without `stop()`. Any error other than a `QueueServerException` is internal.
    * Deliveries whose `lost` signal has not aborted can still be settled.
@@ -77,31 +79,31 @@ export class Receiver {
     const deadline = requestedAt + options.timeoutMs;
     while (queues.length > 0 && !signal.aborted) {
       const reserved = await this.reserve(reserveOrder, limit, signal);
-      if (reserved.length > 0) return { answers: reserved, requestedAt };
+      if (reserved.length > 0) return { items: reserved, requestedAt };
       requestedAt = performance.now();
       const timeoutMs = deadline - requestedAt;
       if (timeoutMs <= 0 || signal.aborted) break;
       const received = await this.accept(await backend.waitForWork(queues, { timeoutMs, limit, signal }));
-      if (received.length > 0) return { answers: received, requestedAt };
+      if (received.length > 0) return { items: received, requestedAt };
       requestedAt = performance.now();
     }
-    return { answers: [], requestedAt };
+    return { items: [], requestedAt };
   }
 
   /** Waits once for work, without a reserve. Only a backend whose wait receives returns items. */
   async wait(queues: readonly string[], options: WaitOptions): Promise<PollResult> {
     const requestedAt = performance.now();
-    return { answers: await this.accept(await this.#backend.waitForWork(queues, options)), requestedAt };
+    return { items: await this.accept(await this.#backend.waitForWork(queues, options)), requestedAt };
   }
 
   /** Reserves without waiting. It reserves again if it only moved jobs to their groups, because those are still ready. */
-  async reserve(queues: readonly string[], limit: number, signal?: AbortSignal): Promise<ReserveAnswer[]> {
+  async reserve(queues: readonly string[], limit: number, signal?: AbortSignal): Promise<ReserveResult[]> {
     for (;;) {
       if (this.#dropsGroups) throw droppedGroups(this.#backend);
       const items = await this.#backend.reserve(queues, limit);
-      const answers = await this.accept(items);
-      if (answers.length > 0 || signal?.aborted === true) return answers;
-      if (!items.some((item) => this.#sort(item).kind === 'misplaced')) return answers;
+      const results = await this.accept(items);
+      if (results.length > 0 || signal?.aborted === true) return results;
+      if (!items.some((item) => this.#sort(item).kind === 'misplaced')) return results;
     }
   }
 
@@ -118,7 +120,7 @@ export class Receiver {
     const onItem = (item: ReservedItem): void => {
       const arrivedAt = performance.now();
       const accept = async (): Promise<void> => {
-        for (const answer of await this.accept([item])) take(answer, arrivedAt);
+        for (const result of await this.accept([item])) take(result, arrivedAt);
       };
       previous = previous.then(accept).catch(end);
     };
@@ -133,20 +135,20 @@ export class Receiver {
   }
 
   /** Decodes reserved items, in order. A job from a newer version, or from outside its group, is requeued and left out. */
-  async accept(items: readonly ReservedItem[]): Promise<ReserveAnswer[]> {
-    const answers: ReserveAnswer[] = [];
+  async accept(items: readonly ReservedItem[]): Promise<ReserveResult[]> {
+    const results: ReserveResult[] = [];
     const all = items.map((item) => this.#sort(item));
     const outcomes = all.every(({ kind }) => kind === 'job') ? [] : await this.#settleInvalid(items, all);
     all.forEach((decoded, index) => {
       const { queue } = items[index] as ReservedItem;
-      if (decoded.kind === 'job') answers.push(decoded.job);
-      else if (decoded.kind === 'defect') answers.push(decoded.error);
+      if (decoded.kind === 'job') results.push(decoded.job);
+      else if (decoded.kind === 'defect') results.push(decoded.error);
       else if (decoded.kind === 'newer') this.#warn(newerVersionWarning(queue, decoded.version));
       else if (decoded.kind === 'misplaced') this.#noteRegrouped(decoded.job, outcomes[index]);
       else if (decoded.kind === 'malformed')
-        answers.push(this.#malformed(queue, decoded.error, outcomes[index]));
+        results.push(this.#malformed(queue, decoded.error, outcomes[index]));
     });
-    return answers;
+    return results;
   }
 
   #sort(item: ReservedItem): Sorted {

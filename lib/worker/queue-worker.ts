@@ -155,12 +155,12 @@ export class QueueWorker {
     const { connection } = this.#context;
     const timeoutMs = connection.checkPoll('processNext()', timeoutSeconds, queues);
     const order = queues === this.#options.queues ? this.#order : new QueueOrder(connection, queues);
-    const { answers, requestedAt } = await order.poll({ limit: 1, timeoutMs, signal: this.#stopping.signal });
-    const [answer] = answers;
-    if (answer === undefined) return false;
-    if (answer instanceof DecodingDefectException) throw answer;
-    if (answer instanceof QueuedJob) await this.#deliver(this.#receive(answer, requestedAt));
-    else await this.#reportMalformed(answer);
+    const { items, requestedAt } = await order.poll({ limit: 1, timeoutMs, signal: this.#stopping.signal });
+    const [item] = items;
+    if (item === undefined) return false;
+    if (item instanceof DecodingDefectException) throw item;
+    if (item instanceof QueuedJob) await this.#deliver(this.#receive(item, requestedAt));
+    else await this.#reportMalformed(item);
     await this.#finishFeatures();
     return true;
   }
@@ -237,14 +237,13 @@ export class QueueWorker {
       order: this.#order,
       slots: this.#slots,
       signal: this.#stopping.signal,
-      start: (answer, reservedAt, onFree) => {
-        if (answer instanceof QueuedJob) return waiting.add(this.#receive(answer, reservedAt, onFree));
+      start: (item, reservedAt, onFree) => {
+        if (item instanceof QueuedJob) return waiting.add(this.#receive(item, reservedAt, onFree));
         limits.take();
         onFree?.();
         // An internal error stops the worker, but the rest of its batch still runs.
-        if (answer instanceof DecodingDefectException)
-          this.#fail('the decoder had an internal error', answer);
-        else void this.#background.track(this.#reportMalformed(answer));
+        if (item instanceof DecodingDefectException) this.#fail('the decoder had an internal error', item);
+        else void this.#background.track(this.#reportMalformed(item));
       },
     };
     this.#waiting = waiting;

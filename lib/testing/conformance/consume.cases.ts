@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { type Consumption, QueuedJob, QueueNotConsumableException } from '../../contract/index.js';
-import type { ReserveAnswer } from '../../queue/index.js';
+import type { ReserveResult } from '../../queue/index.js';
 import { topic, type ConformanceCase } from './conformance-case.js';
 import { expectSame, jobOf, textOf } from './expect.js';
 import { rawItem } from './fixtures.js';
@@ -63,9 +63,9 @@ const consumeCase = topic('consume', { pushDelivery: true });
 async function consuming(
   session: Session,
   prefetch: number,
-  body: (inbox: Inbox<ReserveAnswer>, consumption: Consumption) => Promise<void>,
+  body: (inbox: Inbox<ReserveResult>, consumption: Consumption) => Promise<void>,
 ): Promise<void> {
-  const inbox = new Inbox<ReserveAnswer>(session.patienceMs);
+  const inbox = new Inbox<ReserveResult>(session.patienceMs);
   const consumption = await session.connection.consume(session.queue, {
     prefetch,
     take: (result) => inbox.put(result),

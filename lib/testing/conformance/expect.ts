@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { InvalidQueueArgumentException, QueuedJob } from '../../contract/index.js';
-import type { ReserveAnswer } from '../../queue/index.js';
+import type { ReserveResult } from '../../queue/index.js';
 
 /** A longer value is shortened in a message. The error still has all of it. */
 const LONGEST_SHOWN = 300;
@@ -32,16 +32,16 @@ export function textOf(job: QueuedJob): string {
 }
 
 /** The text of each job, or the class name of a result that is not a job. */
-export function textsOf(results: readonly ReserveAnswer[]): string[] {
+export function textsOf(results: readonly ReserveResult[]): string[] {
   return results.map((result) => (result instanceof QueuedJob ? textOf(result) : result.constructor.name));
 }
 
-export function jobOf(result: ReserveAnswer | undefined): QueuedJob {
+export function jobOf(result: ReserveResult | undefined): QueuedJob {
   assert.ok(result instanceof QueuedJob, `Expected a job, but got ${result?.constructor.name ?? 'none'}.`);
   return result;
 }
 
-export function jobsOf(results: readonly ReserveAnswer[]): QueuedJob[] {
+export function jobsOf(results: readonly ReserveResult[]): QueuedJob[] {
   return results.map(jobOf);
 }
 

@@ -4,7 +4,7 @@ import {
   MalformedQueuedJobDataException,
   QueuedJob,
 } from '../../contract/index.js';
-import type { ReserveAnswer } from '../../queue/index.js';
+import type { ReserveResult } from '../../queue/index.js';
 import { topic, type ConformanceCase } from './conformance-case.js';
 import { at, expectSame, textOf, textsOf } from './expect.js';
 import { type MalformedKind, malformedKinds, Note, rawItem } from './fixtures.js';
@@ -13,7 +13,7 @@ import type { Session } from './session.js';
 const malformedCase = topic('malformed', { facilities: ['storeRaw'] });
 
 /** Checks the result for a malformed item that was removed from its queue. */
-function assertSettled(session: Session, result: ReserveAnswer | undefined): void {
+function assertSettled(session: Session, result: ReserveResult | undefined): void {
   assert.ok(
     result instanceof MalformedJobSettledException,
     `Expected a MalformedJobSettledException, but got ${result === undefined ? 'nothing' : result.constructor.name}.`,

@@ -16,7 +16,7 @@ import {
   ConnectionDirectory,
   type PushOptions,
   QueueConnection,
-  type ReserveAnswer,
+  type ReserveResult,
 } from '../../queue/index.js';
 import { at, expectSame, jobOf, textOf, textsOf } from './expect.js';
 import { Note } from './fixtures.js';
@@ -155,9 +155,9 @@ export class Session {
   }
 
   /** Returns the next result, or undefined if none arrives within `patienceMs`. */
-  async poll(queues: readonly string[]): Promise<ReserveAnswer | undefined> {
+  async poll(queues: readonly string[]): Promise<ReserveResult | undefined> {
     const timeoutMs = this.patienceMs;
-    return (await this.connection.next(queues, { limit: 1, timeoutMs, signal: NEVER })).answers[0];
+    return (await this.connection.next(queues, { limit: 1, timeoutMs, signal: NEVER })).items[0];
   }
 
   get patienceMs(): number {
@@ -165,12 +165,12 @@ export class Session {
   }
 
   /** Polls until it has exactly `count` results, because one reserve may miss some. */
-  async gather(count: number, queues: readonly string[] = [this.queue]): Promise<ReserveAnswer[]> {
+  async gather(count: number, queues: readonly string[] = [this.queue]): Promise<ReserveResult[]> {
     const timeoutMs = this.patienceMs;
-    const results: ReserveAnswer[] = [];
+    const results: ReserveResult[] = [];
     while (results.length < count) {
       const limit = count - results.length;
-      const { answers: found } = await this.connection.next(queues, { limit, timeoutMs, signal: NEVER });
+      const { items: found } = await this.connection.next(queues, { limit, timeoutMs, signal: NEVER });
       assert.ok(found.length > 0, `Expected ${count} items to be there, but got ${results.length}.`);
       assert.ok(found.length <= limit, `Expected at most ${limit} items, but got ${found.length}.`);
       results.push(...found);
@@ -179,11 +179,11 @@ export class Session {
   }
 
   /** Reserves up to `limit` jobs that are ready now. A backend without order or exact counts gets time to find them. */
-  async available(limit: number, connection: QueueConnection = this.connection): Promise<ReserveAnswer[]> {
+  async available(limit: number, connection: QueueConnection = this.connection): Promise<ReserveResult[]> {
     const { keepsOrder, exactCounts } = this.harness.capabilities;
     if (keepsOrder && exactCounts) return connection.reserve([this.queue], limit);
     const options = { limit, timeoutMs: this.harness.quietMs ?? this.patienceMs, signal: NEVER };
-    return [...(await connection.next([this.queue], options)).answers];
+    return [...(await connection.next([this.queue], options)).items];
   }
 
   async item(): Promise<ReservedItem> {
@@ -214,7 +214,7 @@ export class Session {
     else expectSame(texts.toSorted(), expected.toSorted(), what);
   }
 
-  reserve(limit: number): Promise<ReserveAnswer[]> {
+  reserve(limit: number): Promise<ReserveResult[]> {
     return this.connection.reserve([this.queue], limit);
   }
 

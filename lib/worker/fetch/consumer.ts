@@ -1,6 +1,6 @@
 import { type Consumption, QueueServerException } from '../../contract/index.js';
 import { unlessAborted, Wakeup } from '../../internal/time.js';
-import type { ReserveAnswer } from '../../queue/index.js';
+import type { ReserveResult } from '../../queue/index.js';
 import type { FetchContext } from './poller.js';
 
 /**
@@ -111,7 +111,7 @@ export class Consumer {
     this.#isOpening = true;
     const opening = connection.consume(this.#queue, {
       prefetch: options.concurrency + this.#window,
-      take: (answer, arrivedAt) => this.#receive(answer, arrivedAt),
+      take: (item, arrivedAt) => this.#receive(item, arrivedAt),
       ended: (error) => {
         this.#failure = error;
         this.#wakeup.wake();
@@ -152,8 +152,8 @@ export class Consumer {
   }
 
   /** The loop is woken only if the consumer must change. */
-  #receive(answer: ReserveAnswer, arrivedAt: number): void {
-    this.#context.start(answer, arrivedAt);
+  #receive(item: ReserveResult, arrivedAt: number): void {
+    this.#context.start(item, arrivedAt);
     if (this.#isNearLimit || this.#context.waiting.isPaused || this.#needsResizing) this.#wakeup.wake();
   }
 }

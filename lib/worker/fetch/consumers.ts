@@ -227,7 +227,7 @@ export class Consumers {
     const poll = async (limit: number): Promise<PollResult> => {
       const result = await connection.next([queue.name], { limit, timeoutMs: 0, signal });
       // An empty queue does not end the outage of a later one.
-      if (result.answers.length > 0) this.#onResponse();
+      if (result.items.length > 0) this.#onResponse();
       return result;
     };
     if (lane !== undefined) {
@@ -235,14 +235,14 @@ export class Consumers {
       if (count === 0) queue.restsUntil = performance.now() + lane.idlePollMs;
       return count !== null && count > 0;
     }
-    const { answers, requestedAt } = await poll(size);
+    const { items, requestedAt } = await poll(size);
     const arrivedAt = performance.now();
     const onFree = (): void => {
       queue.markActive();
       queue.sample(performance.now() - arrivedAt);
     };
-    for (const answer of answers) this.#context.start(answer, requestedAt, onFree);
-    return answers.length === size;
+    for (const item of items) this.#context.start(item, requestedAt, onFree);
+    return items.length === size;
   }
 
   /** Whether the jobs that a consumer delivers would get their slots soon, behind those of the other busy consumers. */
@@ -259,9 +259,9 @@ export class Consumers {
       queue.window = this.#wantedWindow;
       return queue.open(connection, {
         prefetch: queue.concurrency + queue.window,
-        take: (answer, arrivedAt) => {
+        take: (item, arrivedAt) => {
           queue.markActive();
-          this.#context.start(answer, arrivedAt, queue.markActive);
+          this.#context.start(item, arrivedAt, queue.markActive);
           if (this.#isNearLimit || waiting.isPaused) this.#wakeup.wake();
           else this.#wakeBy(arrivedAt + CHECK_MS);
         },

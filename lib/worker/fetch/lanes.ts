@@ -48,11 +48,11 @@ export class Lane {
     try {
       await this.#acquire();
       if (this.claimed === 0) return null;
-      const { answers, requestedAt } = await request(this.claimed);
-      this.claimed -= answers.length;
+      const { items, requestedAt } = await request(this.claimed);
+      this.claimed -= items.length;
       const onFree = (): void => this.#release(1, 'finished');
-      for (const answer of answers) context.start(answer, requestedAt, onFree);
-      return answers.length;
+      for (const item of items) context.start(item, requestedAt, onFree);
+      return items.length;
     } finally {
       this.#release(this.claimed, 'unused');
       this.claimed = 0;

@@ -46,9 +46,9 @@ export class LongPolls {
     // The last jobs of a run may be on any queue, so they cannot be divided among long polls.
     if (this.#isNearLimit && this.#watched.size === 0) return this.#context.order.poll(options);
     const queues = this.#queues.filter((queue) => !this.#watched.has(queue));
-    const nothing = { answers: [], requestedAt: performance.now() };
+    const nothing = { items: [], requestedAt: performance.now() };
     const result = limit > 0 && queues.length > 0 ? await this.#reserve(queues, limit) : nothing;
-    if (result.answers.length === 0) await this.#wait(options.timeoutMs, limit <= 0);
+    if (result.items.length === 0) await this.#wait(options.timeoutMs, limit <= 0);
     return result;
   }
 
@@ -82,12 +82,12 @@ export class LongPolls {
         throw error;
       })
       .finally(() => (this.#reserving -= limit));
-    const served = new Set(result.answers.map((answer) => ('queue' in answer ? answer.queue : null)));
+    const served = new Set(result.items.map((item) => ('queue' in item ? item.queue : null)));
     const isServed = (queue: string): boolean => served.has(queue);
     const reached =
-      result.answers.length < limit ? queues : queues.slice(0, queues.findLastIndex(isServed) + 1);
+      result.items.length < limit ? queues : queues.slice(0, queues.findLastIndex(isServed) + 1);
     for (const queue of reached) {
-      if (isServed(queue) || this.#watched.has(queue) || this.#unclaimed <= result.answers.length) continue;
+      if (isServed(queue) || this.#watched.has(queue) || this.#unclaimed <= result.items.length) continue;
       if (!this.#isNearLimit) void this.#inFlight.track(this.#watch(queue));
     }
     if (options.queuesTakeTurns)
@@ -102,13 +102,13 @@ export class LongPolls {
     this.#watched.add(queue);
     try {
       while (!signal.aborted) {
-        const { answers, requestedAt } = await connection.wait([queue], {
+        const { items, requestedAt } = await connection.wait([queue], {
           limit: 1,
           timeoutMs: limits.longPollMs,
           signal,
         });
-        for (const answer of answers) this.#context.start(answer, requestedAt);
-        if (answers.length > 0 || slots.free <= 0 || this.#isNearLimit || limits.pollMs <= 0) break;
+        for (const item of items) this.#context.start(item, requestedAt);
+        if (items.length > 0 || slots.free <= 0 || this.#isNearLimit || limits.pollMs <= 0) break;
       }
     } catch (error) {
       if (error instanceof ServerRefused && this.#queues.length > 1) await sleep(REST_MS, signal);

@@ -1,5 +1,5 @@
 import { QueueServerException } from '../../contract/index.js';
-import type { PollOptions, PollResult, QueueConnection, ReserveAnswer } from '../../queue/index.js';
+import type { PollOptions, PollResult, QueueConnection, ReserveResult } from '../../queue/index.js';
 import type { WorkerOptions } from '../options.js';
 import type { RunLimits } from './run-limits.js';
 import type { Slots } from './slots.js';
@@ -16,7 +16,7 @@ export interface FetchContext {
   /** Ends the fetching. Jobs that were reserved by then still start if they have a slot. */
   readonly signal: AbortSignal;
   /** Starts a delivery without waiting for it, as soon as it has a slot. `onFree` is called when it frees that slot. */
-  start(answer: ReserveAnswer, reservedAt: number, onFree?: () => void): void;
+  start(item: ReserveResult, reservedAt: number, onFree?: () => void): void;
 }
 
 interface Poll {
@@ -74,7 +74,7 @@ export class Poller {
       throw mostSerious([error, ...(await this.#finishPolls())]);
     }
     this.#onResponse();
-    const count = result.answers.length;
+    const count = result.items.length;
     // A queue that keeps a prefetching worker busy rarely fills a whole poll.
     this.#hasBacklog = count === poll.limit || (poll.prefetches && count > this.#context.options.concurrency);
     // The server works on the next poll while these jobs run.
@@ -102,8 +102,8 @@ export class Poller {
     return ends.flatMap((end): unknown[] => (end.status === 'rejected' ? [end.reason] : []));
   }
 
-  #start({ answers, requestedAt }: PollResult): void {
-    for (const answer of answers) this.#context.start(answer, requestedAt);
+  #start({ items, requestedAt }: PollResult): void {
+    for (const item of items) this.#context.start(item, requestedAt);
   }
 
   /** Sends a poll if there is room for its jobs. `starting` jobs have arrived but do not have their slots yet. */
@@ -170,7 +170,7 @@ export class QueueOrder {
 
   async #pollInTurn(options: PollOptions): Promise<PollResult> {
     const result = await this.#connection.next(this.#queues, { ...options, reserveOrder: this.#order });
-    const served = new Set(result.answers.map((answer) => ('queue' in answer ? answer.queue : null)));
+    const served = new Set(result.items.map((item) => ('queue' in item ? item.queue : null)));
     const order = this.#order;
     const isServed = (queue: string): boolean => served.has(queue);
     // An idle worker, or one with a single busy queue, does no work here for its other queues.

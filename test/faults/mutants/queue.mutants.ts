@@ -10,8 +10,8 @@ export const queueMutants: SourceMutants = {
     patches: [
       code(
         'receiver',
-        "if (decoded.kind === 'job') answers.push",
-        "if (answers.at(-1) instanceof Error) return;\n      if (decoded.kind === 'job') answers.push",
+        "if (decoded.kind === 'job') results.push",
+        "if (results.at(-1) instanceof Error) return;\n      if (decoded.kind === 'job') results.push",
       ),
     ],
     caughtBy: {

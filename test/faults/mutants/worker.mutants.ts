@@ -79,8 +79,8 @@ export const workerMutants: SourceMutants = {
     patches: [
       code(
         'queue-worker',
-        'if (answer instanceof QueuedJob) return waiting',
-        'if (this.stopping) return;\n        if (answer instanceof QueuedJob) return waiting',
+        'if (item instanceof QueuedJob) return waiting',
+        'if (this.stopping) return;\n        if (item instanceof QueuedJob) return waiting',
       ),
     ],
     caughtBy: caughtBy('stop', 'what a reserve in flight brings after a stop still runs'),

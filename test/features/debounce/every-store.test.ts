@@ -101,7 +101,7 @@ describeOnEachSite('debounce', (servers) => {
     await fireAt(1);
     const [job] = await producer.connection
       .next([queue], { limit: 1, timeoutMs: 20_000, signal: new AbortController().signal })
-      .then(({ answers }) => answers);
+      .then(({ items }) => items);
     await servers.jobs.settle([
       { operation: 'release', receipt: (job as any).handle, changes: { attempts: 1 }, delaySeconds: 600 },
     ]);
@@ -119,12 +119,12 @@ describeOnEachSite('debounce', (servers) => {
     cancelled: (id) => producer.queue.job(id).cancel(),
     /** Takes the message away behind the back of the state store, as `clear()` and a purge do. */
     async purged() {
-      const { answers } = await producer.connection.next([queue], {
+      const { items } = await producer.connection.next([queue], {
         limit: 1,
         timeoutMs: 20_000,
         signal: new AbortController().signal,
       });
-      await servers.jobs.settle([{ operation: 'ack', receipt: (answers[0] as any).handle, followUps: [] }]);
+      await servers.jobs.settle([{ operation: 'ack', receipt: (items[0] as any).handle, followUps: [] }]);
     },
     removed: (id) =>
       canBrowse(servers.jobs) ? producer.admin.browse.remove(queue, id) : producer.queue.job(id).cancel(),

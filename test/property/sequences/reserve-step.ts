@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { QueuedJob, StaleJobHandleException } from '../../../lib/contract/index.js';
-import type { ReserveAnswer } from '../../../lib/queue/index.js';
+import type { ReserveResult } from '../../../lib/queue/index.js';
 import { expectDelivery } from './expect-delivery.js';
 import type { StepOf } from './step.js';
 import { secondsOf } from './time.js';
@@ -14,12 +14,12 @@ export async function reserve(world: World, step: StepOf<'reserve'>): Promise<vo
   const queues = step.queues.map((index) => world.queue(index));
   const ready = queues.filter((queue) => !model.paused.has(queue)).flatMap((queue) => model.ready(queue));
   const expected = Math.min(step.limit, ready.length);
-  const answers = await take(world, step, queues, expected);
-  for (const answer of answers) {
-    assert.ok(answer instanceof QueuedJob, `expected a job, came ${answer.constructor.name}`);
-    model.deliver(expectDelivery(model, answer, queues, capabilities), answer, step.by);
+  const results = await take(world, step, queues, expected);
+  for (const result of results) {
+    assert.ok(result instanceof QueuedJob, `expected a job, came ${result.constructor.name}`);
+    model.deliver(expectDelivery(model, result, queues, capabilities), result, step.by);
   }
-  assert.equal(answers.length, expected, 'how many jobs came');
+  assert.equal(results.length, expected, 'how many jobs came');
   if (capabilities.fencedSettlement) await learnReclaimed(world, queues);
 }
 
@@ -29,18 +29,18 @@ async function take(
   { limit, by }: StepOf<'reserve'>,
   queues: readonly string[],
   expected: number,
-): Promise<ReserveAnswer[]> {
+): Promise<ReserveResult[]> {
   const { connection } = world.by(by);
   const { keepsOrder, exactCounts } = world.capabilities;
   if ((keepsOrder && exactCounts) || expected === 0) return connection.reserve(queues, limit);
-  const answers: ReserveAnswer[] = [];
-  while (answers.length < expected) {
-    const look = { limit: limit - answers.length, timeoutMs: world.patienceMs, signal: NEVER };
-    const { answers: found } = await connection.next(queues, look);
+  const results: ReserveResult[] = [];
+  while (results.length < expected) {
+    const look = { limit: limit - results.length, timeoutMs: world.patienceMs, signal: NEVER };
+    const { items: found } = await connection.next(queues, look);
     if (found.length === 0) break;
-    answers.push(...found);
+    results.push(...found);
   }
-  return answers;
+  return results;
 }
 
 /**
