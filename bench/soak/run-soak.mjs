@@ -16,7 +16,7 @@ import { startWorker } from './worker-process.mjs';
 
 const RETRY_EVERY_MS = 5_000;
 /** After the last push, waiting ends if the backlog does not shrink for this long. */
-const PATIENCE_MS = 60_000;
+const MAX_WAIT_MS = 60_000;
 
 const say = (line) => process.stderr.write(`${line}\n`);
 
@@ -125,7 +125,7 @@ function retryFailedJobs(admin) {
 async function drained(tally) {
   let fewest = Infinity;
   let since = performance.now();
-  while (tally.pending > 0 && performance.now() - since < PATIENCE_MS) {
+  while (tally.pending > 0 && performance.now() - since < MAX_WAIT_MS) {
     if (tally.pending < fewest) [fewest, since] = [tally.pending, performance.now()];
     await pause(100);
   }

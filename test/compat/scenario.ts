@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { test, type TestContext } from 'vitest';
 
 /** Only a test that fails waits this long. */
-const PATIENCE_MS = 90_000;
+const MAX_WAIT_MS = 90_000;
 
 /** Vitest's global `onTestFinished()` cannot tell concurrent tests apart. */
 const running = new AsyncLocalStorage<TestContext>();
@@ -25,7 +25,7 @@ export function onScenarioEnd(cleanUp: () => Promise<void>): void {
 
 /** Repeats a check while its assertions fail. Any other error ends the wait. */
 export async function eventually<T>(check: () => T | Promise<T>): Promise<T> {
-  const deadline = Date.now() + PATIENCE_MS;
+  const deadline = Date.now() + MAX_WAIT_MS;
   for (;;) {
     try {
       return await check();

@@ -1,12 +1,13 @@
 import { execFile } from 'node:child_process';
-import { afterAll, expect, test } from 'vitest';
+import { afterAll, expect, test, vi } from 'vitest';
 import { conformanceCases, malformedKinds, planConformance } from '../../lib/testing.js';
-import { harness as ownHarness } from './own-backend/harness.js';
+import { runInSession } from '../../lib/testing/conformance/conformance-case.js';
 import { memoryHarness } from '../support/conformance/memory-harness.js';
 import { silentlySkipped } from '../support/conformance/run-conformance.js';
-import { rabbitmqHarness, sqsHarness } from '../support/limited/limited-harness.js';
 import { openSqliteHarness } from '../support/conformance/sqlite-harness.js';
 import { syncHarness } from '../support/conformance/sync-harness.js';
+import { rabbitmqHarness, sqsHarness } from '../support/limited/limited-harness.js';
+import { harness as ownHarness } from './own-backend/harness.js';
 
 const sqlite = await openSqliteHarness();
 afterAll(sqlite.close);
@@ -39,13 +40,21 @@ test('a harness that drops a facility, or claims to hold no malformed item, is n
   expect(silentlySkipped({ ...memoryHarness, cannotHold }, lacks)).not.toEqual([]);
 });
 
-test('a harness without facilities is told which cases that costs, and by what', () => {
+test('the plan names the missing facility of each case that a harness cannot run', () => {
   const bare = { ...memoryHarness, facilities: [] };
   const { inapplicable } = planConformance(bare);
   const reasons = new Set(inapplicable.flatMap(({ unmet }) => unmet));
   for (const facility of ['clock', 'storeRaw', 'second']) {
     expect([...reasons]).toContainEqual(expect.stringContaining(facility));
   }
+});
+
+test.each(['waitMs', 'patienceMs'])('%s limits how long a case waits for a job', async (option) => {
+  await runInSession({ ...memoryHarness, [option]: 20 }, async (session) => {
+    const waitForWork = vi.spyOn(session.backend, 'waitForWork');
+    await expect(session.take()).rejects.toMatchObject({ code: 'ERR_ASSERTION' });
+    for (const [, { timeoutMs }] of waitForWork.mock.calls) expect(timeoutMs).toBeLessThanOrEqual(20);
+  });
 });
 
 /** Runs a file under node:test; answers its report. */

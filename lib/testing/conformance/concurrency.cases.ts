@@ -157,7 +157,7 @@ const settlements: readonly ConformanceCase[] = [
       };
       const consume = async (): Promise<void> => {
         while (done.length < total) {
-          const job = await session.pop(5 + session.patienceMs / 1_000);
+          const job = await session.pop(5 + session.waitMs / 1_000);
           if (job === null) return;
           await session.settler.ack(job);
           done.push(job.id);

@@ -8,13 +8,13 @@ import type { Session } from './session.js';
 
 /** Collects what a consumer delivers, so that a case can wait for it. */
 class Inbox<T> {
-  readonly #patienceMs: number;
+  readonly #waitMs: number;
   readonly #items: T[] = [];
   #end: Error | null = null;
   #wake: () => void = () => undefined;
 
-  constructor(patienceMs: number) {
-    this.#patienceMs = patienceMs;
+  constructor(waitMs: number) {
+    this.#waitMs = waitMs;
   }
 
   get size(): number {
@@ -42,7 +42,7 @@ class Inbox<T> {
   }
 
   async #until(there: () => boolean, what: string): Promise<void> {
-    const deadline = performance.now() + this.#patienceMs;
+    const deadline = performance.now() + this.#waitMs;
     while (!there()) {
       const leftMs = deadline - performance.now();
       assert.ok(leftMs > 0, `Timed out waiting for ${what}.`);
@@ -65,7 +65,7 @@ async function consuming(
   prefetch: number,
   body: (inbox: Inbox<ReserveResult>, consumption: Consumption) => Promise<void>,
 ): Promise<void> {
-  const inbox = new Inbox<ReserveResult>(session.patienceMs);
+  const inbox = new Inbox<ReserveResult>(session.waitMs);
   const consumption = await session.connection.consume(session.queue, {
     prefetch,
     take: (result) => inbox.put(result),

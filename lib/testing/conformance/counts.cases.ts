@@ -199,9 +199,9 @@ const listing: readonly ConformanceCase[] = [
   }),
 ];
 
-/** An estimate may lag, so this waits for up to `patienceMs`. */
+/** An estimate may lag, so this waits for up to `waitMs`. */
 async function expectEventually(session: Session, ready: number): Promise<void> {
-  const deadline = performance.now() + session.patienceMs;
+  const deadline = performance.now() + session.waitMs;
   for (;;) {
     const counts = await session.counts();
     if (counts.ready === ready) return;

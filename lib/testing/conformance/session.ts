@@ -22,7 +22,7 @@ import { at, expectSame, jobOf, textOf, textsOf } from './expect.js';
 import { Note } from './fixtures.js';
 import type { ConformanceHarness, OpenedStore, RawItem } from './harness.js';
 
-const DEFAULT_PATIENCE_MS = 3_000;
+const DEFAULT_WAIT_MS = 3_000;
 
 const NEVER = new AbortController().signal;
 // Cases that run at the same time all wait on it.
@@ -131,7 +131,7 @@ export class Session {
     expectSame((await this.takeMany(texts.length)).map(textOf), texts, 'the order of the next jobs');
   }
 
-  /** Returns the next delivery, and fails if none arrives within `patienceMs`. */
+  /** Returns the next delivery, and fails if none arrives within `waitMs`. */
   async take(queue: string = this.queue): Promise<QueuedJob> {
     return jobOf(await this.poll([queue]));
   }
@@ -154,19 +154,19 @@ export class Session {
     );
   }
 
-  /** Returns the next result, or undefined if none arrives within `patienceMs`. */
+  /** Returns the next result, or undefined if none arrives within `waitMs`. */
   async poll(queues: readonly string[]): Promise<ReserveResult | undefined> {
-    const timeoutMs = this.patienceMs;
+    const timeoutMs = this.waitMs;
     return (await this.connection.next(queues, { limit: 1, timeoutMs, signal: NEVER })).items[0];
   }
 
-  get patienceMs(): number {
-    return this.harness.patienceMs ?? DEFAULT_PATIENCE_MS;
+  get waitMs(): number {
+    return this.harness.waitMs ?? this.harness.patienceMs ?? DEFAULT_WAIT_MS;
   }
 
   /** Polls until it has exactly `count` results, because one reserve may miss some. */
   async gather(count: number, queues: readonly string[] = [this.queue]): Promise<ReserveResult[]> {
-    const timeoutMs = this.patienceMs;
+    const timeoutMs = this.waitMs;
     const results: ReserveResult[] = [];
     while (results.length < count) {
       const limit = count - results.length;
@@ -182,7 +182,7 @@ export class Session {
   async available(limit: number, connection: QueueConnection = this.connection): Promise<ReserveResult[]> {
     const { keepsOrder, exactCounts } = this.harness.capabilities;
     if (keepsOrder && exactCounts) return connection.reserve([this.queue], limit);
-    const options = { limit, timeoutMs: this.harness.quietMs ?? this.patienceMs, signal: NEVER };
+    const options = { limit, timeoutMs: this.harness.quietMs ?? this.waitMs, signal: NEVER };
     return [...(await connection.next([this.queue], options)).items];
   }
 
@@ -193,7 +193,7 @@ export class Session {
   /** Reserves exactly `count` items directly from the backend, without decoding them. */
   async items(count: number): Promise<ReservedItem[]> {
     const items: ReservedItem[] = [];
-    const deadline = performance.now() + this.patienceMs;
+    const deadline = performance.now() + this.waitMs;
     while (items.length < count) {
       const limit = count - items.length;
       items.push(...(await this.backend.reserve([this.queue], limit)));

@@ -15,7 +15,7 @@ const LONGEST_SECONDS = 20;
 /** How late a job is allowed to arrive. */
 const LATE_SECONDS = 2;
 /** When a missing job counts as lost. */
-const PATIENCE_MS = 5_000;
+const MAX_WAIT_MS = 5_000;
 
 const kinds: readonly RabbitMqOptions[] = [
   { delays: 'ladder' },
@@ -118,7 +118,7 @@ class Arrivals {
 
   /** Reserves until this many jobs have arrived. A duplicate fails the test. */
   async all(count: number): Promise<void> {
-    const end = Math.max(...this.#dueAt.values()) + PATIENCE_MS;
+    const end = Math.max(...this.#dueAt.values()) + MAX_WAIT_MS;
     while (this.lateness.size < count && performance.now() < end) {
       const items = await this.backend.reserve([this.queue], 100);
       const now = performance.now();

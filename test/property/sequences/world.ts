@@ -44,7 +44,7 @@ export async function openWorld(harness: ConformanceHarness): Promise<OpenedWorl
     capabilities: harness.capabilities,
     model,
     queues,
-    patienceMs: harness.patienceMs ?? DEADLINE_MS,
+    patienceMs: harness.waitMs ?? DEADLINE_MS,
     by: (process) => accessOf(accesses, process),
     queue: (index) => queues[index === 0 ? 0 : 1],
     clearable: () => new ClearableQueue(first.queue),

@@ -33,9 +33,9 @@ const OPEN: Readonly<Record<string, () => Promise<TestStore>>> = {
 };
 
 /** No test here waits for a lease to end or for a job not to come, so both limits are out of reach. */
-function patient(store: TestStore): TestStore {
+function withLongWaits(store: TestStore): TestStore {
   return {
-    harness: { ...store.harness, patienceMs: 45_000, realLeaseSeconds: 600 },
+    harness: { ...store.harness, waitMs: 45_000, realLeaseSeconds: 600 },
     close: () => store.close(),
   };
 }
@@ -43,4 +43,4 @@ function patient(store: TestStore): TestStore {
 /** The stores that this run has, by name; each is opened by its own tests. */
 export const testedStores = Object.entries(OPEN)
   .filter(([name]) => isTested(name.split(' ', 1)[0] as string))
-  .map(([name, open]) => ({ name, open: async () => patient(await open()) }));
+  .map(([name, open]) => ({ name, open: async () => withLongWaits(await open()) }));

@@ -40,7 +40,7 @@ export function runConformance(
   given: ConformanceHarness,
   { lacks = [], concurrent = false }: RunConformanceOptions = {},
 ): void {
-  const harness = { quietMs: 3_000, ...given, patienceMs: DEADLINE_MS };
+  const harness = { quietMs: 3_000, ...given, waitMs: DEADLINE_MS };
   const { applicable } = planConformance(harness);
   describe(`conformance of ${harness.name}`, () => {
     for (const { title, run } of applicable) {

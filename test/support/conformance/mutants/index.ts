@@ -143,7 +143,7 @@ export function wrappedMemory(
     ...memoryHarness,
     name,
     // On memory, a stored job is visible immediately.
-    patienceMs: 20,
+    waitMs: 20,
     async open(options) {
       const store = await openMemory(options);
       const backend = new wrap(store.backend);
