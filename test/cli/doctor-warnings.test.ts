@@ -4,15 +4,15 @@ import { commandLine } from './support/command-line.js';
 import { folderWith, sqliteFactory, OVERRIDE } from './support/config-file.js';
 import { sqliteStore } from './support/sqlite-store.js';
 
-/** Findings on a server of which `connect()` warns, and of which the backend's own look tells `told`. */
-async function findingsWith(told: Partial<Finding>, warning: string): Promise<readonly Finding[]> {
+/** Findings on a server of which `connect()` warns, and whose diagnosis returns `diagnosis`. */
+async function findingsWith(diagnosis: Partial<Finding>, warning: string): Promise<readonly Finding[]> {
   const folder = await folderWith({
     'config.mjs': `
       const open = ${sqliteFactory(await sqliteStore())};
       export default {
         default: async (context) => {
           const connect = async () => context.warn(${JSON.stringify(warning)});
-          const diagnose = async () => [${JSON.stringify({ level: 'warning', mend: null, ...eventNames })}];
+          const diagnose = async () => [${JSON.stringify({ level: 'warning', mend: null, ...diagnosis })}];
           return ${OVERRIDE}(await open(context), { connect, diagnose });
         },
       };`,

@@ -9,7 +9,7 @@ import { BROKERS } from './support/brokers.js';
 import { sqliteStore, type Store } from './support/sqlite-store.js';
 import { STORES } from './support/stores.js';
 
-/** Jobs that can be told apart, the same at each run. */
+/** Distinct jobs, which are the same in each run. */
 function reportJob(n: number): NewJob {
   const id = n.toString(16).padStart(32, '0');
   const pushedAt = '2026-01-02T03:04:05.678Z';

@@ -290,7 +290,7 @@ describe.each(backends)('the failure vocabulary on %s', (_, open) => {
     expect(await left(queue)).toEqual({ ready: 0, delayed: 0, reserved: 1 });
   });
 
-  it('any other error of a settlement: no outcome is told, and the worker stops with 70', async () => {
+  it('any other error of a settlement: no outcome is reported, and the worker stops with 70', async () => {
     const factory = withSettle(await open(), () => () => Promise.reject(new TypeError('a defect')));
     const { queue, events, logger } = await start(factory);
     await queue.push(new Greet('a'));

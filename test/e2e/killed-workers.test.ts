@@ -101,13 +101,13 @@ describe.runIf(isTested('postgres'))('a job that ends its worker each time', () 
       await fixture.expireLeases();
     }
     startWorker('--queue=exits');
-    const [told] = await fixture.seen('JobFailedPermanently');
+    const [event] = await fixture.seen('JobFailedPermanently');
     expect(await backend.findFailed(id)).toMatchObject({
       queue: 'exits',
       failure: { cause: 'crash-limit', error: 'MaxAttemptsExceededException' },
     });
     expect(fixture.lines('start').map((line) => line.attempt)).toEqual([1, 2, 3, 4]);
-    expect(told).toMatchObject({ id, cause: 'crash-limit' });
+    expect(event).toMatchObject({ id, cause: 'crash-limit' });
   });
 });
 

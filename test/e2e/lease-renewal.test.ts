@@ -20,7 +20,7 @@ beforeEach(async () => {
 
 afterEach(() => fixture.close());
 
-/** Which jobs the rival has begun once three leases of the slow job have passed, told by a job that is due then. */
+/** Which jobs the rival has begun once three leases of the slow job have passed. A delayed job marks that time. */
 async function rivalBegan(args: readonly string[]): Promise<readonly unknown[]> {
   await queue.push(new Work(SLOW, 'hold'));
   const owner = fixture.startWorker('work-worker', { leaseSeconds: LEASE_SECONDS, args });

@@ -97,7 +97,7 @@ describe.runIf(isTested('postgres'))('a queue that is paused', () => {
       work: { status: 'up', waiting: BACKLOG, paused: true },
     });
 
-    // Kept by the backend, not by those who were told: a worker that starts later holds back as well.
+    // The backend stores the pause, so it also applies to a worker that starts later.
     const late = startWorker();
     await eachHasLookedTwice([late]);
     expect(begunOfBacklog()).toEqual([]);

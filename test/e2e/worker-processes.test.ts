@@ -108,7 +108,7 @@ describe('six workers that lose leases all the time', { tags: ['release'] }, () 
   });
 });
 
-describe('a worker that is told to stop in mid-job', () => {
+describe('a worker that is stopped during a job', () => {
   it('finishes and settles the job with the providers of the application still open, and exits with 0', async () => {
     await open(90);
     await pushAll(2, () => 'hold');

@@ -69,7 +69,7 @@ async function application(metadata: ModuleMetadata) {
   return app;
 }
 
-/** The final failure of one job, as a listener is told of it. */
+/** The final failure of one job, as a listener receives it. */
 async function failureOf(fixture: WorkerFixture, options: Partial<WorkerOptions> = {}): Promise<unknown> {
   await fixture.worker(options, [JobFailedPermanently]).processNext(1);
   const [event] = fixture.events;

@@ -15,7 +15,7 @@ describe('hints of new work', () => {
 
   async function tellEvery(gapMs: number, forMs: number, times = 1): Promise<void> {
     for (let ms = 0; ms < forMs; ms += gapMs) {
-      for (let told = 0; told < times; told += 1) pace.notify('mail');
+      for (let count = 0; count < times; count += 1) pace.notify('mail');
       await vi.advanceTimersByTimeAsync(gapMs);
     }
   }

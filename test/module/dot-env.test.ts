@@ -30,7 +30,7 @@ test.each([
   ['QUEUE_CONNECTION', {}],
   ['DATABASE_URL', { QUEUE_CONNECTION: 'sql' }],
 ])(
-  'an application whose %s is in an unread .env file is told how to load it',
+  'an application whose %s is in an unread .env file gets advice on how to load it',
   async (variable, environment) => {
     const folder = await folderWith({ '.env': 'QUEUE_CONNECTION=sql\nDATABASE_URL=postgres://db/shop' });
     const factories = environmentFactories(environment, { ...APPLICATION, hasMikroOrm: false, folder });

@@ -76,7 +76,7 @@ describe('the worker inside the application', () => {
     await app.close();
   });
 
-  test('watches what it is told', async () => {
+  test('watches the queues that its options name', async () => {
     const app = await application({ queues: ['mail'] });
     const journal = app.get(Journal);
     await app.get(Queue).push(new Mail('mail'));

@@ -139,7 +139,7 @@ test('a strategy that throws where the header is missing fails the job, as its o
   expect(outcome).toMatchObject({ outcome: 'failed', error: { message: 'No tenant.' } });
 });
 
-test('@OnJobFailed() runs after middleware has ended: what it pushes is told its tenant', async () => {
+test('@OnJobFailed() runs after middleware has ended: its pushes must name their tenant', async () => {
   const { app } = await start(new TenantStrategy(TENANTS));
   await app.get(Queue).push(new Fails(), { metadata: { [TENANT]: 'globex' } });
   await waitFor('both alarms', () => app.get(Ledger).lines.length === 2);

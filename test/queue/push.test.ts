@@ -74,15 +74,15 @@ describe('push()', () => {
     'rejects %s before anything is serialized or sent',
     async (_title, options, place) => {
       const backend = new StoringBackend();
-      let told = 0;
-      const telemetry = { startPush: () => ({ end: () => {}, told: (told += 1) }) };
+      let started = 0;
+      const telemetry = { startPush: () => ({ end: () => {}, number: (started += 1) }) };
       const queue = queuesOver({ default: backend }, { telemetry }).default;
       // The argument is one that serialization would refuse: had it come that far, the error would be another.
       const pushed = queue.push(new Send(Number.NaN), options as PushOptions);
       await expect(pushed).rejects.toThrow(InvalidQueueArgumentException);
       await expect(pushed).rejects.toThrow(mentions(place));
       expect(backend.stored).toEqual([]);
-      expect(told).toBe(0);
+      expect(started).toBe(0);
     },
   );
 

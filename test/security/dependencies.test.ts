@@ -38,7 +38,7 @@ test('what a package brings is found where Node.js looks for it', () => {
   expect(licenceProblems(packages, places)).toEqual([]);
 });
 
-test('an audit that nobody answers is told as not checked, and a weakness as a failure', () => {
+test('an audit without a response is reported as not checked, and a vulnerability as a failure', () => {
   const audited = (high: number) =>
     JSON.stringify({
       vulnerabilities: { left: {} },

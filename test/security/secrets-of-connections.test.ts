@@ -57,7 +57,7 @@ afterEach(() => {
   vi.unstubAllEnvs();
 });
 
-/** The port of a server that says what it was told, as those of Redis do of a command that they do not know. */
+/** The port of a server that echoes what it receives, as Redis does with an unknown command. */
 async function parrot(greet = ''): Promise<number> {
   const server = await Eavesdropper.listen({
     greet: Buffer.from(greet, 'latin1'),
@@ -312,7 +312,7 @@ async function ofCommands(said: string[], env: Readonly<Record<string, string>>)
   }
 }
 
-describe('where a connection cannot be made, nothing that is told holds a secret:', () => {
+describe('where a connection cannot be made, no error or log entry holds a secret:', () => {
   test.each(ways)('%s', async (_what, environment) => {
     const env = { ...(await environment()), SOME_TOKEN: SECRETS.elsewhere };
     for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);

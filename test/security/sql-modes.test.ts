@@ -115,7 +115,7 @@ describe.each(mysqls)('$name at $server, in a transaction with sql_mode $modes',
 });
 
 describe.each(testedDrivers())('$name at $server: an error of the database', (driver) => {
-  test('is told without the values of its statement', async () => {
+  test('is reported without the values of its statement', async () => {
     const connection = await newQueueDatabase(driver);
     const backend = await sql({ connection })(testBackendContext());
     try {

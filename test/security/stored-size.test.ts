@@ -96,7 +96,7 @@ describe.runIf(isTested('memory'))('a push', () => {
 });
 
 describe('the depth of a text', () => {
-  test.each([3, 31, 32, 33, MAX_BODY_LEVELS, 100_000])('is told of %s levels', (levels) => {
+  test.each([3, 31, 32, 33, MAX_BODY_LEVELS, 100_000])('is measured at %s levels', (levels) => {
     const inner = nested(levels - 1);
     for (const text of [nested(levels), `{"[[\\\\":"]]\\"}}","b":${inner}}`, `[{},{},[[]],"[",${inner}]`]) {
       expect(() => JSON.parse(text) as unknown).not.toThrow();

@@ -28,7 +28,7 @@ import { TcpProxy } from '../support/network/tcp-proxy.js';
 import { type Certificate, makeCertificate } from './support/certificates.js';
 import { type Place, TlsEnd } from './support/tls-end.js';
 
-/** Whom a connection trusts: nobody it was told of, one certificate, or whoever comes. */
+/** Whom a connection trusts: the default authorities, one certificate, or any server. */
 type Trust = 'default' | { readonly ca: string } | 'anybody';
 
 let folder: ReturnType<typeof temporaryFolder>;

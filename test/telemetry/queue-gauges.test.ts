@@ -100,7 +100,7 @@ test('a queue that is observed twice is asked for once, until nobody observes it
   expect(await byQueue(fixture, WAITING)).toEqual({});
 });
 
-test('of jobs whose age the backend cannot know no age is told', async () => {
+test('no age is reported if the backend cannot know it', async () => {
   const fixture = new TelemetryFixture(AggregationTemporality.DELTA);
   gaugesOf(fixture).observe(
     new Connection('default', async () => ({ ...COUNTS, oldestReadySeconds: null })),

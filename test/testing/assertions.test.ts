@@ -43,7 +43,7 @@ describe('pushed()', () => {
     expect(queues.pushed('SendMail').pushes).toHaveLength(2);
   });
 
-  test('finds it by its arguments, whichever way they are told', () => {
+  test('finds it by its arguments, in every form of a match', () => {
     queues.pushed(SendMail, mail()).times(1);
     queues.pushed(SendMail, { args: { to: 'ada@example.com', at: new Date(at) } }).times(1);
     queues.pushed(SendMail, (job) => job.at.getTime() === at.getTime()).times(2);
@@ -99,9 +99,9 @@ describe('pushed()', () => {
     expect(message).toMatch(mentions('bob@example.com', 'priority', -3, 'maxAttempts'));
     expect(message).not.toMatch(/a-secret-token|welcome-ada/);
     for (const match of [mail('eve@example.com'), { args: { token: 'another-secret' } }]) {
-      const told = failure(() => queues.pushed(SendMail, match));
-      expect(told).toContain('[redacted]');
-      expect(told).not.toMatch(/a-secret-token|another-secret/);
+      const text = failure(() => queues.pushed(SendMail, match));
+      expect(text).toContain('[redacted]');
+      expect(text).not.toMatch(/a-secret-token|another-secret/);
     }
     expect(failure(() => queues.pushed(SendMail, mail('eve@example.com')))).toContain('eve@example.com');
     expect(failure(() => queues.pushedOn('mail').with({ args: { token: 'another-secret' } }))).not.toContain(

@@ -155,15 +155,15 @@ test('two applications side by side keep records of their own', async () => {
   await first?.close();
 });
 
-test('metadata is captured, and telemetry told, as in production', async () => {
-  const told: string[] = [];
+test('metadata is captured, and telemetry is called, as in production', async () => {
+  const traced: string[] = [];
   const queues = await recorded(
     KinetisQueueModule.forRoot({
       connections: { default: unreachable, ledger: unreachable },
       captureMetadata: () => ({ tenant: 'acme' }),
       telemetry: {
         startPush: (push) => {
-          told.push(push.class);
+          traced.push(push.class);
           return { end: () => undefined };
         },
       },
@@ -171,5 +171,5 @@ test('metadata is captured, and telemetry told, as in production', async () => {
   );
   await app?.get(Shop).queue.push(mail(), { metadata: { trace: '1' } });
   queues.pushed(SendMail, { metadata: { tenant: 'acme' } }).with({ metadata: { trace: '1' } });
-  expect(told).toEqual(['SendMail']);
+  expect(traced).toEqual(['SendMail']);
 });

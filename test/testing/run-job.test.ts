@@ -83,7 +83,7 @@ async function open(connections = { default: memory(), ledger: memory() }) {
 beforeEach(() => open());
 afterEach(() => app.close());
 
-test('a job runs through middleware and handle(), and its events are told', async () => {
+test('a job runs through middleware and handle(), and its events are emitted', async () => {
   expect(await runJob(app, mail())).toEqual({
     outcome: 'acked',
     job: 'SendMail',

@@ -108,7 +108,7 @@ function listOf(missing: ReadonlyMap<string, readonly string[]>, prefix: string)
   return [...missing].map(([table, actions]) => `${actions.join(', ')} on ${prefix}${table}`).join('; ');
 }
 
-/** Groups need no option, so an application without limits may use them or not. It is told only what it lacks. */
+/** Groups need no option, so an application without limits may use them or not. Only what it lacks is reported. */
 async function checkGroupGrants(client: SqlClient, prefix: string, needed: number): Promise<Finding[]> {
   const missing = new Map<string, string[]>();
   for (const { action, table, statement } of GROUP_PERMISSIONS) {

@@ -55,12 +55,12 @@ describe.runIf(isTested('rabbitmq'))('a real broker', () => {
       for (const [name, ms] of Object.entries({ consumer_timeout: 1_000, channel_tick_interval: 500 }))
         await server.control('eval', `application:set_env(rabbit, ${name}, ${ms}).`);
       const fixture = new WorkerFixture(await openRabbitMq(server.url, options));
-      const told = deferred<unknown>();
+      const aborted = deferred<unknown>();
       fixture.handler = ({ signal }) => {
         if (fixture.begun.length > 1) return undefined;
         return new Promise<void>((resolve) =>
           signal.addEventListener('abort', () => {
-            told.resolve(signal.reason);
+            aborted.resolve(signal.reason);
             resolve();
           }),
         );
@@ -68,7 +68,7 @@ describe.runIf(isTested('rabbitmq'))('a real broker', () => {
       await fixture.push('slow');
       const worker = fixture.worker();
       const run = worker.run();
-      expect(await told.promise).toMatchObject({ cause: { code: 'QUEUE_SERVER_REFUSED' } });
+      expect(await aborted.promise).toMatchObject({ cause: { code: 'QUEUE_SERVER_REFUSED' } });
       await eventually('the job to run again', () => fixture.begun.length === 2);
       await fixture.push('next');
       await eventually('the next job', () => fixture.begun.includes('next'));

@@ -28,7 +28,7 @@ interface Cut {
   readonly when: string;
   readonly arm: (wire: AmqpProxy) => Promise<void>;
   /** The outcome that the worker gets. After the confirmation, it cannot know that the ack was lost. */
-  readonly told: readonly string[];
+  readonly statuses: readonly string[];
   /** Whether the receiving connection is cut. If only the publishing one is, the job is requeued. */
   readonly takesDelivery: boolean;
   /** How many copies of each job exist afterwards. */
@@ -44,21 +44,21 @@ const cuts: readonly Cut[] = [
         { from: 'server', method: 'basic.ack', fate: 'pass' },
         { from: 'client', method: 'basic.ack', fate: 'cut' },
       ),
-    told: ['applied', 'unknown'],
+    statuses: ['applied', 'unknown'],
     takesDelivery: true,
     copies: 2,
   },
   {
     when: 'before the publish',
     arm: (wire) => wire.lose('request'),
-    told: ['unknown'],
+    statuses: ['unknown'],
     takesDelivery: false,
     copies: 1,
   },
   {
     when: 'before the confirmation',
     arm: (wire) => wire.lose('answer'),
-    told: ['unknown'],
+    statuses: ['unknown'],
     takesDelivery: false,
     copies: 2,
   },
@@ -72,7 +72,7 @@ describe.runIf(isTested('rabbitmq'))('a settlement in two steps', () => {
   it.concurrent.for(cases)(
     `$operation, cut ${ROUNDS} times $when: no job is lost or stays held`,
     { timeout: 90_000 },
-    async ({ operation, arm, told, takesDelivery, copies, when }, { onTestFinished }) => {
+    async ({ operation, arm, statuses, takesDelivery, copies, when }, { onTestFinished }) => {
       const queue = `${operation}-${when.replaceAll(' ', '-')}`;
       const wire = await openWire(vhost.url, onTestFinished);
       const backend = await openRabbitMq(wire.through(vhost.url), { queuePrefix: 'test-' }, onTestFinished);
@@ -87,7 +87,7 @@ describe.runIf(isTested('rabbitmq'))('a settlement in two steps', () => {
         const { item, id } = await delivered(backend, queue);
         const cut = arm(wire);
         const { status } = await settleOne(backend, operations[operation]?.(item) as Settlement);
-        expect(told).toContain(status);
+        expect(statuses).toContain(status);
         await cut;
         if (takesDelivery) await waitFor('the delivery to be lost', () => item.lost?.aborted === true);
         else expect(item.lost?.aborted).toBe(false);

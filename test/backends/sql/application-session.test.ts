@@ -273,7 +273,7 @@ describeOnEachServer("the application's session", (driver) => {
   });
 
   it.runIf(isPostgresql).each(['repeatable read', 'serializable'])(
-    'is told to run the whole transaction again after a conflict under %s',
+    'gets the advice to run the whole transaction again after a conflict under %s',
     async (level) => {
       const [job] = await deliver(1);
       const [pushing, completing] = [await beginAt(level), await beginAt(level)];
@@ -301,7 +301,7 @@ describeOnEachServer("the application's session", (driver) => {
   });
 
   it.runIf(isPostgresql)(
-    'is told to run the whole transaction again if a cancellation has aborted it',
+    'gets the advice to run the whole transaction again if a cancellation has aborted it',
     async () => {
       const query = (text: string, values: unknown[]) =>
         values.length > 0
@@ -433,7 +433,7 @@ describe.runIf(isTested('sqlite'))("the application's SQLite connection", () => 
     expect([await complete(), await complete()]).toEqual([true, false]);
   });
 
-  it('is told to run the whole transaction again if its snapshot is outdated', async () => {
+  it('gets the advice to run the whole transaction again if its snapshot is outdated', async () => {
     const { db, backend } = await open();
     db.exec('begin; select * from orders');
     await backend.store([newJob()]);

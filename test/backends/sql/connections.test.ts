@@ -63,7 +63,7 @@ describe('where sql() finds its database', () => {
     expect((await readFile(file))[18]).toBe(2);
   });
 
-  it('is not switched to WAL where it belongs to the application, which is told instead', async () => {
+  it('is not switched to WAL where it belongs to the application, which gets a warning instead', async () => {
     const { orm } = await migrated();
     await orm.em.getConnection().execute('pragma journal_mode = delete');
     const warnings: string[] = [];

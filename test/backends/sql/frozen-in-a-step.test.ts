@@ -87,7 +87,7 @@ describeOnEachServer('a worker that stands still within a transaction', (driver)
   // MySQL has no timeout for a silent transaction (docs/sql.md).
   if (driver.server === 'mysql') return;
 
-  it('has told the server to end the transaction after its command timeout', async () => {
+  it('has asked the server to end the transaction after its command timeout', async () => {
     const { orm, backend } = await another({ commandTimeoutMs: 40_000 });
     const seconds =
       driver.server === 'postgres'

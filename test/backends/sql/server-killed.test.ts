@@ -122,7 +122,7 @@ describe.each(servers)('a $name that is killed again and again', ({ name, isTher
         `${name}, ${KILLS} kills: ${pusher.accepted.size} pushes accepted, ${JSON.stringify(Object.fromEntries(pusher.rejected))}, ` +
           `${fixture.history.count('start')} deliveries, ${again} of them repeated, ` +
           `${unknown} settlements unknown, ${fixture.history.count('JobSettlementLost')} stale, ` +
-          `${restored.length} outages told as over`,
+          `${restored.length} outages logged as over`,
       );
       expect(running).toHaveLength(2);
       expect([...pusher.accepted].filter((id) => !ids.has(id))).toEqual([]);

@@ -185,7 +185,7 @@ describeWithEachDriver('a wire to a server', (driver) => {
     expect((await stored()).ready).toBe(1);
   });
 
-  it('a lost connection is told by the error alone: the driver writes nothing to the console', async () => {
+  it('a lost connection is reported by the error alone: the driver writes nothing to the console', async () => {
     const { wire, queue } = await wired(driver);
     const written = (['log', 'warn', 'error'] as const).map((method) => vi.spyOn(console, method));
     onTestFinished(() => void written.forEach((spy) => spy.mockRestore()));

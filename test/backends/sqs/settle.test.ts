@@ -213,7 +213,7 @@ describe.runIf(isTested('sqs'))('settlements on SQS', () => {
     const calls = fixture.gateway.calls.length;
     expect(await statusOf(fixture, extend(item, 90))).toBe('applied');
     expect(fixture.gateway.calls.length).toBe(calls);
-    await eventually('the delivery to be told', () => item.lost?.aborted === true);
+    await eventually('the delivery to be aborted', () => item.lost?.aborted === true);
     await fixture.advance(2);
     expect(await statusOf(fixture, extend(item, 90))).toBe('stale');
     expect(await statusOf(fixture, release(item))).toBe('stale');

@@ -6,7 +6,7 @@ export interface CommandLineOptions {
   /** Somebody looks at it. */
   readonly isTTY?: boolean;
   readonly stop?: AbortSignal;
-  /** Told of each piece that is written. */
+  /** Called with each piece that is written. */
   readonly onWrite?: (text: string) => void;
 }
 

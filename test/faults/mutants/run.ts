@@ -86,7 +86,7 @@ async function showCatchers(mutants: readonly Named[]): Promise<void> {
   }
 }
 
-async function told(verdict: Promise<MutantVerdict>): Promise<MutantVerdict> {
+async function printed(verdict: Promise<MutantVerdict>): Promise<MutantVerdict> {
   const { mutant, where, caught, by } = await verdict;
   console.log(`${caught ? 'caught  ' : 'SURVIVED'} | ${mutant} | ${where} | ${by}`);
   return verdict;
@@ -112,8 +112,8 @@ const testable = chosen.filter(([, mutant]) =>
 async function runMutants(): Promise<void> {
   const catchers = allCatchers(testable.map(([, mutant]) => mutant));
   const verdicts = [
-    ...(await inParallel(catchers, AT_ONCE, (caughtBy) => told(checkGood(caughtBy)))),
-    ...(await inParallel(testable, AT_ONCE, (named) => told(tryMutant(named)))),
+    ...(await inParallel(catchers, AT_ONCE, (caughtBy) => printed(checkGood(caughtBy)))),
+    ...(await inParallel(testable, AT_ONCE, (named) => printed(tryMutant(named)))),
   ];
   const passed = verdicts.filter(({ caught }) => caught).length;
   const counts = { passed, failed: verdicts.length - passed };

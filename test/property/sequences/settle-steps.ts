@@ -15,7 +15,7 @@ export async function settle(world: World, { pick, how, delay }: StepOf<'settle'
   world.model.settle(job, how, delay);
 }
 
-/** Settles a delivery that has ended: that is told, and changes nothing. */
+/** Settles a delivery that has ended: that is reported as stale, and changes nothing. */
 export async function settleAgain(world: World, { pick, how }: StepOf<'settle-again'>): Promise<void> {
   const former = picked(world.model.ended, pick);
   if (former === undefined) return;

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 
-/** Listens where a server is expected, and keeps what it is told in the clear. */
+/** Listens where a server is expected, and keeps what it receives unencrypted. */
 export class Eavesdropper {
   readonly #heard: Buffer[] = [];
   readonly #sockets = new Set<Socket>();

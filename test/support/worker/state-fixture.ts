@@ -1,6 +1,6 @@
 import type { NewJob, QueueBackend, Settlement } from '../../../lib/contract/index.js';
 import type { AnyJobEvent, JobEventClass } from '../../../lib/events/index.js';
-import * as told from '../../../lib/events/index.js';
+import * as eventExports from '../../../lib/events/index.js';
 import { QueueAdmin } from '../../../lib/api/index.js';
 import { openMemory, type OpenedMemory } from '../conformance/memory-harness.js';
 import { Job } from '../../../lib/jobs/index.js';
@@ -47,7 +47,7 @@ export class StateFixture {
   }
 
   /** All event classes. */
-  static readonly eventClasses = Object.entries(told)
+  static readonly eventClasses = Object.entries(eventExports)
     .filter(([name]) => name.startsWith('Job') && name !== 'JobEvent')
     .map(([, value]) => value as JobEventClass);
 
