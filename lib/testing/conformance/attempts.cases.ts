@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import type { QueuedJob } from '../../contract/index.js';
-import { topic, type ConformanceCase, type Needs } from './conformance-case.js';
+import { type Act, acts } from './acts.js';
+import { type ConformanceCase, type Needs, topic } from './conformance-case.js';
 import { expectSame } from './expect.js';
 import type { Session } from './session.js';
 
@@ -12,57 +12,27 @@ interface Return {
   readonly needs: Needs;
   /** What it adds to attempts and deferrals. */
   readonly adds: readonly [attempts: number, deferrals: number];
-  readonly end: (session: Session, job: QueuedJob) => Promise<void>;
+  readonly end: Act;
+}
+
+function withDelay(operation: 'release' | 'defer'): Act {
+  return async (session, job) => {
+    await session.settler[operation](job, { delaySeconds: session.delaySeconds });
+    await session.passDelay();
+  };
 }
 
 const returns: readonly Return[] = [
-  {
-    what: 'a release',
-    needs: {},
-    adds: [1, 0],
-    end: (session, job) => session.settler.release(job),
-  },
-  {
-    what: 'a release with a delay',
-    needs: {},
-    adds: [1, 0],
-    end: async (session, job) => {
-      await session.settler.release(job, { delaySeconds: session.delaySeconds });
-      await session.passDelay();
-    },
-  },
-  {
-    what: 'a reclaimed lease',
-    needs: { extend: true, countsCrashes: true },
-    adds: [1, 0],
-    end: (session) => session.expireLease(),
-  },
-  {
-    what: 'a deferral',
-    needs: { freeDeferral: true },
-    adds: [0, 1],
-    end: (session, job) => session.settler.defer(job),
-  },
-  {
-    what: 'a deferral with a delay',
-    needs: { freeDeferral: true },
-    adds: [0, 1],
-    end: async (session, job) => {
-      await session.settler.defer(job, { delaySeconds: session.delaySeconds });
-      await session.passDelay();
-    },
-  },
-  {
-    what: 'a give-back',
-    needs: { freeDeferral: true },
-    adds: [0, 0],
-    end: (session, job) => session.settler.requeue(job),
-  },
+  { what: 'a release', needs: {}, adds: [1, 0], end: acts.release },
+  { what: 'a release with a delay', needs: {}, adds: [1, 0], end: withDelay('release') },
+  { what: 'a reclaimed lease', needs: { extend: true, countsCrashes: true }, adds: [1, 0], end: acts.expire },
+  { what: 'a deferral', needs: { freeDeferral: true }, adds: [0, 1], end: acts.defer },
+  { what: 'a deferral with a delay', needs: { freeDeferral: true }, adds: [0, 1], end: withDelay('defer') },
+  { what: 'a give-back', needs: { freeDeferral: true }, adds: [0, 0], end: acts.requeue },
 ];
 
 async function countsRounds(session: Session, { adds, end }: Return): Promise<void> {
-  await session.push('a');
-  let job = await session.take();
+  let job = await session.pushAndTake('a');
   expectSame([job.attempts, job.deferrals], [1, 0], 'attempts and deferrals of the first delivery');
   for (let round = 1; round <= 3; round += 1) {
     await end(session, job);
@@ -76,8 +46,7 @@ async function countsRounds(session: Session, { adds, end }: Return): Promise<vo
 }
 
 async function keepsTheJob(session: Session, { end }: Return): Promise<void> {
-  await session.push('kept', { maxAttempts: 9, metadata: { tenant: 'acme' } });
-  const before = await session.take();
+  const before = await session.pushAndTake('kept', { maxAttempts: 9, metadata: { tenant: 'acme' } });
   await end(session, before);
   const after = await session.take();
   expectSame(after.body, before.body, 'the body');
@@ -94,8 +63,7 @@ const single: readonly ConformanceCase[] = [
     { extend: true, countsCrashes: true, freeDeferral: true },
     async (session) => {
       const { settler } = session;
-      await session.push('a');
-      await settler.release(await session.take());
+      await settler.release(await session.pushAndTake('a'));
       await session.take();
       await session.expireLease();
       await settler.defer(await session.take());
@@ -108,8 +76,7 @@ const single: readonly ConformanceCase[] = [
     'an extension is no transition: it spends nothing and keeps the receipt',
     { extend: true },
     async (session) => {
-      await session.push('a');
-      const job = await session.take();
+      const job = await session.pushAndTake('a');
       await session.settler.extend(job, { seconds: session.leaseSeconds });
       await session.settler.extend(job, { seconds: session.leaseSeconds });
       await session.settler.release(job);
@@ -117,8 +84,7 @@ const single: readonly ConformanceCase[] = [
     },
   ),
   attemptCase('one job’s attempts are not another’s', async (session) => {
-    await session.push('a');
-    await session.settler.release(await session.take(), { delaySeconds: session.delaySeconds });
+    await session.settler.release(await session.pushAndTake('a'), { delaySeconds: session.delaySeconds });
     await session.push('b');
     await session.expectAttempt(1);
   }),
@@ -126,8 +92,7 @@ const single: readonly ConformanceCase[] = [
     'a give-back keeps the changes that the worker asks for',
     { freeDeferral: true },
     async (session) => {
-      await session.push('a');
-      await session.settler.requeue(await session.take(), {}, { graceRounds: 2 });
+      await session.settler.requeue(await session.pushAndTake('a'), {}, { graceRounds: 2 });
       const job = await session.take();
       expectSame([job.header.graceRounds, job.attempts], [2, 1], 'grace rounds and attempts');
       await session.settler.release(job);

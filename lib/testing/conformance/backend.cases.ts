@@ -5,7 +5,8 @@ import {
   type PausingBackend,
   QueueNotConsumableException,
 } from '../../contract/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { ackOf } from './acts.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { expectSame, textsOf } from './expect.js';
 import type { Session } from './session.js';
 
@@ -43,8 +44,7 @@ const facts: readonly ConformanceCase[] = [
   backendCase('answers one outcome an entry, in order', async (session) => {
     await session.pushAll(['a', 'b', 'c']);
     const items = await session.items(3);
-    const settlements = items.map(({ receipt }) => ({ operation: 'ack', receipt, followUps: [] }) as const);
-    expectSame((await session.backend.settle(settlements)).length, 3, 'the number of outcomes');
+    expectSame((await session.backend.settle(items.map(ackOf))).length, 3, 'the number of outcomes');
   }),
   backendCase('names the queue that was asked for and the lease that was given', async (session) => {
     await session.push('a');
@@ -109,8 +109,7 @@ const pausing: readonly ConformanceCase[] = [
     'a lease that ends and a delay that ends bring nothing out of a paused queue',
     { extend: true },
     async (session) => {
-      await session.push('lost');
-      await session.take();
+      await session.pushAndTake('lost');
       await session.push('due', { delaySeconds: session.delaySeconds });
       await pausable(session).pauseQueue(session.queue);
       await session.expireLease();

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { type BrowsingBackend, canBrowse, type JobState } from '../../contract/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
-import { expectSame } from './expect.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
+import { allPages, expectSame } from './expect.js';
 import { Note, rawItem } from './fixtures.js';
 import type { Session } from './session.js';
 
@@ -41,15 +41,10 @@ const looks: readonly ConformanceCase[] = [
   }),
   browseCase('a list comes in pages that repeat and leave out nothing', async (session) => {
     const ids = await session.pushAll([...'abcdefg']);
-    const seen: string[] = [];
-    let cursor: string | null = null;
-    do {
-      const query = { queue: session.queue, state: 'ready', limit: 3 } as const;
-      const page = await browserOf(session).listJobs(cursor === null ? query : { ...query, cursor });
-      assert.ok(page.jobs.length <= 3, 'A page must not exceed its limit.');
-      seen.push(...page.jobs.map(({ id }) => id));
-      cursor = page.cursor;
-    } while (cursor !== null);
+    const seen = await allPages(
+      (page) => browserOf(session).listJobs({ ...page, queue: session.queue, state: 'ready' }),
+      ({ jobs }) => jobs.map(({ id }) => id),
+    );
     expectSame(seen.toSorted(), ids.toSorted(), 'the ids of all pages');
   }),
   browseCase('a job is found by its id, as it is stored', async (session) => {

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
-import { keepsFailedJobs, StaleJobHandleException } from '../../contract/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { StaleJobHandleException } from '../../contract/index.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { expectSame, textOf } from './expect.js';
+import { storeOf } from './failed.cases.js';
 import { Note } from './fixtures.js';
 import type { Session } from './session.js';
 
@@ -31,8 +32,7 @@ const steps: readonly ConformanceCase[] = [
       { job: new Note('b'), queue: other, delaySeconds: session.delaySeconds, maxAttempts: 4 },
     ]);
     await session.settler.ack(await session.take());
-    await session.expectNothing("the step's delay has just begun", other);
-    await session.passDelay();
+    await session.expectDelayed(other);
     const next = await session.take(other);
     expectSame([textOf(next), next.maxAttempts], ['b', 4], 'text and maxAttempts');
   }),
@@ -93,8 +93,7 @@ const ends: readonly ConformanceCase[] = [
       await pushChain(session, ['a', 'b']);
       const job = await session.take();
       await session.settler.fail(job, new Error('no'));
-      assert.ok(keepsFailedJobs(session.backend));
-      await session.backend.retryFailed(job.id, session.queue);
+      await storeOf(session).retryFailed(job.id, session.queue);
       await session.settler.ack(await session.take());
       await session.expectNext('b');
     },

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { QueueNotClearableException } from '../../contract/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { at, expectSame, jobsOf, textOf } from './expect.js';
 import { Note } from './fixtures.js';
 
@@ -22,8 +22,7 @@ const removes: readonly ConformanceCase[] = [
     await session.expectNothing('the job was removed');
   }),
   clearCase('a job that was released is removed too', async (session) => {
-    await session.push('a');
-    await session.settler.release(await session.take());
+    await session.settler.release(await session.pushAndTake('a'));
     await session.expectCleared(1);
     await session.expectNothing('the job was removed');
   }),
@@ -54,8 +53,7 @@ const leaves: readonly ConformanceCase[] = [
     for (const queue of others) await session.expectNext('kept', queue);
   }),
   clearCase('a reserved job is left, and its settlement holds', async (session) => {
-    await session.push('held');
-    const held = await session.take();
+    const held = await session.pushAndTake('held');
     await session.pushAll(['a', 'b']);
     await session.expectCleared(2);
     await session.settler.release(held);
@@ -67,8 +65,7 @@ const leaves: readonly ConformanceCase[] = [
     'a reservation is left even after its lease ended, and its settlement holds',
     { extend: true },
     async (session) => {
-      await session.push('held');
-      const held = await session.take();
+      const held = await session.pushAndTake('held');
       await session.expireLease();
       await session.expectCleared(0);
       await session.settler.ack(held);
@@ -79,8 +76,7 @@ const leaves: readonly ConformanceCase[] = [
     'a reservation that expired is delivered again after a clear',
     { extend: true },
     async (session) => {
-      await session.push('held');
-      await session.take();
+      await session.pushAndTake('held');
       await session.expireLease();
       await session.expectCleared(0);
       await session.expectNext('held');

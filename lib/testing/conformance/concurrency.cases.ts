@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { type QueuedJob, StaleJobHandleException } from '../../contract/index.js';
 import type { QueueConnection } from '../../queue/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { expectSame, jobsOf } from './expect.js';
 import type { Session } from './session.js';
 
@@ -25,6 +25,21 @@ async function drain(
   }
 }
 
+/** Checks that each of the jobs with these ids was delivered exactly once. */
+function expectEachOnce(jobs: readonly QueuedJob[], ids: readonly (string | null)[]): void {
+  expectSame(jobs.length, ids.length, 'the number of deliveries');
+  expectSame(new Set(jobs.map((job) => job.id)), new Set(ids), 'the delivered ids');
+}
+
+/** Waits for settlements, and returns whether each was applied. One that was not must be stale. */
+async function wereApplied(settlements: readonly Promise<void>[]): Promise<boolean[]> {
+  return (await Promise.allSettled(settlements)).map((result) => {
+    if (result.status === 'fulfilled') return true;
+    assert.ok(result.reason instanceof StaleJobHandleException, 'A rejected settlement must be stale.');
+    return false;
+  });
+}
+
 const reserves: readonly ConformanceCase[] = [
   ...[1, 7].map((limit) =>
     concurrencyCase(
@@ -39,9 +54,7 @@ const reserves: readonly ConformanceCase[] = [
           drain(session, limit),
           drain(session, limit, other),
         ]);
-        const seen = drained.flat().map((job) => job.id);
-        expectSame(seen.length, ids.length, 'the number of deliveries');
-        expectSame(new Set(seen), new Set(ids), 'the delivered ids');
+        expectEachOnce(drained.flat(), ids);
       },
     ),
   ),
@@ -49,10 +62,7 @@ const reserves: readonly ConformanceCase[] = [
     const ids = await session.fill(60);
     const batches = await Promise.all(Array.from({ length: 20 }, () => session.reserve(4)));
     const jobs = batches.flatMap(jobsOf);
-    const rest = await drain(session, 10);
-    const seen = [...jobs, ...rest].map((job) => job.id);
-    expectSame(seen.length, ids.length, 'the number of deliveries');
-    expectSame(new Set(seen), new Set(ids), 'the delivered ids');
+    expectEachOnce([...jobs, ...(await drain(session, 10))], ids);
   }),
   concurrencyCase(
     'a lost lease is reclaimed once, whoever looks at the same time',
@@ -64,8 +74,7 @@ const reserves: readonly ConformanceCase[] = [
       await session.expireLease();
       const drained = await Promise.all([drain(session, 2), drain(session, 2, other), drain(session, 2)]);
       const jobs = drained.flat();
-      expectSame(jobs.length, ids.length, 'the number of redeliveries');
-      expectSame(new Set(jobs.map((job) => job.id)), new Set(ids), 'the redelivered ids');
+      expectEachOnce(jobs, ids);
       expectSame(new Set(jobs.map((job) => job.attempts)), new Set([2]), 'attempts');
     },
   ),
@@ -74,20 +83,16 @@ const reserves: readonly ConformanceCase[] = [
     { facilities: ['second'] },
     async (session) => {
       const other = await session.second();
-      for (let index = 0; index < 30; index += 1) {
-        await session.push(String(index), { delaySeconds: session.delaySeconds });
-      }
+      const texts = Array.from({ length: 30 }, (_, index) => String(index));
+      const ids = await session.pushAll(texts, { delaySeconds: session.delaySeconds });
       await session.passDelay();
       const drained = await Promise.all([drain(session, 2), drain(session, 2, other)]);
-      expectSame(drained.flat().length, 30, 'the number of deliveries');
-      expectSame(new Set(drained.flat().map((job) => job.id)).size, 30, 'the number of distinct jobs');
+      expectEachOnce(drained.flat(), ids);
     },
   ),
   concurrencyCase('pushes at the same time are all stored', async (session) => {
     const ids = await Promise.all(Array.from({ length: 50 }, (_, index) => session.push(String(index))));
-    const jobs = await drain(session, 50);
-    expectSame(new Set(jobs.map((job) => job.id)), new Set(ids), 'the delivered ids');
-    expectSame(jobs.length, 50, 'the number of deliveries');
+    expectEachOnce(await drain(session, 50), ids);
   }),
 ];
 
@@ -96,9 +101,7 @@ const settlements: readonly ConformanceCase[] = [
     await session.fill(50);
     const jobs = await session.takeMany(50);
     await Promise.all(jobs.map((job) => session.settler.ack(job)));
-    await session.expectCounts({ ready: 0 });
-    await session.expireLease();
-    await session.expectNothing('all jobs were acked');
+    await session.expectGone();
   }),
   concurrencyCase(
     'among settlements at the same time exactly the stale ones are reported',
@@ -108,12 +111,12 @@ const settlements: readonly ConformanceCase[] = [
       const jobs = await session.takeMany(40);
       const stale = jobs.filter((_, index) => index % 5 === 0);
       await Promise.all(stale.map((job) => session.settler.ack(job)));
-      const results = await Promise.allSettled(jobs.map((job) => session.settler.ack(job)));
-      for (const [index, result] of results.entries()) {
-        expectSame(result.status, index % 5 === 0 ? 'rejected' : 'fulfilled', `settlement ${index}`);
-        if (result.status === 'rejected')
-          assert.ok(result.reason instanceof StaleJobHandleException, 'A rejected settlement must be stale.');
-      }
+      const expected = jobs.map((job) => !stale.includes(job));
+      expectSame(
+        await wereApplied(jobs.map((job) => session.settler.ack(job))),
+        expected,
+        'the applied acks',
+      );
       await session.expectCounts({ ready: 0, reserved: 0 });
     },
   ),
@@ -123,26 +126,14 @@ const settlements: readonly ConformanceCase[] = [
     async (session) => {
       const { settler } = session;
       for (let round = 0; round < 10; round += 1) {
-        await session.push('a');
-        const job = await session.take();
-        const results = await Promise.allSettled([
+        const job = await session.pushAndTake('a');
+        const applied = await wereApplied([
           settler.ack(job),
           settler.release(job),
           settler.fail(job, new Error('given up on')),
           settler.ack(job),
         ]);
-        expectSame(
-          results.filter(({ status }) => status === 'fulfilled').length,
-          1,
-          'the number of applied settlements',
-        );
-        for (const result of results) {
-          if (result.status === 'rejected')
-            assert.ok(
-              result.reason instanceof StaleJobHandleException,
-              'A rejected settlement must be stale.',
-            );
-        }
+        expectSame(applied.filter(Boolean).length, 1, 'the number of applied settlements');
         for (const left of await drain(session, 5)) await settler.ack(left);
       }
     },

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { type Consumption, QueuedJob, QueueNotConsumableException } from '../../contract/index.js';
+import { Wakeup } from '../../internal/time.js';
 import type { ReserveResult } from '../../queue/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { expectSame, jobOf, textOf } from './expect.js';
 import { rawItem } from './fixtures.js';
 import type { Session } from './session.js';
@@ -11,7 +12,7 @@ class Inbox<T> {
   readonly #waitMs: number;
   readonly #items: T[] = [];
   #end: Error | null = null;
-  #wake: () => void = () => undefined;
+  readonly #wakeup = new Wakeup();
 
   constructor(waitMs: number) {
     this.#waitMs = waitMs;
@@ -23,12 +24,12 @@ class Inbox<T> {
 
   put(item: T): void {
     this.#items.push(item);
-    this.#wake();
+    this.#wakeup.wake();
   }
 
   end(error: Error): void {
     this.#end = error;
-    this.#wake();
+    this.#wakeup.wake();
   }
 
   async next(): Promise<T> {
@@ -46,13 +47,7 @@ class Inbox<T> {
     while (!there()) {
       const leftMs = deadline - performance.now();
       assert.ok(leftMs > 0, `Timed out waiting for ${what}.`);
-      await new Promise<void>((resolve) => {
-        const timer = setTimeout(resolve, leftMs);
-        this.#wake = () => {
-          clearTimeout(timer);
-          resolve();
-        };
-      });
+      await this.#wakeup.wait(leftMs);
     }
   }
 }

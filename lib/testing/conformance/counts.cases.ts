@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import { topic, type ConformanceCase } from './conformance-case.js';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { at, expectSame } from './expect.js';
 import type { Session } from './session.js';
 
@@ -84,8 +84,7 @@ const states: readonly ConformanceCase[] = [
     await session.expectCounts({ ready: 0, delayed: 0, reserved: 0 }, 'an acked job');
   }),
   countCase('failed jobs are counted as far as the backend keeps them', async (session) => {
-    await session.push('a');
-    await session.settler.fail(await session.take(), new Error('given up on'));
+    await session.settler.fail(await session.pushAndTake('a'), new Error('given up on'));
     const { ready, reserved, failed } = await session.counts();
     expectSame(ready, 0, 'ready');
     expectSame(reserved, 0, 'reserved');
@@ -104,8 +103,8 @@ const states: readonly ConformanceCase[] = [
   }),
 ];
 
-async function ageOf(counts: Promise<{ readonly oldestReadySeconds: number | null }>): Promise<number> {
-  const { oldestReadySeconds } = await counts;
+async function ageOf(session: Session): Promise<number> {
+  const { oldestReadySeconds } = await session.counts();
   assert.ok(oldestReadySeconds !== null, 'oldestReadySeconds must not be null.');
   return oldestReadySeconds;
 }
@@ -116,18 +115,15 @@ const ages: readonly ConformanceCase[] = [
     { facilities: ['clock'], keepsOrder: true },
     async (session) => {
       await session.push('old');
-      assert.ok(
-        (await ageOf(session.counts())) < session.delaySeconds,
-        'A new job must be younger than the delay.',
-      );
+      assert.ok((await ageOf(session)) < session.delaySeconds, 'A new job must be younger than the delay.');
       await session.pass(session.delaySeconds);
       await session.push('young');
       assert.ok(
-        (await ageOf(session.counts())) >= session.delaySeconds - 0.01,
+        (await ageOf(session)) >= session.delaySeconds - 0.01,
         'The age must be that of the oldest job.',
       );
       await session.settler.ack(await session.take());
-      assert.ok((await ageOf(session.counts())) < session.delaySeconds, 'An acked job must not count.');
+      assert.ok((await ageOf(session)) < session.delaySeconds, 'An acked job must not count.');
     },
   ),
   countCase('there is no age without a ready job', async (session) => {
@@ -139,7 +135,7 @@ const ages: readonly ConformanceCase[] = [
   countCase('a delay does not count as waiting', { facilities: ['clock'] }, async (session) => {
     await session.push('a', { delaySeconds: session.delaySeconds });
     await session.passDelay();
-    const age = await ageOf(session.counts());
+    const age = await ageOf(session);
     assert.ok(
       age >= 0 && age < session.delaySeconds,
       `The age must count from the due time, but got ${age} s.`,
@@ -149,16 +145,19 @@ const ages: readonly ConformanceCase[] = [
     'the age is that of the job waiting longest, also behind delayed and lost ones',
     { facilities: ['clock'] },
     async (session) => {
-      await session.push('held');
-      await session.take();
+      await session.pushAndTake('held');
       await session.push('waiting');
       await session.push('delayed', { delaySeconds: session.delaySeconds });
       await session.passDelay();
-      const age = await ageOf(session.counts());
+      const age = await ageOf(session);
       assert.ok(age >= session.delaySeconds, `Expected the waiting job’s age, but got ${age} s.`);
     },
   ),
 ];
+
+async function expectListed(session: Session, queue: string, isListed: boolean, what: string): Promise<void> {
+  expectSame((await session.connection.queues()).includes(queue), isListed, `whether ${what} is listed`);
+}
 
 const listing: readonly ConformanceCase[] = [
   listCase('names the queues that hold jobs, sorted', async (session) => {
@@ -173,24 +172,17 @@ const listing: readonly ConformanceCase[] = [
     await session.push('x', { queue: delayed, delaySeconds: session.delaySeconds });
     await session.push('x', { queue: held });
     await session.take(held);
-    const listed = await session.connection.queues();
-    assert.ok(listed.includes(delayed), 'A queue with a delayed job must be listed.');
-    assert.ok(listed.includes(held), 'A queue with a reserved job must be listed.');
-    assert.ok(!listed.includes(session.queue), 'An unused queue must not be listed.');
+    await expectListed(session, delayed, true, 'a queue with a delayed job');
+    await expectListed(session, held, true, 'a queue with a reserved job');
+    await expectListed(session, session.queue, false, 'an unused queue');
   }),
   listCase('forgets a queue when its last job is gone', async (session) => {
     await session.pushAll(['a', 'b']);
     const jobs = await session.takeMany(2);
     await session.settler.ack(at(jobs, 0));
-    assert.ok(
-      (await session.connection.queues()).includes(session.queue),
-      'A queue with a reserved job must be listed.',
-    );
+    await expectListed(session, session.queue, true, 'a queue with a reserved job');
     await session.settler.ack(at(jobs, 1));
-    assert.ok(
-      !(await session.connection.queues()).includes(session.queue),
-      'An empty queue must not be listed.',
-    );
+    await expectListed(session, session.queue, false, 'an empty queue');
   }),
   listCase('names a queue that another process filled', { facilities: ['second'] }, async (session) => {
     const other = await session.second();

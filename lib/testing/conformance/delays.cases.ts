@@ -1,4 +1,4 @@
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { expectInvalid, expectSame, jobsOf, textOf } from './expect.js';
 
 const delayCase = topic('delays');
@@ -25,8 +25,7 @@ const floors: readonly ConformanceCase[] = [
   ),
   delayCase('a delayed job comes when its delay is over, and not before', async (session) => {
     await session.push('later', { delaySeconds: session.delaySeconds });
-    await session.expectNothing('the job is delayed');
-    await session.passDelay();
+    await session.expectDelayed();
     const job = await session.take();
     expectSame(textOf(job), 'later', 'the job after its delay');
     expectSame(job.attempts, 1, 'attempts');
@@ -42,17 +41,13 @@ const floors: readonly ConformanceCase[] = [
     await session.expectNext('now');
   }),
   delayCase('a released job waits for its delay', async (session) => {
-    await session.push('a');
-    await session.settler.release(await session.take(), { delaySeconds: session.delaySeconds });
-    await session.expectNothing('the job is delayed');
-    await session.passDelay();
+    await session.settler.release(await session.pushAndTake('a'), { delaySeconds: session.delaySeconds });
+    await session.expectDelayed();
     await session.expectAttempt(2);
   }),
   delayCase('a deferred job waits for its delay', async (session) => {
-    await session.push('a');
-    await session.settler.defer(await session.take(), { delaySeconds: session.delaySeconds });
-    await session.expectNothing('the job is delayed');
-    await session.passDelay();
+    await session.settler.defer(await session.pushAndTake('a'), { delaySeconds: session.delaySeconds });
+    await session.expectDelayed();
     const job = await session.take();
     if (session.backend.capabilities.freeDeferral)
       expectSame([job.attempts, job.deferrals], [1, 1], 'attempts and deferrals');
@@ -89,8 +84,7 @@ const promotion: readonly ConformanceCase[] = [
   delayCase('of many jobs that fall due together none is lost', async (session) => {
     const count = 230;
     await session.fill(count, { delaySeconds: session.delaySeconds });
-    await session.expectNothing('the jobs are delayed');
-    await session.passDelay();
+    await session.expectDelayed();
     const seen = new Set((await session.takeMany(count)).map(textOf));
     expectSame(seen.size, count, 'the number of distinct jobs');
     await session.expectNothing('each job was already delivered');

@@ -18,6 +18,32 @@ export function expectSame<T>(actual: unknown, expected: T, what: string): asser
   });
 }
 
+/** Compares one field of each entry, in order. */
+export function expectEach<Entry, Field extends keyof Entry & string>(
+  entries: readonly Entry[],
+  field: Field,
+  expected: readonly unknown[],
+): void {
+  const values = entries.map((entry) => entry[field]);
+  expectSame(values, expected, `the ${field} of each entry`);
+}
+
+/** Follows the cursors of a list in pages of three, and returns all entries. */
+export async function allPages<Page extends { readonly cursor: string | null }, Entry>(
+  list: (query: { limit: number; cursor?: string }) => Promise<Page>,
+  entriesOf: (page: Page) => readonly Entry[],
+): Promise<Entry[]> {
+  const entries: Entry[] = [];
+  let cursor: string | null = null;
+  do {
+    const page = await list({ limit: 3, ...(cursor !== null && { cursor }) });
+    assert.ok(entriesOf(page).length <= 3, 'A page must not exceed its limit.');
+    entries.push(...entriesOf(page));
+    cursor = page.cursor;
+  } while (cursor !== null);
+  return entries;
+}
+
 function shown(value: unknown): string {
   const text = inspect(value, { depth: 4, breakLength: Infinity, maxArrayLength: 30, maxStringLength: 200 });
   return text.length > LONGEST_SHOWN ? `${text.slice(0, LONGEST_SHOWN)}…` : text;

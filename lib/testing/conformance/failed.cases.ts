@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
+import { FailedJobs } from '../../api/index.js';
 import {
   type FailedJobsBackend,
   keepsFailedJobs,
   MAX_FAILED_SCAN,
   type StoredFailedJob,
 } from '../../contract/index.js';
-import { FailedJobs } from '../../api/index.js';
 import { type ConformanceCase, topic } from './conformance-case.js';
-import { at, expectInvalid, expectSame, textOf } from './expect.js';
+import { allPages, at, expectEach, expectInvalid, expectSame, textOf } from './expect.js';
 import { malformedKinds, Note, rawItem } from './fixtures.js';
 import type { Session } from './session.js';
 
@@ -27,8 +27,7 @@ async function listed(session: Session): Promise<readonly StoredFailedJob[]> {
 /** Pushes a note, fails it permanently and returns its id. */
 async function failNote(session: Session, text: string, options: { queue?: string } = {}): Promise<string> {
   const id = await session.push(text, options);
-  const job = await session.take(options.queue ?? session.queue);
-  await session.settler.fail(job, new Error(`no ${text}`), 'exhausted');
+  await session.settler.fail(await session.take(options.queue), new Error(`no ${text}`), 'exhausted');
   return id;
 }
 
@@ -38,8 +37,9 @@ const SKEW_MS = 60_000;
 const kept: readonly ConformanceCase[] = [
   failedCase('a failed job is kept as it was, with what went wrong and when', async (session) => {
     const before = Date.now();
-    await session.push('a', { maxAttempts: 3, metadata: { tenant: 'acme' } });
-    await session.settler.release(await session.take());
+    await session.settler.release(
+      await session.pushAndTake('a', { maxAttempts: 3, metadata: { tenant: 'acme' } }),
+    );
     const job = await session.take();
     await session.settler.fail(job, new TypeError('gone wrong'), 'exhausted');
     const stored = await storeOf(session).findFailed(job.id, session.queue);
@@ -81,8 +81,7 @@ const kept: readonly ConformanceCase[] = [
     expectSame(ids.size, 3, 'the number of distinct ids');
   }),
   failedCase('a stale fail keeps nothing', { fencedSettlement: true }, async (session) => {
-    await session.push('a');
-    const job = await session.take();
+    const job = await session.pushAndTake('a');
     await session.settler.ack(job);
     await assert.rejects(() => session.settler.fail(job, new Error('late')));
     expectSame(await listed(session), [], 'the failed jobs');
@@ -104,25 +103,16 @@ const lists: readonly ConformanceCase[] = [
       await session.pass(1);
     }
     await failNote(session, 'there', { queue: other });
-    expectSame(
-      (await listed(session)).map(({ id }) => id),
-      ids,
-      'the failed ids',
-    );
+    expectEach(await listed(session), 'id', ids);
     await session.expectCounts({ failed: 1 }, 'the other queue', other);
   }),
   indexedCase('a list comes in pages that repeat and leave out nothing', async (session) => {
     const ids: string[] = [];
     for (let index = 0; index < 7; index += 1) ids.unshift(await failNote(session, String(index)));
-    const seen: string[] = [];
-    let cursor: string | null = null;
-    do {
-      const query = { queue: session.queue, limit: 3, ...(cursor === null ? {} : { cursor }) };
-      const page = await storeOf(session).listFailed(query);
-      assert.ok(page.jobs.length <= 3, 'A page must not exceed its limit.');
-      seen.push(...page.jobs.map(({ id }) => id));
-      cursor = page.cursor;
-    } while (cursor !== null);
+    const seen = await allPages(
+      (page) => storeOf(session).listFailed({ ...page, queue: session.queue }),
+      ({ jobs }) => jobs.map(({ id }) => id),
+    );
     expectSame(seen, ids, 'the ids of all pages');
   }),
   failedCase('what never failed is not found', async (session) => {
@@ -153,11 +143,7 @@ const scans: readonly ConformanceCase[] = [
     const ids: string[] = [];
     for (const text of ['a', 'b', 'c', 'd']) ids.push(await failNote(session, text));
     const { jobs, cursor } = await storeOf(session).listFailed({ queue: session.queue, limit: 3 });
-    expectSame(
-      jobs.map(({ id }) => id),
-      ids.slice(0, 3),
-      'the failed ids',
-    );
+    expectEach(jobs, 'id', ids.slice(0, 3));
     expectSame(cursor, null, 'the cursor');
     expectSame((await listed(session)).length, 4, 'the number of failed jobs');
   }),
@@ -194,8 +180,7 @@ const scans: readonly ConformanceCase[] = [
 
 const retries: readonly ConformanceCase[] = [
   failedCase('a retry starts over with the same job', async (session) => {
-    await session.push('a', { priority: 0, maxAttempts: 3 });
-    await session.settler.release(await session.take());
+    await session.settler.release(await session.pushAndTake('a', { priority: 0, maxAttempts: 3 }));
     await session.settler.defer(await session.take());
     const job = await session.take();
     await session.settler.fail(job, new Error('no'));
@@ -211,8 +196,7 @@ const retries: readonly ConformanceCase[] = [
     await session.settler.ack(again);
   }),
   failedCase('a retry keeps the priority', { priorityLevels: 'full' }, async (session) => {
-    await session.push('low', { priority: -5 });
-    const job = await session.take();
+    const job = await session.pushAndTake('low', { priority: -5 });
     await session.settler.fail(job, new Error('no'));
     await storeOf(session).retryFailed(job.id, session.queue);
     await session.push('plain');
@@ -248,18 +232,11 @@ const retries: readonly ConformanceCase[] = [
       const id = await session.api.push(new Note('first'), options);
       await session.settler.fail(await session.take(), new Error('no'));
       await session.api.push(new Note('second'), options);
-      expectSame(
-        await storeOf(session).retryFailed(String(id), session.queue),
-        'duplicate',
-        'a retry with a held key',
-      );
+      const retry = () => storeOf(session).retryFailed(String(id), session.queue);
+      expectSame(await retry(), 'duplicate', 'a retry with a held key');
       await session.expectCounts({ ready: 1, failed: 1 });
       await session.settler.ack(await session.take());
-      expectSame(
-        await storeOf(session).retryFailed(String(id), session.queue),
-        'retried',
-        'a retry with a free key',
-      );
+      expectSame(await retry(), 'retried', 'a retry with a free key');
       expectSame(await session.api.push(new Note('third'), options), null, 'a duplicate of the retried job');
     },
   ),

@@ -6,12 +6,11 @@ import {
   PushManyException,
   QueueServerException,
   ServerRefused,
-  type Settlement,
   StaleJobHandleException,
 } from '../../contract/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { ackOf, acts } from './acts.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { at, expectSame, withText } from './expect.js';
-import { Note } from './fixtures.js';
 import type { Session } from './session.js';
 
 const lostCase = topic('lost', { extend: false, facilities: ['disconnect'] });
@@ -21,8 +20,7 @@ const refusalCase = topic('refusal', { facilities: ['refuse'] });
 /** Deliveries that end when their channel closes. */
 const lost: readonly ConformanceCase[] = [
   lostCase('a delivery whose channel was closed is told so, and comes again', async (session) => {
-    await session.push('a');
-    const job = await session.take();
+    const job = await session.pushAndTake('a');
     expectSame(job.lost?.aborted, false, 'lost.aborted before the disconnect');
     await session.disconnect();
     expectSame(job.lost?.aborted, true, 'lost.aborted');
@@ -43,17 +41,12 @@ const lost: readonly ConformanceCase[] = [
   }),
   ...(['ack', 'release', 'fail'] as const).map((operation) =>
     lostCase(`${operation} after its channel was closed is stale and reaches nobody`, async (session) => {
-      const { settler } = session;
-      await session.push('a');
-      const job = await session.take();
+      const job = await session.pushAndTake('a');
       await session.disconnect();
       const again = await session.take();
-      await assert.rejects(async () => {
-        if (operation === 'fail') await settler.fail(job, new Error('no'));
-        else await settler[operation](job);
-      }, StaleJobHandleException);
+      await assert.rejects(() => acts[operation](session, job), StaleJobHandleException);
       await session.expectNothing('the job is still reserved');
-      await settler.ack(again);
+      await session.settler.ack(again);
       await session.expectNothing('the job was acked');
     }),
   ),
@@ -135,8 +128,7 @@ const ackSilences: readonly ConformanceCase[] = (['request', 'answer'] as const)
     `an ack whose ${part} is lost is unknown, and leaves the other deliveries`,
     { facilities: ['silence', 'silenceAck'] },
     async (session) => {
-      await session.push('a');
-      const job = await session.take();
+      const job = await session.pushAndTake('a');
       await session.silence(part);
       await expectUnknown(session.settler.ack(job));
       await session.expireLease();
@@ -152,12 +144,8 @@ const refusals: readonly ConformanceCase[] = [
     'pushMany() answers for each entry when one is refused',
     { atomicPushMany: false },
     async (session) => {
-      const entries = Array.from({ length: 25 }, (_, index) => ({
-        job: new Note(String(index)),
-        queue: session.queue,
-      }));
       await session.refuse(3);
-      const failure: unknown = await session.api.pushMany(entries).catch((error: unknown) => error);
+      const failure: unknown = await session.fill(25).catch((error: unknown) => error);
       assert.ok(failure instanceof PushManyException, `Expected a PushManyException, but got ${failure}.`);
       const refused = failure.outcomes.flatMap(({ status }, index) => (status === 'applied' ? [] : [index]));
       expectSame(refused, [3], 'the indexes that were not stored');
@@ -174,8 +162,7 @@ const refusals: readonly ConformanceCase[] = [
       await session.pushAll(Array.from({ length: 15 }, (_, index) => String(index)));
       const items = await session.items(15);
       await session.refuse(2);
-      const acks = items.map(({ receipt }): Settlement => ({ operation: 'ack', receipt, followUps: [] }));
-      const statuses = (await session.backend.settle(acks)).map(({ status }) => status);
+      const statuses = (await session.backend.settle(items.map(ackOf))).map(({ status }) => status);
       expectSame(
         statuses,
         items.map((_, index) => (index === 2 ? 'refused' : 'applied')),
@@ -188,8 +175,7 @@ const refusals: readonly ConformanceCase[] = [
     },
   ),
   refusalCase('a settlement that was refused can be sent again', async (session) => {
-    await session.push('a');
-    const job = await session.take();
+    const job = await session.pushAndTake('a');
     await session.refuse(0);
     await assert.rejects(session.settler.ack(job), ServerRefused);
     await session.settler.ack(job);

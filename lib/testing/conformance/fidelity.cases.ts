@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import type { WireValue } from '../../contract/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { ackOf } from './acts.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { expectSame } from './expect.js';
-import { Parcel } from './fixtures.js';
+import { goodHeader, Parcel } from './fixtures.js';
 import type { Session } from './session.js';
 
 const fidelityCase = topic('fidelity');
@@ -61,8 +62,7 @@ const values: readonly (readonly [what: string, value: WireValue])[] = [
 
 /** Checks the value at the first delivery, and again after a release. */
 async function comesBackEqual(session: Session, value: WireValue): Promise<void> {
-  await session.push(new Parcel(value));
-  const first = await session.take();
+  const first = await session.pushAndTake(new Parcel(value));
   expectSame(first.args['contents'], value, 'the first delivery');
   await session.settler.release(first, { delaySeconds: session.delaySeconds });
   await session.passDelay();
@@ -81,16 +81,15 @@ const metadata: readonly (readonly [what: string, entries: Readonly<Record<strin
 
 const raw: readonly ConformanceCase[] = [
   fidelityCase('the body is the very text that was pushed', async (session) => {
-    const template = await pushedTemplate(session);
     // Parsing and serializing the body again would change the spaces, the escape and the numbers.
-    const body = `${template.body.slice(0, -1)} , "unknown":{"n":1.0,"e":"\\u00e9","big":12345678901234567890} }`;
-    await session.backend.store([{ ...template, body }]);
+    const body = await storeWithEnding(
+      session,
+      ' , "unknown":{"n":1.0,"e":"\\u00e9","big":12345678901234567890} }',
+    );
     expectSame((await session.item()).body, body, 'the stored body');
   }),
   fidelityCase('fields that this code does not know survive every transition', async (session) => {
-    const template = await pushedTemplate(session);
-    const body = `${template.body.slice(0, -1)},"future":{"field":[1,2,{}]}}`;
-    await session.backend.store([{ ...template, body }]);
+    const body = await storeWithEnding(session, ',"future":{"field":[1,2,{}]}}');
     const { settler } = session;
     await settler.release(await session.take());
     await settler.defer(await session.take());
@@ -103,9 +102,7 @@ const raw: readonly ConformanceCase[] = [
     'fields that this code does not know survive a lost lease',
     { extend: true },
     async (session) => {
-      const template = await pushedTemplate(session);
-      const body = `${template.body.slice(0, -1)},"future":true}`;
-      await session.backend.store([{ ...template, body }]);
+      const body = await storeWithEnding(session, ',"future":true}');
       await session.take();
       await session.expireLease();
       const item = await session.item();
@@ -114,18 +111,16 @@ const raw: readonly ConformanceCase[] = [
   ),
 ];
 
-async function pushedTemplate(session: Session) {
+/** Stores a job whose body ends with `ending` instead of its closing brace, and returns that body. */
+async function storeWithEnding(session: Session, ending: string): Promise<string> {
   const id = await session.push('template');
   const item = await session.item();
-  await session.backend.settle([{ operation: 'ack', receipt: item.receipt, followUps: [] }]);
-  const header = { v: 1, serial: 0, attempts: 0, deferrals: 0, graceRounds: 0, leaseSeconds: null };
-  return {
-    id,
-    queue: session.queue,
-    header: { ...header, priority: 0, rank: 0, uniqueKey: null },
-    body: String(item.body),
-    delaySeconds: 0,
-  };
+  await session.backend.settle([ackOf(item)]);
+  const body = String(item.body).slice(0, -1) + ending;
+  await session.backend.store([
+    { id, queue: session.queue, header: { ...goodHeader }, body, delaySeconds: 0 },
+  ]);
+  return body;
 }
 
 export const fidelityCases: readonly ConformanceCase[] = [
@@ -134,8 +129,7 @@ export const fidelityCases: readonly ConformanceCase[] = [
   ),
   ...metadata.map(([what, entries]) =>
     fidelityCase(`metadata with ${what} comes back equal`, async (session) => {
-      await session.push('a', { metadata: entries });
-      const job = await session.take();
+      const job = await session.pushAndTake('a', { metadata: entries });
       expectSame({ ...job.metadata }, entries, 'the metadata of the delivery');
     }),
   ),

@@ -62,7 +62,7 @@ export interface MalformedKind {
   readonly make: () => Raw;
 }
 
-const goodHeader: JobHeader = {
+export const goodHeader: JobHeader = {
   v: 1,
   serial: 0,
   attempts: 0,

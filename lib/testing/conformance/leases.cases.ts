@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { at, expectInvalid, expectSame, jobsOf, textOf } from './expect.js';
 import { LONG_LEASE_SECONDS, LongLeaseNote, SHORT_LEASE_SECONDS, ShortLeaseNote } from './fixtures.js';
 
@@ -7,8 +7,7 @@ const leaseCase = topic('leases', { extend: true });
 
 const reclaim: readonly ConformanceCase[] = [
   leaseCase('a reserved job is nobody else’s until its lease ends', async (session) => {
-    await session.push('a');
-    await session.take();
+    await session.pushAndTake('a');
     await session.expectNothing('the job is reserved');
     await session.pass(session.leaseSeconds / 3);
     await session.expectNothing('the lease has not ended');
@@ -42,8 +41,7 @@ const reclaim: readonly ConformanceCase[] = [
   }),
   leaseCase('a lease on one queue is not reclaimed by looking at another', async (session) => {
     const other = session.anotherQueue();
-    await session.push('there', { queue: other });
-    await session.take(other);
+    await session.pushAndTake('there', { queue: other });
     await session.expireLease();
     await session.expectNothing('the queue is empty');
     expectSame((await session.take(other)).queue, other, 'the queue');
@@ -53,8 +51,7 @@ const reclaim: readonly ConformanceCase[] = [
     { facilities: ['second'], countsCrashes: true },
     async (session) => {
       const other = await session.second();
-      await session.push('a');
-      await session.take();
+      await session.pushAndTake('a');
       expectSame(await other.reserve([session.queue], 1), [], "another process's reserve()");
       await session.expireLease();
       const [job] = jobsOf(await session.available(1, other));
@@ -72,10 +69,8 @@ const lengths: readonly ConformanceCase[] = [
   }),
   leaseCase('a job’s own shorter lease ends sooner', async (session) => {
     // The short lease starts last and its job is then acknowledged, so it does not matter when it really ends.
-    await session.push('plain');
-    await session.take();
-    await session.push(new ShortLeaseNote('short'));
-    await session.take();
+    await session.pushAndTake('plain');
+    await session.pushAndTake(new ShortLeaseNote('short'));
     await session.pass(SHORT_LEASE_SECONDS + session.slackSeconds);
     const job = await session.take();
     expectSame(textOf(job), 'short', 'the first job');
@@ -94,13 +89,11 @@ const lengths: readonly ConformanceCase[] = [
     assert.ok(found.includes('long'), 'A job must be redelivered after its own lease.');
   }),
   leaseCase('a job keeps its own lease length through a release', async (session) => {
-    await session.push(new ShortLeaseNote('short'));
-    await session.settler.release(await session.take());
+    await session.settler.release(await session.pushAndTake(new ShortLeaseNote('short')));
     expectSame((await session.take()).leaseSeconds, SHORT_LEASE_SECONDS, "the job's own lease");
   }),
   leaseCase('each delivery has a lease of its own', async (session) => {
-    await session.push('a');
-    const first = await session.take();
+    const first = await session.pushAndTake('a');
     await session.pass(session.leaseSeconds / 2);
     await session.settler.release(first);
     await session.take();
@@ -111,8 +104,7 @@ const lengths: readonly ConformanceCase[] = [
 
 const extension: readonly ConformanceCase[] = [
   leaseCase('an extension lengthens a lease, counted from now', async (session) => {
-    await session.push('a');
-    const job = await session.take();
+    const job = await session.pushAndTake('a');
     await session.pass(session.leaseSeconds / 2);
     await session.settler.extend(job, { seconds: session.leaseSeconds });
     await session.pass(session.leaseSeconds / 2 + session.slackSeconds);
@@ -121,15 +113,13 @@ const extension: readonly ConformanceCase[] = [
     await session.expectNext('a');
   }),
   leaseCase('an extension shortens a lease too', async (session) => {
-    await session.push('a');
-    const job = await session.take();
+    const job = await session.pushAndTake('a');
     await session.settler.extend(job, { seconds: 1 });
     await session.pass(1 + session.slackSeconds);
     await session.expectNext('a');
   }),
   leaseCase('the receipt holds after an extension', async (session) => {
-    await session.push('a');
-    const job = await session.take();
+    const job = await session.pushAndTake('a');
     await session.settler.extend(job, { seconds: session.leaseSeconds * 2 });
     await session.expireLease();
     await session.settler.ack(job);
@@ -144,8 +134,7 @@ const extension: readonly ConformanceCase[] = [
     await session.expectNothing('the extended lease has not ended');
   }),
   leaseCase('an extension that is no positive number of seconds is refused', async (session) => {
-    await session.push('a');
-    const job = await session.take();
+    const job = await session.pushAndTake('a');
     for (const seconds of [0, -1, Number.NaN, Infinity, 1e300, '5', null]) {
       await expectInvalid(() => session.settler.extend(job, { seconds: seconds as number }));
     }
@@ -155,8 +144,7 @@ const extension: readonly ConformanceCase[] = [
 
 const without: readonly ConformanceCase[] = [
   topic('leases')('an extension is refused where there is no lease', { extend: false }, async (session) => {
-    await session.push('a');
-    const job = await session.take();
+    const job = await session.pushAndTake('a');
     await expectInvalid(() => session.settler.extend(job, { seconds: 5 }));
     await session.settler.ack(job);
   }),

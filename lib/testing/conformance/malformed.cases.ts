@@ -5,7 +5,7 @@ import {
   QueuedJob,
 } from '../../contract/index.js';
 import type { ReserveResult } from '../../queue/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { at, expectSame, textOf, textsOf } from './expect.js';
 import { type MalformedKind, malformedKinds, Note, rawItem } from './fixtures.js';
 import type { Session } from './session.js';
@@ -30,9 +30,7 @@ async function isTakenOut(session: Session, { make }: MalformedKind): Promise<vo
   await session.storeRaw(make());
   assertSettled(session, await session.poll([session.queue]));
   await session.expectNothing('the item was removed');
-  await session.expectCounts({ ready: 0 });
-  await session.expireLease();
-  await session.expectNothing('the item was removed');
+  await session.expectGone();
   await session.push('good');
   await session.expectNext('good');
 }
@@ -139,14 +137,8 @@ const together: readonly ConformanceCase[] = [
       await session.storeRaw(item);
       const result = await session.poll([session.queue]);
       assertSettled(session, result);
-      assert.ok(
-        !String((result as Error).message).includes(secret),
-        'The message must not show stored data.',
-      );
-      assert.ok(
-        !String(((result as Error).cause as Error).message).includes(secret),
-        'The cause must not show stored data.',
-      );
+      for (const error of [result, (result as Error).cause] as Error[])
+        assert.ok(!error.message.includes(secret), 'Neither the error nor its cause may show stored data.');
     }
   }),
   malformedCase('a bad item frees its unique key', { unique: true }, async (session) => {

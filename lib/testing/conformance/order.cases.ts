@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
-import { topic, type ConformanceCase } from './conformance-case.js';
-import { at, expectInvalid, expectSame, jobsOf, textOf, textsOf } from './expect.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
+import { at, expectEach, expectInvalid, expectSame, jobsOf, textOf, textsOf } from './expect.js';
 import { Note } from './fixtures.js';
+import type { Session } from './session.js';
 
 const orderCase = topic('order');
 const LETTERS = [...'abcdefghijklmnopqrst'];
@@ -72,8 +73,7 @@ const withinOneQueue: readonly ConformanceCase[] = [
     session.expectTexts((await session.takeMany(2)).map(textOf), ['a', 'b']);
   }),
   orderCase('a reserved job at the front holds nothing back', async (session) => {
-    await session.push('held');
-    await session.take();
+    await session.pushAndTake('held');
     await session.pushAll(['a', 'b']);
     session.expectTexts((await session.takeMany(2)).map(textOf), ['a', 'b']);
   }),
@@ -172,19 +172,19 @@ export const orderCases: readonly ConformanceCase[] = [...withinOneQueue, ...acr
 
 const priorityCase = topic('priority', { priorityLevels: 'full' });
 
+/** Pushes a job with each priority, and checks that they are delivered from the highest to the lowest. */
+async function deliversByPriority(session: Session, priorities: readonly number[]): Promise<void> {
+  for (const priority of priorities) await session.push(String(priority), { priority });
+  const jobs = await session.takeMany(priorities.length);
+  const expected = priorities.toSorted((a, b) => b - a);
+  expectSame(jobs.map(textOf), expected.map(String), 'the order');
+  expectEach(jobs, 'priority', expected);
+}
+
 const order: readonly ConformanceCase[] = [
-  priorityCase('higher priorities come first', async (session) => {
-    for (const priority of [0, -100, 50, 100, -1, 1, 99, -99]) {
-      await session.push(String(priority), { priority });
-    }
-    const jobs = await session.takeMany(8);
-    expectSame(jobs.map(textOf), ['100', '99', '50', '1', '0', '-1', '-99', '-100'], 'the order');
-    expectSame(
-      jobs.map((job) => job.priority),
-      [100, 99, 50, 1, 0, -1, -99, -100],
-      'the priorities',
-    );
-  }),
+  priorityCase('higher priorities come first', (session) =>
+    deliversByPriority(session, [0, -100, 50, 100, -1, 1, 99, -99]),
+  ),
   priorityCase('a batch is in order of priority too', async (session) => {
     for (const priority of [0, 10, -10, 20]) await session.push(String(priority), { priority });
     expectSame(textsOf(await session.gather(3)), ['20', '10', '0'], 'the first batch');
@@ -214,16 +214,14 @@ const order: readonly ConformanceCase[] = [
 
 const kept: readonly ConformanceCase[] = [
   priorityCase('a released job keeps its priority', async (session) => {
-    await session.push('low', { priority: -5 });
-    await session.settler.release(await session.take());
+    await session.settler.release(await session.pushAndTake('low', { priority: -5 }));
     await session.push('plain');
     const jobs = await session.takeMany(2);
     expectSame(jobs.map(textOf), ['plain', 'low'], 'the order');
     expectSame(at(jobs, 1).priority, -5, 'the priority');
   }),
   priorityCase('a reclaimed job keeps its priority', { extend: true }, async (session) => {
-    await session.push('high', { priority: 5 });
-    await session.take();
+    await session.pushAndTake('high', { priority: 5 });
     await session.push('plain');
     await session.expireLease();
     await session.expectOrder(['high', 'plain']);
@@ -247,16 +245,7 @@ const kept: readonly ConformanceCase[] = [
 const levels: readonly ConformanceCase[] = [
   topic('priority', { priorityLevels: ['full', 'levels'] })(
     'the highest, the middle and the lowest are apart',
-    async (session) => {
-      for (const priority of [0, -100, 100]) await session.push(String(priority), { priority });
-      const jobs = await session.takeMany(3);
-      expectSame(jobs.map(textOf), ['100', '0', '-100'], 'the order');
-      expectSame(
-        jobs.map((job) => job.priority),
-        [100, 0, -100],
-        'the priorities',
-      );
-    },
+    (session) => deliversByPriority(session, [0, -100, 100]),
   ),
 ];
 

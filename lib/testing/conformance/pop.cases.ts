@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { QueuedJob } from '../../contract/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { expectInvalid, expectSame, textOf } from './expect.js';
 import type { Session } from './session.js';
 
@@ -73,8 +73,7 @@ const timeouts: readonly ConformanceCase[] = [
     expectSame((await pop.result)?.id, id, 'pop()');
   }),
   popCase('a release during a wait ends it', async (session) => {
-    await session.push('a');
-    const held = await session.take();
+    const held = await session.pushAndTake('a');
     const pop = waitingPop(session, 20);
     await untilWaiting(session);
     await session.settler.release(held);
@@ -92,8 +91,7 @@ const timeouts: readonly ConformanceCase[] = [
     'a lease that ends during a wait is found',
     { extend: true, countsCrashes: true },
     async (session) => {
-      await session.push('a');
-      await session.take();
+      await session.pushAndTake('a');
       const pop = waitingPop(session, 60);
       await untilWaiting(session);
       await session.expireLease();

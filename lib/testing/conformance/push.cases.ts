@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
-import { type NewJob, type StoreOutcome, UnserializableJobException } from '../../contract/index.js';
+import { type NewJob, UnserializableJobException } from '../../contract/index.js';
 import type { JobInstance } from '../../jobs/index.js';
 import type { PushEntry, PushOptions } from '../../queue/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { type ConformanceCase, type Needs, topic } from './conformance-case.js';
 import { at, expectInvalid, expectSame, jobsOf, textOf, textsOf } from './expect.js';
 import { NoJob, Note, NoteWithSettings, Parcel, rawItem } from './fixtures.js';
 import type { Session } from './session.js';
@@ -64,8 +64,7 @@ const single: readonly ConformanceCase[] = [
   pushCase('a delivery says what was pushed, when and how', async (session) => {
     const before = Date.now();
     const metadata = { tenant: 'acme', 'correlation-id': '42' };
-    await session.push('hello', { maxAttempts: 4, metadata });
-    const job = await session.take();
+    const job = await session.pushAndTake('hello', { maxAttempts: 4, metadata });
     expectSame(job.class, 'conformance.note', 'class');
     expectSame(job.args, { text: 'hello' }, 'args');
     expectSame(job.queue, session.queue, 'queue');
@@ -111,28 +110,22 @@ const single: readonly ConformanceCase[] = [
   }),
 ];
 
-const lacking: readonly ConformanceCase[] = [
-  pushCase(
-    'a priority is refused by a backend without priorities',
-    { priorityLevels: 'none' },
-    async (session) => {
-      await expectInvalid(() => session.push('x', { priority: 5 }));
-      await session.expectNothing('nothing was stored');
-    },
-  ),
-  pushCase('a unique key is refused by a backend that keeps none', { unique: false }, async (session) => {
-    await expectInvalid(() => session.push('x', { uniqueKey: 'k' }));
-    await session.expectNothing('nothing was stored');
-  }),
-  pushCase(
+const unsupported: readonly (readonly [title: string, needs: Needs, options: PushOptions])[] = [
+  ['a priority is refused by a backend without priorities', { priorityLevels: 'none' }, { priority: 5 }],
+  ['a unique key is refused by a backend that keeps none', { unique: false }, { uniqueKey: 'k' }],
+  [
     'a transaction is refused by a backend that can join none',
     { transactionalPush: false },
-    async (session) => {
-      await expectInvalid(() => session.push('x', { transaction: {} }));
-      await session.expectNothing('nothing was stored');
-    },
-  ),
+    { transaction: {} },
+  ],
 ];
+
+const lacking = unsupported.map(([title, needs, options]) =>
+  pushCase(title, needs, async (session) => {
+    await expectInvalid(() => session.push('x', options));
+    await session.expectNothing('nothing was stored');
+  }),
+);
 
 const many: readonly ConformanceCase[] = [
   pushCase('pushMany() answers ids in order and stores in that order', async (session) => {
@@ -175,15 +168,11 @@ const many: readonly ConformanceCase[] = [
     'pushMany() stores a thousand in one step',
     { atomicPushMany: [true, 'same-queue'] },
     async (session) => {
-      const entries = Array.from({ length: 1_000 }, (_, index) => ({
-        job: new Note(String(index)),
-        queue: session.queue,
-      }));
-      const ids = await session.api.pushMany(entries);
+      const ids = await session.fill(1_000);
       expectSame(new Set(ids).size, 1_000, 'the number of distinct ids');
       session.expectTexts(
         textsOf(await session.gather(1_000)),
-        entries.map((_, index) => String(index)),
+        ids.map((_, index) => String(index)),
       );
     },
   ),
@@ -229,16 +218,16 @@ function goodEntries(queue: string, count = GOOD_ENTRIES): NewJob[] {
 }
 
 /** A backend may treat such a header as an internal error and throw. It must then have stored nothing. */
-function refusedAll(entries: readonly NewJob[]): StoreOutcome[] {
-  return entries.map(() => ({ status: 'refused', error: new Error() }));
+async function storeStatuses({ backend }: Session, entries: readonly NewJob[]): Promise<string[]> {
+  const outcomes = await backend.store(entries).catch(() => entries.map(() => ({ status: 'refused' })));
+  return outcomes.map(({ status }) => status);
 }
 
 /** Stores a batch whose last entry the backend may reject. If it accepts it, every entry must be stored. */
 async function storesAllOrNone(session: Session, strange: StrangeHeader): Promise<void> {
   const { queue } = session;
   const entries = [...goodEntries(queue), entryOf(queue, strange)];
-  const outcomes = await session.backend.store(entries).catch(() => refusedAll(entries));
-  const statuses = [...new Set(outcomes.map(({ status }) => status))];
+  const statuses = [...new Set(await storeStatuses(session, entries))];
   expectSame(statuses.length, 1, 'the number of distinct outcomes');
   if (statuses[0] === 'applied') await session.gather(GOOD_ENTRIES + 1);
   await session.expectNothing('all stored jobs were delivered');
@@ -249,11 +238,9 @@ async function storesByQueue(session: Session, strange: StrangeHeader): Promise<
   const queues = [session.queue, session.anotherQueue()] as const;
   const mixed = goodEntries(queues[0], 5).flatMap((entry) => [entry, entryOf(queues[1])]);
   const entries = [...mixed, entryOf(queues[1], strange)];
-  const outcomes = await session.backend.store(entries).catch(() => refusedAll(entries));
+  const outcomes = await storeStatuses(session, entries);
   const seen = queues.map((queue) => {
-    const statuses = new Set(
-      outcomes.filter((_, place) => entries[place]?.queue === queue).map(({ status }) => status),
-    );
+    const statuses = new Set(outcomes.filter((_, place) => entries[place]?.queue === queue));
     expectSame(statuses.size, 1, 'the number of distinct outcomes');
     return [...statuses][0];
   });

@@ -106,6 +106,12 @@ export class Session {
     return ids;
   }
 
+  /** Pushes a job to a queue that has no ready job, and returns its delivery. */
+  async pushAndTake(job: string | JobInstance, options: PushOptions = {}): Promise<QueuedJob> {
+    await this.push(job, options);
+    return this.take(options.queue);
+  }
+
   /** Pushes numbered notes in one call. */
   fill(count: number, options: PushOptions = {}): Promise<(string | null)[]> {
     const { queue } = this;
@@ -222,6 +228,19 @@ export class Session {
   async expectNothing(why: string, queue: string = this.queue): Promise<void> {
     const texts = textsOf(await this.connection.reserve([queue], 10));
     expectSame(texts, [], `reserve() when ${why}`);
+  }
+
+  /** Fails if a job is ready now, or after a lease has passed. */
+  async expectGone(): Promise<void> {
+    await this.expectCounts({ ready: 0 });
+    await this.expireLease();
+    await this.expectNothing('every job was removed');
+  }
+
+  /** Fails if the queue delivers anything now. Then waits until a delay of `delaySeconds` has ended. */
+  async expectDelayed(queue?: string): Promise<void> {
+    await this.expectNothing('the job is delayed', queue);
+    await this.passDelay();
   }
 
   counts(queue: string = this.queue): Promise<QueueCounts> {

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import type { NewJob, Settlement } from '../../contract/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
-import { at, expectInvalid, expectSame, textOf, withText } from './expect.js';
+import { ackOf } from './acts.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
+import { at, expectEach, expectInvalid, expectSame, textOf, withText } from './expect.js';
 import type { Session } from './session.js';
 
 const settleCase = topic('settlement');
@@ -10,18 +11,12 @@ const FAILURE = { cause: 'fatal', error: 'Error', message: 'given up on', stack:
 
 const ends: readonly ConformanceCase[] = [
   settleCase('an acknowledged job is gone for good', async (session) => {
-    await session.push('a');
-    await session.settler.ack(await session.take());
-    await session.expectCounts({ ready: 0 });
-    await session.expireLease();
-    await session.expectNothing('the job was removed');
+    await session.settler.ack(await session.pushAndTake('a'));
+    await session.expectGone();
   }),
   settleCase('a failed job leaves the queue for good', async (session) => {
-    await session.push('a');
-    await session.settler.fail(await session.take(), new Error('given up on'));
-    await session.expectCounts({ ready: 0 });
-    await session.expireLease();
-    await session.expectNothing('the job was removed');
+    await session.settler.fail(await session.pushAndTake('a'), new Error('given up on'));
+    await session.expectGone();
   }),
   settleCase('no text of an error keeps a failure from being recorded', async (session) => {
     const errors = [
@@ -32,15 +27,13 @@ const ends: readonly ConformanceCase[] = [
       { toString: () => assert.fail('never shown') },
     ];
     for (const error of errors) {
-      await session.push('a');
-      await session.settler.fail(await session.take(), error);
+      await session.settler.fail(await session.pushAndTake('a'), error);
     }
     await session.expectNothing('every job failed permanently');
     await session.expectCounts({ ready: 0 });
   }),
   settleCase('a job released without a delay is there at once', async (session) => {
-    await session.push('a');
-    await session.settler.release(await session.take());
+    await session.settler.release(await session.pushAndTake('a'));
     await session.expectCounts({ ready: 1 });
     await session.expectAttempt(2);
   }),
@@ -55,8 +48,7 @@ const ends: readonly ConformanceCase[] = [
     await session.settler.ack(withText(jobs, 'kept'));
   }),
   settleCase('a delay that is no number of seconds is refused and the delivery goes on', async (session) => {
-    await session.push('a');
-    const job = await session.take();
+    const job = await session.pushAndTake('a');
     for (const delaySeconds of [-1, Number.NaN, Infinity, 1e300, '5', null]) {
       const options = { delaySeconds: delaySeconds as number };
       const { settler } = session;
@@ -72,16 +64,16 @@ const deferral = { freeDeferral: true, priorityLevels: ['full', 'levels'] } as c
 
 const deferrals: readonly ConformanceCase[] = [
   settleCase('a deferred job comes before everything else on its queue', deferral, async (session) => {
-    await session.push('deferred');
-    const job = await session.take();
+    const job = await session.pushAndTake('deferred');
     await session.push('b');
     await session.push('urgent', { priority: 100 });
     await session.settler.defer(job);
     await session.expectOrder(['deferred', 'urgent', 'b']);
   }),
   settleCase('after a delay a deferred job comes before everything else too', deferral, async (session) => {
-    await session.push('deferred');
-    await session.settler.defer(await session.take(), { delaySeconds: session.delaySeconds });
+    await session.settler.defer(await session.pushAndTake('deferred'), {
+      delaySeconds: session.delaySeconds,
+    });
     await session.push('urgent', { priority: 100 });
     await session.passDelay();
     await session.expectOrder(['deferred', 'urgent']);
@@ -103,8 +95,7 @@ const deferrals: readonly ConformanceCase[] = [
     'a deferral’s precedence does not outlast a lost lease',
     { ...deferral, priorityLevels: 'full', extend: true },
     async (session) => {
-      await session.push('deferred');
-      await session.settler.defer(await session.take());
+      await session.settler.defer(await session.pushAndTake('deferred'));
       await session.take();
       await session.push('urgent', { priority: 100 });
       await session.expireLease();
@@ -125,11 +116,7 @@ const batches: readonly ConformanceCase[] = [
       { operation: 'fail', receipt: c, failure: FAILURE },
       { operation: 'release', receipt: d, changes: {}, delaySeconds: session.delaySeconds },
     ]);
-    expectSame(
-      outcomes.map(({ status }) => status),
-      ['applied', 'applied', 'applied', 'applied'],
-      'the outcomes',
-    );
+    expectEach(outcomes, 'status', ['applied', 'applied', 'applied', 'applied']);
     await session.expectNext('released');
     await session.expectNothing('the other jobs are gone or delayed');
     await session.passDelay();
@@ -141,18 +128,10 @@ const batches: readonly ConformanceCase[] = [
     async (session) => {
       await session.pushAll(['a', 'b', 'c', 'd']);
       const items = await session.items(4);
-      const ack = (index: number): Settlement => ({
-        operation: 'ack',
-        receipt: at(items, index).receipt,
-        followUps: [],
-      });
+      const ack = (index: number): Settlement => ackOf(at(items, index));
       await session.backend.settle([ack(1)]);
       const outcomes = await session.backend.settle([ack(0), ack(1), ack(2), ack(3)]);
-      expectSame(
-        outcomes.map(({ status }) => status),
-        ['applied', 'stale', 'applied', 'applied'],
-        'the outcomes',
-      );
+      expectEach(outcomes, 'status', ['applied', 'stale', 'applied', 'applied']);
       await session.expectCounts({ ready: 0, reserved: 0 });
     },
   ),
@@ -170,11 +149,7 @@ const batches: readonly ConformanceCase[] = [
         { operation: 'fail', receipt: stale, failure: FAILURE },
         { operation: 'ack', receipt: live, followUps: [] },
       ]);
-      expectSame(
-        outcomes.map(({ status }) => status),
-        ['stale', 'stale', 'stale', 'applied'],
-        'the outcomes',
-      );
+      expectEach(outcomes, 'status', ['stale', 'stale', 'stale', 'applied']);
       const job = await session.take();
       expectSame(JSON.stringify(job.body), String(at(items, 0).body), 'the body');
       if (session.backend.capabilities.freeDeferral) expectSame(job.attempts, 1, 'attempts');
@@ -204,43 +179,27 @@ const batches: readonly ConformanceCase[] = [
   }),
 ];
 
-function followUpOf(session: Session, template: NewJob, id: string, delaySeconds = 0): NewJob {
-  return { ...template, id, queue: session.queue, delaySeconds };
-}
-
-async function templateOf(session: Session): Promise<NewJob> {
-  const queue = session.anotherQueue();
-  await session.push('follow-up', { queue });
-  const job = await session.take(queue);
+/** Returns a job for an ack to store. It is a copy of one that was pushed and acked on another queue. */
+async function followUpOf(session: Session, queue = session.queue, delaySeconds = 0): Promise<NewJob> {
+  const job = await session.pushAndTake('follow-up', { queue: session.anotherQueue() });
   await session.settler.ack(job);
-  const { id, header, body } = job;
-  return {
-    id,
-    queue,
-    header: { ...header, serial: 0, attempts: 0 },
-    body: JSON.stringify(body),
-    delaySeconds: 0,
-  };
+  const header = { ...job.header, serial: 0, attempts: 0 };
+  return { id: job.id, queue, header, body: JSON.stringify(job.body), delaySeconds };
 }
 
 const followUps: readonly ConformanceCase[] = [
   settleCase('an ack stores its follow-ups', async (session) => {
-    const template = await templateOf(session);
-    await session.push('first');
-    const job = await session.take();
-    await session.settler.ack(job, [followUpOf(session, template, template.id)]);
+    const followUp = await followUpOf(session);
+    await session.settler.ack(await session.pushAndTake('first'), [followUp]);
     const next = await session.take();
     expectSame([textOf(next), next.attempts], ['follow-up', 1], 'the follow-up');
     await session.expectNothing('the job was acked');
   }),
   settleCase('a follow-up may go to another queue and may be delayed', async (session) => {
-    const template = await templateOf(session);
     const other = session.anotherQueue();
-    await session.push('first');
-    const later = { ...followUpOf(session, template, template.id, session.delaySeconds), queue: other };
-    await session.settler.ack(await session.take(), [later]);
-    await session.expectNothing('the follow-up is delayed', other);
-    await session.passDelay();
+    const later = await followUpOf(session, other, session.delaySeconds);
+    await session.settler.ack(await session.pushAndTake('first'), [later]);
+    await session.expectDelayed(other);
     await session.expectNext('follow-up', other);
   }),
 ];

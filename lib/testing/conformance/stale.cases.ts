@@ -1,22 +1,12 @@
 import assert from 'node:assert/strict';
 import { type QueuedJob, type SettleOperation, StaleJobHandleException } from '../../contract/index.js';
-import { topic, type ConformanceCase, type Needs } from './conformance-case.js';
+import { type Act, acts } from './acts.js';
+import { type ConformanceCase, type Needs, topic } from './conformance-case.js';
 import { expectSame } from './expect.js';
-import type { Session } from './session.js';
 
 const staleCase = topic('stale', { fencedSettlement: true });
 
-type Act = (session: Session, job: QueuedJob) => Promise<void>;
-
 const operations: readonly SettleOperation[] = ['ack', 'release', 'defer', 'fail', 'extend'];
-
-const acts: { readonly [Operation in SettleOperation]: Act } = {
-  ack: (session, job) => session.settler.ack(job),
-  release: (session, job) => session.settler.release(job),
-  defer: (session, job) => session.settler.defer(job),
-  fail: (session, job) => session.settler.fail(job, new Error('given up on')),
-  extend: (session, job) => session.settler.extend(job, { seconds: session.leaseSeconds }),
-};
 
 /** How the delivery ended, and whether the job is redelivered. */
 const endings: readonly { what: string; needs: Needs; again: boolean; act: Act }[] = [
@@ -24,13 +14,8 @@ const endings: readonly { what: string; needs: Needs; again: boolean; act: Act }
   { what: 'a fail', needs: {}, again: false, act: acts.fail },
   { what: 'a release', needs: {}, again: true, act: acts.release },
   { what: 'a defer', needs: {}, again: true, act: acts.defer },
-  {
-    what: 'a give-back',
-    needs: { freeDeferral: true },
-    again: true,
-    act: (session, job) => session.settler.requeue(job),
-  },
-  { what: 'a reclaim', needs: { extend: true }, again: true, act: (session) => session.expireLease() },
+  { what: 'a give-back', needs: { freeDeferral: true }, again: true, act: acts.requeue },
+  { what: 'a reclaim', needs: { extend: true }, again: true, act: acts.expire },
 ];
 
 function isStale(job: QueuedJob, operation: SettleOperation): (error: unknown) => true {
@@ -51,8 +36,7 @@ function afterEnding(ending: (typeof endings)[number], operation: SettleOperatio
     `${operation} after ${ending.what} is stale and changes nothing`,
     operation === 'extend' ? { ...ending.needs, extend: true } : ending.needs,
     async (session) => {
-      await session.push('a');
-      const old = await session.take();
+      const old = await session.pushAndTake('a');
       await ending.act(session, old);
       const current = ending.again ? await session.take() : null;
       const before = await session.counts();
@@ -77,12 +61,10 @@ function whileItWaits(operation: SettleOperation): ConformanceCase {
     `${operation} does not reach a job that waits again`,
     operation === 'extend' ? { extend: true } : {},
     async (session) => {
-      await session.push('a');
-      const old = await session.take();
+      const old = await session.pushAndTake('a');
       await session.settler.release(old, { delaySeconds: session.delaySeconds });
       await assert.rejects(() => acts[operation](session, old), isStale(old, operation));
-      await session.expectNothing('the job is delayed');
-      await session.passDelay();
+      await session.expectDelayed();
       await session.expectAttempt(2);
     },
   );
@@ -94,8 +76,7 @@ function beforeReclaim(operation: SettleOperation): ConformanceCase {
     `${operation} after the lease ended, but before anyone reclaimed it, holds`,
     { extend: true, exactCounts: true },
     async (session) => {
-      await session.push('a');
-      const job = await session.take();
+      const job = await session.pushAndTake('a');
       await session.expireLease();
       await session.expectCounts({ ready: 1, reserved: 0 }, 'an expired lease');
       await acts[operation](session, job);
@@ -131,8 +112,7 @@ const others: readonly ConformanceCase[] = [
     { extend: true, facilities: ['second'] },
     async (session) => {
       const other = await session.second();
-      await session.push('a');
-      const lost = await session.take();
+      const lost = await session.pushAndTake('a');
       await session.expireLease();
       const [current] = await session.available(1, other);
       assert.ok(current !== undefined && 'handle' in current, 'Another process must reclaim the job.');

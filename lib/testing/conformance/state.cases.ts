@@ -9,7 +9,7 @@ import {
   type StateWrite,
 } from '../../contract/index.js';
 import { type ConformanceCase, type Needs, topic } from './conformance-case.js';
-import { at, expectInvalid, expectSame } from './expect.js';
+import { allPages, at, expectEach, expectInvalid, expectSame } from './expect.js';
 import type { Session } from './session.js';
 
 const PAST = { at: 1 };
@@ -35,11 +35,7 @@ class Records {
   }
 
   async expectWrites(writes: readonly StateWrite[], expected = writes.map(() => 'applied')): Promise<void> {
-    expectSame(
-      (await this.store.write(writes)).map(({ status }) => status),
-      expected,
-      'write()',
-    );
+    expectEach(await this.store.write(writes), 'status', expected);
   }
 
   create(names: readonly string[], put: (index: number) => Partial<StatePut> = () => ({})): Promise<void> {
@@ -54,20 +50,12 @@ class Records {
     return namesOf((await this.store.claimDue(this.kind, { limit, leaseMs })).records).toSorted();
   }
 
-  /** The names of a whole group, read in pages of three. */
-  async listed(group: string): Promise<string[]> {
-    const names: string[] = [];
-    let cursor: string | null = null;
-    do {
-      const page = await this.store.list(this.kind, group, {
-        limit: 3,
-        ...(cursor === null ? {} : { cursor }),
-      });
-      assert.ok(page.records.length <= 3, 'A page must not exceed its limit.');
-      names.push(...namesOf(page.records));
-      cursor = page.cursor;
-    } while (cursor !== null);
-    return names;
+  /** The names of a whole group. */
+  listed(group: string): Promise<string[]> {
+    return allPages(
+      (page) => this.store.list(this.kind, group, page),
+      ({ records }) => namesOf(records),
+    );
   }
 }
 

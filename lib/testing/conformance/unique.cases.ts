@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import type { QueuedJob } from '../../contract/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { type Act, acts } from './acts.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { expectSame, textOf } from './expect.js';
 import { Note, rawItem } from './fixtures.js';
 import type { Session } from './session.js';
@@ -12,26 +12,18 @@ function pushKey(session: Session, uniqueKey: string, delaySeconds = 0): Promise
 }
 
 /** What frees a key, and what does not. */
-const ways: readonly {
-  what: string;
-  frees: boolean;
-  act: (session: Session, job: QueuedJob) => Promise<unknown>;
-}[] = [
-  { what: 'an ack', frees: true, act: (session, job) => session.settler.ack(job) },
-  {
-    what: 'a fail',
-    frees: true,
-    act: (session, job) => session.settler.fail(job, new Error('x')),
-  },
+const ways: readonly { what: string; frees: boolean; act: Act }[] = [
+  { what: 'an ack', frees: true, act: acts.ack },
+  { what: 'a fail', frees: true, act: acts.fail },
   { what: 'a reserve', frees: false, act: async () => undefined },
-  { what: 'a release', frees: false, act: (session, job) => session.settler.release(job) },
+  { what: 'a release', frees: false, act: acts.release },
   {
     what: 'a release with a delay',
     frees: false,
     act: (session, job) => session.settler.release(job, { delaySeconds: session.delaySeconds }),
   },
-  { what: 'a deferral', frees: false, act: (session, job) => session.settler.defer(job) },
-  { what: 'the end of a lease', frees: false, act: (session) => session.expireLease() },
+  { what: 'a deferral', frees: false, act: acts.defer },
+  { what: 'the end of a lease', frees: false, act: acts.expire },
 ];
 
 export const uniqueCases: readonly ConformanceCase[] = [

@@ -1,8 +1,8 @@
-import assert from 'node:assert/strict';
-import { keepsFailedJobs, type QueuedJob } from '../../contract/index.js';
+import type { QueuedJob } from '../../contract/index.js';
 import { Job } from '../../jobs/index.js';
-import { topic, type ConformanceCase } from './conformance-case.js';
+import { type ConformanceCase, topic } from './conformance-case.js';
 import { expectSame } from './expect.js';
+import { storeOf } from './failed.cases.js';
 import { Note, rawItem } from './fixtures.js';
 
 /** Without `remark`, this job needs envelope version 2. */
@@ -35,8 +35,7 @@ export const versionCases: readonly ConformanceCase[] = [
     expectSame(Object.fromEntries(versions), { a: 1, b: 2, c: 1 }, 'the version of each job');
   }),
   versionCase('a retry keeps the version', async (session) => {
-    await session.push(new Remark('a'));
-    const first = await session.take();
+    const first = await session.pushAndTake(new Remark('a'));
     expectVersion2(first, 'of the first delivery');
     await session.settler.release(first);
     expectVersion2(await session.take(), 'after a retry');
@@ -47,8 +46,7 @@ export const versionCases: readonly ConformanceCase[] = [
     async (session) => {
       const id = await session.push(new Remark('a'));
       await session.settler.fail(await session.take(), new Error('no'));
-      assert.ok(keepsFailedJobs(session.backend));
-      await session.backend.retryFailed(id, session.queue);
+      await storeOf(session).retryFailed(id, session.queue);
       expectVersion2(await session.take(), 'after retryFailed()');
     },
   ),
