@@ -62,7 +62,7 @@ test('the command of the image drains after SIGTERM, live and not ready, and exi
 });
 
 async function startInJob(command: readonly string[], cwd?: string): Promise<ProcessOne> {
-  // Those of the fixture's own workers, which read and write beside its database.
+  // The fixture's workers keep their files in the folder of its database.
   const files = dirname(fixture.databaseFile);
   const env = {
     ...process.env,

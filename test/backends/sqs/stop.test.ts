@@ -30,7 +30,7 @@ describe.runIf(isTested('sqs'))('a worker on SQS', () => {
   });
   afterAll(() => emulator.stop());
 
-  /** Returns a running worker for the queue of the fixture. */
+  /** Returns a running worker for the test's queue. */
   async function openWorker(
     options: OpenSqsOptions = {},
     workerOptions: Partial<WorkerOptions> = {},

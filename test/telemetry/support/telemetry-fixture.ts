@@ -57,7 +57,7 @@ export class TelemetryFixture {
 
   /** Where metrics are cumulative, the SDK goes on to export the last value of a gauge that nobody observes any more. */
   constructor(temporality = AggregationTemporality.CUMULATIVE) {
-    // What every SDK registers globally; the providers are the fixture's own. Another test may have removed it.
+    // Every SDK registers these globally, and another test may have removed them. The providers are not global.
     context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
     propagation.setGlobalPropagator(
       new CompositePropagator({ propagators: [new W3CTraceContextPropagator(), new W3CBaggagePropagator()] }),
