@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { clockFinding } from '../../lib/contract/index.js';
+import { clockFinding } from '../../lib/contract/findings.js';
 import { mentions } from '../support/mentions.js';
 
 test.each([

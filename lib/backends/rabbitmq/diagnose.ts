@@ -1,5 +1,5 @@
-import { certificateFindings } from '../../contract/certificate-finding.js';
-import { type Finding, type FindingLevel, QueueConfigurationException } from '../../contract/index.js';
+import { certificateFindings, ok, problem, warning } from '../../contract/findings.js';
+import { type Finding, QueueConfigurationException } from '../../contract/index.js';
 import type { PassiveChannel } from './channels.js';
 import type { Connection } from './connection.js';
 import { findDeadQueues } from './dead-letter-queues.js';
@@ -17,10 +17,7 @@ export async function diagnoseRabbitMq(
   const findings = certificateFindings(addresses.map(({ protocol }) => protocol === 'amqps' && tls));
   if (queues.length === 0) {
     const message = 'no queue was named, so queue arguments and permissions were not checked';
-    return [
-      ...findings,
-      { topic: 'topology', level: 'warning', message, mend: 'name the queues, as in --queue=mail,default' },
-    ];
+    return [...findings, warning('topology', message, 'name the queues, as in --queue=mail,default')];
   }
   const session = await connection.session();
   for (const queue of queues) findings.push(await checkQueue(session, queue));
@@ -29,25 +26,19 @@ export async function diagnoseRabbitMq(
 
 async function checkQueue(session: Session, queue: string): Promise<Finding> {
   const { settings } = session;
-  const finding = (level: FindingLevel, message: string, mend: string | null): Finding => {
-    return { topic: `queue ${queue}`, level, message, mend };
-  };
+  const topic = `queue ${queue}`;
   // Not every RabbitMQ version says which permission is missing.
   let action = 'declare the queue, which needs the configure permission';
   try {
     if (!(await findDeadQueues(session, queue)).isComplete) {
       const { name } = deadQueue(settings, queue);
-      return finding(
-        'warning',
-        `its dead-letter queue "${name}" is unavailable`,
-        'start the node of that queue',
-      );
+      return warning(topic, `its dead-letter queue "${name}" is unavailable`, 'start the node of that queue');
     }
     const name = workQueueName(settings.queuePrefix, queue);
     const workQueue = await session.withPassiveChannel((channel) => channel.checkQueue(name));
     if (workQueue === null) {
-      return finding(
-        'warning',
+      return warning(
+        topic,
         'the queue does not exist yet, so its arguments and permissions were not checked',
         'push a job or start a worker to create it, or check the name and queuePrefix',
       );
@@ -60,19 +51,19 @@ async function checkQueue(session: Session, queue: string): Promise<Finding> {
     await session.declarations.channel.declare(existing.filter(({ kind }) => kind === 'binding'));
     // A worker with several queues polls them, so it is not a consumer.
     const consumers = `${workQueue.consumerCount} ${workQueue.consumerCount === 1 ? 'consumer' : 'consumers'}`;
-    return finding('ok', `its arguments match this connection, and it has ${consumers}`, null);
+    return ok(topic, `its arguments match this connection, and it has ${consumers}`);
   } catch (error) {
     if (error instanceof QueueConfigurationException) {
-      return finding(
-        'problem',
+      return problem(
+        topic,
         `its arguments do not match this connection, so pushes are rejected (${brokerText(error.cause)})`,
         'give all processes the same options, or drain and delete the queue first',
       );
     }
-    if (isStopped(error)) return finding('problem', brokerText(error), 'start the node of that queue');
+    if (isStopped(error)) return problem(topic, brokerText(error), 'start the node of that queue');
     if (replyCodeOf(error) !== ACCESS_REFUSED) throw error;
     const message = `the user may not ${action} (${brokerText(error)})`;
-    return finding('problem', message, 'grant the permissions that docs/rabbitmq.md lists');
+    return problem(topic, message, 'grant the permissions that docs/rabbitmq.md lists');
   }
 }
 

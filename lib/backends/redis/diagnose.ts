@@ -1,5 +1,5 @@
-import { certificateFindings } from '../../contract/certificate-finding.js';
-import { clockFinding, type Finding } from '../../contract/index.js';
+import { certificateFindings, clockFinding, ok, problem, warning } from '../../contract/findings.js';
+import type { Finding } from '../../contract/index.js';
 import type { RedisConnection } from './connection.js';
 import { type Keyspace, notificationChannel, registryKey } from './keyspace.js';
 import type { RedisSettings } from './redis.options.js';
@@ -15,10 +15,10 @@ export async function diagnoseRedis(
   { prefix, tls }: RedisSettings,
 ): Promise<Finding[]> {
   const findings = [await checkGrants(keyspace, prefix), ...(await durabilityWarnings(connection))];
-  if (findings.length === 1) {
-    const message = 'The server reports no setting that would evict jobs or keep them off the disk.';
-    findings.push({ topic: 'settings', level: 'ok', message, mend: null });
-  }
+  if (findings.length === 1)
+    findings.push(
+      ok('settings', 'The server reports no setting that would evict jobs or keep them off the disk.'),
+    );
   const before = Date.now();
   const [seconds = 0, microseconds = 0] = ((await connection.send('time', [])) as Buffer[]).map(Number);
   return [
@@ -38,14 +38,13 @@ async function checkGrants(keyspace: Keyspace, prefix: string): Promise<Finding>
     if (!isReply(error)) throw error;
     if (replyCodeOf(error) !== 'NOPERM') {
       const message = "The user's permissions could not be checked, which needs Redis 7 or later.";
-      return { topic, level: 'warning', message, mend: 'Upgrade Redis, or compare them with docs/redis.md.' };
+      return warning(topic, message, 'Upgrade Redis, or compare them with docs/redis.md.');
     }
     missing = ['eval', 'evalsha'];
   }
-  if (missing.length === 0)
-    return { topic, level: 'ok', message: 'The user has all permissions.', mend: null };
+  if (missing.length === 0) return ok(topic, 'The user has all permissions.');
   const message = `The user lacks ${missing.map((name) => `+${name.toLowerCase()}`).join(' ')}.`;
-  return { topic, level: 'problem', message, mend: 'Grant the permissions that docs/redis.md lists.' };
+  return problem(topic, message, 'Grant the permissions that docs/redis.md lists.');
 }
 
 /** Finds the settings that can lose jobs. A server that does not show its settings gets no warning. */
@@ -58,12 +57,12 @@ export async function durabilityWarnings(connection: RedisConnection): Promise<F
   const policy = field('maxmemory_policy');
   if (policy.startsWith('allkeys') && field('maxmemory') !== '0') {
     const message = `maxmemory-policy is ${policy}, so Redis deletes whole queues when its memory is full.`;
-    warnings.push({ topic: 'settings', level: 'warning', message, mend: 'Set it to noeviction.' });
+    warnings.push(warning('settings', message, 'Set it to noeviction.'));
   }
   const save = field('aof_enabled') === '0' ? await ask('config', 'GET', 'save') : null;
   if (Array.isArray(save) && save.length === 2 && String(save[1]) === '') {
     const message = 'Neither appendonly nor save is set, so all jobs are lost when Redis stops.';
-    warnings.push({ topic: 'settings', level: 'warning', message, mend: 'Set `appendonly yes`.' });
+    warnings.push(warning('settings', message, 'Set `appendonly yes`.'));
   }
   return warnings;
 }

@@ -1,5 +1,6 @@
-import { clockFinding, type Finding } from '../../contract/index.js';
-import { DURABILITY, ok, warning } from './dialects/findings.js';
+import { clockFinding, ok, problem, warning } from '../../contract/findings.js';
+import type { Finding } from '../../contract/index.js';
+import { DURABILITY } from './dialects/findings.js';
 import { all, first, run } from './dialects/statement.js';
 import { schemaState } from './migrate.js';
 import { GROUPS_SCHEMA_VERSION } from './migrations.js';
@@ -36,22 +37,6 @@ const GROUP_PERMISSIONS = [
 const GRANT =
   "grant the permissions that docs/sql.md lists for the user's role, unless the user is meant to be limited";
 
-const IMPOSTOR = 'so it may belong to a server that impersonates yours';
-
-const UNVERIFIED = {
-  certificate: warning(
-    'tls',
-    `the connection is encrypted, but the server's certificate is not verified, ${IMPOSTOR}`,
-    'use sslmode=verify-full, with sslrootcert=<CA file> for a private CA, and remove `rejectUnauthorized: false` and ' +
-      'NODE_TLS_REJECT_UNAUTHORIZED=0',
-  ),
-  'host name': warning(
-    'tls',
-    `mysql2 accepts a certificate for any host name, ${IMPOSTOR}`,
-    'set `verifyIdentity: true` or `ca` in its `ssl` option',
-  ),
-};
-
 /** Checks the tables, the user's permissions, the TLS options, the server's settings and its clock. */
 export async function diagnoseSql(
   client: SqlClient,
@@ -63,10 +48,8 @@ export async function diagnoseSql(
     const { present } = await schemaState(client, settings, needed);
     const found = present === 0 ? 'the tables do not exist' : `the tables have version ${present}`;
     const message = `${found}; this package needs version ${needed}`;
-    const unverified = client.opened?.unverified?.();
-    const tls = unverified ? [UNVERIFIED[unverified]] : [];
-    if (present < needed)
-      return [{ topic: 'schema', level: 'problem', message, mend: 'npx kinetis-queue migrate' }, ...tls];
+    const tls = client.opened?.tlsFindings?.() ?? [];
+    if (present < needed) return [problem('schema', message, 'npx kinetis-queue migrate'), ...tls];
     return [
       ok('schema', message),
       await checkGrants(client, settings.tables.prefix),
@@ -96,12 +79,8 @@ async function checkGrants(client: SqlClient, prefix: string): Promise<Finding> 
   const allowed =
     roles.size === 0 ? 'the user cannot use the queue' : `the user may ${[...roles].join(', ')}`;
   if (missing.size === 0) return ok('grants', allowed);
-  return {
-    topic: 'grants',
-    level: roles.size === 0 ? 'problem' : 'warning',
-    message: `${allowed}; missing permissions: ${listOf(missing, prefix)}`,
-    mend: GRANT,
-  };
+  const message = `${allowed}; missing permissions: ${listOf(missing, prefix)}`;
+  return (roles.size === 0 ? problem : warning)('grants', message, GRANT);
 }
 
 function listOf(missing: ReadonlyMap<string, readonly string[]>, prefix: string): string {
@@ -121,7 +100,7 @@ async function checkGroupGrants(client: SqlClient, prefix: string, needed: numbe
   if (missing.size === 0) return hasLimits ? [ok('grants', 'the user may use limits and groups')] : [];
   const message = `missing permissions for limits and groups: ${listOf(missing, prefix)}`;
   if (!hasLimits) return [ok('grants', `${message}; jobs without a group do not need them`)];
-  return [{ topic: 'grants', level: 'warning', message, mend: GRANT }];
+  return [warning('grants', message, GRANT)];
 }
 
 async function checkStateGrants(client: SqlClient, prefix: string): Promise<Finding> {
@@ -130,12 +109,8 @@ async function checkStateGrants(client: SqlClient, prefix: string): Promise<Find
     if (!(await isAllowed(probeStateTable(client, action)))) missing.push(action);
   }
   if (missing.length === 0) return ok('grants', 'the user may use the state store');
-  return {
-    topic: 'grants',
-    level: missing.includes('select') ? 'problem' : 'warning',
-    message: `missing permissions for the state store: ${missing.join(', ')} on ${prefix}state_records`,
-    mend: GRANT,
-  };
+  const message = `missing permissions for the state store: ${missing.join(', ')} on ${prefix}state_records`;
+  return (missing.includes('select') ? problem : warning)('grants', message, GRANT);
 }
 
 /** A read-only SQLite file fails as `refused`. For a user who may not see the tables, they do not exist. */

@@ -1,13 +1,12 @@
-import { type BackendContext, QueueConfigurationException } from '../../contract/index.js';
+import { type BackendContext, type Finding, QueueConfigurationException } from '../../contract/index.js';
 import type { Server } from './database-url.js';
 import { MysqlDialect } from './dialects/mysql.dialect.js';
 import { PostgresqlDialect } from './dialects/postgresql.dialect.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
 import { SqliteDialect } from './dialects/sqlite.dialect.js';
-import { type Unverified, unverifiedOn } from './executor/certificate-check.js';
+import { tlsFindingsOn } from './executor/certificate-check.js';
 import { isPgPool, type LoadedLibrary, poolConnector, serverConnector } from './executor/connectors.js';
 import { loadServerDriver, loadSqliteDriver } from './executor/load-driver.js';
-import { mikroOrmSqliteExecutor } from './executor/mikro-orm-sqlite.js';
 import {
   checkMikroOrmVersion,
   clientLibraryOf,
@@ -15,6 +14,7 @@ import {
   mikroOrmFinder,
   type MikroOrmLike,
 } from './executor/mikro-orm.js';
+import { mikroOrmSqliteExecutor } from './executor/mikro-orm-sqlite.js';
 import { mysqlProtocol } from './executor/mysql.driver.js';
 import { listenToPostgres } from './executor/pg-listener.js';
 import { pgProtocol, setUpPgConnection } from './executor/pg.driver.js';
@@ -33,7 +33,7 @@ export interface SqlDatabase {
   readonly dialect: SqlDialect;
   readonly tables: TableNames;
   /** What the TLS options left unchecked at the last login. */
-  readonly unverified?: () => Unverified;
+  readonly tlsFindings?: () => readonly Finding[];
   /** Listens for the jobs that other processes store. It is null if the database has no notifications. */
   readonly listen: ((onWork: OnWork, onUndeliverable: () => void) => { close(): Promise<void> }) | null;
 }
@@ -96,16 +96,16 @@ function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Conne
   const protocol = isPostgresql
     ? pgProtocol(prepareStatements, commandTimeoutMs)
     : mysqlProtocol(commandTimeoutMs);
-  let lastUnverified: Unverified = null;
+  let tlsFindings: readonly Finding[] = [];
   const logIn: Connect = async (owner) => {
     // An error event without a listener would end the process. The statement reports the error.
     const raw = (await connect(owner)).on('error', () => undefined);
-    lastUnverified = unverifiedOn(raw);
+    tlsFindings = tlsFindingsOn(raw);
     if (isPostgresql) await setUpPgConnection(raw);
     return raw;
   };
   const executor = serverExecutor(logIn, protocol, settings);
-  const database = { executor, dialect, tables, unverified: () => lastUnverified };
+  const database = { executor, dialect, tables, tlsFindings: () => tlsFindings };
   const channel = dialect.notificationChannel;
   if (channel === null) return { ...database, listen: null };
   const listen: SqlDatabase['listen'] = (onWork, onUndeliverable) =>

@@ -1,3 +1,4 @@
+import { ok, warning } from '../../contract/findings.js';
 import {
   type Capabilities,
   type DiagnosingBackend,
@@ -6,8 +7,8 @@ import {
   type QueueCounts,
   type ReservedItem,
   ServerRefused,
-  type SettleOutcome,
   type Settlement,
+  type SettleOutcome,
   type StoreOutcome,
   type WaitOptions,
 } from '../../contract/index.js';
@@ -137,13 +138,13 @@ export class SqsBackend implements DiagnosingBackend {
     const queue = queues[0] ?? this.#queues.settings.deadLetterQueue;
     if (queue === undefined) {
       const message = 'SQS was not contacted, because every request needs a queue and none was named';
-      return [{ topic: 'server', level: 'warning', message, mend: 'name a queue, as in --queue=mail' }];
+      return [warning('server', message, 'name a queue, as in --queue=mail')];
     }
     await this.#queues.check(queue, 'diagnose()').catch((error: unknown) => {
       // A rejection is a response too. The check of the queue reports it.
       if (!(error instanceof ServerRefused)) throw error;
     });
-    return [{ topic: 'server', level: 'ok', message: `SQS responds for the queue "${queue}"`, mend: null }];
+    return [ok('server', `SQS responds for the queue "${queue}"`)];
   }
 
   close(): Promise<void> {

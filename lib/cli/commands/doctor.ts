@@ -1,19 +1,19 @@
+import type { Queue } from '../../api/index.js';
+import { ok, problem, warning } from '../../contract/findings.js';
 import {
   canDiagnose,
   canListQueues,
   type Finding,
-  type FindingLevel,
   type QueueBackend,
   type QueueCounts,
   QueueException,
   SchemaOutdatedException,
 } from '../../contract/index.js';
+import { isNamedLikeOutbox } from '../../features/outbox/index.js';
+import { QueueSchedules, type Schedule, timingWarnings } from '../../features/schedules/index.js';
 import { sleep } from '../../internal/time.js';
 import { SECONDS } from '../../module/configuration/option.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
-import { isNamedLikeOutbox } from '../../features/outbox/index.js';
-import type { Queue } from '../../api/index.js';
-import { QueueSchedules, type Schedule, timingWarnings } from '../../features/schedules/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
 import { limitHolding } from '../limit-report.js';
 import { CONNECTION, queuesOption } from '../options.js';
@@ -57,13 +57,12 @@ export const doctorCommand = command({
     const server = await checkServer(backend, queues ?? []);
     const store = await checkStateStore(queue.connection, connections, warn, server);
     // The diagnosis may repeat a warning, and then it also has a fix.
-    const isNew = (warning: string): boolean =>
-      !server.findings.some(({ message }) => warning.includes(message));
+    const isNew = (text: string): boolean => !server.findings.some(({ message }) => text.includes(message));
     const findings = [
-      finding('connection', 'ok', `"${name}" uses ${backend.driver}, configured by ${connections.origin()}`),
+      ok('connection', `"${name}" uses ${backend.driver}, configured by ${connections.origin()}`),
       ...server.findings,
       ...store.findings,
-      ...warnings.filter(isNew).map((warning) => finding('server', 'warning', warning)),
+      ...warnings.filter(isNew).map((text) => warning('server', text)),
     ];
     if (server.exitCode === 0) {
       await warnOfSimilarQueues(queue, queues, terminal);
@@ -94,10 +93,6 @@ interface Check {
   readonly exitCode: ExitCode;
 }
 
-function finding(topic: string, level: FindingLevel, message: string, fix: string | null = null): Finding {
-  return { topic, level, message, mend: fix };
-}
-
 function rowsOf({ level, topic, message, mend }: Finding): string[][] {
   return [[level, topic, message], ...(mend === null ? [] : [['', '', `fix: ${mend}`]])];
 }
@@ -106,21 +101,16 @@ function rowsOf({ level, topic, message, mend }: Finding): string[][] {
 function errorFinding(topic: string, error: unknown): Finding {
   if (!(error instanceof QueueException)) throw error;
   if (error instanceof SchemaOutdatedException) {
-    return finding(
-      'schema',
-      'problem',
-      error.message.replace(/ Run `?npx [^]*/, ''),
-      'npx kinetis-queue migrate',
-    );
+    return problem('schema', error.message.replace(/ Run `?npx [^]*/, ''), 'npx kinetis-queue migrate');
   }
-  return finding(topic, 'problem', error.message, `see ${error.code} in docs/errors.md`);
+  return problem(topic, error.message, `see ${error.code} in docs/errors.md`);
 }
 
 async function checkServer(backend: QueueBackend, queues: readonly string[]): Promise<Check> {
   try {
     const start = performance.now();
     await backend.connect();
-    const responded = finding('server', 'ok', `responded in ${Math.round(performance.now() - start)} ms`);
+    const responded = ok('server', `responded in ${Math.round(performance.now() - start)} ms`);
     const diagnosis = canDiagnose(backend) ? await backend.diagnose(queues) : [];
     const coversServer = diagnosis.some(({ topic }) => topic === 'server');
     return { findings: coversServer ? diagnosis : [responded, ...diagnosis], exitCode: 0 };
@@ -147,7 +137,7 @@ async function checkStateStore(
     const { backend, description } = holder;
     const diagnosis = holder !== connection && canDiagnose(backend) ? await backend.diagnose([]) : [];
     const problems = diagnosis.filter(({ level }) => level !== 'ok').map((each) => ({ ...each, topic }));
-    return { findings: [finding(topic, 'ok', `is ready on ${description}`), ...problems], exitCode: 0 };
+    return { findings: [ok(topic, `is ready on ${description}`), ...problems], exitCode: 0 };
   } catch (error) {
     const found = { ...errorFinding(topic, error), topic };
     if (error instanceof SchemaOutdatedException) {
@@ -170,7 +160,7 @@ async function checkQueues(
   const { backend } = queue.connection;
   if (names === undefined && !canListQueues(backend)) {
     const message = `no queue was checked, because the ${backend.driver} backend cannot list its queues`;
-    return [finding('queues', 'warning', message, 'name them, as in --queue=mail,default')];
+    return [warning('queues', message, 'name them, as in --queue=mail,default')];
   }
   const rows = await countQueues(queue, names);
   const flagsOf = (row: NamedCounts): string =>
@@ -187,11 +177,7 @@ async function checkQueues(
   }
   if (findings.length > 0) return findings;
   return [
-    finding(
-      'queues',
-      'ok',
-      rows.length === 0 ? 'no queue has jobs' : `no queue is stuck (${rows.length} checked)`,
-    ),
+    ok('queues', rows.length === 0 ? 'no queue has jobs' : `no queue is stuck (${rows.length} checked)`),
   ];
 }
 
@@ -201,26 +187,25 @@ async function checkSchedules(queue: Queue, waitedSeconds: number): Promise<Find
   const findings = schedules.flatMap((schedule) => scheduleFindings(schedule, waitedSeconds));
   if (findings.length > 0 || schedules.length === 0) return findings;
   const checked = `${cursor === null ? '' : 'the first '}${schedules.length} checked`;
-  return [finding('schedules', 'ok', `no schedule is failing or overdue (${checked})`)];
+  return [ok('schedules', `no schedule is failing or overdue (${checked})`)];
 }
 
 function scheduleFindings(schedule: Schedule, waitedSeconds: number): Finding[] {
   const { name, error, nextRunAt } = schedule;
   const topic = `schedule ${name}`;
-  if (error !== null) return [finding(topic, 'problem', error, 'see Failures in docs/schedules.md')];
-  const warnings = timingWarnings(schedule).map((warning) => finding(topic, 'warning', warning));
+  if (error !== null) return [problem(topic, error, 'see Failures in docs/schedules.md')];
+  const warnings = timingWarnings(schedule).map((text) => warning(topic, text));
   const lateSeconds = nextRunAt === null ? 0 : (Date.now() - nextRunAt.getTime()) / 1_000;
   if (lateSeconds < waitedSeconds) return warnings;
   const message = `was due ${formatAge(lateSeconds)} ago, and no worker has fired it`;
   const fix = `start a worker that has it, or run npx kinetis-queue schedules remove --name=${shellWord(name)}`;
-  return [finding(topic, 'warning', message, fix), ...warnings];
+  return [warning(topic, message, fix), ...warnings];
 }
 
 function pausedFinding(row: NamedCounts, flags: string): Finding {
   const waiting = waitingJobs(row);
-  return finding(
+  return (waiting === 0 ? ok : warning)(
     `queue ${row.queue}`,
-    waiting === 0 ? 'ok' : 'warning',
     `is paused, with ${formatJobs(waiting)} waiting`,
     `to resume it, run npx kinetis-queue resume ${flags}`,
   );
@@ -239,7 +224,7 @@ function backlogFindings(
   const backlog = `has ${formatJobs(ready)} waiting${age}`;
   if (limit !== null) {
     const fix = `to see the limits, run npx kinetis-queue stats ${flags}`;
-    return [finding(topic, 'warning', `${backlog}, held back by ${limit}`, fix)];
+    return [warning(topic, `${backlog}, held back by ${limit}`, fix)];
   }
   const isMoving =
     (before.reserved ?? 0) > 0 ||
@@ -250,12 +235,12 @@ function backlogFindings(
     const fix = isNamedLikeOutbox(queue)
       ? 'start a worker for the connection whose outbox this is'
       : `start a worker for it: node dist/worker ${flags}`;
-    return [finding(topic, 'problem', `${backlog}, and no worker is fetching them`, fix)];
+    return [problem(topic, `${backlog}, and no worker is fetching them`, fix)];
   }
   // If the backend cannot report ages, a queue that moves counts as healthy.
   if (oldestReadySeconds === null) return [];
   const fix = isNamedLikeOutbox(queue)
     ? 'run doctor for the connection whose outbox this is'
     : `add workers for ${flags}, or raise their --concurrency`;
-  return [finding(topic, 'warning', `${backlog}, and its workers are behind`, fix)];
+  return [warning(topic, `${backlog}, and its workers are behind`, fix)];
 }

@@ -1,13 +1,6 @@
+import { ok, warning } from '../../../contract/findings.js';
 import type { Finding } from '../../../contract/index.js';
 import type { SqlRow } from '../executor/sql-executor.js';
-
-export function warning(topic: string, message: string, mend: string): Finding {
-  return { topic, level: 'warning', message, mend };
-}
-
-export function ok(topic: string, message: string): Finding {
-  return { topic, level: 'ok', message, mend: null };
-}
 
 /** What follows from turning a setting off. Every other value waits at least for this server's disk. */
 const POSTGRESQL_RISKS = {

@@ -1,3 +1,4 @@
+import { warning } from '../../../contract/findings.js';
 import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import { areUniform } from '../../../contract/store.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
@@ -6,7 +7,6 @@ import { columnsOf, encodeStoredBody, extensionMsOf, hasGroup, queuesOf, returnO
 import { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import type { TableNames } from '../tables.js';
 import { classifySqlite } from './driver-errors.js';
-import { warning } from './findings.js';
 import { probeOf } from './probe.js';
 import {
   type FencedSettlement,

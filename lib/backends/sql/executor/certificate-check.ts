@@ -1,5 +1,5 @@
-/** What the TLS options of a connection leave unchecked. It is null without TLS too. */
-export type Unverified = 'certificate' | 'host name' | null;
+import { certificateFindings, warning } from '../../../contract/findings.js';
+import type { Finding } from '../../../contract/index.js';
 
 interface TlsOptions {
   readonly rejectUnauthorized?: boolean;
@@ -14,16 +14,20 @@ interface Connection {
   readonly info?: { readonly requireValidCert?: boolean };
 }
 
+const VERIFY =
+  'use sslmode=verify-full, with sslrootcert=<CA file> for a private CA, and remove `rejectUnauthorized: false` and ' +
+  'NODE_TLS_REJECT_UNAUTHORIZED=0';
+
 /** Asks the driver's connection, because a URL, a pool, an ORM or the environment may have chosen its options. */
-export function unverifiedOn(raw: object): Unverified {
+export function tlsFindingsOn(raw: object): Finding[] {
   const { ssl, config, info } = raw as Connection;
-  if (ssl) {
-    const { rejectUnauthorized = process.env['NODE_TLS_REJECT_UNAUTHORIZED'] !== '0' }: TlsOptions =
-      Object(ssl);
-    return rejectUnauthorized ? null : 'certificate';
-  }
-  if (!config?.ssl) return info?.requireValidCert === false ? 'certificate' : null;
-  if (config.ssl.rejectUnauthorized === false) return 'certificate';
+  // Only pg follows NODE_TLS_REJECT_UNAUTHORIZED.
+  const rejectUnauthorized = (config?.ssl ? config.ssl.rejectUnauthorized : info?.requireValidCert) !== false;
+  const findings = certificateFindings([ssl || { rejectUnauthorized }], VERIFY);
   // A private CA vouches for the server without the name. Anyone can get a certificate from a public one.
-  return config.ssl.verifyIdentity || config.ssl.ca !== undefined ? null : 'host name';
+  if (findings.length > 0 || !config?.ssl || config.ssl.verifyIdentity || config.ssl.ca !== undefined)
+    return findings;
+  const message =
+    'mysql2 accepts a certificate for any host name, so it may belong to a server that impersonates yours';
+  return [warning('tls', message, 'set `verifyIdentity: true` or `ca` in its `ssl` option')];
 }
