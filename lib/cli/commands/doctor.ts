@@ -17,8 +17,8 @@ import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
 import { command, type CommandContext, type ExitCode, exitCodeOf } from '../command.js';
 import { limitHolding } from '../limit-report.js';
 import { CONNECTION, queuesOption } from '../options.js';
-import { countQueues, type NamedCounts, waitingJobs, warnOfSimilarQueues } from '../queue-counts.js';
-import { formatAge, formatJobs, formatTable, shellWord } from '../terminal.js';
+import { countQueues, type NamedCounts, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
+import { formatAge, formatJobs, formatTable, shellWord, type Terminal } from '../terminal.js';
 import { checkBatches } from './batches.js';
 import { checkOutbox } from './doctor-outbox.js';
 
@@ -65,8 +65,7 @@ export const doctorCommand = command({
       ...warnings.filter(isNew).map((text) => warning('server', text)),
     ];
     if (server.exitCode === 0) {
-      await warnOfSimilarQueues(queue, queues, terminal);
-      const checking = checkQueues(queue, queues, waitedSeconds, observeSeconds);
+      const checking = checkQueues(queue, queues, terminal, waitedSeconds, observeSeconds);
       findings.push(...(await checking.catch((error: unknown) => [errorFinding('queues', error)])));
     }
     if (queue.connection.hasStateStore && server.exitCode === 0 && store.exitCode === 0) {
@@ -154,6 +153,7 @@ async function checkStateStore(
 async function checkQueues(
   queue: Queue,
   names: readonly string[] | undefined,
+  terminal: Terminal,
   waitedSeconds: number,
   observeSeconds: number,
 ): Promise<Finding[]> {
@@ -163,6 +163,7 @@ async function checkQueues(
     return [warning('queues', message, 'name them, as in --queue=mail,default')];
   }
   const rows = await countQueues(queue, names);
+  if (names !== undefined) await warnOfEmptyQueues(queue, rows, terminal, { onlyIfSimilar: true });
   const flagsOf = (row: NamedCounts): string =>
     `${queue.name === DEFAULT_CONNECTION ? '' : `--connection=${queue.name} `}--queue=${row.queue}`;
   const findings = rows.filter(({ paused }) => paused).map((row) => pausedFinding(row, flagsOf(row)));
