@@ -30,7 +30,7 @@ export const QUEUE_NAMES: Schema<readonly string[]> = v.pipe(
   ),
 );
 
-function firstRepeated(names: readonly string[]): string | undefined {
+export function firstRepeated(names: readonly string[]): string | undefined {
   return names.find((name, index) => names.indexOf(name) !== index);
 }
 

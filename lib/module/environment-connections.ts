@@ -165,48 +165,37 @@ export function readConnection(variables: Variables, reader: EnvironmentReader, 
     backend === 'sqs' ? SQS_LEASE : CONNECTION_OPTIONS.leaseSeconds,
   );
   const prefix = readInherited(variables, CONNECTION_OPTIONS.prefix);
-  const lease = leaseSeconds === undefined ? {} : { leaseSeconds };
   const queuePrefix = prefix === undefined ? {} : { queuePrefix: prefix };
   const features = readFeatures(variables);
+  const common = { ...features, ...(leaseSeconds !== undefined && { leaseSeconds }) };
   if (backend !== 'sql') warnOfDefaultServer(variables, reader, warn);
   switch (backend) {
     case 'sync':
     case 'memory':
-      return { backend, options: { ...features, ...lease } };
+      return { backend, options: common };
     case 'sql': {
       const database = readDatabase(variables, reader.hasMikroOrm, warn);
       const hasDatabase = 'url' in database || 'connection' in database || reader.hasMikroOrm;
       if (!hasDatabase) reportMissingDatabase(variables, reader, warn);
       return {
         backend,
-        options: { ...features, ...database, ...lease, ...(prefix !== undefined && { tablePrefix: prefix }) },
+        options: { ...common, ...database, ...(prefix !== undefined && { tablePrefix: prefix }) },
       };
     }
     case 'redis':
       return {
         backend,
-        options: { ...features, ...readRedis(variables), ...lease, ...(prefix !== undefined && { prefix }) },
+        options: { ...common, ...readRedis(variables), ...(prefix !== undefined && { prefix }) },
       };
-    case 'rabbitmq':
+    case 'rabbitmq': {
+      const broker = variables.readAll(RABBITMQ_OPTIONS, RABBITMQ_OPTIONS.url);
       // There is no lease, because a delivery lasts as long as its channel.
-      return {
-        backend,
-        options: {
-          ...features,
-          ...queuePrefix,
-          ...variables.readAll(RABBITMQ_OPTIONS, RABBITMQ_OPTIONS.url),
-        },
-      };
-    case 'sqs':
-      return {
-        backend,
-        options: {
-          ...features,
-          ...queuePrefix,
-          ...variables.readAll(SQS_OPTIONS, SQS_OPTIONS.endpoint),
-          ...lease,
-        },
-      };
+      return { backend, options: { ...features, ...queuePrefix, ...broker } };
+    }
+    case 'sqs': {
+      const broker = variables.readAll(SQS_OPTIONS, SQS_OPTIONS.endpoint);
+      return { backend, options: { ...common, ...queuePrefix, ...broker } };
+    }
   }
 }
 

@@ -1,9 +1,10 @@
 import { Inject, type Provider, Scope } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
-import { QueueConfigurationException } from '../contract/index.js';
 import { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from '../api/index.js';
-import { DEFAULT_CONNECTION } from '../queue/index.js';
+import { QueueConfigurationException } from '../contract/index.js';
 import type { QueueSchedules } from '../features/schedules/index.js';
+import { INJECTED_PARAMETERS, INJECTED_PROPERTIES } from '../jobs/metadata.js';
+import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { quoted } from './connections.js';
 
 /** What can be injected for a connection. */
@@ -54,10 +55,6 @@ export function InjectQueue(
   return Inject(getQueueToken(connection, facade));
 }
 
-/** The metadata keys under which Nest stores injected tokens. */
-const PARAMETERS = 'self:paramtypes';
-const PROPERTIES = 'self:properties_metadata';
-
 /** Rejects any `@InjectQueue` of a connection that does not exist. */
 export function assertKnownConnections(modules: ModulesContainer, known: readonly string[]): void {
   for (const { providers, controllers, injectables } of modules.values()) {
@@ -96,8 +93,8 @@ function unknownConnection(connection: string, known: readonly string[], where: 
 
 function namedTokens(target: unknown): unknown[] {
   if (typeof target !== 'function') return [];
-  const parameters = metadata<{ param: unknown }>(PARAMETERS, target).map(({ param }) => param);
-  const properties = metadata<{ type: unknown }>(PROPERTIES, target).map(({ type }) => type);
+  const parameters = metadata<{ param: unknown }>(INJECTED_PARAMETERS, target).map(({ param }) => param);
+  const properties = metadata<{ type: unknown }>(INJECTED_PROPERTIES, target).map(({ type }) => type);
   return [...parameters, ...properties];
 }
 

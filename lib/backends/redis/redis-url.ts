@@ -17,7 +17,8 @@ export const REDIS_URL = v.pipe(
 function isParsable(text: string): boolean {
   try {
     const { username, password } = new URL(text);
-    decodeURIComponent(username + password);
+    // ioredis decodes the credentials, and would throw later for a lone "%".
+    decodeURIComponent(`${username}:${password}`);
     return true;
   } catch {
     return false;

@@ -18,15 +18,7 @@ export function redactArguments(definition: JobDefinition | null, args: WireObje
   try {
     return redact(definition?.args ?? [], args);
   } catch {
-    return redactAll(args);
-  }
-}
-
-function redactAll(args: WireObject): Record<string, unknown> {
-  try {
-    return redact([], args);
-  } catch {
-    return {};
+    return definition === null ? {} : redactArguments(null, args);
   }
 }
 

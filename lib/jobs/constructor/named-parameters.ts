@@ -1,4 +1,4 @@
-import { JobDeclarationException } from '../../contract/index.js';
+import { firstRepeated, JobDeclarationException } from '../../contract/index.js';
 import { type ConstructorShape, constructorShape, type ParameterShape } from './constructor-shape.js';
 import { classChain, isNative, sourceOf } from './syntax.js';
 
@@ -83,10 +83,6 @@ function argsProblem(target: Function, args: readonly string[], shape: Construct
   }
   if (shape === null || shape.at(-1)?.isRest || shape.length === args.length) return null;
   return `must list ${shape.length} properties, one for each constructor parameter, but lists ${args.length}.`;
-}
-
-function firstRepeated(names: readonly string[]): string | undefined {
-  return names.find((name, index) => names.indexOf(name) !== index);
 }
 
 /** When `this` is passed to a function or indexed, the source does not show which properties it gets. */

@@ -9,15 +9,15 @@ import {
 } from '@nestjs/common';
 import { ContextIdFactory, ModuleRef, ModulesContainer } from '@nestjs/core';
 import { EventEmitter2 } from '@nestjs/event-emitter';
+import type { Queue } from '../../api/index.js';
 import { QueueConfigurationException } from '../../contract/index.js';
 import { checkPeer, type Peer } from '../../internal/peer.js';
 import type { JobDefinition } from '../../jobs/index.js';
 import { isStatic, moduleRefOf } from '../../jobs/scope/index.js';
 import { QueueApplication } from '../../module/queue-application.js';
 import { getQueueToken } from '../../module/queue-token.js';
-import { claimDistance, FARTHEST, WorkerRootModule } from '../../module/worker/shutdown-order.js';
+import { claimDistance, FARTHEST, isWorkerProcess } from '../../module/worker/shutdown-order.js';
 import { errorText } from '../../queue/index.js';
-import type { Queue } from '../../api/index.js';
 import {
   discoverQueuedListeners,
   EVENT_SUBSCRIBER,
@@ -140,8 +140,7 @@ class EventSubscriber implements OnModuleInit, OnModuleDestroy {
 
   /** This is normal in a worker, which may only run the jobs that other processes push. */
   #reportMissingEmitter(): void {
-    const isWorker = [...this.#modules.values()].some(({ metatype }) => metatype === WorkerRootModule);
-    this.#logger[isWorker ? 'debug' : 'warn'](
+    this.#logger[isWorkerProcess(this.#modules) ? 'debug' : 'warn'](
       'This application has no EventEmitter2, so its queued listeners receive no events from this process. Import ' +
         'EventEmitterModule.forRoot() if the process emits events.',
     );

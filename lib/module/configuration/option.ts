@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { QueueConfigurationException } from '../../contract/index.js';
+import { firstRepeated, QueueConfigurationException } from '../../contract/index.js';
 import { describe } from '../../internal/describe.js';
 import {
   BOOLEAN,
@@ -99,7 +99,6 @@ export function matching(pattern: RegExp, expected: string) {
 /** A comma-separated list of distinct values. `items` describes them in the plural. */
 export function listOf(pattern: RegExp, items: string) {
   const isInvalid = (item: unknown): boolean => typeof item !== 'string' || !pattern.test(item);
-  const isRepeated = (item: string, index: number, list: string[]): boolean => list.indexOf(item) !== index;
   const schema: Schema<readonly string[]> = v.pipe(
     must(
       `a non-empty list of ${items}`,
@@ -110,8 +109,8 @@ export function listOf(pattern: RegExp, items: string) {
       ({ input }) => `must list ${items}, but got ${describe(input.find(isInvalid))}.`,
     ),
     v.check(
-      (list) => !list.some(isRepeated),
-      ({ input }) => `lists ${describe(input.find(isRepeated))} twice. Remove one.`,
+      (list) => firstRepeated(list) === undefined,
+      ({ input }) => `lists ${describe(firstRepeated(input))} twice. Remove one.`,
     ),
   );
   return { parse: (text: string) => text.split(',').map((item) => item.trim()), schema };

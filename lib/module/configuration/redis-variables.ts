@@ -9,7 +9,7 @@ export const REDIS_OPTIONS = {
     schema: v.pipe(
       REDIS_URL,
       v.check(
-        hasValidParts,
+        (url) => /^(\/\d*)?$/.test(new URL(url).pathname),
         'must have only a database number as its path, and a password that is encoded with encodeURIComponent().',
       ),
     ),
@@ -87,17 +87,6 @@ function withParts(
   if (db !== undefined) url.pathname = `/${db}`;
   if (tls === true) url.protocol = 'rediss:';
   return url.href;
-}
-
-function hasValidParts(text: string): boolean {
-  try {
-    const { username, password, pathname } = new URL(text);
-    // ioredis decodes the credentials, and would throw later for a lone "%".
-    decodeURIComponent(`${username}:${password}`);
-    return /^(\/\d*)?$/.test(pathname);
-  } catch {
-    return false;
-  }
 }
 
 function isHost(host: string): boolean {

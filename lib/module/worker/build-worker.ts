@@ -1,5 +1,5 @@
 import { hostname } from 'node:os';
-import { QueueConfigurationException } from '../../contract/index.js';
+import { firstRepeated, QueueConfigurationException } from '../../contract/index.js';
 import { Scheduler } from '../../features/schedules/index.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';
 import {
@@ -89,7 +89,7 @@ function planWorker(
     .map(({ queue }) => queue);
   const listed = [...new Set([...watchedQueues(registry, name, DEFAULT_CONNECTION), ...scheduled])];
   const queues = entries.length === 0 ? listed : entries.map(({ queue }) => queue);
-  const repeated = queues.find((queue, index) => queues.indexOf(queue) !== index);
+  const repeated = firstRepeated(queues);
   if (repeated !== undefined) {
     throw new QueueConfigurationException(
       `The worker lists the queue "${repeated}" of the connection "${name}" twice. Remove one.`,

@@ -28,7 +28,7 @@ import {
   claimDistance,
   FARTHEST,
   HookOrderProbeModule,
-  WorkerRootModule,
+  isWorkerProcess,
 } from './shutdown-order.js';
 
 /**
@@ -66,7 +66,7 @@ export class InAppWorker implements OnApplicationBootstrap, OnModuleDestroy {
     const application = this.#moduleRef.get(QueueApplication, { strict: false });
     const options = application.settings.worker;
     if (options === undefined) return;
-    if (this.#isWorkerProcess()) {
+    if (isWorkerProcess(this.#moduleRef.get(ModulesContainer, { strict: false }))) {
       this.#logger.debug('The in-app worker is not started, because this process is already a worker.');
       return;
     }
@@ -104,11 +104,6 @@ export class InAppWorker implements OnApplicationBootstrap, OnModuleDestroy {
       log.worker('error', 'worker.not-started', { exitCode: 70, error: reason });
     }
     this.#served.splice(this.#served.indexOf(connection.name), 1);
-  }
-
-  #isWorkerProcess(): boolean {
-    const modules = this.#moduleRef.get(ModulesContainer, { strict: false });
-    return [...modules.values()].some(({ metatype }) => metatype === WorkerRootModule);
   }
 }
 

@@ -126,3 +126,7 @@ export class WorkerRootModule extends EndModule {
     return { module: WorkerRootModule, imports: [application, WorkerFarthestModule] };
   }
 }
+
+export function isWorkerProcess(modules: ModulesContainer): boolean {
+  return [...modules.values()].some(({ metatype }) => metatype === WorkerRootModule);
+}
