@@ -87,7 +87,7 @@ describeOnEachServer("the application's session", (driver) => {
   async function deliver(length: number) {
     await backend.store(Array.from({ length }, () => newJob({ queue: 'running' })));
     const items = await backend.reserve(['running'], length);
-    return items.map(({ receipt, header }) => ({ handle: receipt, header }) as never);
+    return items.map(({ receipt, header }) => ({ id: 'none', handle: receipt, header }) as never);
   }
 
   /** A user who has only these permissions on the table of jobs. */
@@ -429,7 +429,8 @@ describe.runIf(isTested('sqlite'))("the application's SQLite connection", () => 
     db.exec('begin');
     const outcomes = await backend.store([keyed('a'), keyed('b')], { transaction: { query } });
     expect(outcomes).toEqual([{ status: 'duplicate' }, applied]);
-    const complete = () => backend.markCompleted({ handle: receipt, header } as never, '{}', { query });
+    const complete = () =>
+      backend.markCompleted({ id: 'none', handle: receipt, header } as never, '{}', { query });
     expect([await complete(), await complete()]).toEqual([true, false]);
   });
 

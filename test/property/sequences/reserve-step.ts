@@ -35,7 +35,7 @@ async function take(
   if ((keepsOrder && exactCounts) || expected === 0) return connection.reserve(queues, limit);
   const results: ReserveResult[] = [];
   while (results.length < expected) {
-    const look = { limit: limit - results.length, timeoutMs: world.patienceMs, signal: NEVER };
+    const look = { limit: limit - results.length, timeoutMs: world.waitMs, signal: NEVER };
     const { items: found } = await connection.next(queues, look);
     if (found.length === 0) break;
     results.push(...found);

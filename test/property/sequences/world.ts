@@ -19,7 +19,7 @@ export interface World {
   readonly capabilities: Capabilities;
   readonly model: Model;
   readonly queues: readonly [string, string];
-  readonly patienceMs: number;
+  readonly waitMs: number;
   by(process: number): Access;
   queue(index: number): string;
   clearable(): ClearableQueue;
@@ -44,7 +44,7 @@ export async function openWorld(harness: ConformanceHarness): Promise<OpenedWorl
     capabilities: harness.capabilities,
     model,
     queues,
-    patienceMs: harness.waitMs ?? DEADLINE_MS,
+    waitMs: harness.waitMs ?? DEADLINE_MS,
     by: (process) => accessOf(accesses, process),
     queue: (index) => queues[index === 0 ? 0 : 1],
     clearable: () => new ClearableQueue(first.queue),
