@@ -1,4 +1,4 @@
-import type { DueRecords } from '../contract/index.js';
+import { type DueRecords, QueueServerException } from '../contract/index.js';
 import type { StateClient, StateView } from './state-client.js';
 
 /** How long a worker has to handle a due record before another one takes over. */
@@ -97,7 +97,7 @@ export class Timers {
         const handling = handler(name, views[index] as StateView, report);
         return reported(name, handling, report).finally(() => this.#runningWatched.delete(name));
       }),
-      ...this.#checkClock(now),
+      ...this.#checkClock(now, report),
     ];
     const isBusy = records.length === 0 && (nextDueAt ?? Infinity) <= now;
     return { now, nextDueAt: isBusy ? now + BUSY_MS : (nextDueAt ?? Infinity), started };
@@ -116,17 +116,17 @@ export class Timers {
     return { now: (await store.read(this.kind, [])).now, records: [], nextDueAt: 0 };
   }
 
-  #checkClock(now: number): Promise<number>[] {
+  #checkClock(now: number, report: Report): Promise<number>[] {
     const before = this.#polledAt;
     this.#polledAt = now;
     if (before !== null && now > before - CLOCK_TOLERANCE_MS) return [];
-    // The poll reports an outage of the store.
-    return this.onClockBack.map((repair) =>
-      repair(before !== null).then(
-        () => Infinity,
-        () => (this.#polledAt = Infinity),
-      ),
-    );
+    const failed = (error: unknown): number => {
+      // The poll reports an outage of the store.
+      if (error instanceof QueueServerException) this.#polledAt = Infinity;
+      else report({ event: 'timer.failed', error });
+      return Infinity;
+    };
+    return this.onClockBack.map((repair) => repair(before !== null).then(() => Infinity, failed));
   }
 }
 
@@ -142,4 +142,9 @@ async function reported(
     else report({ event: 'schedule.failed', schedule: name, error });
     return Infinity;
   }
+}
+
+/** Whether a time was stored while the store's clock was ahead. This process's clock tells that from one that is behind now. */
+export function isAhead(time: number, now: number): boolean {
+  return time > Math.max(now, Date.now()) + CLOCK_TOLERANCE_MS;
 }

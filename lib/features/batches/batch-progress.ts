@@ -65,9 +65,19 @@ export class BatchProgress {
         }),
       ),
     );
-    const batch = await this.update(id, (current) => withTallies(current, chunks), view);
-    if (batch === null || batch.state === 'cancelled') return;
-    for (const due of chunks) await this.#pushMembers(id, batch, due);
+    const hasDetails = reports.some(({ failure, result }) => failure ?? result);
+    const batch = await this.update(
+      id,
+      (current) => withTallies(current, chunks),
+      hasDetails ? undefined : view,
+    );
+    // A removal may have missed the parts that were just written.
+    if (batch === null) return this.#records.finishRemoval(id);
+    if (batch.state === 'cancelled') return;
+    // A repair leaves the retries of other journals to their holders.
+    const own = new Set(reports.map(({ index }) => index));
+    for (const due of chunks)
+      await this.#pushMembers(id, batch, { ...due, retried: due.retried.filter((index) => own.has(index)) });
   }
 
   /** Changes a batch, and pushes the callbacks that become due. Returns null if the batch is unknown. */

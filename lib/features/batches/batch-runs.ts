@@ -131,11 +131,20 @@ class Admission implements Feature {
         return { action: 'discard', error };
       }
       // The status of a tracked job makes the same decision, and knows of an operator's retry.
-      const isSame = failure?.body.id === job.id && failure.body.pushedAt === job.body.pushedAt;
-      const isDecided = isSame && (job.body.track === undefined || seen.isCancelled);
+      const isDecided = failure?.body.id === job.id && (job.body.track === undefined || seen.isCancelled);
       const repeated = isDecided
-        ? repeatedFailure(job.header, failure, this.#connection.backend.capabilities)
+        ? repeatedFailure(job, failure, this.#connection.backend.capabilities)
         : undefined;
+      // Its further attempts must not look like redeliveries.
+      if (isDecided && !repeated && failure.failedDelivery?.pushedAt === job.body.pushedAt) {
+        const records = this.#batches.records();
+        const batch = (await records.read(id)).value ?? undefined;
+        await records
+          .parts(id, 'failure', batch)
+          .update(String(index), (stored) =>
+            stored?.failedAt === failure.failedAt ? { ...stored, failedDelivery: undefined } : undefined,
+          );
+      }
       return repeated ?? (seen.isCancelled ? { action: 'discard', error: cancellationOf(job) } : undefined);
     } catch (error) {
       return this.#outages.requeue(error);
@@ -267,7 +276,7 @@ function isAbort(error: unknown, depth = 0): boolean {
   if (!(error instanceof Error) || depth > 10) return false;
   return (
     error instanceof JobCancelledException ||
-    ['AbortError', 'CanceledError'].includes(error.name) ||
+    (['AbortError', 'CanceledError'].includes(error.name) && error.cause === undefined) ||
     isAbort(error.cause, depth + 1)
   );
 }

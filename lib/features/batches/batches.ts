@@ -284,7 +284,7 @@ function reportOf(job: QueuedJob, index: number, outcome: MemberOutcome): Member
     const { error: name, message } = failureOf(outcome.error, 'fatal', secrets());
     const { header, body } = encodeEnvelope(job.body, job.header);
     const copy = { queue: job.queue, header, body: JSON.parse(body) as JobBody };
-    const failedDelivery = outcome.cause && failedDeliveryOf(job.header, outcome.cause);
+    const failedDelivery = outcome.cause && failedDeliveryOf(job, outcome.cause);
     const failure = {
       ...copy,
       attempts: job.attempts,

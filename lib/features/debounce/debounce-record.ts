@@ -25,6 +25,8 @@ export interface DebounceState {
   readonly jobIds: readonly string[];
   /** How many jobs have left `waiting` in a row while an earlier one was unfinished. */
   readonly overtaking: number;
+  /** The jobs that an operator has retried. The later jobs may have started without knowing of them. */
+  readonly retried?: readonly string[];
 }
 
 export const NO_JOBS: DebounceState = { waiting: null, pending: null, jobIds: [], overtaking: 0 };

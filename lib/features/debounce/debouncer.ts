@@ -13,7 +13,7 @@ import {
   type Verdict,
 } from '../../queue/index.js';
 import {
-  CLOCK_TOLERANCE_MS,
+  isAhead,
   type JobTemplate,
   NEW_VERSION,
   pushPending,
@@ -134,8 +134,10 @@ export class Debouncer implements WorkerFeature {
     const statuses = this.#tracker.records();
     let outdated: readonly string[] = [];
     let cancelled = null as string | null;
-    const decide = async (state: DebounceState | null, { now }: KeyView) => {
+    let isOwn = false;
+    const decide = async (state: DebounceState | null, { now, record }: KeyView) => {
       [outdated, cancelled] = [[], null];
+      isOwn = !state?.pending || state.pending.retryAt <= now || record?.version === known.record?.version;
       if (state?.pending) return undefined;
       if (!state?.waiting) return state;
       const { waiting, jobIds } = state;
@@ -155,11 +157,11 @@ export class Debouncer implements WorkerFeature {
       outdated = outdatedJobs(replaces, overtaking - 1);
       const template = { ...waiting.template, body: { ...body, debounce: { key: hash, replaces } } };
       const pending = { template, retryAt: now + TIMER_LEASE_MS };
-      return { waiting: null, pending, jobIds: [...replaces, body.id], overtaking };
+      return { ...state, waiting: null, pending, jobIds: [...replaces, body.id], overtaking };
     };
     const view = await this.records.update(hash, decide, known);
     if (cancelled !== null) await statuses.dequeued(cancelled);
-    if (!view.value?.pending) return;
+    if (!isOwn || !view.value?.pending) return;
     const { id } = view.value.pending.template.body;
     const ifPending = (change: (state: DebounceState, now: number) => DebounceState, since?: KeyView) =>
       this.records.update(
@@ -249,25 +251,35 @@ export class Debouncer implements WorkerFeature {
   async #takeTurn({ id, body }: QueuedJob, outages: Outages): Promise<Verdict | undefined> {
     const { key = '', replaces = [] } = body.debounce ?? {};
     try {
-      const { value } = await this.records.update(key, (state) =>
-        state?.jobIds.includes(id)
-          ? undefined
-          : { ...(state ?? NO_JOBS), jobIds: [id, ...(state?.jobIds ?? [])] },
-      );
+      const { value } = await this.records.update(key, (state) => {
+        const { jobIds, retried = [] } = state ?? NO_JOBS;
+        if (jobIds.includes(id)) return undefined;
+        return {
+          ...(state ?? NO_JOBS),
+          jobIds: [id, ...jobIds],
+          retried: [id, ...retried.filter((each) => jobIds.includes(each))],
+        };
+      });
       const jobIds = value?.jobIds ?? [];
       const place = jobIds.indexOf(id);
       const others = await Promise.all([
         ...[...new Set([...replaces, ...jobIds.slice(0, Math.max(place, 0))])].map((each) =>
           cancelUnlessRunning(this.#tracker, each),
         ),
-        ...jobIds.slice(place + 1).map((each) => this.#tracker.records().read(each)),
+        ...(value?.retried?.includes(id) ? jobIds.slice(place + 1) : []).map((each) =>
+          this.#tracker.records().read(each),
+        ),
       ]);
       const running = others.find((view) => claimLeftMs(view) > 0);
       if (running === undefined) return undefined;
       // The delay grows with the run, because SQS counts each delivery towards its redrive policy.
       const seconds = Math.max(1, Math.round((Date.now() - (running.value?.startedAt ?? 0)) / 2_000));
       const reason = new Error('Another job with the same debounce key is still running.');
-      return await outages.requeue(reason, Math.min(seconds, LONGEST_REQUEUE_SECONDS));
+      // A retried job and a newer one may both yield, so the newer one waits longer.
+      return await outages.requeue(
+        reason,
+        Math.min(seconds, LONGEST_REQUEUE_SECONDS) + (value?.retried?.length ? place : 0),
+      );
     } catch (error) {
       return outages.requeue(error);
     }
@@ -313,7 +325,7 @@ export class Debouncer implements WorkerFeature {
   #repairTimes(): Promise<void> {
     const repair = (state: DebounceState | null, { record, now }: KeyView) => {
       const aheadMs = (record?.updatedAt ?? 0) - now;
-      if (!state?.waiting || aheadMs < CLOCK_TOLERANCE_MS) return undefined;
+      if (!state?.waiting || !isAhead(record?.updatedAt ?? 0, now)) return undefined;
       const waiting = { ...state.waiting, firstPushAt: now, dueAt: state.waiting.dueAt - aheadMs };
       return { ...state, waiting, pending: state.pending && { ...state.pending, retryAt: now } };
     };

@@ -103,7 +103,9 @@ async function unfinishedJob(connection: QueueConnection, state: ScheduleState):
     const view = await tracker.records().read(id);
     if (view.value === null || !isActive(view)) continue;
     // If the search missed the job, the cancellation keeps it from overlapping the next one.
-    const isGone = claimLeftMs(view) === 0 && (await isMissing(connection, view.value.queue, id));
+    const hasMoved = state.template !== null && state.template.queue !== view.value.queue;
+    const isGone =
+      claimLeftMs(view) === 0 && (hasMoved || (await isMissing(connection, view.value.queue, id)));
     if (!isGone || isActive(await cancelUnlessRunning(tracker, id))) return id;
   }
   return undefined;

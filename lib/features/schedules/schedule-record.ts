@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { NAME } from '../../contract/index.js';
 import {
-  CLOCK_TOLERANCE_MS,
+  isAhead,
   type JobTemplate,
   type RecordType,
   type RecordView,
@@ -100,9 +100,8 @@ export function stateIn({ record, value }: ScheduleView): ScheduleState | null {
  * fired early does not run again, because its job has the same id.
  */
 export function withTimesUpTo(now: number, state: ScheduleState): ScheduleState {
-  const isAhead = (time: number): boolean => time > now + CLOCK_TOLERANCE_MS;
-  const past = (time: number): number => (isAhead(time) ? now : time);
-  if (!isAhead(state.cursor) && !state.plans.some(({ seenAt }) => isAhead(seenAt))) return state;
+  const past = (time: number): number => (isAhead(time, now) ? now : time);
+  if (!isAhead(state.cursor, now) && !state.plans.some(({ seenAt }) => isAhead(seenAt, now))) return state;
   const plans = state.plans.map((plan) => ({ ...plan, since: past(plan.since), seenAt: past(plan.seenAt) }));
   return { ...state, cursor: past(state.cursor), plans };
 }

@@ -48,8 +48,11 @@ export class Scheduler implements WorkerFeature {
     connection.timers.on('', async (name, view, report) =>
       this.#fire(name, await this.#push(name, this.records.viewOf(view), report), report),
     );
-    connection.timers.onClockBack.push(() =>
-      this.records.forEach(GROUP, (name, view) => this.update(name, () => undefined, view)),
+    connection.timers.onClockBack.push((isCertain) =>
+      // A write also ends a lease that was taken by the wrong clock.
+      this.records.forEach(GROUP, (name, view) =>
+        this.update(name, (state) => (isCertain && state) || undefined, view),
+      ),
     );
   }
 

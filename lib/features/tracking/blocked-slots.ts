@@ -1,4 +1,5 @@
-import type { Feature, HeldDelivery, QueueConnection } from '../../queue/index.js';
+import { limitsOf } from '../../contract/index.js';
+import type { Feature, QueueConnection } from '../../queue/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import { Tracker } from './tracker.js';
 
@@ -19,33 +20,28 @@ export function warnOfBlockedSlots(connection: QueueConnection): WorkerFeature {
     async periodicTask() {
       if (!connection.hasStateStore) return null;
       const waits = connection.feature(Tracker).waits.flatMap((list) => list());
-      const isBlocked = (
-        held: readonly HeldDelivery[],
-        slots: number,
-        queues: readonly string[],
-      ): boolean => {
-        if (held.length < slots || held.some(({ durationMs }) => durationMs < BLOCKED_MS)) return false;
-        const takenAt = performance.now() - Math.max(...held.map(({ durationMs }) => durationMs));
+      const all = waits.length === 0 ? [] : running();
+      const slotsOf = (queue: string): number =>
+        Math.min(
+          options.concurrencyByQueue?.get(queue) ?? Infinity,
+          limitsOf(connection.settings.limits, queue)?.concurrency ?? Infinity,
+        );
+      const budgets = [
+        { queues: options.queues, slots: options.concurrency },
+        ...options.queues.map((queue) => ({ queues: [queue], slots: slotsOf(queue) })),
+      ];
+      const blocked = budgets.find(({ queues, slots }) => {
+        const ages = all.filter(({ job }) => queues.includes(job.queue)).map(({ durationMs }) => durationMs);
+        if (ages.length < slots || Math.min(...ages) < BLOCKED_MS) return false;
+        const takenAt = performance.now() - Math.max(...ages);
         return (
           waits.filter(({ since, queue }) => since >= takenAt && (queue === null || queues.includes(queue)))
             .length >= slots
         );
-      };
-      const all = waits.length === 0 ? [] : running();
-      const queues = isBlocked(all, options.concurrency, options.queues)
-        ? options.queues
-        : [...(options.concurrencyByQueue ?? [])]
-            .filter(([queue, slots]) =>
-              isBlocked(
-                all.filter(({ job }) => job.queue === queue),
-                slots,
-                [queue],
-              ),
-            )
-            .map(([queue]) => queue);
-      if (queues.length === 0) return CHECK_MS;
+      });
+      if (blocked === undefined) return CHECK_MS;
       const jobs = [...new Set(all.map(({ job }) => job.class))];
-      log.worker('warn', 'worker.slots-blocked', { queues, jobs, advice: ADVICE });
+      log.worker('warn', 'worker.slots-blocked', { queues: blocked.queues, jobs, advice: ADVICE });
       return null;
     },
   });

@@ -1,8 +1,8 @@
 import {
   type Capabilities,
   JobCancelledException,
-  type JobHeader,
   LeaseLostException,
+  type QueuedJob,
   type WireValue,
 } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
@@ -34,8 +34,8 @@ export interface ClaimOptions {
  * still names this run, and is safe to repeat after an error.
  */
 export class Claim implements RecordWatcher<StatusView> {
-  /** The header as it was delivered, before the claim corrected its attempts. */
-  readonly header: JobHeader;
+  /** The job as it was delivered, before the claim corrected its attempts. */
+  readonly job: QueuedJob;
   readonly lengthMs: number;
   readonly #run = randomText(9, 'base64url');
   readonly #records: JobRecords;
@@ -60,7 +60,7 @@ export class Claim implements RecordWatcher<StatusView> {
     this.#records = records;
     this.#delivery = delivery;
     this.#options = options;
-    this.header = header;
+    this.job = delivery.job;
     this.#view = { now: 0, record: { name: id, version: NEW_VERSION, value: '', updatedAt: 0 }, value: null };
   }
 
@@ -82,11 +82,7 @@ export class Claim implements RecordWatcher<StatusView> {
       const isCancelled = found?.state === 'cancelled' && completed === undefined;
       if (found?.state === 'succeeded' || isCancelled || this.owns(found)) return undefined;
       if (claimLeftMs(view) > 0) return undefined;
-      if (
-        found?.state === 'failed' &&
-        completed === undefined &&
-        repeatedFailure(this.header, found, this.#options.capabilities)
-      )
+      if (found?.state === 'failed' && repeatedFailure(job, found, this.#options.capabilities))
         return undefined;
       // This delivery only records the end of an earlier attempt.
       if (completed !== undefined) this.#progress = found?.progress;

@@ -1,5 +1,5 @@
 import type { ChainStep, JobBody, StoredResult, Tracking, WireValue } from '../../contract/index.js';
-import { CLOCK_TOLERANCE_MS, type RecordView } from '../../state/index.js';
+import { isAhead, type RecordView } from '../../state/index.js';
 import type { FailedDelivery } from './recorded-failure.js';
 
 /** The states in which a tracked job has ended. A `failed` job runs again if an operator retries it. */
@@ -84,7 +84,7 @@ export function isFinished(state: TrackedJobState): state is FinishedJobState {
 /** Returns how long the claim on a job still lasts, by the store's clock. It is 0 if there is none. */
 export function claimLeftMs({ value, record, now }: StatusView): number {
   if (record === null || (value?.state !== 'running' && value?.state !== 'cancelled')) return 0;
-  return record.updatedAt > now + CLOCK_TOLERANCE_MS
+  return isAhead(record.updatedAt, now)
     ? 0
     : Math.max(record.updatedAt + (value.claimMs ?? -Infinity) - now, 0);
 }

@@ -1,11 +1,15 @@
 // A permanent failure is recorded before it is settled. If the worker dies in between, the job is redelivered, although
 // everyone else already treats it as over. Only an operator's retry may run such a job again.
-import type { Capabilities, FailureCause, JobHeader } from '../../contract/index.js';
+import type { Capabilities, FailureCause, JobHeader, QueuedJob } from '../../contract/index.js';
 import type { Verdict } from '../../queue/index.js';
 
 /** Identifies the delivery in which a job failed permanently. */
 export interface FailedDelivery extends Pick<JobHeader, 'serial' | 'attempts'> {
   readonly cause: FailureCause;
+  /** The copy from a batch's `retry()` has another time. */
+  readonly pushedAt: string;
+  /** Set until the job is known to be among the failed jobs. It cannot have been retried before that. */
+  readonly isUnsettled?: true | undefined;
 }
 
 interface RecordedFailure {
@@ -13,8 +17,8 @@ interface RecordedFailure {
   readonly error?: { readonly name: string; readonly message: string } | null | undefined;
 }
 
-export function failedDeliveryOf({ serial, attempts }: JobHeader, cause: FailureCause): FailedDelivery {
-  return { serial, attempts, cause };
+export function failedDeliveryOf({ header, body }: QueuedJob, cause: FailureCause): FailedDelivery {
+  return { serial: header.serial, attempts: header.attempts, cause, pushedAt: body.pushedAt };
 }
 
 /**
@@ -22,16 +26,14 @@ export function failedDeliveryOf({ serial, attempts }: JobHeader, cause: Failure
  * and raises the serial. On a backend that counts deliveries, such as SQS, it resets both.
  */
 export function repeatedFailure(
-  { serial, attempts }: JobHeader,
+  { header: { serial, attempts }, body }: QueuedJob,
   { failedDelivery: failed, error }: RecordedFailure,
   { freeDeferral }: Capabilities,
 ): Verdict | undefined {
-  if (failed === undefined || (attempts <= failed.attempts && (serial > failed.serial || !freeDeferral)))
+  if (failed?.pushedAt !== body.pushedAt || body.completed !== undefined || attempts < failed.attempts)
     return undefined;
-  return {
-    action: 'fail',
-    cause: failed.cause,
-    isRepeated: true,
-    error: Object.assign(new Error(error?.message), { name: error?.name }),
-  };
+  if (!failed.isUnsettled && attempts === failed.attempts && (serial > failed.serial || !freeDeferral))
+    return undefined;
+  const thrown = Object.assign(new Error(error?.message), { name: error?.name });
+  return { action: 'fail', cause: failed.cause, error: thrown, isRepeated: true };
 }

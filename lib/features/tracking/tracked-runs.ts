@@ -114,11 +114,22 @@ export class TrackedRuns implements Feature {
     return this.#conclude(delivery, run, verdict);
   }
 
-  /** The record of a cancelled job is kept for as long as the job could be redelivered. */
+  /** Until now, a cancelled or failed job could be redelivered. */
   afterSettle(delivery: HeldDelivery, verdict: Verdict): Promise<void> | undefined {
-    if (verdict.action !== 'discard' || delivery.job.body.track === undefined) return undefined;
-    const dequeued = this.#records().dequeued(delivery.job.id);
-    return dequeued.catch((error: unknown) => this.#outages.log(delivery, error));
+    const { id, body } = delivery.job;
+    if (body.track === undefined || (verdict.action !== 'discard' && verdict.action !== 'fail'))
+      return undefined;
+    const settled = (record: JobRecord | null) =>
+      record?.failedDelivery && {
+        ...record,
+        failedDelivery: { ...record.failedDelivery, isUnsettled: undefined },
+      };
+    const writing =
+      verdict.action === 'fail' ? this.#records().update(id, settled) : this.#records().dequeued(id);
+    return writing.then(
+      () => undefined,
+      (error: unknown) => this.#outages.log(delivery, error),
+    );
   }
 
   /** Returns a verdict if the handler must not run. */
@@ -180,7 +191,7 @@ export class TrackedRuns implements Feature {
     if (verdict.action === 'discard')
       return (running) => ({ ...finished(running, 'cancelled'), isQueued: true });
     if (verdict.action === 'fail') {
-      const failedDelivery = failedDeliveryOf(claim.header, verdict.cause);
+      const failedDelivery = { ...failedDeliveryOf(claim.job, verdict.cause), isUnsettled: true } as const;
       return (running) => ({ ...finished(running, 'failed'), error: errorOf(verdict.error), failedDelivery });
     }
     const { action, delaySeconds, error } = verdict;
@@ -210,7 +221,7 @@ export class TrackedRuns implements Feature {
       };
     }
     const failure =
-      record?.state === 'failed' && repeatedFailure(claim.header, record, this.#claimOptions.capabilities);
+      record?.state === 'failed' && repeatedFailure(claim.job, record, this.#claimOptions.capabilities);
     if (failure) return failure;
     // The other worker may have crashed, so this message may be the only copy of the job.
     const reason = new Error('Another delivery of this job has claimed it.');

@@ -142,9 +142,12 @@ export class Tracker implements WorkerFeature, PushTarget {
    */
   async push(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
     const created = await this.create(jobs.map((job) => ({ id: job.id, record: waitingRecordOf(job) })));
-    const isNew = created.map(
-      (each) => each.status !== 'conflict' || (each.current?.version ?? NEW_VERSION) === NEW_VERSION,
-    );
+    const isNew = created.map((each) => {
+      if (each.status !== 'conflict' || (each.current?.version ?? NEW_VERSION) === NEW_VERSION) return true;
+      // A job that ended without a delivery may never have been stored, and its batch would wait for it.
+      const { value } = this.records().viewOf({ now: each.now, record: each.current });
+      return value?.attempts === 0 && (value.isQueued === true || value.state === 'failed');
+    });
     const fresh = jobs.filter((_, index) => isNew[index]);
     const stored = fresh.length === 0 ? [] : [...(await storeEach(this.connection, fresh))];
     const outcomes = await Promise.all(

@@ -25,7 +25,7 @@ export const featureMutants: SourceMutants = {
     caughtBy: caughtBy('tracking/worker', 'drops a cancelled job whose delay is longer than the retention'),
   },
   'tracking runs a job again after its recorded failure': {
-    patches: [code('features/tracking/recorded-failure', 'failed === undefined ||', 'true ||')],
+    patches: [code('features/tracking/recorded-failure', 'failed?.pushedAt !== body.pushedAt ||', 'true ||')],
     caughtBy: caughtBy('once', 'fails without running again, until an operator retries it'),
   },
   'a schedule never repeats the push of a crashed worker': {
