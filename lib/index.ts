@@ -83,11 +83,10 @@ export type {
   HistoryListOptions,
   JobHistory,
   JobStatus,
-  ResultOptions,
   TrackedJob,
   TrackedJobState,
-  WatchOptions,
 } from './features/tracking/index.js';
+export type { ResultOptions, WatchOptions } from './state/index.js';
 export type {
   MissedPolicy,
   OverlapPolicy,

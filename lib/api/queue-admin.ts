@@ -54,12 +54,14 @@ export class QueueAdmin {
 
   /** The tracked jobs that have finished. Throws `QueueConfigurationException` if the connection has no state store. */
   get history(): JobHistory {
-    return new JobHistory(this.#tracker.records('history'));
+    this.#connection.state('history');
+    return new JobHistory(this.#tracker.records);
   }
 
   /** The batches and flows. Throws `QueueConfigurationException` if the connection has no state store. */
   get batches(): BatchList {
-    return new BatchList(this.#connection.feature(Batches).records('batches'));
+    this.#connection.state('batches');
+    return new BatchList(this.#connection.feature(Batches).records);
   }
 
   /** Stops all workers from fetching jobs of the queue. Pushes still work, and running jobs finish. */

@@ -32,7 +32,7 @@ export interface Feature {
   beforeClear?(queue: string): Promise<void>;
   /** Returns the limits of a queue for telemetry, or null if the connection has none for it. */
   limitStatus?(queue: string, largest: number): Promise<LimitStatus | null>;
-  /** Called before the backends close. It rejects the callers that wait, and finishes the calls in flight. */
+  /** Called before the backends close. It finishes the calls in flight. */
   close?(): Awaitable<void>;
   /** Called when a worker has connected, before it fetches a job. An error counts as one of the backend's `connect()`. */
   beforeStart?(): Promise<void>;

@@ -2,6 +2,7 @@ import {
   canBrowse,
   canConsume,
   canListQueues,
+  ConnectionFailed,
   type Consumption,
   FEATURE_SETTINGS,
   type FeatureSettings,
@@ -140,6 +141,11 @@ export class QueueConnection implements ObservedConnection {
 
   /** Call this before any backend closes, because a feature may still write to another connection. */
   async closeFeatures(): Promise<void> {
+    this.#state?.close(
+      new ConnectionFailed(
+        `The connection "${this.name}" was closed while a caller waited for a job or a batch, which is not affected.`,
+      ),
+    );
     await Promise.all(this.features.map((feature) => feature.close?.()));
   }
 

@@ -1,51 +1,77 @@
-import { QueueServerException } from '../contract/index.js';
+import * as v from 'valibot';
+import {
+  parseArgument,
+  QueueServerException,
+  ResultTimeoutException,
+  TIMEOUT_SECONDS,
+} from '../contract/index.js';
 import { setDeadline } from '../internal/deadline.js';
+import { type EntriesOf, must, strictOptions } from '../internal/options.js';
+import type { StateClient, Wait } from './state-client.js';
 
 /** How often a process reads the records that it watches. */
 export const POLL_MS = 250;
 
-export interface RecordWatcher<View> {
-  /** Set if a caller waits. */
-  readonly since?: number;
-  /** Called after every poll, even if the record has not changed, and after each write of this process. */
-  onView(view: View): void;
-  /** `isClosed` is true if the connection was closed, and false if a read failed. */
-  onError?(error: unknown, isClosed: boolean): void;
+/** The options of `watch()`. */
+export interface WatchOptions {
+  /** Ends the wait, but does not cancel the job. */
+  readonly signal?: AbortSignal;
 }
 
-interface Wait {
-  readonly signal: AbortSignal | undefined;
-  readonly readsNow: boolean;
-  /** 0 seconds mean no timeout. `outage` is the error of the last read, if that failed. */
-  readonly timeout?: { readonly seconds: number; errorOf(outage: unknown): Error };
+/** The options of `result()`. */
+export interface ResultOptions extends WatchOptions {
+  /** How many seconds to wait, or 0 to wait forever. Defaults to 300. */
+  readonly timeoutSeconds?: number;
+}
+
+const SIGNAL = v.optional(must('an AbortSignal', v.instance(AbortSignal)));
+const WATCH_OPTIONS = strictOptions({ signal: SIGNAL } satisfies EntriesOf<WatchOptions>);
+const RESULT_OPTIONS = strictOptions({
+  signal: SIGNAL,
+  timeoutSeconds: v.optional(TIMEOUT_SECONDS, 300),
+} satisfies EntriesOf<ResultOptions>);
+
+export interface RecordWatcher<View> {
+  /** Called after every poll, even if the record has not changed, and after each write of this process. */
+  onView(view: View): void;
+  onError?(error: unknown): void;
+}
+
+/** What callers can wait for. */
+export interface Waitable<View> {
+  /** Names it in an error, such as "job". */
+  readonly subject: string;
+  /** Returns the queue whose slots it needs, null if that is unknown, or undefined if it needs none. */
+  queueOf(view: View): string | null | undefined;
 }
 
 interface Watched<View> {
   readonly watchers: RecordWatcher<View>[];
   /** Counts the views that were passed on. A read that another view has overtaken may be out of date. */
   views: number;
-  latest: View | null;
 }
 
 /** One poll for all the records that a process watches. It has no timer while nothing is watched. */
 export class RecordPoll<View> {
+  readonly #client: StateClient;
+  readonly #waitable: Waitable<View>;
   readonly #read: (id: string) => Promise<View>;
   readonly #watched = new Map<string, Watched<View>>();
   #timer: NodeJS.Timeout | undefined;
   #isPolling = false;
-  #closedWith: Error | null = null;
 
   /** `read` must combine the calls of one tick into batches. */
-  constructor(read: (id: string) => Promise<View>) {
+  constructor(client: StateClient, read: (id: string) => Promise<View>, waitable: Waitable<View>) {
+    this.#client = client;
+    this.#waitable = waitable;
     this.#read = read;
   }
 
   add(id: string, watcher: RecordWatcher<View>): void {
     const watched = this.#watched.get(id);
-    if (watched === undefined) this.#watched.set(id, { watchers: [watcher], views: 0, latest: null });
+    if (watched === undefined) this.#watched.set(id, { watchers: [watcher], views: 0 });
     else watched.watchers.push(watcher);
-    if (this.#closedWith === null) this.#schedule();
-    else watcher.onError?.(this.#closedWith, true);
+    this.#schedule();
   }
 
   remove(id: string, watcher: RecordWatcher<View>): void {
@@ -63,12 +89,11 @@ export class RecordPoll<View> {
     const watched = this.#watched.get(id);
     if (watched === undefined) return;
     watched.views += 1;
-    watched.latest = view;
     for (const watcher of watched.watchers.slice()) watcher.onView(view);
   }
 
   /** Reads a watched record without waiting for the next poll. Never rejects. */
-  async refresh(id: string): Promise<void> {
+  async #refresh(id: string): Promise<void> {
     const watched = this.#watched.get(id);
     if (watched === undefined) return;
     const { views } = watched;
@@ -76,53 +101,41 @@ export class RecordPoll<View> {
       const view = await this.#read(id);
       if (this.#watched.get(id) === watched && watched.views === views) this.publish(id, view);
     } catch (error) {
-      for (const watcher of watched.watchers.slice()) watcher.onError?.(error, false);
+      for (const watcher of watched.watchers.slice()) watcher.onError?.(error);
     }
   }
 
-  /** Watches a record until a view is accepted. It keeps waiting through an outage of the store. */
-  until(id: string, accepts: (view: View) => boolean, { signal, readsNow, timeout }: Wait): Promise<View> {
-    return new Promise((resolve, reject) => {
-      signal?.throwIfAborted();
-      let outage: unknown;
-      const end = (settle: () => void): void => {
-        this.remove(id, watcher);
-        signal?.removeEventListener('abort', onAbort);
-        cancelDeadline?.();
-        settle();
-      };
-      const onAbort = (): void => end(() => reject(signal?.reason));
-      const onTimeout = (): void => end(() => reject(timeout?.errorOf(outage)));
-      const watcher: RecordWatcher<View> = {
-        since: performance.now(),
-        onView(view) {
-          outage = undefined;
-          if (accepts(view)) end(() => resolve(view));
-        },
-        onError(error, isClosed) {
-          if (error instanceof QueueServerException && !isClosed) outage = error;
-          else end(() => reject(error));
-        },
-      };
-      const cancelDeadline = timeout?.seconds ? setDeadline(timeout.seconds * 1_000, onTimeout) : null;
-      signal?.addEventListener('abort', onAbort);
-      this.add(id, watcher);
-      if (readsNow) void this.refresh(id);
-    });
+  /** Returns the first view that `hasEnded` accepts. `call` begins an error message. */
+  async result(
+    id: string,
+    call: string,
+    options: ResultOptions,
+    hasEnded: (view: View) => boolean,
+  ): Promise<View> {
+    const { signal, timeoutSeconds: seconds } = parseArgument(call, RESULT_OPTIONS, options);
+    const { subject } = this.#waitable;
+    const timedOut = (cause: unknown): Error =>
+      new ResultTimeoutException(
+        `${call}: ${cause === undefined ? `the ${subject} did not finish` : 'the state store could not be read'} within ` +
+          `${seconds} s. The ${subject} was not cancelled. Call ${call} again, or raise timeoutSeconds.`,
+        cause === undefined ? undefined : { cause },
+      );
+    return this.#until(id, hasEnded, signal, true, { seconds, timedOut });
   }
 
   /** Yields a status of a record now and whenever it has changed, until the signal aborts. */
   async *changes<Status>(
     id: string,
+    options: WatchOptions,
     statusOf: (view: View) => Status,
-    signal: AbortSignal | undefined,
-  ): AsyncGenerator<Status, void, undefined> {
+  ): AsyncGenerator<Status, void> {
+    const { signal } = parseArgument('watch()', WATCH_OPTIONS, options);
     let seen: string | undefined;
     const hasChanged = (view: View): boolean => JSON.stringify(statusOf(view)) !== seen;
     for (;;) {
       let status: Status;
       try {
-        status = statusOf(await this.until(id, hasChanged, { signal, readsNow: seen === undefined }));
+        status = statusOf(await this.#until(id, hasChanged, signal, seen === undefined));
       } catch (error) {
         if (signal?.aborted === true) return;
         throw error;
@@ -132,30 +145,56 @@ export class RecordPoll<View> {
     }
   }
 
-  /** The calls that are waiting for a record: when each began by `performance.now()`, and what it saw last. */
-  waits(): { readonly since: number; readonly view: View }[] {
-    return [...this.#watched.values()].flatMap(({ watchers, latest }) =>
-      watchers.flatMap(({ since }) =>
-        since === undefined || latest === null ? [] : { since, view: latest },
-      ),
-    );
-  }
-
-  close(reason: Error): void {
-    this.#closedWith = reason;
-    for (const watcher of [...this.#watched.values()].flatMap(({ watchers }) => watchers))
-      watcher.onError?.(reason, true);
+  /** Watches a record until a view is accepted. It keeps waiting through an outage of the store. 0 seconds mean no timeout. */
+  #until(
+    id: string,
+    accepts: (view: View) => boolean,
+    signal: AbortSignal | undefined,
+    readsNow: boolean,
+    timeout?: { readonly seconds: number; timedOut(outage: unknown): Error },
+  ): Promise<View> {
+    const { waits, closed } = this.#client;
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted();
+      closed.throwIfAborted();
+      let outage: unknown;
+      const end = (settle: () => void): void => {
+        this.remove(id, watcher);
+        waits.delete(wait);
+        signal?.removeEventListener('abort', onAbort);
+        cancelDeadline?.();
+        settle();
+      };
+      const fail = (error: unknown): void => end(() => reject(error));
+      const onAbort = (): void => fail(signal?.reason);
+      const wait: Wait = { since: performance.now(), queue: undefined, fail };
+      const watcher: RecordWatcher<View> = {
+        onView: (view) => {
+          outage = undefined;
+          wait.queue = this.#waitable.queueOf(view);
+          if (accepts(view)) end(() => resolve(view));
+        },
+        onError: (error) => (error instanceof QueueServerException ? void (outage = error) : fail(error)),
+      };
+      const cancelDeadline = timeout?.seconds
+        ? setDeadline(timeout.seconds * 1_000, () => fail(timeout.timedOut(outage)))
+        : null;
+      signal?.addEventListener('abort', onAbort);
+      waits.add(wait);
+      this.add(id, watcher);
+      if (readsNow) void this.#refresh(id);
+    });
   }
 
   #schedule(): void {
-    if (this.#isPolling || this.#closedWith !== null || this.#watched.size === 0) return;
+    if (this.#isPolling || this.#client.closed.aborted || this.#watched.size === 0) return;
     this.#timer ??= setTimeout(() => void this.#poll(), POLL_MS);
   }
 
   async #poll(): Promise<void> {
     this.#timer = undefined;
     this.#isPolling = true;
-    await Promise.all([...this.#watched.keys()].map((id) => this.refresh(id)));
+    await Promise.all([...this.#watched.keys()].map((id) => this.#refresh(id)));
     this.#isPolling = false;
     this.#schedule();
   }

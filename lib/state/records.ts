@@ -1,12 +1,19 @@
 import * as v from 'valibot';
-import { ID_PATTERN, type StatePut, type StateWrite } from '../contract/index.js';
-import { RecordPoll } from './record-poll.js';
+import { ID_PATTERN, LIMIT, type StatePut, type StateWrite } from '../contract/index.js';
+import { must } from '../internal/options.js';
+import { RecordPoll, type Waitable } from './record-poll.js';
 import type { StateClient, StateView } from './state-client.js';
 
 /** The version of a record that has not changed since its creation. */
 export const NEW_VERSION = 'new';
 
 const PAGE_SIZE = 200;
+
+/** The options of a public method that returns a page. */
+export const PAGE = {
+  limit: v.optional(LIMIT, 50),
+  cursor: v.optional(must('the cursor of the previous page', v.string())),
+};
 
 type Awaitable<T> = T | Promise<T>;
 
@@ -22,6 +29,7 @@ export interface RecordType<Value> {
   readonly schema: v.GenericSchema;
   /** The value is a string that is stored as it is. Other values are stored as JSON. */
   readonly isText?: boolean;
+  readonly waitable?: Waitable<RecordView<Value>>;
   /** Returns null for a value that needs no record. */
   storage(value: Value, id: string): Awaitable<Storage | null>;
 }
@@ -42,21 +50,27 @@ export type RecordChange<Value> = (
  * logged, and stays until a write replaces it.
  */
 export class Records<Value> {
-  readonly client: StateClient;
+  readonly #client: () => StateClient;
   readonly kind: string;
   readonly #type: RecordType<Value>;
   readonly #prefix: string;
   #poll: RecordPoll<RecordView<Value>> | null = null;
 
-  constructor(client: StateClient, type: RecordType<Value>) {
-    this.client = client;
+  /** `client` is not called before the first request, because a connection gets its state store after its features. */
+  constructor(client: () => StateClient, type: RecordType<Value>) {
+    this.#client = client;
     this.kind = type.kind;
     this.#type = type;
     this.#prefix = type.prefix ?? '';
   }
 
+  get client(): StateClient {
+    return this.#client();
+  }
+
   get poll(): RecordPoll<RecordView<Value>> {
-    return (this.#poll ??= new RecordPoll((id) => this.find(id)));
+    const { waitable = { subject: 'record', queueOf: () => undefined } } = this.#type;
+    return (this.#poll ??= new RecordPoll(this.client, (id) => this.find(id), waitable));
   }
 
   async read(id: string): Promise<RecordView<Value>> {
@@ -113,6 +127,15 @@ export class Records<Value> {
       ...this.viewOf({ now: page.now, record }),
     }));
     return { views, cursor: page.cursor };
+  }
+
+  /** Counts the records of one group for each key. */
+  async counts<Key extends string>(
+    keys: readonly Key[],
+    groupOf: (key: Key) => string,
+  ): Promise<Record<Key, number>> {
+    const counts = keys.map(async (key) => [key, await this.client.store.count(this.kind, groupOf(key))]);
+    return Object.fromEntries(await Promise.all(counts)) as Record<Key, number>;
   }
 
   /** Visits a whole group, one page at a time. */

@@ -33,6 +33,13 @@ interface Update {
   thrown?: { readonly error: unknown } | undefined;
 }
 
+/** A call that waits for a record. `since` is from `performance.now()`, and `queue` is from `Waitable.queueOf()`. */
+export interface Wait {
+  readonly since: number;
+  queue: string | null | undefined;
+  fail(error: unknown): void;
+}
+
 export function assertWritten(outcomes: readonly (StateOutcome | StoreOutcome)[]): void {
   for (const outcome of outcomes) if ('error' in outcome) throw outcome.error;
 }
@@ -42,6 +49,8 @@ export class StateClient {
   /** For the operations that need no batching. */
   readonly store: StateStore;
   readonly warn: (message: string) => void;
+  readonly waits = new Set<Wait>();
+  readonly #closed = new AbortController();
   readonly #reads: Batchers<string, StateView>;
   readonly #writes: Batcher<StateWrite, StateOutcome>;
 
@@ -65,6 +74,16 @@ export class StateClient {
       keyOf: ({ kind, name }) => `${kind}\n${name}`,
       send: (writes) => store.write(writes),
     });
+  }
+
+  get closed(): AbortSignal {
+    return this.#closed.signal;
+  }
+
+  /** Rejects the calls that wait, now and later. Requests still work until the store's backend closes. */
+  close(reason: Error): void {
+    this.#closed.abort(reason);
+    for (const { fail } of this.waits) fail(reason);
   }
 
   read(kind: string, name: string): Promise<StateView> {

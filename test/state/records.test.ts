@@ -14,7 +14,7 @@ async function open() {
       wrap(store, {}, (name, call) => (calls.push(name), call())),
       (message) => warnings.push(message),
     );
-    return new Records<{ count: number }>(client, {
+    return new Records<{ count: number }>(() => client, {
       kind: 'counter',
       schema: v.object({ count: v.number() }),
       storage: () => ({}),

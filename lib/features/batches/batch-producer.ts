@@ -55,7 +55,8 @@ type MemberIds = (string | null)[];
  */
 export async function createBatch(connection: QueueConnection, request: BatchRequest) {
   const { call, flow, transaction } = request;
-  const records = connection.feature(Batches).records(call);
+  connection.state(call);
+  const { records } = connection.feature(Batches);
   const heldIndexes = new Set(flow?.dependents.map(({ index }) => index));
   const all = check(connection, [...request.members, ...request.callbacks.map(([, steps]) => steps)]);
   const members = all.slice(0, request.members.length);

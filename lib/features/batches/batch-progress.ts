@@ -295,7 +295,7 @@ export class BatchProgress {
         const marks = await Promise.all(
           jobs.map(async ({ id, queue, body }) => {
             if (keepsFailedJobs(backend)) await backend.forgetFailed(id, queue);
-            return prepareRetry(tracker.records(), { queue, body: JSON.parse(body) as JobTemplate['body'] });
+            return prepareRetry(tracker.records, { queue, body: JSON.parse(body) as JobTemplate['body'] });
           }),
         );
         const outcomes = jobs.length === 0 ? [] : await storeEach(backend, jobs);

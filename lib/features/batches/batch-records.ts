@@ -1,10 +1,10 @@
 import * as v from 'valibot';
 import type { JobBody, StateWrite, StoredResult } from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
+import type { QueueConnection } from '../../queue/index.js';
 import {
   type JobTemplate,
   Records,
-  type StateClient,
   type StateView,
   type Storage,
   TEMPLATE,
@@ -100,14 +100,18 @@ export class BatchRecords extends Records<BatchRecord> {
   /** By flow. The one that was used last comes last. */
   readonly #graphs = new Map<string, Promise<readonly Dependent[]>>();
 
-  constructor(client: StateClient, kind: string, retentionSeconds: number) {
-    super(client, {
-      kind,
+  constructor(connection: QueueConnection) {
+    super(() => connection.state('A batch'), {
+      kind: connection.timers.kind,
       prefix: BATCH_PREFIX,
       schema: SCHEMA,
+      waitable: {
+        subject: 'batch',
+        queueOf: (view) => (batchIn(view)?.state === 'running' ? null : undefined),
+      },
       storage: (batch, id) => this.#storageOf(batch, id),
     });
-    this.#retentionMs = Math.min(Math.ceil(retentionSeconds * 1_000), KEPT_MS);
+    this.#retentionMs = Math.min(Math.ceil(connection.settings.history.maxAgeSeconds * 1_000), KEPT_MS);
   }
 
   /** The writer of a new batch does not know the store's time. */
@@ -172,7 +176,7 @@ export class BatchRecords extends Records<BatchRecord> {
       isText: part === 'states',
       storage,
     };
-    return new Records<Parts[Name]>(this.client, type);
+    return new Records<Parts[Name]>(() => this.client, type);
   }
 
   async readPart<Name extends keyof Parts>(

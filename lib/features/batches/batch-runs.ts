@@ -90,14 +90,14 @@ class Admission implements Feature {
     if (id === undefined || seen === undefined || place < 0) return undefined;
     seen.running.splice(place, 1);
     if (seen.running.length === 0 && this.#connection.hasStateStore)
-      this.#batches.records().poll.remove(id, seen);
+      this.#batches.records.poll.remove(id, seen);
     const isKept = verdict.action === 'succeed' || (verdict.action === 'fail' && !isAbort(verdict.error));
     return seen.isCancelled && !isKept ? this.#discard(delivery) : undefined;
   }
 
   async beforeCommit({ job: { body } }: HeldDelivery, read: ReadRecord): Promise<void> {
     if (body.batch?.index === undefined) return;
-    const records = this.#batches.records();
+    const records = this.#batches.records;
     this.#seen
       .get(body.batch.id)
       ?.onView(records.viewOf(await read(records.kind, BATCH_PREFIX + body.batch.id)));
@@ -106,7 +106,7 @@ class Admission implements Feature {
   readResults({ job }: HeldDelivery): Promise<object> | undefined {
     const { id = '', index, name } = job.body.batch ?? {};
     if (name === undefined) return undefined;
-    const records = this.#batches.records();
+    const records = this.#batches.records;
     return records
       .readGraph(id)
       .then((graph) => readResults(records, id, graph.find((each) => each.index === index)?.after ?? []));
@@ -121,7 +121,7 @@ class Admission implements Feature {
   ): Promise<Verdict | undefined> {
     const { job } = delivery;
     try {
-      const read = () => this.#batches.records().readPart(id, 'failure', index);
+      const read = () => this.#batches.records.readPart(id, 'failure', index);
       const failure = await this.#outages.retry(delivery, SHORT_RETRY_MS, read);
       if (failure !== null && isReplaced(job.body, failure)) {
         IS_REPLACED.set(delivery, true);
@@ -137,7 +137,7 @@ class Admission implements Feature {
         : undefined;
       // Its further attempts must not look like redeliveries.
       if (isDecided && !repeated && failure.failedDelivery?.pushedAt === job.body.pushedAt) {
-        const records = this.#batches.records();
+        const records = this.#batches.records;
         const batch = (await records.read(id)).value ?? undefined;
         await records
           .parts(id, 'failure', batch)
@@ -159,7 +159,7 @@ class Admission implements Feature {
       seen.readAt = now;
     }
     if (seen.running.push(delivery) === 1 && this.#connection.hasStateStore)
-      this.#batches.records().poll.add(id, seen);
+      this.#batches.records.poll.add(id, seen);
     return seen;
   }
 
@@ -186,7 +186,7 @@ class Admission implements Feature {
   /** A member whose batch is unknown runs, because a job must not be lost with the state store. */
   #read(id: string, chunk: number, seen: Seen, delivery: HeldDelivery): Promise<MemberStates> {
     const reading = this.#outages.retry(delivery, SHORT_RETRY_MS, async () => {
-      const records = this.#batches.records();
+      const records = this.#batches.records;
       const [view, states] = await Promise.all([records.read(id), records.readStates(id, chunk)]);
       seen.onView(view);
       return states;
@@ -201,7 +201,7 @@ class Admission implements Feature {
 
   async #discard(delivery: HeldDelivery): Promise<Verdict> {
     const { job } = delivery;
-    const records = this.#connection.feature(Tracker).records();
+    const records = this.#connection.feature(Tracker).records;
     try {
       await this.#outages.retry(delivery, SHORT_RETRY_MS, async () => {
         await records.cancelLaterSteps(job.body);
@@ -265,7 +265,7 @@ async function resultOf(
   // A middleware may have swallowed the handler's error.
   if (job.body.track === undefined) return { result: await handling?.catch(() => undefined) };
   const stored = async () => {
-    const { value: record } = await connection.feature(Tracker).records().read(job.id);
+    const { value: record } = await connection.feature(Tracker).records.read(job.id);
     return { result: new EarlierResult(record ?? {}), problem: record?.error?.message };
   };
   return handling === null || signal.aborted ? stored() : handling.then((result) => ({ result }), stored);

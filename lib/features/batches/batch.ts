@@ -1,13 +1,8 @@
 import * as v from 'valibot';
-import {
-  InvalidQueueArgumentException,
-  LIMIT,
-  parseArgument,
-  ResultTimeoutException,
-} from '../../contract/index.js';
-import { type EntriesOf, must, oneOf, strictOptions } from '../../internal/options.js';
+import { InvalidQueueArgumentException, parseArgument } from '../../contract/index.js';
+import { oneOf, strictOptions } from '../../internal/options.js';
 import { NO_OPTIONS, parseDefaults, type PushManyOptions, type QueueConnection } from '../../queue/index.js';
-import { RESULT_OPTIONS, type ResultOptions, WATCH_OPTIONS, type WatchOptions } from '../tracking/index.js';
+import { PAGE, type ResultOptions, type WatchOptions } from '../../state/index.js';
 import { type BatchEntry, parseMembers } from './batch-options.js';
 import { addMembers, unknownBatch } from './batch-producer.js';
 import { PUSH_LIMIT } from './batch-progress.js';
@@ -59,10 +54,6 @@ export interface BatchListOptions extends BatchPageOptions {
   readonly state?: BatchState;
 }
 
-const PAGE = {
-  limit: v.optional(LIMIT, 50),
-  cursor: v.optional(must('the cursor of the previous page', v.string())),
-} satisfies EntriesOf<BatchPageOptions>;
 const PAGE_OPTIONS = strictOptions(PAGE);
 const LIST_OPTIONS = strictOptions({ ...PAGE, state: v.optional(oneOf(...BATCH_STATES), 'running') });
 
@@ -85,7 +76,8 @@ export class Batch {
     this.#connection = connection;
     this.#isOwnJob = isOwnJob;
     this.#batches = connection.feature(Batches);
-    this.#records = this.#batches.records('batch()');
+    this.#records = this.#batches.records;
+    connection.state('batch()');
   }
 
   /** Reads one small record, however many members there are. Returns null if the batch is unknown or its retention has ended. */
@@ -100,16 +92,8 @@ export class Batch {
    * @throws UnknownBatchException or ResultTimeoutException
    */
   async wait(options: ResultOptions = {}): Promise<BatchStatus> {
-    const { signal, timeoutSeconds } = parseArgument('wait()', RESULT_OPTIONS, options);
-    const timedOut = (cause: unknown): Error =>
-      new ResultTimeoutException(
-        `wait(): ${cause === undefined ? 'the batch did not finish' : 'the state store could not be read'} within ` +
-          `${timeoutSeconds} s. The batch was not cancelled. Call wait() again, or raise timeoutSeconds.`,
-        cause === undefined ? undefined : { cause },
-      );
     const hasEnded = (view: BatchView): boolean => batchIn(view)?.state !== 'running';
-    const wait = { signal, readsNow: true, timeout: { seconds: timeoutSeconds, errorOf: timedOut } };
-    const batch = batchIn(await this.#records.poll.until(this.id, hasEnded, wait));
+    const batch = batchIn(await this.#records.poll.result(this.id, 'wait()', options, hasEnded));
     if (batch === null) throw unknownBatch('wait()');
     return batchStatusOf(this.id, batch);
   }
@@ -121,11 +105,8 @@ export class Batch {
    * @throws UnknownBatchException
    */
   async *watch(options: WatchOptions = {}): AsyncGenerator<BatchStatus, void, undefined> {
-    const { signal } = parseArgument('watch()', WATCH_OPTIONS, options);
-    for await (const status of this.#records.poll.changes(
-      this.id,
-      (view) => statusIn(this.id, view),
-      signal,
+    for await (const status of this.#records.poll.changes(this.id, options, (view) =>
+      statusIn(this.id, view),
     )) {
       if (status === null) throw unknownBatch('watch()');
       yield status;
@@ -292,12 +273,7 @@ export class BatchList {
 
   /** Returns the number of batches in each state. An expired batch may count until a worker removes it. */
   async counts(): Promise<Readonly<Record<BatchState, number>>> {
-    const { client, kind } = this.#records;
-    const counts = BATCH_STATES.map(async (state) => [
-      state,
-      await client.store.count(kind, `batch:${state}`),
-    ]);
-    return Object.fromEntries(await Promise.all(counts)) as Record<BatchState, number>;
+    return this.#records.counts(BATCH_STATES, (state) => `batch:${state}`);
   }
 }
 

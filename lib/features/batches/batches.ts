@@ -1,11 +1,5 @@
 import * as v from 'valibot';
-import {
-  ConnectionFailed,
-  encodeEnvelope,
-  type FailureCause,
-  type JobBody,
-  type QueuedJob,
-} from '../../contract/index.js';
+import { encodeEnvelope, type FailureCause, type JobBody, type QueuedJob } from '../../contract/index.js';
 import { type Batch, Batcher, type Pending, rejectAll } from '../../internal/batcher.js';
 import { inCleanContext } from '../../internal/clean-context.js';
 import { endsWithin } from '../../internal/deadline.js';
@@ -33,7 +27,6 @@ import {
 } from '../../state/index.js';
 import { failedDeliveryOf, type Tracker } from '../tracking/index.js';
 import { BatchProgress, type MemberReport } from './batch-progress.js';
-import { batchIn } from './batch-record.js';
 import { BATCH_PREFIX, BatchRecords, lifetimeMs } from './batch-records.js';
 import { MEMBER } from './member-states.js';
 
@@ -81,11 +74,13 @@ interface Update {
  * due and another worker applies them.
  */
 export class Batches implements Feature {
+  readonly records: BatchRecords;
+  readonly progress: BatchProgress;
   /** The calls that store members in several requests. A close in between would leave some of them to run. */
   readonly calls = new InFlight();
   readonly #applying = new InFlight();
   readonly #connection: QueueConnection;
-  readonly #tracker: Tracker;
+  readonly #journals: Records<readonly MemberReport[]>;
   readonly #journal = new Batcher<Entry, void>({
     maxSize: MAX_JOURNAL_BYTES,
     sizeOf: ({ report }) =>
@@ -94,40 +89,20 @@ export class Batches implements Feature {
   });
   /** By batch. A batch has an entry while its updates are being applied. */
   readonly #waiting = new Map<string, Pick<Pending<Update, void>, 'request' | 'resolve' | 'reject'>[]>();
-  #records: BatchRecords | null = null;
 
   constructor(connection: QueueConnection, tracker: Tracker) {
     this.#connection = connection;
-    this.#tracker = tracker;
+    this.records = new BatchRecords(connection);
+    this.progress = new BatchProgress(this.records, tracker);
+    this.#journals = new Records<readonly MemberReport[]>(() => this.records.client, {
+      kind: this.records.kind,
+      ...JOURNAL,
+    });
     connection.timers.on(BATCH_PREFIX, (id, view, report) => this.#handleDue(id, view, report));
-    tracker.waits.push(() =>
-      (this.#records?.poll.waits() ?? []).flatMap(({ since, view }) =>
-        batchIn(view)?.state === 'running' ? { since, queue: null } : [],
-      ),
-    );
-  }
-
-  /** Throws if the connection has no state store. `feature` begins that error. */
-  records(feature = 'A batch'): BatchRecords {
-    const { timers, settings } = this.#connection;
-    return (this.#records ??= new BatchRecords(
-      this.#connection.state(feature),
-      timers.kind,
-      settings.history.maxAgeSeconds,
-    ));
-  }
-
-  get progress(): BatchProgress {
-    return new BatchProgress(this.records(), this.#tracker);
   }
 
   async close(): Promise<void> {
-    this.#records?.poll.close(
-      new ConnectionFailed(
-        `The connection "${this.#connection.name}" was closed while a caller waited for a batch. The batch is not affected.`,
-      ),
-    );
-    if (this.#records !== null)
+    if (this.#connection.hasStateStore)
       await endsWithin(CLOSE_WAIT_MS, Promise.all([this.calls.ended(), this.#applying.ended()]));
   }
 
@@ -160,11 +135,6 @@ export class Batches implements Feature {
   /** Applies reports that another worker must finish after a crash. */
   async applyDurably(id: string, reports: readonly MemberReport[]): Promise<void> {
     await this.#enqueue(id, await this.#writeJournal(id, reports, true));
-  }
-
-  get #journals(): Records<readonly MemberReport[]> {
-    const { client, kind } = this.records();
-    return new Records<readonly MemberReport[]>(client, { kind, ...JOURNAL });
   }
 
   async #writeJournals(entries: Batch<Entry, void>): Promise<void> {

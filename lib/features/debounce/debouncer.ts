@@ -67,26 +67,22 @@ interface Push {
  * says that a key is busy. Only the claim of a running job holds the next one back, and a claim expires.
  */
 export class Debouncer implements WorkerFeature {
+  readonly records: Records<DebounceState>;
   readonly #connection: QueueConnection;
   readonly #tracker: Tracker;
   /** Of the pushes that wait for one key, only the last is stored. */
   readonly #pushes = new Map<string, Batcher<Push, string>>();
-  #records: Records<DebounceState> | null = null;
 
   constructor(connection: QueueConnection, tracker: Tracker) {
     this.#connection = connection;
     this.#tracker = tracker;
+    this.records = new Records(
+      () => connection.state('A debounced job'),
+      debounceRecordType(connection.timers.kind),
+    );
     connection.timers.on(timerPrefix(DEBOUNCE), (hash, view, report) => this.fire(hash, view, report));
     connection.timers.onClockBack.push(async (isCertain) => void (isCertain && (await this.#repairTimes())));
     tracker.onCancel.push((id, record) => this.#dropCancelled(id, record).catch(ignore));
-  }
-
-  get records(): Records<DebounceState> {
-    const connection = this.#connection;
-    return (this.#records ??= new Records(
-      connection.state('A debounced job'),
-      debounceRecordType(connection.timers.kind),
-    ));
   }
 
   /** Returns the id of the job that will run with these arguments, unless a later push replaces them. */
@@ -131,7 +127,7 @@ export class Debouncer implements WorkerFeature {
    * when the key is due again.
    */
   async fire(hash: string, known: StateView, report: Report, time = known.now): Promise<number | void> {
-    const statuses = this.#tracker.records();
+    const statuses = this.#tracker.records;
     let outdated: readonly string[] = [];
     let cancelled = null as string | null;
     let isOwn = false;
@@ -205,7 +201,7 @@ export class Debouncer implements WorkerFeature {
 
   /** The status of a new job is written first, so an id that a push returns is always known. */
   async #store({ hash, template, options: { seconds, maxWaitSeconds = Infinity } }: Push): Promise<string> {
-    const records = this.#tracker.records();
+    const records = this.#tracker.records;
     let created = null as string | null;
     let cancelled = null as string | null;
     let id = '';
@@ -267,7 +263,7 @@ export class Debouncer implements WorkerFeature {
           cancelUnlessRunning(this.#tracker, each),
         ),
         ...(value?.retried?.includes(id) ? jobIds.slice(place + 1) : []).map((each) =>
-          this.#tracker.records().read(each),
+          this.#tracker.records.read(each),
         ),
       ]);
       const running = others.find((view) => claimLeftMs(view) > 0);
@@ -300,7 +296,7 @@ export class Debouncer implements WorkerFeature {
       wasWaiting = state?.waiting?.template.body.id === id;
       return state && wasWaiting ? { ...state, waiting: null } : undefined;
     });
-    await (wasWaiting ? this.#tracker.records().dequeued(id) : this.#drop(debounceKey, null));
+    await (wasWaiting ? this.#tracker.records.dequeued(id) : this.#drop(debounceKey, null));
   }
 
   /** Drops the jobs that have ended from a record. `ended` is known to have reached its queue. */
@@ -310,7 +306,7 @@ export class Debouncer implements WorkerFeature {
       // The write that came first has made the waiting job due again, and the end of that wait drops the ended ids.
       if (state === null || ((tries += 1) > 1 && state.waiting !== null)) return undefined;
       const areActive = await Promise.all(
-        state.jobIds.map(async (id) => isActive(await this.#tracker.records().read(id))),
+        state.jobIds.map(async (id) => isActive(await this.#tracker.records.read(id))),
       );
       // A pending job may have no status yet, and its own push clears it.
       const pendingId = state.pending?.template.body.id;

@@ -100,7 +100,7 @@ export function withJob(
 async function unfinishedJob(connection: QueueConnection, state: ScheduleState): Promise<string | undefined> {
   const tracker = connection.feature(Tracker);
   for (const id of state.jobIds.toReversed()) {
-    const view = await tracker.records().read(id);
+    const view = await tracker.records.read(id);
     if (view.value === null || !isActive(view)) continue;
     // If the search missed the job, the cancellation keeps it from overlapping the next one.
     const hasMoved = state.template !== null && state.template.queue !== view.value.queue;

@@ -1,6 +1,5 @@
 import * as v from 'valibot';
-import { InvalidQueueArgumentException, LIMIT, parseArgument } from '../../contract/index.js';
-import { must } from '../../internal/options.js';
+import { InvalidQueueArgumentException, parseArgument } from '../../contract/index.js';
 import {
   type CheckedPush,
   definitionOfPushed,
@@ -9,7 +8,7 @@ import {
   type QueueConnection,
   templateOf,
 } from '../../queue/index.js';
-import type { StateView } from '../../state/index.js';
+import { PAGE, type StateView } from '../../state/index.js';
 import { assertBelongsTo } from './declared-schedule.js';
 import { jobOf, pushJobs } from './firing.js';
 import {
@@ -77,10 +76,7 @@ export interface SchedulePage {
   readonly cursor: string | null;
 }
 
-const LIST_OPTIONS = v.object({
-  limit: v.optional(LIMIT, 50),
-  cursor: v.optional(must('the cursor of the previous page', v.string())),
-});
+const LIST_OPTIONS = v.object(PAGE);
 
 /**
  * Manages the schedules of one connection, from any process. Injecting it throws `QueueConfigurationException` if the

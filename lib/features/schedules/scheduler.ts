@@ -35,16 +35,20 @@ const SEEN_EVERY_MS = 60_000;
  * write removes it. After a crash in between, another worker claims the schedule and pushes the same job.
  */
 export class Scheduler implements WorkerFeature {
+  readonly records: Records<ScheduleState>;
   readonly #connection: QueueConnection;
   readonly #declared = new Map<string, DeclaredSchedule>();
   /** For each declared schedule, what the last poll found. An unchanged record then needs no work until `until`. */
   readonly #idle = new Map<string, { version: string; since: number; until: number; nextDueAt: number }>();
   /** The jobs of this process, once it has a worker. */
   #registry: JobRegistry | null = null;
-  #records: Records<ScheduleState> | null = null;
 
   constructor(connection: QueueConnection) {
     this.#connection = connection;
+    this.records = new Records(
+      () => connection.state('A schedule'),
+      scheduleRecordType(connection.timers.kind),
+    );
     connection.timers.on('', async (name, view, report) =>
       this.#fire(name, await this.#push(name, this.records.viewOf(view), report), report),
     );
@@ -58,14 +62,6 @@ export class Scheduler implements WorkerFeature {
 
   get declared(): ReadonlyMap<string, DeclaredSchedule> {
     return this.#declared;
-  }
-
-  get records(): Records<ScheduleState> {
-    const connection = this.#connection;
-    return (this.#records ??= new Records(
-      connection.state('A schedule'),
-      scheduleRecordType(connection.timers.kind),
-    ));
   }
 
   inWorker({ registry }: WorkerContext): Feature {

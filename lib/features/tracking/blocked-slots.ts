@@ -1,7 +1,6 @@
 import { limitsOf } from '../../contract/index.js';
 import type { Feature, QueueConnection } from '../../queue/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
-import { Tracker } from './tracker.js';
 
 const CHECK_MS = 2_000;
 /** No job has started for this long in slots that count as blocked. */
@@ -19,7 +18,7 @@ export function warnOfBlockedSlots(connection: QueueConnection): WorkerFeature {
   const inWorker = ({ options, running, log }: WorkerContext): Feature => ({
     async periodicTask() {
       if (!connection.hasStateStore) return null;
-      const waits = connection.feature(Tracker).waits.flatMap((list) => list());
+      const waits = [...connection.state('A wait').waits];
       const all = waits.length === 0 ? [] : running();
       const slotsOf = (queue: string): number =>
         Math.min(
@@ -35,8 +34,10 @@ export function warnOfBlockedSlots(connection: QueueConnection): WorkerFeature {
         if (ages.length < slots || Math.min(...ages) < BLOCKED_MS) return false;
         const takenAt = performance.now() - Math.max(...ages);
         return (
-          waits.filter(({ since, queue }) => since >= takenAt && (queue === null || queues.includes(queue)))
-            .length >= slots
+          waits.filter(
+            ({ since, queue }) =>
+              since >= takenAt && (queue === null || queues.some((each) => each === queue)),
+          ).length >= slots
         );
       });
       if (blocked === undefined) return CHECK_MS;

@@ -1,6 +1,7 @@
 import * as v from 'valibot';
-import { LIMIT, NAME, parseArgument } from '../../contract/index.js';
-import { type EntriesOf, must, oneOf } from '../../internal/options.js';
+import { NAME, parseArgument } from '../../contract/index.js';
+import { type EntriesOf, oneOf } from '../../internal/options.js';
+import { PAGE } from '../../state/index.js';
 import { FINISHED_STATES, type FinishedJobState, type JobStatus, statusOf } from './job-record.js';
 import type { JobRecords } from './job-records.js';
 
@@ -18,8 +19,7 @@ export interface HistoryListOptions {
 const LIST_OPTIONS = v.object({
   queue: NAME,
   state: v.optional(oneOf(...FINISHED_STATES), 'succeeded'),
-  limit: v.optional(LIMIT, 50),
-  cursor: v.optional(must('the cursor of the previous page', v.string())),
+  ...PAGE,
 } satisfies EntriesOf<HistoryListOptions>);
 
 /**
@@ -47,15 +47,7 @@ export class JobHistory {
   /** Returns the number of jobs in each state. An expired job may count until a worker removes it. */
   async counts(queue: string): Promise<Readonly<Record<FinishedJobState, number>>> {
     parseArgument('history.counts(): queue', NAME, queue);
-    const { store } = this.#records.client;
-    const count = (state: FinishedJobState) =>
-      store.count(this.#records.kind, this.#records.groupOf(queue, state));
-    const [succeeded, failed, cancelled] = await Promise.all([
-      count('succeeded'),
-      count('failed'),
-      count('cancelled'),
-    ]);
-    return { succeeded, failed, cancelled };
+    return this.#records.counts(FINISHED_STATES, (state) => this.#records.groupOf(queue, state));
   }
 }
 

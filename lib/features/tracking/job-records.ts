@@ -1,12 +1,14 @@
 import * as v from 'valibot';
 import type { FeatureSettings, JobBody } from '../../contract/index.js';
-import { type RecordChange, Records, type StateClient, type Storage } from '../../state/index.js';
+import type { QueueConnection } from '../../queue/index.js';
+import { type RecordChange, Records, type Storage } from '../../state/index.js';
 import {
   finished,
   type FinishedJobState,
   isFinished,
   type JobRecord,
   recordsOfSteps,
+  stateIn,
   withClaimLeft,
 } from './job-record.js';
 
@@ -22,11 +24,19 @@ export class JobRecords extends Records<JobRecord> {
   readonly history: FeatureSettings['history'];
   readonly #connection: string;
 
-  constructor(client: StateClient, connection: string, history: FeatureSettings['history']) {
+  constructor(connection: QueueConnection) {
     // Job ids are unique everywhere, so connections that share a store share this kind. A moved job keeps its status.
-    super(client, { kind: 'job', schema: SCHEMA, storage: (record) => this.#storageOf(record) });
-    this.history = history;
-    this.#connection = connection;
+    super(() => connection.state('A tracked job'), {
+      kind: 'job',
+      schema: SCHEMA,
+      waitable: {
+        subject: 'job',
+        queueOf: (view) => (stateIn(view) === 'waiting' ? view.value?.queue : undefined),
+      },
+      storage: (record) => this.#storageOf(record),
+    });
+    this.history = connection.settings.history;
+    this.#connection = connection.name;
   }
 
   /** Call when a cancelled job has left its queue. Its retention starts now. */

@@ -37,13 +37,11 @@ export async function cancelUnlessRunning(
   id: string,
   search: JobSearch | null = 'newest',
 ): Promise<StatusView> {
-  const view = await tracker
-    .records()
-    .update(id, (record, found) =>
-      record === null || isFinished(record.state) || claimLeftMs(found) > 0
-        ? undefined
-        : cancelled(record, found),
-    );
+  const view = await tracker.records.update(id, (record, found) =>
+    record === null || isFinished(record.state) || claimLeftMs(found) > 0
+      ? undefined
+      : cancelled(record, found),
+  );
   if (search && view.value?.isQueued && claimLeftMs(view) === 0)
     await removeCancelled(tracker, id, view.value, search);
   return view;
@@ -67,7 +65,7 @@ export function trackingRemovals(backend: BrowsingBackend, tracker: Tracker): Re
       const job = trackedJobOf(stored);
       if (job === null || stored?.state === 'reserved') return backend.removeJob(queue, id);
       if (job.body.track === undefined) return removeWithChain(tracker, backend, job);
-      const { value } = await tracker.records().update(id, (current, view) => {
+      const { value } = await tracker.records.update(id, (current, view) => {
         const record = current ?? waitingRecord(job.body, queue);
         const isOver = record.state === 'succeeded' || record.state === 'cancelled';
         return isOver || claimLeftMs(view) > 0 ? undefined : cancelled(record, view);
@@ -87,7 +85,7 @@ async function removeWithChain(
   job: QueuedJob,
   search?: JobSearch,
 ): Promise<boolean> {
-  const records = tracker.records();
+  const records = tracker.records;
   const isTracked = job.body.track !== undefined;
   const recordEnd = () =>
     tracker.finish(async () => {
@@ -103,7 +101,7 @@ async function removeWithChain(
 
 /** A retried job is waiting again. A forgotten job stays failed, and the rest of its chain is cancelled. */
 export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker): FailedJobChanges {
-  const records = tracker.records();
+  const records = tracker.records;
   const find = async (id: string, queue?: string) => trackedJobOf(await backend.findFailed(id, queue));
   /** A retry may win until the job is deleted, so the later steps are only marked until then. */
   const forget = async ({ id, queue, body }: QueuedJob): Promise<boolean> => {

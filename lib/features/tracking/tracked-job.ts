@@ -1,16 +1,12 @@
-import * as v from 'valibot';
 import {
   JobCancelledException,
   JobFailedException,
-  parseArgument,
   preventCompletion,
-  ResultTimeoutException,
-  TIMEOUT_SECONDS,
   UnknownJobException,
   UnserializableResultException,
 } from '../../contract/index.js';
-import { type EntriesOf, must, strictOptions } from '../../internal/options.js';
 import { exactResultOf } from '../../queue/index.js';
+import type { ResultOptions, WatchOptions } from '../../state/index.js';
 import {
   cancelled,
   claimLeftMs,
@@ -24,25 +20,6 @@ import {
 import type { JobRecords } from './job-records.js';
 import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
-
-/** The options of `watch()`. */
-export interface WatchOptions {
-  /** Ends the wait, but does not cancel the job. */
-  readonly signal?: AbortSignal;
-}
-
-/** The options of `result()`. */
-export interface ResultOptions extends WatchOptions {
-  /** How many seconds to wait, or 0 to wait forever. Defaults to 300. */
-  readonly timeoutSeconds?: number;
-}
-
-const SIGNAL = v.optional(must('an AbortSignal', v.instance(AbortSignal)));
-export const WATCH_OPTIONS = strictOptions({ signal: SIGNAL } satisfies EntriesOf<WatchOptions>);
-export const RESULT_OPTIONS = strictOptions({
-  signal: SIGNAL,
-  timeoutSeconds: v.optional(TIMEOUT_SECONDS, 300),
-} satisfies EntriesOf<ResultOptions>);
 
 /**
  * A tracked job, from `queue.job(id)`. It works in any process that has the job's connection.
@@ -58,7 +35,8 @@ export class TrackedJob<Result = unknown> {
   constructor(tracker: Tracker, id: string) {
     this.id = id;
     this.#tracker = tracker;
-    this.#records = tracker.records('job()');
+    this.#records = tracker.records;
+    tracker.connection.state('job()');
   }
 
   /** Returns null if the job is unknown: it was not tracked, or its retention has ended. */
@@ -75,13 +53,9 @@ export class TrackedJob<Result = unknown> {
    *   UnserializableResultException
    */
   async result(options: ResultOptions = {}): Promise<Result> {
-    const { signal, timeoutSeconds } = parseArgument('result()', RESULT_OPTIONS, options);
-    const hasEnded = (view: StatusView): boolean => isFinished(stateIn(view) ?? 'failed');
-    const timeout = {
-      seconds: timeoutSeconds,
-      errorOf: (outage: unknown) => timedOut(timeoutSeconds, outage),
-    };
-    const view = await this.#records.poll.until(this.id, hasEnded, { signal, readsNow: true, timeout });
+    const view = await this.#records.poll.result(this.id, 'result()', options, (each) =>
+      isFinished(stateIn(each) ?? 'failed'),
+    );
     const { name, state, error } = known(statusOf(this.id, view));
     const job = `Job ${name} (${this.id})`;
     if (state === 'cancelled') throw new JobCancelledException(`${job} was cancelled, so it has no result.`);
@@ -99,12 +73,8 @@ export class TrackedJob<Result = unknown> {
    * @throws UnknownJobException
    */
   async *watch(options: WatchOptions = {}): AsyncGenerator<JobStatus<Result>, void, undefined> {
-    const { signal } = parseArgument('watch()', WATCH_OPTIONS, options);
-    for await (const found of this.#records.poll.changes(
-      this.id,
-      (view) => statusOf<Result>(this.id, view),
-      signal,
-    )) {
+    const statuses = this.#records.poll.changes(this.id, options, (view) => statusOf<Result>(this.id, view));
+    for await (const found of statuses) {
       const status = structuredClone(known(found));
       yield status;
       if (isFinished(status.state)) return;
@@ -142,13 +112,5 @@ function known<Status>(status: Status | null): Status {
   throw new UnknownJobException(
     'No tracked job has this id. Check that the job was pushed with `track` on this connection, and that its ' +
       'retention has not ended.',
-  );
-}
-
-function timedOut(seconds: number, outage: unknown): Error {
-  const problem = outage === undefined ? 'the job did not finish' : 'the state store could not be read';
-  return new ResultTimeoutException(
-    `result(): ${problem} within ${seconds} s. The job was not cancelled. Call result() again, or raise timeoutSeconds.`,
-    outage === undefined ? undefined : { cause: outage },
   );
 }

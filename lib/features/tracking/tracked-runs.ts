@@ -38,19 +38,19 @@ const RUN = new DeliveryData<Run>();
  */
 export class TrackedRuns implements Feature {
   readonly #connection: QueueConnection;
-  readonly #records: () => JobRecords;
+  readonly #records: JobRecords;
   readonly #worker: WorkerContext;
   readonly #outages: Outages;
   readonly #claimOptions: ClaimOptions;
   readonly #sweeper: HistorySweeper | null;
 
-  constructor(connection: QueueConnection, records: () => JobRecords, worker: WorkerContext) {
+  constructor(connection: QueueConnection, records: JobRecords, worker: WorkerContext) {
     const { capabilities } = connection.backend;
     this.#connection = connection;
     this.#records = records;
     this.#worker = worker;
     this.#outages = new Outages(connection, worker);
-    this.#sweeper = connection.hasStateStore ? new HistorySweeper(records(), worker.options.queues) : null;
+    this.#sweeper = connection.hasStateStore ? new HistorySweeper(records, worker.options.queues) : null;
     this.#claimOptions = {
       renews: worker.options.renewLeases || !capabilities.extend,
       capabilities,
@@ -65,7 +65,7 @@ export class TrackedRuns implements Feature {
     if (!settings.track && !jobs.some((job) => job.track && (job.connection ?? DEFAULT_CONNECTION) === name))
       return;
     try {
-      await this.#records().client.store.connect();
+      await this.#records.client.store.connect();
     } catch (error) {
       if (!(error instanceof QueueServerException)) throw error;
     }
@@ -83,14 +83,14 @@ export class TrackedRuns implements Feature {
 
   beforeRun(delivery: HeldDelivery): Promise<Verdict | undefined> | undefined {
     if (delivery.job.body.track === undefined) return undefined;
-    let claim: Claim;
     try {
-      claim = new Claim(this.#records(), delivery, this.#claimOptions);
+      this.#connection.state('A tracked job');
     } catch (error) {
       // The producer has a state store and this worker has none. The job waits until that is corrected.
       this.#outages.log(delivery, error);
       return this.#outages.requeue(error, 30);
     }
+    const claim = new Claim(this.#records, delivery, this.#claimOptions);
     const skipping = this.#claim(delivery, claim);
     RUN.set(delivery, { claim, skipping });
     return skipping;
@@ -103,8 +103,8 @@ export class TrackedRuns implements Feature {
   /** An outage does not stop the commit, because `cancel()` also prevents it in the job's row. */
   async beforeCommit(delivery: HeldDelivery, read: ReadRecord): Promise<void> {
     const claim = RUN.get(delivery)?.claim;
-    const view = claim && (await read(this.#records().kind, delivery.job.id).catch(() => undefined));
-    if (view !== undefined) claim?.onView(this.#records().viewOf(view));
+    const view = claim && (await read(this.#records.kind, delivery.job.id).catch(() => undefined));
+    if (view !== undefined) claim?.onView(this.#records.viewOf(view));
   }
 
   afterRun(delivery: HeldDelivery, verdict: Verdict): Promise<Verdict | undefined> | undefined {
@@ -125,7 +125,7 @@ export class TrackedRuns implements Feature {
         failedDelivery: { ...record.failedDelivery, isUnsettled: undefined },
       };
     const writing =
-      verdict.action === 'fail' ? this.#records().update(id, settled) : this.#records().dequeued(id);
+      verdict.action === 'fail' ? this.#records.update(id, settled) : this.#records.dequeued(id);
     return writing.then(
       () => undefined,
       (error: unknown) => this.#outages.log(delivery, error),
@@ -212,7 +212,7 @@ export class TrackedRuns implements Feature {
     // The earlier delivery may have ended before it stored the next job of the chain.
     if (record?.state === 'succeeded') return { action: 'succeed' };
     if (record?.state === 'cancelled') {
-      const records = this.#records();
+      const records = this.#records;
       await this.#outages.retry(delivery, SHORT_RETRY_MS, () => records.cancelLaterSteps(job.body));
       this.#sweeper?.noteFinished(job.queue);
       return {

@@ -1,11 +1,4 @@
-import {
-  ConnectionFailed,
-  type JobBody,
-  type NewJob,
-  type QueuedJob,
-  type StateOutcome,
-  type StoreOutcome,
-} from '../../contract/index.js';
+import type { JobBody, NewJob, QueuedJob, StateOutcome, StoreOutcome } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
   type CheckedPush,
@@ -26,19 +19,12 @@ import {
   type JobStatus,
   type NewRecord,
   recordsOfSteps,
-  stateIn,
   statusOf,
   waitingRecord,
 } from './job-record.js';
 import { JobRecords } from './job-records.js';
 import { LONG_RETRY_MS, retrying } from './outages.js';
 import { TrackedRuns } from './tracked-runs.js';
-
-/** A call that waits for jobs which have not started. `since` is from `performance.now()`, and `queue` is null if unknown. */
-interface Wait {
-  readonly since: number;
-  readonly queue: string | null;
-}
 
 /**
  * The tracking of one connection. It creates the record of each tracked push.
@@ -48,20 +34,13 @@ interface Wait {
  */
 export class Tracker implements WorkerFeature, PushTarget {
   readonly connection: QueueConnection;
-  /** Each lists the waits of one feature. */
-  readonly waits: (() => readonly Wait[])[] = [];
+  readonly records: JobRecords;
   /** Each is called when `cancel()` has cancelled a job. It must not reject. */
   readonly onCancel: ((id: string, record: JobRecord) => Promise<void>)[] = [];
-  readonly #closed = new AbortController();
-  #records: JobRecords | null = null;
 
   constructor(connection: QueueConnection) {
     this.connection = connection;
-    this.waits.push(() =>
-      (this.#records?.poll.waits() ?? []).flatMap(({ since, view }) =>
-        stateIn(view) === 'waiting' ? { since, queue: view.value?.queue ?? null } : [],
-      ),
-    );
+    this.records = new JobRecords(connection);
   }
 
   get needsStateStore(): string | undefined {
@@ -69,41 +48,22 @@ export class Tracker implements WorkerFeature, PushTarget {
   }
 
   inWorker(worker: WorkerContext): Feature {
-    return new TrackedRuns(this.connection, () => this.records(), worker);
-  }
-
-  /** Throws if the connection has no state store. `feature` begins that error. */
-  records(feature = 'A tracked job'): JobRecords {
-    const { connection } = this;
-    return (this.#records ??= new JobRecords(
-      connection.state(feature),
-      connection.name,
-      connection.settings.history,
-    ));
-  }
-
-  close(): void {
-    this.#closed.abort();
-    this.#records?.poll.close(
-      new ConnectionFailed(
-        `The connection "${this.connection.name}" was closed while a caller waited for a job. The job is not affected.`,
-      ),
-    );
+    return new TrackedRuns(this.connection, this.records, worker);
   }
 
   async status<Result>(id: string): Promise<JobStatus<Result> | null> {
-    return statusOf(id, await this.records().find(id));
+    return statusOf(id, await this.records.find(id));
   }
 
   /** Runs the last step of a call, which no worker would repeat, through a short outage. */
   finish<T>(step: () => Promise<T>): Promise<T> {
-    return retrying(LONG_RETRY_MS, step, this.#closed.signal);
+    return retrying(LONG_RETRY_MS, step, this.records.client.closed);
   }
 
   beforePush(pushes: readonly CheckedPush[], jobs: readonly NewJob[]): Promise<unknown> | undefined {
     const tracked = pushes.find(isTracked);
     if (tracked === undefined) return undefined;
-    this.records(`${tracked.call}: the tracked job ${tracked.definition.name}`);
+    this.connection.state(`${tracked.call}: the tracked job ${tracked.definition.name}`);
     if (pushes[0]?.options.transaction !== undefined) return undefined;
     return this.create(recordsOfPushes(pushes, jobs).flat());
   }
@@ -127,7 +87,7 @@ export class Tracker implements WorkerFeature, PushTarget {
 
   /** Creates the records that do not exist yet. It throws if the state store fails. */
   async create(created: readonly NewRecord[], transaction?: unknown): Promise<readonly StateOutcome[]> {
-    const records = this.records();
+    const records = this.records;
     const writes = created.map(({ id, record }) => records.creationOf(id, record));
     const outcomes = await (transaction === undefined || writes.length === 0
       ? Promise.all(writes.map((write) => records.client.write(write)))
@@ -145,7 +105,7 @@ export class Tracker implements WorkerFeature, PushTarget {
     const isNew = created.map((each) => {
       if (each.status !== 'conflict' || (each.current?.version ?? NEW_VERSION) === NEW_VERSION) return true;
       // A job that ended without a delivery may never have been stored, and its batch would wait for it.
-      const { value } = this.records().viewOf({ now: each.now, record: each.current });
+      const { value } = this.records.viewOf({ now: each.now, record: each.current });
       return value?.attempts === 0 && (value.isQueued === true || value.state === 'failed');
     });
     const fresh = jobs.filter((_, index) => isNew[index]);
@@ -165,7 +125,7 @@ export class Tracker implements WorkerFeature, PushTarget {
 
   async reject(job: NewJob, error: Error): Promise<void> {
     const failure = { name: error.name, message: errorText(error).message };
-    await this.records().update(job.id, (stored) => {
+    await this.records.update(job.id, (stored) => {
       const record = stored ?? waitingRecordOf(job);
       return record.state === 'waiting' ? { ...finished(record, 'failed'), error: failure } : undefined;
     });
@@ -177,7 +137,7 @@ export class Tracker implements WorkerFeature, PushTarget {
     const failure =
       end.state === 'failed' ? failureOf(end.error, 'fatal', secretsOf(null, job.args)) : undefined;
     const error = failure && { name: failure.error, message: failure.message };
-    await this.records().update(job.id, (stored, view) => {
+    await this.records.update(job.id, (stored, view) => {
       const record = stored ?? waitingRecord(job.body, job.queue);
       if (record.state === 'succeeded') return undefined;
       const unclaimed = { ...record, run: undefined, claimMs: undefined, isQueued: undefined };
@@ -194,13 +154,13 @@ export class Tracker implements WorkerFeature, PushTarget {
   /** A job that has left its queue has changed its record before, so the record is read second. */
   async #wasStored(job: NewJob): Promise<boolean> {
     if (await isQueued(this.connection.backend, job)) return true;
-    const { record } = await this.records().read(job.id);
+    const { record } = await this.records.read(job.id);
     return record !== null && record.version !== NEW_VERSION;
   }
 
   /** Deletes the records of jobs that were certainly not stored. */
   #withdraw(jobs: readonly { readonly id: string }[]): Promise<unknown> {
-    return Promise.all(jobs.map(({ id }) => this.records().deleteIf(id, NEW_VERSION)));
+    return Promise.all(jobs.map(({ id }) => this.records.deleteIf(id, NEW_VERSION)));
   }
 }
 

@@ -114,7 +114,7 @@ export class ObservedWorker {
     const outcome = this.#watch.outcome(name);
     const view =
       this.#watch.wasTracked && hasStateStore
-        ? await this.#connection.feature(Tracker).records().read(outcome.id)
+        ? await this.#connection.feature(Tracker).records.read(outcome.id)
         : null;
     const status = view && statusOf(outcome.id, view);
     return status

@@ -2,7 +2,6 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { memory } from '../../../lib/backends/memory/memory.js';
 import { sync } from '../../../lib/backends/sync/sync.js';
 import { UnserializableJobException } from '../../../lib/contract/index.js';
-import { Tracker } from '../../../lib/features/tracking/index.js';
 import { sleep } from '../../../lib/internal/time.js';
 import type { PushOptions } from '../../../lib/queue/index.js';
 import { testBackendContext } from '../../../lib/testing.js';
@@ -51,7 +50,7 @@ it('loses no push and repeats no finished run after a crash between any two call
         await doomed.worker().processNext(1);
       }
     });
-    doomed.connection.feature(Tracker).close();
+    void doomed.connection.closeFeatures();
     const recover = async (): Promise<void> => {
       for (let round = 0; round < 3; round += 1) await fireAfter(11).then(drain);
     };

@@ -8,7 +8,6 @@ import type {
   StateStoreBackend,
 } from '../../../lib/contract/index.js';
 import { type Outbox, outboxOf } from '../../../lib/features/outbox/index.js';
-import { Tracker } from '../../../lib/features/tracking/index.js';
 import { createConnection, linkConnections } from '../../../lib/module/features.js';
 import { ConnectionDirectory, QueueConnection } from '../../../lib/queue/index.js';
 import { testBackendContext } from '../../../lib/testing.js';
@@ -44,7 +43,7 @@ export class OutboxFixture extends WorkerFixture<QueueBackend> {
     directory.add(this.connection);
     directory.add(this.db);
     linkConnections(directory);
-    onTestFinished(() => this.connection.feature(Tracker).close());
+    onTestFinished(() => this.connection.closeFeatures());
   }
 
   get outbox(): Outbox {
