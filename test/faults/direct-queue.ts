@@ -8,7 +8,7 @@ import {
 import { createConnection } from '../../lib/module/features.js';
 import { ConnectionDirectory } from '../../lib/queue/index.js';
 import { testBackendContext } from '../../lib/testing/conformance/harness.js';
-import { type DirectQueue, FAULT_QUEUES, type Leftovers } from './target.js';
+import { type DirectQueue, ALL_QUEUES, type Leftovers } from './target.js';
 
 /** Creates a `Queue` on a backend without a Nest application. */
 export function directQueueOver(backend: QueueBackend): DirectQueue {
@@ -28,7 +28,7 @@ const MANY = 1_000;
 
 /** Counts the remaining jobs on a backend whose counts are exact. */
 export async function leftoversOf(backend: QueueBackend): Promise<Leftovers> {
-  const counts = await Promise.all(FAULT_QUEUES.map((queue) => backend.count(queue)));
+  const counts = await Promise.all(ALL_QUEUES.map((queue) => backend.count(queue)));
   const sum = (state: 'ready' | 'delayed' | 'reserved' | 'failed'): number =>
     counts.reduce((total, each) => total + (each[state] ?? 0), 0);
   const failed = counts.some((each) => each.failed === null) ? null : sum('failed');
@@ -37,6 +37,6 @@ export async function leftoversOf(backend: QueueBackend): Promise<Leftovers> {
 }
 
 async function failedIdsOf(backend: FailedJobsBackend): Promise<readonly string[]> {
-  const pages = await Promise.all(FAULT_QUEUES.map((queue) => backend.listFailed({ queue, limit: MANY })));
+  const pages = await Promise.all(ALL_QUEUES.map((queue) => backend.listFailed({ queue, limit: MANY })));
   return pages.flatMap(({ jobs }) => jobs.map(({ id }) => id));
 }

@@ -1,5 +1,6 @@
 import type { Queue, QueueConsumer } from '../../lib/api/index.js';
 import type { QueueBackend } from '../../lib/contract/index.js';
+import { FEATURE_QUEUE } from './app/feature-plan.js';
 
 /** The names of targets, in the order of the table's columns. */
 export const TARGET_NAMES = [
@@ -89,6 +90,8 @@ export interface DirectQueue {
 export const FAULT_QUEUE = 'faults';
 /** The queues of a run that uses three, in the order in which its workers watch them. */
 export const FAULT_QUEUES = ['faults-first', 'faults-second', FAULT_QUEUE] as const;
+/** Every queue that a run can use. */
+export const ALL_QUEUES = [FEATURE_QUEUE, ...FAULT_QUEUES] as const;
 
 /** An empty, isolated backend for one run. */
 export interface FaultTarget {

@@ -5,6 +5,8 @@ import {
   type QueueBackend,
   ServerRefused,
   type SettleOutcome,
+  type StateStore,
+  type StateStoreBackend,
   type StoreOutcome,
 } from '@kinetis/nestjs-queue';
 import type { HistoryWriter } from '../history/history-writer.js';
@@ -14,19 +16,27 @@ import { withMethods } from './with-methods.js';
 /** How a call fails: rejected, never sent, or applied without a response. */
 type Way = 'refused' | 'not-sent' | 'not-answered';
 
-/** Makes the fraction FAULT_FAILING of backend calls fail, chosen by FAULT_SEED. Does nothing if it is unset. */
+/** Makes the fraction FAULT_FAILING of backend calls and state writes fail, chosen by FAULT_SEED. Does nothing if it is unset. */
 export function withFailingCalls(factory: BackendFactory, history: HistoryWriter): BackendFactory {
   const share = Number(process.env['FAULT_FAILING'] ?? '0');
   if (share === 0) return factory;
   return async (context) => {
     const backend = await factory(context);
     const calls = new FailingCalls(backend, history, share);
+    let state: StateStore | undefined;
     return withMethods(backend, {
+      stateStore: () => (state ??= calls.stateStore((backend as StateStoreBackend).stateStore())),
       store: calls.answering('store'),
       settle: calls.answering('settle'),
       reserve: calls.reserve,
     });
   };
+}
+
+function outcomeOf(way: Way) {
+  return way === 'refused'
+    ? ({ status: 'refused', error: new ServerRefused('injected: refused') } as const)
+    : ({ status: 'unknown', error: new OutcomeUnknown(`injected: ${way}`) } as const);
 }
 
 class FailingCalls {
@@ -58,12 +68,19 @@ class FailingCalls {
       if (way === null) return call(entries, ...rest);
       for (const { operation = 'store' } of entries) this.#tell(way, operation);
       if (way === 'not-answered') await call(entries, ...rest);
-      return entries.map(() =>
-        way === 'refused'
-          ? { status: 'refused', error: new ServerRefused('injected: refused') }
-          : { status: 'unknown', error: new OutcomeUnknown(`injected: ${way}`) },
-      );
+      return entries.map(() => outcomeOf(way));
     };
+  }
+
+  stateStore(store: StateStore): StateStore {
+    const write: StateStore['write'] = async (writes, options) => {
+      const way = this.#way(['refused', 'not-sent', 'not-answered']);
+      if (way === null) return store.write(writes, options);
+      this.#tell(way, 'state');
+      if (way === 'not-answered') await store.write(writes, options);
+      return writes.map(() => outcomeOf(way));
+    };
+    return withMethods(store, { write });
   }
 
   /** Without leases, a reserve with no response means a lost connection, which other scenarios cover. */

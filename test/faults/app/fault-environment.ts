@@ -1,11 +1,13 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { BackendFactory } from '@kinetis/nestjs-queue';
+import type { BackendFactory, FeatureOptions } from '@kinetis/nestjs-queue';
 import { rabbitmq, type RabbitMqOptions } from '@kinetis/nestjs-queue/rabbitmq';
 import { redis, type RedisOptions } from '@kinetis/nestjs-queue/redis';
 import { sql, type SqlOptions } from '@kinetis/nestjs-queue/sql';
 import { sqs, type SqsOptions } from '@kinetis/nestjs-queue/sqs';
 import { HistoryWriter } from '../history/history-writer.js';
+import { withFailingCalls } from './failing-calls.js';
+import { FEATURE_QUEUE } from './feature-plan.js';
 import { PLAN_FILE, type PushPlan } from './job-plan.js';
 import { remote } from './remote.backend.js';
 
@@ -17,41 +19,74 @@ export type FaultConnection =
   | { readonly driver: 'sqs'; readonly options: SqsOptions }
   | { readonly driver: 'remote'; readonly options: { readonly path: string } };
 
+/** The content of FAULT_FEATURES, which is set if the features are on. `state` and `outbox` are further connections. */
+export interface FeatureSetup {
+  readonly stateStore: true | 'state' | 'outbox';
+  readonly state: FaultConnection | null;
+  readonly outbox: { readonly connection: FaultConnection; readonly file: string } | null;
+  /** The concurrency limit of the features' queue. */
+  readonly limit: number | null;
+}
+
+/** Low enough to delay a burst. */
+const RATE = { max: 100, perSeconds: 1 };
+
 export function faultVariable(name: string): string {
   const value = process.env[name];
   if (value === undefined) throw new Error(`${name} is not set. Start this process through a fault run.`);
   return value;
 }
 
-export function backendOf(connection: FaultConnection): BackendFactory {
+export function backendOf(connection: FaultConnection, features: FeatureOptions = {}): BackendFactory {
   switch (connection.driver) {
     case 'sql':
-      return sql(connection.options);
+      return sql({ ...connection.options, ...features });
     case 'redis':
-      return redis(connection.options);
+      return redis({ ...connection.options, ...features });
     case 'rabbitmq':
-      return rabbitmq(connection.options);
+      return rabbitmq({ ...connection.options, ...features });
     case 'sqs':
-      return sqs(connection.options);
+      return sqs({ ...connection.options, ...features });
     case 'remote':
-      return remote(connection.options);
+      return remote(connection.options, features);
   }
 }
 
-export function faultConnection(): BackendFactory {
-  return backendOf(JSON.parse(faultVariable('FAULT_CONNECTION')) as FaultConnection);
+export function featureSetup(): FeatureSetup | null {
+  return JSON.parse(process.env['FAULT_FEATURES'] ?? 'null') as FeatureSetup | null;
+}
+
+/** The connections of a process, by name. */
+export function faultConnections(history: HistoryWriter) {
+  const open = (connection: FaultConnection, features?: FeatureOptions): BackendFactory =>
+    withFailingCalls(backendOf(connection, features), history);
+  const own = JSON.parse(faultVariable('FAULT_CONNECTION')) as FaultConnection;
+  const setup = featureSetup();
+  if (setup === null) return { default: open(own) };
+  const { stateStore, state, outbox, limit } = setup;
+  return {
+    default: open(own, {
+      stateStore,
+      ...(outbox && { outbox: 'outbox' }),
+      ...(limit !== null && { limits: { [FEATURE_QUEUE]: { concurrency: limit, rate: RATE } } }),
+    }),
+    ...(state && { state: open(state) }),
+    ...(outbox && { outbox: open(outbox.connection) }),
+  };
 }
 
 export function faultHistory(): HistoryWriter {
   return new HistoryWriter(faultVariable('FAULT_FOLDER'), faultVariable('FAULT_PROCESS'));
 }
 
+/** The text of the runner's history so far. */
+export function runHistory(): string {
+  return readFileSync(join(faultVariable('FAULT_FOLDER'), 'run.history'), 'utf8');
+}
+
 /** The number of faults that the run has started. */
 export function faultsBegun(): number {
-  return (
-    readFileSync(join(faultVariable('FAULT_FOLDER'), 'run.history'), 'utf8').split('"kind":"fault"').length -
-    1
-  );
+  return runHistory().split('"kind":"fault"').length - 1;
 }
 
 export function pushPlan(): PushPlan {

@@ -11,9 +11,10 @@ import {
 } from '@kinetis/nestjs-queue';
 import type { SettledOperation, SettleEntry } from '../history/entries.js';
 import { HistoryWriter } from '../history/history-writer.js';
+import { FEATURE_QUEUE } from './feature-plan.js';
 import { SentSettlements } from './sent-settlements.js';
 
-/** Records the result of each settlement. */
+/** Records the result of each settlement of a plain job, and the acks of the others. */
 @Injectable()
 export class OutcomesListener {
   constructor(
@@ -22,33 +23,33 @@ export class OutcomesListener {
   ) {}
 
   @OnJobEvent(JobSucceeded)
-  acked({ id, attempts: attempt }: JobSucceeded): void {
-    this.#settled({ kind: 'settle-ok', id, attempt, operation: 'ack' });
+  acked({ queue, id, attempts: attempt }: JobSucceeded): void {
+    this.#settled(queue, { kind: 'settle-ok', id, attempt, operation: 'ack' });
   }
 
   @OnJobEvent(JobReleased)
-  released({ id, attempts: attempt }: JobReleased): void {
-    this.#settled({ kind: 'settle-ok', id, attempt, operation: 'release' });
+  released({ queue, id, attempts: attempt }: JobReleased): void {
+    this.#settled(queue, { kind: 'settle-ok', id, attempt, operation: 'release' });
   }
 
   @OnJobEvent(JobDeferred)
-  deferred({ id, attempts: attempt }: JobDeferred): void {
-    this.#settled({ kind: 'settle-ok', id, attempt, operation: 'defer' });
+  deferred({ queue, id, attempts: attempt }: JobDeferred): void {
+    this.#settled(queue, { kind: 'settle-ok', id, attempt, operation: 'defer' });
   }
 
   @OnJobEvent(JobFailedPermanently)
-  failed({ id, attempts: attempt, cause }: JobFailedPermanently): void {
-    this.#settled({ kind: 'settle-ok', id, attempt, operation: 'fail', cause });
+  failed({ queue, id, attempts: attempt, cause }: JobFailedPermanently): void {
+    this.#settled(queue, { kind: 'settle-ok', id, attempt, operation: 'fail', cause });
   }
 
   @OnJobEvent(JobSettlementLost)
-  lost({ id, attempts: attempt, operation }: JobSettlementLost): void {
-    this.#settled({ kind: 'settle-stale', id, attempt, operation: operation as SettledOperation });
+  lost({ queue, id, attempts: attempt, operation }: JobSettlementLost): void {
+    this.#settled(queue, { kind: 'settle-stale', id, attempt, operation: operation as SettledOperation });
   }
 
   @OnJobEvent(JobSettlementUnknown)
-  unknown({ id, attempts: attempt, operation }: JobSettlementUnknown): void {
-    this.#settled({ kind: 'settle-unknown', id, attempt, operation: operation as SettledOperation });
+  unknown({ queue, id, attempts: attempt, operation }: JobSettlementUnknown): void {
+    this.#settled(queue, { kind: 'settle-unknown', id, attempt, operation: operation as SettledOperation });
   }
 
   @OnJobEvent(JobMalformed)
@@ -56,7 +57,9 @@ export class OutcomesListener {
     this.history.write({ kind: 'malformed' });
   }
 
-  #settled(line: Omit<SettleEntry, 'atUs' | 'process'>): void {
-    this.history.write({ ...line, sentUs: this.sent.takeSentUs(line.id) });
+  #settled(queue: string, line: Omit<SettleEntry, 'atUs' | 'process'>): void {
+    const { kind, id, operation } = line;
+    if (queue !== FEATURE_QUEUE) this.history.write({ ...line, sentUs: this.sent.takeSentUs(id) });
+    else if (kind === 'settle-ok' && operation === 'ack') this.history.write({ kind: 'run-acked', id });
   }
 }

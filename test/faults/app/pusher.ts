@@ -6,26 +6,27 @@ import {
   ConnectionFailed,
   KinetisQueueModule,
   Queue,
+  QueueSchedules,
   QueueServerException,
   ServerRefused,
 } from '@kinetis/nestjs-queue';
-import { withFailingCalls } from './failing-calls.js';
-import { faultConnection, faultHistory, faultsBegun, pushPlan } from './fault-environment.js';
+import { faultConnections, faultHistory, faultsBegun, featureSetup, pushPlan } from './fault-environment.js';
 import { FaultJob } from './fault.job.js';
+import { FeatureLoad } from './feature-load.js';
 import { type JobPlan, payloadOf, pushesAllowed } from './job-plan.js';
 import { watchLoopLag } from './loop-lag.js';
 import { UnregisteredJob } from './unregistered.job.js';
 
 const RETRY_MS = 50;
+/** Faults follow the first plain jobs. By then, every feature should be at work. */
+const HEAD_START_MS = 1_500;
 
 const history = faultHistory();
 const pushes = pushPlan();
 const { jobs, lanes, pauseMs } = pushes;
 
 @Module({
-  imports: [
-    KinetisQueueModule.forRoot({ connections: { default: withFailingCalls(faultConnection(), history) } }),
-  ],
+  imports: [KinetisQueueModule.forRoot({ connections: faultConnections(history) })],
 })
 class PusherModule {}
 
@@ -34,8 +35,11 @@ const queue = app.get(Queue);
 watchLoopLag(history);
 history.write({ kind: 'up', of: history.name });
 
+const setup = featureSetup();
+const features = setup && new FeatureLoad(queue, await app.resolve(QueueSchedules), history, setup).run();
+if (features !== null) await sleep(HEAD_START_MS);
 const waiting = [...jobs];
-await Promise.all(Array.from({ length: lanes }, () => pushInTurn()));
+await Promise.all([features, ...Array.from({ length: lanes }, () => pushInTurn())]);
 await app.close();
 
 async function pushInTurn(): Promise<void> {

@@ -5,6 +5,7 @@ import {
   type BackendFactory,
   type Capabilities,
   ConnectionFailed,
+  type FeatureOptions,
   type QueueBackend,
   type ReservedItem,
   type WaitOptions,
@@ -14,21 +15,28 @@ import { type RemoteResponse, type RemoteCalls, readFrames, writeFrame } from '.
 /** The poll interval. The serving process sends no new-job notifications. */
 const PAUSE_MS = 20;
 
-/** A remote backend supports pushing and working, but no admin operations. */
+/** A remote backend supports pushing and working, but no admin operations, groups or state. */
 const WITHOUT_ADMINISTRATION = {
   clear: false,
   failedJobs: 'no',
   browse: false,
   pause: false,
   listQueues: false,
+  groups: false,
+  stateStore: false,
 } satisfies Partial<Capabilities>;
 
 /** A client for a backend that another process serves at `path`. */
-export function remote({ path }: { readonly path: string }): BackendFactory {
+export function remote({ path }: { readonly path: string }, features: FeatureOptions): BackendFactory {
   return async () => {
     const wire = new RemoteWire(connect(path));
     const { capabilities, leaseSeconds } = await wire.call('about');
-    return new RemoteBackend(wire, { ...capabilities, ...WITHOUT_ADMINISTRATION }, leaseSeconds ?? null);
+    return new RemoteBackend(
+      wire,
+      { ...capabilities, ...WITHOUT_ADMINISTRATION },
+      leaseSeconds ?? null,
+      features,
+    );
   };
 }
 
@@ -40,6 +48,7 @@ class RemoteBackend implements QueueBackend {
     private readonly wire: RemoteWire,
     readonly capabilities: Capabilities,
     readonly leaseSeconds: number | null,
+    readonly featureOptions: FeatureOptions,
   ) {}
 
   async connect(): Promise<void> {

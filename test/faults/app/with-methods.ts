@@ -1,8 +1,9 @@
-import type { QueueBackend } from '@kinetis/nestjs-queue';
-
-/** Returns the backend with some methods replaced. */
-export function withMethods(backend: QueueBackend, methods: Record<PropertyKey, unknown>): QueueBackend {
-  return new Proxy(backend, {
+/** Returns a backend or a state store with some methods replaced. */
+export function withMethods<Target extends object>(
+  original: Target,
+  methods: Record<PropertyKey, unknown>,
+): Target {
+  return new Proxy(original, {
     get(target, key) {
       const value: unknown = Reflect.get(target, key, target);
       if (typeof value !== 'function') return value;

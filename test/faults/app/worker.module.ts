@@ -2,15 +2,16 @@ import { Injectable, Module, type OnApplicationBootstrap } from '@nestjs/common'
 import { KinetisQueueModule, provideJobs } from '@kinetis/nestjs-queue';
 import { HistoryWriter } from '../history/history-writer.js';
 import { FaultActs } from './fault-acts.js';
-import { faultConnection, faultHistory } from './fault-environment.js';
+import { faultConnections, faultHistory } from './fault-environment.js';
 import { FaultJob } from './fault.job.js';
-import { withFailingCalls } from './failing-calls.js';
+import { FeatureJob } from './feature.job.js';
 import { watchLoopLag } from './loop-lag.js';
 import { OutcomesListener } from './outcomes.listener.js';
 import { SentSettlements } from './sent-settlements.js';
 
 const history = faultHistory();
 const sent = new SentSettlements();
+const connections = faultConnections(history);
 
 @Injectable()
 class Up implements OnApplicationBootstrap {
@@ -27,7 +28,7 @@ class Up implements OnApplicationBootstrap {
     FaultActs,
     OutcomesListener,
     Up,
-    ...provideJobs(FaultJob),
+    ...provideJobs(FaultJob, FeatureJob),
   ],
 })
 class FaultModule {}
@@ -36,7 +37,7 @@ class FaultModule {}
   imports: [
     FaultModule,
     KinetisQueueModule.forRoot({
-      connections: { default: sent.watching(withFailingCalls(faultConnection(), history)) },
+      connections: { ...connections, default: sent.watching(connections.default) },
     }),
   ],
 })

@@ -2,6 +2,7 @@ import type { HistoryEntry } from '../history/entries.js';
 import { type Evidence, collectEvidence, type Rule, type RunFacts } from './evidence.js';
 import { duplicates, secondDeliveries } from './rules/duplicates.js';
 import { faultsHit } from './rules/faults-hit.js';
+import { features } from './rules/features.js';
 import { lateSettlements } from './rules/late-settlements.js';
 import { leftovers, malformed } from './rules/leftovers.js';
 import { lost, lostIds } from './rules/lost.js';
@@ -21,9 +22,10 @@ const RULES: readonly Rule[] = [
   unknownOutcomes,
   lateSettlements,
   stops,
+  features,
 ];
 
-/** Checks one fault run. The only inputs are its history and the backend's counts after draining. */
+/** Checks one fault run. The only inputs are its history and what the servers hold after draining. */
 export function checkHistory(entries: readonly HistoryEntry[], facts: RunFacts): Verdict {
   const evidence = collectEvidence(
     [...entries].sort((a, b) => a.atUs - b.atUs),

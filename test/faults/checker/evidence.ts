@@ -1,3 +1,4 @@
+import type { BatchStatus, JobStatus } from '../../../lib/index.js';
 import type { FaultName, HistoryEntry, PushEntry } from '../history/entries.js';
 import type { DeliveryRules, Leftovers } from '../target.js';
 import { deliveriesOf, type Delivery } from './deliveries.js';
@@ -14,6 +15,20 @@ export interface ExpectedHit {
   readonly times: number;
 }
 
+export type FinalBatch = Pick<
+  BatchStatus,
+  'state' | 'total' | 'pending' | 'succeeded' | 'failed' | 'cancelled' | 'skipped'
+>;
+
+/** What the state store and the outbox hold after draining. Statuses are by id, and null if they are unknown. */
+export interface FeatureState {
+  readonly jobs: Readonly<Record<string, Pick<JobStatus, 'state' | 'result'> | null>>;
+  readonly batches: Readonly<Record<string, FinalBatch | null>>;
+  /** The timers and journals that are due, or will be soon. */
+  readonly timers: readonly string[];
+  readonly outboxJobs: number;
+}
+
 /** What the checker knows about a run in addition to its history. */
 export interface RunFacts {
   /** The number of jobs to push. They are numbered from 0. */
@@ -25,6 +40,8 @@ export interface RunFacts {
   readonly expectedHits: readonly ExpectedHit[];
   /** The backend's counts after draining, or null if it did not respond. */
   readonly leftovers: Leftovers | null;
+  /** With the features on: the concurrency limit of their queue, and their state, which is null if it could not be read. */
+  readonly features?: { readonly limit: number | null; readonly state: FeatureState | null } | undefined;
 }
 
 /** The history of a run, indexed once for all rules. */
@@ -62,7 +79,7 @@ function inOrderOf({ rules }: RunFacts): (a: Delivery, b: Delivery) => number {
   return (a, b) => (rules.countsCrashes && rules.leases ? a.attempt - b.attempt : 0) || a.fromUs - b.fromUs;
 }
 
-function grouped<Item, Key>(items: readonly Item[], keyOf: (item: Item) => Key): Map<Key, Item[]> {
+export function grouped<Item, Key>(items: readonly Item[], keyOf: (item: Item) => Key): Map<Key, Item[]> {
   const groups = new Map<Key, Item[]>();
   for (const item of items) {
     const key = keyOf(item);

@@ -1,3 +1,5 @@
+import type { FeatureRole } from '../app/feature-plan.js';
+
 /** The operations that end a delivery. A requeue is recorded as `defer`, because neither uses an attempt. */
 export type SettledOperation = 'ack' | 'release' | 'defer' | 'fail';
 
@@ -116,6 +118,52 @@ export interface DefectEntry extends EntryFields {
   readonly text: string;
 }
 
+/** A call of a feature's API has ended. `commit` and `rollback` are pushes through the outbox, and `batch` is also a flow. */
+export interface CallEntry extends EntryFields {
+  readonly kind: 'call';
+  readonly call: 'track' | 'debounce' | 'batch' | 'commit' | 'rollback' | 'cancel' | 'schedule';
+  /** The name of the job, the batch, the debounce key or the schedule. */
+  readonly of: string;
+  readonly fromUs: number;
+  /** The number of a debounced push, or the size of a batch. */
+  readonly step?: number;
+  /** The job or the batch to cancel. */
+  readonly id?: string;
+  /** What is planned for a batch. */
+  readonly ending?: 'succeeds' | 'fails' | 'retried' | 'cancelled';
+  /** An id, or the result of `cancel()`. A call that threw has an `error` instead. */
+  readonly returned?: string | boolean;
+  readonly error?: string;
+}
+
+/** The handler of a feature's job started. `run` is unique, and the other fields are those of its plan. */
+export interface RunStartEntry extends EntryFields {
+  readonly kind: 'run-start';
+  readonly run: string;
+  readonly id: string;
+  readonly role: FeatureRole;
+  readonly of: string;
+  readonly step: number;
+}
+
+/** That handler ended. After `threw` the job is retried, and after `failed` it is not. */
+export interface RunEndEntry extends EntryFields {
+  readonly kind: 'run-end';
+  readonly run: string;
+  readonly outcome: 'returned' | 'threw' | 'failed';
+}
+
+/** The success of a feature's job was acked. */
+export interface RunAckedEntry extends EntryFields {
+  readonly kind: 'run-acked';
+  readonly id: string;
+}
+
+/** The scenario has injected its faults, so the pusher stops using the features. */
+export interface FaultsOverEntry extends EntryFields {
+  readonly kind: 'faults-over';
+}
+
 /** One line of a history. */
 export type HistoryEntry =
   | PushEntry
@@ -126,7 +174,12 @@ export type HistoryEntry =
   | HealedEntry
   | ProcessEntry
   | LagEntry
-  | DefectEntry;
+  | DefectEntry
+  | CallEntry
+  | RunStartEntry
+  | RunEndEntry
+  | RunAckedEntry
+  | FaultsOverEntry;
 
 export type EntryKind = HistoryEntry['kind'];
 

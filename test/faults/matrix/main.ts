@@ -1,4 +1,5 @@
 import { writeFileSync } from 'node:fs';
+import { BROKERS } from '../run/feature-servers.js';
 import type { TargetName } from '../target.js';
 import { isClean } from './field.js';
 import { matrixOptions, USAGE } from './matrix-options.js';
@@ -19,7 +20,9 @@ export async function main(
     console.log(USAGE);
     return null;
   }
-  await prepare(options.targets);
+  const needsRedis =
+    options.forced.features !== false && options.targets.some((name) => BROKERS.includes(name));
+  await prepare([...new Set([...options.targets, ...(needsRedis ? (['redis'] as const) : [])])]);
   const startedAt = performance.now();
   const fields = await runMatrix(options);
   printTable(fields);

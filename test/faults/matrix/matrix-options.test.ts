@@ -31,12 +31,14 @@ describe('the options of a run of the matrix', () => {
   });
 
   it.each([
-    [[], 4],
-    [['--prefetch=on'], 2],
-    [['--prefetch=off', '--queues=3'], 1],
-  ])('%j leave %i variants to four consecutive seeds', (argv, count) => {
+    [[], 8],
+    [['--prefetch=on'], 4],
+    [['--prefetch=off', '--queues=3', '--features=on'], 1],
+  ])('%j leave %i variants to eight consecutive seeds', (argv, count) => {
     const options = matrixOptions(argv) as MatrixOptions;
-    const variants = [5, 6, 7, 8].map((seed) => variantOf(options, 'worker-killed', 'redis', seed));
+    const variants = [5, 6, 7, 8, 9, 10, 11, 12].map((seed) =>
+      variantOf(options, 'worker-killed', 'redis', seed),
+    );
     expect(new Set(variants.map((variant) => JSON.stringify(variant))).size).toBe(count);
     for (const variant of variants) expect(variant).toMatchObject(options.forced);
   });

@@ -29,6 +29,7 @@ const OPTIONS = {
   only: { type: 'string', multiple: true },
   prefetch: { type: 'string' },
   queues: { type: 'string' },
+  features: { type: 'string' },
   json: { type: 'string' },
   'write-docs': { type: 'boolean' },
   help: { type: 'boolean' },
@@ -47,6 +48,8 @@ recorded history. It needs the same servers as npm run test:servers.
   --only=<names>     only these scenarios and targets, separated by commas; may be repeated
   --prefetch=on|off  whether the workers prefetch; by default it varies between runs
   --queues=1|3       how many queues the jobs use; by default it varies between runs
+  --features=on|off  whether tracking, schedules, batches, flows, debounce, limits and the outbox are at work too;
+                     by default it varies between runs
   --parallel=<n>     the number of concurrent runs; defaults to 3
   --minutes=<n>      starts no run after this time; each round runs every scenario once
   --json=<file>      writes every verdict to a file
@@ -87,27 +90,34 @@ export function matrixOptions(argv: readonly string[]): MatrixOptions | null {
       ...(values.queues !== undefined && {
         queues: choice<1 | 3>('--queues', values.queues, { 1: 1, 3: 3 }),
       }),
+      ...(values.features !== undefined && {
+        features: choice('--features', values.features, { on: true, off: false }),
+      }),
     },
     json: values.json ?? null,
     writesDocs: values['write-docs'] === true,
   };
 }
 
-/** Four consecutive seeds cover every variant of a scenario on a target, and so does one seed across the matrix. */
+/** Eight consecutive seeds cover every variant of a scenario on a target, and so does one seed across the matrix. */
 export function variantOf(
   { forced }: MatrixOptions,
   scenario: string,
   target: TargetName,
   seed: number,
 ): Variant {
-  const turn = seed + SCENARIOS.findIndex(({ name }) => name === scenario) + TARGET_NAMES.indexOf(target);
-  return { prefetch: turn % 2 === 1, queues: turn % 4 < 2 ? 1 : 3, ...forced };
+  const row = SCENARIOS.findIndex(({ name }) => name === scenario);
+  const turn = seed + row + TARGET_NAMES.indexOf(target);
+  // The features need worker processes.
+  const features = (forced.features ?? turn % 8 >= 4) && SCENARIOS[row]?.inProcess !== true;
+  return { prefetch: turn % 2 === 1, queues: turn % 4 < 2 ? 1 : 3, ...forced, features };
 }
 
 /** The flags that force a variant. */
-export function flagsOf({ prefetch, queues }: Partial<Variant>): string {
-  const flag = prefetch === undefined ? '' : ` --prefetch=${prefetch ? 'on' : 'off'}`;
-  return queues === undefined ? flag : `${flag} --queues=${queues}`;
+export function flagsOf(variant: Partial<Variant>): string {
+  return Object.entries(variant)
+    .map(([name, value]) => ` --${name}=${typeof value === 'number' ? value : value ? 'on' : 'off'}`)
+    .join('');
 }
 
 function choice<Value>(option: string, text: string, values: Readonly<Record<string, Value>>): Value {

@@ -25,7 +25,7 @@ function result(seed: number, violations: readonly Violation[] = []): RunResult 
     scenario: 'c',
     target: 'memory',
     seed,
-    variant: { prefetch: false, queues: 1 },
+    variant: { prefetch: false, queues: 1, features: false },
     verdict,
     durationMs: 1,
     folder: null,

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { collectEvidence, type RunFacts } from '../checker/evidence.js';
+import { featuresAreDone } from '../checker/rules/features.js';
 import { lostIds } from '../checker/rules/lost.js';
 import type { Leftovers } from '../target.js';
 import { unsettled } from './in-flight.js';
@@ -19,7 +20,10 @@ export async function drain(run: FaultRun, facts: RunFacts, deadlineMs: number):
   while (performance.now() < end && empty < EMPTY_POLLS) {
     await sleep(POLL_INTERVAL_MS);
     const isEmpty =
-      run.pusher?.hasEnded !== false && isDone(run, facts) && hasNone(await countLeftovers(run));
+      run.pusher?.hasEnded !== false &&
+      isDone(run, facts) &&
+      hasNone(await countLeftovers(run)) &&
+      (await hasNoFeatureWork(run, facts));
     empty = isEmpty ? empty + 1 : 0;
   }
 }
@@ -28,6 +32,12 @@ function isDone(run: FaultRun, facts: RunFacts): boolean {
   const entries = run.history.entries();
   if (run.workers.some(({ name }) => unsettled(entries, name) > 0)) return false;
   return lostIds(collectEvidence(entries, facts)).length === 0;
+}
+
+async function hasNoFeatureWork({ features, history }: FaultRun, facts: RunFacts): Promise<boolean> {
+  if (features === null) return true;
+  const entries = history.entries();
+  return featuresAreDone(collectEvidence(entries, { ...facts, features: await features.facts(entries) }));
 }
 
 /** Returns the backend's counts, or null if it did not respond. */

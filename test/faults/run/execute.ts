@@ -1,15 +1,18 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { waitFor } from '../../support/eventually.js';
 import { Random } from '../../support/random.js';
+import { FEATURE_QUEUE } from '../app/feature-plan.js';
 import type { JobKind, JobPlan, PushPlan } from '../app/job-plan.js';
 import { checkHistory } from '../checker/checker.js';
 import type { RunFacts } from '../checker/evidence.js';
 import type { Verdict } from '../checker/verdict.js';
 import type { Scenario } from '../scenario.js';
-import { FAULT_QUEUES, type TargetKind } from '../target.js';
+import { FAULT_QUEUE, FAULT_QUEUES, type TargetKind } from '../target.js';
 import { drain, holdsJobs, countLeftovers, stopAll } from './drain.js';
 import { FaultRun, type StartWorkerOptions } from './fault-run.js';
+import { FeatureServers } from './feature-servers.js';
 
 export const LANES = 4;
 const PAUSE_MS = 24;
@@ -32,14 +35,17 @@ export function planJobs(scenario: Scenario, random: Random, count: number): Pus
   return { jobs, lanes: LANES, pauseMs: PAUSE_MS, pushFaults: scenario.pushFaults ?? 0 };
 }
 
-/** How the workers of a run fetch their jobs. */
+/** How the workers of a run fetch their jobs, and whether they also run jobs that use the features. */
 export interface Variant {
   readonly prefetch: boolean;
   readonly queues: 1 | 3;
+  readonly features: boolean;
 }
 
-const PLAIN: Variant = { prefetch: false, queues: 1 };
+const PLAIN: Variant = { prefetch: false, queues: 1, features: false };
 const PREFETCH = 20;
+/** The concurrency limit of the features' queue. A run with prefetch has none, because limits turn prefetch off. */
+const LIMIT = 5;
 
 /** Moves a quarter of the jobs to the first two queues. */
 function overThreeQueues(plan: PushPlan): PushPlan {
@@ -47,10 +53,11 @@ function overThreeQueues(plan: PushPlan): PushPlan {
   return { ...plan, jobs };
 }
 
-function workersOf({ workers = {} }: Scenario, { prefetch, queues }: Variant): StartWorkerOptions {
+function workersOf({ workers = {} }: Scenario, { prefetch, queues, features }: Variant): StartWorkerOptions {
   const args = [...(workers.args ?? [])];
   if (prefetch) args.push(`--prefetch=${PREFETCH}`);
-  if (queues === 3) args.push(`--queue=${FAULT_QUEUES.join(',')}`);
+  const names = [...(features ? [FEATURE_QUEUE] : []), ...(queues === 3 ? FAULT_QUEUES : [FAULT_QUEUE])];
+  if (names.length > 1) args.push(`--queue=${names.join(',')}`);
   return { ...workers, args };
 }
 
@@ -58,13 +65,13 @@ export interface ExecuteOptions {
   readonly scenario: Scenario;
   readonly target: TargetKind;
   readonly seed: number;
-  /** Defaults to one queue without prefetch. */
+  /** Defaults to one queue, without prefetch and without the features. */
   readonly variant?: Variant;
   /** Defaults to 200. */
   readonly jobs?: number;
   /** Defaults to 2. */
   readonly leaseSeconds?: number;
-  /** How long to wait for an empty queue at the end. Defaults to 45 seconds. */
+  /** How long to wait for an empty queue at the end. Defaults to 45 seconds, and to 90 with the features on. */
   readonly drainDeadlineMs?: number;
   /** Only violations of these rules count. Defaults to all rules. */
   readonly rules?: readonly string[];
@@ -96,21 +103,25 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
     variant = PLAIN,
     jobs = 200,
     leaseSeconds = 2,
-    drainDeadlineMs = 45_000,
     preload = [],
   } = options;
+  // On RabbitMQ, the permits of a killed worker last for 30 seconds.
+  const { drainDeadlineMs = variant.features ? 90_000 : 45_000 } = options;
   const startedAt = performance.now();
   const random = new Random(seed);
   const folder = mkdtempSync(join(tmpdir(), 'kinetis-queue-test-run-'));
   const target = await kind.open({ needs: scenario.needs, leaseSeconds });
   const { pusherEnvironment = {} } = scenario;
   const workers = workersOf(scenario, variant);
-  const run = new FaultRun({ target, random, jobs, folder, workers, pusherEnvironment, preload });
+  const features = variant.features
+    ? await FeatureServers.open(target, variant.prefetch ? null : LIMIT)
+    : null;
+  const run = new FaultRun({ target, features, random, jobs, folder, workers, pusherEnvironment, preload });
   const facts: RunFacts = {
     jobs,
     leaseSeconds,
     // SQS is the backend that redelivers, and its long polls can return a job when no slot is free.
-    jobsWait: variant.prefetch || (variant.queues > 1 && kind.rules.redelivers),
+    jobsWait: variant.prefetch || ((variant.queues > 1 || variant.features) && kind.rules.redelivers),
     rules: kind.rules,
     expectedHits: scenario.expectedHits,
     leftovers: null,
@@ -118,7 +129,9 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
   try {
     if (scenario.inProcess === true) await recordingErrors(run, () => scenario.inject(run));
     else await withProcesses(run, scenario, variant, facts, drainDeadlineMs);
-    const found = checkHistory(run.history.entries(), { ...facts, leftovers: await countLeftovers(run) });
+    const entries = run.history.entries();
+    const last = { ...facts, leftovers: await countLeftovers(run), features: await features?.facts(entries) };
+    const found = checkHistory(entries, last);
     const violations = found.violations.filter(({ rule }) => options.rules?.includes(rule) ?? true);
     const verdict = { ...found, violations };
     return {
@@ -128,10 +141,11 @@ export async function executeRun(options: ExecuteOptions): Promise<RunResult> {
       variant,
       verdict,
       durationMs: performance.now() - startedAt,
-      folder: verdict.violations.length === 0 ? null : keep(run),
+      folder: verdict.violations.length === 0 ? null : keep(run, last),
     };
   } finally {
     for (const process of run.processes) process.signal('SIGKILL');
+    await features?.close();
     await target.close();
     if (!run.isKept) rmSync(folder, { recursive: true, force: true });
   }
@@ -149,6 +163,8 @@ async function withProcesses(
   for (let count = 0; count < WORKERS; count += 1) run.startWorker();
   run.startPusher(variant.queues === 3 ? overThreeQueues(plan) : plan);
   await recordingErrors(run, () => scenario.inject(run));
+  if (variant.features) await recordingErrors(run, () => scheduleFired(run));
+  run.writer.write({ kind: 'faults-over' });
   await drain(run, facts, deadlineMs);
   await stopAll(run);
   // Without leases, a job that a worker could neither settle nor requeue is redelivered only when the worker exits.
@@ -157,6 +173,10 @@ async function withProcesses(
     await drain(run, facts, deadlineMs);
     await stopAll(run);
   }
+}
+
+async function scheduleFired({ history }: FaultRun): Promise<void> {
+  await waitFor('a scheduled job', () => history.of('run-start').some(({ role }) => role === 'scheduled'));
 }
 
 /** A failure to inject the fault says nothing about the backend, but it makes the run invalid. */
@@ -168,8 +188,9 @@ async function recordingErrors(run: FaultRun, work: () => Promise<void>): Promis
   }
 }
 
-function keep(run: FaultRun): string {
+function keep(run: FaultRun, facts: RunFacts): string {
   run.isKept = true;
+  writeFileSync(join(run.folder, 'facts.json'), JSON.stringify(facts));
   for (const { name, output } of run.processes) writeFileSync(join(run.folder, `${name}.log`), output);
   return run.folder;
 }

@@ -7,6 +7,7 @@ import type { FaultEntry, FaultName, HandleEntry } from '../history/entries.js';
 import { HistoryReader } from '../history/history-reader.js';
 import { HistoryWriter } from '../history/history-writer.js';
 import type { FaultTarget, Role } from '../target.js';
+import type { FeatureServers } from './feature-servers.js';
 import { deliveriesInFlight } from './in-flight.js';
 import { RunProcess } from './run-process.js';
 
@@ -20,6 +21,8 @@ export interface StartWorkerOptions {
 
 export interface RunOptions {
   readonly target: FaultTarget;
+  /** Null if the features are off. */
+  readonly features: FeatureServers | null;
   readonly random: Random;
   readonly jobs: number;
   readonly folder: string;
@@ -44,6 +47,7 @@ const CONCURRENCY = 4;
 /** What a scenario controls: the processes, the faults, and the history that it uses to time them. */
 export class FaultRun {
   readonly target: FaultTarget;
+  readonly features: FeatureServers | null;
   readonly random: Random;
   readonly jobs: number;
   readonly folder: string;
@@ -62,8 +66,9 @@ export class FaultRun {
   #workers = 0;
 
   constructor(private readonly options: RunOptions) {
-    const { target, random, jobs, folder } = options;
+    const { target, features, random, jobs, folder } = options;
     this.target = target;
+    this.features = features;
     this.random = random;
     this.jobs = jobs;
     this.folder = folder;
@@ -120,6 +125,8 @@ export class FaultRun {
       FAULT_PROCESS: name,
       FAULT_SEED: String(this.random.seed),
       FAULT_BLOCK_MS: String(1_300 * this.target.leaseSeconds),
+      FAULT_LEASE_SECONDS: String(this.target.leaseSeconds),
+      FAULT_FEATURES: JSON.stringify(this.features?.setup ?? null),
       QUEUE_SCHEMA_GRACE: '0',
       ...more.environment,
     };

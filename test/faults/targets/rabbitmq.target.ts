@@ -16,7 +16,7 @@ import { newPrivateRabbitmq } from '../../support/rabbitmq/private-server.js';
 import { started } from '../../support/processes/private-server.js';
 import { declare } from '../../support/rabbitmq/queue.js';
 import { rabbitmqTestUrl } from '../../support/rabbitmq/servers.js';
-import { type DeliveryRules, FAULT_QUEUES, type OpenTargetOptions, type TargetKind } from '../target.js';
+import { type DeliveryRules, ALL_QUEUES, type OpenTargetOptions, type TargetKind } from '../target.js';
 import { FENCED_LEASES } from './delivery-rules.js';
 import { faultEnvironment } from './fault-environment.js';
 import type { Address, Protocol } from './fault-wire.js';
@@ -86,7 +86,7 @@ async function open(
     async remove() {
       await routes.close();
       if (server !== null) await server.remove();
-      else for (const queue of FAULT_QUEUES) await deleteQueues(url, workQueueName(queuePrefix, queue));
+      else for (const queue of ALL_QUEUES) await deleteQueues(url, workQueueName(queuePrefix, queue));
     },
   });
 }
@@ -99,7 +99,7 @@ async function declareLongAgo(url: URL, topology: TopologyOptions): Promise<void
   const connection = await connect(url.href);
   const channel = await connection.createChannel();
   const settings = rabbitMqSettings(topology);
-  for (const queue of FAULT_QUEUES) {
+  for (const queue of ALL_QUEUES) {
     await declare(channel, workTopology(settings, queue));
     await declare(channel, [deadQueue(settings, queue), quorumDeadQueue(settings, queue)]);
     // The delay queue for released jobs.

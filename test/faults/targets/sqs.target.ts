@@ -3,7 +3,7 @@ import { sqs, type SqsOptions } from '../../../lib/sqs.js';
 import { privateServer, started } from '../../support/processes/private-server.js';
 import { freePort } from '../../support/network/free-port.mjs';
 import { sqsRequests } from '../../support/sqs/requests.js';
-import { FAULT_QUEUES, type FaultServer, type Leftovers, type TargetKind } from '../target.js';
+import { ALL_QUEUES, type FaultServer, type Leftovers, type TargetKind } from '../target.js';
 import { FENCED_LEASES } from './delivery-rules.js';
 import { faultEnvironment } from './fault-environment.js';
 import type { Address, Protocol } from './fault-wire.js';
@@ -24,7 +24,7 @@ export const sqsTarget: TargetKind = {
     const emulator = privateServer({
       name: 'SQS emulator',
       port,
-      command: [process.execPath, EMULATOR, String(port), ...FAULT_QUEUES],
+      command: [process.execPath, EMULATOR, String(port), ...ALL_QUEUES],
       ready: /ready to take requests/,
       removeFiles: () => undefined,
     });
@@ -66,7 +66,7 @@ function withoutKill(server: FaultServer): FaultServer {
 /** Reads exact counts from the emulator, because the counts of the SQS API are estimates. */
 async function leftoversIn({ host, port }: Address): Promise<Leftovers> {
   const left = { ready: 0, delayed: 0, reserved: 0, failed: null, failedIds: null };
-  for (const queue of FAULT_QUEUES) {
+  for (const queue of ALL_QUEUES) {
     const response = await fetch(`http://${host}:${port}/_fauxqs/queues/${queue}`);
     const { messages } = (await response.json()) as {
       readonly messages: Readonly<Record<'ready' | 'delayed' | 'inflight', readonly unknown[]>>;

@@ -1,5 +1,6 @@
 import type { ExpectedHit, Evidence, InFlight, Rule } from '../evidence.js';
-import { type FaultSpan, overlaps } from '../fault-spans.js';
+import { type FaultSpan, LATE_US, overlaps } from '../fault-spans.js';
+import { runsOf } from '../feature-runs.js';
 
 /** A run proves nothing unless its fault hit an operation in flight. */
 export const faultsHit: Rule = (evidence) =>
@@ -24,7 +25,8 @@ function textOf({ fault, while: what, times }: ExpectedHit, count: number, hitCo
 
 function hits(evidence: Evidence, span: FaultSpan, what: InFlight): boolean {
   if (what === 'anything') return true;
-  return inFlight(evidence, what).some(
+  const ofFeatures = span.line.fault === 'reply-dropped' ? featuresInFlight(evidence, what) : [];
+  return [...inFlight(evidence, what), ...ofFeatures].some(
     ({ process, fromUs, toUs }) => isNear(span, process) && overlaps(span, fromUs, toUs),
   );
 }
@@ -46,6 +48,14 @@ function inFlight(evidence: Evidence, what: Exclude<InFlight, 'anything'>): read
     const fromUs = what === 'delivery' ? start?.atUs : (end ?? threw)?.atUs;
     return fromUs === undefined ? [] : [{ process, fromUs, toUs: settled?.atUs ?? Infinity }];
   });
+}
+
+/** A reply that is dropped can also be that of a feature's push or settlement. */
+function featuresInFlight({ entries }: Evidence, what: InFlight): readonly Busy[] {
+  if (what === 'push')
+    return entries.flatMap((entry) => (entry.kind === 'call' ? [{ ...entry, toUs: entry.atUs }] : []));
+  if (what !== 'settlement') return [];
+  return runsOf(entries).map(({ process, toUs }) => ({ process, fromUs: toUs, toUs: toUs + LATE_US }));
 }
 
 function pushesInFlight({ pushes }: Evidence): readonly Busy[] {

@@ -18,7 +18,8 @@ export const pushReplyLost: Scenario = {
       const number = run.fault('reply-dropped', 'pusher');
       await wireOf(run, 'pusher').dropReply();
       run.healed(number);
-      await run.history.seen('push-unknown', loss);
+      // The reply may have been that of a feature, which can repeat its push without an error.
+      if (run.features === null) await run.history.seen('push-unknown', loss);
     }
   },
 };

@@ -1,0 +1,36 @@
+/** The queue of every job that uses a feature. The plain jobs have their own, and share the workers. */
+export const FEATURE_QUEUE = 'faults-features';
+
+/**
+ * What a job of a feature is.
+ * - `tracked`: pushed with `track`, directly or through the outbox.
+ * - `member`, `tracked-member`: part of a batch or a flow.
+ * - `onSuccess`, `onFailure`, `onFinish`: a callback.
+ */
+export type FeatureRole =
+  | 'tracked'
+  | 'debounced'
+  | 'scheduled'
+  | 'member'
+  | 'tracked-member'
+  | 'onSuccess'
+  | 'onFailure'
+  | 'onFinish';
+
+/** One job of a feature. */
+export interface FeaturePlan {
+  readonly role: FeatureRole;
+  /** The name of the job, its batch, its debounce key or its schedule. */
+  readonly of: string;
+  /** The number of the member, the number of the debounced push, or the due time. */
+  readonly step: number;
+  readonly durationMs: number;
+  /**
+   * - `throws-once`: its first attempt throws.
+   * - `fails`: it fails permanently.
+   * - `fails-until-retry`: it fails permanently, until a job that `retries` its batch has started.
+   */
+  readonly act?: 'throws-once' | 'fails' | 'fails-until-retry' | 'retries' | undefined;
+  /** The jobs of its flow whose results it must receive. */
+  readonly after?: readonly string[];
+}

@@ -1,0 +1,68 @@
+import { existsSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { FailJobException, Handle, Job, JobDelivery, Queue } from '@kinetis/nestjs-queue';
+import { HistoryWriter } from '../history/history-writer.js';
+import { faultVariable } from './fault-environment.js';
+import { FEATURE_QUEUE, type FeaturePlan } from './feature-plan.js';
+
+/** Every third due time of a schedule runs into the next one. */
+const OVERLAPPING_MS = 1_100;
+
+let runs = 0;
+
+/**
+ * Records its runs, and returns the name of the run. It ignores its signal, as a handler may. It has enough attempts for any
+ * fault, and its own lease, because a claim on RabbitMQ would otherwise last for 30 seconds.
+ */
+@Job({
+  queue: FEATURE_QUEUE,
+  maxAttempts: 100,
+  backoff: 0.1,
+  leaseSeconds: Number(faultVariable('FAULT_LEASE_SECONDS')),
+})
+export class FeatureJob {
+  constructor(readonly plan: string) {}
+
+  static of(plan: FeaturePlan): FeatureJob {
+    return new FeatureJob(JSON.stringify(plan));
+  }
+
+  @Handle()
+  async handle(history: HistoryWriter, queue: Queue, delivery: JobDelivery): Promise<string> {
+    const plan = JSON.parse(this.plan) as FeaturePlan;
+    const dueAt = delivery.scheduledAt?.getTime();
+    runs += 1;
+    const run = `${history.name} ${runs}`;
+    const { role, of, step } = plan;
+    history.write({ kind: 'run-start', run, id: delivery.id, role, of, step: dueAt ?? step });
+    try {
+      await sleep(dueAt !== undefined && dueAt % 3_000 < 1_000 ? OVERLAPPING_MS : plan.durationMs);
+      await act(plan, history, queue, delivery);
+    } catch (error) {
+      history.write({
+        kind: 'run-end',
+        run,
+        outcome: error instanceof FailJobException ? 'failed' : 'threw',
+      });
+      throw error;
+    }
+    history.write({ kind: 'run-end', run, outcome: 'returned' });
+    return run;
+  }
+}
+
+async function act(plan: FeaturePlan, history: HistoryWriter, queue: Queue, delivery: JobDelivery) {
+  const retryMark = join(faultVariable('FAULT_FOLDER'), `${plan.of}.retried`);
+  if (plan.act === 'throws-once' && delivery.attempts === 1) throw new Error('as planned');
+  if (plan.act === 'fails' || (plan.act === 'fails-until-retry' && !existsSync(retryMark)))
+    throw new FailJobException('as planned');
+  if (plan.act === 'retries') {
+    writeFileSync(retryMark, '');
+    await queue.batch(delivery).retry();
+  }
+  if (plan.after === undefined) return;
+  const results = await delivery.results<Record<string, unknown>>();
+  for (const name of plan.after.filter((each) => typeof results[each] !== 'string'))
+    history.write({ kind: 'defect', text: `a job of ${plan.of} did not receive the result of ${name}` });
+}
