@@ -19,7 +19,18 @@ Each run pushes 200 jobs and runs them in three worker processes while one fault
 that SQS is an emulator. Every process records its pushes, deliveries and settlements. A checker then compares these
 histories with the delivery guarantees: no job is lost or invented, and every second delivery has a known cause. A run
 whose fault hit nothing is repeated with another seed, at most twice, and then counts as failed. Unless the command says
-otherwise, half of the runs use prefetch, and half use three queues.
+otherwise, half of the runs use prefetch, half use three queues, and half have the features on.
+
+With the features on, the same workers also run tracked, debounced and scheduled jobs, batches and flows, with cancellations
+and retries. Their queue has limits unless the workers prefetch, and a backend that is not SQL has an outbox in SQLite.
+RabbitMQ and SQS keep their state in Redis, and memory keeps it in SQLite. Server and network faults do not reach those two
+stores. The job counts below include only the plain jobs. Such a run passes only if:
+
+- Every tracked job ends in a status that agrees with its runs, and does not start after its success was acked.
+- Every batch and flow ends, counts each member once, and has each callback succeed once.
+- The last arguments of a debounce key run last, and a due time of a schedule succeeds at most once.
+- Jobs overlap only as their debounce key, schedule or limit allows, unless a fault cost one of them its lease.
+- No timer and no job of the outbox is left.
 
 - Runs: ${results.length + errors}. Passed: ${clean}. Failed: ${results.length - clean}. Could not start: ${errors}.
 - Jobs accepted: ${sumOf(results, 'accepted')}. Lost: ${sumOf(results, 'lost')}. Run without being pushed: ${sumOf(results, 'unexpected')}.

@@ -1,0 +1,273 @@
+import { describe, expect, it } from 'vitest';
+import type { FeatureRole } from '../app/feature-plan.js';
+import type { CallEntry, RunEndEntry } from '../history/entries.js';
+import type { FeatureState, FinalBatch } from './evidence.js';
+import { ScriptedRun } from './scripted-run.js';
+
+type Call = Omit<CallEntry, 'kind' | 'atUs' | 'process' | 'fromUs'>;
+
+const NO_MEMBERS = { total: 2, pending: 0, succeeded: 0, failed: 0, cancelled: 0, skipped: 0 };
+
+/** A history with the features on. A job's status follows its runs, unless the test sets another. */
+class FeatureHistory extends ScriptedRun {
+  readonly jobs: Record<string, FeatureState['jobs'][string]> = {};
+  readonly batches: Record<string, FinalBatch> = {};
+  readonly #open = new Map<string, { run: string; id: string }>();
+
+  constructor(state: Partial<FeatureState> = {}, limit: number | null = null) {
+    super({ jobs: 0 });
+    const { jobs, batches } = this;
+    this.facts = {
+      ...this.facts,
+      features: { limit, state: { jobs, batches, timers: [], outboxJobs: 0, ...state } },
+    };
+  }
+
+  call(call: Call): this {
+    return this.write('pusher', { kind: 'call', fromUs: this.nowUs, ...call });
+  }
+
+  begin(process: string, role: FeatureRole, id: string, of = id, step = 0): this {
+    const run = `run-${this.entries.length}`;
+    this.#open.set(process, { run, id });
+    return this.write(process, { kind: 'run-start', run, id, role, of, step });
+  }
+
+  finish(process: string, outcome: RunEndEntry['outcome'] = 'returned'): this {
+    const { run, id } = this.#open.get(process) ?? { run: '', id: '' };
+    this.jobs[id] = { state: outcome === 'returned' ? 'succeeded' : 'failed', result: run };
+    return this.write(process, { kind: 'run-end', run, outcome });
+  }
+
+  ran(role: FeatureRole, id: string, of = id, step = 0, outcome?: RunEndEntry['outcome']): this {
+    return this.begin('worker-1', role, id, of, step).finish('worker-1', outcome);
+  }
+
+  acked(id: string): this {
+    return this.write('worker-1', { kind: 'run-acked', id });
+  }
+
+  status(id: string, state: 'waiting' | 'running' | 'succeeded' | 'failed' | 'cancelled'): this {
+    this.jobs[id] = { state, result: null };
+    return this;
+  }
+
+  /** Accepts a batch of two members, and sets its final status. */
+  batch(ending: NonNullable<Call['ending']>, state: FinalBatch['state'], counts: Partial<FinalBatch>): this {
+    this.batches['id'] = { state, ...NO_MEMBERS, ...counts };
+    return this.call({ call: 'batch', of: 'b', step: 2, ending, returned: 'id' });
+  }
+
+  member(step: number, outcome?: RunEndEntry['outcome']): this {
+    return this.ran('member', `m${step}`, 'b', step, outcome);
+  }
+
+  callbacks(...roles: FeatureRole[]): this {
+    for (const role of roles) this.ran(role, role, 'b');
+    return this;
+  }
+
+  debounce(step: number): this {
+    return this.call({ call: 'debounce', of: 'key', step, returned: `d${step}` });
+  }
+
+  /** Each history has only the feature that it is about. */
+  override broken(): readonly string[] {
+    return super.broken().filter((rule) => rule !== 'feature-unused');
+  }
+}
+
+type Case = readonly [title: string, history: FeatureHistory, broken?: string];
+
+function check(cases: readonly Case[]): void {
+  for (const [title, history, rule] of cases) {
+    it(`${rule === undefined ? 'accepts' : 'rejects'} ${title}`, () => {
+      expect(history.broken()).toEqual(rule === undefined ? [] : [rule]);
+    });
+  }
+}
+
+const on = (state?: Partial<FeatureState>, limit?: number) => new FeatureHistory(state, limit);
+const pushed = () => on().call({ call: 'track', of: 'a', returned: 'a' });
+const cancelled = (returned = true) => pushed().call({ call: 'cancel', of: 'a', id: 'a', returned });
+const succeeded = () => pushed().ran('tracked', 'a');
+const frozen = (history: FeatureHistory) => history.fault('stopped', 'worker-2').pass(2.5);
+
+describe('for tracked jobs, the checker', () => {
+  check([
+    ['a job that succeeded', succeeded().acked('a')],
+    ['a job that failed', pushed().ran('tracked', 'a', 'a', 0, 'failed')],
+    ['a job that was cancelled as it started', cancelled().ran('tracked', 'a').status('a', 'cancelled')],
+    ['a job without a status', pushed(), 'status-unfinished'],
+    [
+      'a committed job without a status',
+      on().call({ call: 'commit', of: 'a', returned: 'a' }),
+      'status-unfinished',
+    ],
+    ['a job that still reads running', succeeded().status('a', 'running'), 'status-unfinished'],
+    ['a result that no run returned', succeeded().status('a', 'succeeded'), 'status-wrong'],
+    ['a failure without a failed run', succeeded().status('a', 'failed'), 'status-wrong'],
+    ['a cancellation that cancel() denied', cancelled(false).status('a', 'cancelled'), 'status-wrong'],
+    ['a success after cancel() returned true', cancelled().ran('tracked', 'a'), 'status-wrong'],
+    [
+      'a cancelled job whose success was acked',
+      cancelled().ran('tracked', 'a').acked('a').status('a', 'cancelled'),
+      'status-wrong',
+    ],
+    [
+      'a start long after cancel()',
+      cancelled().pass(2).ran('tracked', 'a').status('a', 'cancelled'),
+      'started-after-cancel',
+    ],
+    [
+      'a job that was rolled back and ran',
+      on().call({ call: 'rollback', of: 'a', returned: 'a' }).ran('tracked', 'a'),
+      'ran-after-rollback',
+    ],
+    [
+      'a start after the ack, even after a fault',
+      succeeded().fault('cut', 'workers').acked('a').pass(1).ran('tracked', 'a'),
+      'started-after-success',
+    ],
+    ['a second success without a fault', succeeded().ran('tracked', 'a'), 'ran-twice'],
+    [
+      'two runs at once',
+      pushed().begin('worker-2', 'tracked', 'a').ran('tracked', 'a').finish('worker-2'),
+      'ran-twice',
+    ],
+    [
+      'a second run after a kill',
+      pushed()
+        .begin('worker-2', 'tracked', 'a')
+        .finish('worker-2')
+        .fault('killed', 'worker-2')
+        .pass(2)
+        .ran('tracked', 'a'),
+    ],
+    [
+      'the late start of a frozen worker',
+      frozen(pushed()).ran('tracked', 'a').acked('a').healed().begin('worker-2', 'tracked', 'a'),
+    ],
+  ]);
+});
+
+const complete = (counts: Partial<FinalBatch> = { succeeded: 2 }) =>
+  on().batch('succeeds', 'succeeded', counts).member(0).member(1);
+const failing = (ending: 'fails' | 'retried', state: FinalBatch['state'], counts: Partial<FinalBatch>) =>
+  on().batch(ending, state, counts).member(0, 'failed').callbacks('onFailure', 'onFinish');
+const stopped = (state: FinalBatch['state'], counts: Partial<FinalBatch>) =>
+  on().batch('cancelled', state, counts).call({ call: 'cancel', of: 'b', id: 'id', returned: true });
+
+describe('for batches and flows, the checker', () => {
+  check([
+    ['a member that ran twice and counts once', complete().member(1).callbacks('onSuccess', 'onFinish')],
+    ['a flow that skipped a job', failing('fails', 'failed', { failed: 1, skipped: 1 })],
+    ['a retry', failing('retried', 'succeeded', { succeeded: 2 }).member(0).member(1).callbacks('onSuccess')],
+    ['a cancellation', stopped('cancelled', { cancelled: 2 }).callbacks('onFinish')],
+    ['a batch that still runs', on().batch('succeeds', 'running', { pending: 2 }), 'batch-unfinished'],
+    ['a retry that did nothing', failing('retried', 'failed', { failed: 1, skipped: 1 }), 'batch-unfinished'],
+    [
+      'a success after cancel() returned true',
+      stopped('succeeded', { succeeded: 2 }).member(0).member(1).callbacks('onSuccess', 'onFinish'),
+      'batch-wrong',
+    ],
+    [
+      'a member that counts twice',
+      complete({ total: 3, succeeded: 3 }).member(2).callbacks('onSuccess', 'onFinish'),
+      'batch-miscounted',
+    ],
+    [
+      'a member that counts without a run',
+      failing('fails', 'failed', { failed: 1, succeeded: 1 }),
+      'batch-miscounted',
+    ],
+    ['a callback that never ran', complete().callbacks('onSuccess'), 'callback-missing'],
+    [
+      'a callback that was not due',
+      complete().callbacks('onSuccess', 'onFailure', 'onFinish'),
+      'callback-extra',
+    ],
+    [
+      'a callback as two jobs',
+      complete().callbacks('onSuccess', 'onFinish').ran('onFinish', 'copy', 'b'),
+      'callback-extra',
+    ],
+    [
+      'a callback that succeeded twice',
+      complete().callbacks('onSuccess', 'onFinish', 'onFinish'),
+      'ran-twice',
+    ],
+    [
+      'onSuccess before the last member',
+      on()
+        .batch('succeeds', 'succeeded', { succeeded: 2 })
+        .member(0)
+        .callbacks('onSuccess', 'onFinish')
+        .member(1),
+      'callback-early',
+    ],
+  ]);
+});
+
+const twoPushes = () => on().debounce(1).debounce(2);
+const firstRuns = () => twoPushes().begin('worker-2', 'debounced', 'd1', 'key', 1);
+
+describe('for debounced jobs, the checker', () => {
+  check([
+    [
+      'a job that a later one replaced',
+      twoPushes().status('d1', 'cancelled').ran('debounced', 'd2', 'key', 2),
+    ],
+    [
+      'last arguments that never ran',
+      twoPushes().ran('debounced', 'd1', 'key', 1).status('d2', 'cancelled'),
+      'debounce-lost',
+    ],
+    [
+      'old arguments after new ones',
+      twoPushes().ran('debounced', 'd2', 'key', 2).ran('debounced', 'd1', 'key', 1),
+      'debounce-order',
+    ],
+    ['two jobs of a key at once', firstRuns().ran('debounced', 'd2', 'key', 2).finish('worker-2'), 'overlap'],
+    [
+      'an overlap with a job that lost its lease',
+      frozen(firstRuns()).ran('debounced', 'd2', 'key', 2).healed().finish('worker-2'),
+    ],
+  ]);
+});
+
+const twoAtOnce = (history: FeatureHistory, role: FeatureRole) =>
+  history.begin('worker-2', role, 'x', 's', 1).ran(role, 'y', 's', 2).finish('worker-2');
+
+describe('for schedules, limits and leftovers, the checker', () => {
+  check([
+    ['one job for each due time', on().ran('scheduled', 'x', 's', 1).ran('scheduled', 'y', 's', 2)],
+    [
+      'two jobs for one due time',
+      on().ran('scheduled', 'x', 's', 1).ran('scheduled', 'y', 's', 1),
+      'fired-twice',
+    ],
+    [
+      'a due time that succeeded twice',
+      on().ran('scheduled', 'x', 's', 1).ran('scheduled', 'x', 's', 1),
+      'ran-twice',
+    ],
+    ['two due times at once', twoAtOnce(on(), 'scheduled'), 'overlap'],
+    ['as many jobs at once as the limit', twoAtOnce(on({}, 2), 'member')],
+    ['more jobs at once than the limit', twoAtOnce(on({}, 1), 'member'), 'limit-exceeded'],
+    ['a timer that is left', on({ timers: ['journal'] }), 'timer-left'],
+    ['a job that is left in the outbox', on({ outboxJobs: 1 }), 'outbox-left'],
+  ]);
+
+  it('rejects a run in which a feature did nothing', () => {
+    expect(succeeded().verdict().violations).toContainEqual(
+      expect.objectContaining({ rule: 'feature-unused' }),
+    );
+  });
+
+  it('rejects a run whose state store could not be read', () => {
+    expect(new ScriptedRun({ jobs: 0, features: { limit: null, state: null } }).broken()).toEqual([
+      'not-drained',
+    ]);
+  });
+});
