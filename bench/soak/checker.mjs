@@ -1,3 +1,4 @@
+import { REMOVAL_SECONDS } from './features.mjs';
 import { checkSlope, meanOf, trendOf } from './trend.mjs';
 
 /** The smallest size of a retained object. A heap that grows by less per job does not leak one per job. */
@@ -8,12 +9,14 @@ const MILLION_IN_MINUTES = 30;
 /** How much the stored data may grow, apart from waiting jobs. This allows for some unique keys and chain steps. */
 const MOST_GROWTH_SHARE = 0.2;
 const LEAST_GROWTH = 100;
+/** A schedule that skips its due times behind a backlog can be idle for this long. */
+const MOST_IDLE_SECONDS = 30;
 
 const passes = (condition) => (condition ? 'holds' : 'fails');
 
 /** Checks one soak. Each result is `holds`, `fails` or `cannot tell`, with details. */
 export function checkSoak(run) {
-  return [...checkJobs(run), ...checkGrowth(run)];
+  return [...checkJobs(run), ...checkGrowth(run), ...checkFeatures(run)];
 }
 
 function checkJobs({ jobs, minutes, events, left, atRest, unit, exitCode }) {
@@ -57,6 +60,33 @@ function checkGrowth({ samples, unit }) {
     ...['pusher', 'worker'].map((name) => heap(name, samples)),
     ...['pusher', 'worker'].map((name) => sockets(name, samples)),
     stored(samples, unit),
+  ];
+}
+
+function checkFeatures({ samples, left, scheduleIdleSeconds, isInterrupted }) {
+  const settled = samples.filter(({ minute }) => minute * 60 > REMOVAL_SECONDS);
+  const trend = trendOf(settled.map(({ minute, stored: { records } }) => [minute, records]));
+  const span = (settled.at(-1)?.minute ?? 0) - (settled[0]?.minute ?? 0);
+  const [growth, within] = [trend.slope * span, span === 0 ? Infinity : trend.within * span];
+  return [
+    {
+      check: 'the state store does not grow',
+      verdict: checkSlope(
+        { slope: growth, within },
+        Math.max(LEAST_GROWTH, MOST_GROWTH_SHARE * (trend.mean || 0)),
+      ),
+      found: `${round(trend.mean, 0)} entries on average; ${round(growth, 0)} ± ${round(within, 0)} more at the end`,
+    },
+    {
+      check: 'the state store is empty after the retention',
+      verdict: isInterrupted && left.records > 0 ? 'cannot tell' : passes(left.records === 0),
+      found: `${count(left.records)} entries`,
+    },
+    {
+      check: 'the schedule fired until the end',
+      verdict: passes(scheduleIdleSeconds <= MOST_IDLE_SECONDS),
+      found: `last fired ${round(scheduleIdleSeconds, 1)} seconds before the end`,
+    },
   ];
 }
 

@@ -1,12 +1,12 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { SoakJob } from './soak-job.mjs';
+import { pushBatch, pushCancelled, pushDebounced, pushFlow, pushTracked } from './features.mjs';
+import { jobOf } from './soak-job.mjs';
 
 const TICK_MS = 10;
 const MOST_IN_FLIGHT = 64;
 /** Pushing pauses at this backlog, so that a slow worker cannot fill the server. */
 const MOST_PENDING = 10_000;
 const UNIQUE_KEYS = 50;
-const NOTE = 'x'.repeat(120);
 
 /** The mix of pushes per hundred job numbers: how many numbers each kind uses, and how it pushes. */
 const KINDS = [
@@ -23,11 +23,13 @@ const KINDS = [
   { from: 21, numbers: 1, push: (queue, [n]) => pushOne(queue, jobOf(n), { priority: (n % 3) - 1 }) },
   { from: 30, numbers: 10, push: (queue, numbers) => queue.pushMany(numbers.map((n) => jobOf(n))) },
   { from: 60, numbers: 1, push: (queue, [n]) => pushOne(queue, jobOf(n)) },
+  { from: 70, numbers: 1, push: pushTracked },
+  { from: 71, numbers: 1, push: pushCancelled },
+  { from: 72, numbers: 1, push: pushDebounced },
+  { from: 73, numbers: 5, push: pushBatch },
+  { from: 78, numbers: 3, push: pushFlow },
+  { from: 81, numbers: 1, push: (queue, [n]) => pushOne(queue, jobOf(n)) },
 ];
-
-function jobOf(n, behaviour = 'none') {
-  return new SoakJob(n, behaviour, NOTE, '2026-01-01T00:00:00Z');
-}
 
 async function pushOne(queue, job, options = {}) {
   return [await queue.push(job, options)];
@@ -66,7 +68,7 @@ async function note(answer, numbers, tally, onError) {
     const ids = await answer;
     for (const [index, n] of numbers.entries()) {
       if (ids[index] === null) tally.refused += 1;
-      else tally.push(n);
+      else if (ids[index] !== undefined) tally.push(n);
     }
   } catch (error) {
     tally.unknown += numbers.length;

@@ -59,6 +59,7 @@ export function figuresOf(samples) {
     pusher: figuresOfProcess(samples, 'pusher'),
     worker: figuresOfProcess(samples, 'worker'),
     storedItems: rangeOf(samples.map(({ stored }) => stored.items)),
+    stateRecords: rangeOf(samples.map(({ stored }) => stored.records)),
     storedBytes: rangeOf(samples.map(({ stored }) => stored.bytes)),
   };
 }

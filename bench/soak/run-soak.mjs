@@ -1,9 +1,10 @@
 import 'reflect-metadata';
 import { setTimeout as pause } from 'node:timers/promises';
 import { NestFactory } from '@nestjs/core';
-import { Queue, QueueAdmin } from '../../dist/lib/index.js';
+import { Queue, QueueAdmin, QueueSchedules } from '../../dist/lib/index.js';
 import { backendOf } from '../support/ping-backend.mjs';
 import { checkSoak } from './checker.mjs';
+import { startSchedule, stateRemoved } from './features.mjs';
 import { Tally } from './tally.mjs';
 import { testbeds } from './testbeds.mjs';
 import { processSampler } from './process-sample.mjs';
@@ -38,19 +39,12 @@ async function soakOn(testbed, { name, minutes, rate, concurrency, signal }) {
     moduleOver(await backendOf(testbed.backend), { done: new DoneJobs(), events: new EventCounts() }),
     { logger: false },
   );
-  const admin = await app.resolve(QueueAdmin);
-  const retrying = retryFailedJobs(admin);
+  const retrying = retryFailedJobs(await app.resolve(QueueAdmin));
+  const stopSchedule = await startSchedule(await app.resolve(QueueSchedules));
   const over = endAfter(minutes, signal);
   const startedAt = performance.now();
-  const sampling = startSampling({
-    tally,
-    worker,
-    testbed,
-    minutes,
-    sampleSelf: processSampler(),
-    say,
-    signal: over,
-  });
+  const sampleSelf = processSampler();
+  const sampling = startSampling({ tally, worker, testbed, minutes, sampleSelf, say, signal: over });
   const pushErrors = [];
   await pushJobs({
     queue: app.get(Queue),
@@ -60,9 +54,12 @@ async function soakOn(testbed, { name, minutes, rate, concurrency, signal }) {
     onError: (error) => pushErrors.length < 20 && pushErrors.push(error),
   });
   const pushedMinutes = (performance.now() - startedAt) / 60_000;
+  const scheduleIdleSeconds = await stopSchedule();
   const samples = await sampling;
   say('pushed; waiting for the jobs that are left');
   await drained(tally);
+  say('waiting for the end of the retention');
+  await stateRemoved(testbed, signal);
   await worker.sample();
   const retried = await retrying.stop();
   const exitCode = await worker.stop();
@@ -82,6 +79,8 @@ async function soakOn(testbed, { name, minutes, rate, concurrency, signal }) {
     jobs: { pushed, handled, duplicates, refused, unknown, ...tally.account },
     events: worker.events,
     retried,
+    scheduleIdleSeconds,
+    isInterrupted: signal.aborted,
     left,
     exitCode,
   };

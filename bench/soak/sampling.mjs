@@ -40,6 +40,7 @@ function lineOf({ minute, pending, pusher, worker, stored }, { pushed, handled, 
     `sockets ${both('sockets', 0)}`,
     `waiting ${count(pending)}`,
     `${unit} ${count(stored.items)}`,
+    `state ${count(stored.records)}`,
     `lag p99 ${both('lagP99Ms', 0)} ms`,
   ].join('  ');
 }

@@ -40,7 +40,7 @@ export const visitProvider = {
   useFactory: (done) => new Visit(done),
 };
 
-/** A job that succeeds at once, or after one release, deferral or permanent failure. */
+/** A job that succeeds at once, or after one release, deferral or permanent failure. An `uncounted` one reports nothing. */
 export class SoakJob {
   constructor(n, behaviour, note, at) {
     this.n = n;
@@ -53,8 +53,14 @@ export class SoakJob {
     if (this.behaviour === 'retry' && delivery.attempts === 1) throw new Error('not yet');
     if (this.behaviour === 'defer' && delivery.deferrals === 0) throw new DeferJobException(1);
     if (this.behaviour === 'fail' && visit.done.failsNow(this.n)) throw new FailJobException('given up on');
-    visit.done.done(this.n);
+    if (this.behaviour !== 'uncounted') visit.done.done(this.n);
   }
 }
 Handle()(SoakJob.prototype, 'handle', Object.getOwnPropertyDescriptor(SoakJob.prototype, 'handle'));
 Job({ name: 'soak.job', queue: 'soak', maxAttempts: 3, backoff: 1, inject: [Visit, JobDelivery] })(SoakJob);
+
+const NOTE = 'x'.repeat(120);
+
+export function jobOf(n, behaviour = 'none') {
+  return new SoakJob(n, behaviour, NOTE, '2026-01-01T00:00:00Z');
+}

@@ -1,6 +1,7 @@
 // The storage of a soak: a private database or prefix, with functions to measure its size and to remove it.
 import { randomBytes } from 'node:crypto';
 import { migrateSqlQueue } from '../../dist/lib/sql.js';
+import { FEATURE_OPTIONS } from './features.mjs';
 
 const newName = () => `kinetis_test_soak_${randomBytes(6).toString('hex')}`;
 
@@ -26,8 +27,8 @@ const SQL_SERVERS = {
   },
 };
 
-const ROWS =
-  'select (select count(*) from kinetis_queue_jobs) as jobs, (select count(*) from kinetis_queue_failed_jobs) as failed';
+const ROWS = `select (select count(*) from kinetis_queue_jobs) as jobs, (select count(*) from kinetis_queue_failed_jobs) as failed,
+  (select count(*) from kinetis_queue_state_records) as records`;
 
 const VACUUM_EVERY_MS = 60_000;
 
@@ -38,7 +39,7 @@ async function vacuumWhereNeeded(orm, asked) {
   const vacuum = () =>
     orm.em
       .getConnection()
-      .execute('vacuum (analyze) kinetis_queue_jobs, kinetis_queue_failed_jobs')
+      .execute('vacuum (analyze)')
       .catch((error) => console.error(`vacuum: ${error.message}`));
   return setInterval(vacuum, VACUUM_EVERY_MS).unref();
 }
@@ -56,12 +57,16 @@ async function sqlTestbed({ driver, url, administrative, drop, version, bytes, v
   const own = await open(name);
   const vacuuming = vacuums === null ? null : await vacuumWhereNeeded(own, vacuums);
   return {
-    backend: { name: 'sql', options: { connection } },
+    backend: { name: 'sql', options: { connection, ...FEATURE_OPTIONS } },
     version: (await ask(own, version)).version,
     unit: 'rows',
     async stored() {
-      const { jobs, failed } = await ask(own, ROWS);
-      return { items: Number(jobs) + Number(failed), bytes: Number((await ask(own, bytes)).bytes) };
+      const { jobs, failed, records } = await ask(own, ROWS);
+      return {
+        items: Number(jobs) + Number(failed),
+        records: Number(records),
+        bytes: Number((await ask(own, bytes)).bytes),
+      };
     },
     /** What is left when every job is done. */
     atRest: 0,
@@ -101,17 +106,22 @@ async function redisTestbed() {
     return [...found];
   };
   return {
-    backend: { name: 'redis', options: { url, prefix } },
+    backend: { name: 'redis', options: { url, prefix, ...FEATURE_OPTIONS } },
     version: `Redis ${version}`,
     unit: 'members of keys',
     async stored() {
       const own = await keys();
-      const items = await client.eval(COUNT_MEMBERS, own.length, ...own);
+      const members = (some) => client.eval(COUNT_MEMBERS, some.length, ...some);
+      const isState = (key) => key.startsWith(`${prefix}:state:`);
+      // The limits of a queue are a few fields that belong to no job.
+      const items = await members(own.filter((key) => !isState(key) && !key.endsWith(':limits')));
+      // This includes the entries of their indexes.
+      const records = await members(own.filter(isState));
       const sizes = await Promise.all(own.map((key) => client.memory('USAGE', key)));
-      return { items, bytes: sizes.reduce((sum, size) => sum + (size ?? 0), 0) };
+      return { items, records, bytes: sizes.reduce((sum, size) => sum + (size ?? 0), 0) };
     },
-    // The name of the queue in the registry of queues.
-    atRest: 1,
+    // The names of the two queues in the registry of queues.
+    atRest: 2,
     async close() {
       const own = await keys();
       if (own.length > 0) await client.del(...own);

@@ -1,6 +1,7 @@
 // The worker process. It reports completed jobs to its parent, and samples itself on request.
 import { runWorker } from '../../dist/lib/index.js';
 import { backendOf } from '../support/ping-backend.mjs';
+import { FEATURE_QUEUE } from './features.mjs';
 import { processSampler } from './process-sample.mjs';
 import { DoneJobs } from './soak-job.mjs';
 import { EventCounts, moduleOver } from './soak-module.mjs';
@@ -34,7 +35,7 @@ const quiet = {
 };
 await runWorker(moduleOver(backend, { done, events }), {
   logger: quiet,
-  argv: [`--concurrency=${concurrency}`],
+  argv: [`--queue=${FEATURE_QUEUE},soak`, `--concurrency=${concurrency}`],
   configure: () => process.send({ ready: true }),
   exit: (code) => tellDone(() => process.exit(code)),
 });
