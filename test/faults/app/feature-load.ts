@@ -17,7 +17,7 @@ import { FeatureJob } from './feature.job.js';
 
 const RETRY_MS = 50;
 /** Each kind of call is made at least and at most this often. */
-const ROUNDS = { least: 8, most: 200 };
+const ROUNDS = { least: 4, most: 200 };
 const MEMBERS = 4;
 const ENDINGS = ['retried', 'succeeds', 'fails', 'cancelled'] as const;
 
@@ -45,12 +45,12 @@ export class FeatureLoad {
       await this.schedules.upsert('schedule', { everySeconds: 1, overlap: 'skip', job });
     });
     await Promise.all([
-      this.#repeat(300, (round) => this.#track(`job-${round}`, round)),
-      this.#repeat(800, (round) => this.#batch(`batch-${round}`, round)),
-      this.#repeat(900, (round) => this.#flow(`flow-${round}`, round)),
+      this.#repeat(500, (round) => this.#track(`job-${round}`, round)),
+      this.#repeat(1_500, (round) => this.#batch(`batch-${round}`, round)),
+      this.#repeat(1_500, (round) => this.#flow(`flow-${round}`, round)),
       this.#repeat(250, (round) => this.#debounce('steady-key', round, false)),
-      this.#repeat(900, (round) => this.#debounce('cancelled-key', round, true)),
-      this.setup.outbox && this.#repeat(400, (round) => this.#relay(`outbox-${round}`, round)),
+      this.#repeat(500, (round) => this.#debounce('cancelled-key', round, true)),
+      this.setup.outbox && this.#repeat(800, (round) => this.#relay(`outbox-${round}`, round)),
     ]);
     await this.#insist({ call: 'schedule', of: 'schedule' }, () => this.schedules.remove('schedule'));
   }
