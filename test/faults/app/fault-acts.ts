@@ -14,7 +14,7 @@ export class FaultActs {
 
   constructor(private readonly history: HistoryWriter) {}
 
-  die(job: number): void {
+  die(job: number | string): void {
     if (!firstTimes(this.#folder, `dies-${job}`, 1)) return;
     this.#fault('killed');
     process.kill(process.pid, 'SIGKILL');

@@ -17,7 +17,7 @@ import { FeatureJob } from './feature.job.js';
 
 const RETRY_MS = 50;
 /** Each kind of call is made at least and at most this often. */
-const ROUNDS = { least: 4, most: 200 };
+const ROUNDS = { least: 4, most: 40 };
 const MEMBERS = 4;
 const ENDINGS = ['retried', 'succeeds', 'fails', 'cancelled'] as const;
 
@@ -136,14 +136,14 @@ export class FeatureLoad {
     const push = (step: number) => {
       const job = FeatureJob.of({
         ...this.#plan('debounced', key, step),
-        durationMs: this.#random.integer(200, 1_000),
+        durationMs: this.#random.integer(cancels ? 700 : 100, 1_200),
       });
       const debounce = { key, seconds: 0.1, maxWaitSeconds: 0.5 };
       return this.#insist({ call: 'debounce', of: key, step }, () => this.queue.push(job, { debounce }));
     };
     const id = await push(2 * round);
     if (!cancels || typeof id !== 'string') return;
-    await sleep(this.#random.integer(0, 600));
+    await sleep(this.#random.integer(200, 1_200));
     await this.#cancel(key, id);
     await push(2 * round + 1);
   }

@@ -3,11 +3,15 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FailJobException, Handle, Job, JobDelivery, Queue } from '@kinetis/nestjs-queue';
 import { HistoryWriter } from '../history/history-writer.js';
+import { FaultActs } from './fault-acts.js';
 import { faultVariable } from './fault-environment.js';
 import { FEATURE_QUEUE, type FeaturePlan } from './feature-plan.js';
 
 /** Every third due time of a schedule runs into the next one. */
 const OVERLAPPING_MS = 1_100;
+
+/** The first job in each of these roles kills its worker after its effect. */
+const FATAL_ROLES = process.env['FAULT_FATAL_ROLES']?.split(',') ?? [];
 
 let runs = 0;
 
@@ -29,7 +33,12 @@ export class FeatureJob {
   }
 
   @Handle()
-  async handle(history: HistoryWriter, queue: Queue, delivery: JobDelivery): Promise<string> {
+  async handle(
+    history: HistoryWriter,
+    acts: FaultActs,
+    queue: Queue,
+    delivery: JobDelivery,
+  ): Promise<string> {
     const plan = JSON.parse(this.plan) as FeaturePlan;
     const dueAt = delivery.scheduledAt?.getTime();
     runs += 1;
@@ -48,6 +57,7 @@ export class FeatureJob {
       throw error;
     }
     history.write({ kind: 'run-end', run, outcome: 'returned' });
+    if (FATAL_ROLES.includes(role)) acts.die(role);
     return run;
   }
 }

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { waitFor } from '../../support/eventually.js';
 import type { Random } from '../../support/random.js';
 import { PLAN_FILE, pushesAllowed, type PushPlan } from '../app/job-plan.js';
+import { runsOf } from '../checker/feature-runs.js';
 import type { FaultEntry, FaultName, HandleEntry } from '../history/entries.js';
 import { HistoryReader } from '../history/history-reader.js';
 import { HistoryWriter } from '../history/history-writer.js';
@@ -173,13 +174,15 @@ export class FaultRun {
     });
   }
 
-  /** Waits until a slow job is in flight. If there are several, the seed picks one. */
+  /** Waits until a slow job is in flight. The seed picks one, if it can from a worker that also runs a feature's job. */
   async busy(): Promise<Busy> {
     return waitFor(
       'a delivery of a slow job in flight',
       () => {
         const busy = this.busyNow().filter(({ start }) => this.slowJobs.has(start.job));
-        return busy.length > 0 && this.random.pick(busy);
+        const running = runsOf(this.history.entries()).filter(({ end }) => end === null);
+        const best = busy.filter(({ worker }) => running.some(({ process }) => process === worker.name));
+        return busy.length > 0 && this.random.pick(best.length > 0 ? best : busy);
       },
       30_000,
     );

@@ -1,4 +1,5 @@
 import { waitFor } from '../../../support/eventually.js';
+import type { FeatureRole } from '../../app/feature-plan.js';
 import { everywhere, type Scenario, NEEDS_NOTHING } from '../../scenario.js';
 
 const KILLS = 2;
@@ -21,6 +22,7 @@ export const workerKilled: Scenario = {
 };
 
 const FATAL_JOBS: readonly number[] = [45, 120];
+const FATAL_ROLES: readonly FeatureRole[] = ['member', 'onFailure', 'debounced'];
 
 /** A worker dies between a job's side effect and its ack, so the job runs twice. */
 export const killedBeforeAck: Scenario = {
@@ -29,9 +31,11 @@ export const killedBeforeAck: Scenario = {
   needs: NEEDS_NOTHING,
   expectedHits: [{ fault: 'killed', while: 'settlement', times: FATAL_JOBS.length }],
   reason: everywhere,
+  workers: { environment: { FAULT_FATAL_ROLES: FATAL_ROLES.join(',') } },
   plan: (_random, job) => (FATAL_JOBS.includes(job) ? { kind: 'dies-after-effect' } : {}),
   async inject(run) {
-    await waitFor('the deaths of workers', () => run.history.of('fault').length >= FATAL_JOBS.length, 60_000);
+    const deaths = FATAL_JOBS.length + (run.features === null ? 0 : FATAL_ROLES.length);
+    await waitFor('the deaths of workers', () => run.history.of('fault').length >= deaths, deaths * 30_000);
   },
 };
 
