@@ -16,7 +16,7 @@ const RECOVERY_MS = 3 * OUTAGE_RETRY_MS;
 /** A release waits this long for another request that can carry it. */
 const RELEASE_MS = 10;
 /** How long a slow store may hold up the worker's stop. */
-const CLOSE_PATIENCE_MS = 2_000;
+const CLOSE_TIMEOUT_MS = 2_000;
 
 export interface PermitOptions {
   readonly limits: LimitSettings;
@@ -115,7 +115,7 @@ export class QueuePermits implements FetchLimit {
 
   /** Frees the permits now. If that fails, they expire. */
   async close(): Promise<void> {
-    if (this.#serial > 0) await endsWithin(CLOSE_PATIENCE_MS, this.#requests.add(0));
+    if (this.#serial > 0) await endsWithin(CLOSE_TIMEOUT_MS, this.#requests.add(0));
   }
 
   /** Never rejects. */

@@ -16,7 +16,7 @@ export interface QueueRow extends GroupRow {
   limits: string | null;
 }
 
-export type Survey = Awaited<ReturnType<GroupTable['survey']>>;
+export type Snapshot = Awaited<ReturnType<GroupTable['snapshot']>>;
 
 /** The statements for the groups of one queue, on one connection. Only the holder of `lock()` may write. */
 export class GroupTable {
@@ -60,10 +60,10 @@ export class GroupTable {
   }
 
   /** `running` is counted only if `limits` has a concurrency. */
-  async survey(limits: Pick<LimitSettings, 'concurrency'> | undefined) {
+  async snapshot(limits: Pick<LimitSettings, 'concurrency'> | undefined) {
     await this.#dialect.addGroupColumns?.(this.#session);
     const counts = limits?.concurrency === undefined ? 0 : 1;
-    const row = (await first(this.#session, this.#sql.survey, { queue: this.#queue, counts })) ?? {};
+    const row = (await first(this.#session, this.#sql.snapshot, { queue: this.#queue, counts })) ?? {};
     const own: QueueRow = {
       ...groupRowOf(WHOLE_QUEUE, row),
       lastTurn: Number(row['last_turn'] ?? 0),

@@ -11,7 +11,7 @@ import {
   roomOf,
   WHOLE_QUEUE,
 } from './group-row.js';
-import type { GroupTable, Survey } from './group-table.js';
+import type { GroupTable, Snapshot } from './group-table.js';
 
 /** The most arrivals, due jobs or waiting groups that one round deals with. It bounds how long the lock is held. */
 const BATCH_SIZE = 1_000;
@@ -28,7 +28,7 @@ export interface RoundResult {
 }
 
 /** A group that may start jobs, or the jobs without a group. */
-interface Lane {
+interface Candidate {
   readonly row: GroupRow;
   /** How many jobs its limits allow. */
   readonly room: number;
@@ -45,28 +45,31 @@ interface Lane {
 export class Round {
   readonly #table: GroupTable;
   readonly #limits: LimitSettings | undefined;
-  readonly #survey: Survey;
+  readonly #snapshot: Snapshot;
   /** The groups to write back, and the names of those to delete. */
   readonly #changed: GroupRow[] = [];
   readonly #emptied: string[] = [];
   #wakeAt: number;
 
-  private constructor(table: GroupTable, limits: LimitSettings | undefined, survey: Survey) {
+  private constructor(table: GroupTable, limits: LimitSettings | undefined, snapshot: Snapshot) {
     this.#table = table;
     this.#limits = limits;
-    this.#survey = survey;
+    this.#snapshot = snapshot;
     // A job that is still due is locked by another transaction. Waking for it at once would spin.
-    this.#wakeAt = Math.min(survey.nextJobAt > survey.now ? survey.nextJobAt : Infinity, survey.nextGroupAt);
+    this.#wakeAt = Math.min(
+      snapshot.nextJobAt > snapshot.now ? snapshot.nextJobAt : Infinity,
+      snapshot.nextGroupAt,
+    );
   }
 
   static async begin(table: GroupTable, limits: LimitSettings | undefined): Promise<Round> {
-    return new Round(table, limits, await table.survey(limits));
+    return new Round(table, limits, await table.snapshot(limits));
   }
 
   /** Returns the result if a round would change nothing, or else null. It needs no lock. */
   async idleResult(): Promise<RoundResult | null> {
-    const { now, hasPlainReady, hasGroups, hasOwnRow } = this.#survey;
-    if (this.#hasNews || (this.#isPlain && hasOwnRow)) return null;
+    const { now, hasPlainReady, hasGroups, hasOwnRow } = this.#snapshot;
+    if (this.#mustCatchUp || (this.#isPlain && hasOwnRow)) return null;
     if (this.#room > 0) {
       if (hasPlainReady) return null;
       const concurrency = this.#limits?.perGroup?.concurrency;
@@ -77,44 +80,44 @@ export class Round {
 
   /** Needs the lock. `isLate` makes it lease jobs even if it is behind with arrivals and due jobs. */
   async reserve(request: ReserveRequest, isLate: boolean): Promise<RoundResult> {
-    if (!this.#hasNews) return this.#lease(request);
-    if ((await this.#takeNews()) && !isLate) return this.#result([], true);
+    if (!this.#mustCatchUp) return this.#lease(request);
+    if ((await this.#catchUp()) && !isLate) return this.#result([], true);
     return (await Round.begin(this.#table, this.#limits)).#lease(request);
   }
 
   /** Needs the lock. Deletes a batch of empty groups. Returns true if there may be more. */
   async tidy(): Promise<boolean> {
-    if (await this.#takeNews()) return true;
+    if (await this.#catchUp()) return true;
     const round = await Round.begin(this.#table, this.#limits);
-    const lanes = await round.#lanes(BATCH_SIZE);
+    const candidates = await round.#findCandidates(BATCH_SIZE);
     await round.#write();
-    return lanes === null;
+    return candidates === null;
   }
 
   get #limitsText(): string | null {
     return this.#limits === undefined ? null : JSON.stringify(this.#limits);
   }
 
-  get #hasNews(): boolean {
-    const { now, own, hasArrivals, hasPlainDue, nextJobAt } = this.#survey;
+  get #mustCatchUp(): boolean {
+    const { now, own, hasArrivals, hasPlainDue, nextJobAt } = this.#snapshot;
     return hasArrivals || hasPlainDue || nextJobAt <= now || own.limits !== this.#limitsText;
   }
 
   get #isPlain(): boolean {
-    const { now, own, hasGroups } = this.#survey;
-    return this.#limits === undefined && !hasGroups && !this.#hasNews && expiresAt(own) <= now;
+    const { now, own, hasGroups } = this.#snapshot;
+    return this.#limits === undefined && !hasGroups && !this.#mustCatchUp && expiresAt(own) <= now;
   }
 
   /** How many jobs the limits of the whole queue allow. */
   get #room(): number {
-    const { now, own, running, isPaused } = this.#survey;
+    const { now, own, running, isPaused } = this.#snapshot;
     if (isPaused) return 0;
     return this.#limits === undefined ? Infinity : roomOf(own, this.#limits, running, now).room;
   }
 
   /** Makes due jobs ready, and wakes the groups with new jobs. Returns true if there may be more of either. */
-  async #takeNews(): Promise<boolean> {
-    const { now, own, hasArrivals, hasPlainDue, nextJobAt } = this.#survey;
+  async #catchUp(): Promise<boolean> {
+    const { now, own, hasArrivals, hasPlainDue, nextJobAt } = this.#snapshot;
     const table = this.#table;
     if (hasPlainDue) await table.promotePlainJobs();
     const due = nextJobAt <= now ? await table.promoteGroupedJobs(BATCH_SIZE) : [];
@@ -128,47 +131,47 @@ export class Round {
 
   async #lease({ limit, token, leaseSeconds }: ReserveRequest): Promise<RoundResult> {
     const room = Math.min(limit, this.#room);
-    const lanes = room === 0 ? [] : await this.#lanes(room);
-    const dealt = await this.#deal(lanes ?? [], room);
+    const candidates = room === 0 ? [] : await this.#findCandidates(room);
+    const dealt = await this.#deal(candidates ?? [], room);
     const leased = await this.#table.lease([...dealt.keys()], token, leaseSeconds);
     const bySeq = new Map(leased.map((row) => [Number(row['seq']), row]));
-    const started = new Map<Lane, SqlRow[]>();
-    for (const [seq, lane] of dealt) {
-      const rows = started.get(lane) ?? [];
+    const started = new Map<Candidate, SqlRow[]>();
+    for (const [seq, candidate] of dealt) {
+      const rows = started.get(candidate) ?? [];
       if (bySeq.has(seq)) rows.push(bySeq.get(seq) as SqlRow);
-      started.set(lane, rows);
-      lane.row.turn = ++this.#survey.own.lastTurn;
+      started.set(candidate, rows);
+      candidate.row.turn = ++this.#snapshot.own.lastTurn;
     }
-    for (const [lane, rows] of started) this.#endTurn(lane, rows);
+    for (const [candidate, rows] of started) this.#endTurn(candidate, rows);
     if (this.#isPlain) this.#emptied.push(WHOLE_QUEUE);
     else if (dealt.size > 0) this.#endQueueTurn(leased.length);
     await this.#write();
     return this.#result(
       [...dealt.keys()].map((seq) => bySeq.get(seq)).filter((row) => row !== undefined),
-      lanes === null,
+      candidates === null,
     );
   }
 
   /**
-   * Returns the first `count` lanes in line, and sets aside the groups before them that are empty or must wait. Returns
+   * Returns the first `count` candidates in line, and sets aside the groups before them that are empty or must wait. Returns
    * null if a whole batch of groups was not enough to find them.
    */
-  async #lanes(count: number): Promise<Lane[] | null> {
-    const { now, own, hasGroups, hasPlainReady } = this.#survey;
-    const lanes: Lane[] = [];
+  async #findCandidates(count: number): Promise<Candidate[] | null> {
+    const { now, own, hasGroups, hasPlainReady } = this.#snapshot;
+    const candidates: Candidate[] = [];
     for (const size of hasGroups ? [count, count + BATCH_SIZE] : []) {
       await this.#write();
       const rows = await this.#table.candidates(now, this.#limits?.perGroup?.concurrency, size);
-      lanes.splice(0, lanes.length, ...rows.flatMap((row) => this.#laneOf(row) ?? []));
-      if (rows.length < size || lanes.length >= count) break;
+      candidates.splice(0, candidates.length, ...rows.flatMap((row) => this.#candidateOf(row) ?? []));
+      if (rows.length < size || candidates.length >= count) break;
       if (size > count) return null;
     }
-    if (hasPlainReady) lanes.push({ row: own, room: Infinity, seqs: [], isComplete: false });
-    return lanes.sort(({ row: a }, { row: b }) => a.dueAt - b.dueAt || a.turn - b.turn);
+    if (hasPlainReady) candidates.push({ row: own, room: Infinity, seqs: [], isComplete: false });
+    return candidates.sort(({ row: a }, { row: b }) => a.dueAt - b.dueAt || a.turn - b.turn);
   }
 
-  #laneOf(found: SqlRow): Lane | null {
-    const { now } = this.#survey;
+  #candidateOf(found: SqlRow): Candidate | null {
+    const { now } = this.#snapshot;
     const limits = this.#limits?.perGroup;
     const row = groupRowOf(String(found['group_name']), found);
     const holder = limits?.ordered === true ? numberOrNull(found['holder_seq']) : null;
@@ -183,38 +186,39 @@ export class Round {
     return null;
   }
 
-  /** Takes one job from each lane, again and again. Returns the lane of each job, in the order of delivery. */
-  async #deal(lanes: readonly Lane[], count: number): Promise<Map<number, Lane>> {
-    const dealt = new Map<number, Lane>();
-    for (let index = 0; dealt.size < count && lanes.length > 0; index += 1) {
+  /** Takes one job from each candidate, again and again. Returns the candidate of each job, in the order of delivery. */
+  async #deal(candidates: readonly Candidate[], count: number): Promise<Map<number, Candidate>> {
+    const dealt = new Map<number, Candidate>();
+    for (let index = 0; dealt.size < count && candidates.length > 0; index += 1) {
       const left = count - dealt.size;
-      lanes = lanes.filter(({ room }) => room > index);
-      const unread = lanes.filter(({ seqs, isComplete }) => seqs.length <= index && !isComplete);
+      candidates = candidates.filter(({ room }) => room > index);
+      const unread = candidates.filter(({ seqs, isComplete }) => seqs.length <= index && !isComplete);
       // One more job than the share tells whether the group is empty afterwards.
-      if (unread.length > 0) await this.#read(unread, index + Math.ceil(left / lanes.length) + 1);
-      lanes = lanes.filter(({ seqs }) => seqs.length > index);
-      for (const lane of lanes.slice(0, left)) dealt.set(lane.seqs[index] as number, lane);
+      if (unread.length > 0) await this.#read(unread, index + Math.ceil(left / candidates.length) + 1);
+      candidates = candidates.filter(({ seqs }) => seqs.length > index);
+      for (const candidate of candidates.slice(0, left))
+        dealt.set(candidate.seqs[index] as number, candidate);
     }
     return dealt;
   }
 
-  async #read(lanes: readonly Lane[], limit: number): Promise<void> {
-    const found = new Map(lanes.map(({ row }) => [row.name, [] as number[]]));
+  async #read(candidates: readonly Candidate[], limit: number): Promise<void> {
+    const found = new Map(candidates.map(({ row }) => [row.name, [] as number[]]));
     for (const job of await this.#table.firstJobs([...found.keys()], limit)) {
       found.get(String(job['group_name']))?.push(Number(job['seq']));
     }
-    for (const lane of lanes) {
-      const seqs = found.get(lane.row.name) ?? [];
+    for (const candidate of candidates) {
+      const seqs = found.get(candidate.row.name) ?? [];
       // A push may have changed the order since the last read. The jobs that were dealt keep their places.
-      const known = new Set(lane.seqs);
-      lane.seqs.push(...seqs.filter((seq) => !known.has(seq)));
-      lane.isComplete = seqs.length < limit;
+      const known = new Set(candidate.seqs);
+      candidate.seqs.push(...seqs.filter((seq) => !known.has(seq)));
+      candidate.isComplete = seqs.length < limit;
     }
   }
 
-  /** Sends a lane to the end of the line. */
-  #endTurn({ row, seqs, isComplete }: Lane, started: readonly SqlRow[]): void {
-    const { now } = this.#survey;
+  /** Sends a candidate to the end of the line. */
+  #endTurn({ row, seqs, isComplete }: Candidate, started: readonly SqlRow[]): void {
+    const { now } = this.#snapshot;
     if (row.name === WHOLE_QUEUE) return void (row.dueAt = now);
     const { rate, ordered = false } = this.#limits?.perGroup ?? {};
     if (rate !== undefined) row.fullAt = afterStarts(rate, row.fullAt, now, started.length);
@@ -225,7 +229,7 @@ export class Round {
   }
 
   #endQueueTurn(started: number): void {
-    const { now, own } = this.#survey;
+    const { now, own } = this.#snapshot;
     const rate = this.#limits?.rate;
     if (rate !== undefined) own.fullAt = afterStarts(rate, own.fullAt, now, started);
     this.#changed.push(own);
@@ -233,13 +237,13 @@ export class Round {
 
   /** An empty group keeps its row until its rate and its pause have passed. */
   #empty(row: GroupRow): void {
-    if (expiresAt(row) > this.#survey.now) this.#keep(row, expiresAt(row));
+    if (expiresAt(row) > this.#snapshot.now) this.#keep(row, expiresAt(row));
     else this.#emptied.push(row.name);
   }
 
   #keep(row: GroupRow, dueAt: number): void {
     this.#changed.push({ ...row, dueAt });
-    if (dueAt > this.#survey.now) this.#wakeAt = Math.min(this.#wakeAt, dueAt);
+    if (dueAt > this.#snapshot.now) this.#wakeAt = Math.min(this.#wakeAt, dueAt);
   }
 
   async #write(): Promise<void> {
@@ -248,7 +252,7 @@ export class Round {
   }
 
   #result(rows: readonly SqlRow[], isBehind = false): RoundResult {
-    const { now, own } = this.#survey;
+    const { now, own } = this.#snapshot;
     const opensAt = openAt(own, this.#limits?.rate, now);
     // While the whole queue must wait, the times of its groups do not matter.
     const wakeAt = this.#limits !== undefined && opensAt > now ? opensAt : this.#wakeAt;

@@ -135,7 +135,7 @@ export class SqlGroups {
   async pauseFor(queue: string, group: string | null, seconds: number): Promise<void> {
     await this.#assertTables();
     await this.#locked(queue, async (table) => {
-      const { now, own } = await table.survey(undefined);
+      const { now, own } = await table.snapshot(undefined);
       const row = group === null ? own : await table.find(encodeGroup(group));
       row.pausedUntil = Math.max(row.pausedUntil, bounded(now + seconds * 1_000));
       if (group !== null) row.dueAt = Math.max(row.dueAt, row.pausedUntil);
@@ -167,10 +167,10 @@ export class SqlGroups {
     const cleared = await deleteInBatches(batchSize, (limit) =>
       this.#client.session((session, dialect) => clearGroupedJobs(session, dialect, queue, limit)),
     );
-    await this.#locked(queue, async (table) => table.wakeAll((await table.survey(undefined)).now));
+    await this.#locked(queue, async (table) => table.wakeAll((await table.snapshot(undefined)).now));
     const batch = async (table: GroupTable): Promise<boolean> => {
       // This may be a tool that does not know the limits, so it must not replace the stored ones.
-      const limits = storedLimits((await table.survey(undefined)).own.limits);
+      const limits = storedLimits((await table.snapshot(undefined)).own.limits);
       return (await Round.begin(table, limits)).tidy();
     };
     while (await this.#locked(queue, batch));
@@ -254,7 +254,7 @@ async function statusOf(
   configured: LimitSettings | undefined,
   largest: number,
 ): Promise<LimitStatus> {
-  const { now, own, running } = await table.survey({ concurrency: 1 });
+  const { now, own, running } = await table.snapshot({ concurrency: 1 });
   const limits = configured ?? storedLimits(own.limits);
   const rows = await table.largest(Math.max(largest, 1));
   const groupOf = (row: SqlRow): GroupStatus => {
