@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import { describe } from '../internal/describe.js';
 import { BOOLEAN, type EntriesOf, integer, must, type Schema, strictOptions } from '../internal/options.js';
 import { isName, POSITIVE_SECONDS } from './checks.js';
+import type { Receipt } from './settlement.js';
 
 /**
  * How often jobs may start. Starts are spread evenly: in any period, at most `burst` more jobs start than the rate allows
@@ -153,6 +154,65 @@ export function nextStartAt(rate: Rate, fullAt: number): number {
   return fullAt - (rate.burst - 1) * intervalMs(rate);
 }
 
+/** Returns the latest `fullAt` that a rate can cause. A later one is from a slower rate, and is lowered to this. */
+export function latestFullAt(rate: Rate, now: number): number {
+  return now + rate.burst * intervalMs(rate);
+}
+
+/** Starts whose jobs did not run. `since` is when the first of them was granted, on the server's clock. */
+export interface Refund {
+  readonly count: number;
+  readonly since: number;
+}
+
+export function addRefund(refund: Refund | undefined, grantedAt: number): Refund {
+  return { count: (refund?.count ?? 0) + 1, since: Math.min(refund?.since ?? Infinity, grantedAt) };
+}
+
+/** Returns `fullAt` after a refund. What the rate has refilled since the grant may have been used, so it is left out. */
+export function afterRefund(rate: Rate, fullAt: number, now: number, { count, since }: Refund): number {
+  return fullAt - Math.max(0, count * intervalMs(rate) - Math.max(0, now - since));
+}
+
+/** How often a worker renews its limits, and how long they last once a connection with other limits has asked. */
+export const LIMITS_RENEWAL_MS = 1_000;
+export const LIMITS_LEASE_MS = 6_000;
+
+/** The limits that all workers of a queue apply (ADR 0041). Times are on the server's clock. */
+export interface VersionedLimits {
+  /** Counts the changes. */
+  readonly version: number;
+  /** As JSON, or null if the queue has none. */
+  readonly limits: string | null;
+  readonly changedAt: number;
+  /** When other limits may replace these. It is 0 while no connection has others. */
+  readonly expiresAt: number;
+}
+
+export const NO_LIMITS: VersionedLimits = { version: 0, limits: null, changedAt: 0, expiresAt: 0 };
+
+/**
+ * Returns what to store when a connection with the limits `own` uses a queue, which is `stored` itself if nothing changes.
+ * Only its first use replaces other limits at once. lib/backends/redis/scripts/parts/stored-limits.lua repeats the rules.
+ */
+export function proposeLimits(
+  stored: VersionedLimits,
+  own: string | null,
+  isFirst: boolean,
+  now: number,
+): VersionedLimits {
+  const leftMs = stored.expiresAt > 0 ? stored.expiresAt - now : Infinity;
+  if (stored.limits === own)
+    return leftMs < LIMITS_LEASE_MS - LIMITS_RENEWAL_MS ? { ...stored, expiresAt: 0 } : stored;
+  if (isFirst || stored.limits === null || leftMs <= 0)
+    return { ...stored, version: stored.version + 1, limits: own, changedAt: now, expiresAt: 0 };
+  return leftMs === Infinity ? { ...stored, expiresAt: now + LIMITS_LEASE_MS } : stored;
+}
+
+export function parseLimits(json: string | null): LimitSettings | undefined {
+  return json === null ? undefined : (JSON.parse(json) as LimitSettings);
+}
+
 /** Why jobs that are ready cannot start. `paused` is a timed pause, and `order` is a job that waits for its retry. */
 export type LimitReason = 'concurrency' | 'rate' | 'paused' | 'order';
 
@@ -172,7 +232,7 @@ export interface GroupStatus {
  * @publicApi
  */
 export interface LimitStatus {
-  /** The limits of this connection for the queue, or else those that a worker applied last. Null if there are none. */
+  /** The limits that the workers apply, or else those of this connection. Null if there are none. */
   readonly limits: QueueLimits | null;
   /** The queue-wide limit that keeps the next job from starting, or null. */
   readonly heldBy: Exclude<LimitReason, 'order'> | null;
@@ -191,4 +251,11 @@ export interface Limiter {
   pauseFor(queue: string, group: string | null, seconds: number): Promise<void>;
   /** `largest` is the most groups to list. */
   limitStatus(queue: string, largest: number): Promise<LimitStatus>;
+  /** Does what a reserve does for the limits of a queue, without leasing a job. A worker calls it every second. */
+  renewLimits?(queue: string): Promise<void>;
+  /**
+   * Returns the start of a delivery whose job did not run to the rates of its queue and its group. It is called at most once
+   * for a delivery, before its settlement, and takes effect by this connection's next `reserve()` or `renewLimits()`.
+   */
+  refundStart?(receipt: Receipt): void;
 }

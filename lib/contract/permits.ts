@@ -1,7 +1,15 @@
 import { randomText } from '../internal/random.js';
 import { sleep } from '../internal/time.js';
 import { ServerRefused } from './exceptions.js';
-import { afterStarts, intervalMs, type LimitSettings, nextStartAt, startsAllowed } from './limits.js';
+import {
+  afterRefund,
+  afterStarts,
+  intervalMs,
+  latestFullAt,
+  type LimitSettings,
+  nextStartAt,
+  startsAllowed,
+} from './limits.js';
 import type { Acquired, AcquireRequest, StateRecord, StateStore } from './state-store.js';
 
 // The rules of `StateStore.acquire()`. lib/backends/redis/scripts/state/acquire.lua repeats them.
@@ -72,8 +80,8 @@ function decide(
   const pausedUntil =
     request.pauseMs > 0 ? Math.max(stored.pausedUntil, now + request.pauseMs) : stored.pausedUntil;
   const byPause = pausedUntil > now ? 0 : Infinity;
-  // A faster rate applies at once, instead of after the interval of the previous one.
-  let fullAt = rate ? Math.min(stored.fullAt, now + rate.burst * intervalMs(rate)) : stored.fullAt;
+  let fullAt = rate ? Math.min(stored.fullAt, latestFullAt(rate, now)) : stored.fullAt;
+  if (rate && request.refund) fullAt = afterRefund(rate, fullAt, now, request.refund);
 
   const free = concurrency - request.running - sum((each) => each[2]);
   const starts = Math.max(
@@ -101,7 +109,7 @@ function decide(
       pausedUntil,
       holders: [...others, ...own],
     },
-    acquired: { starts, permits, heldBy: most > permits ? null : reason, waitMs },
+    acquired: { starts, permits, heldBy: most > permits ? null : reason, waitMs, now },
   };
 }
 

@@ -1,4 +1,4 @@
-import type { LimitSettings } from './limits.js';
+import type { LimitSettings, Refund } from './limits.js';
 import type { StoreOptions } from './store.js';
 
 /** The longest value of a record, in bytes of UTF-8. */
@@ -92,6 +92,8 @@ export interface AcquireRequest {
   readonly aheadMs: number;
   /** Grants nothing for this long. It never shortens an earlier pause. */
   readonly pauseMs: number;
+  /** Returns earlier starts to the rate. Its time is the `now` of their grant. */
+  readonly refund?: Refund | undefined;
 }
 
 /** What was granted of an `AcquireRequest`. */
@@ -102,6 +104,8 @@ export interface Acquired {
   readonly heldBy: 'concurrency' | 'rate' | 'paused' | null;
   /** The milliseconds until the rate and the pause allow another start. */
   readonly waitMs: number;
+  /** The store's time. Without it, starts are never refunded. */
+  readonly now?: number;
 }
 
 /**

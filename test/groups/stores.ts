@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, onTestFinished } from 'vitest';
-import type { QueueLimits } from '../../lib/index.js';
+import type { QueueBackend, QueueLimits } from '../../lib/index.js';
 import type { ConformanceHarness, OpenedStore } from '../../lib/testing.js';
 import { memoryHarness } from '../support/conformance/memory-harness.js';
 import { openRedisClusterHarness, openRedisHarness } from '../support/conformance/redis-harness.js';
@@ -25,8 +25,13 @@ const STORES: Record<string, () => Promise<Opened>> = {
 
 export const LEASE_SECONDS = 300;
 
+type Limits = Record<string, QueueLimits>;
+
+/** Except in memory, a second backend can have other limits. */
+type Store = Omit<Required<OpenedStore>, 'second'> & { second(limits?: Limits): Promise<QueueBackend> };
+
 /** Opens the store with these limits until the test ends. Its clock moves with `advance()`. */
-export type OpenStore = (limits: Record<string, QueueLimits>) => Promise<Required<OpenedStore>>;
+export type OpenStore = (limits: Limits) => Promise<Store>;
 
 /** Describes a suite for each backend that has groups. */
 export function describeOnEachStore(title: string, suite: (open: OpenStore, name: string) => void): void {
@@ -38,7 +43,7 @@ export function describeOnEachStore(title: string, suite: (open: OpenStore, name
       suite(async (limits) => {
         const store = await opened.harness.open({ leaseSeconds: LEASE_SECONDS, limits });
         onTestFinished(() => store.close());
-        return store as Required<OpenedStore>;
+        return store as Store;
       }, name);
     });
   }

@@ -190,6 +190,10 @@ export class MemoryBackend
     return this.#queue(queue).limitStatus(largest, this.#clock.now());
   }
 
+  refundStart(receipt: MemoryReceipt): void {
+    this.#notifying(this.#queue(receipt.entry.queue).refundStart(receipt, this.#clock.now()));
+  }
+
   async listFailed(query: FailedJobsQuery): Promise<FailedJobsPage> {
     return this.#failed?.list(query) ?? { jobs: [], cursor: null };
   }
@@ -284,7 +288,7 @@ export class MemoryBackend
     if (entry === undefined) return null;
     const leaseSeconds = leaseSecondsOf(entry.header?.leaseSeconds, this.leaseSeconds);
     queue.lease(entry, now, leaseSeconds);
-    const receipt: MemoryReceipt = { entry, serial: entry.serial };
+    const receipt: MemoryReceipt = { entry, serial: entry.serial, reservedAt: now };
     const item = { queue: entry.queue, receipt, header: entry.header, body: entry.body, leaseSeconds };
     return entry.group === undefined ? item : { ...item, group: entry.group };
   }

@@ -21,6 +21,7 @@ export interface MemoryEntry {
 export interface MemoryReceipt {
   readonly entry: MemoryEntry;
   readonly serial: number;
+  readonly reservedAt: number;
 }
 
 /** An unreadable header counts as rank 0. */

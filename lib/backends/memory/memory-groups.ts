@@ -1,4 +1,5 @@
 import {
+  afterRefund,
   afterStarts,
   type GroupStatus,
   type LimitReason,
@@ -43,6 +44,11 @@ export class Limit {
   start(now: number): void {
     this.running += 1;
     if (this.#rate !== undefined) this.#fullAt = afterStarts(this.#rate, this.#fullAt, now, 1);
+  }
+
+  refund(since: number, now: number): void {
+    if (this.#rate !== undefined)
+      this.#fullAt = afterRefund(this.#rate, this.#fullAt, now, { count: 1, since });
   }
 
   pauseUntil(time: number): void {
@@ -138,6 +144,12 @@ export class MemoryGroups {
   finish(entry: MemoryEntry): void {
     const group = this.#group(entry.group);
     group.limit.running -= 1;
+    this.#getInLine(group);
+  }
+
+  refund(entry: MemoryEntry, since: number, now: number): void {
+    const group = this.#group(entry.group);
+    group.limit.refund(since, now);
     this.#getInLine(group);
   }
 

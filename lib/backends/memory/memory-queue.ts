@@ -12,7 +12,7 @@ import {
   type StoredJob,
 } from '../../contract/index.js';
 import { BinaryHeap } from '../../internal/binary-heap.js';
-import { changeHeader, type MemoryEntry } from './memory-entry.js';
+import { changeHeader, type MemoryEntry, type MemoryReceipt } from './memory-entry.js';
 import { Limit, MemoryGroups } from './memory-groups.js';
 
 /** One queue, with its ready, delayed and reserved jobs. */
@@ -121,6 +121,11 @@ export class MemoryQueue {
   regroup(entry: MemoryEntry, group: string, seq: number): void {
     this.#ready.move(entry, group);
     entry.seq = seq;
+  }
+
+  refundStart({ entry, reservedAt }: MemoryReceipt, now: number): void {
+    this.#limit.refund(reservedAt, now);
+    this.#ready.refund(entry, reservedAt, now);
   }
 
   /** Pauses a group, or the whole queue if `group` is null and the queue has limits. */

@@ -2,6 +2,7 @@ import {
   type GroupStatus,
   type LimitSettings,
   type LimitStatus,
+  parseLimits,
   type QueueLimits,
   startsAllowed,
 } from '../../contract/index.js';
@@ -10,20 +11,27 @@ import type { Keyspace } from './keyspace.js';
 /** The state of the queue or of one group in the reply of scripts/limit-status.lua. */
 type Row = [name: Buffer, jobs: Buffer, running: number, holds: number, fullAt: Buffer, pausedUntil: Buffer];
 
-type Reply = [now: Buffer, applied: Buffer, groups: number, queue: Row, ...groups: Row[]];
+type Reply = [
+  now: Buffer,
+  stored: Buffer | null,
+  applied: Buffer | null,
+  groups: number,
+  queue: Row,
+  ...groups: Row[],
+];
 
-/** Without `own` limits, as in the CLI, the status is that of the limits that a worker applied last. */
 export async function readLimitStatus(
   keyspace: Keyspace,
   queue: string,
   own: LimitSettings | undefined,
   largest: number,
 ): Promise<LimitStatus> {
-  const [time, applied, groups, queueRow, ...rows] = await keyspace.run<Reply>('limitStatus', queue, [
+  const [time, stored, applied, groups, queueRow, ...rows] = await keyspace.run<Reply>('limitStatus', queue, [
     largest,
   ]);
   const now = Number(time);
-  const limits = own ?? (applied.length === 0 ? null : (JSON.parse(String(applied)) as LimitSettings));
+  const limits =
+    parseLimits(stored && String(stored)) ?? own ?? parseLimits(applied && String(applied)) ?? null;
   const statuses = rows.map((row): GroupStatus => {
     const [name, jobs, running, holds] = row;
     const isHeldInOrder = holds > 0 && limits?.perGroup?.ordered === true;

@@ -12,9 +12,14 @@ export class RedisReceipt {
     const tab = token.indexOf('\t');
     this.group = tab === -1 ? undefined : token.slice(0, tab);
   }
+
+  /** On the server's clock. The token ends with it, in microseconds. */
+  get reservedAt(): number {
+    return Number.parseInt(this.token.slice(this.token.lastIndexOf('.') + 1), 10) / 1_000;
+  }
 }
 
-export function receiptOf({ receipt }: Settlement): RedisReceipt {
+export function receiptOf({ receipt }: Pick<Settlement, 'receipt'>): RedisReceipt {
   if (receipt instanceof RedisReceipt) return receipt;
   throw new TypeError(
     'settle(): the receipt is not from the redis backend. Pass the one that reserve() returned.',

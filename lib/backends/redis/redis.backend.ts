@@ -256,6 +256,15 @@ export class RedisBackend
     await translated('pauseFor()', this.#keyspace.run('pauseFor', queue, [group ?? '', delayMsOf(seconds)]));
   }
 
+  renewLimits(queue: string): Promise<void> {
+    return translated('renewLimits()', this.#reserves.renewLimits(queue));
+  }
+
+  refundStart(receipt: RedisReceipt): void {
+    this.#reserves.refundStart(receipt);
+    this.#notifications.local.notify(receipt.queue);
+  }
+
   limitStatus(queue: string, largest: number): Promise<LimitStatus> {
     const limits = limitsOf(this.#settings.limits, queue);
     return translated('limitStatus()', readLimitStatus(this.#keyspace, queue, limits, largest));

@@ -1,7 +1,9 @@
 import { failedSettlement } from '../../contract/failed-outcomes.js';
 import {
+  addRefund,
   leaseSecondsOf,
   limitsOf,
+  type Refund,
   type ReservedItem,
   type Settlement,
   type SettleOutcome,
@@ -38,6 +40,10 @@ export class Reserves {
   readonly #nextDueAt = new Map<string, number>();
   /** The queues in which a reserve has found groups or limits. They stay with the script that handles every queue. */
   readonly #limited = new Set<string>();
+  /** The queues for which this connection has proposed its limits. */
+  readonly #proposed = new Set<string>();
+  /** For the next reserve of each queue, by group. The group '' is the whole queue. */
+  readonly #refunds = new Map<string, Map<string, Refund>>();
   #isSharded: boolean;
 
   constructor(
@@ -67,7 +73,7 @@ export class Reserves {
       for (let rest = queues; rest.length > 0 && items.length < limit;) {
         const count = Math.min(limit - items.length, MAX_RESERVE_BATCH);
         const fullAt = items.length + count;
-        const served = await (rest.length === 1 || this.#isSharded
+        const served = await (rest.length === 1 || this.#isSharded || rest.some(this.#needsOwnScript)
           ? this.#reserveFrom(rest[0] as string, count, items)
           : this.#reserveFromMany(rest.slice(0, MAX_QUEUES), count, items));
         if (items.length < fullAt) rest = rest.slice(served);
@@ -81,12 +87,33 @@ export class Reserves {
     return items;
   }
 
+  async renewLimits(queue: string): Promise<void> {
+    await this.#reserveFrom(queue, 0, []);
+  }
+
+  refundStart({ queue, group = '', reservedAt }: RedisReceipt): void {
+    const refunds = this.#refunds.get(queue) ?? new Map<string, Refund>();
+    for (const name of new Set(['', group])) refunds.set(name, addRefund(refunds.get(name), reservedAt));
+    this.#refunds.set(queue, refunds);
+  }
+
+  /** The script for several queues takes no first proposal and no refund. */
+  readonly #needsOwnScript = (queue: string): boolean =>
+    this.#refunds.has(queue) ||
+    (limitsOf(this.#settings.limits, queue) !== undefined && !this.#proposed.has(queue));
+
   /** Adds jobs to `items`, and returns 1 for the queue that it has served. */
   async #reserveFrom(queue: string, limit: number, items: ReservedItem[]): Promise<number> {
     const acks = this.#takeAcks(queue);
     const limits = this.#limitsAsJson(queue);
     const isLimited = limits !== '' || this.#limited.has(queue) || requestsOf(acks).some(isGrouped);
     const args = this.#argumentsOf(limit, isLimited ? limits : this.#notifications.claimOf([queue]));
+    if (isLimited) {
+      const refunds = Object.fromEntries(this.#refunds.get(queue) ?? []);
+      args.push(JSON.stringify({ isFirst: !this.#proposed.has(queue), refunds }));
+    }
+    // A script that fails may have been applied, so its refunds are not repeated.
+    this.#refunds.delete(queue);
     args.push(...requestsOf(acks).map(tokenOf));
     let reply: unknown[];
     try {
@@ -106,7 +133,8 @@ export class Reserves {
       this.#limited.add(queue);
       return this.#reserveFrom(queue, limit, items);
     }
-    this.#setDue([queue], reply[0]);
+    if (isLimited) this.#proposed.add(queue);
+    if (limit > 0) this.#setDue([queue], reply[0]);
     this.#readItems(queue, reply, end, items);
     return 1;
   }

@@ -21,6 +21,8 @@ export class SqlReceipt {
     readonly token: string,
     readonly queue: string,
     readonly isGrouped = false,
+    /** Set by the reserve of a queue with limits or groups: the stored name of the group, and the time of the start. */
+    readonly start?: { readonly group: string; readonly at: number },
   ) {}
 
   /** Two receipts have the same key only if they belong to the same delivery. */
@@ -178,9 +180,11 @@ export function storedFailedJobOf(row: SqlRow): StoredFailedJob {
 export function reservedItemOf(row: SqlRow, token: string, defaultLeaseSeconds: number): ReservedItem {
   const queue = String(row['queue']);
   const isGrouped = (row['group_name'] ?? null) !== null;
+  const at = row['started_at'];
+  const start = at === undefined ? undefined : { group: String(row['group_name'] ?? ''), at: Number(at) };
   const item = {
     queue,
-    receipt: new SqlReceipt(Number(row['seq']), token, queue, isGrouped),
+    receipt: new SqlReceipt(Number(row['seq']), token, queue, isGrouped, start),
     header: rawHeaderOf(row),
     body: decodeStoredBody(row['body']),
     leaseSeconds: leaseSecondsOf(row['lease_seconds'], defaultLeaseSeconds),

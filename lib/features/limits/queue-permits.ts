@@ -1,14 +1,21 @@
-import { type Acquired, type AcquireRequest, intervalMs, type LimitSettings } from '../../contract/index.js';
+import {
+  type Acquired,
+  type AcquireRequest,
+  addRefund,
+  intervalMs,
+  type LimitSettings,
+  type Refund,
+} from '../../contract/index.js';
 import { Batcher } from '../../internal/batcher.js';
 import { endsWithin, LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import { randomText } from '../../internal/random.js';
-import type { FetchLimit, HeldDelivery, Verdict } from '../../queue/index.js';
+import { DeliveryData, type FetchLimit, type HeldDelivery, type Verdict } from '../../queue/index.js';
 
 /** How early a job is fetched before the rate lets it start. It covers the time that fetching takes. */
 const AHEAD_MS = 250;
 /** How often a worker asks for a permit that another worker may have released. */
 const BLOCKED_POLL_MS = 250;
-/** A wait for a start that is longer than this is worth a requeue. */
+/** A longer wait for a start is worth a requeue. The worker asks again after this time, as a refund may end the wait. */
 const LONG_WAIT_MS = 1_000;
 const OUTAGE_RETRY_MS = 500;
 /** Permits may have expired during an outage. Their workers get this long to state them again before any is granted. */
@@ -17,6 +24,14 @@ const RECOVERY_MS = 3 * OUTAGE_RETRY_MS;
 const RELEASE_MS = 10;
 /** How long a slow store may hold up the worker's stop. */
 const CLOSE_TIMEOUT_MS = 2_000;
+
+/** When a delivery was granted its start, on the store's clock, and under which limits. */
+const GRANT = new DeliveryData<Grant>();
+
+interface Grant {
+  readonly at: number | undefined;
+  readonly limits: LimitSettings;
+}
 
 export interface PermitOptions {
   readonly limits: LimitSettings;
@@ -27,6 +42,8 @@ export interface PermitOptions {
   readonly requeueCosts: boolean;
   readonly stopping: AbortSignal;
   readonly stopped: AbortSignal;
+  /** Returns the limits that all workers apply. */
+  propose(isFirst: boolean): Promise<LimitSettings>;
   acquire(request: AcquireRequest): Promise<Acquired>;
   /** See `Feature.fetchLimit`. */
   wake(): void;
@@ -50,7 +67,11 @@ export class QueuePermits implements FetchLimit {
     send: (wanted) => this.#send(wanted),
   });
   /** The deliveries that wait for their start, in order. */
-  readonly #waiting = new Set<(verdict?: Verdict) => void>();
+  readonly #waiting = new Set<(verdict?: Verdict, grant?: Grant) => void>();
+  #limits: LimitSettings;
+  #hasProposed = false;
+  #renewal: Promise<void> | undefined;
+  #refund: Refund | undefined;
   #serial = 0;
   #held = 0;
   /** The held permits whose jobs have not arrived yet. */
@@ -66,6 +87,7 @@ export class QueuePermits implements FetchLimit {
 
   constructor(options: PermitOptions) {
     this.#options = options;
+    this.#limits = options.limits;
     options.stopping.addEventListener('abort', () => {
       if (this.#startsAt - performance.now() > LONG_WAIT_MS || this.#grantsAt > performance.now())
         this.#requeueWaiting();
@@ -77,11 +99,11 @@ export class QueuePermits implements FetchLimit {
   }
 
   acquire(wanted: number): number | Promise<number> {
-    const { limits, waitingSlots } = this.#options;
+    const { waitingSlots } = this.#options;
     this.#fetching = 0;
     const blockedMs = Math.max(this.#fetchesAt, this.#grantsAt) - performance.now();
     if (blockedMs > 0) this.#wakeIn(Math.min(blockedMs, OUTAGE_RETRY_MS * 2));
-    const room = limits.rate === undefined ? Infinity : Math.max(waitingSlots, 1) - this.#waiting.size;
+    const room = this.#limits.rate === undefined ? Infinity : Math.max(waitingSlots, 1) - this.#waiting.size;
     if (blockedMs > 0 || room <= 0) return 0;
     // An idle worker asks for one permit, so that its empty polls do not keep a busy worker waiting.
     return this.#requests.add(Math.min(wanted, room, this.#isIdle ? 1 : Infinity));
@@ -94,12 +116,14 @@ export class QueuePermits implements FetchLimit {
   }
 
   /** Resolves when the job may start, or with a verdict if it should wait in its queue instead. */
-  start({ signal }: HeldDelivery): Promise<Verdict | undefined> {
+  start(delivery: HeldDelivery): Promise<Verdict | undefined> {
+    const { signal } = delivery;
     this.#fetching = Math.max(0, this.#fetching - 1);
     this.#isIdle = false;
     return new Promise((resolve) => {
       const onAbort = (): void => end({ action: 'requeue', error: signal.reason, delaySeconds: 0 });
-      const end = (verdict?: Verdict): void => {
+      const end = (verdict?: Verdict, grant?: Grant): void => {
+        GRANT.set(delivery, grant);
         this.#waiting.delete(end);
         signal.removeEventListener('abort', onAbort);
         resolve(verdict);
@@ -113,6 +137,28 @@ export class QueuePermits implements FetchLimit {
     });
   }
 
+  /** Returns the start of a job that did not run. One that was granted under other limits had another price. */
+  refund(delivery: HeldDelivery): void {
+    const grant = GRANT.get(delivery);
+    if (grant?.at === undefined || grant.limits !== this.#limits || grant.limits.rate === undefined) return;
+    this.#refund = addRefund(this.#refund, grant.at);
+    this.#requestIn(0);
+  }
+
+  /** Keeps the worker's limits alive, and takes over those that are stored. */
+  renew(): Promise<void> {
+    const adopt = (limits: LimitSettings): void => {
+      this.#hasProposed = true;
+      if (JSON.stringify(limits) === JSON.stringify(this.#limits)) return;
+      [this.#limits, this.#refund] = [limits, undefined];
+      this.#requestIn(0);
+    };
+    return (this.#renewal ??= this.#options
+      .propose(!this.#hasProposed)
+      .then(adopt)
+      .finally(() => (this.#renewal = undefined)));
+  }
+
   /** Frees the permits now. If that fails, they expire. */
   async close(): Promise<void> {
     if (this.#serial > 0) await endsWithin(CLOSE_TIMEOUT_MS, this.#requests.add(0));
@@ -123,21 +169,25 @@ export class QueuePermits implements FetchLimit {
     const options = this.#options;
     clearTimeout(this.#requestTimer?.timer);
     this.#requestTimer = null;
-    const mayGrant = performance.now() >= this.#grantsAt;
-    const waiting = this.#waiting.size + this.#fetching;
-    const request: AcquireRequest = {
-      limits: options.limits,
-      holder: this.#holder,
-      serial: (this.#serial += 1),
-      leaseMs: options.leaseMs,
-      running: Math.max(0, this.#held - waiting),
-      waiting,
-      starts: mayGrant ? this.#waiting.size : 0,
-      permits: mayGrant ? Math.max(...wanted) : 0,
-      aheadMs: this.#aheadMs,
-      pauseMs: 0,
-    };
     try {
+      if (!this.#hasProposed) await this.renew();
+      const mayGrant = performance.now() >= this.#grantsAt;
+      const waiting = this.#waiting.size + this.#fetching;
+      const request = {
+        limits: this.#limits,
+        holder: this.#holder,
+        serial: (this.#serial += 1),
+        leaseMs: options.leaseMs,
+        running: Math.max(0, this.#held - waiting),
+        waiting,
+        starts: mayGrant ? this.#waiting.size : 0,
+        permits: mayGrant ? Math.max(...wanted) : 0,
+        aheadMs: this.#aheadMs,
+        pauseMs: 0,
+        refund: this.#refund,
+      };
+      // A request that fails may have been applied, so its refund is not repeated.
+      this.#refund = undefined;
       const acquired = await options.acquire(request);
       this.#apply(request, acquired);
       return wanted.map((count) => Math.min(count, acquired.permits));
@@ -151,15 +201,19 @@ export class QueuePermits implements FetchLimit {
     }
   }
 
-  #apply(request: AcquireRequest, { starts, permits, heldBy, waitMs }: Acquired): void {
-    const { limits, leaseMs, stopping } = this.#options;
+  #apply(
+    request: AcquireRequest & Pick<Grant, 'limits'>,
+    { starts, permits, heldBy, waitMs, now: at }: Acquired,
+  ): void {
+    const { limits } = request;
+    const { leaseMs, stopping } = this.#options;
     const now = performance.now();
     if (this.#grantsAt === Infinity)
       this.#grantsAt = limits.concurrency === undefined ? now : now + RECOVERY_MS;
     this.#held += permits;
     this.#fetching += permits;
     this.#isIdle ||= permits > 0;
-    for (const end of [...this.#waiting].slice(0, starts)) end();
+    for (const end of [...this.#waiting].slice(0, starts)) end(undefined, { at, limits });
 
     // At a high rate, a worker lets a part of the burst build up, so that one request starts several jobs.
     const spacingMs = limits.rate === undefined ? 0 : intervalMs(limits.rate);
@@ -169,13 +223,14 @@ export class QueuePermits implements FetchLimit {
     else this.#startsAt = isShort ? now + BLOCKED_POLL_MS : 0;
     const isLong = waitMs > LONG_WAIT_MS || (stopping.aborted && isShort && waitMs === 0);
     if (isLong) this.#requeueWaiting();
-    if (this.#waiting.size > 0) this.#requestIn(Math.max(this.#startsAt, this.#grantsAt) - now);
+    if (this.#waiting.size > 0)
+      this.#requestIn(Math.min(Math.max(this.#startsAt, this.#grantsAt) - now, LONG_WAIT_MS));
     if (this.#held > 0) this.#requestIn(leaseMs / 3);
 
     // A permit that this worker releases is free at once, so only a rate or a pause is a reason not to ask.
     const isTimed = heldBy === 'rate' || heldBy === 'paused';
     this.#fetchesAt = isTimed
-      ? now + Math.max(waitMs - this.#aheadMs, Math.min(Math.max(spacingMs, 25), 100))
+      ? now + Math.max(Math.min(waitMs - this.#aheadMs, LONG_WAIT_MS), Math.min(Math.max(spacingMs, 25), 100))
       : 0;
     if (heldBy === null) this.#options.wake();
     else this.#wakeIn(isTimed ? this.#fetchesAt - now : BLOCKED_POLL_MS);

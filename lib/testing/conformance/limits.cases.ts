@@ -219,6 +219,20 @@ const scopeCases = [
     CLOCK,
   ),
 
+  inEachScope('a refund returns one start to the rate of %s', { rate: RATE }, async (s, group) => {
+    const limiter = groupsOf(s);
+    if (limiter.refundStart === undefined) return;
+    await s.fill(20, { group });
+    await s.take();
+    for (let round = 0; round < 5; round += 1) {
+      const dropped = await s.take();
+      await s.expectNothing('the burst is spent');
+      limiter.refundStart(dropped.handle);
+      await s.settler.ack(dropped);
+    }
+    expectSame(await runAll(s), 1, 'the rest of the burst');
+  }),
+
   inEachScope(
     'simultaneous reserves share the rate of %s',
     { rate: RATE },

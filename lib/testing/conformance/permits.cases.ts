@@ -120,6 +120,15 @@ export const permitCases: readonly ConformanceCase[] = [
       await limit.expect('a', { permits: 9, aheadMs: HOUR_MS * 2 }, { permits: 2 });
     },
   ),
+  permitCase('a refund returns the starts that the rate has not refilled', HOURLY, async (limit) => {
+    const { now } = await limit.expect('a', { waiting: 3, starts: 3 }, { starts: 3 });
+    if (now === undefined) return;
+    await limit.expect(
+      'a',
+      { waiting: 3, starts: 3, refund: { count: 2, since: now - HOUR_MS } },
+      { starts: 1 },
+    );
+  }),
   permitCase('a rate refills over time, also after it was raised', HOURLY, async (limit, session) => {
     await limit.expect('a', { waiting: 3, starts: 3 }, { starts: 3 });
     const limits = { rate: { max: 30, perSeconds: 1, burst: 2 } };

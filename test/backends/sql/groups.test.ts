@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { GroupTable } from '../../../lib/backends/sql/groups/group-table.js';
 import type { SqlBackend } from '../../../lib/backends/sql/sql.backend.js';
 import {
@@ -9,6 +9,7 @@ import {
   SchemaOutdatedException,
 } from '../../../lib/contract/index.js';
 import { migrateSqlQueue } from '../../../lib/sql.js';
+import { advanceStatements } from '../../support/conformance/sql-clock.js';
 import { waitFor } from '../../support/eventually.js';
 import { newJob, type NewJobFields, openBackend, queryOnce } from '../../support/sql/files.js';
 import { openServerOrm, type ServerDriver } from '../../support/sql/servers.js';
@@ -37,7 +38,7 @@ async function setUp(driver: ServerDriver | null, limits?: QueueLimits, version 
   const leftovers = () =>
     queryOnce(
       { connection },
-      "select queue from kinetis_queue_groups where group_name <> '' union all select queue from kinetis_queue_group_arrivals",
+      "select queue from kinetis_queue_groups where group_name <> '' and queue <> '' union all select queue from kinetis_queue_group_arrivals",
     );
   return { connection, database, execute, open, leftovers, backend: await open() };
 }
@@ -189,6 +190,74 @@ describeOnEachDatabase('groups on SQL', (driver) => {
     expect(await groupsOf(backend)).toEqual(['a']);
     expect(await groupsOf(await open({ limits: {} }), 1)).toEqual(['a']);
     expect(await groupsOf(backend)).toEqual([]);
+  });
+
+  describe('in a rollout', () => {
+    const HOURLY = { max: 1, perSeconds: 3_600 };
+
+    /** 1,500 groups have used their rate, and three of them have another job. `rewritten()` counts the changed rows. */
+    async function withWaitingGroups() {
+      const old = await setUp(driver, { concurrency: 5_000, perGroup: { rate: HOURLY } });
+      await old.backend.store(Array.from({ length: 1_503 }, (_, index) => jobOf(`g${index % 1_500}`)));
+      for (let left = 1_500; left > 0; left -= 500)
+        await ack(old.backend, await old.backend.reserve(['mail'], 500));
+      const rowsWhere = async (condition: string) => {
+        const query = `select * from kinetis_queue_groups where queue = 'mail' and ${condition}`;
+        return (await queryOnce({ connection: old.connection }, query)).map((row) => JSON.stringify(row));
+      };
+      const before = new Set(await rowsWhere("group_name <> ''"));
+      expect(before.size).toBe(1_500);
+      const rewritten = async () =>
+        (await rowsWhere("group_name <> ''")).filter((row) => !before.has(row)).length;
+      return { ...old, rowsWhere, rewritten };
+    }
+
+    it.each([
+      ['concurrency', { concurrency: 6_000, perGroup: { rate: HOURLY } }, 0],
+      ['lower rate', { perGroup: { rate: { max: 1, perSeconds: 7_200 } } }, 0],
+      ['higher rate', { perGroup: { rate: { max: 1, perSeconds: 600 } } }, 3],
+    ])('are rewritten only if a job of theirs can start sooner: %s', async (_, limits, count) => {
+      const { backend, open, rewritten } = await withWaitingGroups();
+      const newer = await open({ limits: { mail: limits } });
+      const wakeAll = vi.spyOn(GroupTable.prototype, 'wakeAll');
+      const save = vi.spyOn(GroupTable.prototype, 'save');
+      onTestFinished(() => void vi.restoreAllMocks());
+      for (let poll = 0; poll < 10; poll += 1)
+        for (const each of [newer, backend]) expect(await groupsOf(each)).toEqual([]);
+      expect(await rewritten()).toBe(count);
+      expect(save.mock.calls.flatMap(([rows]) => rows.filter(({ name }) => name.startsWith('g')))).toEqual(
+        [],
+      );
+      expect(wakeAll).not.toHaveBeenCalled();
+      await backend.store([jobOf('new')]);
+      expect(await groupsOf(backend)).toEqual(['new']);
+    });
+
+    it('leave the limits of version 0.2.0 alone, which would otherwise wake them all', async () => {
+      const { open, rowsWhere } = await withWaitingGroups();
+      const newer = await open({ limits: { mail: { concurrency: 6_000, perGroup: { rate: HOURLY } } } });
+      await groupsOf(newer);
+      expect(await rowsWhere("limits like '%5000%'")).toHaveLength(1);
+      expect(await newer.limitStatus('mail', 0)).toMatchObject({ limits: { concurrency: 6_000 } });
+    });
+
+    it('start again after version 0.2.0 has set them aside by a slower rate', async () => {
+      const { backend, execute } = await setUp(driver, { perGroup: { rate: { max: 1, perSeconds: 100 } } });
+      const advance = async (seconds: number) => {
+        for (const statement of advanceStatements(seconds)) await execute(statement);
+      };
+      await backend.store([jobOf('a'), jobOf('a')]);
+      expect(await groupsOf(backend)).toEqual(['a']);
+      const slower = JSON.stringify({ perGroup: { rate: { ...HOURLY, burst: 1 }, ordered: false } });
+      await execute(`update kinetis_queue_groups set limits = '${slower}' where group_name = ''`);
+      await execute(
+        "update kinetis_queue_groups set due_at = due_at + 3500000, full_at = full_at + 3500000 where group_name = 'a'",
+      );
+      await advance(10);
+      expect(await groupsOf(backend)).toEqual([]);
+      await advance(101);
+      expect(await groupsOf(backend)).toEqual(['a']);
+    });
   });
 
   it('follow tablePrefix', async () => {

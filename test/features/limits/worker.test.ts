@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { memory } from '../../../lib/backends/memory/memory.js';
 import { ConnectionFailed, type QueueBackend, type QueueLimits } from '../../../lib/contract/index.js';
 import { Limits } from '../../../lib/features/limits/index.js';
@@ -233,6 +233,79 @@ it('pauses every worker after pauseQueue(), and shows that to a process without 
   expect(status).toMatchObject({ limits: { concurrency: 1 }, heldBy: 'paused' });
   await started(2);
   expect(Math.round(((starts[1] as number) - (starts[0] as number)) / 1_000)).toBe(2);
+});
+
+it('applies the limits of the newest worker everywhere, and the older ones again once it is gone', async () => {
+  await fill(500);
+  work({ rate: { max: 10, perSeconds: 1 } });
+  await sleep(1_000);
+  const startsIn = async (ms: number): Promise<number> => {
+    const before = starts.length;
+    await sleep(ms);
+    return starts.length - before;
+  };
+  const newer = work({ rate: { max: 1, perSeconds: 3_600 } });
+  await sleep(2_000);
+  expect(await startsIn(30_000)).toBeLessThanOrEqual(1);
+  await newer.stop();
+  await sleep(8_000);
+  expect(await startsIn(2_000)).toBeGreaterThanOrEqual(19);
+});
+
+it('lets an older worker follow a raised rate within two seconds', async () => {
+  await fill(100);
+  const older = work({ rate: { max: 1, perSeconds: 3_600 } });
+  await started(1);
+  work({ rate: { max: 10, perSeconds: 1 } }, {}, async (name, call) => (name === 'reserve' ? [] : call()));
+  await sleep(2_000);
+  expect(older.begun.length).toBeGreaterThan(1);
+});
+
+describe.each(['state store', 'backend'])('a rate in the %s', (place) => {
+  const limits = { rate: { max: 2, perSeconds: 1 } };
+
+  beforeEach(async () => {
+    if (place === 'backend')
+      servers = await memoryServers({ clock: { now: () => Date.now() }, limits: { default: limits } });
+  });
+
+  async function fillCancelled(count: number): Promise<void> {
+    const batch = await process(limits).queue.batch(
+      Array.from({ length: count }, () => new LabelledJob('member')),
+    );
+    await batch.cancel();
+  }
+
+  it('is not used up by cancelled jobs, and holds for the others', async () => {
+    for (let index = 0; index < 4; index += 1) {
+      await fillCancelled(50);
+      await fill(2);
+    }
+    work(limits);
+    work(limits);
+    expect(await msUntil(started(8))).toBeLessThan(4_500);
+    expect(
+      Math.min(...starts.slice(1).map((at, index) => at - (starts[index] as number))),
+    ).toBeGreaterThanOrEqual(499);
+  });
+
+  it('holds when a job is dropped so late that another has used the refilled start', async () => {
+    await fillCancelled(1);
+    await fill(3);
+    let isFirst = true;
+    work(limits, {}, async (name, call, [kind]) => {
+      if (name === 'state.read' && String(kind).startsWith('batch') && isFirst) {
+        isFirst = false;
+        await sleep(600);
+      }
+      return call();
+    });
+    await started(3);
+    expect([isFirst, Math.round((starts[2] as number) - (starts[0] as number)) >= 999]).toEqual([
+      false,
+      true,
+    ]);
+  });
 });
 
 it('does not boot without a state store', async () => {

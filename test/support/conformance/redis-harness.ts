@@ -120,8 +120,8 @@ function harnessOn({ name, prefix, options, foreign, lose }: Store): Conformance
         async silence(part) {
           lose?.(part);
         },
-        async second() {
-          const backend = await newBackend({ leaseSeconds, limits });
+        async second(own = limits) {
+          const backend = await newBackend({ leaseSeconds, limits: own });
           backends.push(backend);
           return backend;
         },

@@ -15,6 +15,10 @@ if kind == 'list' then
   for index, member in ipairs(redis.call('LRANGE', KEYS[1], 0, -1)) do
     redis.call('LSET', KEYS[1], index - 1, moved(member))
   end
+elseif kind == 'hash' then
+  for _, field in ipairs({ 'changed-at', 'expires-at' }) do
+    if redis.call('HEXISTS', KEYS[1], field) == 1 then redis.call('HINCRBYFLOAT', KEYS[1], field, -ARGV[1]) end
+  end
 elseif kind == 'zset' then
   local members = redis.call('ZRANGE', KEYS[1], 0, -1, 'WITHSCORES')
   for i = 1, #members, 2 do
@@ -30,7 +34,7 @@ elseif kind == 'zset' then
 end
 `;
 
-const PLACES = /:(pending|prioritized|delayed|leased|timers|group-(ready|delayed|leased|turns))$/;
+const PLACES = /:(pending|prioritized|delayed|leased|limits|timers|group-(ready|delayed|leased|turns))$/;
 
 /** The server's clock cannot be advanced, so this moves every stored time back instead. */
 export async function passTime(client: Redis | Cluster, prefix: string, seconds: number): Promise<void> {

@@ -76,8 +76,8 @@ export async function openSqlServerHarness(
           async silence(part) {
             void wire.lose(part);
           },
-          async second() {
-            const backend = await newBackend(leaseSeconds, limits);
+          async second(own = limits) {
+            const backend = await newBackend(leaseSeconds, own);
             backends.push(backend);
             return backend;
           },

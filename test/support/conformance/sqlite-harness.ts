@@ -94,8 +94,8 @@ export async function openSqliteHarness(ormOptions?: object): Promise<SqliteHarn
             for (const statement of advanceStatements(seconds)) database.prepare(statement).run();
           },
           storeRaw: async (item) => insertRaw(database, item),
-          async second() {
-            const backend = await newBackend(leaseSeconds, limits);
+          async second(own = limits) {
+            const backend = await newBackend(leaseSeconds, own);
             backends.push(backend);
             return backend;
           },

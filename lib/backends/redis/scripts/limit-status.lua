@@ -1,8 +1,8 @@
 -- Reads the state of a queue's limits and of its largest groups.
 -- KEYS: running, limits, timers, group-running, group-permits, group-sizes
 -- ARGV: how many groups are wanted.
--- Result: now in ms, the limits that a worker applied last (or empty), the number of groups, and a row for the queue and
--- for each group. A row has the name, the jobs, the running jobs, the holds, and the times of the rate and of the pause.
+-- Result: now in ms, the stored limits and those that version 0.2.0 applied last (or nil), the number of groups, and a row
+-- for the queue and for each group: the name, the jobs, the running jobs, the holds, and the times of rate and pause.
 -- @include now, groups, timers
 local function row(group, jobs, running, holds)
   return { group, jobs, running, holds, string.format('%.17g', timer('rate', group)), ms(timer('pause', group)) }
@@ -10,7 +10,7 @@ end
 
 local running = redis.call('HLEN', GROUP_RUNNING)
 local answer = {
-  ms(now), redis.call('HGET', LIMITS, 'applied') or '', redis.call('ZCARD', GROUP_SIZES),
+  ms(now), redis.call('HGET', LIMITS, 'stored'), redis.call('HGET', LIMITS, 'applied'), redis.call('ZCARD', GROUP_SIZES),
   row('', 0, running + redis.call('HLEN', RUNNING), 0),
 }
 -- A size includes the running jobs, so a group that runs jobs may have fewer waiting ones than the groups after it.

@@ -1,12 +1,12 @@
 -- reserve.lua for a queue with limits or groups.
 -- KEYS: pending, delayed, leased, running, prioritized, bodies, place, paused, limits, timers, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes
--- ARGV: limit, default lease in ms, token of this reserve, the queue's limits as JSON (or empty), then the tokens to
--- acknowledge. Those come first in the script, because they free permits.
+-- ARGV: limit, default lease in ms, token of this reserve, the connection's limits as JSON (or empty), a JSON object with
+-- `isFirst` and the `refunds` by group, then the tokens to acknowledge. Those come first, because they free permits.
 -- Result: that of reserve.lua. The wait also ends when a rate or a pause lets a job start.
 -- @types-first
--- @include now, member, ready, delivery, lease, groups, timers, limited, when-full
+-- @include now, member, ready, delivery, lease, groups, timers, stored-limits, limited, when-full
 run_when_full()
-local outcomes, answer = acknowledge_any(5, #ARGV), { '-1' }
-answer[1] = wait_until(lease_limited(tonumber(ARGV[1]), ARGV[4], answer))
+local outcomes, answer = acknowledge_any(6, #ARGV), { '-1' }
+answer[1] = wait_until(lease_limited(tonumber(ARGV[1]), ARGV[4], answer, cjson.decode(ARGV[5])))
 for _, outcome in ipairs(outcomes) do answer[#answer + 1] = outcome end
 return answer

@@ -18,7 +18,7 @@ local limited
 local function use_limited()
   select_group_keys()
   if not limited then
-    -- @include groups, timers, limited
+    -- @include groups, timers, stored-limits, limited
     limited = { acknowledge = acknowledge_any, lease = lease_limited }
   end
   return limited

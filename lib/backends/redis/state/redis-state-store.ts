@@ -33,7 +33,7 @@ const ACTION = 'state store';
 /** A due time or null, and then whatever the script found. */
 type DueReply = readonly [next: Buffer | null, ...found: Buffer[]];
 
-type AcquireReply = readonly [starts: number, permits: number, heldBy: Buffer, waitMs: number];
+type AcquireReply = readonly [starts: number, permits: number, heldBy: Buffer, waitMs: number, now: number];
 
 /**
  * Keeps records in a few shards, each with a hash and three indexes. An operation with a limit first asks all shards what
@@ -153,8 +153,8 @@ export class RedisStateStore implements StateStore {
       ACTION,
       this.#shards.on<AcquireReply>('acquire', new Map([[shardOf(name), args]])),
     );
-    const [starts, permits, reason, waitMs] = (replies[0] as ShardReply<AcquireReply>).reply;
-    return { starts, permits, heldBy: (String(reason) || null) as Acquired['heldBy'], waitMs };
+    const [starts, permits, reason, waitMs, now] = (replies[0] as ShardReply<AcquireReply>).reply;
+    return { starts, permits, heldBy: (String(reason) || null) as Acquired['heldBy'], waitMs, now };
   }
 
   /** With `places`, a record that is no longer at its place counts as absent. */

@@ -1,4 +1,10 @@
-import { type GroupLimits, nextStartAt, type Rate, startsAllowed } from '../../../contract/index.js';
+import {
+  type GroupLimits,
+  latestFullAt,
+  nextStartAt,
+  type Rate,
+  startsAllowed,
+} from '../../../contract/index.js';
 import type { SqlRow } from '../executor/sql-executor.js';
 
 /**
@@ -73,6 +79,13 @@ export function roomOf(row: GroupRow, limits: Limits | undefined, running: numbe
   if (free <= 0) return { room: 0, heldBy: 'concurrency' } as const;
   const room = Math.min(free, limits?.rate ? startsAllowed(limits.rate, row.fullAt, now) : Infinity);
   return { room, heldBy: room === 0 ? 'rate' : null } as const;
+}
+
+/** Lowers the state that a slower rate left in a row. Returns true if it did. */
+export function fitToRate(row: GroupRow, rate: Rate | undefined, now: number): boolean {
+  if (rate === undefined || row.fullAt <= latestFullAt(rate, now) + 1) return false;
+  row.fullAt = latestFullAt(rate, now);
+  return true;
 }
 
 /** Returns when the pause and the rate let the next job start, which is `now` at the earliest. */

@@ -1,4 +1,4 @@
-import type { LimitSettings } from '../../../contract/index.js';
+import { intervalMs, latestFullAt, type Rate, type VersionedLimits } from '../../../contract/index.js';
 import { isNameMismatch } from '../dialects/driver-errors.js';
 import { MysqlDialect } from '../dialects/mysql.dialect.js';
 import type { GroupStatements, SqlDialect } from '../dialects/sql-dialect.js';
@@ -6,13 +6,13 @@ import { all, first, isTrue, run, seqList } from '../dialects/statement.js';
 import { preparingInTransactions } from '../executor/pg.driver.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { seqsOf } from '../job-row.js';
-import { type GroupRow, groupRowOf, numberOrNull, textOrNull, WHOLE_QUEUE } from './group-row.js';
+import { bounded, type GroupRow, groupRowOf, numberOrNull, textOrNull, WHOLE_QUEUE } from './group-row.js';
 
 /** The row of the whole queue. */
 export interface QueueRow extends GroupRow {
   /** The highest turn that a group has been given. */
   lastTurn: number;
-  /** The limits that were applied last, as JSON. */
+  /** The limits that version 0.2.0 applied last, as JSON. It wakes every group when they are not its own. */
   limits: string | null;
 }
 
@@ -59,19 +59,26 @@ export class GroupTable {
     }
   }
 
-  /** `running` is counted only if `limits` has a concurrency. */
-  async snapshot(limits: Pick<LimitSettings, 'concurrency'> | undefined) {
+  /** `running` is 0 unless `countsRunning`. */
+  async snapshot(countsRunning = false) {
     await this.#dialect.addGroupColumns?.(this.#session);
-    const counts = limits?.concurrency === undefined ? 0 : 1;
+    const counts = Number(countsRunning);
     const row = (await first(this.#session, this.#sql.snapshot, { queue: this.#queue, counts })) ?? {};
     const own: QueueRow = {
       ...groupRowOf(WHOLE_QUEUE, row),
       lastTurn: Number(row['last_turn'] ?? 0),
       limits: textOrNull(row['limits']),
     };
+    const stored: VersionedLimits = {
+      version: Number(row['version'] ?? 0),
+      limits: textOrNull(row['stored_limits']),
+      changedAt: Number(row['changed_at'] ?? 0),
+      expiresAt: Number(row['expires_at'] ?? 0),
+    };
     return {
       now: Number(row['now']),
       own,
+      stored,
       hasOwnRow: row['turn'] !== null,
       running: Number(row['running'] ?? 0),
       isPaused: isTrue(row['paused']),
@@ -157,6 +164,32 @@ export class GroupTable {
 
   async wakeAll(now: number): Promise<void> {
     await run(this.#session, this.#sql.wakeAll, { queue: this.#queue, now });
+  }
+
+  /** Without a rate, every group with a ready job is due now. */
+  async applyRate(rate: Rate | undefined, now: number): Promise<void> {
+    const fullAt = bounded(rate ? latestFullAt(rate, now) : Infinity);
+    const dueAt = bounded(now + (rate ? intervalMs(rate) : 0));
+    await run(this.#session, this.#sql.applyRate, {
+      queue: this.#queue,
+      now,
+      fullAt,
+      dueAt,
+      slackMs: fullAt - dueAt,
+    });
+  }
+
+  /** The limits are a row that is named after the queue and belongs to no queue, so version 0.2.0 never touches it. */
+  saveLimits({ version, limits, changedAt, expiresAt }: VersionedLimits): Promise<void> {
+    const table = new GroupTable(this.#session, this.#dialect, '');
+    if (limits === null) return table.drop([this.#queue]);
+    const row = {
+      ...groupRowOf(this.#queue, null),
+      turn: version,
+      fullAt: changedAt,
+      pausedUntil: expiresAt,
+    };
+    return table.save([{ ...row, limits }]);
   }
 
   async find(name: string): Promise<GroupRow> {

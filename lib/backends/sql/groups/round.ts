@@ -1,8 +1,20 @@
-import { afterStarts, type LimitSettings } from '../../../contract/index.js';
+import {
+  afterRefund,
+  afterStarts,
+  intervalMs,
+  LIMITS_LEASE_MS,
+  type LimitSettings,
+  NO_LIMITS,
+  parseLimits,
+  proposeLimits,
+  type Refund,
+  type VersionedLimits,
+} from '../../../contract/index.js';
 import type { ReserveRequest } from '../dialects/sql-dialect.js';
 import type { SqlRow } from '../executor/sql-executor.js';
 import {
   expiresAt,
+  fitToRate,
   GROUP_TIMED,
   type GroupRow,
   groupRowOf,
@@ -27,6 +39,15 @@ export interface RoundResult {
   readonly isPlain: boolean;
 }
 
+/** What a connection brings to a round. */
+export interface Proposal {
+  /** The limits in its configuration, as JSON. */
+  readonly limits: string | null;
+  readonly isFirst: boolean;
+  /** By the stored name of the group. */
+  readonly refunds: ReadonlyMap<string, Refund>;
+}
+
 /** A group that may start jobs, or the jobs without a group. */
 interface Candidate {
   readonly row: GroupRow;
@@ -46,15 +67,31 @@ export class Round {
   readonly #table: GroupTable;
   readonly #limits: LimitSettings | undefined;
   readonly #snapshot: Snapshot;
+  readonly #stored: VersionedLimits;
+  /** The limits to store, if they differ from `#stored`. */
+  readonly #proposed: VersionedLimits;
+  readonly #proposal: Proposal;
+  /** True if the queue's own row has changed since it was read. */
+  readonly #isRefitted: boolean;
   /** The groups to write back, and the names of those to delete. */
   readonly #changed: GroupRow[] = [];
   readonly #emptied: string[] = [];
   #wakeAt: number;
 
-  private constructor(table: GroupTable, limits: LimitSettings | undefined, snapshot: Snapshot) {
+  private constructor(table: GroupTable, snapshot: Snapshot, proposal: Proposal) {
+    const { limits, isFirst } = proposal;
+    const { now, own, stored } = snapshot;
     this.#table = table;
-    this.#limits = limits;
     this.#snapshot = snapshot;
+    this.#proposal = proposal;
+    // The limits of version 0.2.0 are not removed at once either.
+    this.#stored = limits === null && stored.limits === null ? { ...NO_LIMITS, limits: own.limits } : stored;
+    this.#proposed = proposeLimits(this.#stored, limits, isFirst, now);
+    // Version 0.2.0 sets groups aside by its own rate. If that is slower, the stored one is applied again now and then.
+    if (limits !== null && now > this.#proposed.changedAt + LIMITS_LEASE_MS && this.#hasSlowerWorker)
+      this.#proposed = { ...this.#proposed, changedAt: now };
+    this.#limits = limits === null ? undefined : parseLimits(this.#proposed.limits);
+    this.#isRefitted = fitToRate(own, this.#limits?.rate, now);
     // A job that is still due is locked by another transaction. Waking for it at once would spin.
     this.#wakeAt = Math.min(
       snapshot.nextJobAt > snapshot.now ? snapshot.nextJobAt : Infinity,
@@ -62,15 +99,18 @@ export class Round {
     );
   }
 
-  static async begin(table: GroupTable, limits: LimitSettings | undefined): Promise<Round> {
-    return new Round(table, limits, await table.snapshot(limits));
+  static async begin(table: GroupTable, proposal: Proposal): Promise<Round> {
+    const counts = (limits: string | null): boolean => parseLimits(limits)?.concurrency !== undefined;
+    const round = new Round(table, await table.snapshot(counts(proposal.limits)), proposal);
+    if (round.#limits?.concurrency === undefined || counts(proposal.limits)) return round;
+    return new Round(table, await table.snapshot(true), proposal);
   }
 
   /** Returns the result if a round would change nothing, or else null. It needs no lock. */
-  async idleResult(): Promise<RoundResult | null> {
+  async idleResult(limit: number): Promise<RoundResult | null> {
     const { now, hasPlainReady, hasGroups, hasOwnRow } = this.#snapshot;
     if (this.#mustCatchUp || (this.#isPlain && hasOwnRow)) return null;
-    if (this.#room > 0) {
+    if (limit > 0 && this.#room > 0) {
       if (hasPlainReady) return null;
       const concurrency = this.#limits?.perGroup?.concurrency;
       if (hasGroups && (await this.#table.candidates(now, concurrency, 1)).length > 0) return null;
@@ -82,30 +122,35 @@ export class Round {
   async reserve(request: ReserveRequest, isLate: boolean): Promise<RoundResult> {
     if (!this.#mustCatchUp) return this.#lease(request);
     if ((await this.#catchUp()) && !isLate) return this.#result([], true);
-    return (await Round.begin(this.#table, this.#limits)).#lease(request);
+    return (await this.#next()).#lease(request);
   }
 
   /** Needs the lock. Deletes a batch of empty groups. Returns true if there may be more. */
   async tidy(): Promise<boolean> {
     if (await this.#catchUp()) return true;
-    const round = await Round.begin(this.#table, this.#limits);
+    const round = await this.#next();
     const candidates = await round.#findCandidates(BATCH_SIZE);
     await round.#write();
     return candidates === null;
   }
 
-  get #limitsText(): string | null {
-    return this.#limits === undefined ? null : JSON.stringify(this.#limits);
+  #next(): Promise<Round> {
+    return Round.begin(this.#table, { ...this.#proposal, isFirst: false, refunds: new Map() });
+  }
+
+  get #hasSlowerWorker(): boolean {
+    return groupIntervalMs(this.#snapshot.own.limits) > groupIntervalMs(this.#proposed.limits);
   }
 
   get #mustCatchUp(): boolean {
-    const { now, own, hasArrivals, hasPlainDue, nextJobAt } = this.#snapshot;
-    return hasArrivals || hasPlainDue || nextJobAt <= now || own.limits !== this.#limitsText;
+    const { now, hasArrivals, hasPlainDue, nextJobAt } = this.#snapshot;
+    const isChanged = this.#proposed !== this.#stored || this.#isRefitted || this.#proposal.refunds.size > 0;
+    return hasArrivals || hasPlainDue || nextJobAt <= now || isChanged;
   }
 
   get #isPlain(): boolean {
     const { now, own, hasGroups } = this.#snapshot;
-    return this.#limits === undefined && !hasGroups && !this.#mustCatchUp && expiresAt(own) <= now;
+    return this.#stored.limits === null && !hasGroups && !this.#mustCatchUp && expiresAt(own) <= now;
   }
 
   /** How many jobs the limits of the whole queue allow. */
@@ -124,9 +169,34 @@ export class Round {
     const arrived = hasArrivals ? await table.takeArrivals(BATCH_SIZE) : [];
     const turns = [...new Set([...due, ...arrived])].map((name) => [name, ++own.lastTurn] as const);
     await table.wake(turns, now);
-    if (own.limits !== this.#limitsText) await table.wakeAll(now);
-    await table.save([{ ...own, limits: this.#limitsText }]);
+    if (this.#proposed !== this.#stored) await this.#storeLimits();
+    for (const [name, refund] of this.#proposal.refunds) await this.#refund(name, refund);
+    this.#changed.push(own);
+    await this.#write();
     return due.length === BATCH_SIZE || arrived.length === BATCH_SIZE;
+  }
+
+  async #storeLimits(): Promise<void> {
+    const { now, own, nextGroupAt } = this.#snapshot;
+    const [before, after] = [this.#stored, this.#proposed];
+    await this.#table.saveLimits(after);
+    if (after.version === before.version && after.changedAt === before.changedAt) return;
+    const [previous, perGroup] = [before.limits ?? own.limits, after.limits].map(
+      (json) => parseLimits(json)?.perGroup,
+    );
+    if (this.#hasSlowerWorker || JSON.stringify(previous) !== JSON.stringify(perGroup))
+      await this.#table.applyRate(perGroup?.rate, now);
+    if (this.#hasSlowerWorker || nextGroupAt === Infinity || after.limits === null) own.limits = after.limits;
+  }
+
+  /** A start that was granted under other limits had another price, and is not refunded. */
+  async #refund(name: string, refund: Refund): Promise<void> {
+    const { now, own } = this.#snapshot;
+    const rate = name === WHOLE_QUEUE ? this.#limits?.rate : this.#limits?.perGroup?.rate;
+    if (rate === undefined || refund.since < this.#proposed.changedAt) return;
+    const row = name === WHOLE_QUEUE ? own : await this.#table.find(name);
+    row.fullAt = afterRefund(rate, row.fullAt, now, refund);
+    if (row !== own) this.#keep(row, Math.min(row.dueAt, openAt(row, rate, now)));
   }
 
   async #lease({ limit, token, leaseSeconds }: ReserveRequest): Promise<RoundResult> {
@@ -134,7 +204,9 @@ export class Round {
     const candidates = room === 0 ? [] : await this.#findCandidates(room);
     const dealt = await this.#deal(candidates ?? [], room);
     const leased = await this.#table.lease([...dealt.keys()], token, leaseSeconds);
-    const bySeq = new Map(leased.map((row) => [Number(row['seq']), row]));
+    const bySeq = new Map(
+      leased.map((row) => [Number(row['seq']), { ...row, started_at: this.#snapshot.now }]),
+    );
     const started = new Map<Candidate, SqlRow[]>();
     for (const [seq, candidate] of dealt) {
       const rows = started.get(candidate) ?? [];
@@ -179,6 +251,7 @@ export class Round {
     const seqs = (holder === null ? [found['first_seq'], found['second_seq']] : [holder]).flatMap(
       (seq) => numberOrNull(seq) ?? [],
     );
+    fitToRate(row, limits?.rate, now);
     const { room } = roomOf(row, limits, Number(found['running'] ?? 0), now);
     if (seqs.length === 0) this.#empty(row);
     else if (room > 0 && retryAt < 0) return { row, room, seqs, isComplete: seqs.length < 2 };
@@ -258,4 +331,9 @@ export class Round {
     const wakeAt = this.#limits !== undefined && opensAt > now ? opensAt : this.#wakeAt;
     return { rows, isBehind, wakeInMs: wakeAt - now, isPlain: this.#isPlain };
   }
+}
+
+function groupIntervalMs(limits: string | null): number {
+  const rate = parseLimits(limits)?.perGroup?.rate;
+  return rate === undefined ? 0 : intervalMs(rate);
 }

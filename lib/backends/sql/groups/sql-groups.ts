@@ -1,25 +1,36 @@
 import {
+  addRefund,
   type GroupStatus,
   type JobBody,
   type LimitSettings,
   limitsOf,
   type LimitStatus,
   type NewJob,
+  parseLimits,
+  type Refund,
   SchemaOutdatedException,
 } from '../../../contract/index.js';
 import { deleteInBatches } from '../../../internal/batcher.js';
 import type { ReserveRequest } from '../dialects/sql-dialect.js';
 import { all } from '../dialects/statement.js';
 import type { SqlRow } from '../executor/sql-executor.js';
-import { queuesOf } from '../job-row.js';
+import { queuesOf, type SqlReceipt } from '../job-row.js';
 import { assertSchema, GROUPS_SCHEMA_VERSION } from '../migrations.js';
 import { Blocked, StatementFailed, translateError } from '../server-errors.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
-import { bounded, decodeGroup, encodeGroup, groupRowOf, numberOrNull, roomOf } from './group-row.js';
+import {
+  bounded,
+  decodeGroup,
+  encodeGroup,
+  groupRowOf,
+  numberOrNull,
+  roomOf,
+  WHOLE_QUEUE,
+} from './group-row.js';
 import { GroupTable } from './group-table.js';
 import { clearGroupedJobs, hasGroupedJobs } from './grouped-jobs.js';
-import { Round, type RoundResult } from './round.js';
+import { type Proposal, Round, type RoundResult } from './round.js';
 
 /** How long a reserve works off arrivals and due jobs before it leases from the groups that it knows. */
 const LONGEST_CATCH_UP_MS = 2_000;
@@ -39,6 +50,8 @@ class Watched {
   isIdle = true;
   /** When a waiting worker must reserve again, on the clock of `performance.now()`. */
   wakeAt = Infinity;
+  /** For the next round, by the stored name of the group. */
+  refunds = new Map<string, Refund>();
 }
 
 /** Applies limits and lets groups take turns. A queue that has neither keeps its plain reserve (ADR 0042). */
@@ -48,6 +61,8 @@ export class SqlGroups {
   readonly #idleMs: number;
   readonly #connection: string;
   readonly #watched = new Map<string, Watched>();
+  /** The queues for which this connection has proposed its limits. */
+  readonly #proposed = new Set<string>();
   #hasTables = false;
 
   constructor(client: SqlClient, settings: SqlSettings, connection: string) {
@@ -132,10 +147,25 @@ export class SqlGroups {
     return Math.ceil(wakeAt - performance.now());
   }
 
+  async renewLimits(queue: string): Promise<void> {
+    await this.#reserveInLine(
+      queue,
+      { queues: [queue], limit: 0, token: '', leaseSeconds: 0, onGrouped: this.#watch },
+      async () => undefined,
+    );
+  }
+
+  refundStart({ queue, start }: SqlReceipt): void {
+    if (start === undefined) return;
+    const watched = this.#watch(queue);
+    for (const name of new Set([WHOLE_QUEUE, start.group]))
+      watched.refunds.set(name, addRefund(watched.refunds.get(name), start.at));
+  }
+
   async pauseFor(queue: string, group: string | null, seconds: number): Promise<void> {
     await this.#assertTables();
     await this.#locked(queue, async (table) => {
-      const { now, own } = await table.snapshot(undefined);
+      const { now, own } = await table.snapshot();
       const row = group === null ? own : await table.find(encodeGroup(group));
       row.pausedUntil = Math.max(row.pausedUntil, bounded(now + seconds * 1_000));
       if (group !== null) row.dueAt = Math.max(row.dueAt, row.pausedUntil);
@@ -167,11 +197,12 @@ export class SqlGroups {
     const cleared = await deleteInBatches(batchSize, (limit) =>
       this.#client.session((session, dialect) => clearGroupedJobs(session, dialect, queue, limit)),
     );
-    await this.#locked(queue, async (table) => table.wakeAll((await table.snapshot(undefined)).now));
+    await this.#locked(queue, async (table) => table.wakeAll((await table.snapshot()).now));
     const batch = async (table: GroupTable): Promise<boolean> => {
       // This may be a tool that does not know the limits, so it must not replace the stored ones.
-      const limits = storedLimits((await table.snapshot(undefined)).own.limits);
-      return (await Round.begin(table, limits)).tidy();
+      const { stored, own } = await table.snapshot();
+      const limits = stored.limits ?? own.limits;
+      return (await Round.begin(table, { limits, isFirst: false, refunds: new Map() })).tidy();
     };
     while (await this.#locked(queue, batch));
     return cleared;
@@ -191,11 +222,12 @@ export class SqlGroups {
     const watched = this.#watch(queue);
     const reserve = async (): Promise<readonly SqlRow[]> => {
       await settled();
-      watched.wakeAt = Infinity;
+      if (request.limit > 0) watched.wakeAt = Infinity;
       const lateAt = performance.now() + LONGEST_CATCH_UP_MS;
       let result: RoundResult;
       for (let isLate = false; ; isLate = performance.now() > lateAt) {
-        result = await this.#round(queue, request, watched.isIdle, isLate);
+        result = await this.#round(queue, request, watched, isLate);
+        if (request.limit === 0) return [];
         watched.isIdle = result.rows.length === 0 && !result.isBehind;
         if (!result.isBehind || isLate) break;
       }
@@ -209,21 +241,31 @@ export class SqlGroups {
   async #round(
     queue: string,
     request: ReserveRequest,
-    isIdle: boolean,
+    watched: Watched,
     isLate: boolean,
   ): Promise<RoundResult> {
     const limits = limitsOf(this.#limits, queue);
+    const proposal: Proposal = {
+      limits: limits === undefined ? null : JSON.stringify(limits),
+      isFirst: !this.#proposed.has(queue),
+      refunds: watched.refunds,
+    };
+    // A round that fails may have been applied, so its refunds are not repeated.
+    watched.refunds = new Map();
+    const mayBeIdle = (watched.isIdle || request.limit === 0) && proposal.refunds.size === 0;
     try {
-      return await this.#client.sessionUnlessBlocked(async (session, dialect) => {
+      const result = await this.#client.sessionUnlessBlocked(async (session, dialect) => {
         const table = new GroupTable(session, dialect, queue);
-        const idle = isIdle ? await (await Round.begin(table, limits)).idleResult() : null;
+        const idle = mayBeIdle ? await (await Round.begin(table, proposal)).idleResult(request.limit) : null;
         return (
           idle ??
           table.lock(this.#idleMs, async (locked) =>
-            (await Round.begin(locked, limits)).reserve(request, isLate),
+            (await Round.begin(locked, proposal)).reserve(request, isLate),
           )
         );
       });
+      this.#proposed.add(queue);
+      return result;
     } catch (error) {
       // Another worker has kept the lock for a second. This one goes on with its other queues.
       if (error instanceof Blocked) return BLOCKED;
@@ -254,8 +296,8 @@ async function statusOf(
   configured: LimitSettings | undefined,
   largest: number,
 ): Promise<LimitStatus> {
-  const { now, own, running } = await table.snapshot({ concurrency: 1 });
-  const limits = configured ?? storedLimits(own.limits);
+  const { now, own, stored, running } = await table.snapshot(true);
+  const limits = parseLimits(stored.limits) ?? configured ?? parseLimits(own.limits);
   const rows = await table.largest(Math.max(largest, 1));
   const groupOf = (row: SqlRow): GroupStatus => {
     const { heldBy } = roomOf(groupRowOf('', row), limits?.perGroup, Number(row['running']), now);
@@ -273,10 +315,6 @@ async function statusOf(
     groups: numberOrNull(rows[0]?.['total']) ?? 0,
     largestGroups: rows.slice(0, largest).map(groupOf),
   };
-}
-
-function storedLimits(text: string | null): LimitSettings | undefined {
-  return text === null ? undefined : (JSON.parse(text) as LimitSettings);
 }
 
 function lacksTables(error: unknown): boolean {

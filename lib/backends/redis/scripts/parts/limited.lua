@@ -20,14 +20,15 @@ local function acknowledge_any(first, last)
   return outcomes
 end
 
-local function use_limits(json)
-  limits = json ~= '' and cjson.decode(json)
+-- A connection without limits applies none. Returns true if the next reserve has more groups to move up.
+local function use_limits(json, request)
+  local stored = propose_limits(json ~= '' and json, request.isFirst)
+  limits = json ~= '' and cjson.decode(stored)
   per_group = limits and limits.perGroup or {}
-  if not limits then
-    redis.call('HDEL', LIMITS, 'applied')
-  elseif redis.call('HGET', LIMITS, 'applied') ~= json then
-    redis.call('HSET', LIMITS, 'applied', json)
+  for group, refund in pairs(limits and request.refunds or {}) do
+    refund_starts(group, (group == '' and limits or per_group).rate, refund)
   end
+  return (limits or not stored) and sweep_turns(per_group.rate)
 end
 
 local function recover_groups()
@@ -153,9 +154,9 @@ local function end_turn(candidate)
 end
 
 -- Appends three values for each job to `answer`. Returns the time from which another reserve may find a job, if there was
--- none. `json` is the queue's limits, or empty.
-local function lease_limited(wanted, json, answer)
-  use_limits(json)
+-- none. `json` is the connection's limits for the queue, or empty. reserve-limited.lua describes `request`.
+local function lease_limited(wanted, json, answer, request)
+  local is_sweeping = use_limits(json, request or {})
   if PAUSED_SIZE > 0 then return math.huge end
   local has_ranks = recover()
   recover_groups()
@@ -178,6 +179,7 @@ local function lease_limited(wanted, json, answer)
     candidate.read = candidate.read + 3
   end
   if #dealt > 0 then return math.huge end
+  if is_sweeping then return now end
 
   if LIMITS_SIZE > 0 and redis.call('EXISTS', GROUP_READY, GROUP_DELAYED, GROUP_LEASED, TIMERS) == 0 then
     redis.call('DEL', GROUP_SIZES)

@@ -15,6 +15,11 @@ local function allowance(group, rate)
   if opens_at > now then starts = 0 end
   if not rate then return starts, opens_at end
   local full_at, interval = timer('rate', group), interval_of(rate)
+  if full_at > now + rate.burst * interval + 1 then
+    -- A slower rate left this state.
+    full_at = now + rate.burst * interval
+    redis.call('ZADD', TIMERS, string.format('%.17g', full_at), 'rate:' .. group)
+  end
   local used = math.max(0, math.ceil((full_at - now - 0.001) / interval))
   return math.min(starts, rate.burst - used), math.max(opens_at, full_at - (rate.burst - 1) * interval)
 end

@@ -2,7 +2,7 @@
 -- KEYS: records, due, listed, expiry
 -- ARGV: field, new version, the request as JSON, its limits as JSON, how long an unused record is kept, and how long a
 -- waiting job counts against the rate.
--- Result: starts, permits, the limit that grants no more permits or an empty string, and the wait for the next start.
+-- Result: starts, permits, the limit that grants no more permits or an empty string, the wait for the next start, and now.
 -- @include shards, record
 check_types()
 -- This changes nothing, but lets the script write on a full server (see ../parts/when-full.lua).
@@ -33,7 +33,7 @@ return each_shard(function(first)
   local holders, running, waiting, queued = {}, request.running, request.waiting, request.waiting
   for _, holder in ipairs(stored.holders) do
     local id, serial, own_running, own_waiting, seen_at, expires_at = unpack(holder)
-    if expires_at > now and id == request.holder and serial > request.serial then return { 0, 0, '', 0 } end
+    if expires_at > now and id == request.holder and serial > request.serial then return { 0, 0, '', 0, 0 } end
     if expires_at > now and id ~= request.holder then
       holders[#holders + 1] = holder_text(unpack(holder))
       running, waiting = running + own_running, waiting + own_waiting
@@ -43,6 +43,8 @@ return each_shard(function(first)
   local paused_until = request.pauseMs > 0 and math.max(stored.pausedUntil, now + request.pauseMs) or stored.pausedUntil
   local by_pause = paused_until > now and 0 or math.huge
   local full_at = rate and math.min(stored.fullAt, now + rate.burst * interval) or stored.fullAt
+  local refund = rate and request.refund
+  if refund then full_at = full_at - math.max(0, refund.count * interval - math.max(0, now - refund.since)) end
 
   local free = (limits.concurrency or math.huge) - running
   local tokens = rate and rate.burst - math.max(0, math.ceil((full_at - now - 0.001) / interval)) or math.huge
@@ -69,5 +71,6 @@ return each_shard(function(first)
 
   local reason = by_pause == 0 and 'paused' or by_concurrency <= math.max(by_rate, 0) and 'concurrency' or 'rate'
   local next_start = rate and full_at - (rate.burst - 1) * interval or 0
-  return { starts, permits, most > permits and '' or reason, math.ceil(math.max(now, paused_until, next_start) - now) }
+  local wait = math.ceil(math.max(now, paused_until, next_start) - now)
+  return { starts, permits, most > permits and '' or reason, wait, now }
 end)
