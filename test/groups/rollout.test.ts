@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import type { GroupingBackend } from '../../lib/contract/index.js';
 import type { QueueBackend, QueueLimits, RateLimit } from '../../lib/index.js';
@@ -18,9 +19,9 @@ const fill = (backend: QueueBackend, count: number, groups = 1) =>
 
 describeOnEachStore('a change of the limits', (open, name) => {
   // The limits of a memory backend never change.
-  const onServer = test.runIf(name !== 'memory');
+  const isServer = name !== 'memory';
 
-  onServer('applies to older workers too, until the newer ones are gone', async () => {
+  test.runIf(isServer)('applies to older workers too, until the newer ones are gone', async () => {
     const { backend: older, second, advance } = await open({ mail: { concurrency: 5 } });
     await fill(older, 10);
     expect(await starts(older, 1)).toBe(1);
@@ -37,21 +38,24 @@ describeOnEachStore('a change of the limits', (open, name) => {
     expect([await starts(older), await limitsSeenBy(newer)]).toEqual([3, { concurrency: 5 }]);
   });
 
-  onServer('holds next to a worker without limits, which removes them once it is alone', async () => {
-    const { backend: limited, second, advance } = await open({ mail: { perGroup: { rate: DAILY } } });
-    const unlimited = await second({});
-    await fill(limited, 6);
-    expect((await unlimited.reserve(['mail'], 1)).length + (await starts(limited))).toBe(3);
-    await starts(unlimited);
-    expect([await starts(limited), await limitsSeenBy(unlimited)]).toMatchObject([
-      0,
-      { perGroup: { rate: DAILY } },
-    ]);
-    await advance(10);
-    expect([await starts(unlimited), await limitsSeenBy(unlimited)]).toEqual([3, null]);
-  });
+  test.runIf(isServer)(
+    'holds next to a worker without limits, which removes them once it is alone',
+    async () => {
+      const { backend: limited, second, advance } = await open({ mail: { perGroup: { rate: DAILY } } });
+      const unlimited = await second({});
+      await fill(limited, 6);
+      expect((await unlimited.reserve(['mail'], 1)).length + (await starts(limited))).toBe(3);
+      await starts(unlimited);
+      expect([await starts(limited), await limitsSeenBy(unlimited)]).toMatchObject([
+        0,
+        { perGroup: { rate: DAILY } },
+      ]);
+      await advance(10);
+      expect([await starts(unlimited), await limitsSeenBy(unlimited)]).toEqual([3, null]);
+    },
+  );
 
-  onServer.each([
+  test.runIf(isServer).each([
     ['queue', (rate?: RateLimit): QueueLimits => ({ rate })],
     ['group', (rate?: RateLimit): QueueLimits => ({ perGroup: { rate } })],
   ])('lets a raised or removed rate of a %s apply, whatever was used before', async (_, limitsWith) => {
@@ -68,7 +72,7 @@ describeOnEachStore('a change of the limits', (open, name) => {
     expect(await starts(await second({ mail: limitsWith() }))).toBe(4);
   });
 
-  onServer('lets a raised rate reach thousands of groups, and one that was empty', async () => {
+  test.runIf(isServer)('lets a raised rate reach thousands of groups, and one that was empty', async () => {
     const {
       backend: older,
       second,
@@ -88,13 +92,13 @@ describeOnEachStore('a change of the limits', (open, name) => {
     expect(await drain(newer)).toBe(2_100);
   });
 
-  onServer('refunds no start that was granted under the earlier limits', async () => {
+  test.runIf(isServer)('refunds no start that was granted under the earlier limits', async () => {
     const { backend, second } = await open({ mail: { rate: { ...FASTER, burst: 2 } } });
     await fill(backend, 5);
     const [dropped] = await backend.reserve(['mail'], 1);
     const newer = await second({ mail: { rate: DAILY } });
     // The server's clock counts milliseconds, and must pass the time of the start.
-    await new Promise((resolve) => setTimeout(resolve, 5));
+    await sleep(5);
     expect(await starts(newer)).toBe(1);
     (backend as GroupingBackend).refundStart?.(dropped?.receipt);
     expect(await starts(backend)).toBe(0);
