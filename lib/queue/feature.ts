@@ -116,6 +116,8 @@ export interface HeldDelivery {
   readonly scope: DeliveryScope | null;
   /** The call of `handle()`, or null if there was none. */
   readonly handling: Promise<unknown> | null;
+  /** A `beforeRun` hook has returned a verdict, so neither the middleware nor the handler runs. */
+  readonly isSkipped: boolean;
   /** The job has committed `JobDelivery.complete()`. A commit in this delivery is known from `afterRun` on. */
   readonly isCompleted: boolean;
   /** What the features keep between their hooks. Use it through a `DeliveryData`. */

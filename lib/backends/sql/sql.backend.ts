@@ -276,6 +276,16 @@ export class SqlBackend
     return translated('limitStatus()', this.#groups.status(queue, largest));
   }
 
+  renewLimits(queue: string): Promise<void> {
+    return translated('renewLimits()', this.#groups.renewLimits(queue));
+  }
+
+  refundStart(given: unknown): void {
+    const receipt = asSqlReceipt(given);
+    this.#groups.refundStart(receipt);
+    this.#notifications.local.notify(receipt.queue);
+  }
+
   queues(): Promise<readonly string[]> {
     return this.#run('queues()', (session, dialect) => dialect.queues(session));
   }

@@ -41,7 +41,7 @@ export function sharedLimits(
   return {
     /** An outage does not keep the worker from starting, because its other queues need no store. */
     async beforeStart() {
-      await stored.client.store.connect().catch((error: unknown) => {
+      await stored.records.client.store.connect().catch((error: unknown) => {
         if (!(error instanceof QueueServerException)) throw error;
       });
     },

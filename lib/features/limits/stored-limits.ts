@@ -1,8 +1,8 @@
+import * as v from 'valibot';
 import {
   type Acquired,
   acquirePermits,
   type AcquireRequest,
-  type FeatureSettings,
   type Limiter,
   type LimitSettings,
   limitsOf,
@@ -12,57 +12,42 @@ import {
   parseLimits,
   PERMITS_UNUSED_MS,
   proposeLimits,
-  type StateRecord,
   statusOfPermits,
   type VersionedLimits,
 } from '../../contract/index.js';
-import { randomText } from '../../internal/random.js';
-import type { StateClient } from '../../state/index.js';
+import type { QueueConnection } from '../../queue/index.js';
+import { Records } from '../../state/index.js';
 
-/** What the limits need of their `QueueConnection`. */
-interface Connection {
-  readonly name: string;
-  readonly settings: FeatureSettings;
-  state(feature: string): StateClient;
-}
+const SCHEMA = v.object({
+  limits: v.pipe(v.string(), v.parseJson()),
+  version: v.number(),
+  expiresAt: v.number(),
+});
 
 /** The queue-wide limits of a backend that cannot apply them itself. They and their permits are records of the state store (ADR 0045). */
 export class StoredLimits implements Limiter {
-  readonly #connection: Connection;
+  /** The limits are not in the record of the permits, because version 0.2.0 rewrites that. */
+  readonly records: Records<VersionedLimits>;
+  readonly #connection: QueueConnection;
 
-  constructor(connection: Connection) {
+  constructor(connection: QueueConnection) {
+    const storage = () => ({ expires: { inMs: PERMITS_UNUSED_MS } });
+    const type = { kind: `limits:${connection.name}`, prefix: 'limits:', schema: SCHEMA, storage };
+    this.records = new Records<VersionedLimits>(() => connection.state('The option `limits`'), type);
     this.#connection = connection;
   }
 
-  get client(): StateClient {
-    return this.#connection.state('The option `limits`');
-  }
-
   acquire(queue: string, request: AcquireRequest): Promise<Acquired> {
-    return acquirePermits(this.client.store, this.#kind, queue, request);
+    return acquirePermits(this.records.client.store, this.records.kind, queue, request);
   }
 
   /** Returns the limits that all workers apply. */
   async propose(queue: string, own: LimitSettings, isFirst: boolean): Promise<LimitSettings> {
-    const [{ store }, kind, name] = [this.client, this.#kind, limitsName(queue)];
-    for (;;) {
-      const {
-        now,
-        records: [record = null],
-      } = await store.read(kind, [name]);
-      const stored = limitsIn(record);
-      const next = proposeLimits(stored, JSON.stringify(own), isFirst, now);
-      const limits = parseLimits(next.limits) ?? own;
-      if (next === stored) return limits;
-      const put = {
-        version: randomText(9, 'base64url'),
-        value: JSON.stringify(next),
-        expires: { at: Math.ceil(now) + PERMITS_UNUSED_MS },
-      };
-      const [outcome] = await store.write([{ kind, name, ifVersion: record?.version ?? null, put }]);
-      if (outcome?.status === 'applied') return limits;
-      if (outcome !== undefined && 'error' in outcome) throw outcome.error;
-    }
+    const { value } = await this.records.update(queue, (stored, { now }) => {
+      const next = proposeLimits(stored ?? NO_LIMITS, JSON.stringify(own), isFirst, now);
+      return next === stored ? undefined : next;
+    });
+    return parseLimits(value?.limits ?? null) ?? own;
   }
 
   async pauseFor(queue: string, _group: string | null, seconds: number): Promise<void> {
@@ -70,30 +55,12 @@ export class StoredLimits implements Limiter {
   }
 
   async limitStatus(queue: string): Promise<LimitStatus> {
-    const {
-      now,
-      records: [permits = null, stored = null],
-    } = await this.client.store.read(this.#kind, [queue, limitsName(queue)]);
-    const limits = parseLimits(limitsIn(stored).limits) ?? limitsOf(this.#connection.settings.limits, queue);
-    return { ...statusOfPermits(permits, now, limits), groups: 0, largestGroups: [] };
-  }
-
-  get #kind(): string {
-    return `limits:${this.#connection.name}`;
-  }
-}
-
-/** The limits are not in the record of the permits, because version 0.2.0 rewrites that. */
-function limitsName(queue: string): string {
-  return `${queue}:limits`;
-}
-
-/** A record that something else has overwritten counts as absent. */
-function limitsIn(record: StateRecord | null): VersionedLimits {
-  try {
-    const stored = JSON.parse(record?.value ?? '{}') as VersionedLimits;
-    return parseLimits(stored.limits) ? stored : NO_LIMITS;
-  } catch {
-    return NO_LIMITS;
+    const { client, kind } = this.records;
+    const [{ record, now }, { value }] = await Promise.all([
+      client.read(kind, queue),
+      this.records.read(queue),
+    ]);
+    const limits = parseLimits(value?.limits ?? null) ?? limitsOf(this.#connection.settings.limits, queue);
+    return { ...statusOfPermits(record, now, limits), groups: 0, largestGroups: [] };
   }
 }

@@ -80,6 +80,7 @@ export class Delivery implements HeldDelivery {
   readonly lease: Lease<Delivery> | null = null;
   handling: Promise<unknown> | null = null;
   isCompleted: boolean;
+  isSkipped = false;
   data: unknown[] | undefined;
   /** Releases the permits with which the job was fetched. `Slots` calls it once. */
   onFree: (() => void) | undefined;
@@ -128,6 +129,7 @@ export class Delivery implements HeldDelivery {
         // While the hook waited, the lease may have been lost or the worker forced to stop.
         if (this.#abort.interruption !== null) verdict ??= requeue(this.signal.reason);
       }
+      this.isSkipped = verdict !== undefined;
       // A job that does not run needs a scope too, for its listeners.
       const view = new JobDelivery(this);
       const scopeFailure = this.#openScope(view);
