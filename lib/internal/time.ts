@@ -25,9 +25,10 @@ export class Wakeup {
 
   readonly wake = (): void => this.#end?.();
 
+  /** With Infinity there is no timer, so the wait does not keep the process alive. */
   wait(ms: number): Promise<void> {
     return new Promise((resolve) => {
-      const timer = setTimeout(resolve, Math.min(ms, LONGEST_TIMER_MS));
+      const timer = ms === Infinity ? undefined : setTimeout(resolve, Math.min(ms, LONGEST_TIMER_MS));
       this.#end = () => {
         clearTimeout(timer);
         resolve();

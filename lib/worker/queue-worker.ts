@@ -17,16 +17,15 @@ import { byHook, Delivery, type DeliveryContext } from './delivery/delivery.js';
 import { SettlementSender } from './delivery/settlement.js';
 import { leaseOptions, Watchdog } from './delivery/watchdog.js';
 import { FetchLoop, resultOfError } from './fetch/fetch-loop.js';
-import { type FetchContext, QueueOrder } from './fetch/poller.js';
 import { whyNoPrefetch } from './fetch/prefetch.js';
 import { RunLimits } from './fetch/run-limits.js';
 import { Slots } from './fetch/slots.js';
+import type { FetchContext } from './fetch/source.js';
 import { WaitingArea } from './fetch/waiting-area.js';
 import type { WorkerStatus } from './health-server.js';
 import { crashLimit } from './hooks/crash-limit.js';
 import { failedJobHook } from './hooks/failed-job-hook.js';
 import { pausedQueues } from './hooks/paused-queues.js';
-import { queueConcurrency } from './hooks/queue-concurrency.js';
 import { runTimers } from './hooks/run-timers.js';
 import type {
   WorkerContext,
@@ -57,7 +56,6 @@ export class QueueWorker {
   readonly #context: DeliveryContext;
   readonly #options: WorkerOptions;
   readonly #log: WorkerLog;
-  readonly #order: QueueOrder;
   readonly #slots: Slots;
   readonly #watchdog: Watchdog;
   /** Work without a slot that a stop also waits for: reports of malformed items, and requeues. */
@@ -66,6 +64,8 @@ export class QueueWorker {
   readonly #stopping: AbortController;
   /** Aborts when `run()` resolves. */
   readonly #stopped = new AbortController();
+  /** The order in which `processNext()` reserves from the worker's queues. */
+  #order: readonly string[];
   #waiting: WaitingArea | null = null;
   #fetchLoop: FetchLoop | null = null;
   #result: Promise<WorkerResult> | null = null;
@@ -86,7 +86,7 @@ export class QueueWorker {
     const options = reason === null ? given : { ...given, prefetch: 0 };
     this.#options = options;
     this.#log = log;
-    this.#order = new QueueOrder(connection, options.queues, options.queuesTakeTurns);
+    this.#order = options.queues;
     this.#stopping = dependencies.stopping ?? new AbortController();
     // Each queue with limits listens to both, and each poll that waits listens to the first.
     setMaxListeners(0, this.#stopping.signal, this.#stopped.signal);
@@ -101,7 +101,6 @@ export class QueueWorker {
       running: () => this.#slots.all(),
     };
     const features: readonly Feature[] = [
-      queueConcurrency(options),
       ...connection.features.map((feature: WorkerFeature) => feature.inWorker?.(worker) ?? feature),
       ...(dependencies.features ?? []),
       skipCompleted(log),
@@ -154,10 +153,16 @@ export class QueueWorker {
   async processNext(timeoutSeconds: number, queues = this.#options.queues): Promise<boolean> {
     const { connection } = this.#context;
     const timeoutMs = connection.checkPoll('processNext()', timeoutSeconds, queues);
-    const order = queues === this.#options.queues ? this.#order : new QueueOrder(connection, queues);
-    const { items, requestedAt } = await order.poll({ limit: 1, timeoutMs, signal: this.#stopping.signal });
+    const takesTurns = queues === this.#options.queues && this.#options.queuesTakeTurns;
+    const poll = { limit: 1, timeoutMs, signal: this.#stopping.signal };
+    const { items, requestedAt } = await connection.next(
+      queues,
+      takesTurns ? { ...poll, reserveOrder: this.#order } : poll,
+    );
     const [item] = items;
     if (item === undefined) return false;
+    if (takesTurns && 'queue' in item)
+      this.#order = [...this.#order.filter((each) => each !== item.queue), item.queue];
     if (item instanceof DecodingDefectException) throw item;
     if (item instanceof QueuedJob) await this.#deliver(this.#receive(item, requestedAt));
     else await this.#reportMalformed(item);
@@ -234,7 +239,7 @@ export class QueueWorker {
       options,
       limits,
       waiting,
-      order: this.#order,
+      features,
       slots: this.#slots,
       signal: this.#stopping.signal,
       start: (item, reservedAt, onFree) => {
@@ -247,7 +252,7 @@ export class QueueWorker {
       },
     };
     this.#waiting = waiting;
-    this.#fetchLoop = new FetchLoop(context, this.#log, features);
+    this.#fetchLoop = new FetchLoop(context, this.#log);
     const startTasks = (): void => features.forEach((feature) => void this.#runTask(feature));
     const result = await this.#fetchLoop.run(startTasks);
     this.#stopping.abort();

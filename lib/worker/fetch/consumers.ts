@@ -1,13 +1,13 @@
-import { type MultiConsumingBackend, QueueServerException } from '../../contract/index.js';
-import { Wakeup } from '../../internal/time.js';
+import { canConsume, canConsumeSeveral, type MultiConsumingBackend } from '../../contract/index.js';
+import { unlessAborted } from '../../internal/time.js';
 import type { Delivery } from '../delivery/delivery.js';
-import type { PollResult } from '../../queue/index.js';
-import type { Lanes } from './lanes.js';
-import type { FetchContext } from './poller.js';
-import { WatchedQueue } from './watched-queue.js';
+import { type FetchContext, NO_SAMPLE, REST_MS, type Source } from './source.js';
+import type { Sources } from './sources.js';
 
 /** The consumers stop when all slots have been busy for this long, because other workers may be idle. */
 const BUSY_MS = 250;
+/** The broker may still be about to deliver for this long after a job of the queue has arrived or ended. */
+const ACTIVE_MS = 250;
 /** How often a worker that holds jobs checks whether its consumers must stop. */
 const CHECK_MS = 100;
 /** How soon the broker is asked again about a queue whose backlog holds up the later queues. */
@@ -16,288 +16,292 @@ const BACKLOG_CHECK_MS = 10;
 const LONGEST_WAIT_MS = 1_000;
 /** Polls are small, so that a backlog of quick jobs gets its consumer soon. */
 const POLL_SIZE = 20;
+/** The pace of a queue is judged by this many jobs. */
+const SAMPLE_SIZE = 10;
+
+const hasConsumer = ({ consumer }: Source): boolean => consumer !== null;
+const isActive = ({ activeAt }: Source, now: number): boolean => now - activeAt < ACTIVE_MS;
 
 /**
- * Fetches from several queues of a broker that pushes (ADR 0052).
+ * Fetches from a broker that pushes (ADR 0052). The broker sends the next job as soon as one is settled, but that job's slot
+ * may be free only later, so arrivals may have to wait even without prefetch.
  *
- * Each consumer may deliver enough jobs to fill every slot, so together they deliver more than can start. A queue therefore
- * has a consumer only while that does no harm: when it was empty and the worker had a free slot, or when its jobs are quick.
- * Any other queue is polled for the free slots, which holds nothing.
+ * A worker's only queue always has a consumer. Several consumers together deliver more than can start, so one of several
+ * queues has a consumer only while that does no harm: when it was empty and the worker had a free slot, or when its jobs are
+ * quick. Any other queue is polled for the free slots, which holds nothing.
  */
 export class Consumers {
+  /** The broker must not send more jobs than the run may take, so the poller fetches the last ones. */
+  isFinished = false;
   readonly #context: FetchContext;
-  readonly #backend: MultiConsumingBackend;
-  readonly #onResponse: () => void;
-  #queues: readonly WatchedQueue[];
+  readonly #sources: Sources;
   /** How many of the leading queues the current round has dealt with. They hold up no job. */
   #passed = 0;
+  /** The only queue's consumer is being opened. */
+  #isOpening = false;
   #nextRoundAt = 0;
   #startedJobAt = 0;
-  #isFinished = false;
-  #failure: Error | null = null;
-  readonly #wakeup = new Wakeup();
-  #wakesAt = 0;
 
-  constructor(context: FetchContext, backend: MultiConsumingBackend, lanes: Lanes, onResponse: () => void) {
-    const { options, waiting, slots, signal } = context;
-    const concurrencyOf = (name: string): number =>
-      Math.min(options.concurrency, options.concurrencyByQueue?.get(name) ?? Infinity);
+  constructor(context: FetchContext, sources: Sources) {
+    const { connection, options, waiting } = context;
     this.#context = context;
-    this.#backend = backend;
-    this.#onResponse = onResponse;
-    this.#queues = options.queues.map(
-      (name) => new WatchedQueue(name, concurrencyOf(name), lanes.withSharedLimits(name)),
-    );
-    lanes.onWake(() => this.#wakeBy(this.#nextRoundAt));
-    waiting.longestWaitMs ??= LONGEST_WAIT_MS;
-    waiting.mayStart = (delivery) => this.#mayStart(delivery);
-    slots.onFree = () => {
-      const now = performance.now();
-      if (this.#queues.some((queue) => queue.needsPoll(now))) this.#wakeBy(this.#nextRoundAt);
-    };
-    // At once, so that the broker does not respond to later settlements with more jobs.
-    signal.addEventListener('abort', () => {
-      void this.#stop(this.#queues);
-      this.#wakeup.wake();
-    });
-  }
-
-  /** Polls fetch the rest of the run. */
-  get isFinished(): boolean {
-    return this.#isFinished;
+    this.#sources = sources;
+    const canUse = this.#only === null ? canConsumeSeveral : canConsume;
+    this.isFinished =
+      !canUse(connection.backend) || options.once || sources.all.every((each) => each.needsPermits);
+    if (!this.isFinished) waiting.mayStart = (delivery) => this.isFinished || this.#mayStart(delivery);
   }
 
   /** Stops consumers, polls and opens consumers as needed, or waits until there is more to do. */
   async next(): Promise<void> {
     const { signal, waiting } = this.#context;
-    try {
-      await this.#stop(this.#unwantedConsumers());
-      if (this.#failure !== null) throw this.#failure;
-      // The other consumers kept delivering meanwhile.
-      if (this.#isNearLimit && this.#hasConsumers) return;
-      this.#isFinished = this.#isNearLimit && waiting.size === 0;
-      if (signal.aborted || this.#isFinished || waiting.isPaused) return;
-      const now = performance.now();
-      const queues = now < this.#nextRoundAt ? [] : this.#queuesToCheck(now);
-      if (queues.length > 0) await this.#round(queues);
-      else await this.#wait(now);
-    } catch (error) {
-      await this.#stop(this.#queues);
-      // A lost connection ends every consumer, which must be reported only once.
-      if (this.#failure instanceof QueueServerException) this.#failure = null;
-      throw this.#failure ?? error;
-    }
+    await this.#stop(this.#unwanted());
+    // The other consumers kept delivering meanwhile.
+    if (this.#sources.hasFailed || (this.#isNearLimit && this.#hasConsumers)) return;
+    this.isFinished = this.#isNearLimit && waiting.size === 0;
+    if (signal.aborted || this.isFinished || waiting.isPaused) return;
+    const only = this.#only;
+    await (only === null ? this.#checkQueues() : this.#keepConsuming(only));
+  }
+
+  onFree(): void {
+    const now = performance.now();
+    if (this.#sources.all.some((source) => source.needsPoll(now))) this.#sources.wakeBy(this.#nextRoundAt);
   }
 
   /** Resolves when no more prefetched jobs can arrive. */
-  endPrefetch(): Promise<void> {
-    return this.#stop(this.#queues);
+  async endPrefetch(): Promise<void> {
+    if (this.#only?.consumer?.window !== 0) await this.stop();
   }
 
-  /** Resolves when nothing more will arrive. Rejects with an internal error. */
-  async close(): Promise<void> {
-    await this.#stop(this.#queues);
-    if (this.#failure !== null && !(this.#failure instanceof QueueServerException)) throw this.#failure;
+  /** Resolves when no more jobs can start. It does not wait for a broker that has yet to open the only consumer. */
+  async stop(): Promise<void> {
+    const stopped = this.#stop(this.#sources.all);
+    if (this.#isOpening) this.#context.waiting.close('requeue');
+    else await stopped;
+  }
+
+  get #only(): Source | null {
+    const { all } = this.#sources;
+    return all.length === 1 && all[0]?.isLimited === false ? all[0] : null;
   }
 
   get #hasConsumers(): boolean {
-    return this.#queues.some(({ hasConsumer }) => hasConsumer);
+    return this.#sources.all.some(hasConsumer);
   }
 
   get #isNearLimit(): boolean {
     return this.#context.limits.remaining <= this.#context.options.concurrency;
   }
 
-  /** The worker's prefetch is shared among its queues. */
+  /** Several queues share the prefetch. For a single one, it ends well before the run does, so that few jobs are requeued. */
   get #wantedWindow(): number {
-    return Math.floor(this.#context.waiting.prefetch.size / this.#queues.length);
+    const { waiting, limits, options } = this.#context;
+    const { size } = waiting.prefetch;
+    if (this.#only === null) return Math.floor(size / this.#sources.all.length);
+    return limits.remaining > 2 * (options.concurrency + size) ? size : 0;
+  }
+
+  async #keepConsuming(only: Source): Promise<void> {
+    const { signal, waiting, options } = this.#context;
+    // A new consumer knows nothing of the prefetched jobs that are still here.
+    if (!hasConsumer(only) && !this.#isNearLimit && (!options.prefetch || waiting.size === 0)) {
+      this.#isOpening = true;
+      if ((await unlessAborted(this.#open([only]), signal)) === null) return;
+      this.#isOpening = false;
+      waiting.startWaiting();
+      this.#sources.responded();
+      if (waiting.size > 0) return;
+    }
+    await this.#wait(performance.now());
+  }
+
+  async #checkQueues(): Promise<void> {
+    const { waiting, limits } = this.#context;
+    const now = performance.now();
+    waiting.longestWaitMs ??= LONGEST_WAIT_MS;
+    const due = now < this.#nextRoundAt ? [] : this.#queuesToCheck(now);
+    if (due.length > 0) await this.#round(due).catch(this.#sources.fail);
+    else if (limits.reached() === null) await this.#wait(now);
+  }
+
+  #needsResizing(source: Source, now: number): boolean {
+    const wanted = this.#wantedWindow;
+    const window = source.consumer?.window ?? wanted;
+    const { prefetch, concurrency } = this.#context.options;
+    if (wanted === window) return false;
+    if (this.#only === null) return wanted < window / 2 || (wanted > 2 * window && isActive(source, now));
+    return wanted === prefetch || wanted >= 2 * window + concurrency || wanted <= window / 2;
   }
 
   #mayStart(delivery: Delivery): boolean {
-    if (this.#isFinished) return true;
-    if (this.#context.limits.reached() !== null) {
-      this.#wakeup.wake();
+    const only = this.#only;
+    // A consumer cannot be stopped before it is open.
+    if (this.#isOpening) return false;
+    // Near the limit, a settlement would make the consumer deliver a job too many.
+    if (this.#context.limits.reached() !== null || (only?.consumer && this.#isNearLimit)) {
+      this.#sources.wake();
       return false;
     }
+    if (only !== null) return true;
     const now = performance.now();
-    if (this.#queuesAhead(delivery, now).length > 0) {
-      this.#wakeBy(this.#nextRoundAt);
-      return false;
-    }
-    this.#startedJobAt = now;
-    return true;
+    const isNext = this.#queuesAhead(delivery, now).length === 0;
+    if (isNext) this.#startedJobAt = now;
+    else this.#sources.wakeBy(this.#nextRoundAt);
+    return isNext;
   }
 
   /**
    * The queues that come before the job's queue and may have a job for the slot. A consumer's next job arrives only some
    * time after a settlement, and a later queue must not take the slot meanwhile.
    */
-  #queuesAhead({ job }: Delivery, now: number): readonly WatchedQueue[] {
+  #queuesAhead({ job }: Delivery, now: number): readonly Source[] {
     if (this.#context.options.queuesTakeTurns) return [];
-    const rank = this.#queues.findIndex(({ name }) => name === job.queue);
-    return this.#queues.slice(this.#passed, rank).filter((queue) => this.#mayHaveJobs(queue, now));
+    const { all } = this.#sources;
+    const rank = all.findIndex(({ name }) => name === job.queue);
+    return all.slice(this.#passed, rank).filter((source) => this.#mayHaveJobs(source, now));
   }
 
-  #mayHaveJobs(queue: WatchedQueue, now: number): boolean {
-    return (
-      (queue.hasConsumer ? queue.isActive(now) : queue.needsPoll(now)) &&
-      this.#context.slots.roomFor(queue.name) > 0
-    );
+  #mayHaveJobs(source: Source, now: number): boolean {
+    const mayHave = hasConsumer(source) ? isActive(source, now) : source.needsPoll(now);
+    return mayHave && this.#context.slots.roomFor(source.name) > 0;
   }
 
-  #unwantedConsumers(): readonly WatchedQueue[] {
+  /** The sources whose consumers must stop. */
+  #unwanted(): readonly Source[] {
     const { slots, waiting } = this.#context;
+    const { all } = this.#sources;
     const now = performance.now();
-    if (this.#isNearLimit || (slots.free <= 0 && now - this.#startedJobAt > BUSY_MS)) return this.#queues;
+    if (this.#isNearLimit) return all;
+    if (this.#only !== null) return all.filter((source) => this.#needsResizing(source, now));
+    if (slots.free <= 0 && now - this.#startedJobAt > BUSY_MS) return all;
     // Well before its jobs are requeued, so that they do not come straight back.
     const arrivedBy = now - (waiting.longestWaitMs ?? 0) / 2;
     const stuck = new Set(
       waiting.all().flatMap(({ startedAt, job }) => (startedAt < arrivedBy ? job.queue : [])),
     );
-    const wanted = this.#wantedWindow;
-    const needsResizing = (queue: WatchedQueue): boolean =>
-      wanted < queue.window / 2 || (wanted > 2 * queue.window && queue.isActive(now));
-    return this.#queues.filter(
-      (queue) => queue.hasConsumer && (stuck.has(queue.name) || needsResizing(queue)),
-    );
+    return all.filter((source) => stuck.has(source.name) || this.#needsResizing(source, now));
   }
 
   /** The queues about which the worker must ask the broker now, in order. */
-  #queuesToCheck(now: number): readonly WatchedQueue[] {
+  #queuesToCheck(now: number): readonly Source[] {
     const { slots, waiting, options } = this.#context;
+    const { all } = this.#sources;
     if (options.queuesTakeTurns)
-      return this.#queues.filter((queue) => queue.needsPoll(now) && this.#pollSize(queue) > 0);
+      return all.filter((source) => source.needsPoll(now) && this.#pollSize(source) > 0);
     // A queue that held up a job may have become inactive.
     waiting.startWaiting();
     if (slots.free <= 0) return [];
     const { next } = waiting;
     if (next !== undefined) return this.#queuesAhead(next, now);
-    const queues = this.#queues.filter((queue) => this.#mayHaveJobs(queue, now));
-    return queues.slice(0, queues.findLastIndex(({ hasConsumer }) => !hasConsumer) + 1);
+    const due = all.filter((source) => this.#mayHaveJobs(source, now));
+    return due.slice(0, due.findLastIndex((source) => !hasConsumer(source)) + 1);
   }
 
-  #pollSize(queue: WatchedQueue): number {
+  #pollSize({ name }: Source): number {
     const { slots, waiting, limits, options } = this.#context;
     // The consumers of other queues may never leave a slot free, so a job of this queue waits in line with theirs.
     const joinsLine =
-      options.queuesTakeTurns === true &&
-      this.#hasConsumers &&
-      !waiting.all().some(({ job }) => job.queue === queue.name);
+      options.queuesTakeTurns && this.#hasConsumers && !waiting.all().some(({ job }) => job.queue === name);
     const free = Math.max(slots.free, joinsLine ? 1 : 0);
-    return Math.min(free, slots.roomFor(queue.name), limits.remaining, POLL_SIZE);
+    return Math.min(free, slots.roomFor(name), limits.remaining, POLL_SIZE);
   }
 
   /** Checks the queues until one has a backlog, and then opens consumers. */
-  async #round(queues: readonly WatchedQueue[]): Promise<void> {
-    const { slots, waiting, options, signal } = this.#context;
-    const empty: WatchedQueue[] = [];
-    let busy: WatchedQueue | undefined;
+  async #round(due: readonly Source[]): Promise<void> {
+    const { slots, waiting, signal } = this.#context;
+    const empty: Source[] = [];
+    let busy: Source | undefined;
     try {
-      for (const queue of queues) {
-        if (signal.aborted || (!queue.hasConsumer && this.#pollSize(queue) <= 0)) break;
-        if (await this.#hasBacklog(queue)) {
-          busy = queue;
+      for (const source of due) {
+        if (signal.aborted || (!hasConsumer(source) && this.#pollSize(source) <= 0)) break;
+        if (await this.#hasBacklog(source)) {
+          busy = source;
           break;
         }
-        empty.push(queue);
-        queue.markEmpty();
-        this.#passed = this.#queues.indexOf(queue) + 1;
+        empty.push(source);
+        source.activeAt = -Infinity;
+        this.#passed = this.#sources.all.indexOf(source) + 1;
         waiting.startWaiting();
       }
     } finally {
       this.#passed = 0;
     }
-    if (busy !== undefined && options.queuesTakeTurns)
-      this.#queues = [...this.#queues.filter((queue) => queue !== busy), busy];
+    this.#sources.endTurn((source) => source === busy);
     if (busy !== undefined && this.#isQuick(busy)) await this.#open([...empty, busy]);
     else if ((busy === undefined && slots.free > 0) || this.#hasConsumers) await this.#open(empty);
-    this.#onResponse();
+    this.#sources.responded();
   }
 
   /** Polls the queue. One with a consumer is only asked, because a polled job could overtake those that are on their way. */
-  async #hasBacklog(queue: WatchedQueue): Promise<boolean> {
+  async #hasBacklog(source: Source): Promise<boolean> {
     const { connection, signal } = this.#context;
-    const { lane } = queue;
-    if (queue.hasConsumer) {
-      const hasJobs = await this.#backend.hasReadyJobs(queue.name);
+    if (hasConsumer(source)) {
+      const hasJobs = await (connection.backend as MultiConsumingBackend).hasReadyJobs(source.name);
       if (hasJobs) this.#nextRoundAt = performance.now() + BACKLOG_CHECK_MS;
       return hasJobs;
     }
-    const size = this.#pollSize(queue);
-    const poll = async (limit: number): Promise<PollResult> => {
-      const result = await connection.next([queue.name], { limit, timeoutMs: 0, signal });
-      // An empty queue does not end the outage of a later one.
-      if (result.items.length > 0) this.#onResponse();
-      return result;
-    };
-    if (lane !== undefined) {
-      const count = await lane.fetch(this.#context, size, poll);
-      if (count === 0) queue.restsUntil = performance.now() + lane.idlePollMs;
-      return count !== null && count > 0;
-    }
-    const { items, requestedAt } = await poll(size);
+    const size = this.#pollSize(source);
+    const result = await source.fetch(size, (limit) =>
+      connection.next([source.name], { limit, timeoutMs: 0, signal }),
+    );
+    if (result === null) return false;
+    const count = result.items.length;
+    // An empty queue does not end the outage of a later one.
+    if (count > 0) this.#sources.responded();
+    else if (source.needsPermits) source.rest(source.idlePollMs < Infinity ? source.idlePollMs : REST_MS);
     const arrivedAt = performance.now();
-    const onFree = (): void => {
-      queue.markActive();
-      queue.sample(performance.now() - arrivedAt);
-    };
-    for (const item of items) this.#context.start(item, requestedAt, onFree);
-    return items.length === size;
+    source.start(result, () => {
+      source.activeAt = performance.now();
+      const { count: ended, slowestMs } = source.sample;
+      source.sample = { count: ended + 1, slowestMs: Math.max(slowestMs, source.activeAt - arrivedAt) };
+    });
+    return source.needsPermits ? count > 0 : count === size;
   }
 
   /** Whether the jobs that a consumer delivers would get their slots soon, behind those of the other busy consumers. */
-  #isQuick(queue: WatchedQueue): boolean {
+  #isQuick(source: Source): boolean {
+    const { count, slowestMs } = source.sample;
+    if (hasConsumer(source) || count < SAMPLE_SIZE) return false;
+    source.sample = NO_SAMPLE;
     const now = performance.now();
-    const others = this.#queues.filter((each) => each.hasConsumer && each.isActive(now));
-    return !queue.hasConsumer && queue.takeSample(BUSY_MS / (others.length + 1));
-  }
-
-  async #open(queues: readonly WatchedQueue[]): Promise<void> {
-    const { connection, signal, waiting } = this.#context;
-    if (signal.aborted || this.#isNearLimit || waiting.isPaused) return;
-    const open = (queue: WatchedQueue): Promise<void> => {
-      queue.window = this.#wantedWindow;
-      return queue.open(connection, {
-        prefetch: queue.concurrency + queue.window,
-        take: (item, arrivedAt) => {
-          queue.markActive();
-          this.#context.start(item, arrivedAt, queue.markActive);
-          if (this.#isNearLimit || waiting.isPaused) this.#wakeup.wake();
-          else this.#wakeBy(arrivedAt + CHECK_MS);
-        },
-        ended: (error) => this.#fail(error),
-      });
-    };
-    await Promise.all(queues.filter(({ hasConsumer, lane }) => !hasConsumer && lane === undefined).map(open));
+    const others = this.#sources.all.filter((each) => hasConsumer(each) && isActive(each, now));
+    return slowestMs < BUSY_MS / (others.length + 1);
   }
 
   /** Never rejects. */
-  async #stop(queues: readonly WatchedQueue[]): Promise<void> {
-    await Promise.all(queues.map((queue) => queue.stop().catch((error: Error) => this.#fail(error))));
+  async #open(sources: readonly Source[]): Promise<void> {
+    const { signal, waiting } = this.#context;
+    if (signal.aborted || this.#isNearLimit || waiting.isPaused) return;
+    const open = (source: Source): Promise<void> =>
+      source.consume(this.#wantedWindow, this.#receiver(source), this.#sources.fail);
+    await Promise.all(sources.filter((source) => !hasConsumer(source) && !source.needsPermits).map(open));
   }
 
-  /** An internal error stops the worker, so a transient error must not hide it. */
-  #fail(error: Error): void {
-    if (this.#failure === null || this.#failure instanceof QueueServerException) this.#failure = error;
-    this.#wakeup.wake();
+  /** The loop is woken only if a consumer may have to change. */
+  #receiver(source: Source): FetchContext['start'] {
+    const isOnly = this.#only !== null;
+    const markActive = isOnly ? undefined : (): void => void (source.activeAt = performance.now());
+    return (item, arrivedAt) => {
+      markActive?.();
+      this.#context.start(item, arrivedAt, markActive);
+      if (this.#isNearLimit || this.#context.waiting.isPaused) this.#sources.wake();
+      else if (!isOnly) this.#sources.wakeBy(arrivedAt + CHECK_MS);
+      else if (this.#needsResizing(source, arrivedAt)) this.#sources.wake();
+    };
   }
 
-  /** Ends the wait, unless it ends by that time anyway. */
-  #wakeBy(time: number): void {
-    if (this.#wakesAt > time) this.#wakeup.wake();
+  #stop(sources: readonly Source[]): Promise<unknown> {
+    return Promise.all(sources.map((source) => source.stopConsuming(this.#sources.fail)));
   }
 
   /** Also ends after the poll timeout, so that the loop checks its limits and the worker stays live. */
   async #wait(now: number): Promise<void> {
     const { slots, waiting, limits } = this.#context;
-    if (limits.reached() !== null) return;
     // Between two batches of quick jobs the worker holds none, and the next arrival would end a longer wait.
-    const isBusy = slots.size + waiting.size > 0 || this.#queues.some((queue) => queue.isActive(now));
-    const mustCheck = isBusy && this.#hasConsumers;
-    const waitMs = Math.min(limits.pollMs, mustCheck ? CHECK_MS : Infinity);
-    const times = [this.#nextRoundAt, ...this.#queues.map(({ restsUntil }) => restsUntil)];
-    this.#wakesAt = Math.min(now + waitMs, ...times.filter((time) => time > now));
-    await this.#wakeup.wait(this.#wakesAt - now);
-    this.#wakesAt = 0;
+    const isBusy = slots.size + waiting.size > 0 || this.#sources.all.some((source) => isActive(source, now));
+    const mustCheck = isBusy && this.#only === null && this.#hasConsumers;
+    const deadline = now + Math.min(limits.pollMs, mustCheck ? CHECK_MS : Infinity);
+    await this.#sources.wait(now, this.#nextRoundAt > now ? Math.min(deadline, this.#nextRoundAt) : deadline);
   }
 }

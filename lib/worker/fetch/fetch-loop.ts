@@ -1,6 +1,4 @@
 import {
-  canConsume,
-  canConsumeSeveral,
   QueueConfigurationException,
   QueueServerException,
   QueueUnavailableException,
@@ -8,14 +6,12 @@ import {
   ServerRefused,
 } from '../../contract/index.js';
 import { backoffMs, sleep, unlessAborted } from '../../internal/time.js';
-import type { Feature } from '../../queue/index.js';
 import type { WorkerResult } from '../options.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
-import { Consumer } from './consumer.js';
 import { Consumers } from './consumers.js';
-import { Lanes } from './lanes.js';
-import { LongPolls, longPollsEveryQueue } from './long-polls.js';
-import { type FetchContext, Poller } from './poller.js';
+import { Poller } from './poller.js';
+import type { FetchContext } from './source.js';
+import { Sources } from './sources.js';
 
 const RECONNECT_BACKOFF = { firstMs: 100, longestMs: 10_000, jitter: true };
 
@@ -23,30 +19,28 @@ const RECONNECT_BACKOFF = { firstMs: 100, longestMs: 10_000, jitter: true };
 export class FetchLoop {
   readonly #context: FetchContext;
   readonly #log: WorkerLog;
-  readonly #features: readonly Feature[];
+  readonly #sources: Sources;
   readonly #poller: Poller;
-  /** Replaces the poller if a queue has a limit. */
-  readonly #lanes: Lanes | null;
-  readonly #longPolls: LongPolls | null;
-  /** Fetches until the run is near its end, if the broker pushes. */
-  readonly #consumer: Consumer | Consumers | null;
+  /** Fetches in place of the poller until the run is near its end, if the broker pushes. */
+  readonly #consumers: Consumers;
   #iteratedAt = performance.now();
   #isConnected = false;
   #failures = 0;
   #failingSince = 0;
 
-  constructor(context: FetchContext, log: WorkerLog, features: readonly Feature[]) {
-    const responded = (): void => this.#responded();
-    const lanes = new Lanes(context, log, features, responded);
+  constructor(context: FetchContext, log: WorkerLog) {
     this.#context = context;
     this.#log = log;
-    this.#features = features;
-    this.#lanes = lanes.hasLimits ? lanes : null;
-    this.#longPolls = longPollsEveryQueue(context) ? new LongPolls(context) : null;
-    this.#poller = new Poller(context, this.#longPolls ?? context.order, responded);
-    this.#consumer = consumerFor(context, lanes, responded);
-    // After the consumer's listener, which stops the broker from replacing the requeued jobs.
-    context.signal.addEventListener('abort', () => context.waiting.close('start'));
+    this.#sources = new Sources(context, () => this.#responded());
+    this.#poller = new Poller(context, this.#sources, log);
+    this.#consumers = new Consumers(context, this.#sources);
+    context.slots.onFree = () => this.#fetcher.onFree();
+    context.signal.addEventListener('abort', () => {
+      // At once, so that a broker does not respond to later settlements with more jobs.
+      void this.#close();
+      context.waiting.close('start');
+      this.#sources.wake();
+    });
   }
 
   /** It is 0 while all slots are busy, however long that lasts. */
@@ -62,10 +56,11 @@ export class FetchLoop {
   async run(onConnected: () => void): Promise<WorkerResult> {
     const { waiting, signal } = this.#context;
     const result = await this.#loop(onConnected);
-    const closing = this.#consumer?.close();
-    waiting.close(this.#consumer === null || signal.aborted ? 'start' : 'requeue');
+    const closing = this.#close();
+    waiting.close(this.#consumers.isFinished || signal.aborted ? 'start' : 'requeue');
+    await closing;
     try {
-      await Promise.all([(this.#lanes ?? this.#poller).close(), this.#longPolls?.close(), closing]);
+      this.#sources.throwFailure();
       return result;
     } catch (error) {
       return result.exitCode !== 0 || error instanceof QueueServerException ? result : resultOfError(error);
@@ -75,12 +70,22 @@ export class FetchLoop {
   /** Requeues the jobs that wait for a slot or still arrive. Resolves when a broker pushes no more. */
   async requeueArrivals(): Promise<void> {
     this.#context.waiting.close('requeue');
-    await this.#consumer?.close();
+    await this.#consumers.stop();
   }
 
   /** Call when the worker's jobs have ended. */
   async closeLimits(): Promise<void> {
-    await this.#lanes?.closeLimits();
+    await Promise.all(
+      this.#sources.all.flatMap(({ limits }) => limits.map(async (limit) => limit.close?.())),
+    );
+  }
+
+  get #fetcher(): Poller | Consumers {
+    return this.#consumers.isFinished ? this.#poller : this.#consumers;
+  }
+
+  async #close(): Promise<void> {
+    await Promise.all([this.#consumers.stop(), this.#poller.close()]);
   }
 
   async #loop(onConnected: () => void): Promise<WorkerResult> {
@@ -105,9 +110,9 @@ export class FetchLoop {
 
   /** A stop does not wait for a server that never responds. Nothing is reserved yet, so that is safe. */
   async #connect(onConnected: () => void): Promise<null> {
-    const { connection, signal } = this.#context;
+    const { connection, features, signal } = this.#context;
     const connecting = connection.backend.connect().then(async () => {
-      for (const feature of this.#features) await feature.beforeStart?.();
+      for (const feature of features) await feature.beforeStart?.();
       return true;
     });
     if ((await unlessAborted(connecting, signal)) === null) return null;
@@ -119,22 +124,22 @@ export class FetchLoop {
 
   /** Returns why the run must end, or null. */
   async #fetch(): Promise<string | null> {
-    const { options, limits, slots, waiting } = this.#context;
+    const { options, limits, slots, waiting, signal } = this.#context;
+    await slots.beforePoll();
+    if (signal.aborted) return null;
+    if (this.#sources.hasFailed) {
+      // The requests in flight may fail too, which is the same failure.
+      await Promise.all([this.#consumers.stop(), this.#poller.finish('all')]);
+      this.#sources.throwFailure();
+    }
     const reached = limits.reached();
     if (reached !== null) return reached;
-    await slots.beforePoll();
-    if (waiting.isPaused) return this.#resume();
-    if (this.#consumer !== null && !this.#consumer.isFinished) await this.#consumer.next();
-    else if ((await (this.#lanes ?? this.#poller).next()) && options.once) return 'there was no job (once)';
-    return null;
-  }
-
-  async #resume(): Promise<null> {
-    try {
-      await this.#consumer?.endPrefetch();
-      await this.#poller.endPrefetch();
-    } finally {
-      await this.#context.waiting.resume();
+    if (options.once && this.#poller.hasTimedOut) return 'there was no job (once)';
+    if (waiting.isPaused) {
+      await Promise.all([this.#consumers.endPrefetch(), this.#poller.finish('prefetching')]);
+      await waiting.resume();
+    } else {
+      await this.#fetcher.next();
     }
     return null;
   }
@@ -160,20 +165,6 @@ export class FetchLoop {
     this.#log.worker('log', 'worker.connection-restored', { failures: this.#failures, outageMs });
     this.#failures = 0;
   }
-}
-
-function consumerFor(
-  context: FetchContext,
-  lanes: Lanes,
-  onResponse: () => void,
-): Consumer | Consumers | null {
-  const { backend } = context.connection;
-  const { queues, once } = context.options;
-  const [queue, ...others] = queues;
-  if (queue === undefined || !canConsume(backend)) return null;
-  if (others.length === 0 && !lanes.hasLimits) return new Consumer(context, queue, onResponse);
-  if (once || queues.every((each) => lanes.withSharedLimits(each) !== undefined)) return null;
-  return canConsumeSeveral(backend) ? new Consumers(context, backend, lanes, onResponse) : null;
 }
 
 /** Returns the result for an error that is not transient. An operator can fix tables, options and missing packages. */

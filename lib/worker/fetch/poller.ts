@@ -1,182 +1,295 @@
-import { QueueServerException } from '../../contract/index.js';
-import type { PollOptions, PollResult, QueueConnection, ReserveResult } from '../../queue/index.js';
-import type { WorkerOptions } from '../options.js';
-import type { RunLimits } from './run-limits.js';
-import type { Slots } from './slots.js';
-import type { WaitingArea } from './waiting-area.js';
+import { setMaxListeners } from 'node:events';
+import { QueueServerException, ServerRefused } from '../../contract/index.js';
+import { InFlight } from '../../internal/in-flight.js';
+import type { PollResult } from '../../queue/index.js';
+import { errorFields, type WorkerLog } from '../report/log.js';
+import { type FetchContext, REST_MS, type Source } from './source.js';
+import type { Sources } from './sources.js';
 
-/** What the fetch loop, the poller and the consumer of one run share. Times are from `performance.now()`. */
-export interface FetchContext {
-  readonly connection: QueueConnection;
-  readonly options: WorkerOptions;
-  readonly order: QueueOrder;
-  readonly slots: Slots;
-  readonly waiting: WaitingArea;
-  readonly limits: RunLimits;
-  /** Ends the fetching. Jobs that were reserved by then still start if they have a slot. */
-  readonly signal: AbortSignal;
-  /** Starts a delivery without waiting for it, as soon as it has a slot. `onFree` is called when it frees that slot. */
-  start(item: ReserveResult, reservedAt: number, onFree?: () => void): void;
-}
+/** Sources that share a request. A limited source is always alone. */
+type Group = readonly Source[];
 
+/** A request that claims slots. */
 interface Poll {
-  readonly limit: number;
-  /** Only one poll at a time waits for jobs. A second one returns at once. */
-  readonly waits: boolean;
-  /** It may return more jobs than there are free slots. Such a poll never waits. */
+  readonly group: Group;
+  /** How many jobs it may return. */
+  limit: number;
+  /** How long it waits for jobs. Only a poll of all queues waits, and only one at a time. */
+  readonly timeoutMs: number;
+  /** It may return more jobs than there are free slots. */
   readonly prefetches: boolean;
-  readonly result: Promise<PollResult>;
+  ended?: Promise<void>;
 }
+
+const namesOf = (group: Group): string[] => group.map(({ name }) => name);
 
 const MAX_POLLS_IN_FLIGHT = 2;
+/** Requests are billed, so a queue that rejected a long poll rests for this long. */
+const REJECTED_REST_MS = 5_000;
 
 /**
- * Polls the backend for the free slots and the prefetch window. When fetching ahead, two polls are in flight, each for half
- * of that room, so that the server fills one half while the other half runs.
+ * Reserves jobs for the free slots and the prefetch window.
+ *
+ * Usually one request covers all queues, and also waits for their jobs. If a queue is limited (ADR 0044), or the backend waits
+ * on one queue at a time (ADR 0052), empty queues get waits of their own, and polls skip them. Such a wait is for one job and
+ * claims no slot, because no other queue could use that slot meanwhile. Its job may therefore have to wait for one.
  */
 export class Poller {
+  waitsForSlot = false;
   readonly #context: FetchContext;
-  readonly #source: Pick<QueueOrder, 'poll'>;
-  readonly #onResponse: () => void;
-  #inFlight: readonly Poll[] = [];
-  /** The queue probably has more jobs. */
+  readonly #sources: Sources;
+  readonly #log: WorkerLog;
+  readonly #startedAt = performance.now();
+  readonly #inFlight = new InFlight();
+  readonly #closed = new AbortController();
+  /** Aborts at a stop, or when the waits hold up the last jobs of the run. */
+  readonly #waitsEnded = new AbortController();
+  #polls: readonly Poll[] = [];
+  #waits = 0;
+  /** Null if no source is limited. */
+  #groups: readonly Group[] | null = null;
+  /** The queues probably have more jobs. */
   #hasBacklog = false;
-  #waitsForSlot = false;
 
-  constructor(context: FetchContext, source: Pick<QueueOrder, 'poll'>, onResponse: () => void) {
+  constructor(context: FetchContext, sources: Sources, log: WorkerLog) {
     this.#context = context;
-    this.#source = source;
-    this.#onResponse = onResponse;
+    this.#sources = sources;
+    this.#log = log;
+    setMaxListeners(0, this.#waitsEnded.signal);
   }
 
-  get waitsForSlot(): boolean {
-    return this.#waitsForSlot;
+  /** Sends the polls that have room, and waits until more may have. */
+  async next(): Promise<void> {
+    const { slots, waiting, limits } = this.#context;
+    const now = performance.now();
+    this.#groups = this.#sources.all.some(({ isLimited }) => isLimited) ? this.#group() : null;
+    if (this.#groups === null) this.#pollTogether(0);
+    else this.#pollGroups(this.#groups, now);
+    // A poll of all queues has its own timeout. If it hangs, so does the loop, and the health check notices.
+    const isBusy = this.#groups === null && (this.#polls.length > 0 || slots.free <= waiting.size);
+    this.waitsForSlot = isBusy && this.#polls.length === 0;
+    await this.#sources.wait(now, isBusy ? Infinity : now + limits.pollMs);
+    this.waitsForSlot = false;
   }
 
-  /** Starts the jobs of the next poll, or waits for a slot. Returns true if a poll waited and found nothing. */
-  async next(): Promise<boolean> {
-    const { slots } = this.#context;
-    if (this.#inFlight.length === 0 || (this.#hasBacklog && slots.fetchesAhead)) this.#send(0);
-    const [oldest, other] = this.#inFlight;
-    if (oldest === undefined) {
-      this.#waitsForSlot = true;
-      await slots.changed();
-      this.#waitsForSlot = false;
-      return false;
-    }
-    const poll = other === undefined ? oldest : await Promise.race(this.#inFlight.map(ended));
-    this.#inFlight = this.#inFlight.filter((each) => each !== poll);
-    let result: PollResult;
-    try {
-      result = await poll.result;
-    } catch (error) {
-      // The jobs of the other poll start first. During the backoff, nobody would renew their leases.
-      throw mostSerious([error, ...(await this.#finishPolls())]);
-    }
-    this.#onResponse();
-    const count = result.items.length;
-    // A queue that keeps a prefetching worker busy rarely fills a whole poll.
-    this.#hasBacklog = count === poll.limit || (poll.prefetches && count > this.#context.options.concurrency);
-    // The server works on the next poll while these jobs run.
-    if (this.#hasBacklog && slots.fetchesAhead) this.#send(count);
-    this.#start(result);
-    return poll.waits && count === 0;
+  /** Slots that become free during a poll are saved for one larger poll. */
+  onFree(): void {
+    if (this.#groups !== null || this.#polls.length === 0) this.#sources.wake();
   }
 
-  /** Starts the jobs of the polls in flight. Rejects if one of those polls fails. */
-  async close(): Promise<void> {
-    const errors = await this.#finishPolls();
-    if (errors.length > 0) throw mostSerious(errors);
+  /** The poll timeout of the run's first poll has passed, and no queue had a job to start after that. */
+  get hasTimedOut(): boolean {
+    const deadline = this.#startedAt + this.#context.options.pollTimeoutSeconds * 1_000;
+    const isIdle = ({ restedAt, isBlocked }: Source): boolean => restedAt >= deadline || isBlocked;
+    return performance.now() >= deadline && this.#sources.all.every(isIdle);
   }
 
-  /** Resolves when no more prefetched jobs can arrive. Rejects if a poll fails. */
-  async endPrefetch(): Promise<void> {
-    const errors = await this.#finishPolls(this.#inFlight.filter(({ prefetches }) => prefetches));
-    if (errors.length > 0) throw mostSerious([...errors, ...(await this.#finishPolls())]);
-  }
-
-  async #finishPolls(polls = this.#inFlight): Promise<readonly unknown[]> {
-    this.#inFlight = this.#inFlight.filter((poll) => !polls.includes(poll));
+  /** Resolves when the jobs of the polls in flight have arrived. */
+  async finish(which: 'all' | 'prefetching'): Promise<void> {
+    for (const { prefetches, ended } of this.#polls) if (prefetches || which === 'all') await ended;
     this.#hasBacklog = false;
-    const ends = await Promise.allSettled(polls.map(async ({ result }) => this.#start(await result)));
-    return ends.flatMap((end): unknown[] => (end.status === 'rejected' ? [end.reason] : []));
   }
 
-  #start({ items, requestedAt }: PollResult): void {
-    for (const item of items) this.#context.start(item, requestedAt);
+  /** Resolves when nothing more will arrive. A long poll cannot be cancelled, because its job would stay hidden. */
+  close(): Promise<void> {
+    this.#closed.abort();
+    this.#waitsEnded.abort();
+    return this.#inFlight.ended();
   }
 
-  /** Sends a poll if there is room for its jobs. `starting` jobs have arrived but do not have their slots yet. */
-  #send(starting: number): void {
-    if (this.#inFlight.length === MAX_POLLS_IN_FLIGHT) return;
-    const { waiting, limits, signal } = this.#context;
-    const expected = this.#inFlight.reduce((sum, poll) => sum + poll.limit, starting);
+  /** With several long polls, a job may have to wait for a slot, and its lease must be renewed meanwhile. */
+  get #longPolls(): boolean {
+    const { connection, options } = this.#context;
+    const { length } = this.#sources.all;
+    return length <= (connection.backend.maxLongPolls ?? 0) && (options.renewLeases || length === 1);
+  }
+
+  /** How many jobs the polls in flight may return. */
+  get #expected(): number {
+    return this.#polls.reduce((sum, { limit }) => sum + limit, 0);
+  }
+
+  /** How many more jobs the run may take, if every request in flight returns all that it may. */
+  get #unclaimed(): number {
+    const { limits, waiting } = this.#context;
+    return limits.remaining - waiting.size - this.#expected - this.#waits;
+  }
+
+  /** The last jobs of a run may be on any queue, so they cannot be divided among waits. */
+  get #isNearLimit(): boolean {
+    const { limits, waiting, options } = this.#context;
+    return options.once || limits.remaining - waiting.size < (this.#groups ?? this.#sources.all).length;
+  }
+
+  get #mayWait(): boolean {
+    return !this.#waitsEnded.signal.aborted && !this.#isNearLimit;
+  }
+
+  /**
+   * When fetching ahead, two polls are in flight, each for half of the room, so that the server fills one half while the other
+   * half runs. `starting` jobs have arrived but do not have their slots yet.
+   */
+  #pollTogether(starting: number): void {
+    const { slots, waiting, limits, options, connection } = this.#context;
+    if (this.#polls.length >= (this.#hasBacklog && slots.fetchesAhead ? MAX_POLLS_IN_FLIGHT : 1)) return;
     // Without a backlog, jobs are better spread over the idle workers.
     const window = this.#hasBacklog ? waiting.prefetch.size : 0;
-    const limit = Math.min(this.#pollSize(window, expected), limits.remaining - waiting.size - expected);
-    if (limit <= 0) return;
-    const prefetches = window > 0;
-    const waits = this.#inFlight.length === 0 && !prefetches;
-    const result = this.#source.poll({ limit, timeoutMs: waits ? limits.pollMs : 0, signal });
-    // It may fail before a later call awaits it.
-    if (expected > 0) result.catch(() => undefined);
-    this.#inFlight = [...this.#inFlight, { limit, waits, prefetches, result }];
-  }
-
-  /** `expected` jobs are already on their way. */
-  #pollSize(window: number, expected: number): number {
-    const { slots, waiting, options, connection } = this.#context;
+    const expected = this.#expected + starting;
     const room = slots.free + window - waiting.size - expected;
     const half = Math.ceil((options.concurrency + window) / 2);
     // While there are jobs to run, one large poll later costs less than many small ones now.
-    if (waiting.size > 0 && room < half) return 0;
+    if (waiting.size > 0 && room < half) return;
     // A poll for the rest of the window would split it into ever smaller parts.
-    if (expected > 0 && room < window / 2) return 0;
-    if (!slots.fetchesAhead) return room;
-    return Math.min(room, Math.max(half, connection.backend.deliveriesPerRequest ?? 1));
-  }
-}
-
-function ended(poll: Poll): Promise<Poll> {
-  const itself = (): Poll => poll;
-  return poll.result.then(itself, itself);
-}
-
-/** An internal error stops the worker, so a transient error must not hide it. */
-function mostSerious(errors: readonly unknown[]): unknown {
-  return errors.find((error) => !(error instanceof QueueServerException)) ?? errors[0];
-}
-
-/**
- * Polls a worker's queues. A list that the user gave is a strict priority. Otherwise the queues take turns: a queue that
- * delivered jobs moves behind the others, so that none starves.
- */
-export class QueueOrder {
-  readonly #connection: QueueConnection;
-  readonly #queues: readonly string[];
-  readonly #takesTurns: boolean;
-  #order: readonly string[];
-
-  constructor(connection: QueueConnection, queues: readonly string[], takesTurns = false) {
-    this.#connection = connection;
-    this.#queues = queues;
-    this.#takesTurns = takesTurns && queues.length > 1;
-    this.#order = queues;
+    if (expected > 0 && room < window / 2) return;
+    const most = slots.fetchesAhead ? Math.max(half, connection.backend.deliveriesPerRequest ?? 1) : room;
+    const limit = Math.min(room, most, this.#unclaimed - starting);
+    if (limit <= 0) return;
+    const pollsAll = !this.#longPolls || (this.#isNearLimit && this.#waits === 0);
+    const { all } = this.#sources;
+    const group = pollsAll ? all : all.filter((source) => source.needsPoll(performance.now()));
+    const timeoutMs = pollsAll && this.#polls.length === 0 && window === 0 ? limits.pollMs : 0;
+    if (group.length > 0) this.#send({ group, limit, timeoutMs, prefetches: window > 0 });
   }
 
-  poll(options: PollOptions): Promise<PollResult> {
-    return this.#takesTurns ? this.#pollInTurn(options) : this.#connection.next(this.#queues, options);
-  }
-
-  async #pollInTurn(options: PollOptions): Promise<PollResult> {
-    const result = await this.#connection.next(this.#queues, { ...options, reserveOrder: this.#order });
-    const served = new Set(result.items.map((item) => ('queue' in item ? item.queue : null)));
-    const order = this.#order;
-    const isServed = (queue: string): boolean => served.has(queue);
-    // An idle worker, or one with a single busy queue, does no work here for its other queues.
-    if (served.size > 0 && !order.slice(-served.size).every(isServed)) {
-      this.#order = [...order.filter((queue) => !isServed(queue)), ...order.filter(isServed)];
+  /** Neighbours without limits share a group. If the queues take turns, they are all neighbours. */
+  #group(): readonly Group[] {
+    const groups: Source[][] = [];
+    let shared: Source[] | null = null;
+    for (const source of this.#sources.all) {
+      if (source.isLimited || this.#longPolls) {
+        groups.push([source]);
+        if (!this.#context.options.queuesTakeTurns) shared = null;
+      } else if (shared === null) groups.push((shared = [source]));
+      else shared.push(source);
     }
-    return result;
+    return groups;
+  }
+
+  /** Offers the free slots to the groups in order. One that is blocked, empty or failing does not hold up the others. */
+  #pollGroups(groups: readonly Group[], now: number): void {
+    const { slots, waiting, options } = this.#context;
+    if (this.#isNearLimit) this.#waitsEnded.abort();
+    for (const group of groups) {
+      const free = Math.min(slots.free - waiting.size - this.#expected, this.#unclaimed);
+      if (free <= 0) return;
+      const first = group[0] as Source;
+      const room = slots.roomFor(first.name);
+      let poll = this.#polls.find((each) => each.group.includes(first));
+      if (poll === undefined && room > 0 && first.needsPoll(now)) {
+        this.#send((poll = { group, limit: Math.min(free, room), timeoutMs: 0, prefetches: false }));
+        this.#sources.endTurn((source) => group.includes(source));
+      }
+      // It may want the other slots too when its poll returns.
+      if (poll !== undefined && poll.limit < room && !first.isBlocked && !options.queuesTakeTurns) return;
+    }
+  }
+
+  #send(poll: Poll): void {
+    this.#polls = [...this.#polls, poll];
+    poll.ended = this.#inFlight.track(this.#poll(poll));
+  }
+
+  /** Never rejects. */
+  async #poll(poll: Poll): Promise<void> {
+    const { slots, waiting, options } = this.#context;
+    const first = poll.group[0] as Source;
+    let result: PollResult | null = null;
+    try {
+      result = await first.fetch(poll.limit, (limit) => this.#reserve(poll, limit));
+    } catch (error) {
+      this.#failed(poll.group, error);
+    }
+    const count = result?.items.length ?? 0;
+    // A queue that keeps a prefetching worker busy rarely fills a whole poll.
+    this.#hasBacklog = count === poll.limit || (poll.prefetches && count > options.concurrency);
+    if (result !== null) this.#received(poll, result);
+    this.#polls = this.#polls.filter((each) => each !== poll);
+    // The server works on the next poll while these jobs run.
+    const mayPoll = this.#groups === null && !waiting.isPaused && !this.#sources.hasFailed;
+    if (mayPoll && this.#hasBacklog && slots.fetchesAhead) this.#pollTogether(count);
+    if (result !== null) first.start(result);
+    this.#sources.wake();
+  }
+
+  #reserve(poll: Poll, limit: number): Promise<PollResult> {
+    const { connection, options } = this.#context;
+    const { group, timeoutMs } = poll;
+    const request = { limit, timeoutMs, signal: this.#closed.signal };
+    const reserveOrder = namesOf(group);
+    poll.limit = limit;
+    if (group.length === options.queues.length)
+      return connection.next(options.queues, { ...request, reserveOrder });
+    return connection.next(reserveOrder, request).catch((error: unknown) => {
+      // It is an outage only if the queues that have a long poll reject requests too.
+      if (error instanceof ServerRefused && this.#groups === null)
+        return connection.next(options.queues, request);
+      throw error;
+    });
+  }
+
+  /** Lets the queues that were empty rest. */
+  #received(poll: Poll, { items }: PollResult): void {
+    const { group, limit, timeoutMs } = poll;
+    let served: ReadonlySet<string | null> | undefined;
+    const isServed = ({ name }: Source): boolean =>
+      (served ??= new Set(items.map((item) => ('queue' in item ? item.queue : null)))).has(name);
+    poll.limit = items.length;
+    for (const source of group) source.failures = 0;
+    this.#sources.responded();
+    if (items.length > 0) this.#sources.endTurn(isServed);
+    if (this.#longPolls && timeoutMs === 0) {
+      // A full poll did not get to the queues after the last one that it served.
+      const reached = items.length < limit ? group : group.slice(0, group.findLastIndex(isServed) + 1);
+      for (const source of reached) if (!isServed(source) && !source.isWaiting) this.#rest([source]);
+    } else if (items.length === 0) {
+      if (this.#groups !== null) this.#rest(group);
+      else for (const source of group) source.rest(0);
+    }
+  }
+
+  #rest(group: Group): void {
+    const mayWait = this.#mayWait && this.#unclaimed > 0;
+    const restMs = Math.min((group[0] as Source).idlePollMs, mayWait ? Infinity : REST_MS);
+    if (restMs === Infinity) void this.#inFlight.track(this.#wait(group));
+    else for (const source of group) source.rest(Math.min(restMs, this.#context.limits.pollMs));
+  }
+
+  /** A long poll that found nothing needs no reserve after it, and is repeated while a slot is free. Never rejects. */
+  async #wait(group: Group): Promise<void> {
+    const { connection, limits, slots } = this.#context;
+    const { signal } = this.#waitsEnded;
+    const first = group[0] as Source;
+    const queues = namesOf(group);
+    this.#waits += 1;
+    for (const source of group) source.isWaiting = true;
+    try {
+      let result: PollResult | null;
+      do {
+        const timeoutMs = this.#longPolls ? limits.longPollMs : Math.max(limits.pollMs, 1);
+        result = await first.fetch(1, (limit) => connection.wait(queues, { limit, timeoutMs, signal }));
+      } while (result?.items.length === 0 && this.#longPolls && slots.free > 0 && this.#mayWait);
+      if (result !== null) first.start(result);
+    } catch (error) {
+      const isOneOfSeveral = this.#groups === null && this.#sources.all.length > 1;
+      if (error instanceof ServerRefused && isOneOfSeveral) first.rest(REJECTED_REST_MS);
+      else this.#failed(group, error);
+    }
+    for (const source of group) source.isWaiting = false;
+    this.#waits -= 1;
+    this.#sources.wake();
+  }
+
+  /** A transient error of one group is an outage only when all groups have failed. The fetch loop then backs off. */
+  #failed(group: Group, error: unknown): void {
+    const { all } = this.#sources;
+    for (const source of group) source.failures += 1;
+    const isOutage = this.#groups === null || all.every(({ failures }) => failures > 0);
+    if (isOutage || !(error instanceof QueueServerException)) {
+      for (const source of all) source.failures = 0;
+      return this.#sources.fail(error);
+    }
+    for (const source of group) source.rest(REST_MS);
+    if (group[0]?.failures !== 2) return;
+    this.#log.worker('warn', 'worker.queues-unavailable', { queues: namesOf(group), ...errorFields(error) });
   }
 }

@@ -44,9 +44,15 @@ export class Slots {
     return concurrency - this.#held.length + Math.min(this.#freedEarly, concurrency + prefetch);
   }
 
+  /** How many jobs of the queue may run at a time. */
+  concurrencyOf(queue: string): number {
+    const { concurrency, concurrencyByQueue } = this.#options;
+    return Math.min(concurrency, concurrencyByQueue?.get(queue) ?? Infinity);
+  }
+
   /** How many more jobs of the queue its own concurrency allows. */
   roomFor(queue: string): number {
-    const own = this.#options.concurrencyByQueue?.get(queue) ?? Infinity;
+    const own = this.concurrencyOf(queue);
     if (own >= this.#options.concurrency) return Infinity;
     return this.#held.reduce(
       (room, each) => (each.job.queue === queue && !each.hasFreedSlot ? room - 1 : room),
@@ -61,8 +67,9 @@ export class Slots {
   /** Returns a queue whose own slots are all held by abandoned handlers. */
   abandonedQueue(): string | undefined {
     const queues = this.#held.filter(({ state }) => state === 'abandoned').map(({ job }) => job.queue);
-    const limitOf = (queue: string): number => this.#options.concurrencyByQueue?.get(queue) ?? Infinity;
-    return queues.find((queue) => queues.filter((each) => each === queue).length >= limitOf(queue));
+    return queues.find(
+      (queue) => queues.filter((each) => each === queue).length >= this.concurrencyOf(queue),
+    );
   }
 
   /** The longest-running job comes first. */
@@ -90,13 +97,8 @@ export class Slots {
     this.#onFreed(delivery);
   }
 
-  /** Resolves when a slot may have become free. */
-  changed(): Promise<void> {
-    return new Promise((resolve) => this.#listeners.push(resolve));
-  }
-
   async empty(): Promise<void> {
-    while (this.#held.length > 0) await this.changed();
+    while (this.#held.length > 0) await new Promise<void>((resolve) => this.#listeners.push(resolve));
   }
 
   /** Read each time, because a backend may know it only after connecting. */

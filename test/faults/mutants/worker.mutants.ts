@@ -88,15 +88,16 @@ export const workerMutants: SourceMutants = {
   'a worker takes one more job after it was asked to stop': {
     patches: [
       code(
-        'fetch/poller',
-        'this.#waitsForSlot = false;\n      return false;',
-        'this.#waitsForSlot = false;\n      return this.next();',
+        'fetch/fetch-loop',
+        'while (!signal.aborted) {',
+        'for (let n = 0; !signal.aborted || n++ < 3; ) {',
       ),
       code(
-        'fetch/poller',
-        'limits.pollMs : 0, signal }',
-        'limits.pollMs : 0, signal: new AbortController().signal }',
+        'fetch/fetch-loop',
+        '    if (signal.aborted) return null;\n',
+        '    if (signal.aborted) await slots.empty();\n',
       ),
+      code('fetch/poller', '    this.#closed.abort();\n', ''),
     ],
     caughtBy: caughtBy('stop', 'a stop lets what runs finish and settle, and takes nothing new'),
   },
@@ -150,9 +151,9 @@ export const workerMutants: SourceMutants = {
   'a worker drops what was sent to it when its consumer is lost': {
     patches: [
       code(
-        'fetch/consumer',
-        'if (this.#failure !== null) await',
-        'if (this.#failure !== null) (waiting.all() as unknown[]).length = 0;\n    if (this.#failure !== null) await',
+        'fetch/fetch-loop',
+        'if (this.#sources.hasFailed) {',
+        'if (this.#sources.hasFailed) {\n      (waiting.all() as unknown[]).length = 0;',
       ),
     ],
     caughtBy: caughtBy(
