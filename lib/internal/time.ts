@@ -30,6 +30,8 @@ export class Wakeup {
     return new Promise((resolve) => {
       const timer = ms === Infinity ? undefined : setTimeout(resolve, Math.min(ms, LONGEST_TIMER_MS));
       this.#end = () => {
+        // Resolving a promise twice is slow in Node.
+        this.#end = undefined;
         clearTimeout(timer);
         resolve();
       };

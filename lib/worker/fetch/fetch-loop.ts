@@ -93,6 +93,7 @@ export class FetchLoop {
     const giveUpAt = options.once ? performance.now() + options.pollTimeoutSeconds * 1_000 : Infinity;
     while (!signal.aborted) {
       this.#iteratedAt = performance.now();
+      this.#poller.waitsForSlot = false;
       try {
         const reason = this.#isConnected ? await this.#fetch() : await this.#connect(onConnected);
         if (reason !== null) return { exitCode: 0, reason };

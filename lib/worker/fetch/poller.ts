@@ -40,11 +40,11 @@ export class Poller {
   readonly #sources: Sources;
   readonly #log: WorkerLog;
   readonly #startedAt = performance.now();
-  readonly #inFlight = new InFlight();
+  readonly #waitsInFlight = new InFlight();
   readonly #closed = new AbortController();
   /** Aborts at a stop, or when the waits hold up the last jobs of the run. */
   readonly #waitsEnded = new AbortController();
-  #polls: readonly Poll[] = [];
+  readonly #polls: Poll[] = [];
   #waits = 0;
   /** Null if no source is limited. */
   #groups: readonly Group[] | null = null;
@@ -59,7 +59,7 @@ export class Poller {
   }
 
   /** Sends the polls that have room, and waits until more may have. */
-  async next(): Promise<void> {
+  next(): Promise<void> {
     const { slots, waiting, limits } = this.#context;
     const now = performance.now();
     this.#groups = this.#sources.all.some(({ isLimited }) => isLimited) ? this.#group() : null;
@@ -68,8 +68,7 @@ export class Poller {
     // A poll of all queues has its own timeout. If it hangs, so does the loop, and the health check notices.
     const isBusy = this.#groups === null && (this.#polls.length > 0 || slots.free <= waiting.size);
     this.waitsForSlot = isBusy && this.#polls.length === 0;
-    await this.#sources.wait(now, isBusy ? Infinity : now + limits.pollMs);
-    this.waitsForSlot = false;
+    return this.#sources.wait(now, isBusy ? Infinity : now + limits.pollMs);
   }
 
   /** Slots that become free during a poll are saved for one larger poll. */
@@ -86,15 +85,15 @@ export class Poller {
 
   /** Resolves when the jobs of the polls in flight have arrived. */
   async finish(which: 'all' | 'prefetching'): Promise<void> {
-    for (const { prefetches, ended } of this.#polls) if (prefetches || which === 'all') await ended;
+    for (const { prefetches, ended } of this.#polls.slice()) if (prefetches || which === 'all') await ended;
     this.#hasBacklog = false;
   }
 
   /** Resolves when nothing more will arrive. A long poll cannot be cancelled, because its job would stay hidden. */
-  close(): Promise<void> {
+  async close(): Promise<void> {
     this.#closed.abort();
     this.#waitsEnded.abort();
-    return this.#inFlight.ended();
+    await Promise.all([this.finish('all'), this.#waitsInFlight.ended()]);
   }
 
   /** With several long polls, a job may have to wait for a slot, and its lease must be renewed meanwhile. */
@@ -185,8 +184,8 @@ export class Poller {
   }
 
   #send(poll: Poll): void {
-    this.#polls = [...this.#polls, poll];
-    poll.ended = this.#inFlight.track(this.#poll(poll));
+    this.#polls.push(poll);
+    poll.ended = this.#poll(poll);
   }
 
   /** Never rejects. */
@@ -203,7 +202,7 @@ export class Poller {
     // A queue that keeps a prefetching worker busy rarely fills a whole poll.
     this.#hasBacklog = count === poll.limit || (poll.prefetches && count > options.concurrency);
     if (result !== null) this.#received(poll, result);
-    this.#polls = this.#polls.filter((each) => each !== poll);
+    this.#polls.splice(this.#polls.indexOf(poll), 1);
     // The server works on the next poll while these jobs run.
     const mayPoll = this.#groups === null && !waiting.isPaused && !this.#sources.hasFailed;
     if (mayPoll && this.#hasBacklog && slots.fetchesAhead) this.#pollTogether(count);
@@ -214,11 +213,12 @@ export class Poller {
   #reserve(poll: Poll, limit: number): Promise<PollResult> {
     const { connection, options } = this.#context;
     const { group, timeoutMs } = poll;
-    const request = { limit, timeoutMs, signal: this.#closed.signal };
+    const { signal } = this.#closed;
     const reserveOrder = namesOf(group);
     poll.limit = limit;
     if (group.length === options.queues.length)
-      return connection.next(options.queues, { ...request, reserveOrder });
+      return connection.next(options.queues, { limit, timeoutMs, signal, reserveOrder });
+    const request = { limit, timeoutMs, signal };
     return connection.next(reserveOrder, request).catch((error: unknown) => {
       // It is an outage only if the queues that have a long poll reject requests too.
       if (error instanceof ServerRefused && this.#groups === null)
@@ -250,7 +250,7 @@ export class Poller {
   #rest(group: Group): void {
     const mayWait = this.#mayWait && this.#unclaimed > 0;
     const restMs = Math.min((group[0] as Source).idlePollMs, mayWait ? Infinity : REST_MS);
-    if (restMs === Infinity) void this.#inFlight.track(this.#wait(group));
+    if (restMs === Infinity) void this.#waitsInFlight.track(this.#wait(group));
     else for (const source of group) source.rest(Math.min(restMs, this.#context.limits.pollMs));
   }
 

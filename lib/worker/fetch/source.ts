@@ -89,15 +89,8 @@ export class Source {
   }
 
   /** Sends a request for as many jobs as it gets permits for. Returns null if it gets none. Pass the result to `start()`. */
-  async fetch(wanted: number, request: (limit: number) => Promise<PollResult>): Promise<PollResult | null> {
-    let unused = this.needsPermits ? await this.#acquire(wanted) : wanted;
-    try {
-      const result = unused > 0 ? await request(unused) : null;
-      unused -= result?.items.length ?? 0;
-      return result;
-    } finally {
-      this.#release(unused, 'unused');
-    }
+  fetch(wanted: number, request: (limit: number) => Promise<PollResult>): Promise<PollResult | null> {
+    return this.needsPermits ? this.#fetchWithPermits(wanted, request) : request(wanted);
   }
 
   /** A job releases its permit when it frees its slot. `onFree` is for jobs without permits. */
@@ -126,6 +119,17 @@ export class Source {
     this.#context.waiting.startWaiting();
   }
 
+  async #fetchWithPermits(wanted: number, request: (limit: number) => Promise<PollResult>) {
+    let unused = await this.#acquire(wanted);
+    try {
+      const result = unused > 0 ? await request(unused) : null;
+      unused -= result?.items.length ?? 0;
+      return result;
+    } finally {
+      this.#release(unused, 'unused');
+    }
+  }
+
   async #acquire(wanted: number): Promise<number> {
     const unblocks = this.#unblocks;
     let count = wanted;
@@ -140,7 +144,7 @@ export class Source {
   }
 
   #release(count: number, reason: 'unused' | 'finished'): void {
-    if (count === 0 || !this.needsPermits) return;
+    if (count === 0) return;
     for (const limit of this.limits) limit.release(count, reason);
     this.#unblock();
   }
