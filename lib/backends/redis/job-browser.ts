@@ -61,8 +61,9 @@ export async function findJob(
     largeBody?: Buffer,
     value?: Buffer,
   ];
+  const end = search === 'all' ? Infinity : 2 * SCAN_SIZE;
   for (const [key, state] of Object.entries(STATES)) {
-    for (let from = 0; search === 'all' || from < 2 * SCAN_SIZE; from += SCAN_SIZE) {
+    for (let from = 0; from < end; from += SCAN_SIZE) {
       const reply = await keyspace.run<Reply>('findJob', queue, [key, id, from, SCAN_SIZE]);
       const [found, member, score, isDue, largeBody, value] = reply;
       if (found === undefined) break;

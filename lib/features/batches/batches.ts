@@ -233,8 +233,10 @@ export class Batches implements Feature {
     if (journal === undefined) return this.progress.handleDue(id, claimed, report);
     // The new version keeps a holder that is only slow from deleting the journal before this repair has pushed its jobs.
     let isTaken = false;
-    const takeOver = (reports: readonly MemberReport[] | null, { record }: StateView) =>
-      (isTaken = record?.version === claimed.record?.version) ? reports : undefined;
+    const takeOver = (reports: readonly MemberReport[] | null, { record }: StateView) => {
+      isTaken = record?.version === claimed.record?.version;
+      return isTaken ? reports : undefined;
+    };
     const { value: reports, record } = await this.#journals.update(id, takeOver, claimed);
     if (!isTaken || reports === null || record === null) return;
     await this.#enqueue(batchId, {
