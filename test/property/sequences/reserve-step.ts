@@ -23,7 +23,7 @@ export async function reserve(world: World, step: StepOf<'reserve'>): Promise<vo
   if (capabilities.fencedSettlement) await learnReclaimed(world, queues);
 }
 
-/** Where a sweep may find less than there is, or a job may show late, some patience finds it. */
+/** Where a poll may find less than there is, or a job may show late, a longer wait finds it. */
 async function take(
   world: World,
   { limit, by }: StepOf<'reserve'>,
