@@ -126,7 +126,7 @@ test.each([...STORES, ...BROKERS])(
     for (const action of ['show', 'cancel']) await run(`job ${action} --id=${SECOND}`, 64);
     for (const action of ['pause', 'resume', 'run', 'remove']) await run(`schedules ${action} --name=a`, 64);
     await run('schedules list', 64);
-    for (const action of ['show --id=a', 'cancel --id=a', 'retry --id=a', 'list'])
+    for (const action of ['show --id=a', 'cancel --id=a', 'retry --id=a', 'remove --id=a', 'list'])
       await run(`batch ${action}`, 64);
 
     expect(COMMANDS.filter((command) => !lines.some((line) => line.startsWith(command.name)))).toEqual([]);
