@@ -50,7 +50,7 @@ export const featureMutants: SourceMutants = {
   },
   'a batch runs a failed job alongside its copy': {
     patches: [code('features/batches/batch-records', 'Date.parse(pushedAt) <= replacedUntil', 'false')],
-    caughtBy: caughtBy('once', 'does not run alongside the copy from retry() (tracked: true)'),
+    caughtBy: caughtBy('once', 'does not run alongside the copy from retry() (tracked: false)'),
   },
   'a batch never repeats the push of a callback': {
     patches: [
