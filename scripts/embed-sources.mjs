@@ -53,7 +53,23 @@ const seqConditions = {
   mysql: 'seq in (:seqs)',
 };
 
-/** Matches a comment that begins with `if`, some dialects or `grouped`, and a colon. Its text is used only for those. */
+/**
+ * The SQL for `kinetis_limit()`, which hides `:limit` from the planner. SQLite would compile the statement again for each
+ * value, and PostgreSQL would sort all rows when it estimates that they are few.
+ */
+const limits = { sqlite: '+:limit', postgresql: '(select :limit::bigint)', mysql: ':limit' };
+
+/** The SQL for `kinetis_next_serial()`. An invalid counter is left as it is, so that the decoder rejects it. */
+function nextSerial(dialect) {
+  return dialect === 'sqlite'
+    ? "iif(typeof(serial) = 'integer' and serial >= 0, serial + 1, serial)"
+    : 'case when serial between 0 and 9007199254740990 then serial + 1 else serial end';
+}
+
+/** A file that has a condition for one of these also gives a second statement, whose name has this ending. */
+const VARIANTS = { grouped: 'Grouped', 'of queue': 'OfQueue' };
+
+/** Matches a comment that begins with `if`, some dialects or a variant, and a colon. Its text is used only for those. */
 const CONDITIONAL = /\/\*if ([a-z ]+): ([\s\S]*?)\*\//g;
 
 /** Replaces named parameters (`:queue`) with the dialect's placeholders, and returns the names in binding order. */
@@ -63,6 +79,10 @@ function compile(dialect, statement, variant) {
     .replace(CONDITIONAL, (_, when, text) => (when === variant || when.includes(dialect) ? text : ''))
     .replaceAll('kinetis_now()', () => clocks[dialect])
     .replaceAll('kinetis_seq_is_given()', () => seqConditions[dialect])
+    .replaceAll('kinetis_limit()', () => limits[dialect])
+    .replaceAll('kinetis_next_serial()', () => nextSerial(dialect))
+    // MySQL reserves this word.
+    .replace(/(?<![\w.:`])rank\b/g, (word) => (dialect === 'mysql' ? '`rank`' : word))
     // These are GROUP_READY and GROUP_TIMED of lib/backends/sql/groups/group-row.ts.
     .replaceAll('kinetis_group_ready()', String(2e15))
     .replaceAll('kinetis_group_timed()', String(4e15))
@@ -115,8 +135,10 @@ function compileStatements(parent, dialect) {
     }
     const name = camelCase(basename(file, '.sql'));
     statements[name] = compile(dialect, found[0]);
-    if (found[0].includes('/*if grouped:'))
-      statements[`${name}Grouped`] = compile(dialect, found[0], 'grouped');
+    for (const [variant, ending] of Object.entries(VARIANTS)) {
+      if (found[0].includes(`/*if ${variant}:`))
+        statements[name + ending] = compile(dialect, found[0], variant);
+    }
   }
   return statements;
 }

@@ -91,13 +91,7 @@ export const mysqlMutants: SourceMutants = {
     caughtBy: caughtWhileHeld('is not retried a second time'),
   },
   'mariadb counts the transitions of a retried job from the start': {
-    patches: [
-      statement(
-        'retry-failed',
-        'case when serial between 0 and 9007199254740990 then serial + 1 else serial end, 0, 0, 0',
-        '0, 0, 0, 0',
-      ),
-    ],
+    patches: [statement('retry-failed', 'kinetis_next_serial(), 0, 0, 0', '0, 0, 0, 0')],
     caughtBy: caughtBy('failed: a retry starts over with the same job'),
   },
 };

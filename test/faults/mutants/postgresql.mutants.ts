@@ -118,11 +118,11 @@ export const postgresqlMutants: SourceMutants = {
   },
   'postgresql counts the transitions of a retried job from the start': {
     patches: [
-      statement(
-        'retry-failed',
-        'case when serial between 0 and 9007199254740990 then serial + 1 else serial end, 0, 0, 0',
-        '0, 0, 0, 0',
-      ),
+      {
+        file: 'lib/backends/sql/dialects/common/retry-failed.sql',
+        find: 'kinetis_next_serial(), 0, 0, 0',
+        replace: '0, 0, 0, 0',
+      },
     ],
     caughtBy: caughtBy('failed: a retry starts over with the same job'),
   },

@@ -4,7 +4,7 @@
 update kinetis_queue_jobs force index (primary)
 set
   attempts = case when state = 2 and attempts between 0 and 9007199254740990 then attempts + 1 else attempts end,
-  serial = case when serial between 0 and 9007199254740990 then serial + 1 else serial end,
+  serial = kinetis_next_serial(),
   `rank` = case when state = 2 then priority else `rank` end,
   token = null,
   state = 0

@@ -6,9 +6,8 @@ insert into kinetis_queue_jobs (
   stored_at, body
 )
 select
-  id, queue, 0, kinetis_now(), priority, v,
-  case when serial between 0 and 9007199254740990 then serial + 1 else serial end, 0, 0, 0, lease_seconds, priority,
-  unique_key, kinetis_now(), body
+  id, queue, 0, kinetis_now(), priority, v, kinetis_next_serial(), 0, 0, 0, lease_seconds, priority, unique_key,
+  kinetis_now(), body
 from json_table(:given, '$[*]' columns (wanted bigint path '$')) as given
 straight_join kinetis_queue_failed_jobs force index (primary) on seq = given.wanted
 order by seq;

@@ -1,2 +1,3 @@
 -- Deletes a batch of failed jobs.
-delete from kinetis_queue_failed_jobs where seq in (select seq from kinetis_queue_failed_jobs order by seq limit +:limit);
+delete from kinetis_queue_failed_jobs
+where seq in (select seq from kinetis_queue_failed_jobs /*if of queue: where queue = :queue */ order by seq limit +:limit);

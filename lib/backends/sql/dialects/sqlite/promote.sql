@@ -3,7 +3,7 @@
 update kinetis_queue_jobs
 set
   attempts = iif(state = 2 and typeof(attempts) = 'integer' and attempts >= 0, attempts + 1, attempts),
-  serial = iif(typeof(serial) = 'integer' and serial >= 0, serial + 1, serial),
+  serial = kinetis_next_serial(),
   rank = iif(state = 2, priority, rank),
   token = null,
   state = 0

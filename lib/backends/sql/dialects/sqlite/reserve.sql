@@ -6,7 +6,7 @@ update kinetis_queue_jobs
 set
   state = 2,
   token = :token,
-  serial = iif(typeof(serial) = 'integer' and serial >= 0, serial + 1, serial),
+  serial = kinetis_next_serial(),
   due_at = kinetis_now() + cast(
     round(
       1000 * iif(typeof(lease_seconds) in ('integer', 'real') and lease_seconds > 0, lease_seconds, :leaseSeconds)

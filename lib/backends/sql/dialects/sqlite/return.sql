@@ -9,6 +9,6 @@ set
   deferrals = coalesce(:deferrals, deferrals),
   grace_rounds = coalesce(:graceRounds, grace_rounds),
   rank = coalesce(:rank, priority),
-  serial = iif(typeof(serial) = 'integer' and serial >= 0, serial + 1, serial),
+  serial = kinetis_next_serial(),
   token = null
 where seq = :seq and token = :token;

@@ -3,7 +3,7 @@ select
   id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
   seq, due_at, 0 as state
 from kinetis_queue_jobs
-where seq = any (array(
+where seq /*if sqlite: in */ /*if postgresql: = any (array */ (
   select seq from (
     select seq from kinetis_queue_jobs where queue = :queue and state = 0 and seq > :seq
     union all
@@ -11,6 +11,6 @@ where seq = any (array(
     where queue = :queue and state > 0 and due_at <= kinetis_now() and seq > :seq
   ) as by_time
   order by seq
-  limit :limit
-))
+  limit /*if sqlite: + */ :limit
+) /*if postgresql: ) */
 order by seq;

@@ -3,5 +3,5 @@ update kinetis_queue_jobs
 set
   state = 0,
   due_at = kinetis_now(),
-  serial = case when serial between 0 and 9007199254740990 then serial + 1 else serial end
+  serial = kinetis_next_serial()
 where id = :id and queue = :queue and state = 1 and due_at > kinetis_now();

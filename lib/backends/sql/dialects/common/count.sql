@@ -22,6 +22,7 @@ select
   waiting.reserved_jobs as reserved_jobs,
   waiting.grouped_jobs as grouped_jobs,
   (select count(*) from kinetis_queue_failed_jobs where queue = :queue) as failed_jobs,
-  clock.now - least(ready.since, waiting.since) as oldest_ms,
+  /*if sqlite: clock.now - min(coalesce(ready.since, waiting.since), coalesce(waiting.since, ready.since)) as oldest_ms, */
+  /*if postgresql: clock.now - least(ready.since, waiting.since) as oldest_ms, */
   exists (select 1 from kinetis_queue_paused_queues where queue = :queue) as paused
 from clock, ready, waiting;

@@ -10,6 +10,6 @@ where seq in (
     queue = :queue and state > 0 and state = :state
     and due_at > kinetis_now() and seq > :seq
   order by seq
-  limit +:limit
+  limit /*if sqlite: + */ :limit
 )
 order by seq;

@@ -1,0 +1,5 @@
+-- Returns the oldest failed jobs in a range of positions.
+select seq from kinetis_queue_failed_jobs
+where /*if of queue: queue = :queue and */ seq > :after and seq <= :last
+order by seq
+limit kinetis_limit();

@@ -1,4 +1,0 @@
--- Pauses a queue for all workers.
-insert into kinetis_queue_paused_queues (queue, paused_at)
-values (:queue, kinetis_now())
-on conflict (queue) do nothing;

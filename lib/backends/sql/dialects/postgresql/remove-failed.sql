@@ -1,2 +1,0 @@
--- Deletes failed jobs that were retried.
-delete from kinetis_queue_failed_jobs where seq = any (:seqs::bigint[]);
