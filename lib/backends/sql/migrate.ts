@@ -82,12 +82,11 @@ export async function migrateTables(
   const client = new SqlClient(source, MIGRATION_SETTINGS);
   let present = 0;
   try {
-    const { tables } = await client.database();
     const found = await findTables(client);
     return await client.session((session, dialect) =>
       dialect.exclusively(session, async () => {
         present = found.wasDropped ? found.present : await dialect.presentVersion(session);
-        for (const sql of pendingStatements(dialect.name, tables, present)) {
+        for (const sql of pendingStatements(dialect.name, dialect.tables, present)) {
           await session.run(sql).catch(unlessColumnExists);
         }
         await dialect.addGroupColumns?.(session);
@@ -112,7 +111,7 @@ export async function migrateTables(
     if (!(error instanceof StatementFailed && kind === 'schema'))
       throw translateError(error, 'migrateSqlQueue()');
     // The usual translation would advise a migration.
-    const schema = client.opened?.tables.schema;
+    const schema = client.opened?.dialect.tables.schema;
     throw new QueueConfigurationException(
       `migrateSqlQueue(): the schema or database${schema ? ` "${schema}"` : ''} does not exist. A migration creates only ` +
         'tables. Create the schema first, or name another one in `schema`.',
@@ -158,9 +157,9 @@ export async function schemaState(
   needed: number,
 ): Promise<SchemaState> {
   try {
-    const { dialect, tables } = await client.database();
+    const { dialect } = await client.database();
     const { present } = await findTables(client);
-    return { present, needed, statements: pendingStatements(dialect.name, tables, present) };
+    return { present, needed, statements: pendingStatements(dialect.name, dialect.tables, present) };
   } catch (error) {
     if (!(error instanceof SchemaOutdatedException)) throw translateError(error, 'schemaState()');
     // The SQLite file does not exist yet.

@@ -56,7 +56,7 @@ export function kinetisQueueSql(
 export function pendingStatements(dialect: SqlDialectName, tables: TableNames, present: number): string[] {
   // A plain name stays unquoted, because it is also a part of the migration's lock name.
   const isPlain = /^[a-z_][a-z0-9_]*$/.test(tables.schema ?? '');
-  const names = isPlain ? tables : quotedSchema(tables, dialect === 'mysql' ? '`' : '"');
+  const names = isPlain ? tables : quotedSchema(tables, dialect);
   const pending = MIGRATIONS[dialect].filter(({ version }) => version > present);
   return pending.flatMap(({ statements }) => statements.map((sql) => withTableNames(sql, names)));
 }

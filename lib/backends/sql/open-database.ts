@@ -23,7 +23,6 @@ import { serverExecutor } from './executor/server.executor.js';
 import type { SqlExecutor } from './executor/sql-executor.js';
 import { openSqliteFile, watchSqlite } from './executor/sqlite.executor.js';
 import type { SqlSettings } from './sql.options.js';
-import type { TableNames } from './tables.js';
 
 /** Called with the queue that has new jobs, with a worker's claim, or with null when any queue may have jobs. */
 type OnWork = (message: string | null) => void;
@@ -31,7 +30,6 @@ type OnWork = (message: string | null) => void;
 export interface SqlDatabase {
   readonly executor: SqlExecutor;
   readonly dialect: SqlDialect;
-  readonly tables: TableNames;
   /** What the TLS options left unchecked at the last login. */
   readonly tlsFindings?: () => readonly Finding[];
   /** Listens for the jobs that other processes store. It is null if the database has no notifications. */
@@ -87,7 +85,7 @@ function openSqlite({ tables, failedJobs }: SqlSettings, open: () => SqlExecutor
   }
   const executor = open();
   const listen = (onWork: OnWork) => watchSqlite(executor, () => onWork(null));
-  return { executor, dialect: new SqliteDialect(tables, failedJobs), tables, listen };
+  return { executor, dialect: new SqliteDialect(tables, failedJobs), listen };
 }
 
 function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Connect): SqlDatabase {
@@ -105,7 +103,7 @@ function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Conne
     return raw;
   };
   const executor = serverExecutor(logIn, protocol, settings);
-  const database = { executor, dialect, tables, tlsFindings: () => tlsFindings };
+  const database = { executor, dialect, tlsFindings: () => tlsFindings };
   const channel = dialect.notificationChannel;
   if (channel === null) return { ...database, listen: null };
   const listen: SqlDatabase['listen'] = (onWork, onUndeliverable) =>
@@ -160,9 +158,11 @@ async function openUrl(
   }
 }
 
-async function hasMysqlDatabase({ executor, tables }: SqlDatabase, settings: SqlSettings): Promise<boolean> {
+async function hasMysqlDatabase({ executor, dialect }: SqlDatabase, settings: SqlSettings): Promise<boolean> {
   const sql = 'select 1 from information_schema.schemata where schema_name = ?';
-  return (await executor.session(settings, (session) => session.all(sql, [tables.schema]))).length > 0;
+  return (
+    (await executor.session(settings, (session) => session.all(sql, [dialect.tables.schema]))).length > 0
+  );
 }
 
 /** Any failure that may pass is thrown, because a wrong guess would send jobs to other tables than the workers read. */

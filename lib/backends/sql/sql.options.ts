@@ -200,7 +200,7 @@ export function sqlSettings(options: SqlOptions, owner = 'sql()') {
   return {
     source,
     warnings,
-    /** A URL can change the schema. `SqlDatabase.tables` has the final names. */
+    /** A URL can change the schema. `SqlDialect.tables` has the final names. */
     tables: { prefix: parsed.tablePrefix, schema: parsed.schema ?? null },
     leaseSeconds,
     failedJobs,

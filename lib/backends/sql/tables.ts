@@ -31,6 +31,7 @@ export function withTableNames(sql: string, { prefix, schema }: TableNames): str
 }
 
 /** Returns the same tables with the schema in a dialect's quotes. */
-export function quotedSchema({ prefix, schema }: TableNames, quote: '"' | '`'): TableNames {
+export function quotedSchema({ prefix, schema }: TableNames, dialect: string): TableNames {
+  const quote = dialect === 'mysql' ? '`' : '"';
   return { prefix, schema: schema === null ? null : `${quote}${schema}${quote}` };
 }

@@ -1,9 +1,8 @@
 import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { GROUP_STATEMENTS } from '../groups/statements.generated.js';
 import { queuesOf, seqsOf } from '../job-row.js';
 import { MYSQL_STATEMENTS } from '../mysql-statements.generated.js';
-import { quotedSchema, type TableNames, TABLES } from '../tables.js';
+import { type TableNames, TABLES } from '../tables.js';
 import { classifyMysql, isDuplicateKey } from './driver-errors.js';
 import { publicGrantFindings } from './findings.js';
 import { MysqlInserter } from './mysql-insert.js';
@@ -18,7 +17,7 @@ import {
   SqlDialect,
   uniqueKeyOf,
 } from './sql-dialect.js';
-import { all, first, isTrue, run, seqList, statementsOn } from './statement.js';
+import { all, first, isTrue, run, seqList } from './statement.js';
 
 /** The most due jobs in each state that one reserve makes ready. */
 const PROMOTION_BATCH_SIZE = 500;
@@ -31,19 +30,13 @@ const MIGRATION_WAIT_SECONDS = 30;
  * changed by primary key, which locks no other row (ADR 0026).
  */
 export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
-  readonly name = 'mysql';
   readonly classify = classifyMysql;
   readonly server = new MysqlServer(this.sql);
   readonly #inserter = new MysqlInserter(this.server);
   readonly #probes = new RecentProbes();
-  readonly #tables: TableNames;
-  readonly #keepsFailed: boolean;
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
-    const quoted = quotedSchema(tables, '`');
-    super(statementsOn(MYSQL_STATEMENTS, quoted), statementsOn(GROUP_STATEMENTS.mysql, quoted));
-    this.#tables = tables;
-    this.#keepsFailed = retention !== null;
+    super('mysql', MYSQL_STATEMENTS, tables, retention);
   }
 
   protected insertRows(
@@ -55,7 +48,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   }
 
   settle(session: SqlSession, entries: readonly FencedSettlement[]): Promise<readonly boolean[]> {
-    return settleOnMysql(session, this.server, entries, this.#keepsFailed);
+    return settleOnMysql(session, this.server, entries, this.keepsFailed);
   }
 
   async reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {
@@ -185,7 +178,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
 
   /** The lock belongs to the connection, because statements that change tables commit any open transaction. */
   async exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T> {
-    const name = `${this.#tables.prefix}schema`;
+    const name = `${this.tables.prefix}schema`;
     const lock = await first(session, this.sql.lockMigration, { name, seconds: MIGRATION_WAIT_SECONDS });
     if (!isTrue(lock?.['held'])) {
       const error = new Error(`Another process has been migrating for ${MIGRATION_WAIT_SECONDS} seconds.`);
@@ -200,12 +193,6 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
     }
   }
 
-  async presentVersion(session: SqlSession): Promise<number> {
-    const { schema, prefix } = this.#tables;
-    const found = await first(session, this.sql.findSchema, { schema, table: `${prefix}schema` });
-    return found === null ? 0 : this.schemaVersion(session);
-  }
-
   /** This write changes nothing. It makes a worker fail at startup, and not at its first job, if no write can be logged. */
   override async checkSettings(session: SqlSession): Promise<null> {
     await run(session, this.sql.mayUpdateJob).catch((error: unknown) => {
@@ -215,7 +202,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   }
 
   override async hazards(session: SqlSession): Promise<readonly Finding[]> {
-    const { schema, prefix } = this.#tables;
+    const { schema, prefix } = this.tables;
     const tables = TABLES.map((name) => prefix + name);
     return publicGrantFindings(await all(session, this.sql.publicGrants, { schema, tables }));
   }

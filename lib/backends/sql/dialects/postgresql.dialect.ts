@@ -1,7 +1,6 @@
 import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import { areUniform } from '../../../contract/store.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { GROUP_STATEMENTS } from '../groups/statements.generated.js';
 import {
   columnsOf,
   encodeStoredBody,
@@ -12,7 +11,7 @@ import {
   returnOf,
 } from '../job-row.js';
 import { POSTGRESQL_STATEMENTS } from '../postgresql-statements.generated.js';
-import { quotedSchema, type TableNames } from '../tables.js';
+import type { TableNames } from '../tables.js';
 import { classifyPostgresql } from './driver-errors.js';
 import { oldSnapshotFindings, publicGrantFindings } from './findings.js';
 import { probeOf, RecentProbes } from './probe.js';
@@ -25,7 +24,7 @@ import {
   type ReserveRequest,
   SqlDialect,
 } from './sql-dialect.js';
-import { all, first, listsOf, run, statementsOn } from './statement.js';
+import { all, first, listsOf, run } from './statement.js';
 
 /** The most due jobs of a queue that one reserve makes ready. */
 const PROMOTION_BATCH_SIZE = 500;
@@ -38,19 +37,12 @@ const SEPARATOR = '\x1e';
 
 /** PostgreSQL 13 or later. A batch is sent as one array per column, which a single statement unnests. */
 export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEMENTS> {
-  readonly name = 'postgresql';
   readonly classify = classifyPostgresql;
-  override readonly notificationChannel: string;
-  readonly #qualifiedPrefix: string;
-  readonly #keepsFailed: boolean;
+  override readonly notificationChannel = `${this.tables.prefix}work`;
   readonly #probes = new RecentProbes();
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
-    const quoted = quotedSchema(tables, '"');
-    super(statementsOn(POSTGRESQL_STATEMENTS, quoted), statementsOn(GROUP_STATEMENTS.postgresql, quoted));
-    this.notificationChannel = `${tables.prefix}work`;
-    this.#qualifiedPrefix = tables.schema === null ? tables.prefix : `"${tables.schema}".${tables.prefix}`;
-    this.#keepsFailed = retention !== null;
+    super('postgresql', POSTGRESQL_STATEMENTS, tables, retention);
   }
 
   protected async insertRows(
@@ -133,7 +125,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   }
 
   async settle(session: SqlSession, entries: readonly FencedSettlement[]): Promise<readonly boolean[]> {
-    const { removals, failures, returns, extensions } = groupsOf(entries, this.#keepsFailed);
+    const { removals, failures, returns, extensions } = groupsOf(entries, this.keepsFailed);
     const text = (value: string | null): string | null =>
       value === null ? null : printable(value, this.asciiOnly);
     const failureRows = failures.map(({ settlement: { failure } }) => ({
@@ -182,12 +174,8 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
     });
   }
 
-  async presentVersion(session: SqlSession): Promise<number> {
-    return (await this.schemaOfTables(session)) === null ? 0 : this.schemaVersion(session);
-  }
-
   override async schemaOfTables(session: SqlSession): Promise<string | null> {
-    const found = await first(session, this.sql.findSchema, { table: `${this.#qualifiedPrefix}schema` });
+    const found = await this.findSchemaTable(session);
     return found === null ? null : String(found['name']);
   }
 

@@ -1,5 +1,6 @@
 import type {
   ExtendSettlement,
+  FailedJobsRetention,
   FailSettlement,
   Finding,
   JobState,
@@ -9,11 +10,12 @@ import type {
 } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { encodeGroup } from '../groups/group-row.js';
-import type { GROUP_STATEMENTS } from '../groups/statements.generated.js';
+import { GROUP_STATEMENTS } from '../groups/statements.generated.js';
 import { hasGroup, queuesOf, seqsOf, type SqlReceipt } from '../job-row.js';
 import type { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
+import { quotedSchema, type TableNames, withTableNames } from '../tables.js';
 import type { SqlFailure } from './driver-errors.js';
-import { all, first, isTrue, type NamedStatements, run, seqList } from './statement.js';
+import { all, first, isTrue, type NamedStatements, run, seqList, type Statement } from './statement.js';
 
 /** The statements that every dialect has. */
 type CommonName = Exclude<
@@ -88,7 +90,9 @@ export interface InsertOptions {
  * runs on one connection, and its writes are atomic. `seq` is a row's position, and rises with each new row.
  */
 export abstract class SqlDialect<Name extends string = never> {
-  abstract readonly name: 'sqlite' | 'postgresql' | 'mysql';
+  readonly sql: NamedStatements<CommonName | Name>;
+  readonly groupSql: GroupStatements;
+  protected readonly keepsFailed: boolean;
   abstract readonly classify: (error: unknown) => SqlFailure;
   /** Null if the database has no notifications. */
   readonly notificationChannel: string | null = null;
@@ -98,9 +102,25 @@ export abstract class SqlDialect<Name extends string = never> {
   asciiOnly = false;
 
   constructor(
-    readonly sql: NamedStatements<CommonName | Name>,
-    readonly groupSql: GroupStatements,
-  ) {}
+    readonly name: 'sqlite' | 'postgresql' | 'mysql',
+    statements: NamedStatements<CommonName | Name>,
+    readonly tables: TableNames,
+    retention: FailedJobsRetention | null,
+  ) {
+    this.sql = this.onTables(statements);
+    this.groupSql = this.onTables<keyof GroupStatements>(GROUP_STATEMENTS[name]);
+    this.keepsFailed = retention !== null;
+  }
+
+  /** Returns statements with the application's table prefix and schema. */
+  onTables<Key extends string>(sources: NamedStatements<Key>): NamedStatements<Key> {
+    const tables = quotedSchema(this.tables, this.name);
+    const entries = Object.entries<Statement>(sources).map(([name, { sql, names }]) => [
+      name,
+      { sql: withTableNames(sql, tables), names },
+    ]);
+    return Object.fromEntries(entries) as NamedStatements<Key>;
+  }
 
   /**
    * Stores jobs in order, and returns false for each whose unique key is held. Fails as `locked` instead of waiting long
@@ -172,9 +192,6 @@ export abstract class SqlDialect<Name extends string = never> {
   /** Runs a migration while no other process runs one. It is atomic if the database supports that. */
   abstract exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T>;
 
-  /** Returns the version of the tables, or 0 if there are none. */
-  abstract presentVersion(session: SqlSession): Promise<number>;
-
   /** Returns what must run once before any other statement. `owned` is false for the application's connection. */
   preparation?(owned: boolean): ((session: SqlSession) => Promise<void>) | null;
 
@@ -192,6 +209,16 @@ export abstract class SqlDialect<Name extends string = never> {
 
   /** Returns the quoted schema of the tables, or null if they do not exist. Only PostgreSQL has a search path. */
   schemaOfTables?(session: SqlSession): Promise<string | null>;
+
+  /** Returns the version of the tables, or 0 if there are none. */
+  async presentVersion(session: SqlSession): Promise<number> {
+    return (await this.findSchemaTable(session)) === null ? 0 : this.schemaVersion(session);
+  }
+
+  protected findSchemaTable(session: SqlSession): Promise<SqlRow | null> {
+    const { schema, prefix } = this.tables;
+    return first(session, this.sql.findSchema, { schema, table: `${prefix}schema` });
+  }
 
   /** Returns the version of the tables. Fails if there are none. */
   async schemaVersion(session: SqlSession): Promise<number> {

@@ -2,7 +2,7 @@ import { warning } from '../../../contract/findings.js';
 import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import { areUniform } from '../../../contract/store.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { GROUP_STATEMENTS } from '../groups/statements.generated.js';
+import type { GROUP_STATEMENTS } from '../groups/statements.generated.js';
 import { columnsOf, encodeStoredBody, extensionMsOf, hasGroup, queuesOf, returnOf } from '../job-row.js';
 import { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import type { TableNames } from '../tables.js';
@@ -15,7 +15,7 @@ import {
   type ReserveRequest,
   SqlDialect,
 } from './sql-dialect.js';
-import { all, first, isTrue, type NamedStatements, run, statementsOn } from './statement.js';
+import { all, first, isTrue, type NamedStatements, run } from './statement.js';
 
 /** The most due jobs that one reserve makes ready. It is small because SQLite has a single writer. */
 const PROMOTION_BATCH_SIZE = 100;
@@ -25,16 +25,11 @@ const JOBS_PER_INSERT = 50;
 
 /** SQLite 3.42 or later. It uses the machine's clock, which all processes on one file share. */
 export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
-  readonly name = 'sqlite';
   readonly classify = classifySqlite;
-  readonly #prefix: string;
   declare readonly groupSql: NamedStatements<keyof typeof GROUP_STATEMENTS.sqlite>;
-  readonly #keepsFailed: boolean;
 
   constructor(tables: TableNames, retention: FailedJobsRetention | null) {
-    super(statementsOn(SQLITE_STATEMENTS, tables), statementsOn(GROUP_STATEMENTS.sqlite, tables));
-    this.#prefix = tables.prefix;
-    this.#keepsFailed = retention !== null;
+    super('sqlite', SQLITE_STATEMENTS, tables, retention);
   }
 
   protected insertRows(
@@ -124,7 +119,7 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
     const { sql } = this;
     switch (settlement.operation) {
       case 'fail':
-        if (!this.#keepsFailed) return run(session, sql.remove, { seq, token });
+        if (!this.keepsFailed) return run(session, sql.remove, { seq, token });
         return session.atomically(async () => {
           await run(session, sql.fail, { ...settlement.failure, seq, token });
           return run(session, sql.remove, { seq, token });
@@ -149,11 +144,6 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
 
   exclusively<T>(session: SqlSession, work: () => Promise<T>): Promise<T> {
     return session.atomically(work);
-  }
-
-  async presentVersion(session: SqlSession): Promise<number> {
-    const found = await first(session, this.sql.findSchema, { table: `${this.#prefix}schema` });
-    return found === null ? 0 : this.schemaVersion(session);
   }
 
   override async addGroupColumns(session: SqlSession): Promise<void> {

@@ -1,5 +1,4 @@
 import type { SqlRow, SqlSession, SqlValue } from '../executor/sql-executor.js';
-import { type TableNames, withTableNames } from '../tables.js';
 
 /** A compiled .sql file: the text for the driver, and the name of the value at each placeholder. */
 export interface Statement {
@@ -10,18 +9,6 @@ export interface Statement {
 export type NamedStatements<Name extends string> = { readonly [N in Name]: Statement };
 
 export type Values = { readonly [name: string]: SqlValue };
-
-/** Returns a dialect's statements with the application's table prefix and schema. */
-export function statementsOn<Name extends string>(
-  sources: NamedStatements<Name>,
-  tables: TableNames,
-): NamedStatements<Name> {
-  const entries = Object.entries<Statement>(sources).map(([name, { sql, names }]) => [
-    name,
-    { sql: withTableNames(sql, tables), names },
-  ]);
-  return Object.fromEntries(entries) as NamedStatements<Name>;
-}
 
 /** Runs a statement and returns the number of rows that it changed. */
 export function run(session: SqlSession, statement: Statement, values: Values = {}): Promise<number> {

@@ -1,11 +1,10 @@
 import { UnserializableJobException } from '../../../contract/index.js';
 import { isDuplicateKey } from '../dialects/driver-errors.js';
-import type { MysqlServer, Packing } from '../dialects/mysql-server.js';
+import type { Packing } from '../dialects/mysql-server.js';
 import type { MysqlDialect } from '../dialects/mysql.dialect.js';
 import type { CallersTransaction } from '../dialects/sql-dialect.js';
-import { all, run, type Statement, statementsOn } from '../dialects/statement.js';
+import { all, run, type Statement } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { quotedSchema, type TableNames } from '../tables.js';
 import {
   type GroupEnd,
   type LeaseRequest,
@@ -14,7 +13,6 @@ import {
   type WriteColumns,
   type WriteTimes,
 } from './state-dialect.js';
-import { STATE_STATEMENTS } from './statements.generated.js';
 
 /** Anything that has the kind and the name of a record, such as a write or a row. */
 type Keyed = { readonly kind?: unknown; readonly name?: unknown };
@@ -34,12 +32,7 @@ const ROWS: Packing<WriteColumns> = {
 
 /** MySQL has no RETURNING, so rows are first locked and read, and then changed. Both use only the primary key (ADR 0026). */
 export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
-  readonly #server: MysqlServer;
-
-  constructor(tables: TableNames, queue: MysqlDialect) {
-    super(statementsOn(STATE_STATEMENTS.mysql, quotedSchema(tables, '`')), queue);
-    this.#server = queue.server;
-  }
+  declare readonly queue: MysqlDialect;
 
   async read(session: SqlSession, kind: string, names: readonly string[]): Promise<readonly SqlRow[]> {
     const keys = names.map((name) => ({ kind, name }));
@@ -155,7 +148,7 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
     if (keys.length === 0) return [];
     const texts = keys.map(({ kind, name }) => JSON.stringify([String(kind), String(name)]));
     const results: T[] = [];
-    for (const list of await this.#server.split(session, texts, KEYS)) {
+    for (const list of await this.queue.server.split(session, texts, KEYS)) {
       results.push(await send(`[${list.join(',')}]`));
     }
     return results;
@@ -171,7 +164,7 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
   ): Promise<void> {
     if (writes.length === 0) return;
     const [, head, row, tail = ''] = /^(.*?\nvalues )(.*?)(\non duplicate .*)?$/s.exec(sql) ?? [];
-    const chunks = await this.#server.split(session, writes, ROWS);
+    const chunks = await this.queue.server.split(session, writes, ROWS);
     const valuesOf = (write: WriteColumns) =>
       names.map((name) => (name === 'now' ? now : write[name as keyof WriteColumns]));
     const written: (readonly WriteColumns[])[] = [];
@@ -182,7 +175,7 @@ export class MysqlState extends StateDialect<StateStatements<'mysql'>> {
       }
     };
     const undo = (): Promise<unknown> => this.#withKeys(session, written.flat(), this.#remover(session));
-    await this.#server.writing(
+    await this.queue.server.writing(
       caller?.allOrNothing(runChunks, { writes: chunks.length, undo }) ??
         (chunks.length === 1 ? runChunks() : session.atomically(runChunks)),
     );

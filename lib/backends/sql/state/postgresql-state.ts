@@ -1,7 +1,5 @@
-import type { SqlDialect } from '../dialects/sql-dialect.js';
-import { all, first, listsOf, run, statementsOn } from '../dialects/statement.js';
+import { all, first, listsOf, run } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { quotedSchema, type TableNames } from '../tables.js';
 import {
   type GroupEnd,
   StateDialect,
@@ -9,17 +7,12 @@ import {
   type WriteColumns,
   type WriteTimes,
 } from './state-dialect.js';
-import { STATE_STATEMENTS } from './statements.generated.js';
 
 /** Long enough for a competing batch to commit. */
 const LOCK_WAIT_MS = 250;
 
 /** Each operation is one statement, which takes a batch as one array per column. */
 export class PostgresqlState extends StateDialect<StateStatements<'postgresql'>> {
-  constructor(tables: TableNames, queue: SqlDialect) {
-    super(statementsOn(STATE_STATEMENTS.postgresql, quotedSchema(tables, '"')), queue);
-  }
-
   read(session: SqlSession, kind: string, names: readonly string[]): Promise<readonly SqlRow[]> {
     return all(session, this.sql.read, { kind, names });
   }

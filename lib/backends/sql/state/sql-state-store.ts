@@ -15,11 +15,10 @@ import {
   type StoreOptions,
   UnserializableJobException,
 } from '../../../contract/index.js';
-import { MysqlDialect } from '../dialects/mysql.dialect.js';
+import type { SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { assertSchema, STATE_SCHEMA_VERSION } from '../migrations.js';
-import type { SqlDatabase } from '../open-database.js';
 import { migrateHintFor, StatementFailed, translateError } from '../server-errors.js';
 import { SqlBatcher } from '../sql-batcher.js';
 import type { SqlClient } from '../sql-client.js';
@@ -37,6 +36,7 @@ import {
   type StatePermission,
   type WriteTimes,
 } from './state-dialect.js';
+import { STATE_STATEMENTS } from './statements.generated.js';
 
 const MAX_BATCH_COUNT = 1_000;
 const MAX_BATCH_CHARACTERS = 4_000_000;
@@ -218,8 +218,8 @@ export class SqlStateStore implements JoiningStateStore {
   }
 
   async #open(): Promise<StateDialect> {
-    const database = await this.#client.database();
-    return (this.#dialect ??= stateDialectOf(database));
+    const { dialect } = await this.#client.database();
+    return (this.#dialect ??= stateDialectOf(dialect));
   }
 
   async #translate(failure: unknown): Promise<unknown> {
@@ -242,13 +242,14 @@ export class SqlStateStore implements JoiningStateStore {
 
 /** Runs a statement that touches no row. Rejects with `StatementFailed` if the table or the permission is missing. */
 export async function probeStateTable(client: SqlClient, action: StatePermission): Promise<void> {
-  const dialect = stateDialectOf(await client.database());
+  const dialect = stateDialectOf((await client.database()).dialect);
   await client.session((session) => dialect.probe(session, action));
 }
 
-function stateDialectOf({ dialect, tables }: SqlDatabase): StateDialect {
-  if (dialect instanceof MysqlDialect) return new MysqlState(tables, dialect);
-  return new (dialect.name === 'sqlite' ? SqliteState : PostgresqlState)(tables, dialect);
+export function stateDialectOf(dialect: SqlDialect): StateDialect {
+  if (dialect.name === 'mysql') return new MysqlState(STATE_STATEMENTS.mysql, dialect);
+  if (dialect.name === 'sqlite') return new SqliteState(STATE_STATEMENTS.sqlite, dialect);
+  return new PostgresqlState(STATE_STATEMENTS.postgresql, dialect);
 }
 
 function keyOf({ kind, name }: StateWrite): string {

@@ -1,7 +1,5 @@
-import type { SqlDialect } from '../dialects/sql-dialect.js';
-import { all, first, run, type Statement, statementsOn } from '../dialects/statement.js';
+import { all, first, run, type Statement } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import type { TableNames } from '../tables.js';
 import {
   type GroupEnd,
   StateDialect,
@@ -9,14 +7,9 @@ import {
   type WriteColumns,
   type WriteTimes,
 } from './state-dialect.js';
-import { STATE_STATEMENTS } from './statements.generated.js';
 
 /** SQLite runs in this process, so a batch is a loop of small statements in one transaction. */
 export class SqliteState extends StateDialect<StateStatements<'sqlite'>> {
-  constructor(tables: TableNames, queue: SqlDialect) {
-    super(statementsOn(STATE_STATEMENTS.sqlite, tables), queue);
-  }
-
   read(session: SqlSession, kind: string, names: readonly string[]): Promise<readonly SqlRow[]> {
     return all(session, this.sql.read, { kind, given: JSON.stringify(names) });
   }

@@ -28,10 +28,14 @@ export type LeaseRequest = { kind: string; limit: number; leaseMs: number };
 
 /** The state store's statements on one kind of database. The methods implemented here differ only in their statements. */
 export abstract class StateDialect<Name extends string = never> {
+  readonly sql: NamedStatements<CommonName | Name>;
+
   constructor(
-    readonly sql: NamedStatements<CommonName | Name>,
+    statements: NamedStatements<CommonName | Name>,
     readonly queue: SqlDialect,
-  ) {}
+  ) {
+    this.sql = queue.onTables(statements);
+  }
 
   /** Returns the records that exist, in any order. Each row of a record also has the column `now`. */
   abstract read(session: SqlSession, kind: string, names: readonly string[]): Promise<readonly SqlRow[]>;
