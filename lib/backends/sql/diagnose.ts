@@ -1,14 +1,14 @@
 import { clockFinding, ok, problem, warning } from '../../contract/findings.js';
 import type { Finding } from '../../contract/index.js';
 import { DURABILITY } from './dialects/findings.js';
-import { all, first, run } from './dialects/statement.js';
+import type { SqlDialect } from './dialects/sql-dialect.js';
+import { all, first, type NamedStatements, run } from './dialects/statement.js';
 import { schemaState } from './migrate.js';
 import { GROUPS_SCHEMA_VERSION } from './migrations.js';
 import { StatementFailed, translateError } from './server-errors.js';
 import type { SqlClient } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
-import { probeStateTable } from './state/sql-state-store.js';
-import { STATE_PERMISSIONS } from './state/state-dialect.js';
+import { stateDialectOf } from './state/sql-state-store.js';
 
 /** The permissions of each role in docs/sql.md. Each statement touches no row, but fails without the permission. */
 const PERMISSIONS = [
@@ -34,6 +34,13 @@ const GROUP_PERMISSIONS = [
   { action: 'delete', table: 'groups', statement: 'mayDelete' },
 ] as const;
 
+const STATE_PERMISSIONS = [
+  { action: 'select', table: 'state_records', statement: 'mayRead' },
+  { action: 'insert', table: 'state_records', statement: 'mayInsert' },
+  { action: 'update', table: 'state_records', statement: 'mayUpdate' },
+  { action: 'delete', table: 'state_records', statement: 'mayDelete' },
+] as const;
+
 const GRANT =
   "grant the permissions that docs/sql.md lists for the user's role, unless the user is meant to be limited";
 
@@ -50,13 +57,12 @@ export async function diagnoseSql(
     const message = `${found}; this package needs version ${needed}`;
     const tls = client.opened?.tlsFindings?.() ?? [];
     if (present < needed) return [problem('schema', message, 'npx kinetis-queue migrate'), ...tls];
+    const { dialect } = await client.database();
     return [
       ok('schema', message),
-      await checkGrants(client, settings.tables.prefix),
-      ...(hasStateStore ? [await checkStateGrants(client, settings.tables.prefix)] : []),
-      ...(present < GROUPS_SCHEMA_VERSION
-        ? []
-        : await checkGroupGrants(client, settings.tables.prefix, needed)),
+      await checkGrants(client, dialect),
+      ...(hasStateStore ? [await checkStateGrants(client, dialect)] : []),
+      ...(present < GROUPS_SCHEMA_VERSION ? [] : await checkGroupGrants(client, dialect, needed)),
       ...tls,
       ...(await checkServer(client)),
     ];
@@ -65,52 +71,53 @@ export async function diagnoseSql(
   }
 }
 
-async function checkGrants(client: SqlClient, prefix: string): Promise<Finding> {
+async function checkGrants(client: SqlClient, { sql, tables }: SqlDialect): Promise<Finding> {
+  const missing = await missingOf(client, sql, PERMISSIONS);
   const roles = new Set(PERMISSIONS.map(({ role }) => role));
-  const missing = new Map<string, string[]>();
-  for (const { role, action, table, statement } of PERMISSIONS) {
-    const probe = client.session<unknown>((session, { sql }) =>
-      (action === 'select' ? all : run)(session, sql[statement]),
-    );
-    if (await isAllowed(probe)) continue;
-    roles.delete(role);
-    missing.set(table, [...(missing.get(table) ?? []), action]);
-  }
+  for (const { role } of missing) roles.delete(role);
   const allowed =
     roles.size === 0 ? 'the user cannot use the queue' : `the user may ${[...roles].join(', ')}`;
-  if (missing.size === 0) return ok('grants', allowed);
-  const message = `${allowed}; missing permissions: ${listOf(missing, prefix)}`;
+  if (missing.length === 0) return ok('grants', allowed);
+  const message = `${allowed}; missing permissions: ${listOf(missing, tables.prefix)}`;
   return (roles.size === 0 ? problem : warning)('grants', message, GRANT);
 }
 
-function listOf(missing: ReadonlyMap<string, readonly string[]>, prefix: string): string {
-  return [...missing].map(([table, actions]) => `${actions.join(', ')} on ${prefix}${table}`).join('; ');
-}
-
 /** Groups need no option, so an application without limits may use them or not. Only what it lacks is reported. */
-async function checkGroupGrants(client: SqlClient, prefix: string, needed: number): Promise<Finding[]> {
-  const missing = new Map<string, string[]>();
-  for (const { action, table, statement } of GROUP_PERMISSIONS) {
-    const probe = client.session<unknown>((session, { groupSql }) =>
-      (action === 'select' ? all : run)(session, groupSql[statement]),
-    );
-    if (!(await isAllowed(probe))) missing.set(table, [...(missing.get(table) ?? []), action]);
-  }
+async function checkGroupGrants(client: SqlClient, dialect: SqlDialect, needed: number): Promise<Finding[]> {
+  const missing = await missingOf(client, dialect.groupSql, GROUP_PERMISSIONS);
   const hasLimits = needed >= GROUPS_SCHEMA_VERSION;
-  if (missing.size === 0) return hasLimits ? [ok('grants', 'the user may use limits and groups')] : [];
-  const message = `missing permissions for limits and groups: ${listOf(missing, prefix)}`;
+  if (missing.length === 0) return hasLimits ? [ok('grants', 'the user may use limits and groups')] : [];
+  const message = `missing permissions for limits and groups: ${listOf(missing, dialect.tables.prefix)}`;
   if (!hasLimits) return [ok('grants', `${message}; jobs without a group do not need them`)];
   return [warning('grants', message, GRANT)];
 }
 
-async function checkStateGrants(client: SqlClient, prefix: string): Promise<Finding> {
-  const missing: string[] = [];
-  for (const action of STATE_PERMISSIONS) {
-    if (!(await isAllowed(probeStateTable(client, action)))) missing.push(action);
-  }
+async function checkStateGrants(client: SqlClient, dialect: SqlDialect): Promise<Finding> {
+  const missing = await missingOf(client, stateDialectOf(dialect).sql, STATE_PERMISSIONS);
   if (missing.length === 0) return ok('grants', 'the user may use the state store');
-  const message = `missing permissions for the state store: ${missing.join(', ')} on ${prefix}state_records`;
-  return (missing.includes('select') ? problem : warning)('grants', message, GRANT);
+  const message = `missing permissions for the state store: ${listOf(missing, dialect.tables.prefix)}`;
+  return (missing.some(({ action }) => action === 'select') ? problem : warning)('grants', message, GRANT);
+}
+
+async function missingOf<Permission extends { action: string; statement: string }>(
+  client: SqlClient,
+  sql: NamedStatements<Permission['statement']>,
+  permissions: readonly Permission[],
+): Promise<Permission[]> {
+  const missing: Permission[] = [];
+  for (const permission of permissions) {
+    const statement: Permission['statement'] = permission.statement;
+    const send = permission.action === 'select' ? all : run;
+    if (!(await isAllowed(client.session<unknown>((session) => send(session, sql[statement])))))
+      missing.push(permission);
+  }
+  return missing;
+}
+
+function listOf(missing: readonly { action: string; table: string }[], prefix: string): string {
+  const byTable = new Map<string, string[]>();
+  for (const { table, action } of missing) byTable.set(table, [...(byTable.get(table) ?? []), action]);
+  return [...byTable].map(([table, actions]) => `${actions.join(', ')} on ${prefix}${table}`).join('; ');
 }
 
 /** A read-only SQLite file fails as `refused`. For a user who may not see the tables, they do not exist. */

@@ -22,7 +22,7 @@ import {
   sqlSettings,
   unknownSqlOptions,
 } from './sql.options.js';
-import { probeStateTable } from './state/sql-state-store.js';
+import { stateDialectOf } from './state/sql-state-store.js';
 
 /**
  * Where the tables go. Pass the same values as to `sql()`.
@@ -129,18 +129,16 @@ function unlessColumnExists(error: unknown): void {
 
 /** An ORM's schema diff may have dropped the tables of a later version. Its migration is then pending again. */
 async function findTables(client: SqlClient): Promise<{ present: number; wasDropped: boolean }> {
-  const present = await client.session((session, dialect) => dialect.presentVersion(session));
+  const { dialect } = await client.database();
+  const present = await client.session((session) => dialect.presentVersion(session));
   const probes = [
-    [STATE_SCHEMA_VERSION, () => probeStateTable(client, 'select')],
-    [GROUPS_SCHEMA_VERSION, () => client.session((session, { groupSql }) => all(session, groupSql.mayRead))],
-    [
-      GROUPS_SCHEMA_VERSION,
-      () => client.session((session, { groupSql }) => all(session, groupSql.mayReadArrivals)),
-    ],
+    [STATE_SCHEMA_VERSION, stateDialectOf(dialect).sql.mayRead],
+    [GROUPS_SCHEMA_VERSION, dialect.groupSql.mayRead],
+    [GROUPS_SCHEMA_VERSION, dialect.groupSql.mayReadArrivals],
   ] as const;
   for (const [version, probe] of probes) {
     try {
-      if (present >= version) await probe();
+      if (present >= version) await client.session((session) => all(session, probe));
     } catch (error) {
       const kind = error instanceof StatementFailed ? error.kind : null;
       if (kind === 'schema') return { present: version - 1, wasDropped: true };

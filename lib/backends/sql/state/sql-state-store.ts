@@ -28,14 +28,7 @@ import { asConflict, joinTransaction } from '../transactions/join-transaction.js
 import { MysqlState } from './mysql-state.js';
 import { PostgresqlState } from './postgresql-state.js';
 import { SqliteState } from './sqlite-state.js';
-import {
-  columnsOf,
-  placeOf,
-  recordOf,
-  type StateDialect,
-  type StatePermission,
-  type WriteTimes,
-} from './state-dialect.js';
+import { columnsOf, placeOf, recordOf, type StateDialect, type WriteTimes } from './state-dialect.js';
 import { STATE_STATEMENTS } from './statements.generated.js';
 
 const MAX_BATCH_COUNT = 1_000;
@@ -74,7 +67,7 @@ export class SqlStateStore implements JoiningStateStore {
   }
 
   async connect(): Promise<void> {
-    await this.#run((session, dialect) => dialect.probe(session, 'select'));
+    await this.#run((session, { sql }) => all(session, sql.mayRead));
   }
 
   read(kind: string, names: readonly string[]): Promise<StateSnapshot<StateRecord | null>> {
@@ -238,12 +231,6 @@ export class SqlStateStore implements JoiningStateStore {
     }
     return translateError(failure, ACTION);
   }
-}
-
-/** Runs a statement that touches no row. Rejects with `StatementFailed` if the table or the permission is missing. */
-export async function probeStateTable(client: SqlClient, action: StatePermission): Promise<void> {
-  const dialect = stateDialectOf((await client.database()).dialect);
-  await client.session((session) => dialect.probe(session, action));
 }
 
 export function stateDialectOf(dialect: SqlDialect): StateDialect {

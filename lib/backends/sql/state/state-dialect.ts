@@ -1,6 +1,6 @@
 import type { StatePlace, StateRecord, StateTime, StateWrite } from '../../../contract/index.js';
 import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
-import { all, first, type NamedStatements, run } from '../dialects/statement.js';
+import { all, first, type NamedStatements } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { decodeStoredBody, encodeStoredBody } from '../job-row.js';
 import type { STATE_STATEMENTS } from './statements.generated.js';
@@ -9,11 +9,6 @@ export type StateStatements<Name extends SqlDialect['name']> = keyof (typeof STA
 
 /** The statements that every dialect has. */
 type CommonName = StateStatements<'sqlite'> & StateStatements<'postgresql'> & StateStatements<'mysql'>;
-
-/** What the state store does with its table. */
-export const STATE_PERMISSIONS = ['select', 'insert', 'update', 'delete'] as const;
-
-export type StatePermission = (typeof STATE_PERMISSIONS)[number];
 
 /** The values that statements take for one write. `version` and `value` are null for a delete. */
 export type WriteColumns = ReturnType<typeof columnsOf>;
@@ -74,13 +69,6 @@ export abstract class StateDialect<Name extends string = never> {
   async nextDue(session: SqlSession, kind: string): Promise<{ now: number; nextDueAt: number | null }> {
     const { now, due_at: dueAt = null } = (await first(session, this.sql.nextDue, { kind })) ?? {};
     return { now: Number(now), nextDueAt: dueAt === null ? null : Number(dueAt) };
-  }
-
-  /** Runs a statement that touches no row, but fails without its permission. */
-  probe(session: SqlSession, action: StatePermission): Promise<unknown> {
-    const { mayRead, mayInsert, mayUpdate, mayDelete } = this.sql;
-    if (action === 'select') return all(session, mayRead);
-    return run(session, { insert: mayInsert, update: mayUpdate, delete: mayDelete }[action]);
   }
 }
 
