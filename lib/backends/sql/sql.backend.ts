@@ -39,7 +39,8 @@ import {
 import { deleteInBatches } from '../../internal/batcher.js';
 import { randomText } from '../../internal/random.js';
 import { diagnoseSql } from './diagnose.js';
-import type { AckAndReserve, ReserveRequest } from './dialects/sql-dialect.js';
+import type { AckAndReserve, CommonName, ReserveRequest } from './dialects/sql-dialect.js';
+import { all, first, isTrue, run, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { FAILED_BATCH_SIZE, FailedJobsPruner } from './failed-jobs-pruner.js';
 import { changeJob, findJob, listJobs } from './groups/grouped-jobs.js';
@@ -47,8 +48,10 @@ import { SqlGroups } from './groups/sql-groups.js';
 import {
   asSqlReceipt,
   isStorableId,
+  queuesOf,
   readyQueuesOf,
   reservedItemOf,
+  seqsOf,
   storedFailedJobOf,
   storedJobOf,
 } from './job-row.js';
@@ -250,20 +253,30 @@ export class SqlBackend
   }
 
   async count(queue: string): Promise<QueueCounts> {
-    const row = await this.#run('count()', (session, dialect) => dialect.count(session, queue));
+    const row = await this.#run('count()', async (session, { sql, groupSql }) => {
+      const plain = (await first(session, sql.count, { queue })) ?? {};
+      return Number(plain['grouped_jobs']) > 0
+        ? ((await first(session, groupSql.count, { queue })) ?? {})
+        : plain;
+    });
+    const { oldest_ms: oldestMs = null } = row;
     return {
-      ready: row.ready,
-      delayed: row.delayed,
-      reserved: row.reserved,
-      failed: this.capabilities.failedJobs === 'no' ? null : row.failed,
-      oldestReadySeconds: row.oldestMs === null ? null : Math.max(0, row.oldestMs / 1_000),
-      paused: row.paused,
+      ready: Number(row['ready_jobs']),
+      delayed: Number(row['delayed_jobs']),
+      reserved: Number(row['reserved_jobs']),
+      failed: this.capabilities.failedJobs === 'no' ? null : Number(row['failed_jobs']),
+      oldestReadySeconds: oldestMs === null ? null : Math.max(0, Number(oldestMs) / 1_000),
+      paused: isTrue(row['paused']),
     };
   }
 
   async clear(queue: string): Promise<number> {
     const plain = await deleteInBatches(CLEAR_BATCH_SIZE, (limit) =>
-      this.#run('clear()', (session, dialect) => dialect.clear(session, queue, limit)),
+      this.#run('clear()', async (session, { sql }) => {
+        const ready = await run(session, sql.clearReady, { queue, limit });
+        if (ready >= limit) return ready;
+        return ready + (await run(session, sql.clearDelayed, { queue, limit: limit - ready }));
+      }),
     );
     return plain + (await translated('clear()', this.#groups.clear(queue, CLEAR_BATCH_SIZE)));
   }
@@ -286,38 +299,36 @@ export class SqlBackend
     this.#notifications.local.notify(receipt.queue);
   }
 
-  queues(): Promise<readonly string[]> {
-    return this.#run('queues()', (session, dialect) => dialect.queues(session));
+  async queues(): Promise<readonly string[]> {
+    return queuesOf(await this.#read('queues()', 'queues'));
   }
 
-  pauseQueue(queue: string): Promise<void> {
-    return this.#run('pause()', (session, dialect) => dialect.pause(session, queue));
+  async pauseQueue(queue: string): Promise<void> {
+    await this.#write('pause()', 'pause', { queue });
   }
 
   async resumeQueue(queue: string): Promise<void> {
-    await this.#run('resume()', (session, dialect) => dialect.resume(session, queue));
+    await this.#write('resume()', 'resume', { queue });
     this.#notifications.notify(queue);
   }
 
   async listFailed({ queue, limit, cursor }: FailedJobsQuery): Promise<FailedJobsPage> {
     const seq = placeOfCursor(cursor, Number.MAX_SAFE_INTEGER);
-    const rows = await this.#run(FAILED, (session, { failed }) =>
-      failed.list(session, queue ?? null, seq, limit + 1),
-    );
+    const rows = await this.#read(FAILED, ...ofQueue('listFailed', queue, { seq, limit: limit + 1 }));
     return pageOf(rows, limit, storedFailedJobOf, (row) => row['seq']);
   }
 
   async findFailed(id: string): Promise<StoredFailedJob | null> {
     if (!isStorableId(id)) return null;
-    const row = await this.#run(FAILED, (session, { failed }) => failed.find(session, id));
-    return row === null ? null : storedFailedJobOf(row);
+    const [row] = await this.#read(FAILED, 'findFailed', { id });
+    return row === undefined ? null : storedFailedJobOf(row);
   }
 
   async retryFailed(id: string): Promise<RetryOutcome> {
     if (!isStorableId(id)) return 'missing';
-    const batch = await this.#run(FAILED, async (session, { failed }) => {
-      const row = await failed.find(session, id);
-      return row === null ? null : failed.retry(session, [Number(row['seq'])]);
+    const batch = await this.#run(FAILED, async (session, dialect) => {
+      const row = await first(session, dialect.sql.findFailed, { id });
+      return row === null ? null : dialect.retryFailed(session, [Number(row['seq'])]);
     });
     const [queue] = batch?.queues ?? [];
     if (queue === undefined) return batch?.duplicates === 1 ? 'duplicate' : 'missing';
@@ -328,12 +339,12 @@ export class SqlBackend
   /** Oldest first. It stops at the job that was newest at the start, so a job that fails again is not retried twice. */
   async retryAllFailed(queue?: string): Promise<RetryAllResult> {
     const counts = { retried: 0, duplicates: 0 };
-    const last = await this.#run(FAILED, (session, { failed }) => failed.last(session));
+    const last = Number((await this.#read(FAILED, 'lastFailed'))[0]?.['seq'] ?? 0);
     for (let after = 0; after < last;) {
-      const range = { queue: queue ?? null, after, last, limit: FAILED_BATCH_SIZE };
-      const seqs = await this.#run(FAILED, (session, { failed }) => failed.oldest(session, range));
+      const range = { after, last, limit: FAILED_BATCH_SIZE };
+      const seqs = seqsOf(await this.#read(FAILED, ...ofQueue('oldestFailed', queue, range)));
       if (seqs.length === 0) break;
-      const batch = await this.#run(FAILED, (session, { failed }) => failed.retry(session, seqs));
+      const batch = await this.#run(FAILED, (session, dialect) => dialect.retryFailed(session, seqs));
       for (const name of new Set(batch.queues)) this.#notifications.notify(name);
       counts.retried += batch.queues.length;
       counts.duplicates += batch.duplicates;
@@ -343,12 +354,12 @@ export class SqlBackend
   }
 
   async forgetFailed(id: string): Promise<boolean> {
-    return isStorableId(id) && this.#run(FAILED, (session, { failed }) => failed.forget(session, id));
+    return isStorableId(id) && (await this.#write(FAILED, 'forgetFailed', { id })) > 0;
   }
 
   flushFailed(queue?: string): Promise<number> {
     return deleteInBatches(FAILED_BATCH_SIZE, (limit) =>
-      this.#run(FAILED, (session, { failed }) => failed.flush(session, queue ?? null, limit)),
+      this.#write(FAILED, ...ofQueue('flushFailed', queue, { limit })),
     );
   }
 
@@ -426,4 +437,17 @@ export class SqlBackend
   #run<T>(action: string, work: Work<T>): Promise<T> {
     return translated(action, this.#client.session(work));
   }
+
+  #read(action: string, statement: CommonName, values?: Values): Promise<readonly SqlRow[]> {
+    return this.#run(action, (session, { sql }) => all(session, sql[statement], values));
+  }
+
+  #write(action: string, statement: CommonName, values: Values): Promise<number> {
+    return this.#run(action, (session, { sql }) => run(session, sql[statement], values));
+  }
+}
+
+/** Picks the statement for the failed jobs of one queue or of all, and adds the queue to its values. */
+function ofQueue(name: `${'list' | 'oldest' | 'flush'}Failed`, queue: string | null = null, values: Values) {
+  return [queue === null ? name : (`${name}OfQueue` as const), { ...values, queue }] as const;
 }

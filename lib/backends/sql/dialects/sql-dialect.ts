@@ -15,10 +15,10 @@ import { hasGroup, queuesOf, seqsOf, type SqlReceipt } from '../job-row.js';
 import type { SQLITE_STATEMENTS } from '../sqlite-statements.generated.js';
 import { quotedSchema, type TableNames, withTableNames } from '../tables.js';
 import type { SqlFailure } from './driver-errors.js';
-import { all, first, isTrue, type NamedStatements, run, seqList, type Statement } from './statement.js';
+import { all, first, type NamedStatements, run, seqList, type Statement } from './statement.js';
 
 /** The statements that every dialect has. */
-type CommonName = Exclude<
+export type CommonName = Exclude<
   keyof typeof SQLITE_STATEMENTS,
   `prune${string}` | `insertList${string}` | 'stored'
 >;
@@ -225,38 +225,6 @@ export abstract class SqlDialect<Name extends string = never> {
     return Number((await first(session, this.sql.schemaVersion))?.['version'] ?? 0);
   }
 
-  async count(session: SqlSession, queue: string) {
-    let row = (await first(session, this.sql.count, { queue })) ?? {};
-    if (Number(row['grouped_jobs']) > 0) row = (await first(session, this.groupSql.count, { queue })) ?? {};
-    return {
-      ready: Number(row['ready_jobs']),
-      delayed: Number(row['delayed_jobs']),
-      reserved: Number(row['reserved_jobs']),
-      failed: Number(row['failed_jobs']),
-      oldestMs: (row['oldest_ms'] ?? null) === null ? null : Number(row['oldest_ms']),
-      paused: isTrue(row['paused']),
-    };
-  }
-
-  async queues(session: SqlSession): Promise<readonly string[]> {
-    return queuesOf(await all(session, this.sql.queues));
-  }
-
-  /** Deletes up to `limit` ready or delayed jobs, and returns their number. */
-  async clear(session: SqlSession, queue: string, limit: number): Promise<number> {
-    const ready = await run(session, this.sql.clearReady, { queue, limit });
-    if (ready >= limit) return ready;
-    return ready + (await run(session, this.sql.clearDelayed, { queue, limit: limit - ready }));
-  }
-
-  async pause(session: SqlSession, queue: string): Promise<void> {
-    await run(session, this.sql.pause, { queue });
-  }
-
-  async resume(session: SqlSession, queue: string): Promise<void> {
-    await run(session, this.sql.resume, { queue });
-  }
-
   /** Operations on single jobs. A job that is due counts as ready, whatever its stored state. */
   readonly browse = {
     /** Returns the jobs after `seq`. */
@@ -271,40 +239,15 @@ export abstract class SqlDialect<Name extends string = never> {
       (await run(session, this.sql.promoteJob, { id, queue })) > 0,
   };
 
-  /** Operations on failed jobs. A `queue` of null means all queues. */
-  readonly failed = {
-    /** Returns the failed jobs before `seq`, newest first. */
-    list: (session: SqlSession, queue: string | null, seq: number, limit: number) =>
-      all(session, queue === null ? this.sql.listFailed : this.sql.listFailedOfQueue, { queue, seq, limit }),
-    find: (session: SqlSession, id: string) => first(session, this.sql.findFailed, { id }),
-    /** Returns the `seq` of the newest failed job, or 0. */
-    last: async (session: SqlSession) => Number((await first(session, this.sql.lastFailed))?.['seq'] ?? 0),
-    /** Returns the `seq` of the oldest failed jobs in a range. */
-    oldest: async (
-      session: SqlSession,
-      range: { queue: string | null; after: number; last: number; limit: number },
-    ) =>
-      seqsOf(
-        await all(
-          session,
-          range.queue === null ? this.sql.oldestFailed : this.sql.oldestFailedOfQueue,
-          range,
-        ),
-      ),
-    /** Moves jobs back to their queues, and returns the queue of each. A job whose unique key is held stays failed. */
-    retry: (session: SqlSession, seqs: readonly number[]) =>
-      session.atomically(async () => {
-        const failed = await all(session, this.sql.lockFailed, seqList(seqs));
-        const retried = await this.requeue(session, oldestOfEachKey(failed));
-        await run(session, this.sql.removeFailed, seqList(seqsOf(retried)));
-        return { queues: queuesOf(retried), duplicates: failed.length - retried.length };
-      }),
-    forget: async (session: SqlSession, id: string) =>
-      (await run(session, this.sql.forgetFailed, { id })) > 0,
-    /** Deletes up to `limit` failed jobs, and returns their number. */
-    flush: (session: SqlSession, queue: string | null, limit: number) =>
-      run(session, queue === null ? this.sql.flushFailed : this.sql.flushFailedOfQueue, { queue, limit }),
-  };
+  /** Moves failed jobs back to their queues, and returns the queue of each. A job whose unique key is held stays failed. */
+  retryFailed(session: SqlSession, seqs: readonly number[]) {
+    return session.atomically(async () => {
+      const failed = await all(session, this.sql.lockFailed, seqList(seqs));
+      const retried = await this.requeue(session, oldestOfEachKey(failed));
+      await run(session, this.sql.removeFailed, seqList(seqsOf(retried)));
+      return { queues: queuesOf(retried), duplicates: failed.length - retried.length };
+    });
+  }
 
   /** Copies failed jobs to their queues unless their unique key is held, and returns those that it copied. */
   protected async requeue(session: SqlSession, failed: readonly SqlRow[]): Promise<readonly SqlRow[]> {
