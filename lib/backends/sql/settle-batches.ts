@@ -39,7 +39,10 @@ export class SettleBatches {
       longestLockWaitMs: () => client.longestLockWaitMs,
       onBlocked: (entry) => this.#stopWaitingFor(entry),
       run: (entries, timeoutMs) =>
-        client.sessionUnlessBlocked((session, dialect) => settle(session, dialect, entries), timeoutMs, true),
+        client.sessionUnlessBlocked((session, dialect) => settle(session, dialect, entries), {
+          acquireTimeoutMs: timeoutMs,
+          isSettlement: true,
+        }),
     });
   }
 
@@ -122,8 +125,7 @@ export class SettleBatches {
           isUncommitted = true;
           return next(session, request, requestsOf(acks), () => (isUncommitted = false));
         },
-        undefined,
-        true,
+        { isSettlement: true },
       );
       resolveAll(acks, removed);
       return rows;

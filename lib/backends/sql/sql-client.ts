@@ -1,7 +1,11 @@
 import { QueueException } from '../../contract/index.js';
 import type { SqlDialect } from './dialects/sql-dialect.js';
-import type { SessionOptions } from './executor/server.executor.js';
-import { AcquireFailed, cannotConnect, type SqlSession } from './executor/sql-executor.js';
+import {
+  AcquireFailed,
+  cannotConnect,
+  type SessionOptions,
+  type SqlSession,
+} from './executor/sql-executor.js';
 import type { DatabaseSource, SqlDatabase } from './open-database.js';
 import { Blocked, StatementFailed, withoutValues } from './server-errors.js';
 import { longestWaitMs } from './sql.options.js';
@@ -55,30 +59,22 @@ export class SqlClient {
   }
 
   /** Work that meets a lock was not applied, so it is repeated until `longestLockWaitMs` is over. */
-  async session<T>(
-    work: Work<T>,
-    acquireTimeoutMs = this.#acquireTimeoutMs,
-    isSettlement = false,
-  ): Promise<T> {
+  async session<T>(work: Work<T>, options?: Partial<SessionOptions>): Promise<T> {
     await eventLoopTurn();
-    return this.#runOn(await this.database(), work, { acquireTimeoutMs, isSettlement });
+    return this.#runOn(await this.database(), work, options);
   }
 
   /** Like `session()`, but rejects with `Blocked` instead of waiting for a lock. */
-  async sessionUnlessBlocked<T>(work: Work<T>, acquireTimeoutMs?: number, isSettlement = false): Promise<T> {
-    const result = await this.session(
-      async (session, dialect) => {
-        try {
-          return await work(session, dialect);
-        } catch (error) {
-          // SQLite locks the whole file, so no other request could run meanwhile.
-          if (dialect.name === 'sqlite' || dialect.classify(error) !== 'locked') throw error;
-          return new Blocked(error);
-        }
-      },
-      acquireTimeoutMs,
-      isSettlement,
-    );
+  async sessionUnlessBlocked<T>(work: Work<T>, options?: Partial<SessionOptions>): Promise<T> {
+    const result = await this.session(async (session, dialect) => {
+      try {
+        return await work(session, dialect);
+      } catch (error) {
+        // SQLite locks the whole file, so no other request could run meanwhile.
+        if (dialect.name === 'sqlite' || dialect.classify(error) !== 'locked') throw error;
+        return new Blocked(error);
+      }
+    }, options);
     if (result instanceof Blocked) throw result;
     return result;
   }
@@ -119,8 +115,7 @@ export class SqlClient {
     }
     const prepare = database.dialect.preparation?.(database.executor.ormConnection === undefined) ?? null;
     try {
-      if (prepare !== null)
-        await this.#runOn(database, prepare, { acquireTimeoutMs: this.#acquireTimeoutMs });
+      if (prepare !== null) await this.#runOn(database, prepare);
       return database;
     } catch (error) {
       await this.#release();
@@ -128,7 +123,8 @@ export class SqlClient {
     }
   }
 
-  #runOn<T>({ executor, dialect }: SqlDatabase, work: Work<T>, options: SessionOptions): Promise<T> {
+  #runOn<T>({ executor, dialect }: SqlDatabase, work: Work<T>, given?: Partial<SessionOptions>): Promise<T> {
+    const options = { acquireTimeoutMs: this.#acquireTimeoutMs, ...given };
     const attempt = async (): Promise<T> => {
       try {
         return await executor.session(options, (session) => work(session, dialect));

@@ -36,7 +36,7 @@ export class StoreBatches {
         const options = wasBlocked ? { notify: claimed, lockWaitMs: 1 } : { notify: claimed };
         const stored = await client.sessionUnlessBlocked(
           (session, dialect) => dialect.insert(session, jobs, options),
-          timeoutMs,
+          { acquireTimeoutMs: timeoutMs },
         );
         for (const queue of queues) if (!claimed.has(queue)) notifications.publish(queue);
         let next = 0;

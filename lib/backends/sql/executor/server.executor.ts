@@ -21,12 +21,6 @@ export interface ServerProtocol {
   endsConnection(error: unknown): boolean;
 }
 
-export interface SessionOptions {
-  readonly acquireTimeoutMs: number;
-  /** A settlement does not wait for the ping after a freeze. `FreezeWatch` says why. */
-  readonly isSettlement?: boolean | undefined;
-}
-
 /** How long `close()` waits for running statements at most, in milliseconds. */
 const CLOSE_GRACE_MS = 5_000;
 
@@ -93,7 +87,7 @@ export function serverExecutor(
   }
 
   return {
-    async session({ acquireTimeoutMs, isSettlement }: SessionOptions, work) {
+    async session({ acquireTimeoutMs, isSettlement }, work) {
       for (let attempt = 1; ; attempt += 1) {
         const connection = await (isSettlement
           ? pool.acquire(acquireTimeoutMs)

@@ -18,6 +18,12 @@ export interface SqlSession {
   atomically<T>(work: () => Promise<T>): Promise<T>;
 }
 
+export interface SessionOptions {
+  readonly acquireTimeoutMs: number;
+  /** A settlement does not wait for the ping after a freeze. `FreezeWatch` says why. */
+  readonly isSettlement?: boolean | undefined;
+}
+
 /** How the backend reaches a database. */
 export interface SqlExecutor {
   /** The connection object of the MikroORM that the database came from, if any. */
@@ -26,10 +32,7 @@ export interface SqlExecutor {
    * Runs work on one connection, outside any transaction of the application. If there is no connection in time, it
    * rejects with `AcquireFailed` and the work never runs.
    */
-  session<T>(
-    options: { readonly acquireTimeoutMs: number },
-    work: (session: SqlSession) => Promise<T>,
-  ): Promise<T>;
+  session<T>(options: SessionOptions, work: (session: SqlSession) => Promise<T>): Promise<T>;
   /** Closes the connections that this executor opened. */
   close(): Promise<void>;
 }

@@ -167,7 +167,7 @@ export class SqlStateStore implements JoiningStateStore {
     const columns = sorted.map(({ write }) => columnsOf(write, dialect.queue.asciiOnly));
     const times = await this.#client.sessionUnlessBlocked(
       (session) => dialect.write(session, columns, wasBlocked),
-      timeoutMs,
+      { acquireTimeoutMs: timeoutMs },
     );
     const inOrder: (number | null)[] = writes.map(() => null);
     for (const [place, { index }] of sorted.entries()) inOrder[index] = times[place] ?? null;

@@ -131,7 +131,8 @@ async function runJoined<T>(
     const schema = isOwnOrm ? null : (await locate(client, dialect, checked.id)).schema;
     const result = await work(sessionOf(checked.statements, tables.prefix, schema), dialect, {
       id: transaction.id ?? {},
-      outside: (read) => client.session(read, Math.min(acquireTimeoutMs, LONGEST_ACQUIRE_MS)),
+      outside: (read) =>
+        client.session(read, { acquireTimeoutMs: Math.min(acquireTimeoutMs, LONGEST_ACQUIRE_MS) }),
       asciiOnly: dialect.asciiOnly || checked.asciiOnly === true,
       isSerializable: checked.isSerializable === true,
       allOrNothing: checked.allOrNothing ?? ((write) => write()),
