@@ -17,7 +17,7 @@ import {
 import { mikroOrmSqliteExecutor } from './executor/mikro-orm-sqlite.js';
 import { mysqlProtocol } from './executor/mysql.driver.js';
 import { listenToPostgres } from './executor/pg-listener.js';
-import { pgProtocol, setUpPgConnection } from './executor/pg.driver.js';
+import { pgProtocol } from './executor/pg.driver.js';
 import type { Connect } from './executor/server-connection.js';
 import { serverExecutor } from './executor/server.executor.js';
 import type { SqlExecutor } from './executor/sql-executor.js';
@@ -99,23 +99,16 @@ function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Conne
     // An error event without a listener would end the process. The statement reports the error.
     const raw = (await connect(owner)).on('error', () => undefined);
     tlsFindings = tlsFindingsOn(raw);
-    if (isPostgresql) await setUpPgConnection(raw);
+    await protocol.setUp(raw);
     return raw;
   };
   const executor = serverExecutor(logIn, protocol, settings);
   const database = { executor, dialect, tlsFindings: () => tlsFindings };
   const channel = dialect.notificationChannel;
   if (channel === null) return { ...database, listen: null };
+  const options = { connect, executor, commandTimeoutMs, idlePollSeconds, channel };
   const listen: SqlDatabase['listen'] = (onWork, onUndeliverable) =>
-    listenToPostgres({
-      connect,
-      executor,
-      commandTimeoutMs,
-      idlePollSeconds,
-      channel,
-      onWork,
-      onUndeliverable,
-    });
+    listenToPostgres({ ...options, onWork, onUndeliverable });
   return { ...database, listen };
 }
 

@@ -56,12 +56,13 @@ const SETTINGS = [
 export function mysqlProtocol(idleTimeoutMs: number): ServerProtocol {
   return {
     begin: 'begin',
-    setUp: [
-      'set session transaction isolation level read committed',
-      `set ${SETTINGS.join(', ')}` +
-        // MariaDB then frees the rows of a frozen worker. MySQL has no such setting, and reads this as a comment.
-        ` /*M! , session idle_transaction_timeout = ${Math.ceil(idleTimeoutMs / 1_000)} */`,
-    ],
+    async setUp(raw) {
+      const { run } = mysqlStatements(raw);
+      await run('set session transaction isolation level read committed');
+      // MariaDB then frees the rows of a frozen worker. MySQL has no such setting, and reads this as a comment.
+      const timeout = `/*M! , session idle_transaction_timeout = ${Math.ceil(idleTimeoutMs / 1_000)} */`;
+      await run(`set ${SETTINGS.join(', ')} ${timeout}`);
+    },
     statements: mysqlStatements,
     endsConnection: endsMysqlConnection,
   };

@@ -68,19 +68,17 @@ export function preparingInTransactions(session: SqlSession): SqlSession {
   };
 }
 
-/** Checks the settings of a new connection of the queue. It takes one request, and a second one if any must change. */
-export async function setUpPgConnection(raw: object): Promise<void> {
-  const corrections = await correctSettings(pgStatements(raw), Reflect.get(raw, 'processID'));
-  if (corrections !== null) pooledCorrections.set(raw, corrections);
-}
-
 /** `prepare` names the statements that have values, until the server shows that a pooler shares its sessions. */
 export function pgProtocol(prepare: boolean, idleTimeoutMs: number): ServerProtocol {
   // Without the timeout, the rows that a frozen or vanished worker has locked would stay locked for hours.
   const begin = `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${Math.ceil(idleTimeoutMs)}`;
   return {
     begin,
-    setUp: [],
+    // It takes one request, and a second one if any setting must change.
+    async setUp(raw) {
+      const corrections = await correctSettings(pgStatements(raw), Reflect.get(raw, 'processID'));
+      if (corrections !== null) pooledCorrections.set(raw, corrections);
+    },
     get discardPlans() {
       return prepare ? 'discard plans' : undefined;
     },

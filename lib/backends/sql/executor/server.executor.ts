@@ -9,8 +9,8 @@ import { type Statements, withTransactions } from './transaction.js';
 export interface ServerProtocol {
   /** Opens a READ COMMITTED transaction. */
   readonly begin: string;
-  /** These run once on each new connection. */
-  readonly setUp: readonly string[];
+  /** Runs once on each new connection. */
+  setUp(raw: object): Promise<void>;
   /**
    * Makes a connection plan its prepared statements again. A plan fits the size that a table had when it was made. A queue
    * can grow from empty to a million jobs in seconds, and the server's statistics follow a minute later.
@@ -49,13 +49,7 @@ export function serverExecutor(
   { poolSize, commandTimeoutMs }: { readonly poolSize: number; readonly commandTimeoutMs: number },
 ): SqlExecutor {
   const run = (raw: object, sql: string): Promise<number> => protocol.statements(raw, () => false).run(sql);
-  const pool = new ConnectionPool(poolSize, async (owner) => {
-    const raw = await connect(owner);
-    // An error event without a listener would end the process. The statement reports the error.
-    raw.on('error', () => undefined);
-    for (const sql of protocol.setUp) await run(raw, sql);
-    return raw;
-  });
+  const pool = new ConnectionPool(poolSize, connect);
   const plans = new WeakMap<PooledConnection, { since: number; uses: number }>();
 
   /** The caller already has its result, and does not wait for this. */
