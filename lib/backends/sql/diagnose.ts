@@ -5,7 +5,7 @@ import type { SqlDialect } from './dialects/sql-dialect.js';
 import { all, first, type NamedStatements, run } from './dialects/statement.js';
 import { schemaState } from './migrate.js';
 import { GROUPS_SCHEMA_VERSION } from './migrations.js';
-import { StatementFailed, translateError } from './server-errors.js';
+import { failedAs, translateError } from './server-errors.js';
 import type { SqlClient } from './sql-client.js';
 import type { SqlSettings } from './sql.options.js';
 import { stateDialectOf } from './state/sql-state-store.js';
@@ -126,8 +126,7 @@ async function isAllowed(probe: Promise<unknown>): Promise<boolean> {
     await probe;
     return true;
   } catch (error) {
-    if (error instanceof StatementFailed && ['forbidden', 'refused', 'schema'].includes(error.kind))
-      return false;
+    if (failedAs(error, 'forbidden', 'refused', 'schema')) return false;
     throw error;
   }
 }

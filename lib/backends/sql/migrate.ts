@@ -13,7 +13,7 @@ import {
   STATE_SCHEMA_VERSION,
 } from './migrations.js';
 import { databaseSource, type SourceContext } from './open-database.js';
-import { StatementFailed, translateError } from './server-errors.js';
+import { failedAs, translateError } from './server-errors.js';
 import { SqlClient } from './sql-client.js';
 import {
   type SqlConnectionOptions,
@@ -95,11 +95,10 @@ export async function migrateTables(
       }),
     );
   } catch (error) {
-    const kind = error instanceof StatementFailed ? error.kind : null;
     // An application may migrate at every start as a limited user. A migration that it does not need must not stop it.
-    if (present >= needed && (kind === 'forbidden' || kind === 'locked')) {
+    if (present >= needed && failedAs(error, 'forbidden', 'locked')) {
       const reason =
-        kind === 'locked'
+        error.kind === 'locked'
           ? 'another transaction keeps them locked'
           : 'this database user may not create tables';
       context.warn(
@@ -108,8 +107,7 @@ export async function migrateTables(
       );
       return present;
     }
-    if (!(error instanceof StatementFailed && kind === 'schema'))
-      throw translateError(error, 'migrateSqlQueue()');
+    if (!failedAs(error, 'schema')) throw translateError(error, 'migrateSqlQueue()');
     // The usual translation would advise a migration.
     const schema = client.opened?.dialect.tables.schema;
     throw new QueueConfigurationException(
@@ -140,9 +138,8 @@ async function findTables(client: SqlClient): Promise<{ present: number; wasDrop
     try {
       if (present >= version) await client.session((session) => all(session, probe));
     } catch (error) {
-      const kind = error instanceof StatementFailed ? error.kind : null;
-      if (kind === 'schema') return { present: version - 1, wasDropped: true };
-      if (kind !== 'forbidden') throw error;
+      if (failedAs(error, 'schema')) return { present: version - 1, wasDropped: true };
+      if (!failedAs(error, 'forbidden')) throw error;
     }
   }
   return { present, wasDropped: false };

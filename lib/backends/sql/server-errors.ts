@@ -27,10 +27,13 @@ export class Blocked extends StatementFailed {
   }
 }
 
+export function failedAs(error: unknown, ...kinds: SqlFailure[]): error is StatementFailed {
+  return error instanceof StatementFailed && kinds.includes(error.kind);
+}
+
 /** Whether a batch was not applied, and a single request in it may be the reason. */
 export function mayBeCausedByOneRequest(error: unknown): boolean {
-  if (error instanceof UnserializableJobException) return true;
-  return error instanceof StatementFailed && error.kind === 'invalid';
+  return error instanceof UnserializableJobException || failedAs(error, 'invalid');
 }
 
 /** The end of every message about missing or outdated tables. */
@@ -70,9 +73,7 @@ export function translateError(error: unknown, action: string): unknown {
     case 'refused':
       return new ServerRefused(
         `${action}: the database rejected the statement (${code}). ${isReadOnly(cause) ? READ_ONLY : TRY_AGAIN}`,
-        {
-          cause,
-        },
+        { cause },
       );
     case 'unreachable':
       return new ConnectionFailed(

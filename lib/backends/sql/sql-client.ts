@@ -132,7 +132,7 @@ export class SqlClient {
         throw failureOf(dialect, error);
       }
     };
-    return retryWhileLocked(attempt, isLocked, this.#longestLockWaitMs);
+    return retryWhileLocked(attempt, this.#longestLockWaitMs);
   }
 }
 
@@ -140,8 +140,4 @@ export class SqlClient {
 export function failureOf(dialect: SqlDialect, error: unknown): unknown {
   if (error instanceof AcquireFailed || error instanceof QueueException) return error;
   return new StatementFailed(dialect.classify(error), withoutValues(error));
-}
-
-function isLocked(error: unknown): boolean {
-  return error instanceof StatementFailed && error.kind === 'locked';
 }

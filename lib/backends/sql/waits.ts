@@ -1,4 +1,5 @@
 import { sleep } from '../../internal/time.js';
+import { failedAs } from './server-errors.js';
 
 /** The shortest delay between two attempts, in milliseconds. It is up to twice as long, so that processes spread out. */
 const RETRY_DELAY_MS = 10;
@@ -12,11 +13,7 @@ const realSetImmediate = setImmediate;
 let yieldedAt = 0;
 
 /** Retries an operation that a lock stopped, for up to `longestMs`. */
-export async function retryWhileLocked<T>(
-  operation: () => Promise<T>,
-  isLocked: (error: unknown) => boolean,
-  longestMs: number,
-): Promise<T> {
+export async function retryWhileLocked<T>(operation: () => Promise<T>, longestMs: number): Promise<T> {
   let end = Date.now() + longestMs;
   for (;;) {
     try {
@@ -24,7 +21,7 @@ export async function retryWhileLocked<T>(
     } catch (error) {
       const delayMs = RETRY_DELAY_MS * (1 + Math.random());
       const dueAt = Date.now() + delayMs;
-      if (!isLocked(error) || dueAt >= end) throw error;
+      if (!failedAs(error, 'locked') || dueAt >= end) throw error;
       await sleep(delayMs);
       // Time for which this process was busy does not count against the other connection.
       end += Math.max(Date.now() - dueAt - RETRY_DELAY_MS, 0);

@@ -19,7 +19,7 @@ import type { SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { assertSchema, STATE_SCHEMA_VERSION } from '../migrations.js';
-import { migrateHintFor, StatementFailed, translateError } from '../server-errors.js';
+import { failedAs, migrateHintFor, translateError } from '../server-errors.js';
 import { SqlBatcher } from '../sql-batcher.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
@@ -216,16 +216,15 @@ export class SqlStateStore implements JoiningStateStore {
   }
 
   async #translate(failure: unknown): Promise<unknown> {
-    const { kind, cause } = failure instanceof StatementFailed ? failure : { kind: null, cause: null };
-    if (kind === 'schema') {
+    if (failedAs(failure, 'schema')) {
       return new SchemaOutdatedException(
         `The state store needs the table ${this.#settings.tables.prefix}state_records, which is missing or outdated. ` +
           migrateHintFor(this.#connection),
-        { cause },
+        { cause: failure.cause },
       );
     }
     // MySQL reports a missing table as a missing permission to a user whose grants name single tables.
-    if (kind === 'forbidden') {
+    if (failedAs(failure, 'forbidden')) {
       const version = this.#client.session((session, dialect) => dialect.schemaVersion(session));
       assertSchema(await version.catch(() => Infinity), STATE_SCHEMA_VERSION, this.#connection);
     }

@@ -25,18 +25,17 @@ export interface AdaptedTransaction {
   readonly ormConnection?: unknown;
 }
 
-export const NOT_IN_TRANSACTION = 'a client that is not in a transaction, or whose transaction has ended';
-
-const PASS_THE_TRANSACTION =
-  'Pass the object that your transaction callback receives, and await the push inside that callback.';
-
-export function invalidTransaction(
-  got: string,
-  advice = PASS_THE_TRANSACTION,
-  options?: ErrorOptions,
-): InvalidQueueArgumentException {
+export function invalidTransaction(got: string, advice: string, options?: ErrorOptions): Error {
   return new InvalidQueueArgumentException(
     `push(): transaction must be an open transaction on the queue's database, but got ${got}. ${advice}`,
+    options,
+  );
+}
+
+export function notInTransaction(options?: ErrorOptions): Error {
+  return invalidTransaction(
+    'a client that is not in a transaction, or whose transaction has ended',
+    'Pass the object that your transaction callback receives, and await the push inside that callback.',
     options,
   );
 }
@@ -84,7 +83,7 @@ export function adaptClient(client: unknown): AdaptedTransaction {
       statements: statementsOf((sql, values) => queryPostgresJs(client, sql, values)),
     };
   }
-  if (has<{ getConnection: unknown }>(client, 'getConnection')) throw invalidTransaction(NOT_IN_TRANSACTION);
+  if (has<{ getConnection: unknown }>(client, 'getConnection')) throw notInTransaction();
   if (has<Queryable>(client, 'query') && typeof client.query === 'function') {
     return { connection: client, statements: statementsOf((sql, values) => client.query(sql, values)) };
   }

@@ -10,7 +10,7 @@ import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js'
 import { all, first, run, type Statement } from '../dialects/statement.js';
 import { AcquireFailed, type SqlSession } from '../executor/sql-executor.js';
 import { asSqlReceipt, decodeStoredBody, encodeStoredBody } from '../job-row.js';
-import { StatementFailed, translateError } from '../server-errors.js';
+import { failedAs, translateError } from '../server-errors.js';
 import type { SqlClient, Work } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { joinTransaction } from './join-transaction.js';
@@ -78,7 +78,8 @@ export async function completionState(client: SqlClient, job: QueuedJob): Promis
       });
     });
   } catch (error) {
-    if (isLocked(error) || (error instanceof AcquireFailed && error.reason === 'held')) return 'open';
+    if (failedAs(error, 'locked') || (error instanceof AcquireFailed && error.reason === 'held'))
+      return 'open';
     throw translateError(error, CALL);
   }
 }
@@ -87,7 +88,7 @@ export async function completionState(client: SqlClient, job: QueuedJob): Promis
 export async function preventCompletion(client: SqlClient, id: string): Promise<boolean> {
   // A producer may cancel jobs without access to their table. Only the worker's check of the status applies then.
   const unlessForbidden = (error: unknown): Copy[] => {
-    if (error instanceof StatementFailed && error.kind === 'forbidden') return [];
+    if (failedAs(error, 'forbidden')) return [];
     throw translateError(error, 'cancel()');
   };
   const read: Work<Copy[]> = (session, dialect) => copiesOf(session, dialect, id, 0);
@@ -151,10 +152,6 @@ function endingWith(statement: Statement, clause: string): Statement {
   return { ...statement, sql: `${statement.sql} ${clause}` };
 }
 
-function isLocked(error: unknown): error is StatementFailed {
-  return error instanceof StatementFailed && error.kind === 'locked';
-}
-
 /** The errors of the adapters speak of a push. */
 function explained(error: unknown): unknown {
   if (error instanceof InvalidQueueArgumentException) {
@@ -165,7 +162,7 @@ function explained(error: unknown): unknown {
       { cause: error },
     );
   }
-  if (!isLocked(error)) return translateError(error, CALL);
+  if (!failedAs(error, 'locked')) return translateError(error, CALL);
   return new ServerRefused(
     `${CALL}: your transaction conflicts with another one, such as a renewal of the job's lease under repeatable read. ` +
       'Roll back, and run the whole transaction again from the start. If this happens often, call complete() first in it.',

@@ -13,7 +13,7 @@ import { StatementFailed, translateError, withoutValues } from '../server-errors
 import { failureOf, type SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
 import { TABLES } from '../tables.js';
-import { type AdaptedTransaction, has, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
+import { type AdaptedTransaction, has, notInTransaction } from './client-adapters.js';
 import { checkMysql, hasRolledBack, MYSQL_FACTS } from './mysql-session.js';
 import { adaptTransaction } from './orm-adapters.js';
 import { type CheckedSession, otherDatabase, portableStatements } from './portable-session.js';
@@ -139,11 +139,11 @@ async function runJoined<T>(
     });
     // A transaction that has ended meanwhile may not contain the work.
     if (transaction.isOpen === undefined) await checked.assertOpen?.();
-    else if (!transaction.isOpen()) throw invalidTransaction(NOT_IN_TRANSACTION);
+    else if (!transaction.isOpen()) throw notInTransaction();
     return result;
   } catch (error) {
     if (!meansNoTransaction(error)) throw failureOf(dialect, error);
-    throw invalidTransaction(NOT_IN_TRANSACTION, undefined, { cause: withoutValues(error) });
+    throw notInTransaction({ cause: withoutValues(error) });
   }
 }
 
@@ -152,7 +152,7 @@ async function check(transaction: AdaptedTransaction, { name }: SqlDialect): Pro
     return await KINDS[name].check(portableStatements(transaction, name), transaction);
   } catch (error) {
     throw has<{ code: string }>(error, 'code') && UNKNOWN_SYNTAX.test(error.code)
-      ? otherDatabase(error)
+      ? otherDatabase({ cause: error })
       : error;
   }
 }

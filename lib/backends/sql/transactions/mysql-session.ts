@@ -3,7 +3,7 @@ import type { CallersTransaction } from '../dialects/sql-dialect.js';
 import type { SqlRow, SqlValue } from '../executor/sql-executor.js';
 import type { Statements } from '../executor/transaction.js';
 import { withoutValues } from '../server-errors.js';
-import { type AdaptedTransaction, has, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
+import { type AdaptedTransaction, has, invalidTransaction, notInTransaction } from './client-adapters.js';
 import { type CheckedSession, otherDatabase, readFacts } from './portable-session.js';
 
 /** These texts show what the driver and the session's character sets do to a value. Each ends in an ASCII letter. */
@@ -103,7 +103,7 @@ class MysqlSession implements CheckedSession {
     if (this.#facts['open'] !== undefined) {
       const facts =
         this.#sent === 0 ? this.#facts : await readFacts(this.#raw, `select 1 as one ${IS_OPEN} limit 1`);
-      if (Number(facts['open']) !== 1) throw invalidTransaction(NOT_IN_TRANSACTION);
+      if (Number(facts['open']) !== 1) throw notInTransaction();
     } else if (!this.#lacksSavepoints) {
       // Outside a transaction, the release fails. Both are sent at once, because it would drop a savepoint between them.
       const send = (sql: string): Promise<number> => this.#send('run', sql);

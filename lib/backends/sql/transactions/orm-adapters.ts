@@ -6,7 +6,7 @@ import {
   type AdaptedTransaction,
   has,
   invalidTransaction,
-  NOT_IN_TRANSACTION,
+  notInTransaction,
 } from './client-adapters.js';
 
 /**
@@ -31,10 +31,6 @@ export async function adaptTransaction(value: unknown): Promise<AdaptedTransacti
   if (has<SequelizeTransaction>(value, 'sequelize', 'afterCommit')) return adaptSequelize(value);
   if (has<{ getQueryInterface: unknown }>(value, 'getQueryInterface')) throw notInTransaction();
   return adaptClient(value);
-}
-
-function notInTransaction(): Error {
-  return invalidTransaction(NOT_IN_TRANSACTION);
 }
 
 async function adaptMikroOrm(em: EntityManagerLike): Promise<AdaptedTransaction> {
@@ -176,7 +172,7 @@ function adaptKysely(trx: Kysely): AdaptedTransaction {
       });
     } catch (error) {
       // Kysely provides no connection once the transaction has ended.
-      throw isSent ? error : invalidTransaction(NOT_IN_TRANSACTION, undefined, { cause: error });
+      throw isSent ? error : notInTransaction({ cause: error });
     }
   };
   const statements = kyselyStatements({ executeQuery });

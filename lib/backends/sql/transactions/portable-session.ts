@@ -1,7 +1,7 @@
 import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
 import type { SqlRow, SqlValue } from '../executor/sql-executor.js';
 import type { Statements } from '../executor/transaction.js';
-import { type AdaptedTransaction, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
+import { type AdaptedTransaction, invalidTransaction, notInTransaction } from './client-adapters.js';
 
 /** The application's session, after the checks of its kind of database. */
 export interface CheckedSession extends Partial<
@@ -25,7 +25,7 @@ export function portableStatements(
 ): Statements {
   function portable(sql: string, values: readonly SqlValue[] = []): [string, SqlValue[]] {
     // After the transaction, its connection may already serve another request.
-    if (isOpen?.() === false) throw invalidTransaction(NOT_IN_TRANSACTION);
+    if (isOpen?.() === false) throw notInTransaction();
     if (dialect === 'postgresql') return [sql, values.map(asPostgresqlValue)];
     let index = 0;
     const placeholdersOf = (value: unknown): string =>
@@ -62,10 +62,10 @@ export async function readFacts(statements: Statements, sql: string): Promise<Sq
   );
 }
 
-export function otherDatabase(cause?: unknown): Error {
+export function otherDatabase(options?: ErrorOptions): Error {
   return invalidTransaction(
     'a transaction on another database',
     'Connect the queue to the same database as your application, or push after the commit.',
-    cause === undefined ? undefined : { cause },
+    options,
   );
 }

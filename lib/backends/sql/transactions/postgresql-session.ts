@@ -2,7 +2,7 @@ import { randomText } from '../../../internal/random.js';
 import { classifyPostgresql } from '../dialects/driver-errors.js';
 import type { SqlRow, SqlValue } from '../executor/sql-executor.js';
 import type { Statements } from '../executor/transaction.js';
-import { type AdaptedTransaction, has, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
+import { type AdaptedTransaction, has, invalidTransaction, notInTransaction } from './client-adapters.js';
 import { asPostgresqlValue, type CheckedSession, readFacts } from './portable-session.js';
 
 /** The start time and the port identify the server. No setting of a session changes how these values are written. */
@@ -173,7 +173,7 @@ async function runInBlock(
     const [row] = await statements.all(`select current_setting('${settings[0]}', true) as response`);
     const [found, json = ''] = String(row?.['response']).split(',');
     // The setting ends with the transaction. Without one, the block has found no request and has run nothing.
-    if (found !== token) throw invalidTransaction(NOT_IN_TRANSACTION);
+    if (found !== token) throw notInTransaction();
     const response = JSON.parse(Buffer.from(json, 'base64').toString()) as Response;
     if ('rows' in response) return response;
     throw Object.assign(new Error(response.message), { code: response.code, severity: 'ERROR' });

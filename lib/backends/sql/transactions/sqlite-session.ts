@@ -1,5 +1,5 @@
 import type { Statements } from '../executor/transaction.js';
-import { type AdaptedTransaction, invalidTransaction, NOT_IN_TRANSACTION } from './client-adapters.js';
+import { type AdaptedTransaction, notInTransaction } from './client-adapters.js';
 import { type CheckedSession, otherDatabase, readFacts } from './portable-session.js';
 
 export const SQLITE_FACTS = `select file as id from pragma_database_list where name = 'main'`;
@@ -17,7 +17,7 @@ export async function checkSqlite(
     if (isOpen !== undefined || (await statements.run('begin').catch(() => null)) === null) return;
     // The application may have written something since then.
     await statements.run('commit');
-    throw invalidTransaction(NOT_IN_TRANSACTION);
+    throw notInTransaction();
   }
   // A select from the pragma would take a snapshot, after which a write fails at once instead of waiting for its lock.
   const [main] = await statements.all('pragma database_list');
