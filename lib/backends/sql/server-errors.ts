@@ -62,44 +62,27 @@ export function translateError(error: unknown, action: string): unknown {
     return new ConnectionFailed(noConnection(error, action), { cause: error });
   if (!(error instanceof StatementFailed)) return error;
   const { kind, cause } = error;
+  if (kind === 'invalid') return cause;
   const code = cause instanceof Error && 'code' in cause ? String(cause.code) : 'connection closed';
-  switch (kind) {
-    case 'locked':
-      return new ServerRefused(
-        `${action}: the database stayed locked by another connection (${code}). ${TRY_AGAIN} If this continues, look for ` +
-          'a long transaction, a backup or a shell that holds the lock.',
-        { cause },
-      );
-    case 'refused':
-      return new ServerRefused(
-        `${action}: the database rejected the statement (${code}). ${isReadOnly(cause) ? READ_ONLY : TRY_AGAIN}`,
-        { cause },
-      );
-    case 'unreachable':
-      return new ConnectionFailed(
-        `${action}: the database is unreachable (${code}). Nothing was changed. Check that it is running.`,
-        { cause },
-      );
-    case 'unknown':
-      return new OutcomeUnknown(
-        `${action}: the database did not respond (${code}). The change may have been applied, so repeating a push can ` +
-          'create a duplicate.',
-        { cause },
-      );
-    case 'schema':
-      return new SchemaOutdatedException(
-        `${action}: the queue's tables are missing or outdated. ${MIGRATE_HINT}`,
-        { cause },
-      );
-    case 'forbidden':
-      return new ServerRefused(
-        `${action}: the database user lacks a permission (${code}). Nothing was changed. Grant the permissions that ` +
-          'docs/sql.md lists.',
-        { cause },
-      );
-    case 'invalid':
-      return cause;
-  }
+  const problem = {
+    locked:
+      `the database stayed locked by another connection (${code}). ${TRY_AGAIN} If this continues, look for ` +
+      'a long transaction, a backup or a shell that holds the lock.',
+    refused: `the database rejected the statement (${code}). ${isReadOnly(cause) ? READ_ONLY : TRY_AGAIN}`,
+    unreachable: `the database is unreachable (${code}). Nothing was changed. Check that it is running.`,
+    unknown:
+      `the database did not respond (${code}). The change may have been applied, so repeating a push can ` +
+      'create a duplicate.',
+    schema: `the queue's tables are missing or outdated. ${MIGRATE_HINT}`,
+    forbidden:
+      `the database user lacks a permission (${code}). Nothing was changed. Grant the permissions that ` +
+      'docs/sql.md lists.',
+  }[kind];
+  const message = `${action}: ${problem}`;
+  if (kind === 'unreachable') return new ConnectionFailed(message, { cause });
+  if (kind === 'unknown') return new OutcomeUnknown(message, { cause });
+  if (kind === 'schema') return new SchemaOutdatedException(message, { cause });
+  return new ServerRefused(message, { cause });
 }
 
 /** Returns the result of a request, or throws its error as `translateError()` does. */
