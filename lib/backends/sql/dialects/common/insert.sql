@@ -1,5 +1,5 @@
--- Stores one job. It changes no row if the job's unique key is held in its queue.
--- state: 0 (ready) or 1 (delayed).
+-- Stores one job. state: 0 (ready) or 1 (delayed).
+-- On SQLite it changes no row if the job's unique key is held. On MySQL the list of values is repeated for each job.
 insert into kinetis_queue_jobs (
   id, queue, state, due_at, rank, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key,
   stored_at, body /*if grouped: , group_name, group_state */
@@ -7,5 +7,4 @@ insert into kinetis_queue_jobs (
 values (
   :id, :queue, :state, kinetis_now() + :delayMs, :rank, :v, :serial, :attempts, :deferrals, :graceRounds,
   :leaseSeconds, :priority, :uniqueKey, kinetis_now(), :body /*if grouped: , :groupName, :groupState */
-)
-on conflict (queue, unique_key) where unique_key is not null do nothing;
+)/*if sqlite:  on conflict (queue, unique_key) where unique_key is not null do nothing */;

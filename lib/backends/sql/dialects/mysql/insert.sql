@@ -1,9 +1,0 @@
--- Stores jobs. The list of values is repeated for each job. state: 0 (ready) or 1 (delayed).
-insert into kinetis_queue_jobs (
-  id, queue, state, due_at, `rank`, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, unique_key,
-  stored_at, body /*if grouped: , group_name, group_state */
-)
-values (
-  :id, :queue, :state, kinetis_now() + :delayMs, :rank, :v, :serial, :attempts, :deferrals, :graceRounds, :leaseSeconds,
-  :priority, :uniqueKey, kinetis_now(), :body /*if grouped: , :groupName, :groupState */
-);
