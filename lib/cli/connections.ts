@@ -12,8 +12,10 @@ import { assertBackend, type ConnectionFactories, quoted } from '../module/conne
 import { dotEnvAdvice, environmentFactories, environmentNames } from '../module/environment-connections.js';
 import { createConnection } from '../module/features.js';
 import { ConnectionDirectory, DEFAULT_CONNECTION, QueueConnection } from '../queue/index.js';
-import { CommandRefusedException } from './command.js';
+import { CommandRefusedException } from './exit-codes.js';
 import { CONNECTION } from './options.js';
+
+type Warn = (message: string) => void;
 
 interface ConnectionsOptions {
   readonly environment: Environment;
@@ -22,7 +24,7 @@ interface ConnectionsOptions {
   readonly envFile: string | undefined;
   readonly connection: string | undefined;
   readonly folder: string;
-  readonly warn: (message: string) => void;
+  readonly warn: Warn;
 }
 
 /** Opens the connections that a command asks for, and closes them when it ends. */
@@ -35,6 +37,7 @@ export class Connections {
     this.#options = options;
   }
 
+  /** Opens the selected connection and its state store, without contacting their servers. */
   async open(): Promise<Queue> {
     const queue = await this.openJobs();
     await this.openStateStore(queue.connection);
@@ -42,30 +45,33 @@ export class Connections {
     return queue;
   }
 
+  /**
+   * Opens a connection without its state store, so that a problem of the store does not block the command. Defaults to
+   * `--connection`, then `QUEUE_CONNECTION_NAME`.
+   */
   async openJobs(name = this.#selected(), warn = this.#options.warn): Promise<Queue> {
     const connection = await this.#create(name, warn);
     assertShared(connection);
     return new Queue(connection, this.#directory);
   }
 
-  async openStateStore(
-    connection: QueueConnection,
-    warn = this.#options.warn,
-  ): Promise<QueueConnection | null> {
-    const name = connection.stateStoreName;
-    if (name !== null && Object.hasOwn(await this.#readFactories(), name)) await this.#create(name, warn);
+  /** Gives a connection its state store. Returns the connection whose server that is, or null if it is off. */
+  async openStateStore(connection: QueueConnection, warn?: Warn): Promise<QueueConnection | null> {
+    await this.#createIfConfigured(connection.stateStoreName, warn);
     return this.#directory.linkStateStore(connection);
   }
 
-  async openOutbox(connection: QueueConnection, warn = this.#options.warn): Promise<Outbox | null> {
-    const name = connection.settings.outbox;
-    if (name !== undefined && Object.hasOwn(await this.#readFactories(), name))
-      await this.#create(name, warn);
+  /** Opens the connection that holds the outbox, and returns the outbox or null. */
+  async openOutbox(connection: QueueConnection, warn?: Warn): Promise<Outbox | null> {
+    await this.#createIfConfigured(connection.settings.outbox ?? null, warn);
     return linkOutbox(this.#directory, connection);
   }
 
-  /** This also opens the connection of the holder's own state store, whose warnings go to `warn`. */
-  async linkUsersOf(holder: QueueConnection, warn?: (message: string) => void): Promise<void> {
+  /**
+   * Links the connections whose state store is `holder`, which then reports the schema that they need. This also opens the
+   * connection of the holder's own state store, whose warnings go to `warn`.
+   */
+  async linkUsersOf(holder: QueueConnection, warn?: Warn): Promise<void> {
     for (const name of Object.keys(await this.#readFactories())) {
       // The command is about one connection, so another that it cannot open is not its concern.
       const report = (message: string): void =>
@@ -75,6 +81,7 @@ export class Connections {
     }
   }
 
+  /** Names the file or the variables that the connections come from. */
   origin(): string {
     const { config } = this.#options;
     return config === undefined ? `the variables ${this.#inspect().used.join(', ')}` : `the file ${config}`;
@@ -90,7 +97,11 @@ export class Connections {
     return this.#factories;
   }
 
-  async #create(name: string, warn: (message: string) => void): Promise<QueueConnection> {
+  async #createIfConfigured(name: string | null, warn = this.#options.warn): Promise<void> {
+    if (name !== null && Object.hasOwn(await this.#readFactories(), name)) await this.#create(name, warn);
+  }
+
+  async #create(name: string, warn: Warn): Promise<QueueConnection> {
     const opened = this.#directory.all().find((connection) => connection.name === name);
     if (opened !== undefined) return opened;
     const { config, environment } = this.#options;
@@ -132,7 +143,7 @@ export class Connections {
   }
 
   /** The CLI cannot see whether the application registers MikroORM, in which case it ignores `DATABASE_URL`. */
-  #warnOfMikroOrm(warn: (message: string) => void): void {
+  #warnOfMikroOrm(warn: Warn): void {
     if (
       !this.#inspect().used.includes('DATABASE_URL') ||
       !isInstalled('@mikro-orm/core', this.#options.folder)
@@ -150,7 +161,7 @@ function isInstalled(name: string, folder: string): boolean {
   return folders.some((each) => existsSync(resolve(each, name)));
 }
 
-function backendContext(connection: string, warn: (message: string) => void): BackendContext {
+function backendContext(connection: string, warn: Warn): BackendContext {
   return {
     connection,
     resolve() {

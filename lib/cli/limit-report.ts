@@ -22,7 +22,7 @@ export type LimitedCounts = NamedCounts & { readonly limitStatus?: LimitStatus }
 /** Returns a function that adds the limits to counts. A broker's counts are shown even if its state store fails. */
 export async function openLimits(
   queue: Queue,
-  connections: Pick<Connections, 'openStateStore'>,
+  connections: Connections,
   terminal: Terminal,
 ): Promise<(rows: readonly NamedCounts[]) => Promise<readonly LimitedCounts[]>> {
   if (hasGroups(queue.connection.backend)) return (rows) => withLimits(queue, rows);

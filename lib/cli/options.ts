@@ -1,6 +1,13 @@
 import { NAME, NAME_PATTERN } from '../contract/index.js';
 import { usageError } from '../module/configuration/flags.js';
-import { listOf, type OptionTable, SWITCH, TEXT } from '../module/configuration/option.js';
+import {
+  COUNT,
+  listOf,
+  type OptionTable,
+  type Settings,
+  SWITCH,
+  TEXT,
+} from '../module/configuration/option.js';
 import { WORKER_OPTIONS } from '../module/configuration/worker-options.js';
 
 /** The flags of every command. */
@@ -38,13 +45,24 @@ export const IDS = {
   repeatable: true,
 };
 
-export const CURSOR = {
-  ...TEXT,
-  flag: 'cursor',
-  takes: 'cursor',
-  summary: 'Continue from the cursor printed with the previous page.',
-  defaultText: 'the first page',
-};
+/** The flags of a command that lists a page of `items`. */
+export function pageOptions(items: string, scope = '') {
+  const summary = `The maximum number of ${items} to list${scope}.`;
+  return {
+    limit: { ...COUNT, flag: 'limit', summary, default: 50 },
+    cursor: {
+      ...TEXT,
+      flag: 'cursor',
+      takes: 'cursor',
+      summary: 'Continue from the cursor printed with the previous page.',
+      defaultText: 'the first page',
+    },
+  };
+}
+
+export function pageQuery({ limit, cursor }: Settings<ReturnType<typeof pageOptions>>) {
+  return { limit, ...(cursor !== undefined && { cursor }) };
+}
 
 export const REQUIRED = 'none (required)';
 

@@ -17,13 +17,7 @@ import { type Given, withDefaults } from '../module/configuration/option.js';
 import { environmentNames } from '../module/environment-connections.js';
 import { errorText } from '../queue/index.js';
 import { type Command, type ExitCode, exitCodeOf } from './command.js';
-import {
-  batchCancelCommand,
-  batchListCommand,
-  batchRemoveCommand,
-  batchRetryCommand,
-  batchShowCommand,
-} from './commands/batches.js';
+import { BATCH_COMMANDS } from './commands/batches.js';
 import { doctorCommand } from './commands/doctor.js';
 import { failedListCommand, failedShowCommand } from './commands/failed-inspect.js';
 import { failedFlushCommand, failedForgetCommand, failedRetryCommand } from './commands/failed-manage.js';
@@ -31,13 +25,7 @@ import { jobCancelCommand, jobShowCommand } from './commands/jobs.js';
 import { migrateCommand } from './commands/migrate.js';
 import { moveCommand } from './commands/move.js';
 import { clearCommand, pauseCommand, resumeCommand } from './commands/queues.js';
-import {
-  schedulesListCommand,
-  schedulesPauseCommand,
-  schedulesRemoveCommand,
-  schedulesResumeCommand,
-  schedulesRunCommand,
-} from './commands/schedules.js';
+import { SCHEDULE_COMMANDS } from './commands/schedules.js';
 import { statsCommand } from './commands/stats.js';
 import { Connections } from './connections.js';
 import { COMMON_OPTIONS } from './options.js';
@@ -52,16 +40,8 @@ export const COMMANDS: readonly Command[] = [
   failedFlushCommand,
   jobShowCommand,
   jobCancelCommand,
-  batchListCommand,
-  batchShowCommand,
-  batchCancelCommand,
-  batchRetryCommand,
-  batchRemoveCommand,
-  schedulesListCommand,
-  schedulesPauseCommand,
-  schedulesResumeCommand,
-  schedulesRunCommand,
-  schedulesRemoveCommand,
+  ...BATCH_COMMANDS,
+  ...SCHEDULE_COMMANDS,
   pauseCommand,
   resumeCommand,
   clearCommand,

@@ -31,6 +31,10 @@ export class Terminal {
     this.err.write(`${this.#shown(text)}\n`);
   }
 
+  noteNextPage(cursor: string | null): void {
+    if (!this.isJson && cursor !== null) this.note(`For the next page, add --cursor=${cursor}`);
+  }
+
   /** Reports that a signal stopped a command between two queues. */
   noteInterrupted(finished: readonly string[]): void {
     this.note(
@@ -65,6 +69,12 @@ export function formatAge(seconds: number | null): string {
   if (seconds < 120 * 60) return `${Math.floor(seconds / 60)} min`;
   if (seconds < 48 * 3_600) return `${Math.floor(seconds / 3_600)} h`;
   return `${formatCount(Math.floor(seconds / 86_400))} d`;
+}
+
+/** Shortens an error for a cell of a table. */
+export function formatErrorLine(name: string, message: string, width: number): string {
+  const [line = ''] = `${name}: ${message}`.split('\n', 1);
+  return line.length > width ? `${line.slice(0, width - 1)}…` : line;
 }
 
 /** Aligns rows in columns, one line each. The columns whose titles are in `numeric` are aligned to the right. */

@@ -1,12 +1,21 @@
 import { type Queue, QueueAdmin } from '../../api/index.js';
+import { ok, problem, warning } from '../../contract/findings.js';
 import type { Finding } from '../../contract/index.js';
 import { BATCH_STATES, type BatchStatus } from '../../features/batches/batch-record.js';
 import type { FailedMember } from '../../features/batches/index.js';
 import { oneOf } from '../../internal/options.js';
-import { COUNT, TEXT } from '../../module/configuration/option.js';
+import { TEXT } from '../../module/configuration/option.js';
 import { command, type CommandContext, CommandRefusedException } from '../command.js';
-import { CONNECTION, CURSOR, REQUIRED, required } from '../options.js';
-import { formatAge, formatCount, formatFields, formatJobs, formatTable, UNKNOWN } from '../terminal.js';
+import { CONNECTION, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
+import {
+  formatAge,
+  formatCount,
+  formatErrorLine,
+  formatFields,
+  formatJobs,
+  formatTable,
+  UNKNOWN,
+} from '../terminal.js';
 
 const COUNTS = ['total', 'pending', 'succeeded', 'failed', 'cancelled', 'skipped'] as const;
 const MAX_ERROR_WIDTH = 80;
@@ -19,12 +28,7 @@ const options = {
   id: { ...TEXT, flag: 'id', takes: 'id', summary: 'The id of the batch or flow.', defaultText: REQUIRED },
 };
 
-function pageOptions(items: string) {
-  const summary = `The maximum number of ${items} to list.`;
-  return { limit: { ...COUNT, flag: 'limit', summary, default: 50 }, start: CURSOR };
-}
-
-export const batchListCommand = command({
+const listCommand = command({
   name: 'batch list',
   summary: 'Lists batches and flows with their counts, newest first.',
   options: {
@@ -38,11 +42,11 @@ export const batchListCommand = command({
     },
     ...pageOptions('batches'),
   },
-  async run({ state, limit, start }, context) {
+  async run({ state, ...flags }, context) {
     const { terminal } = context;
     const queue = await open(context);
     const { batches } = new QueueAdmin(queue);
-    const page = await batches.list({ state, limit, ...(start !== undefined && { cursor: start }) });
+    const page = await batches.list({ state, ...pageQuery(flags) });
     const counts = await batches.counts();
     terminal.printJson({ connection: queue.name, ...page, counts });
     const rows = [['id', 'name', 'kind', 'state', ...COUNTS, 'created at'], ...page.batches.map(rowOf)];
@@ -51,7 +55,7 @@ export const batchListCommand = command({
     const others = BATCH_STATES.filter((other) => other !== state && counts[other] > 0);
     const hints = others.map((other) => `${formatCount(counts[other])} with --state=${other}`);
     if (hints.length > 0) terminal.note(`Other batches: ${hints.join(', ')}`);
-    if (page.cursor !== null) terminal.note(`For the next page, add --cursor=${page.cursor}`);
+    terminal.noteNextPage(page.cursor);
     return 0;
   },
 });
@@ -70,31 +74,30 @@ function rowOf(batch: BatchStatus): string[] {
   ];
 }
 
-export const batchShowCommand = command({
+const showCommand = command({
   name: 'batch show',
   summary: 'Shows the status of a batch or flow, and its failed members.',
   details: ['Job arguments are not shown, and the worker has redacted sensitive values in the errors.'],
   options: { ...options, ...pageOptions('failed members') },
-  async run({ id, limit, start }, context) {
+  async run({ id, ...flags }, context) {
     const { terminal } = context;
     const { connection, batch, status } = await find(id, context);
-    const { members, cursor } = await batch.failed({ limit, ...(start !== undefined && { cursor: start }) });
+    const { members, cursor } = await batch.failed(pageQuery(flags));
     terminal.printJson({ connection, batch: status, failedMembers: members, cursor });
     terminal.print(formatFields(status));
     const rows = [['failed member', 'job', 'queue', 'attempts', 'error'], ...members.map(memberRowOf)];
     if (members.length > 0) terminal.print(`\n${formatTable(rows, ['attempts'])}`);
-    if (!terminal.isJson && cursor !== null) terminal.note(`For the next page, add --cursor=${cursor}`);
+    terminal.noteNextPage(cursor);
     return 0;
   },
 });
 
 function memberRowOf({ id, name, node, queue, attempts, error }: FailedMember): string[] {
-  const [line = ''] = `${error.name}: ${error.message}`.split('\n');
-  const shown = line.length > MAX_ERROR_WIDTH ? `${line.slice(0, MAX_ERROR_WIDTH - 1)}…` : line;
+  const shown = formatErrorLine(error.name, error.message, MAX_ERROR_WIDTH);
   return [id, node === null ? name : `${name} (${node})`, queue, formatCount(attempts), shown];
 }
 
-export const batchCancelCommand = command({
+const cancelCommand = command({
   name: 'batch cancel',
   summary: 'Cancels the unfinished members of a batch or flow.',
   details: ['Waiting members do not run, the signals of running ones abort, and onFinish is pushed.'],
@@ -114,7 +117,7 @@ export const batchCancelCommand = command({
   },
 });
 
-export const batchRetryCommand = command({
+const retryCommand = command({
   name: 'batch retry',
   summary: 'Pushes the failed members of a batch or flow again.',
   details: [
@@ -134,7 +137,7 @@ export const batchRetryCommand = command({
   },
 });
 
-export const batchRemoveCommand = command({
+const removeCommand = command({
   name: 'batch remove',
   summary: 'Deletes a batch or flow that has ended.',
   details: ['Its results and its copies of jobs are deleted too, so it can no longer be retried.'],
@@ -149,6 +152,8 @@ export const batchRemoveCommand = command({
     return 0;
   },
 });
+
+export const BATCH_COMMANDS = [listCommand, showCommand, cancelCommand, retryCommand, removeCommand];
 
 async function open({ connections }: CommandContext): Promise<Queue> {
   const queue = await connections.open();
@@ -179,35 +184,23 @@ export async function checkBatches(queue: Queue, waitedSeconds: number): Promise
     const { id, name, kind, sealed, pending, deadlineAt } = batch;
     const topic = `${kind} ${name ?? id}`;
     const lateSeconds = Math.max((Date.now() - deadlineAt.getTime()) / 1_000, 0);
-    const problem = sealed ? `has ${formatJobs(pending)} pending` : 'was never sealed';
-    const message = `passed its deadline ${formatAge(lateSeconds)} ago and ${problem}`;
+    const state = sealed ? `has ${formatJobs(pending)} pending` : 'was never sealed';
+    const message = `passed its deadline ${formatAge(lateSeconds)} ago and ${state}`;
     if (lateSeconds >= waitedSeconds && running.includes(batch)) {
-      const mend = `start a worker for the connection "${queue.name}", which pushes its callbacks`;
-      return { topic, level: 'problem', message: `${message}, and no worker has noticed`, mend };
+      const fix = `start a worker for the connection "${queue.name}", which pushes its callbacks`;
+      return problem(topic, `${message}, and no worker has noticed`, fix);
     }
     const cause = sealed ? 'check that the queues of its jobs have workers' : 'call seal()';
-    return {
-      topic,
-      level: 'warning',
-      message,
-      mend: `${cause}, or run npx kinetis-queue batch cancel --id=${id}`,
-    };
+    return warning(topic, message, `${cause}, or run npx kinetis-queue batch cancel --id=${id}`);
   });
-  const summary = (level: Finding['level'], message: string, mend: string | null = null): Finding => {
-    return { topic: 'batches', level, message, mend };
-  };
-  if (findings.length > MAX_FINDINGS) {
-    const message = `${formatCount(findings.length - MAX_FINDINGS)} more have passed their deadline`;
-    const level = findings.slice(MAX_FINDINGS).some((each) => each.level === 'problem')
-      ? 'problem'
-      : 'warning';
-    return [
-      ...findings.slice(0, MAX_FINDINGS),
-      summary(level, message, 'npx kinetis-queue batch list --state=failed'),
-    ];
+  const unlisted = findings.splice(MAX_FINDINGS);
+  if (unlisted.length > 0) {
+    const summary = unlisted.some(({ level }) => level === 'problem') ? problem : warning;
+    const message = `${formatCount(unlisted.length)} more have passed their deadline`;
+    findings.push(summary('batches', message, 'npx kinetis-queue batch list --state=failed'));
   }
   if (findings.length > 0 || running.length === 0) return findings;
-  return [summary('ok', `no batch is overdue (${formatCount(running.length)} checked)`)];
+  return [ok('batches', `no batch is overdue (${formatCount(running.length)} checked)`)];
 }
 
 function isOverdue({ reason }: BatchStatus): boolean {

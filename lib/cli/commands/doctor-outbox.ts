@@ -1,3 +1,4 @@
+import { ok, problem, warning } from '../../contract/findings.js';
 import type { Finding } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { LONGEST_RELAY_PAUSE_MS, type Outbox } from '../../features/outbox/index.js';
@@ -12,31 +13,29 @@ export async function checkOutbox(
   const { name, queue, backend } = outbox;
   const flags = `--connection=${name} --queue=${queue}`;
   const findings: Finding[] = [];
-  const add = (level: Finding['level'], message: string, mend: string | null = null): void =>
-    void findings.push({ topic: 'outbox', level, message, mend });
   await backend.connect();
   const { ready, failed, oldestReadySeconds, paused } = await outbox.counts();
   const backlog = `has ${formatJobs(ready)} waiting`;
   if (paused) {
-    add('warning', `is paused, and ${backlog}`, `to resume it, run npx kinetis-queue resume ${flags}`);
+    const fix = `to resume it, run npx kinetis-queue resume ${flags}`;
+    findings.push(warning('outbox', `is paused, and ${backlog}`, fix));
   } else if (oldestReadySeconds !== null && oldestReadySeconds >= waitedSeconds) {
     const late = `${backlog}, the oldest for ${formatAge(oldestReadySeconds)}`;
     if (await isRelayed(outbox, observeSeconds)) {
       const fix = `look for outbox.failing in the logs of the workers of "${target}"`;
-      add('warning', `${late}, because its relays are failing or behind`, fix);
+      findings.push(warning('outbox', `${late}, because its relays are failing or behind`, fix));
     } else {
       const fix = `start a worker that has the outbox option: node dist/worker --connection=${target}`;
-      add('problem', `${late}, and no worker is relaying them`, fix);
+      findings.push(problem('outbox', `${late}, and no worker is relaying them`, fix));
     }
   }
-  if (failed)
-    add(
-      'warning',
-      `has ${formatJobs(failed)} that "${target}" rejected`,
-      `npx kinetis-queue failed list ${flags}`,
-    );
-  if (findings.length === 0) add('ok', `is ready on the connection "${name}", and ${backlog}`);
-  return findings;
+  if (failed) {
+    const message = `has ${formatJobs(failed)} that "${target}" rejected`;
+    findings.push(warning('outbox', message, `npx kinetis-queue failed list ${flags}`));
+  }
+  return findings.length > 0
+    ? findings
+    : [ok('outbox', `is ready on the connection "${name}", and ${backlog}`)];
 }
 
 /** Relays do not register anywhere, but each try changes the first row, even if it fails. */

@@ -1,11 +1,11 @@
 import { NAME, QueueConfigurationException } from '../../contract/index.js';
 import { usageError } from '../../module/configuration/flags.js';
-import { COUNT, SWITCH } from '../../module/configuration/option.js';
+import { SWITCH } from '../../module/configuration/option.js';
 import { type FailedJob, type Queue, QueueAdmin } from '../../api/index.js';
 import { command } from '../command.js';
-import { CONNECTION, CURSOR, IDS, queuesOption, required } from '../options.js';
+import { CONNECTION, IDS, pageOptions, pageQuery, queuesOption, required } from '../options.js';
 import { warnOfSimilarQueues } from '../queue-counts.js';
-import { formatCount, formatFields, formatTable, UNKNOWN } from '../terminal.js';
+import { formatCount, formatErrorLine, formatFields, formatTable, UNKNOWN } from '../terminal.js';
 
 const MAX_ERROR_WIDTH = 60;
 
@@ -43,28 +43,19 @@ export const failedListCommand = command({
   options: {
     connection: CONNECTION,
     queues: queuesOption('all queues'),
-    limit: {
-      ...COUNT,
-      flag: 'limit',
-      summary: 'The maximum number of jobs to list, per queue if --queue is set.',
-      default: 50,
-    },
-    start: CURSOR,
+    ...pageOptions('jobs', ', per queue if --queue is set'),
   },
-  async run({ queues, limit, start }, { terminal, connections }) {
+  async run({ queues, ...flags }, { terminal, connections }) {
     const hasSeveralQueues = queues !== undefined && queues.length > 1;
-    if (start !== undefined && hasSeveralQueues) throw usageError('--cursor works with only one --queue.');
+    if (flags.cursor !== undefined && hasSeveralQueues)
+      throw usageError('--cursor works with only one --queue.');
     const queue = await connections.openJobs();
     const { failed } = new QueueAdmin(queue);
     assertQueueNamed(queue, queues);
     const jobs: FailedReport[] = [];
     let cursor: string | null = null;
     for (const name of queues ?? [undefined]) {
-      const page = await failed.list({
-        limit,
-        ...inQueue(name),
-        ...(start !== undefined && { cursor: start }),
-      });
+      const page = await failed.list({ ...pageQuery(flags), ...inQueue(name) });
       jobs.push(...page.jobs.map(reportOf));
       if (!hasSeveralQueues) cursor = page.cursor;
     }
@@ -74,14 +65,13 @@ export const failedListCommand = command({
       jobs.length === 0 ? 'no failed jobs' : formatTable([titles, ...jobs.map(rowOf)], ['attempts']),
     );
     if (jobs.length === 0) await warnOfSimilarQueues(queue, queues, terminal);
-    if (!terminal.isJson && cursor !== null) terminal.note(`For the next page, add --cursor=${cursor}`);
+    terminal.noteNextPage(cursor);
     return 0;
   },
 });
 
 function rowOf(job: FailedReport): string[] {
-  const [line = ''] = `${job.error}: ${job.message}`.split('\n', 1);
-  const error = line.length > MAX_ERROR_WIDTH ? `${line.slice(0, MAX_ERROR_WIDTH - 1)}…` : line;
+  const error = formatErrorLine(job.error, job.message, MAX_ERROR_WIDTH);
   return [job.id, job.queue, job.class ?? UNKNOWN, formatCount(job.attempts), job.failedAt, job.cause, error];
 }
 

@@ -1,7 +1,7 @@
-import { COUNT, TEXT } from '../../module/configuration/option.js';
+import { TEXT } from '../../module/configuration/option.js';
 import { QueueSchedules, type Schedule } from '../../features/schedules/index.js';
 import { type Command, command, type CommandContext, CommandRefusedException } from '../command.js';
-import { CONNECTION, CURSOR, FORCE, REQUIRED, required } from '../options.js';
+import { CONNECTION, FORCE, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
 import { formatTable, UNKNOWN } from '../terminal.js';
 
 const options = {
@@ -9,26 +9,22 @@ const options = {
   name: { ...TEXT, flag: 'name', takes: 'name', summary: 'The name of the schedule.', defaultText: REQUIRED },
 };
 
-export const schedulesListCommand = command({
+const listCommand = command({
   name: 'schedules list',
   summary: 'Lists schedules with their next run times.',
   details: ['A schedule from code is listed once a worker that declares it has started. Times are in UTC.'],
-  options: {
-    connection: CONNECTION,
-    limit: { ...COUNT, flag: 'limit', summary: 'The maximum number of schedules to list.', default: 50 },
-    start: CURSOR,
-  },
-  async run({ limit, start }, context) {
+  options: { connection: CONNECTION, ...pageOptions('schedules') },
+  async run(flags, context) {
     const { terminal } = context;
     const { connection, schedules } = await open(context);
-    const page = await schedules.list({ limit, ...(start !== undefined && { cursor: start }) });
+    const page = await schedules.list(pageQuery(flags));
     terminal.printJson({ connection, ...page });
     const titles = ['name', 'job', 'queue', 'timing', 'source', 'next run', 'last run'];
     const rows = page.schedules.map(rowOf);
     terminal.print(rows.length === 0 ? 'no schedules' : formatTable([titles, ...rows]));
     if (terminal.isJson) return 0;
     for (const { name, error } of page.schedules) if (error !== null) terminal.note(`"${name}": ${error}`);
-    if (page.cursor !== null) terminal.note(`For the next page, add --cursor=${page.cursor}`);
+    terminal.noteNextPage(page.cursor);
     return 0;
   },
 });
@@ -40,8 +36,8 @@ function rowOf(schedule: Schedule): string[] {
   return [name, job, queue, timing, source, next, lastRunAt?.toISOString()].map((cell) => cell || UNKNOWN);
 }
 
-export const schedulesPauseCommand = switchCommand('pause', 'Stops a schedule from firing in all workers.');
-export const schedulesResumeCommand = switchCommand('resume', 'Resumes a schedule at its next due time.');
+const pauseCommand = switchCommand('pause', 'Stops a schedule from firing in all workers.');
+const resumeCommand = switchCommand('resume', 'Resumes a schedule at its next due time.');
 
 function switchCommand(action: 'pause' | 'resume', summary: string): Command {
   const state = action === 'pause' ? 'paused' : 'resumed';
@@ -59,7 +55,7 @@ function switchCommand(action: 'pause' | 'resume', summary: string): Command {
   });
 }
 
-export const schedulesRunCommand = command({
+const runCommand = command({
   name: 'schedules run',
   summary: 'Pushes the job of a schedule now.',
   details: [
@@ -80,7 +76,7 @@ export const schedulesRunCommand = command({
   },
 });
 
-export const schedulesRemoveCommand = command({
+const removeCommand = command({
   name: 'schedules remove',
   summary: 'Deletes a schedule, but not the jobs that it has pushed.',
   options: { ...options, force: FORCE },
@@ -102,6 +98,8 @@ export const schedulesRemoveCommand = command({
     return 0;
   },
 });
+
+export const SCHEDULE_COMMANDS = [listCommand, pauseCommand, resumeCommand, runCommand, removeCommand];
 
 async function open({ connections }: CommandContext) {
   const queue = await connections.open();

@@ -69,20 +69,16 @@ export class Destination {
   /** Returns a result for each job. If it throws, none of the jobs may be removed from the source. */
   async store(jobs: readonly NewJob[]): Promise<StoreResult[]> {
     try {
-      return await this.#store(jobs);
+      const outcomes = await storeEach(this.#backend, jobs);
+      for (const outcome of outcomes) if ('error' in outcome && !isRejection(outcome)) throw outcome.error;
+      const results: StoreResult[] = [];
+      for (const [index, job] of jobs.entries()) results.push(await this.#resultOf(job, outcomes[index]));
+      return results;
     } catch (error) {
       const mayBeStored = !(error instanceof ConnectionFailed || error instanceof ServerRefused);
       if (mayBeStored) this.#tally.mayRunTwice += jobs.length;
       throw error;
     }
-  }
-
-  async #store(jobs: readonly NewJob[]): Promise<StoreResult[]> {
-    const outcomes = await storeEach(this.#backend, jobs);
-    for (const outcome of outcomes) if ('error' in outcome && !isRejection(outcome)) throw outcome.error;
-    const results: StoreResult[] = [];
-    for (const [index, job] of jobs.entries()) results.push(await this.#resultOf(job, outcomes[index]));
-    return results;
   }
 
   async #resultOf(job: NewJob, outcome: StoreOutcome | undefined): Promise<StoreResult> {
