@@ -21,7 +21,10 @@ export class SqsQueues {
   readonly transport: Transport;
   readonly #urls = new Map<string, Promise<string>>();
 
-  constructor(readonly settings: SqsSettings) {
+  constructor(
+    readonly settings: SqsSettings,
+    readonly now: () => number,
+  ) {
     this.transport = new Transport(settings);
   }
 

@@ -14,21 +14,14 @@ const SKIP_SECONDS = 5;
 export class Receiver {
   readonly #queues: SqsQueues;
   readonly #batches: SettlementBatches;
-  readonly #now: () => number;
   readonly #warn: (message: string) => void;
   /** The queues that had more jobs than their last poll could take in one receive. */
   readonly #busy = new Set<string>();
   readonly #rejecting = new Map<string, { error: ServerRefused; skipUntilMs: number; isReported: boolean }>();
 
-  constructor(
-    queues: SqsQueues,
-    batches: SettlementBatches,
-    now: () => number,
-    warn: (message: string) => void,
-  ) {
+  constructor(queues: SqsQueues, batches: SettlementBatches, warn: (message: string) => void) {
     this.#queues = queues;
     this.#batches = batches;
-    this.#now = now;
     this.#warn = warn;
   }
 
@@ -36,7 +29,7 @@ export class Receiver {
   async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
     // A job that was just requeued must be found.
     await this.#batches.requeued(queues);
-    const nowMs = this.#now();
+    const nowMs = this.#queues.now();
     const items: ReservedItem[] = [];
     let hasResponded = false;
     let rejection: ServerRefused | null = null;
@@ -118,10 +111,10 @@ export class Receiver {
   #receive(queue: string, limit: number, waitSeconds = 0, signal?: AbortSignal): Promise<ReservedItem[]> {
     const { settings, transport } = this.#queues;
     // The caller counts the lease from before the first attempt, so retries must leave most of it.
-    const lastRetryAtMs = this.#now() + (settings.leaseSeconds * 1_000) / 3;
-    const mayRetry = (): boolean => signal?.aborted !== true && this.#now() < lastRetryAtMs;
+    const lastRetryAtMs = this.#queues.now() + (settings.leaseSeconds * 1_000) / 3;
+    const mayRetry = (): boolean => signal?.aborted !== true && this.#queues.now() < lastRetryAtMs;
     const attempt = async (QueueUrl: string): Promise<ReservedItem[]> => {
-      const requestedAtMs = this.#now();
+      const requestedAtMs = this.#queues.now();
       const input = {
         QueueUrl,
         MaxNumberOfMessages: Math.min(limit, BATCH_ENTRIES),
@@ -155,7 +148,8 @@ export class Receiver {
   async #applyJobLease(receipt: SqsReceipt, jobLease: unknown): Promise<number> {
     const { leaseSeconds } = this.#queues.settings;
     if (jobLease === null) return leaseSeconds;
-    const seconds = receipt.visibility(leaseSecondsOf(jobLease, leaseSeconds), this.#now())?.seconds ?? 0;
+    const seconds =
+      receipt.visibility(leaseSecondsOf(jobLease, leaseSeconds), this.#queues.now())?.seconds ?? 0;
     if (seconds === leaseSeconds) return leaseSeconds;
     const { status } = await this.#batches.hide({ receipt, seconds, action: 'reserve()' });
     if (status === 'applied') return seconds;
@@ -164,7 +158,7 @@ export class Receiver {
 
   #skip(queue: string, error: ServerRefused): void {
     const isReported = this.#rejecting.get(queue)?.isReported ?? false;
-    this.#rejecting.set(queue, { error, skipUntilMs: this.#now() + SKIP_SECONDS * 1_000, isReported });
+    this.#rejecting.set(queue, { error, skipUntilMs: this.#queues.now() + SKIP_SECONDS * 1_000, isReported });
   }
 
   /** Warns once about each rejecting queue. Call it when another queue works, so that the error is not thrown. */

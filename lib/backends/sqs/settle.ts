@@ -10,12 +10,10 @@ import { type SettlementBatches, unsettled } from './settlement-batches.js';
 export class Settler {
   readonly #queues: SqsQueues;
   readonly #batches: SettlementBatches;
-  readonly #now: () => number;
 
-  constructor(queues: SqsQueues, batches: SettlementBatches, now: () => number) {
+  constructor(queues: SqsQueues, batches: SettlementBatches) {
     this.#queues = queues;
     this.#batches = batches;
-    this.#now = now;
   }
 
   settle(settlement: Settlement): Promise<SettleOutcome> {
@@ -28,13 +26,13 @@ export class Settler {
   }
 
   async #release(receipt: SqsReceipt, delaySeconds: number, action: string): Promise<SettleOutcome> {
-    const visibility = receipt.visibility(delaySeconds, this.#now());
+    const visibility = receipt.visibility(delaySeconds, this.#queues.now());
     if (visibility === null) return { status: 'stale' };
     return this.#batches.hide({ receipt, seconds: visibility.seconds, action, releases: true });
   }
 
   async #extend(receipt: SqsReceipt, seconds: number): Promise<SettleOutcome> {
-    const visibility = receipt.visibility(seconds, this.#now());
+    const visibility = receipt.visibility(seconds, this.#queues.now());
     if (visibility === null) return { status: 'stale' };
     if (visibility.isCapped) {
       receipt.endsIn(visibility.leftMs);

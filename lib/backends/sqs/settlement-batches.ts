@@ -31,7 +31,6 @@ interface VisibilityChange extends Deletion {
  */
 export class SettlementBatches {
   readonly #queues: SqsQueues;
-  readonly #now: () => number;
   readonly #deletions = new Batchers<Deletion, SettleOutcome>((queue) => ({
     ...BATCHING,
     send: (entries) => this.#sendDeletions(queue, entries),
@@ -42,9 +41,8 @@ export class SettlementBatches {
   }));
   readonly #requeues = new Map<string, InFlight>();
 
-  constructor(queues: SqsQueues, now: () => number) {
+  constructor(queues: SqsQueues) {
     this.#queues = queues;
-    this.#now = now;
   }
 
   delete(deletion: Deletion): Promise<SettleOutcome> {
@@ -112,7 +110,7 @@ export class SettlementBatches {
   }
 
   async #attemptChanges(queue: string, entries: readonly VisibilityChange[]): Promise<BatchResults> {
-    const sentAtMs = this.#now();
+    const sentAtMs = this.#queues.now();
     const changes = entries.map(({ receipt, seconds }) => ({
       ReceiptHandle: receipt.receiptHandle,
       // Less of the 12 hours is left at each attempt.
@@ -130,7 +128,7 @@ export class SettlementBatches {
   }
 
   #isHidden({ receipt }: Deletion): boolean {
-    return receipt.isHiddenAt(this.#now());
+    return receipt.isHiddenAt(this.#queues.now());
   }
 
   #outcomeOf(

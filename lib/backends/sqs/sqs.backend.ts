@@ -76,11 +76,11 @@ export class SqsBackend implements DiagnosingBackend {
     this.leaseSeconds = settings.leaseSeconds;
     this.idlePollSeconds = settings.idlePollSeconds ?? settings.waitTimeSeconds;
     this.keepsFailedElsewhere = settings.deadLetterQueue !== undefined;
-    this.#queues = new SqsQueues(settings);
-    const batches = new SettlementBatches(this.#queues, now);
+    this.#queues = new SqsQueues(settings, now);
+    const batches = new SettlementBatches(this.#queues);
     this.#sender = new Sender(this.#queues);
-    this.#receiver = new Receiver(this.#queues, batches, now, warn);
-    this.#settler = new Settler(this.#queues, batches, now);
+    this.#receiver = new Receiver(this.#queues, batches, warn);
+    this.#settler = new Settler(this.#queues, batches);
   }
 
   /** Every request to SQS needs a queue, so SQS is contacted only if a dead-letter queue is set. */

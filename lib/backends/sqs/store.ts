@@ -55,28 +55,23 @@ export class Sender {
     return this.#errorOf(jobs.map(pushOf));
   }
 
+  /** Finds a size or queue name that SQS would reject, so that no job of the call is sent. */
   #errorOf(pushes: readonly Push[]): Error | null {
-    try {
-      this.#validate(pushes);
-      return null;
-    } catch (error) {
-      if (error instanceof InvalidQueueArgumentException) return error;
-      throw error;
-    }
-  }
-
-  /** Throws for a size or queue name that SQS would reject, so that no job of the call is sent. */
-  #validate(pushes: readonly Push[]): void {
     const { maxMessageBytes } = this.#queues.settings;
     const oversized = pushes.find(({ message }) => message.bytes > maxMessageBytes);
     if (oversized !== undefined) {
       const action = pushes.length === 1 ? 'push()' : `pushMany()[${oversized.index}]`;
-      throw new InvalidQueueArgumentException(
+      return new InvalidQueueArgumentException(
         `${action}: a message must be at most ${maxMessageBytes} bytes including its attributes, but got ` +
           `${oversized.message.bytes}. Nothing was sent. Store large arguments elsewhere and pass a reference.`,
       );
     }
-    for (const { queue } of pushes) this.#queues.nameOf(queue);
+    try {
+      for (const { queue } of pushes) this.#queues.nameOf(queue);
+      return null;
+    } catch (error) {
+      return error as InvalidQueueArgumentException;
+    }
   }
 
   /** After a whole request has failed, no further one is sent. The remaining jobs are refused with the same error. */
@@ -127,9 +122,7 @@ export class Sender {
   #outcomeOf({ queue, message }: Push, failure: RequestFailed | null): StoreOutcome {
     if (failure === null) return { status: 'applied' };
     if (!failure.isTooLarge) return failedStore(this.#queues.translate(failure, 'push()', queue));
-    return {
-      status: 'refused',
-      error: tooLarge(failure, 'push()', this.#queues.nameOf(queue), message.bytes),
-    };
+    const error = tooLarge(failure, 'push()', this.#queues.nameOf(queue), message.bytes);
+    return { status: 'refused', error };
   }
 }
