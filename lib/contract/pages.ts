@@ -7,7 +7,7 @@ export function placeOfCursor(cursor: string | undefined, start: number): number
   throw invalidCursor();
 }
 
-function invalidCursor(): InvalidQueueArgumentException {
+export function invalidCursor(): InvalidQueueArgumentException {
   return new InvalidQueueArgumentException(
     'cursor is not valid. Pass the cursor of the previous page unchanged, or leave it out for the first page.',
   );

@@ -2,7 +2,8 @@
 import { createHash } from 'node:crypto';
 import type { Message } from 'amqplib';
 import type { Failure, FailureCause, StoredFailedJob } from '../../contract/index.js';
-import { bodyOf, type MessageHeaders, readHeader, receivedContent, returnedHeaders } from './message.js';
+import { utf8Text } from '../../internal/utf8.js';
+import { type MessageHeaders, readHeader, receivedContent, returnedHeaders } from './message.js';
 import type { QueueType } from './rabbitmq.options.js';
 
 const DEATH_HEADERS = ['originalQueue', 'deathReason', 'error', 'errorMessage', 'errorStack', 'failedAt'];
@@ -84,7 +85,7 @@ export function failedJobIn(queue: string, workQueue: string, message: Message):
     id: id ?? contentHash(message),
     queue,
     header: readHeader(headers, 'classic'),
-    body: bodyOf(message),
+    body: utf8Text(message.content) ?? message.content,
     failure,
     failedAt: failedAt ?? new Date(0),
   };

@@ -38,7 +38,7 @@ export async function findDeadQueues(session: Session, queue: string): Promise<F
     queueType === 'classic'
       ? [await check(classic)]
       : await Promise.all([
-          session.unreplicated.request(`count ${classic}`, () => check(classic)),
+          session.declarations.unreplicated.request(`count ${classic}`, () => check(classic)),
           check(quorumDeadQueueName(workQueue)).catch(noneIfForbidden),
         ]);
   const found = replies.flatMap((reply) => (reply === null || reply === UNAVAILABLE ? [] : [reply]));

@@ -30,7 +30,7 @@ type DeclaredAt = number | typeof UNAVAILABLE;
 /** Declares queues and exchanges once per connection, until one is found missing. Concurrent callers share a request. */
 export class Declarations {
   readonly #settings: RabbitMqSettings;
-  readonly #unreplicated: UnreplicatedQueues;
+  readonly unreplicated: UnreplicatedQueues;
   readonly #warn: (message: string) => void;
   readonly #done = new Map<string, Promise<unknown>>();
   readonly #inFlight = new Map<string, Promise<DeclaredAt>>();
@@ -38,14 +38,9 @@ export class Declarations {
   /** For the classic queues of a quorum setup, which can block their channel. */
   readonly #classicChannel: DeclaringChannel;
 
-  constructor(
-    client: ChannelModel,
-    settings: RabbitMqSettings,
-    unreplicated: UnreplicatedQueues,
-    warn: (message: string) => void,
-  ) {
+  constructor(client: ChannelModel, settings: RabbitMqSettings, warn: (message: string) => void) {
     this.#settings = settings;
-    this.#unreplicated = unreplicated;
+    this.unreplicated = new UnreplicatedQueues(settings);
     this.#warn = warn;
     this.channel = new DeclaringChannel(client, settings.confirmTimeoutMs);
     this.#classicChannel = new DeclaringChannel(client, settings.confirmTimeoutMs);
@@ -103,7 +98,7 @@ export class Declarations {
     if (classic.length === 0) return this.channel.declare(topology);
     const key = `declare ${classic.map(({ name }) => name).join(' ')}`;
     const [declaredAt] = await Promise.all([
-      this.#unreplicated.request(key, () => this.#classicChannel.declare(classic)),
+      this.unreplicated.request(key, () => this.#classicChannel.declare(classic)),
       this.channel.declare(topology.filter((step) => !isClassicQueue(step))),
     ]);
     return declaredAt;
@@ -214,7 +209,7 @@ export function briefTimeoutMs({ confirmTimeoutMs }: RabbitMqSettings): number {
  * Guards requests to the classic queues of a quorum setup. While the node of such a queue is down, RabbitMQ either rejects
  * a request or blocks its channel for about a minute. The request must therefore not share a channel with other work.
  */
-export class UnreplicatedQueues {
+class UnreplicatedQueues {
   readonly #timeoutMs: number;
   /** The keys of requests that are overdue and have not ended yet. */
   readonly #stalled = new Set<string>();

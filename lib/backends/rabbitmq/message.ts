@@ -20,26 +20,19 @@ export interface MessageContent {
   readonly headers: MessageHeaders | undefined;
 }
 
-export interface PublishProperties {
-  /** The broker confirms the message once it is on disk. */
-  readonly persistent: true;
-  /** The broker returns an unroutable message instead of dropping it. */
-  readonly mandatory: true;
-  /** Unique for each publish, so that a returned message can be matched with its publish. */
-  readonly messageId: string;
-  readonly headers: MessageHeaders | undefined;
-  readonly contentType?: string;
-  readonly priority?: number;
-}
+export type PublishProperties = ReturnType<typeof publishProperties>;
 
 export function publishProperties(
   messageId: string,
   { headers, contentType }: Omit<MessageContent, 'content'>,
   level?: number,
-): PublishProperties {
+) {
   return {
+    // The broker confirms the message once it is on disk.
     persistent: true,
+    // The broker returns an unroutable message instead of dropping it.
     mandatory: true,
+    // Unique for each publish, so that a returned message can be matched with its publish.
     messageId,
     headers,
     ...(contentType === null ? {} : { contentType }),
@@ -71,17 +64,6 @@ export function receivedContent({ content, properties }: Message): MessageConten
     contentType: typeof properties.contentType === 'string' ? properties.contentType : null,
     headers: headersWithId(properties.headers, properties.messageId),
   };
-}
-
-const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
-
-/** Returns the body as a string, or as bytes if it is not valid UTF-8. */
-export function bodyOf({ content }: Message): string | Uint8Array {
-  try {
-    return UTF8.decode(content);
-  } catch {
-    return content;
-  }
 }
 
 /**
@@ -148,34 +130,25 @@ function isCount(value: unknown): value is number {
   return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
 }
 
-/** Returns the headers of a job that goes back to its queue, with the changes and the next serial. */
+/**
+ * Returns the headers of a job that goes back to its queue, with the changes, the next serial and every counter written
+ * out. The broker's count joins `attempts`.
+ */
 export function returnedHeaders(
   received: unknown,
   queueType: QueueType,
   changes: Omit<HeaderChanges, 'rank'>,
 ): MessageHeaders {
-  const kept = keptHeaders(received, queueType);
-  return {
-    ...kept,
-    serial: isCount(kept['serial']) ? kept['serial'] + 1 : kept['serial'],
-    attempts: changes.attempts ?? kept['attempts'],
-    deferrals: changes.deferrals ?? kept['deferrals'],
-    graceRounds: changes.graceRounds ?? kept['graceRounds'],
-  };
-}
-
-/** Returns the headers for a copy of a message, with every counter written out. The broker's count joins `attempts`. */
-function keptHeaders(received: unknown, queueType: QueueType): MessageHeaders {
   const carried = carriedHeaders(received);
   const { v, serial, attempts, deferrals, graceRounds, priority } = readHeader(carried, queueType) ?? {};
   const counted = readHeader(received, queueType)?.attempts;
   return {
     ...carried,
     v,
-    serial,
-    attempts: isCount(counted) ? counted : attempts,
-    deferrals,
-    graceRounds,
+    serial: isCount(serial) ? serial + 1 : serial,
+    attempts: changes.attempts ?? (isCount(counted) ? counted : attempts),
+    deferrals: changes.deferrals ?? deferrals,
+    graceRounds: changes.graceRounds ?? graceRounds,
     priority,
   };
 }

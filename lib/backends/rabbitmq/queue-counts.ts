@@ -1,3 +1,4 @@
+import type { Replies } from 'amqplib';
 import type { QueueCounts } from '../../contract/index.js';
 import type { PassiveChannel } from './channels.js';
 import type { Connection } from './connection.js';
@@ -46,10 +47,7 @@ export async function clearQueue(connection: Connection, queue: string): Promise
  * Returns the ladder's queues from the lowest up. They are declared in that order, so the search stops at the first missing
  * one. Each request for a missing queue adds a line to the broker's log.
  */
-async function existingTiers(
-  channel: PassiveChannel,
-  workQueue: string,
-): Promise<readonly { readonly queue: string; readonly messageCount: number }[]> {
+async function existingTiers(channel: PassiveChannel, workQueue: string): Promise<Replies.AssertQueue[]> {
   const tiers = [];
   for (const name of ladderQueues(workQueue).toReversed()) {
     const tier = await channel.checkQueue(name);

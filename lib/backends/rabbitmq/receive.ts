@@ -6,10 +6,11 @@ import {
   ServerRefused,
 } from '../../contract/index.js';
 import { within } from '../../internal/deadline.js';
+import { utf8Text } from '../../internal/utf8.js';
 import type { Connection } from './connection.js';
 import type { DeliveryChannel } from './delivery-channel.js';
 import { isMissing } from './errors.js';
-import { bodyOf, carriedHeaders, readHeader } from './message.js';
+import { carriedHeaders, readHeader } from './message.js';
 import type { Session } from './session.js';
 import { RabbitMqReceipt } from './settle.js';
 import { workQueueName } from './topology.js';
@@ -166,7 +167,7 @@ function reservedItem(
     queue,
     receipt: new RabbitMqReceipt(queue, channel, message),
     header: readHeader(properties.headers, session.settings.queueType),
-    body: bodyOf(message),
+    body: utf8Text(message.content) ?? message.content,
     leaseSeconds: null,
     lost: channel.lost,
   };

@@ -2,7 +2,7 @@ import type { ChannelModel } from 'amqplib';
 import { endsWithin } from '../../internal/deadline.js';
 import { responds } from '../../internal/freeze.js';
 import { closeChannel, openChannel, PassiveChannel } from './channels.js';
-import { Declarations, UnreplicatedQueues } from './declarations.js';
+import { Declarations } from './declarations.js';
 import { DeliveryChannel } from './delivery-channel.js';
 import { PublishChannel } from './publish-channel.js';
 import type { RabbitMqSettings } from './rabbitmq.options.js';
@@ -16,18 +16,18 @@ export interface OpenSocket {
 /** The channels and declarations of one open connection. A reconnect starts a new session. */
 export class Session {
   readonly declarations: Declarations;
-  readonly unreplicated: UnreplicatedQueues;
   /** Publishes to the default exchange, which always exists. */
   readonly direct: PublishChannel;
   /** Publishes to the delay exchanges. If one was deleted, the channel closes with every publish on it. */
   readonly delayed: PublishChannel;
+  /** The error that ended the connection, if any. Its channels report only that they were closed. */
+  error: unknown;
   readonly #socket: OpenSocket;
   readonly #timeoutMs: number;
   readonly #pollChannels = new Map<string, Promise<DeliveryChannel>>();
   readonly #deliveryChannels = new Set<DeliveryChannel>();
   readonly #ended: Promise<void>;
   readonly #onClose: () => void;
-  #error: unknown;
 
   constructor(
     socket: OpenSocket,
@@ -39,8 +39,7 @@ export class Session {
     this.#socket = socket;
     this.#onClose = onClose;
     this.#timeoutMs = settings.confirmTimeoutMs;
-    this.unreplicated = new UnreplicatedQueues(settings);
-    this.declarations = new Declarations(client, settings, this.unreplicated, warn);
+    this.declarations = new Declarations(client, settings, warn);
     this.direct = new PublishChannel(client, this.#timeoutMs);
     this.delayed = new PublishChannel(client, this.#timeoutMs);
     client.once('blocked', () =>
@@ -50,7 +49,7 @@ export class Session {
       ),
     );
     client.on('error', (error: unknown) => {
-      this.#error = error;
+      this.error = error;
       onClose();
     });
     this.#ended = new Promise((resolve) => {
@@ -60,11 +59,6 @@ export class Session {
         resolve();
       });
     });
-  }
-
-  /** The error that ended the connection, if any. Its channels report only that they were closed. */
-  get error(): unknown {
-    return this.#error;
   }
 
   /** Each polled queue has its own channel, because polling a deleted queue closes the channel. */

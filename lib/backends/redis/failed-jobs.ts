@@ -2,7 +2,8 @@ import {
   type FailedJobsPage,
   type FailedJobsQuery,
   type Failure,
-  InvalidQueueArgumentException,
+  invalidCursor,
+  pageOf,
   type RetryAllResult,
   type RetryOutcome,
   type StoredFailedJob,
@@ -39,12 +40,12 @@ export class FailedJobs {
     const queues = await this.#queuesOf(queue);
     const pages = await Promise.all(queues.map((name) => this.#page(name, boundOf(name), limit + 1)));
     const found = pages.flat().sort((a, b) => b.time - a.time || (a.job.queue < b.job.queue ? -1 : 1));
-    const page = found.slice(0, limit);
-    const last = page.at(-1);
-    return {
-      jobs: page.map(({ job }) => job),
-      cursor: found.length > limit && last !== undefined ? `${last.time}:${last.job.queue}` : null,
-    };
+    return pageOf(
+      found,
+      limit,
+      ({ job }) => job,
+      ({ time, job }) => `${time}:${job.queue}`,
+    );
   }
 
   async find(id: string, queue?: string): Promise<StoredFailedJob | null> {
@@ -128,9 +129,7 @@ function boundsAfter(cursor: string | undefined): (queue: string) => string {
   if (cursor === undefined) return () => '+inf';
   const [, time, lastQueue = ''] = /^(\d{1,16}):([\w-]+)$/.exec(cursor) ?? [];
   if (time !== undefined) return (queue) => (queue > lastQueue ? time : `(${time}`);
-  throw new InvalidQueueArgumentException(
-    'cursor is not valid. Pass the cursor of the previous page unchanged, or leave it out for the first page.',
-  );
+  throw invalidCursor();
 }
 
 /** Reads a record that scripts/parts/failed.lua wrote. */

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import type { JobHeader, NewJob, RawHeader } from '../../contract/index.js';
 import { areUniform } from '../../contract/store.js';
+import { utf8Text } from '../../internal/utf8.js';
 import type { Argument } from './connection.js';
 
 /** A job as a member of a list or sorted set. scripts/parts/member.lua describes the format. */
@@ -15,7 +16,6 @@ interface Member {
 const MAGIC = 'q1|';
 const FIELDS = 13;
 const NUMBER = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
-const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /** A larger body is stored in the hash `bodies`, because the member is copied at every change of state. */
 const LARGEST_INLINE_BYTES = 2_048;
@@ -68,11 +68,7 @@ function numberOr(empty: null | undefined, text = ''): unknown {
 }
 
 function textOrBytes(bytes: Buffer): string | Uint8Array {
-  try {
-    return UTF8.decode(bytes);
-  } catch {
-    return new Uint8Array(bytes);
-  }
+  return utf8Text(bytes) ?? new Uint8Array(bytes);
 }
 
 /** Returns the fields that precede the id. */

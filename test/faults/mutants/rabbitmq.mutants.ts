@@ -157,9 +157,7 @@ export const rabbitMqMutants: SourceMutants = {
     caughtBy: caughtBy('failed: a failed job is kept as it was, with what went wrong and when'),
   },
   'rabbitmq forgets the attempts of a released job': {
-    patches: [
-      code('message', "attempts: changes.attempts ?? kept['attempts'],", "attempts: kept['attempts'],"),
-    ],
+    patches: [code('message', 'attempts: changes.attempts ?? (isCount', 'attempts: (isCount')],
     caughtBy: caughtBy('attempts: a release adds 1 to attempts and 0 to deferrals'),
   },
   'rabbitmq releases at once what has a delay': {
