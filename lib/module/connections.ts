@@ -15,6 +15,14 @@ export function quoted(names: readonly string[]): string {
   return names.length === 0 ? 'none' : names.map((name) => `"${name}"`).join(', ');
 }
 
+/** `subject` begins the message, such as "Job SendMail uses". */
+export function unknownConnection(subject: string, connection: string, known: readonly string[]): string {
+  return (
+    `${subject} the unknown connection "${connection}". Use one of ${quoted(known)}, or add it to the connections ` +
+    'of KinetisQueueModule.'
+  );
+}
+
 function invalid(message: string): QueueConfigurationException {
   return new QueueConfigurationException(`KinetisQueueModule: ${message}`);
 }

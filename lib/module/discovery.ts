@@ -32,16 +32,12 @@ export function findMiddleware(
         `${at}: ${target.name} is not a job middleware. Add a method use(delivery, next) to it.`,
       );
     }
-    return providerOf(modules, target, at);
+    for (const host of modules.values()) {
+      const wrapper = host.providers.get(target);
+      if (wrapper !== undefined) return { name: target.name, wrapper, host };
+    }
+    throw new QueueConfigurationException(
+      `${at}: ${target.name} is not a provider. Add it to the providers of the module that has its dependencies.`,
+    );
   });
-}
-
-function providerOf(modules: ModulesContainer, target: Type<JobMiddleware>, at: string): ProviderRef {
-  for (const host of modules.values()) {
-    const wrapper = host.providers.get(target);
-    if (wrapper !== undefined) return { name: target.name, wrapper, host };
-  }
-  throw new QueueConfigurationException(
-    `${at}: ${target.name} is not a provider. Add it to the providers of the module that has its dependencies.`,
-  );
 }

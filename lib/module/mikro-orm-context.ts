@@ -33,8 +33,6 @@ const deliveries = new AsyncLocalStorage<ReadonlyMap<EntityManager, OrmContext>>
 /** The `context` option of each instance, as it was before it was extended. */
 const configured = new WeakMap<EntityManager, FindContext>();
 
-export type DeliveryContext = Pick<WorkerDependencies, 'inContext'>;
-
 /**
  * Gives each delivery a fresh context for every MikroORM instance among the providers. Without any, the result is empty.
  * With `joinsTransaction`, a job that starts inside an open transaction stays in it.
@@ -42,7 +40,7 @@ export type DeliveryContext = Pick<WorkerDependencies, 'inContext'>;
 export function mikroOrmContext(
   modules: ModulesContainer,
   { joinsTransaction }: { readonly joinsTransaction: boolean },
-): DeliveryContext {
+): Pick<WorkerDependencies, 'inContext'> {
   const managers = [...globalManagersOf(modules)];
   if (managers.length === 0) return {};
   for (const em of managers) extendContextOption(em);

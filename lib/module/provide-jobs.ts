@@ -2,7 +2,7 @@ import type { Provider } from '@nestjs/common';
 import { JobDeclarationException } from '../contract/index.js';
 import { jobDefinition } from '../jobs/job-definition.js';
 import type { JobClass } from '../jobs/index.js';
-import { listFailedMethod, listJob } from '../jobs/scope/index.js';
+import { listJob } from '../jobs/scope/index.js';
 
 /**
  * Registers jobs as providers: `providers: [Mailer, ...provideJobs(SendWelcomeEmail)]`. The parameters of `handle()` and of
@@ -21,6 +21,6 @@ export function provideJobs(...classes: readonly JobClass[]): Provider[] {
       );
     }
     const definition = jobDefinition(target);
-    return [listJob(definition), ...listFailedMethod(definition)];
+    return [listJob(definition), ...(definition.onFailed == null ? [] : [listJob(definition, 'failed')])];
   });
 }

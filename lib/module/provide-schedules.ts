@@ -3,7 +3,7 @@ import type { ModulesContainer } from '@nestjs/core';
 import { QueueConfigurationException } from '../contract/index.js';
 import { componentsOf } from '../jobs/scope/index.js';
 import { DeclaredSchedule, type ScheduleDeclaration } from '../features/schedules/index.js';
-import { quoted } from './connections.js';
+import { unknownConnection } from './connections.js';
 
 /**
  * Declares recurring jobs. The workers that load this module push one job for each due time, however many of them run.
@@ -30,10 +30,7 @@ export function discoverSchedules(
   );
   for (const { description, connection } of schedules) {
     if (connections.includes(connection)) continue;
-    throw new QueueConfigurationException(
-      `${description} uses the unknown connection "${connection}". Use one of ${quoted(connections)}, or add it to the ` +
-        'connections of KinetisQueueModule.',
-    );
+    throw new QueueConfigurationException(unknownConnection(`${description} uses`, connection, connections));
   }
   return schedules;
 }

@@ -11,6 +11,7 @@ import {
   DuplicateQueueModuleException,
   JobDeclarationException,
   type NewJob,
+  type QueueBackend,
   type QueueTelemetry,
   type StopObserving,
 } from '../contract/index.js';
@@ -24,15 +25,16 @@ import {
   DEFAULT_CONNECTION,
   errorText,
   type QueueConnection,
+  type QueueConnectionOptions,
   type QueueReporter,
 } from '../queue/index.js';
 import { InlineRunner, type JobEventListener } from '../worker/index.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
-import { assertBackend, assertConnectionNames, assertFactories, quoted } from './connections.js';
+import { assertBackend, assertConnectionNames, assertFactories, unknownConnection } from './connections.js';
 import { discoverListeners, findMiddleware } from './discovery.js';
 import { applicationReader, environmentNames } from './environment-connections.js';
 import { createConnection, linkConnections } from './features.js';
-import { type DeliveryContext, mikroOrmContext } from './mikro-orm-context.js';
+import { mikroOrmContext } from './mikro-orm-context.js';
 import { discoverSchedules } from './provide-schedules.js';
 import type { InAppWorkerOptions } from './queue-module-options.js';
 import { assertKnownConnections } from './queue-token.js';
@@ -110,14 +112,11 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
 
   /** Creates the backend of every connection. Each one connects on first use. */
   async openConnections(factories: unknown): Promise<ConnectionDirectory> {
-    const { connections, captureMetadata, telemetry } = this.settings;
-    assertFactories(connections, factories);
+    assertFactories(this.settings.connections, factories);
     for (const [name, factory] of Object.entries(factories)) {
       const backend: unknown = await factory(this.backendContext(name));
       assertBackend(name, backend);
-      this.addConnection(
-        createConnection({ name, backend, reporter: this.reporter, captureMetadata, telemetry }),
-      );
+      this.addConnection(createConnection(this.connectionOptions(name, backend)));
     }
     linkConnections(this.connections);
     return this.connections;
@@ -139,19 +138,22 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
     };
   }
 
-  /** Runs each delivery in a fresh ORM context. */
-  deliveryContext(options: { readonly joinsTransaction: boolean }): DeliveryContext {
-    return mikroOrmContext(this.#modules, options);
+  connectionOptions(name: string, backend: QueueBackend): QueueConnectionOptions {
+    const { captureMetadata, telemetry } = this.settings;
+    return { name, backend, reporter: this.reporter, captureMetadata, telemetry };
+  }
+
+  /** What a worker needs of the application. Each delivery runs in a fresh ORM context. */
+  workerDependencies(options: { readonly joinsTransaction: boolean }) {
+    const telemetry = this.settings.telemetry ?? null;
+    return { ...this.jobs, telemetry, ...mikroOrmContext(this.#modules, options) };
   }
 
   #runInline(connection: string, job: NewJob): Promise<void> {
     let runner = this.#inlineRunners.get(connection);
     if (runner === undefined) {
-      const { registry, scopes, middleware } = this.jobs;
-      const telemetry = this.settings.telemetry ?? null;
-      const logger = this.#logger;
-      const context = this.deliveryContext({ joinsTransaction: true });
-      runner = new InlineRunner({ connection, registry, scopes, middleware, telemetry, logger, ...context });
+      const dependencies = this.workerDependencies({ joinsTransaction: true });
+      runner = new InlineRunner({ ...dependencies, connection, logger: this.#logger });
       this.#inlineRunners.set(connection, runner);
     }
     return runner.run(job);
@@ -176,10 +178,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
   #assertConnection({ name, connection }: JobDefinition): void {
     const { connections } = this.settings;
     if (connection === null || connections.includes(connection)) return;
-    throw new JobDeclarationException(
-      `Job ${name} uses the unknown connection "${connection}". Use one of ${quoted(connections)}, or add it to the ` +
-        'connections of KinetisQueueModule.',
-    );
+    throw new JobDeclarationException(unknownConnection(`Job ${name} uses`, connection, connections));
   }
 
   #assertStateStores(): void {

@@ -1,4 +1,4 @@
-import { type Provider, Scope } from '@nestjs/common';
+import { type FactoryProvider, type Provider, Scope } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import { jobDeliveryProvider, scopeProbeProviders } from '../jobs/scope/index.js';
 import { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from '../api/index.js';
@@ -55,13 +55,13 @@ export function exportedTokens(providers: readonly Provider[]) {
   });
 }
 
-function facadesOf(connection: string): Provider[] {
+export function facadesOf(connection: string): FactoryProvider[] {
   const queue = getQueueToken(connection);
   // A view is transient, so that a backend that lacks it fails only where it is injected. It wraps the provider of Queue,
   // so that overriding Queue in a test overrides the view too.
   const view = (
     facade: typeof ClearableQueue | typeof QueueAdmin | typeof QueueConsumer | typeof QueueSchedules,
-  ): Provider => ({
+  ): FactoryProvider => ({
     provide: getQueueToken(connection, facade),
     scope: Scope.TRANSIENT,
     inject: [queue],

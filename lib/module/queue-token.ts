@@ -5,7 +5,7 @@ import { QueueConfigurationException } from '../contract/index.js';
 import type { QueueSchedules } from '../features/schedules/index.js';
 import { INJECTED_PARAMETERS, INJECTED_PROPERTIES } from '../jobs/metadata.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
-import { quoted } from './connections.js';
+import { unknownConnection } from './connections.js';
 
 /** What can be injected for a connection. */
 export type QueueFacade = typeof Queue | typeof ClearableQueue | typeof QueueAdmin | typeof QueueConsumer;
@@ -63,7 +63,9 @@ export function assertKnownConnections(modules: ModulesContainer, known: readonl
       for (const token of [...namedTokens(target), ...(wrapper.inject ?? [])]) {
         const connection = connectionsByToken.get(token);
         if (connection === undefined || known.includes(connection)) continue;
-        throw unknownConnection(connection, known, wrapper.name);
+        throw new QueueConfigurationException(
+          unknownConnection(`${wrapper.name} injects`, connection, known),
+        );
       }
     }
   }
@@ -79,16 +81,9 @@ export function unknownConnectionProviders(known: readonly string[]): Provider[]
     provide: String(token),
     scope: Scope.TRANSIENT,
     useFactory: () => {
-      throw unknownConnection(connection, known, '@InjectQueue');
+      throw new QueueConfigurationException(unknownConnection('@InjectQueue injects', connection, known));
     },
   }));
-}
-
-function unknownConnection(connection: string, known: readonly string[], where: string): Error {
-  return new QueueConfigurationException(
-    `${where} injects the unknown connection "${connection}". Use one of ${quoted(known)}, or add it to the connections ` +
-      'of KinetisQueueModule.',
-  );
 }
 
 function namedTokens(target: unknown): unknown[] {

@@ -26,22 +26,14 @@ type ModuleListing = Listing & { readonly wrapper: ProviderWrapper; readonly hos
 
 const LISTING = Symbol('kinetis.job-listing');
 
-/** The provider that registers a job and its `handle()` method. */
-export function listJob(definition: JobDefinition): FactoryProvider {
-  return listMethod(definition, 'handle');
-}
-
-/** The provider for a job's `@OnJobFailed()` method, if it has one. */
-export function listFailedMethod(definition: JobDefinition): readonly FactoryProvider[] {
-  return definition.onFailed == null ? [] : [listMethod(definition, 'failed')];
-}
-
 /**
+ * Returns the provider that registers a method of a job.
+ *
  * The provider injects the method's parameters, so Nest looks them up in the provider's module and fails at boot if one
  * is missing. It also injects REQUEST, so that neither it nor its transient dependencies are created at boot. Declaring
  * it request-scoped would not do, because later versions of Nest 11 then skip the lookup.
  */
-function listMethod(definition: JobDefinition, method: MethodName): FactoryProvider {
+export function listJob(definition: JobDefinition, method: MethodName = 'handle'): FactoryProvider {
   const listing: Listing = { definition, method, ...readHandlerParameters(definition, method) };
   // The delivery keeps its position, so that an index in Nest's error message is the index of the parameter.
   const inject = listing.parameters.map(({ token, optional }) =>

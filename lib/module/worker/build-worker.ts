@@ -59,22 +59,16 @@ export function planWorkers(application: QueueApplication, given: GivenWorkerOpt
         'QUEUE_CRASH_ALLOWANCE, or turn prefetch off.',
     );
   }
-  return [...names].map((name) =>
-    planWorker(
-      application,
-      given,
-      name,
-      entries.filter(({ connection }) => connection === name),
-    ),
-  );
+  return [...names].map((name) => planWorker(application, given, name, entries));
 }
 
 function planWorker(
   application: QueueApplication,
   given: GivenWorkerOptions,
   name: string,
-  entries: readonly QueueEntry[],
+  allEntries: readonly QueueEntry[],
 ): WorkerPlan {
+  const entries = allEntries.filter(({ connection }) => connection === name);
   if (!application.settings.connections.includes(name)) {
     throw new QueueConfigurationException(
       `The worker's connection "${name}" does not exist. Use one of ${quoted(application.settings.connections)} in ` +
@@ -137,25 +131,12 @@ export function buildWorker(
   stopping?: AbortController,
 ): QueueWorker {
   const { connection, options, unwatched } = plan;
-  const { registry, scopes, listeners, middleware } = application.jobs;
   if (unwatched.length > 0) {
     new WorkerLog(logger, connection.name, options.name).worker('warn', 'worker.unwatched-queues', {
       reason: 'Registered jobs use these queues, but this worker does not watch them.',
       queues: unwatched,
     });
   }
-  return new QueueWorker(
-    {
-      connection,
-      registry,
-      scopes,
-      listeners,
-      middleware,
-      telemetry: application.settings.telemetry ?? null,
-      logger,
-      stopping,
-      ...application.deliveryContext({ joinsTransaction: false }),
-    },
-    options,
-  );
+  const dependencies = application.workerDependencies({ joinsTransaction: false });
+  return new QueueWorker({ ...dependencies, connection, logger, stopping }, options);
 }

@@ -23,7 +23,6 @@ import {
 } from '../../worker/index.js';
 import { readFlags } from '../configuration/flags.js';
 import { inspectEnvironment } from '../configuration/inspect-environment.js';
-import type { Environment } from '../configuration/variables.js';
 import {
   type GivenWorkerOptions,
   readWorkerEnvironment,
@@ -68,22 +67,14 @@ export interface RunWorkerOptions {
  * @publicApi
  */
 export async function runWorker(module: ApplicationModule, options: RunWorkerOptions = {}): Promise<number> {
-  const {
-    argv = process.argv.slice(2),
-    env = process.env,
-    exit = (code: number) => process.exit(code),
-  } = options;
-  const code = await run(module, options, argv, env);
+  const { exit = (code: number) => process.exit(code) } = options;
+  const code = await run(module, options);
   exit(code);
   return code;
 }
 
-async function run(
-  module: ApplicationModule,
-  options: RunWorkerOptions,
-  argv: readonly string[],
-  env: NonNullable<RunWorkerOptions['env']>,
-): Promise<number> {
+async function run(module: ApplicationModule, options: RunWorkerOptions): Promise<number> {
+  const { argv = process.argv.slice(2), env = process.env } = options;
   let given: GivenWorkerOptions;
   try {
     const flags = readFlags(WORKER_OPTIONS, argv);
@@ -97,7 +88,7 @@ async function run(
     process.stderr.write(`${error.message}\n`);
     return exitCodeOf(error);
   }
-  return new WorkerProcess(module, options, given, env).run();
+  return new WorkerProcess(module, options, given).run();
 }
 
 /** Errors in code or configuration, which a restart does not fix. */
@@ -131,7 +122,6 @@ class WorkerProcess {
   readonly #module: ApplicationModule;
   readonly #options: RunWorkerOptions;
   readonly #given: GivenWorkerOptions;
-  readonly #environment: Environment;
   readonly #logger = new NestWorkerLogger();
   readonly #log: WorkerLog;
   #worker: WorkerGroup | null = null;
@@ -140,16 +130,10 @@ class WorkerProcess {
   #forced = false;
   #endNow: (code: number) => void = () => undefined;
 
-  constructor(
-    module: ApplicationModule,
-    options: RunWorkerOptions,
-    given: GivenWorkerOptions,
-    environment: Environment,
-  ) {
+  constructor(module: ApplicationModule, options: RunWorkerOptions, given: GivenWorkerOptions) {
     this.#module = module;
     this.#options = options;
     this.#given = given;
-    this.#environment = environment;
     this.#log = new WorkerLog(this.#logger, connectionOf(given), workerNameOf(given));
   }
 
@@ -175,14 +159,14 @@ class WorkerProcess {
       await this.#options.configure?.(app);
       this.#flushLogs();
       const result = await this.#work(app, drain);
-      await this.#close(app, drain);
+      await this.#close(app);
       // A second signal can arrive between the end of the worker and the start of the close.
       return this.#forced && result.exitCode === 0 ? 1 : result.exitCode;
     } catch (error) {
       const exitCode = exitCodeOf(error);
       this.#flushLogs();
       this.#log.worker('error', 'worker.not-started', { exitCode, error: textOf(error) });
-      if (app !== null) await this.#close(app, this.#drain);
+      if (app !== null) await this.#close(app);
       return exitCode;
     }
   }
@@ -193,11 +177,11 @@ class WorkerProcess {
   }
 
   async #createApplication(): Promise<INestApplicationContext> {
-    const { logger = defaultLogger(), bufferLogs = false } = this.#options;
+    const { logger = defaultLogger(), bufferLogs = false, env = process.env } = this.#options;
     // Log to the same place as Nest, before its first line.
     Logger.overrideLogger(logger);
     if (bufferLogs) Logger.attachBuffer();
-    const { used } = inspectEnvironment(this.#environment, environmentNames(this.#environment));
+    const { used } = inspectEnvironment(env, environmentNames(env));
     this.#log.worker('log', 'worker.environment', { variables: used });
     return NestFactory.createApplicationContext(WorkerRootModule.around(this.#module), {
       logger,
@@ -272,10 +256,10 @@ class WorkerProcess {
   }
 
   /** If the application's own shutdown hooks are already closing it, this only waits for them. */
-  async #close(app: INestApplicationContext, drain: WorkerDrain | null): Promise<void> {
+  async #close(app: INestApplicationContext): Promise<void> {
     // Hooks that got the same signal reach the root module within one event loop iteration.
     await new Promise((resolve) => setImmediate(resolve));
-    const closing = drain?.begun === true ? drain.closed : app.close();
+    const closing = this.#drain?.begun === true ? this.#drain.closed : app.close();
     const logged = closing.catch((error: unknown) => {
       this.#log.worker('error', 'worker.close-failed', { error: textOf(error) });
     });

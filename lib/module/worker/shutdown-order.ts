@@ -52,17 +52,13 @@ export class HookOrderProbeModule implements OnModuleInit {
 /** Stops the worker before its application closes, whoever starts the close. */
 @Injectable()
 export class WorkerDrain {
+  /** True once the application has begun to close. */
+  begun = false;
   #drain: (() => Promise<unknown>) | null = null;
-  #begun = false;
   #reportClosed: () => void = () => undefined;
   /** Resolves when every provider of the application was destroyed. */
   readonly closed = new Promise<void>((resolve) => (this.#reportClosed = resolve));
   #closedEnds = 0;
-
-  /** True once the application has begun to close. */
-  get begun(): boolean {
-    return this.#begun;
-  }
 
   get isClosed(): boolean {
     return this.#closedEnds >= 2;
@@ -74,7 +70,7 @@ export class WorkerDrain {
   }
 
   async run(): Promise<void> {
-    this.#begun = true;
+    this.begun = true;
     await this.#drain?.();
   }
 

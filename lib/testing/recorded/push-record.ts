@@ -70,17 +70,13 @@ export type EmptiableStore = ClearingBackend &
 
 /** The pushes of one application under test, on all its connections, in order. */
 export class PushRecord {
-  readonly #pushes: RecordedPush[] = [];
+  readonly pushes: RecordedPush[] = [];
   readonly #definitions = new Map<string, JobDefinition>();
   readonly #stores: EmptiableStore[] = [];
   #nowMs = Date.now();
 
   /** Time stands still for recorded queues, so that no delay ends unexpectedly. */
   readonly clock = { now: (): number => this.#nowMs };
-
-  get pushes(): readonly RecordedPush[] {
-    return this.#pushes;
-  }
 
   /** Returns the class of a job name that was pushed, or null. */
   definitionOf(wireName: string): JobDefinition | null {
@@ -94,7 +90,7 @@ export class PushRecord {
 
   add(connection: string, job: NewJob, followUp: boolean): RecordedPush {
     const push = recordedPushOf(connection, job, followUp);
-    this.#pushes.push(push);
+    this.pushes.push(push);
     return push;
   }
 
@@ -109,7 +105,7 @@ export class PushRecord {
 
   /** Forgets the pushes, and deletes all waiting and failed jobs, statuses and stored schedules. */
   async clear(): Promise<void> {
-    this.#pushes.length = 0;
+    this.pushes.length = 0;
     for (const store of this.#stores) {
       for (const queue of await store.queues()) await store.clear(queue);
       await store.flushFailed();

@@ -1,5 +1,4 @@
 import { ModuleRef } from '@nestjs/core';
-import { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from '../../api/index.js';
 import { memory } from '../../backends/memory/memory.js';
 import {
   type NewJob,
@@ -10,12 +9,15 @@ import {
   type SettleOutcome,
 } from '../../contract/index.js';
 import { Debouncer } from '../../features/debounce/index.js';
-import { QueueSchedules } from '../../features/schedules/index.js';
 import { quoted } from '../../module/connections.js';
 import { allFeatures, linkConnections } from '../../module/features.js';
 import { QueueApplication, type QueueApplicationSettings } from '../../module/queue-application.js';
-import { CONNECTION_FACTORIES, CONNECTIONS_CLASS, QUEUE_SETTINGS } from '../../module/queue-providers.js';
-import { getQueueToken } from '../../module/queue-token.js';
+import {
+  CONNECTION_FACTORIES,
+  CONNECTIONS_CLASS,
+  facadesOf,
+  QUEUE_SETTINGS,
+} from '../../module/queue-providers.js';
 import {
   ConnectionDirectory,
   DEFAULT_CONNECTION,
@@ -69,17 +71,23 @@ export function recordQueues(builder: TestingBuilder, options: RecordQueuesOptio
     inject: [QueueApplication],
     factory: (application: QueueApplication) => openRecorded(application, record, options),
   });
-  for (const name of added) overrideFacades(builder, name);
+  // The module rejects connections that the environment does not name, so these need their own providers.
+  const facades = added.filter((name) => name !== DEFAULT_CONNECTION).flatMap(facadesOf);
+  for (const { provide, inject = [], useFactory } of facades)
+    builder.overrideProvider(provide).useFactory({ inject, factory: useFactory });
   return new RecordedQueues(record);
 }
 
 async function openRecorded(
   application: QueueApplication,
   record: PushRecord,
-  options: RecordQueuesOptions,
+  { track = false, limits = {} }: RecordQueuesOptions,
 ): Promise<ConnectionDirectory> {
+  const factory = memory({ clock: record.clock, stateStore: true, track, limits });
   for (const name of application.settings.connections) {
-    application.addConnection(await RecordedConnection.open(name, application, record, options));
+    const store = (await factory(application.backendContext(name))) as QueueBackend & EmptiableStore;
+    const backend = recording(store, name, record, application);
+    application.addConnection(new RecordedConnection(application.connectionOptions(name, backend), record));
   }
   linkConnections(application.connections);
   return application.connections;
@@ -103,21 +111,6 @@ function underTest(settings: QueueApplicationSettings, added: readonly string[])
   };
 }
 
-/** The module rejects connections that the environment does not name, so these need their own providers. */
-function overrideFacades(builder: TestingBuilder, connection: string): void {
-  if (connection === DEFAULT_CONNECTION) return;
-  builder.overrideProvider(getQueueToken(connection)).useFactory({
-    inject: [ConnectionDirectory],
-    factory: (directory: ConnectionDirectory) => new Queue(directory.get(connection), directory),
-  });
-  for (const facade of [ClearableQueue, QueueAdmin, QueueConsumer, QueueSchedules]) {
-    builder.overrideProvider(getQueueToken(connection, facade)).useFactory({
-      inject: [getQueueToken(connection)],
-      factory: (queue: Queue) => new facade(queue),
-    });
-  }
-}
-
 /** An in-memory connection with its own state store. It records its pushes. */
 export class RecordedConnection extends QueueConnection {
   readonly record: PushRecord;
@@ -136,23 +129,6 @@ export class RecordedConnection extends QueueConnection {
       record.know(request.definition);
       return pushDebounced(request, debounce);
     };
-  }
-
-  static async open(
-    name: string,
-    application: QueueApplication,
-    record: PushRecord,
-    { track = false, limits = {} }: RecordQueuesOptions,
-  ): Promise<RecordedConnection> {
-    const store = await memory({ clock: record.clock, stateStore: true, track, limits })(
-      application.backendContext(name),
-    );
-    const backend = recording(store as QueueBackend & EmptiableStore, name, record, application);
-    const { captureMetadata, telemetry } = application.settings;
-    return new RecordedConnection(
-      { name, backend, reporter: application.reporter, captureMetadata, telemetry },
-      record,
-    );
   }
 }
 

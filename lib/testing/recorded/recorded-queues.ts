@@ -50,18 +50,14 @@ export class RecordedQueues {
       throw unmet(`a push of ${named.title}, but got none`, this.#all(), this.pushed);
     if (match === undefined) return new PushedJobs<J>(named);
     const pushes = accepted(named, testOf(match, named.target, 'pushed()'));
-    const title = named.title + describeMatch(match, named.target);
-    if (pushes.length === 0) throw unmet(`a push of ${title}, but got none`, named, this.pushed);
-    return new PushedJobs<J>({ ...named, pushes, title });
+    return narrowed(named, pushes, named.title + describeMatch(match, named.target), this.pushed);
   }
 
   /** Asserts that any job was pushed on a queue. */
   pushedOn(queue: string): PushedJobs<AnyJob> {
     const all = this.#all();
     const pushes = all.pushes.filter((push) => push.queue === queue);
-    const title = `a job on "${queue}"`;
-    if (pushes.length === 0) throw unmet(`a push of ${title}, but got none`, all, this.pushedOn);
-    return new PushedJobs({ ...all, pushes, title });
+    return narrowed(all, pushes, `a job on "${queue}"`, this.pushedOn);
   }
 
   /** Asserts that no such job was pushed. */
@@ -73,11 +69,7 @@ export class RecordedQueues {
     const pushes = match === undefined ? named.pushes : accepted(named, testOf(match, target, 'notPushed()'));
     if (pushes.length === 0) return;
     const title = named.title + describeMatch(match, target);
-    throw unmet(
-      `no push of ${title}, but got ${pushes.length}`,
-      { record: this.#record, pushes },
-      this.notPushed,
-    );
+    throw unmet(`no push of ${title}, but got ${pushes.length}`, { ...named, pushes }, this.notPushed);
   }
 
   /** Asserts that no job was pushed. */
@@ -91,9 +83,7 @@ export class RecordedQueues {
   chained(jobs: readonly ChainedJob[]): PushedJobs<AnyJob> {
     const all = this.#all();
     const pushes = all.pushes.filter((push) => !push.followUp && isChainOf(push, jobs));
-    const title = `the chain ${jobs.map(nameOf).join(', then ')}`;
-    if (pushes.length === 0) throw unmet(`a push of ${title}, but got none`, all, this.chained);
-    return new PushedJobs({ ...all, pushes, title });
+    return narrowed(all, pushes, `the chain ${jobs.map(nameOf).join(', then ')}`, this.chained);
   }
 
   /** Forgets the pushes, statuses and run-time schedules, and empties the queues. Use it between tests that share an application. */
@@ -170,14 +160,14 @@ export class PushedJobs<J = AnyJob> {
   /** Keeps the pushes on a queue. */
   pushedOn(queue: string): PushedJobs<J> {
     const found = this.#selection.pushes.filter((push) => push.queue === queue);
-    return this.#narrowed(found, ` on "${queue}"`, this.pushedOn);
+    return narrowed(this.#selection, found, `${this.#selection.title} on "${queue}"`, this.pushedOn);
   }
 
   /** Keeps the pushes that match. */
   with(match: PushMatch<J>): PushedJobs<J> {
-    const { target } = this.#selection;
+    const { target, title } = this.#selection;
     const found = accepted(this.#selection, testOf(match, target, 'with()'));
-    return this.#narrowed(found, describeMatch(match, target), this.with);
+    return narrowed(this.#selection, found, title + describeMatch(match, target), this.with);
   }
 
   /** Asserts that exactly this many pushes are left. */
@@ -190,12 +180,14 @@ export class PushedJobs<J = AnyJob> {
       this.times,
     );
   }
+}
 
-  #narrowed(pushes: readonly RecordedPush[], words: string, caller: (...args: never[]) => unknown) {
-    const title = this.#selection.title + words;
-    if (pushes.length === 0) throw unmet(`a push of ${title}, but got none`, this.#selection, caller);
-    return new PushedJobs<J>({ ...this.#selection, pushes, title });
-  }
+type Caller = (...args: never[]) => unknown;
+
+/** Throws if no push of the selection is left. */
+function narrowed<J>(from: Selection, pushes: readonly RecordedPush[], title: string, caller: Caller) {
+  if (pushes.length === 0) throw unmet(`a push of ${title}, but got none`, from, caller);
+  return new PushedJobs<J>({ ...from, pushes, title });
 }
 
 function accepted({ record, pushes }: Selection, test: PushTest): readonly RecordedPush[] {
@@ -203,11 +195,7 @@ function accepted({ record, pushes }: Selection, test: PushTest): readonly Recor
 }
 
 /** The stack ends above `caller`, so that a test runner shows the line of the test. */
-function unmet(
-  expectation: string,
-  { record, pushes }: Pick<Selection, 'record' | 'pushes'>,
-  caller: (...args: never[]) => unknown,
-): AssertionError {
+function unmet(expectation: string, { record, pushes }: Selection, caller: Caller): AssertionError {
   return new AssertionError({
     message: `Expected ${expectation}.\n${describePushes(pushes, record)}`,
     stackStartFn: caller as () => void,

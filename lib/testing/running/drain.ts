@@ -48,11 +48,6 @@ const OPTIONS = v.object({
   maxAttempts: v.optional(v.any()),
 } satisfies EntriesOf<DrainOptions>);
 
-interface Drained {
-  readonly connection: QueueConnection;
-  readonly worker: ObservedWorker;
-}
-
 /**
  * Runs every pushed job, one at a time, including the jobs, chain steps and callbacks that follow. When no job is ready, it returns
  * the outcome of each delivery, in order. A job that throws does not end it, so check the outcomes. It works with recorded
@@ -74,13 +69,10 @@ export async function drain(app: ApplicationUnderTest, options: DrainOptions = {
     assertNoWorker(app, connection);
     if (delayed) assertBrowsable(connection);
   }
-  const drained = connections.map((connection) => ({
-    connection,
-    worker: new ObservedWorker(application, connection, maxAttempts),
-  }));
+  const workers = connections.map((connection) => new ObservedWorker(application, connection, maxAttempts));
   const outcomes: JobOutcome[] = [];
   for (;;) {
-    for (let next = await runNext(drained); next !== null; next = await runNext(drained)) {
+    for (let next = await runNext(workers); next !== null; next = await runNext(workers)) {
       outcomes.push(next);
       if (outcomes.length > maxJobs) throw endless(outcomes, maxJobs);
     }
@@ -100,8 +92,9 @@ function connectionsOf(
   return [connection];
 }
 
-async function runNext(drained: readonly Drained[]): Promise<JobOutcome | null> {
-  for (const { connection, worker } of drained) {
+async function runNext(workers: readonly ObservedWorker[]): Promise<JobOutcome | null> {
+  for (const worker of workers) {
+    const { connection } = worker;
     await relayOutbox(connection);
     for await (const queue of readyQueues(connection)) {
       const outcome = heldMs(connection, queue) > 0 ? null : await worker.next(queue);
@@ -208,17 +201,13 @@ async function advanceToNext(connections: readonly QueueConnection[], delayed: b
       const promote = () =>
         connection instanceof RecordedConnection ||
         (canBrowse(backend) && backend.promoteJob(job.queue, job.id));
-      upcoming.push({ connection, dueAt: dueMs(job), promote });
+      upcoming.push({ connection, dueAt: job.dueAt?.getTime() ?? 0, promote });
     }
   }
   const [next] = upcoming.toSorted((a, b) => a.dueAt - b.dueAt);
   if (delayed && (await advanceToLimit(connections, next?.dueAt ?? Infinity))) return true;
   if (next?.connection instanceof RecordedConnection) next.connection.record.advanceTo(next.dueAt);
   return next?.promote() ?? false;
-}
-
-function dueMs({ dueAt }: StoredJob): number {
-  return dueAt?.getTime() ?? 0;
 }
 
 async function delayedJobs(connection: QueueConnection): Promise<readonly StoredJob[]> {

@@ -75,12 +75,11 @@ const POLL_SECONDS = 1;
 
 /** A worker that runs one delivery at a time and returns its outcome. */
 export class ObservedWorker {
+  readonly connection: QueueConnection;
   readonly #worker: QueueWorker;
-  readonly #connection: QueueConnection;
   readonly #watch = new OutcomeWatch();
 
   constructor(application: QueueApplication, connection: QueueConnection, maxAttempts?: number) {
-    const { registry, scopes, listeners, middleware } = application.jobs;
     const [{ options }] = planWorkers(application, {
       connection: connection.name,
       queues: ['default'],
@@ -89,19 +88,17 @@ export class ObservedWorker {
       schemaGraceSeconds: 0,
       ...(maxAttempts === undefined ? {} : { maxAttempts }),
     }) as [WorkerPlan];
-    this.#connection = connection;
+    this.connection = connection;
+    // A test may keep a transaction open on the global EntityManager, to roll it back afterwards.
+    const dependencies = application.workerDependencies({ joinsTransaction: true });
     this.#worker = new QueueWorker(
       {
+        ...dependencies,
         connection,
-        registry,
-        scopes: this.#watch.within(scopes),
-        listeners: [this.#watch.listener, ...listeners],
-        middleware,
+        scopes: this.#watch.within(dependencies.scopes),
+        listeners: [this.#watch.listener, ...dependencies.listeners],
         features: [this.#watch],
-        telemetry: application.settings.telemetry ?? null,
         logger: new Logger('QueueWorker'),
-        // A test may keep a transaction open on the global EntityManager, to roll it back afterwards.
-        ...application.deliveryContext({ joinsTransaction: true }),
       },
       options,
     );
@@ -110,11 +107,11 @@ export class ObservedWorker {
   /** Runs the next job of a queue, or returns null if there is none. */
   async next(queue: string): Promise<JobOutcome | null> {
     if (!(await this.#worker.processNext(POLL_SECONDS, [queue]))) return null;
-    const { name, hasStateStore } = this.#connection;
+    const { name, hasStateStore } = this.connection;
     const outcome = this.#watch.outcome(name);
     const view =
       this.#watch.wasTracked && hasStateStore
-        ? await this.#connection.feature(Tracker).records.read(outcome.id)
+        ? await this.connection.feature(Tracker).records.read(outcome.id)
         : null;
     const status = view && statusOf(outcome.id, view);
     return status
@@ -168,30 +165,23 @@ class OutcomeWatch implements Feature {
   outcome(connection: string): JobOutcome {
     const event = this.#lastEvent;
     this.#lastEvent = null;
-    if (event instanceof JobSucceeded) return { ...delivered(event), outcome: 'acked' };
-    if (event instanceof JobReleased) return { ...delivered(event), outcome: 'released', ...returned(event) };
-    if (event instanceof JobDeferred) return { ...delivered(event), outcome: 'deferred', ...returned(event) };
+    if (event instanceof JobSucceeded) return { ...delivered(event, connection), outcome: 'acked' };
+    if (event instanceof JobReleased || event instanceof JobDeferred) {
+      const { delaySeconds, error } = event;
+      const outcome = event instanceof JobReleased ? 'released' : 'deferred';
+      return { ...delivered(event, connection), outcome, delaySeconds, error };
+    }
     if (event instanceof JobFailedPermanently) {
       const { cause, error } = event;
-      return { ...delivered(event), outcome: 'failed', cause, error };
+      return { ...delivered(event, connection), outcome: 'failed', cause, error };
     }
     if (event instanceof JobSettlementLost) throw event.stale;
     if (event instanceof JobSettlementUnknown) throw event.failure;
     if (event instanceof JobMalformed) throw event.error;
     if (this.#lastSettled?.verdict.action === 'discard') {
-      const { class: job, id, queue, attempts } = this.#lastSettled.job;
-      const { error } = this.#lastSettled.verdict;
-      return {
-        job,
-        id,
-        queue,
-        connection,
-        attempts,
-        outcome: 'failed',
-        cause: 'fatal',
-        error,
-        cancelled: true,
-      };
+      const { job, verdict } = this.#lastSettled;
+      const { error } = verdict;
+      return { ...delivered(job, connection), outcome: 'failed', cause: 'fatal', error, cancelled: true };
     }
     throw new TypeError('Internal error: a delivery ended without an event.');
   }
@@ -206,11 +196,9 @@ class OutcomeWatch implements Feature {
   }
 }
 
-function delivered(event: JobEvent) {
-  const { id, queue, connection, attempts } = event;
-  return { job: event.class, id, queue, connection, attempts };
-}
-
-function returned({ delaySeconds, error }: JobReleased | JobDeferred) {
-  return { delaySeconds, error };
+function delivered(
+  { class: job, id, queue, attempts }: JobEvent | QueuedJob,
+  connection: string,
+): DeliveredJob {
+  return { job, id, queue, connection, attempts };
 }

@@ -94,10 +94,7 @@ export async function runJob(
   if (schedule !== undefined) push.track = true;
   const served = application.connections.get(name ?? definition.connection ?? DEFAULT_CONNECTION);
   const delivery = new OneDelivery(served.backend, { attempts: attempts - 1, deferrals }, schedule);
-  const { captureMetadata, telemetry } = application.settings;
-  const { reporter } = application;
-  const parts = { name: served.name, backend: delivery, reporter, captureMetadata, telemetry };
-  const connection = createConnection(parts);
+  const connection = createConnection(application.connectionOptions(served.name, delivery));
   connection.useStateStore(connection);
   const call = 'runJob()';
   await connection.pusher.push({ job, definition, options: parsePushOptions(call, push), call });
@@ -144,9 +141,9 @@ class OneDelivery implements StateStoreBackend, GroupingBackend {
   readonly featureOptions: FeatureOptions;
   /** Ignores the transaction. */
   readonly markCompleted: (() => Promise<boolean>) | undefined;
+  job: NewJob | null = null;
   readonly #schedule: RunJobOptions['schedule'];
   readonly #changes: Pick<JobHeader, 'attempts' | 'deferrals'>;
-  #job: NewJob | null = null;
 
   constructor(
     model: QueueBackend,
@@ -173,10 +170,6 @@ class OneDelivery implements StateStoreBackend, GroupingBackend {
     this.#changes = changes;
   }
 
-  get job(): NewJob | null {
-    return this.#job;
-  }
-
   stateStore(): StateStore {
     return new MemoryStateStore(() => Date.now());
   }
@@ -185,13 +178,13 @@ class OneDelivery implements StateStoreBackend, GroupingBackend {
 
   async store(jobs: readonly NewJob[]): Promise<readonly StoreOutcome[]> {
     const [job = null] = jobs;
-    this.#job = job && this.#schedule ? scheduled(job, this.#schedule) : job;
+    this.job = job && this.#schedule ? scheduled(job, this.#schedule) : job;
     return jobs.map(() => APPLIED);
   }
 
   async reserve(): Promise<readonly ReservedItem[]> {
-    if (this.#job === null) return [];
-    const { queue, header, body, group } = this.#job;
+    if (this.job === null) return [];
+    const { queue, header, body, group } = this.job;
     const { leaseSeconds } = this;
     return [
       {
