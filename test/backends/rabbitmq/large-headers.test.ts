@@ -24,6 +24,6 @@ describe.runIf(isTested('rabbitmq'))('a job with large headers from another prog
     await settleOne(backend, { operation: 'fail', receipt: again.receipt, failure: FAILURE });
 
     const { jobs } = await backend.listFailed({ queue: 'test-large', limit: 10 });
-    expect(jobs).toMatchObject([{ id: job.id, header: { attempts: 1, serial: 1 } }]);
+    expect(jobs).toMatchObject([{ id: job.id, header: { attempts: 1, serial: 2 } }]);
   });
 });
