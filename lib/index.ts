@@ -6,7 +6,7 @@ export { KinetisQueueModule } from './module/kinetis-queue.module.js';
 export { getQueueToken, InjectQueue } from './module/queue-token.js';
 export { runWorker } from './module/worker/run-worker.js';
 export { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from './api/index.js';
-export { QueueSchedules } from './features/schedules/index.js';
+export { QueueSchedules } from './api/index.js';
 export { memory } from './backends/memory/memory.js';
 export { sync } from './backends/sync/sync.js';
 
@@ -90,12 +90,10 @@ export type { ResultOptions, WatchOptions } from './state/index.js';
 export type {
   MissedPolicy,
   OverlapPolicy,
-  Schedule,
   ScheduleDeclaration,
-  ScheduleListOptions,
   ScheduleOptions,
-  SchedulePage,
 } from './features/schedules/index.js';
+export type { Schedule, ScheduleListOptions, SchedulePage } from './api/index.js';
 export type { MemoryClock } from './backends/memory/memory-backend.js';
 export type { MemoryOptions } from './backends/memory/memory.js';
 export type { AnyJobEvent, JobEvent, JobEventClass } from './events/index.js';

@@ -27,7 +27,7 @@ const LAYERS = {
   'features/batches': [...FEATURE, 'features/tracking'],
   'features/debounce': [...FEATURE, 'features/tracking'],
   'features/schedules': [...FEATURE, 'features/tracking', 'cron-parser'],
-  api: ['contract', 'jobs', 'queue', 'features'],
+  api: ['contract', 'jobs', 'state', 'queue', 'features'],
   'backends/memory': ['contract'],
   'backends/sync': ['contract'],
   'backends/sql': ['contract', '@mikro-orm/core', 'pg', 'mysql2', 'better-sqlite3'],

@@ -1,4 +1,5 @@
 export * from './queue.js';
 export * from './queue-admin.js';
 export * from './queue-consumer.js';
+export * from './queue-schedules.js';
 export * from './stored-jobs.js';

@@ -1,6 +1,5 @@
-import { type Queue, QueueAdmin } from '../api/index.js';
+import { type Queue, QueueAdmin, QueueSchedules, type Schedule } from '../api/index.js';
 import { canBrowse, keepsFailedJobs, type QueueBackend } from '../contract/index.js';
-import { QueueSchedules, type Schedule } from '../features/schedules/index.js';
 import {
   type FinishedJobState,
   type JobHistory,

@@ -1,10 +1,9 @@
 import type { AppJobScheduler, QueueJobJson } from '@bull-board/api/dist/types.js';
+import type { FailedJob, Schedule } from '../api/index.js';
 import { type Failure, QueuedJob } from '../contract/index.js';
-import { type JobDefinition, type JobRegistry, redactArguments, secretsOf } from '../jobs/index.js';
-import type { FailedJob } from '../api/index.js';
-import { failureOf } from '../queue/index.js';
 import type { JobStatus } from '../features/tracking/index.js';
-import type { Schedule } from '../features/schedules/index.js';
+import { type JobDefinition, type JobRegistry, redactArguments, secretsOf } from '../jobs/index.js';
+import { failureOf } from '../queue/index.js';
 import type { StoredJob } from './board-queue.js';
 import { truncate, truncateText } from './truncate.js';
 

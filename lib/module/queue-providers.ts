@@ -1,9 +1,8 @@
 import { type FactoryProvider, type Provider, Scope } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
+import { ClearableQueue, Queue, QueueAdmin, QueueConsumer, QueueSchedules } from '../api/index.js';
 import { jobDeliveryProvider, scopeProbeProviders } from '../jobs/scope/index.js';
-import { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from '../api/index.js';
 import { ConnectionDirectory, DEFAULT_CONNECTION } from '../queue/index.js';
-import { QueueSchedules } from '../features/schedules/index.js';
 import { QueueApplication, type QueueApplicationSettings } from './queue-application.js';
 import { getQueueToken } from './queue-token.js';
 

@@ -1,8 +1,7 @@
 import { Inject, type Provider, Scope } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
-import { ClearableQueue, Queue, QueueAdmin, QueueConsumer } from '../api/index.js';
+import { ClearableQueue, Queue, QueueAdmin, QueueConsumer, type QueueSchedules } from '../api/index.js';
 import { QueueConfigurationException } from '../contract/index.js';
-import type { QueueSchedules } from '../features/schedules/index.js';
 import { INJECTED_PARAMETERS, INJECTED_PROPERTIES } from '../jobs/metadata.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
 import { unknownConnection } from './connections.js';

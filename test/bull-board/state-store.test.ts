@@ -1,5 +1,6 @@
 import type { Provider } from '@nestjs/common';
 import { expect, test, vi } from 'vitest';
+import { Queue, QueueSchedules } from '../../lib/api/index.js';
 import { ConnectionFailed, type StateStoreBackend } from '../../lib/contract/index.js';
 import {
   type BackendFactory,
@@ -9,10 +10,8 @@ import {
   memory,
   provideJobs,
   provideSchedules,
-  QueueSchedules,
   Sensitive,
 } from '../../lib/index.js';
-import { Queue } from '../../lib/api/index.js';
 import { drain } from '../../lib/testing.js';
 import { deferred, waitFor } from '../support/eventually.js';
 import { describeOnEachSite } from '../support/feature-sites.js';

@@ -1,5 +1,6 @@
 import { Test } from '@nestjs/testing';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Queue, QueueSchedules } from '../../lib/api/index.js';
 import {
   Handle,
   Job,
@@ -7,10 +8,8 @@ import {
   KinetisQueueModule,
   provideJobs,
   provideSchedules,
-  QueueSchedules,
   Sensitive,
 } from '../../lib/index.js';
-import { Queue } from '../../lib/api/index.js';
 import { drain, fireSchedules } from '../../lib/testing.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { findingsOf } from './support/findings.js';

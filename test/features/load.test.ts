@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
+import { QueueSchedules } from '../../lib/api/index.js';
 import type { NewJob, StateOutcome } from '../../lib/contract/index.js';
-import { DeclaredSchedule, QueueSchedules, Scheduler } from '../../lib/features/schedules/index.js';
+import { DeclaredSchedule, Scheduler } from '../../lib/features/schedules/index.js';
 import { sleep } from '../../lib/internal/time.js';
 import { deferred, eventually } from '../support/eventually.js';
 import { firedBy, type Interceptor } from '../support/feature-fixture.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
+import { QueueSchedules } from '../../lib/api/index.js';
 import { ConnectionFailed } from '../../lib/contract/index.js';
-import { QueueSchedules } from '../../lib/features/schedules/index.js';
 import { sleep } from '../../lib/internal/time.js';
 import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { firedBy } from '../support/feature-fixture.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
+import { QueueSchedules } from '../../lib/api/index.js';
 import { ConnectionFailed, type NewJob, UnserializableJobException } from '../../lib/contract/index.js';
-import { QueueSchedules } from '../../lib/features/schedules/index.js';
 import { sleep } from '../../lib/internal/time.js';
 import { Job } from '../../lib/jobs/index.js';
 import { deferred, eventually } from '../support/eventually.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { ClearableQueue } from '../../lib/api/index.js';
+import { ClearableQueue, QueueSchedules } from '../../lib/api/index.js';
 import { ConnectionFailed, type NewJob, UnserializableJobException } from '../../lib/contract/index.js';
-import { DeclaredSchedule, QueueSchedules, Scheduler } from '../../lib/features/schedules/index.js';
+import { DeclaredSchedule, Scheduler } from '../../lib/features/schedules/index.js';
 import { sleep } from '../../lib/internal/time.js';
 import { Job } from '../../lib/jobs/index.js';
 import { eventually, waitFor } from '../support/eventually.js';

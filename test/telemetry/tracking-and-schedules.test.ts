@@ -1,16 +1,8 @@
-import { SpanKind, SpanStatusCode } from '@opentelemetry/api';
 import { Test } from '@nestjs/testing';
+import { SpanKind, SpanStatusCode } from '@opentelemetry/api';
 import { expect, onTestFinished, test } from 'vitest';
-import {
-  Handle,
-  Job,
-  JobDelivery,
-  KinetisQueueModule,
-  memory,
-  provideJobs,
-  QueueSchedules,
-} from '../../lib/index.js';
-import { Queue } from '../../lib/api/index.js';
+import { Queue, QueueSchedules } from '../../lib/api/index.js';
+import { Handle, Job, JobDelivery, KinetisQueueModule, memory, provideJobs } from '../../lib/index.js';
 import { advanceTime, drain, recordQueues } from '../../lib/testing.js';
 import { TelemetryFixture } from './support/telemetry-fixture.js';
 

@@ -2,6 +2,7 @@ import { AssertionError } from 'node:assert';
 import type { Provider } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { Queue, QueueSchedules } from '../../lib/api/index.js';
 import {
   type BackendFactory,
   getQueueToken,
@@ -14,10 +15,8 @@ import {
   memory,
   provideJobs,
   provideSchedules,
-  QueueSchedules,
   sync,
 } from '../../lib/index.js';
-import { Queue } from '../../lib/api/index.js';
 import { sqs } from '../../lib/sqs.js';
 import {
   advanceTime,

@@ -1,4 +1,4 @@
-import type { Queue } from '../../api/index.js';
+import { type Queue, QueueSchedules, type Schedule } from '../../api/index.js';
 import { ok, problem, warning } from '../../contract/findings.js';
 import {
   canDiagnose,
@@ -10,7 +10,7 @@ import {
   SchemaOutdatedException,
 } from '../../contract/index.js';
 import { isNamedLikeOutbox } from '../../features/outbox/index.js';
-import { QueueSchedules, type Schedule, timingWarnings } from '../../features/schedules/index.js';
+import { timingWarnings } from '../../features/schedules/index.js';
 import { sleep } from '../../internal/time.js';
 import { SECONDS } from '../../module/configuration/option.js';
 import { DEFAULT_CONNECTION, type QueueConnection } from '../../queue/index.js';

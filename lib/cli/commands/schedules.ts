@@ -1,5 +1,5 @@
+import { QueueSchedules, type Schedule } from '../../api/index.js';
 import { TEXT } from '../../module/configuration/option.js';
-import { QueueSchedules, type Schedule } from '../../features/schedules/index.js';
 import { type Command, command, type CommandContext, CommandRefusedException } from '../command.js';
 import { CONNECTION, FORCE, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
 import { formatTable, UNKNOWN } from '../terminal.js';

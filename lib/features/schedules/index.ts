@@ -1,10 +1,6 @@
-export { DeclaredSchedule } from './declared-schedule.js';
-export * from './queue-schedules.js';
-export type {
-  MissedPolicy,
-  OverlapPolicy,
-  ScheduleDeclaration,
-  ScheduleOptions,
-} from './schedule-options.js';
+export * from './declared-schedule.js';
+export * from './firing.js';
+export * from './schedule-options.js';
+export * from './schedule-record.js';
 export * from './scheduler.js';
 export { timingWarnings } from './spelling.js';

@@ -1,7 +1,7 @@
 import { Injectable, Logger, Module, type Provider } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { Queue } from '../../../lib/api/index.js';
+import { Queue, QueueSchedules } from '../../../lib/api/index.js';
 import {
   getQueueToken,
   Handle,
@@ -13,7 +13,6 @@ import {
   provideJobs,
   provideSchedules,
   type QueueModuleOptions,
-  QueueSchedules,
   type ScheduleDeclaration,
   sync,
 } from '../../../lib/index.js';

@@ -1,7 +1,7 @@
+import { QueueSchedules } from '../../../lib/api/index.js';
 import type { JobBody, NewJob } from '../../../lib/contract/index.js';
 import {
   DeclaredSchedule,
-  QueueSchedules,
   type ScheduleDeclaration,
   Scheduler,
 } from '../../../lib/features/schedules/index.js';

@@ -1,27 +1,18 @@
 import * as v from 'valibot';
-import { InvalidQueueArgumentException, parseArgument } from '../../contract/index.js';
+import { InvalidQueueArgumentException, parseArgument } from '../contract/index.js';
 import {
-  type CheckedPush,
-  definitionOfPushed,
-  errorText,
-  newId,
-  type QueueConnection,
-  templateOf,
-} from '../../queue/index.js';
-import { PAGE, type StateView } from '../../state/index.js';
-import { assertBelongsTo } from './declared-schedule.js';
-import { jobOf, pushJobs } from './firing.js';
-import {
+  assertBelongsTo,
   checkTiming,
+  GROUP,
+  jobOf,
   type MissedPolicy,
+  newestPlan,
   type OverlapPolicy,
   parseSettings,
+  pushJobs,
   SCHEDULE_NAME,
   type ScheduleOptions,
-} from './schedule-options.js';
-import {
-  GROUP,
-  newestPlan,
+  Scheduler,
   type ScheduleState,
   type ScheduleView,
   stateIn,
@@ -29,8 +20,17 @@ import {
   withExtraJob,
   withPlan,
   withTimesUpTo,
-} from './schedule-record.js';
-import { Scheduler } from './scheduler.js';
+} from '../features/schedules/index.js';
+import {
+  type CheckedPush,
+  definitionOfPushed,
+  errorText,
+  newId,
+  type QueueConnection,
+  templateOf,
+} from '../queue/index.js';
+import { PAGE, type StateView } from '../state/index.js';
+import type { Queue } from './queue.js';
 
 /**
  * A stored schedule. It never shows the job's arguments. If the stored data is corrupt, only `name` and `error` are set.
@@ -88,7 +88,7 @@ export class QueueSchedules {
   readonly #connection: QueueConnection;
   readonly #scheduler: Scheduler;
 
-  constructor({ connection }: { readonly connection: QueueConnection }) {
+  constructor({ connection }: Queue) {
     connection.state('QueueSchedules');
     this.#connection = connection;
     this.#scheduler = connection.feature(Scheduler);
