@@ -160,7 +160,13 @@ class Comparison {
           isInput,
         );
       });
-    const added = isInput && !isClass(before) ? now.getProperties().filter(isPublic) : [];
+    // A class may be a part of an intersection, as in the result of `batch()`.
+    const isOfClass = ({ valueDeclaration }: ts.Symbol) =>
+      valueDeclaration !== undefined && ts.isClassLike(valueDeclaration.parent);
+    const added =
+      isInput && !isClass(before)
+        ? now.getProperties().filter((each) => isPublic(each) && !isOfClass(each))
+        : [];
     const required = added.filter((property) => !isOptional(property) && !before.getProperty(property.name));
     return [...lost, ...required.map(({ name }) => `${path}.${name} is new and required`)];
   }

@@ -91,7 +91,10 @@ describe('a job whose worker dies between its recorded failure and its settlemen
     await batch.retry();
     for (const seconds of [0, 11, 60]) await site.skip(seconds).then(() => site.runAll());
     expect(site.runs).toEqual(['first', 'first', 'second']);
-    expect(await batch.status()).toMatchObject({ state: 'succeeded', total: 1 });
+    expect([await batch.status(), await site.queue.counts()]).toMatchObject([
+      { state: 'succeeded', total: 1 },
+      { failed: 0 },
+    ]);
   });
 
   it('stays a failed member, and continues its batch after an operator has retried it', async () => {

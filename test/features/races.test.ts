@@ -3,7 +3,7 @@ import { QueueSchedules } from '../../lib/api/index.js';
 import { ConnectionFailed, type NewJob, UnserializableJobException } from '../../lib/contract/index.js';
 import { sleep } from '../../lib/internal/time.js';
 import { Job } from '../../lib/jobs/index.js';
-import { deferred, eventually } from '../support/eventually.js';
+import { deferred, eventually, waitFor } from '../support/eventually.js';
 import { firedBy, type Interceptor } from '../support/feature-fixture.js';
 import { job, jobs, openSite, slow } from '../support/site.js';
 import { useVirtualTime } from '../support/time.js';
@@ -42,6 +42,18 @@ describe('a debounce key', () => {
 });
 
 describe('a failed job that is retried', () => {
+  it('is found as soon as its status reads failed', async () => {
+    const site = await openSite();
+    const id = await site.queue.push(job(), { track: true });
+    site.handler = fail;
+    void site
+      .process(slow(200, (name) => name === 'settle'))
+      .worker()
+      .processNext(1);
+    await waitFor('the failure', async () => (await site.stateOf(id)) === 'failed');
+    expect([await site.admin.failed.retry(id), await site.stateOf(id)]).toEqual(['retried', 'waiting']);
+  });
+
   it('gets all its attempts as an untracked member', async () => {
     const site = await openSite();
     const batch = await site.queue.batch([job()]);
@@ -191,8 +203,10 @@ describe('a run-time schedule', () => {
     await new QueueSchedules(site.queue).upsert('sync', { everySeconds: 1, overlap: 'skip', job: job() });
     await site.skip(1);
     site.process(undefined, { jobs: [Moved] }).start({ queues: ['new'] });
-    await sleep(5_000);
-    expect(site.runs).not.toEqual([]);
+    await sleep(3_000);
+    expect([site.runs, await site.queue.size()]).toEqual([[], 1]);
+    site.jump(300);
+    await eventually('a run', () => site.runs.length > 0, 3_000);
   });
 });
 
@@ -219,6 +233,30 @@ describe('remove()', () => {
 });
 
 describe('a member that cancels its batch', () => {
+  it('keeps its error if an operator retries it', async () => {
+    const site = await openSite();
+    const batch = await site.queue.batch(jobs(2));
+    site.handler = (delivery) => site.queue.batch(delivery).cancel().then(fail);
+    await site.runAll();
+    await site.admin.failed.retryAll();
+    expect([await site.runAll(), await batch.status(), await site.queue.counts()]).toMatchObject([
+      ['m0'],
+      { failed: 1 },
+      { failed: 1 },
+    ]);
+  });
+
+  it('is counted before the callback is pushed, if it has failed before', async () => {
+    const site = await openSite();
+    const batch = await site.queue.batch(jobs(2));
+    const process = site.process(slow(100, (name, args) => writes(name, args as any[], /:failure:/)));
+    site.handler = fail;
+    void process.worker().processNext(1);
+    await eventually('the failure', () => process.logged('job.failed').length === 1);
+    await process.queue.batch(batch.id).cancel();
+    expect(await batch.status()).toMatchObject({ state: 'cancelled', failed: 1 });
+  });
+
   it('keeps the error of a timeout of its own', async () => {
     const site = await openSite();
     const batch = await site.queue.batch(jobs(2));

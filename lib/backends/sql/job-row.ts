@@ -11,6 +11,7 @@ import {
   type StoredFailedJob,
   type StoredJob,
 } from '../../contract/index.js';
+import { utf8Text } from '../../internal/utf8.js';
 import type { SqlRow } from './executor/sql-executor.js';
 import { decodeGroup, encodeGroup, GROUP_READY, timedMs } from './groups/group-row.js';
 
@@ -205,16 +206,6 @@ export function isStorableId(id: string): boolean {
  * stored as this marker followed by base64. So is a body that begins with the marker, to keep decoding unambiguous.
  */
 const MARKER = 'base64:';
-const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
-
-function textOf(bytes: Uint8Array): string | null {
-  try {
-    return UTF8.decode(bytes);
-  } catch {
-    return null;
-  }
-}
-
 // oxlint-disable-next-line no-control-regex -- every ASCII character except NUL
 const ASCII = /^[\x01-\x7f]*$/;
 
@@ -229,7 +220,7 @@ export function encodeStoredBody(
   body: string | Uint8Array,
   { asciiOnly = false, without }: BodyOptions = {},
 ): string {
-  const text = typeof body === 'string' ? body : textOf(body);
+  const text = typeof body === 'string' ? body : utf8Text(body);
   if (text !== null && !text.startsWith(MARKER) && !text.includes('\0') && (!asciiOnly || ASCII.test(text))) {
     if (without === undefined || !text.includes(without)) return text;
   }
@@ -250,5 +241,5 @@ export function decodeStoredBody(stored: unknown): string | Uint8Array {
   const encoded = stored.slice(MARKER.length);
   const bytes = Buffer.from(encoded, 'base64');
   if (bytes.toString('base64') !== encoded) return stored;
-  return textOf(bytes) ?? bytes;
+  return utf8Text(bytes) ?? bytes;
 }

@@ -15,6 +15,7 @@ import { POLL_MS, type RecordWatcher } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
   cancelled,
+  failAgain,
   LONG_RETRY_MS,
   Outages,
   repeatedFailure,
@@ -130,22 +131,23 @@ class Admission implements Feature {
         );
         return { action: 'discard', error };
       }
-      // The status of a tracked job makes the same decision, and knows of an operator's retry.
-      const isDecided = failure?.body.id === job.id && (job.body.track === undefined || seen.isCancelled);
-      const repeated = isDecided
-        ? repeatedFailure(job, failure, this.#connection.backend.capabilities)
-        : undefined;
+      if (failure?.body.id !== job.id)
+        return seen.isCancelled ? { action: 'discard', error: cancellationOf(job) } : undefined;
+      // Nothing of a cancelled batch runs again, and dropping the job would lose its error.
+      if (seen.isCancelled) return failAgain(failure);
+      // The status of a tracked job makes the same decision.
+      if (job.body.track !== undefined || failure.failedDelivery?.pushedAt !== job.body.pushedAt)
+        return undefined;
+      const repeated = repeatedFailure(job, failure, this.#connection.backend.capabilities);
+      if (repeated !== undefined) return repeated;
       // Its further attempts must not look like redeliveries.
-      if (isDecided && !repeated && failure.failedDelivery?.pushedAt === job.body.pushedAt) {
-        const records = this.#batches.records;
-        const batch = (await records.read(id)).value ?? undefined;
-        await records
-          .parts(id, 'failure', batch)
-          .update(String(index), (stored) =>
-            stored?.failedAt === failure.failedAt ? { ...stored, failedDelivery: undefined } : undefined,
-          );
-      }
-      return repeated ?? (seen.isCancelled ? { action: 'discard', error: cancellationOf(job) } : undefined);
+      const { records } = this.#batches;
+      await records
+        .parts(id, 'failure', (await records.read(id)).value ?? undefined)
+        .update(String(index), (stored) =>
+          stored?.failedAt === failure.failedAt ? { ...stored, failedDelivery: undefined } : undefined,
+        );
+      return undefined;
     } catch (error) {
       return this.#outages.requeue(error);
     }

@@ -145,6 +145,8 @@ export class Batch {
    */
   async cancel(): Promise<boolean> {
     let isCancelled = false;
+    // The callback should see the outcomes that this process has recorded, such as the failure that caused this call.
+    await this.#batches.applied(this.id);
     await this.#batches.progress.update(this.id, (batch) => {
       isCancelled = batch.state !== 'cancelled' && (!batch.sealed || countsOf(batch).pending > 0);
       return isCancelled ? { ...batch, state: 'cancelled', reason: 'cancelled' } : batch;

@@ -132,6 +132,11 @@ export class Batches implements Feature {
     return this.#enqueue(id, { reports, isAwaited: true });
   }
 
+  /** Resolves when the outcomes of one batch that this process has recorded are applied, or are left to a repair. */
+  async applied(id: string): Promise<void> {
+    if (this.#waiting.has(id)) await this.apply(id, []).catch(() => undefined);
+  }
+
   /** Applies reports that another worker must finish after a crash. */
   async applyDurably(id: string, reports: readonly MemberReport[]): Promise<void> {
     await this.#enqueue(id, await this.#writeJournal(id, reports, true));

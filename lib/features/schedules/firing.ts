@@ -21,6 +21,8 @@ const LATE_MS = 60_000;
 /** A job that still cannot be pushed after this long is dropped, so that it does not block its schedule. */
 const RETRY_MS = 24 * 3_600_000;
 const MAX_PENDING = 100;
+/** How long a job in the previous queue of its schedule may hold up the next one. */
+const LEFT_BEHIND_MS = 5 * 60_000;
 const MAX_SEARCHED = 1_000;
 
 /** The next state of a schedule, and what to report once that state is stored. */
@@ -103,10 +105,16 @@ async function unfinishedJob(connection: QueueConnection, state: ScheduleState):
     const view = await tracker.records.read(id);
     if (view.value === null || !isActive(view)) continue;
     // If the search missed the job, the cancellation keeps it from overlapping the next one.
-    const hasMoved = state.template !== null && state.template.queue !== view.value.queue;
+    // The queue that a schedule has left may have no worker any more.
+    const hasMoved =
+      (state.template?.queue ?? view.value.queue) !== view.value.queue &&
+      view.now - view.value.pushedAt > LEFT_BEHIND_MS;
     const isGone =
       claimLeftMs(view) === 0 && (hasMoved || (await isMissing(connection, view.value.queue, id)));
     if (!isGone || isActive(await cancelUnlessRunning(tracker, id))) return id;
+    connection.reporter.warn(
+      `A schedule cancelled its job ${id}, which was deleted or left behind in the queue "${view.value.queue}".`,
+    );
   }
   return undefined;
 }

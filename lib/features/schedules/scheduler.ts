@@ -53,9 +53,16 @@ export class Scheduler implements WorkerFeature {
       this.#fire(name, await this.#push(name, this.records.viewOf(view), report), report),
     );
     connection.timers.onClockBack.push((isCertain) =>
-      // A write also ends a lease that was taken by the wrong clock.
+      // A write also ends a lease that was taken by the wrong clock. At a worker's start, schedules follow their jobs.
       this.records.forEach(GROUP, (name, view) =>
-        this.update(name, (state) => (isCertain && state) || undefined, view),
+        this.update(
+          name,
+          (state) => {
+            const next = state && this.#inQueueOfJob(name, state);
+            return next && (isCertain || next !== state) ? next : undefined;
+          },
+          view,
+        ),
       ),
     );
   }

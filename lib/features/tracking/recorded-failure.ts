@@ -27,13 +27,18 @@ export function failedDeliveryOf({ header, body }: QueuedJob, cause: FailureCaus
  */
 export function repeatedFailure(
   { header: { serial, attempts }, body }: QueuedJob,
-  { failedDelivery: failed, error }: RecordedFailure,
+  recorded: RecordedFailure,
   { freeDeferral }: Capabilities,
 ): Verdict | undefined {
+  const { failedDelivery: failed } = recorded;
   if (failed?.pushedAt !== body.pushedAt || body.completed !== undefined || attempts < failed.attempts)
     return undefined;
   if (!failed.isUnsettled && attempts === failed.attempts && (serial > failed.serial || !freeDeferral))
     return undefined;
+  return failAgain(recorded);
+}
+
+export function failAgain({ failedDelivery, error }: RecordedFailure): Verdict {
   const thrown = Object.assign(new Error(error?.message), { name: error?.name });
-  return { action: 'fail', cause: failed.cause, error: thrown, isRepeated: true };
+  return { action: 'fail', cause: failedDelivery?.cause ?? 'fatal', error: thrown, isRepeated: true };
 }

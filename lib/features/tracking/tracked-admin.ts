@@ -10,6 +10,7 @@ import {
   type StoredFailedJob,
   type StoredJob,
 } from '../../contract/index.js';
+import { sleep } from '../../internal/time.js';
 import type { WaitingJobs } from '../../queue/index.js';
 import {
   cancelled,
@@ -118,6 +119,9 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
   };
   return {
     async retryFailed(id, queue) {
+      // A status reads `failed` a moment before its job joins the failed jobs.
+      const isSettling = async () => (await records.find(id)).value?.failedDelivery?.isUnsettled === true;
+      for (let tries = 0; tries < 20 && (await isSettling().catch(() => false)); tries += 1) await sleep(50);
       const job = await find(id, queue);
       const markWaiting = job && (await prepareRetry(records, job));
       const outcome = await backend.retryFailed(id, queue);
@@ -171,8 +175,10 @@ export async function prepareRetry(
     (record) => record?.failedDelivery && { ...record, failedDelivery: undefined },
   );
   if ((before.value?.state ?? 'failed') !== 'failed') return null;
-  const markWaiting = (_: unknown, { record }: StatusView) =>
-    record?.version === before.record?.version ? waitingRecord(body, queue) : undefined;
+  const markWaiting = (record: JobRecord | null) =>
+    record?.state === before.value?.state && record?.run === before.value?.run
+      ? waitingRecord(body, queue)
+      : undefined;
   return () => records.update(body.id, markWaiting, before).catch(() => undefined);
 }
 

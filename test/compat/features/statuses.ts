@@ -89,7 +89,12 @@ export async function crashedJobs(deploy: Deploy): Promise<void> {
     state: 'running',
     progress: { attempts: expect.any(Number) },
   });
-  await deploy.handOver(statusesOf([id]));
+  // After its lease, the job is still `running` in version 0.2.0, and is `waiting` in later ones.
+  await deploy.handOver(async (client) => {
+    const status = await client.call('status', id);
+    expect(['running', 'waiting']).toContain(status?.state);
+    return { ...status, state: 'unfinished' };
+  });
   await deploy.reach('finishing');
   expect(await deploy.reader.call('result', id)).toEqual({ label: 'crashed' });
 }

@@ -75,10 +75,7 @@ export const featureMutants: SourceMutants = {
   },
   'a debounce starts a job while another one of its key runs': {
     patches: [code('features/debounce/debouncer', 'if (running === undefined)', 'if (true)')],
-    caughtBy: caughtBy(
-      'debounce/worker',
-      'never runs two queued jobs of a key at once, and spends no attempt on the wait',
-    ),
+    caughtBy: caughtBy('once', 'of a debounce key, if an operator retries an old one'),
   },
   'a debounce ignores the claim of a cancelled job': {
     patches: [code('features/tracking/job-record', " && value?.state !== 'cancelled'", '')],
