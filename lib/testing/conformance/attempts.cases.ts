@@ -57,7 +57,19 @@ async function keepsTheJob(session: Session, { end }: Return): Promise<void> {
   assert.ok(after.header.serial > before.header.serial, 'Every transition must raise the serial.');
 }
 
-const single: readonly ConformanceCase[] = [
+export const attemptCases: readonly ConformanceCase[] = [
+  ...returns.map((way) =>
+    attemptCase(
+      `${way.what} adds ${way.adds[0]} to attempts and ${way.adds[1]} to deferrals`,
+      way.needs,
+      (session) => countsRounds(session, way),
+    ),
+  ),
+  ...returns.map((way) =>
+    attemptCase(`${way.what} keeps the job and changes the receipt`, way.needs, (session) =>
+      keepsTheJob(session, way),
+    ),
+  ),
   attemptCase(
     'releases, lost leases, deferrals and give-backs add up',
     { extend: true, countsCrashes: true, freeDeferral: true },
@@ -99,20 +111,4 @@ const single: readonly ConformanceCase[] = [
       expectSame((await session.take()).header.graceRounds, 2, 'grace rounds after a release');
     },
   ),
-];
-
-export const attemptCases: readonly ConformanceCase[] = [
-  ...returns.map((way) =>
-    attemptCase(
-      `${way.what} adds ${way.adds[0]} to attempts and ${way.adds[1]} to deferrals`,
-      way.needs,
-      (session) => countsRounds(session, way),
-    ),
-  ),
-  ...returns.map((way) =>
-    attemptCase(`${way.what} keeps the job and changes the receipt`, way.needs, (session) =>
-      keepsTheJob(session, way),
-    ),
-  ),
-  ...single,
 ];

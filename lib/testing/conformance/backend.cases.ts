@@ -19,7 +19,7 @@ function pausable({ backend }: Session): PausingBackend {
   return backend;
 }
 
-const facts: readonly ConformanceCase[] = [
+export const backendCases: readonly ConformanceCase[] = [
   anyBackendCase('says the same of itself as its harness does', async (session) => {
     expectSame(
       { ...session.backend.capabilities },
@@ -72,9 +72,6 @@ const facts: readonly ConformanceCase[] = [
     expectSame(await waiting, [], 'waitForWork()');
     await session.expectNext('there', other);
   }),
-];
-
-const pausing: readonly ConformanceCase[] = [
   pauseCase('nothing is reserved from a paused queue; the rest goes on', async (session) => {
     await session.pushAll(['held', 'a']);
     const held = await session.take();
@@ -128,9 +125,6 @@ const pausing: readonly ConformanceCase[] = [
     await pausable(session).resumeQueue(session.queue);
     expectSame((await session.available(1, other)).length, 1, 'the number of resumed jobs');
   }),
-];
-
-const lifetime: readonly ConformanceCase[] = [
   backendCase(
     'jobs and reservations outlive the backend that made them',
     { durable: true, facilities: ['second'], extend: true },
@@ -145,9 +139,6 @@ const lifetime: readonly ConformanceCase[] = [
       assert.ok(again.includes('held'), 'A job must be redelivered when its lease ends.');
     },
   ),
-];
-
-const withoutDeliveries: readonly ConformanceCase[] = [
   anyBackendCase(
     'hands out nothing where a push runs the job itself',
     { delivers: false },
@@ -157,11 +148,4 @@ const withoutDeliveries: readonly ConformanceCase[] = [
       await session.expectCounts({ ready: 0, oldestReadySeconds: null });
     },
   ),
-];
-
-export const backendCases: readonly ConformanceCase[] = [
-  ...facts,
-  ...pausing,
-  ...lifetime,
-  ...withoutDeliveries,
 ];

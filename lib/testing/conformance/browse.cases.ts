@@ -18,7 +18,7 @@ async function idsIn(session: Session, state: JobState): Promise<string[]> {
   return jobs.map(({ id }) => id).toSorted();
 }
 
-const looks: readonly ConformanceCase[] = [
+export const browseCases: readonly ConformanceCase[] = [
   browseCase('jobs are listed by their state, by time', async (session) => {
     const held = await session.push('held');
     await session.take();
@@ -78,9 +78,6 @@ const looks: readonly ConformanceCase[] = [
       'the listed bodies',
     );
   }),
-];
-
-const changes: readonly ConformanceCase[] = [
   browseCase('a ready or delayed job that is removed is gone', async (session) => {
     const ready = await session.push('ready');
     const delayed = await session.push('delayed', { delaySeconds: session.delaySeconds });
@@ -127,5 +124,3 @@ const changes: readonly ConformanceCase[] = [
     await session.expectCounts({ ready: 1, reserved: 1 });
   }),
 ];
-
-export const browseCases: readonly ConformanceCase[] = [...looks, ...changes];

@@ -14,7 +14,7 @@ function pushChain(session: Session, texts: readonly string[], options: object =
   return session.api.chain(entries);
 }
 
-const steps: readonly ConformanceCase[] = [
+export const chainCases: readonly ConformanceCase[] = [
   chainCase('each job is there when the one before it was acknowledged, and not before', async (session) => {
     const ids = await pushChain(session, ['a', 'b', 'c']);
     for (const [index, text] of ['a', 'b', 'c'].entries()) {
@@ -54,9 +54,6 @@ const steps: readonly ConformanceCase[] = [
     await session.settler.ack(first);
     await session.expectNext('urgent');
   }),
-];
-
-const ends: readonly ConformanceCase[] = [
   chainCase('a retried step stores the next one once, when it succeeds', async (session) => {
     await pushChain(session, ['a', 'b']);
     await session.settler.release(await session.take());
@@ -99,5 +96,3 @@ const ends: readonly ConformanceCase[] = [
     },
   ),
 ];
-
-export const chainCases: readonly ConformanceCase[] = [...steps, ...ends];

@@ -6,7 +6,7 @@ import { Note } from './fixtures.js';
 
 const clearCase = topic('clear', { clear: true });
 
-const removes: readonly ConformanceCase[] = [
+export const clearCases: readonly ConformanceCase[] = [
   clearCase('ready and delayed jobs are removed and counted', async (session) => {
     await session.pushAll(['a', 'b', 'c']);
     await session.pushAll(['x', 'y'], { delaySeconds: session.delaySeconds });
@@ -42,9 +42,8 @@ const removes: readonly ConformanceCase[] = [
     await session.expectCleared(2_500);
     await session.expectCounts({ ready: 0, delayed: 0 });
   }),
-];
 
-const leaves: readonly ConformanceCase[] = [
+  // What a clear leaves.
   clearCase('other queues are left alone', async (session) => {
     const others = [session.anotherQueue(), `${session.queue}-more`, `${session.queue}x`];
     for (const queue of others) await session.push('kept', { queue });
@@ -107,14 +106,9 @@ const leaves: readonly ConformanceCase[] = [
     await session.expectCleared(1);
     await other.settler.ack(held);
   }),
-];
-
-const without: readonly ConformanceCase[] = [
   topic('clear')('is refused where the backend cannot', { clear: false }, async (session) => {
     await session.push('kept');
     await assert.rejects(async () => session.clear(), QueueNotClearableException);
     await session.expectNext('kept');
   }),
 ];
-
-export const clearCases: readonly ConformanceCase[] = [...removes, ...leaves, ...without];

@@ -40,7 +40,7 @@ async function wereApplied(settlements: readonly Promise<void>[]): Promise<boole
   });
 }
 
-const reserves: readonly ConformanceCase[] = [
+export const concurrencyCases: readonly ConformanceCase[] = [
   ...[1, 7].map((limit) =>
     concurrencyCase(
       `two consumers that reserve ${limit} at a time never share a delivery`,
@@ -94,9 +94,6 @@ const reserves: readonly ConformanceCase[] = [
     const ids = await Promise.all(Array.from({ length: 50 }, (_, index) => session.push(String(index))));
     expectEachOnce(await drain(session, 50), ids);
   }),
-];
-
-const settlements: readonly ConformanceCase[] = [
   concurrencyCase('acks at the same time are all applied', async (session) => {
     await session.fill(50);
     const jobs = await session.takeMany(50);
@@ -161,5 +158,3 @@ const settlements: readonly ConformanceCase[] = [
     },
   ),
 ];
-
-export const concurrencyCases: readonly ConformanceCase[] = [...reserves, ...settlements];

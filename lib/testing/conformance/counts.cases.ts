@@ -8,7 +8,31 @@ const countCase = topic('counts', { exactCounts: true });
 const estimateCase = topic('counts', { exactCounts: false });
 const listCase = topic('queues', { listQueues: true });
 
-const states: readonly ConformanceCase[] = [
+async function ageOf(session: Session): Promise<number> {
+  const { oldestReadySeconds } = await session.counts();
+  assert.ok(oldestReadySeconds !== null, 'oldestReadySeconds must not be null.');
+  return oldestReadySeconds;
+}
+
+async function expectListed(session: Session, queue: string, isListed: boolean, what: string): Promise<void> {
+  expectSame((await session.connection.queues()).includes(queue), isListed, `whether ${what} is listed`);
+}
+
+/** An estimate may lag, so this waits for up to `waitMs`. */
+async function expectEventually(session: Session, ready: number): Promise<void> {
+  const deadline = performance.now() + session.waitMs;
+  for (;;) {
+    const counts = await session.counts();
+    if (counts.ready === ready) return;
+    assert.ok(
+      performance.now() < deadline,
+      `Expected ${ready} ready jobs in the end, but got ${counts.ready}.`,
+    );
+    await sleep(10);
+  }
+}
+
+export const countCases: readonly ConformanceCase[] = [
   countCase('a queue that never existed counts nothing', async (session) => {
     const { ready, delayed, reserved, oldestReadySeconds, paused } = await session.counts();
     expectSame(ready, 0, 'ready');
@@ -101,15 +125,8 @@ const states: readonly ConformanceCase[] = [
     const { oldestReadySeconds: _there, ...there } = await other.counts(session.queue);
     expectSame(there, here, "another process's counts");
   }),
-];
 
-async function ageOf(session: Session): Promise<number> {
-  const { oldestReadySeconds } = await session.counts();
-  assert.ok(oldestReadySeconds !== null, 'oldestReadySeconds must not be null.');
-  return oldestReadySeconds;
-}
-
-const ages: readonly ConformanceCase[] = [
+  // The age of the oldest job.
   countCase(
     'the age of the oldest ready job grows with time',
     { facilities: ['clock'], keepsOrder: true },
@@ -153,13 +170,25 @@ const ages: readonly ConformanceCase[] = [
       assert.ok(age >= session.delaySeconds, `Expected the waiting job’s age, but got ${age} s.`);
     },
   ),
-];
-
-async function expectListed(session: Session, queue: string, isListed: boolean, what: string): Promise<void> {
-  expectSame((await session.connection.queues()).includes(queue), isListed, `whether ${what} is listed`);
-}
-
-const listing: readonly ConformanceCase[] = [
+  estimateCase('an estimate comes right in the end', async (session) => {
+    await expectEventually(session, 0);
+    await session.pushAll(['a', 'b', 'c']);
+    await expectEventually(session, 3);
+    for (const job of await session.takeMany(3)) await session.settler.ack(job);
+    await expectEventually(session, 0);
+  }),
+  estimateCase('what is not known is null, the rest are counts', async (session) => {
+    await session.pushAll(['a', 'b']);
+    await session.take();
+    const { ready, delayed, reserved, failed, oldestReadySeconds, paused } = await session.counts();
+    for (const count of [ready, delayed ?? 0, reserved ?? 0, failed ?? 0]) {
+      assert.ok(Number.isSafeInteger(count) && count >= 0, `Expected a count, but got ${count}.`);
+    }
+    assert.ok(oldestReadySeconds === null || oldestReadySeconds >= 0, 'An age must not be negative.');
+    expectSame(paused, false, 'paused');
+    const size = await session.connection.size(session.queue);
+    assert.ok(Number.isSafeInteger(size) && size >= 0, `Expected a size, but got ${size}.`);
+  }),
   listCase('names the queues that hold jobs, sorted', async (session) => {
     const stem = session.queue;
     const names = ['c', 'a', 'b'].map((letter) => `${stem}-${letter}`);
@@ -190,41 +219,3 @@ const listing: readonly ConformanceCase[] = [
     assert.ok((await other.queues()).includes(session.queue), 'Another process must list the queue.');
   }),
 ];
-
-/** An estimate may lag, so this waits for up to `waitMs`. */
-async function expectEventually(session: Session, ready: number): Promise<void> {
-  const deadline = performance.now() + session.waitMs;
-  for (;;) {
-    const counts = await session.counts();
-    if (counts.ready === ready) return;
-    assert.ok(
-      performance.now() < deadline,
-      `Expected ${ready} ready jobs in the end, but got ${counts.ready}.`,
-    );
-    await sleep(10);
-  }
-}
-
-const estimates: readonly ConformanceCase[] = [
-  estimateCase('an estimate comes right in the end', async (session) => {
-    await expectEventually(session, 0);
-    await session.pushAll(['a', 'b', 'c']);
-    await expectEventually(session, 3);
-    for (const job of await session.takeMany(3)) await session.settler.ack(job);
-    await expectEventually(session, 0);
-  }),
-  estimateCase('what is not known is null, the rest are counts', async (session) => {
-    await session.pushAll(['a', 'b']);
-    await session.take();
-    const { ready, delayed, reserved, failed, oldestReadySeconds, paused } = await session.counts();
-    for (const count of [ready, delayed ?? 0, reserved ?? 0, failed ?? 0]) {
-      assert.ok(Number.isSafeInteger(count) && count >= 0, `Expected a count, but got ${count}.`);
-    }
-    assert.ok(oldestReadySeconds === null || oldestReadySeconds >= 0, 'An age must not be negative.');
-    expectSame(paused, false, 'paused');
-    const size = await session.connection.size(session.queue);
-    assert.ok(Number.isSafeInteger(size) && size >= 0, `Expected a size, but got ${size}.`);
-  }),
-];
-
-export const countCases: readonly ConformanceCase[] = [...states, ...ages, ...estimates, ...listing];

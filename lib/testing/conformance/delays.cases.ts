@@ -7,7 +7,7 @@ const YEAR = 365 * 86_400;
 /** Delays that need an injected clock. Each is checked shortly before and after its end. */
 const lengths: readonly number[] = [2, 2.9, 59, 3_600, 86_400, 30 * 86_400, YEAR, 30 * YEAR, 1e10];
 
-const floors: readonly ConformanceCase[] = [
+export const delayCases: readonly ConformanceCase[] = [
   ...lengths.map((delaySeconds) =>
     delayCase(
       `a delay of ${delaySeconds} s is a floor`,
@@ -66,9 +66,6 @@ const floors: readonly ConformanceCase[] = [
       await session.expectAttempt(2);
     },
   ),
-];
-
-const promotion: readonly ConformanceCase[] = [
   delayCase('delays end independently of the order of pushes', async (session) => {
     const unit = session.delaySeconds;
     await session.push('long', { delaySeconds: unit * 3 });
@@ -114,9 +111,6 @@ const promotion: readonly ConformanceCase[] = [
       expectSame(jobsOf(await session.available(1, other)).length, 1, "another process's deliveries");
     },
   ),
-];
-
-const bounds: readonly ConformanceCase[] = [
   delayCase('a delay above the backend’s longest is refused and nothing is stored', async (session) => {
     const longest = session.backend.capabilities.maxPushDelaySeconds;
     if (longest === Infinity) {
@@ -128,5 +122,3 @@ const bounds: readonly ConformanceCase[] = [
     await session.expectNothing('nothing was stored');
   }),
 ];
-
-export const delayCases: readonly ConformanceCase[] = [...floors, ...promotion, ...bounds];

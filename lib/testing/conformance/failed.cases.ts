@@ -34,7 +34,7 @@ async function failNote(session: Session, text: string, options: { queue?: strin
 /** How far the server's clock may differ from ours. */
 const SKEW_MS = 60_000;
 
-const kept: readonly ConformanceCase[] = [
+export const failedCases: readonly ConformanceCase[] = [
   failedCase('a failed job is kept as it was, with what went wrong and when', async (session) => {
     const before = Date.now();
     await session.settler.release(
@@ -92,9 +92,8 @@ const kept: readonly ConformanceCase[] = [
     await session.expectCleared(1);
     expectSame((await listed(session)).length, 1, 'the number of failed jobs');
   }),
-];
 
-const lists: readonly ConformanceCase[] = [
+  // Listing and finding.
   indexedCase('failed jobs are listed newest first, each queue its own', async (session) => {
     const other = session.anotherQueue();
     const ids: string[] = [];
@@ -127,18 +126,12 @@ const lists: readonly ConformanceCase[] = [
       'listFailed()',
     );
   }),
-];
-
-const byId: readonly ConformanceCase[] = [
   indexedCase('an id alone finds, retries and forgets a failed job', async (session) => {
     const [forgotten, retried] = [await failNote(session, 'a'), await failNote(session, 'b')];
     expectSame((await storeOf(session).findFailed(forgotten))?.id, forgotten, 'findFailed()');
     expectSame(await storeOf(session).retryFailed(retried), 'retried', 'retryFailed()');
     expectSame(await storeOf(session).forgetFailed(forgotten), true, 'forgetFailed()');
   }),
-];
-
-const scans: readonly ConformanceCase[] = [
   scannedCase('failed jobs are read from the oldest on, without pages', async (session) => {
     const ids: string[] = [];
     for (const text of ['a', 'b', 'c', 'd']) ids.push(await failNote(session, text));
@@ -176,9 +169,8 @@ const scans: readonly ConformanceCase[] = [
     expectSame(await storeOf(session).retryFailed(id, other), 'missing', 'retryFailed()');
     expectSame((await storeOf(session).findFailed(id, session.queue))?.id, id, "the job's own queue");
   }),
-];
 
-const retries: readonly ConformanceCase[] = [
+  // Retries.
   failedCase('a retry starts over with the same job', async (session) => {
     await session.settler.release(await session.pushAndTake('a', { priority: 0, maxAttempts: 3 }));
     await session.settler.defer(await session.take());
@@ -240,9 +232,8 @@ const retries: readonly ConformanceCase[] = [
       expectSame(await session.api.push(new Note('third'), options), null, 'a duplicate of the retried job');
     },
   ),
-];
 
-const removals: readonly ConformanceCase[] = [
+  // Removals.
   failedCase('a failed job that is forgotten is gone', async (session) => {
     const id = await failNote(session, 'a');
     await failNote(session, 'b');
@@ -268,13 +259,4 @@ const removals: readonly ConformanceCase[] = [
     expectSame(await backend.retryFailed(id, session.queue), 'retried', 'retryFailed()');
     expectSame((await session.take()).id, id, 'the retried job');
   }),
-];
-
-export const failedCases: readonly ConformanceCase[] = [
-  ...kept,
-  ...lists,
-  ...byId,
-  ...scans,
-  ...retries,
-  ...removals,
 ];

@@ -17,8 +17,31 @@ const lostCase = topic('lost', { extend: false, facilities: ['disconnect'] });
 const silenceCase = topic('silence', { facilities: ['silence'] });
 const refusalCase = topic('refusal', { facilities: ['refuse'] });
 
-/** Deliveries that end when their channel closes. */
-const lost: readonly ConformanceCase[] = [
+async function expectUnknown(settling: Promise<void>): Promise<void> {
+  await assert.rejects(settling, (error) => {
+    assert.ok(error instanceof QueueServerException, `Expected an unknown outcome, but got ${error}.`);
+    assert.ok(
+      !(error instanceof ServerRefused),
+      'A request that may have been applied must not be reported as refused.',
+    );
+    return true;
+  });
+}
+
+/** Empties the queue and returns the ids that were in it. Waits for the first `atLeast` jobs, which must arrive. */
+async function drain(session: Session, atLeast = 0): Promise<string[]> {
+  const ids: string[] = [];
+  for (;;) {
+    const [item] = ids.length < atLeast ? [await session.poll([session.queue])] : await session.available(1);
+    if (item === undefined) return ids;
+    assert.ok('handle' in item, 'The queue must contain only valid jobs.');
+    ids.push(item.id);
+    await session.settler.ack(item);
+  }
+}
+
+export const faultCases: readonly ConformanceCase[] = [
+  // Deliveries that end when their channel closes.
   lostCase('a delivery whose channel was closed is told so, and comes again', async (session) => {
     const job = await session.pushAndTake('a');
     expectSame(job.lost?.aborted, false, 'lost.aborted before the disconnect');
@@ -50,96 +73,68 @@ const lost: readonly ConformanceCase[] = [
       await session.expectNothing('the job was acked');
     }),
   ),
-];
-
-async function expectUnknown(settling: Promise<void>): Promise<void> {
-  await assert.rejects(settling, (error) => {
-    assert.ok(error instanceof QueueServerException, `Expected an unknown outcome, but got ${error}.`);
-    assert.ok(
-      !(error instanceof ServerRefused),
-      'A request that may have been applied must not be reported as refused.',
-    );
-    return true;
-  });
-}
-
-/** Empties the queue and returns the ids that were in it. Waits for the first `atLeast` jobs, which must arrive. */
-async function drain(session: Session, atLeast = 0): Promise<string[]> {
-  const ids: string[] = [];
-  for (;;) {
-    const [item] = ids.length < atLeast ? [await session.poll([session.queue])] : await session.available(1);
-    if (item === undefined) return ids;
-    assert.ok('handle' in item, 'The queue must contain only valid jobs.');
-    ids.push(item.id);
-    await session.settler.ack(item);
-  }
-}
-
-const silences: readonly ConformanceCase[] = (['request', 'answer'] as const).flatMap((part) => [
-  silenceCase(
-    `a push whose ${part} is lost rejects, and never as if nothing had been sent`,
-    async (session) => {
-      await session.silence(part);
-      await assert.rejects(session.push('a'), (error) => {
-        assert.ok(
-          !(error instanceof InvalidQueueArgumentException) && error instanceof QueueServerException,
-          'The push must reject with a QueueServerException.',
-        );
-        return true;
-      });
-      assert.ok((await drain(session)).length <= 1, 'The job must be stored at most once.');
-      const id = await session.push('b');
-      expectSame(await drain(session, 1), [id], 'the next push');
-    },
-  ),
-  ...(['release', 'defer'] as const).map((operation) =>
+  ...(['request', 'answer'] as const).flatMap((part) => [
     silenceCase(
-      `a ${operation} whose ${part} is lost is unknown, and the job comes again`,
+      `a push whose ${part} is lost rejects, and never as if nothing had been sent`,
+      async (session) => {
+        await session.silence(part);
+        await assert.rejects(session.push('a'), (error) => {
+          assert.ok(
+            !(error instanceof InvalidQueueArgumentException) && error instanceof QueueServerException,
+            'The push must reject with a QueueServerException.',
+          );
+          return true;
+        });
+        assert.ok((await drain(session)).length <= 1, 'The job must be stored at most once.');
+        const id = await session.push('b');
+        expectSame(await drain(session, 1), [id], 'the next push');
+      },
+    ),
+    ...(['release', 'defer'] as const).map((operation) =>
+      silenceCase(
+        `a ${operation} whose ${part} is lost is unknown, and the job comes again`,
+        async (session) => {
+          const id = await session.push('a');
+          const job = await session.take();
+          await session.silence(part);
+          await expectUnknown(session.settler[operation](job));
+          await session.expireLease();
+          const ids = await drain(session, 1);
+          assert.ok(ids.length >= 1, 'The job must not be lost.');
+          expectSame(new Set(ids), new Set([id]), 'the redelivered ids');
+        },
+      ),
+    ),
+    silenceCase(
+      `a fail whose ${part} is lost is unknown, and the job is kept or comes again`,
       async (session) => {
         const id = await session.push('a');
         const job = await session.take();
         await session.silence(part);
-        await expectUnknown(session.settler[operation](job));
+        await expectUnknown(session.settler.fail(job, new Error('no')));
         await session.expireLease();
-        const ids = await drain(session, 1);
-        assert.ok(ids.length >= 1, 'The job must not be lost.');
-        expectSame(new Set(ids), new Set([id]), 'the redelivered ids');
+        const { backend } = session;
+        const kept = keepsFailedJobs(backend) && (await backend.findFailed(id, session.queue)) !== null;
+        const mayBeGone = kept || (part === 'answer' && !keepsFailedJobs(backend));
+        assert.ok(mayBeGone || (await drain(session, 1)).includes(id), 'The job must not be lost.');
+      },
+    ),
+  ]),
+  ...(['request', 'answer'] as const).map((part) =>
+    silenceCase(
+      `an ack whose ${part} is lost is unknown, and leaves the other deliveries`,
+      { facilities: ['silence', 'silenceAck'] },
+      async (session) => {
+        const job = await session.pushAndTake('a');
+        await session.silence(part);
+        await expectUnknown(session.settler.ack(job));
+        await session.expireLease();
+        assert.ok((await drain(session)).length <= 1, 'The job must be redelivered at most once.');
+        await session.push('b');
+        await session.expectNext('b');
       },
     ),
   ),
-  silenceCase(
-    `a fail whose ${part} is lost is unknown, and the job is kept or comes again`,
-    async (session) => {
-      const id = await session.push('a');
-      const job = await session.take();
-      await session.silence(part);
-      await expectUnknown(session.settler.fail(job, new Error('no')));
-      await session.expireLease();
-      const { backend } = session;
-      const kept = keepsFailedJobs(backend) && (await backend.findFailed(id, session.queue)) !== null;
-      const mayBeGone = kept || (part === 'answer' && !keepsFailedJobs(backend));
-      assert.ok(mayBeGone || (await drain(session, 1)).includes(id), 'The job must not be lost.');
-    },
-  ),
-]);
-
-const ackSilences: readonly ConformanceCase[] = (['request', 'answer'] as const).map((part) =>
-  silenceCase(
-    `an ack whose ${part} is lost is unknown, and leaves the other deliveries`,
-    { facilities: ['silence', 'silenceAck'] },
-    async (session) => {
-      const job = await session.pushAndTake('a');
-      await session.silence(part);
-      await expectUnknown(session.settler.ack(job));
-      await session.expireLease();
-      assert.ok((await drain(session)).length <= 1, 'The job must be redelivered at most once.');
-      await session.push('b');
-      await session.expectNext('b');
-    },
-  ),
-);
-
-const refusals: readonly ConformanceCase[] = [
   refusalCase(
     'pushMany() answers for each entry when one is refused',
     { atomicPushMany: false },
@@ -182,9 +177,6 @@ const refusals: readonly ConformanceCase[] = [
     await session.expireLease();
     await session.expectNothing('the job was removed');
   }),
-];
-
-const lists: readonly ConformanceCase[] = [
   topic('queues')(
     'are not offered where the backend cannot name them',
     { listQueues: false },
@@ -193,12 +185,4 @@ const lists: readonly ConformanceCase[] = [
       await assert.rejects(() => session.connection.queues(), { code: 'QUEUE_NOT_ADMINISTRABLE' });
     },
   ),
-];
-
-export const faultCases: readonly ConformanceCase[] = [
-  ...lost,
-  ...silences,
-  ...ackSilences,
-  ...refusals,
-  ...lists,
 ];

@@ -79,7 +79,32 @@ const metadata: readonly (readonly [what: string, entries: Readonly<Record<strin
   ['4,096 bytes', { k: 'é'.repeat(2_047) + 'x' }],
 ];
 
-const raw: readonly ConformanceCase[] = [
+/** Stores a job whose body ends with `ending` instead of its closing brace, and returns that body. */
+async function storeWithEnding(session: Session, ending: string): Promise<string> {
+  const id = await session.push('template');
+  const item = await session.item();
+  await session.backend.settle([ackOf(item)]);
+  const body = String(item.body).slice(0, -1) + ending;
+  await session.backend.store([
+    { id, queue: session.queue, header: { ...goodHeader }, body, delaySeconds: 0 },
+  ]);
+  return body;
+}
+
+export const fidelityCases: readonly ConformanceCase[] = [
+  ...values.map(([what, value]) =>
+    fidelityCase(`${what} comes back equal`, (session) => comesBackEqual(session, value)),
+  ),
+  ...metadata.map(([what, entries]) =>
+    fidelityCase(`metadata with ${what} comes back equal`, async (session) => {
+      const job = await session.pushAndTake('a', { metadata: entries });
+      expectSame({ ...job.metadata }, entries, 'the metadata of the delivery');
+    }),
+  ),
+  fidelityCase('-0 comes back as 0', async (session) => {
+    await session.push(new Parcel(-0));
+    assert.ok(Object.is((await session.take()).args['contents'], 0), '-0 must be stored as 0.');
+  }),
   fidelityCase('the body is the very text that was pushed', async (session) => {
     // Parsing and serializing the body again would change the spaces, the escape and the numbers.
     const body = await storeWithEnding(
@@ -109,33 +134,4 @@ const raw: readonly ConformanceCase[] = [
       expectSame(item.body, body, 'the body after a lost lease');
     },
   ),
-];
-
-/** Stores a job whose body ends with `ending` instead of its closing brace, and returns that body. */
-async function storeWithEnding(session: Session, ending: string): Promise<string> {
-  const id = await session.push('template');
-  const item = await session.item();
-  await session.backend.settle([ackOf(item)]);
-  const body = String(item.body).slice(0, -1) + ending;
-  await session.backend.store([
-    { id, queue: session.queue, header: { ...goodHeader }, body, delaySeconds: 0 },
-  ]);
-  return body;
-}
-
-export const fidelityCases: readonly ConformanceCase[] = [
-  ...values.map(([what, value]) =>
-    fidelityCase(`${what} comes back equal`, (session) => comesBackEqual(session, value)),
-  ),
-  ...metadata.map(([what, entries]) =>
-    fidelityCase(`metadata with ${what} comes back equal`, async (session) => {
-      const job = await session.pushAndTake('a', { metadata: entries });
-      expectSame({ ...job.metadata }, entries, 'the metadata of the delivery');
-    }),
-  ),
-  fidelityCase('-0 comes back as 0', async (session) => {
-    await session.push(new Parcel(-0));
-    assert.ok(Object.is((await session.take()).args['contents'], 0), '-0 must be stored as 0.');
-  }),
-  ...raw,
 ];

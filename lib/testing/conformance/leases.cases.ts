@@ -5,7 +5,7 @@ import { LONG_LEASE_SECONDS, LongLeaseNote, SHORT_LEASE_SECONDS, ShortLeaseNote 
 
 const leaseCase = topic('leases', { extend: true });
 
-const reclaim: readonly ConformanceCase[] = [
+export const leaseCases: readonly ConformanceCase[] = [
   leaseCase('a reserved job is nobody else’s until its lease ends', async (session) => {
     await session.pushAndTake('a');
     await session.expectNothing('the job is reserved');
@@ -58,9 +58,8 @@ const reclaim: readonly ConformanceCase[] = [
       expectSame(job?.attempts, 2, 'attempts');
     },
   ),
-];
 
-const lengths: readonly ConformanceCase[] = [
+  // The length of a lease.
   leaseCase('a delivery says how long its lease is', async (session) => {
     await session.push('plain');
     expectSame((await session.take()).leaseSeconds, session.leaseSeconds, 'the default lease');
@@ -100,9 +99,8 @@ const lengths: readonly ConformanceCase[] = [
     await session.pass(session.leaseSeconds / 2 + session.slackSeconds);
     await session.expectNothing('the second lease began later');
   }),
-];
 
-const extension: readonly ConformanceCase[] = [
+  // Extensions.
   leaseCase('an extension lengthens a lease, counted from now', async (session) => {
     const job = await session.pushAndTake('a');
     await session.pass(session.leaseSeconds / 2);
@@ -140,14 +138,9 @@ const extension: readonly ConformanceCase[] = [
     }
     await session.settler.ack(job);
   }),
-];
-
-const without: readonly ConformanceCase[] = [
   topic('leases')('an extension is refused where there is no lease', { extend: false }, async (session) => {
     const job = await session.pushAndTake('a');
     await expectInvalid(() => session.settler.extend(job, { seconds: 5 }));
     await session.settler.ack(job);
   }),
 ];
-
-export const leaseCases: readonly ConformanceCase[] = [...reclaim, ...lengths, ...extension, ...without];

@@ -46,25 +46,25 @@ async function isTakenOutOnReclaim(session: Session, { make }: MalformedKind): P
   await session.expectNext('good');
 }
 
-const alone = malformedKinds.map((kind) =>
-  malformedCase(
-    `${kind.kind} is taken out of the queue`,
-    {
-      holds: kind.kind,
-    },
-    (session) => isTakenOut(session, kind),
-  ),
-);
+const NEWER = rawItem({ v: 3, future: 'field' }, { shape: 'unknown' });
 
-const onReclaim = malformedKinds.map((kind) =>
-  malformedCase(
-    `${kind.kind} is taken out of the queue by a reclaim`,
-    { holds: kind.kind, extend: true },
-    (session) => isTakenOutOnReclaim(session, kind),
+export const malformedCases: readonly ConformanceCase[] = [
+  ...malformedKinds.map((kind) =>
+    malformedCase(
+      `${kind.kind} is taken out of the queue`,
+      {
+        holds: kind.kind,
+      },
+      (session) => isTakenOut(session, kind),
+    ),
   ),
-);
-
-const together: readonly ConformanceCase[] = [
+  ...malformedKinds.map((kind) =>
+    malformedCase(
+      `${kind.kind} is taken out of the queue by a reclaim`,
+      { holds: kind.kind, extend: true },
+      (session) => isTakenOutOnReclaim(session, kind),
+    ),
+  ),
   malformedCase('in a batch the good jobs come, in order, and each bad item is told', async (session) => {
     await session.push('first');
     await session.storeRaw({ header: rawItem().header, body: 'not json' });
@@ -173,11 +173,8 @@ const together: readonly ConformanceCase[] = [
       expectSame(job.deferrals, most, 'deferrals');
     },
   ),
-];
 
-const NEWER = rawItem({ v: 3, future: 'field' }, { shape: 'unknown' });
-
-const newer: readonly ConformanceCase[] = [
+  // Envelopes of a newer version.
   malformedCase('an envelope of a newer version is given back, not taken out', async (session) => {
     await session.storeRaw(NEWER);
     expectSame(await session.available(5), [], 'the deliveries');
@@ -207,5 +204,3 @@ const newer: readonly ConformanceCase[] = [
     session.expectTexts(textsOf(await session.gather(2)), ['first', 'second']);
   }),
 ];
-
-export const malformedCases: readonly ConformanceCase[] = [...alone, ...onReclaim, ...together, ...newer];

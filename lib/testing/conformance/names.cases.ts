@@ -59,11 +59,10 @@ async function refusesName(session: Session, what: string, name: unknown): Promi
   }
 }
 
-const badNameCases = badNames.map(([what, name]) =>
-  nameCase(`${what} is refused by every operation`, (session) => refusesName(session, what, name)),
-);
-
-const lists: readonly ConformanceCase[] = [
+export const nameCases: readonly ConformanceCase[] = [
+  ...badNames.map(([what, name]) =>
+    nameCase(`${what} is refused by every operation`, (session) => refusesName(session, what, name)),
+  ),
   nameCase('an empty list gives nothing at once, even without a deadline', async (session) => {
     await session.push('untouched');
     expectSame(await session.pop(0, []), null, 'pop()');
@@ -91,9 +90,6 @@ const lists: readonly ConformanceCase[] = [
       await expectInvalid(() => session.connection.pop(1, queues, new AbortController().signal));
     }
   }),
-];
-
-const kept: readonly ConformanceCase[] = [
   nameCase('every name that the grammar allows holds jobs of its own', async (session) => {
     const names = [
       ...specialNames,
@@ -128,5 +124,3 @@ const kept: readonly ConformanceCase[] = [
     await session.expectCounts({ ready: 0 }, 'the other queue', `${session.queue}_a`);
   }),
 ];
-
-export const nameCases: readonly ConformanceCase[] = [...badNameCases, ...lists, ...kept];

@@ -7,7 +7,7 @@ import type { Session } from './session.js';
 const orderCase = topic('order');
 const LETTERS = [...'abcdefghijklmnopqrst'];
 
-const withinOneQueue: readonly ConformanceCase[] = [
+export const orderCases: readonly ConformanceCase[] = [
   orderCase('jobs pushed without a delay come oldest first', async (session) => {
     await session.pushAll(LETTERS);
     session.expectTexts((await session.takeMany(LETTERS.length)).map(textOf), LETTERS);
@@ -77,9 +77,8 @@ const withinOneQueue: readonly ConformanceCase[] = [
     await session.pushAll(['a', 'b']);
     session.expectTexts((await session.takeMany(2)).map(textOf), ['a', 'b']);
   }),
-];
 
-const acrossQueues: readonly ConformanceCase[] = [
+  // Several queues.
   orderCase('the order of the list goes before the order of pushes', async (session) => {
     const other = session.anotherQueue();
     // Try both orders, so that a backend that sorts by name does not pass.
@@ -132,9 +131,8 @@ const acrossQueues: readonly ConformanceCase[] = [
       'reserve()',
     );
   }),
-];
 
-const limits: readonly ConformanceCase[] = [
+  // The limit of a reserve.
   ...[1, 2, 5].map((limit) =>
     orderCase(`reserve() gives at most ${limit} when asked for ${limit}`, async (session) => {
       await session.pushAll(LETTERS.slice(0, 6));
@@ -168,8 +166,6 @@ const limits: readonly ConformanceCase[] = [
   }),
 ];
 
-export const orderCases: readonly ConformanceCase[] = [...withinOneQueue, ...acrossQueues, ...limits];
-
 const priorityCase = topic('priority', { priorityLevels: 'full' });
 
 /** Pushes a job with each priority, and checks that they are delivered from the highest to the lowest. */
@@ -181,7 +177,7 @@ async function deliversByPriority(session: Session, priorities: readonly number[
   expectEach(jobs, 'priority', expected);
 }
 
-const order: readonly ConformanceCase[] = [
+export const priorityCases: readonly ConformanceCase[] = [
   priorityCase('higher priorities come first', (session) =>
     deliversByPriority(session, [0, -100, 50, 100, -1, 1, 99, -99]),
   ),
@@ -210,9 +206,6 @@ const order: readonly ConformanceCase[] = [
     await session.push('high', { priority: 1 });
     await session.expectOrder(['high', 'plain', 'low']);
   }),
-];
-
-const kept: readonly ConformanceCase[] = [
   priorityCase('a released job keeps its priority', async (session) => {
     await session.settler.release(await session.pushAndTake('low', { priority: -5 }));
     await session.push('plain');
@@ -239,14 +232,10 @@ const kept: readonly ConformanceCase[] = [
     );
     await session.expectOrder(['7', '0', '-7']);
   }),
-];
 
-/** The highest, middle and lowest priority never share a level. */
-const levels: readonly ConformanceCase[] = [
+  // The highest, middle and lowest priority never share a level.
   topic('priority', { priorityLevels: ['full', 'levels'] })(
     'the highest, the middle and the lowest are apart',
     (session) => deliversByPriority(session, [0, -100, 100]),
   ),
 ];
-
-export const priorityCases: readonly ConformanceCase[] = [...order, ...kept, ...levels];

@@ -35,7 +35,7 @@ async function untilWaiting(session: Session): Promise<void> {
   await session.expectNothing('the queue is empty while pop() waits');
 }
 
-const timeouts: readonly ConformanceCase[] = [
+export const popCases: readonly ConformanceCase[] = [
   ...[-1, -0.001, Number.NaN, Infinity, '5', null].map((timeout) =>
     popCase(`a timeout of ${typeof timeout === 'string' ? 'text' : timeout} is refused`, async (session) => {
       await session.push('untouched');
@@ -108,9 +108,8 @@ const timeouts: readonly ConformanceCase[] = [
       expectSame((await result)?.id, id, "another process's pop()");
     },
   ),
-];
 
-const signals: readonly ConformanceCase[] = [
+  // Abort signals.
   popCase('a signal that is aborted already gives null and takes nothing', async (session) => {
     await session.push('untouched');
     for (const timeout of [0, 5]) {
@@ -142,9 +141,8 @@ const signals: readonly ConformanceCase[] = [
       await session.settler.ack(job);
     }
   }),
-];
 
-const several: readonly ConformanceCase[] = [
+  // Several waits, jobs or queues.
   popCase('one job ends one of two waits', async (session) => {
     const pops = [waitingPop(session, 30), waitingPop(session, 30)];
     await untilWaiting(session);
@@ -174,5 +172,3 @@ const several: readonly ConformanceCase[] = [
     expectSame((await pop.result)?.id, id, 'pop()');
   }),
 ];
-
-export const popCases: readonly ConformanceCase[] = [...timeouts, ...signals, ...several];

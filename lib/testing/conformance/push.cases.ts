@@ -31,15 +31,6 @@ const badOptions: readonly (readonly [what: string, options: object])[] = [
   ['an unknown option', { delay: 5 }],
 ];
 
-const refusals = badOptions.map(([what, options]) =>
-  pushCase(`${what} is refused and nothing is stored`, async (session) => {
-    await expectInvalid(() => session.push('x', options as PushOptions));
-    const entry = { job: new Note('y'), queue: session.queue, ...options } as PushEntry;
-    await expectInvalid(() => session.api.pushMany([entry]));
-    await session.expectNothing('nothing was stored');
-  }),
-);
-
 const notJobs: readonly (readonly [what: string, value: unknown])[] = [
   ['a class', Note],
   ['an empty object', {}],
@@ -49,7 +40,25 @@ const notJobs: readonly (readonly [what: string, value: unknown])[] = [
   ['null', null],
 ];
 
-const single: readonly ConformanceCase[] = [
+const unsupported: readonly (readonly [title: string, needs: Needs, options: PushOptions])[] = [
+  ['a priority is refused by a backend without priorities', { priorityLevels: 'none' }, { priority: 5 }],
+  ['a unique key is refused by a backend that keeps none', { unique: false }, { uniqueKey: 'k' }],
+  [
+    'a transaction is refused by a backend that can join none',
+    { transactionalPush: false },
+    { transaction: {} },
+  ],
+];
+
+export const pushCases: readonly ConformanceCase[] = [
+  ...badOptions.map(([what, options]) =>
+    pushCase(`${what} is refused and nothing is stored`, async (session) => {
+      await expectInvalid(() => session.push('x', options as PushOptions));
+      const entry = { job: new Note('y'), queue: session.queue, ...options } as PushEntry;
+      await expectInvalid(() => session.api.pushMany([entry]));
+      await session.expectNothing('nothing was stored');
+    }),
+  ),
   ...notJobs.map(([what, value]) =>
     pushCase(`${what} is refused as a job`, async (session) => {
       await expectInvalid(() => session.api.push(value as JobInstance, { queue: session.queue }));
@@ -108,26 +117,12 @@ const single: readonly ConformanceCase[] = [
     }
     await session.expectNothing('nothing was stored');
   }),
-];
-
-const unsupported: readonly (readonly [title: string, needs: Needs, options: PushOptions])[] = [
-  ['a priority is refused by a backend without priorities', { priorityLevels: 'none' }, { priority: 5 }],
-  ['a unique key is refused by a backend that keeps none', { unique: false }, { uniqueKey: 'k' }],
-  [
-    'a transaction is refused by a backend that can join none',
-    { transactionalPush: false },
-    { transaction: {} },
-  ],
-];
-
-const lacking = unsupported.map(([title, needs, options]) =>
-  pushCase(title, needs, async (session) => {
-    await expectInvalid(() => session.push('x', options));
-    await session.expectNothing('nothing was stored');
-  }),
-);
-
-const many: readonly ConformanceCase[] = [
+  ...unsupported.map(([title, needs, options]) =>
+    pushCase(title, needs, async (session) => {
+      await expectInvalid(() => session.push('x', options));
+      await session.expectNothing('nothing was stored');
+    }),
+  ),
   pushCase('pushMany() answers ids in order and stores in that order', async (session) => {
     const texts = Array.from({ length: 25 }, (_, index) => `note ${index}`);
     const entries = texts.map((text) => ({ job: new Note(text), queue: session.queue }));
@@ -190,8 +185,6 @@ const many: readonly ConformanceCase[] = [
     },
   ),
 ];
-
-export const pushCases: readonly ConformanceCase[] = [...refusals, ...single, ...lacking, ...many];
 
 const allOrNoneCase = topic('push', { atomicPushMany: [true, 'same-queue'] });
 

@@ -9,7 +9,17 @@ const settleCase = topic('settlement');
 
 const FAILURE = { cause: 'fatal', error: 'Error', message: 'given up on', stack: null } as const;
 
-const ends: readonly ConformanceCase[] = [
+const deferral = { freeDeferral: true, priorityLevels: ['full', 'levels'] } as const;
+
+/** Returns a job for an ack to store. It is a copy of one that was pushed and acked on another queue. */
+async function followUpOf(session: Session, queue = session.queue, delaySeconds = 0): Promise<NewJob> {
+  const job = await session.pushAndTake('follow-up', { queue: session.anotherQueue() });
+  await session.settler.ack(job);
+  const header = { ...job.header, serial: 0, attempts: 0 };
+  return { id: job.id, queue, header, body: JSON.stringify(job.body), delaySeconds };
+}
+
+export const settlementCases: readonly ConformanceCase[] = [
   settleCase('an acknowledged job is gone for good', async (session) => {
     await session.settler.ack(await session.pushAndTake('a'));
     await session.expectGone();
@@ -58,11 +68,8 @@ const ends: readonly ConformanceCase[] = [
     await session.expectNothing('the job is reserved');
     await session.settler.ack(job);
   }),
-];
 
-const deferral = { freeDeferral: true, priorityLevels: ['full', 'levels'] } as const;
-
-const deferrals: readonly ConformanceCase[] = [
+  // Deferrals.
   settleCase('a deferred job comes before everything else on its queue', deferral, async (session) => {
     const job = await session.pushAndTake('deferred');
     await session.push('b');
@@ -102,10 +109,8 @@ const deferrals: readonly ConformanceCase[] = [
       await session.expectOrder(['urgent', 'deferred']);
     },
   ),
-];
 
-/** These call the backend directly, because only a worker settles in batches. */
-const batches: readonly ConformanceCase[] = [
+  // These call the backend directly, because only a worker settles in batches.
   settleCase('a batch is answered entry by entry, in order', async (session) => {
     const ids = await session.pushAll(['acked', 'released', 'failed', 'delayed']);
     const items = await session.items(4);
@@ -177,17 +182,8 @@ const batches: readonly ConformanceCase[] = [
     expectSame(await session.backend.store([]), [], 'store()');
     expectSame(await session.backend.settle([]), [], 'settle()');
   }),
-];
 
-/** Returns a job for an ack to store. It is a copy of one that was pushed and acked on another queue. */
-async function followUpOf(session: Session, queue = session.queue, delaySeconds = 0): Promise<NewJob> {
-  const job = await session.pushAndTake('follow-up', { queue: session.anotherQueue() });
-  await session.settler.ack(job);
-  const header = { ...job.header, serial: 0, attempts: 0 };
-  return { id: job.id, queue, header, body: JSON.stringify(job.body), delaySeconds };
-}
-
-const followUps: readonly ConformanceCase[] = [
+  // Follow-ups.
   settleCase('an ack stores its follow-ups', async (session) => {
     const followUp = await followUpOf(session);
     await session.settler.ack(await session.pushAndTake('first'), [followUp]);
@@ -203,5 +199,3 @@ const followUps: readonly ConformanceCase[] = [
     await session.expectNext('follow-up', other);
   }),
 ];
-
-export const settlementCases: readonly ConformanceCase[] = [...ends, ...deferrals, ...batches, ...followUps];

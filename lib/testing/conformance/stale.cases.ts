@@ -87,7 +87,10 @@ function beforeReclaim(operation: SettleOperation): ConformanceCase {
   );
 }
 
-const others: readonly ConformanceCase[] = [
+export const staleCases: readonly ConformanceCase[] = [
+  ...endings.flatMap((ending) => operations.map((operation) => afterEnding(ending, operation))),
+  ...operations.map(whileItWaits),
+  ...operations.map(beforeReclaim),
   staleCase(
     'an ack that is stale stores no follow-ups',
     { atomicFollowUps: [true, 'same-queue'] },
@@ -123,11 +126,4 @@ const others: readonly ConformanceCase[] = [
       await session.expectCounts({ ready: 0, reserved: 0 });
     },
   ),
-];
-
-export const staleCases: readonly ConformanceCase[] = [
-  ...endings.flatMap((ending) => operations.map((operation) => afterEnding(ending, operation))),
-  ...operations.map(whileItWaits),
-  ...operations.map(beforeReclaim),
-  ...others,
 ];

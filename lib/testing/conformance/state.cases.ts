@@ -77,7 +77,7 @@ function stateCase(
   );
 }
 
-const writes: readonly ConformanceCase[] = [
+export const stateCases: readonly ConformanceCase[] = [
   stateCase('a record is read as it was written, with the time of the write', async (records) => {
     await records.store.connect();
     const before = await records.store.read(records.kind, []);
@@ -163,9 +163,8 @@ const writes: readonly ConformanceCase[] = [
     },
     { facilities: ['second'] },
   ),
-];
 
-const times: readonly ConformanceCase[] = [
+  // Expiry and due times.
   stateCase('an expired record is absent for every operation', async (records) => {
     const listed = { group: 'g', position: 0 };
     await records.create(['a', 'b'], () => ({ expires: PAST, due: PAST, listed }));
@@ -249,9 +248,8 @@ const times: readonly ConformanceCase[] = [
     },
     { facilities: ['second'] },
   ),
-];
 
-const groups: readonly ConformanceCase[] = [
+  // Listed groups.
   stateCase('a group is listed by position and then by name', async (records) => {
     const names = ['z', 'y', 'B', 'a', 'a-', 'b', 'c', 'd', 'x'];
     const positions = [-1_800_000_000_001, -1_800_000_000_000, 0, 0, 0, 0, 0, 0, 9];
@@ -290,5 +288,3 @@ const groups: readonly ConformanceCase[] = [
     expectSame(await records.claim(99), numbered(5), 'claimDue()');
   }),
 ];
-
-export const stateCases: readonly ConformanceCase[] = [...writes, ...times, ...groups];
