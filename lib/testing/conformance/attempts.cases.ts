@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { type Act, acts } from './acts.js';
 import { type ConformanceCase, type Needs, topic } from './conformance-case.js';
 import { expectSame } from './expect.js';
-import type { Session } from './session.js';
 
 const attemptCase = topic('attempts');
 
@@ -31,44 +30,34 @@ const returns: readonly Return[] = [
   { what: 'a give-back', needs: { freeDeferral: true }, adds: [0, 0], end: acts.requeue },
 ];
 
-async function countsRounds(session: Session, { adds, end }: Return): Promise<void> {
-  let job = await session.pushAndTake('a');
-  expectSame([job.attempts, job.deferrals], [1, 0], 'attempts and deferrals of the first delivery');
-  for (let round = 1; round <= 3; round += 1) {
-    await end(session, job);
-    job = await session.take();
-    expectSame(
-      [job.attempts, job.deferrals],
-      [1 + adds[0] * round, adds[1] * round],
-      'attempts and deferrals of the next delivery',
-    );
-  }
-}
-
-async function keepsTheJob(session: Session, { end }: Return): Promise<void> {
-  const before = await session.pushAndTake('kept', { maxAttempts: 9, metadata: { tenant: 'acme' } });
-  await end(session, before);
-  const after = await session.take();
-  expectSame(after.body, before.body, 'the body');
-  expectSame(after.queue, before.queue, 'the queue');
-  expectSame(after.priority, before.priority, 'the priority');
-  expectSame(after.header.leaseSeconds, before.header.leaseSeconds, "the job's own lease");
-  assert.notDeepEqual(after.handle, before.handle, 'Each delivery must have its own receipt.');
-  assert.ok(after.header.serial > before.header.serial, 'Every transition must raise the serial.');
-}
-
 export const attemptCases: readonly ConformanceCase[] = [
-  ...returns.map((way) =>
-    attemptCase(
-      `${way.what} adds ${way.adds[0]} to attempts and ${way.adds[1]} to deferrals`,
-      way.needs,
-      (session) => countsRounds(session, way),
-    ),
+  ...returns.map(({ what, needs, adds, end }) =>
+    attemptCase(`${what} adds ${adds[0]} to attempts and ${adds[1]} to deferrals`, needs, async (session) => {
+      let job = await session.pushAndTake('a');
+      expectSame([job.attempts, job.deferrals], [1, 0], 'attempts and deferrals of the first delivery');
+      for (let round = 1; round <= 3; round += 1) {
+        await end(session, job);
+        job = await session.take();
+        expectSame(
+          [job.attempts, job.deferrals],
+          [1 + adds[0] * round, adds[1] * round],
+          'attempts and deferrals of the next delivery',
+        );
+      }
+    }),
   ),
-  ...returns.map((way) =>
-    attemptCase(`${way.what} keeps the job and changes the receipt`, way.needs, (session) =>
-      keepsTheJob(session, way),
-    ),
+  ...returns.map(({ what, needs, end }) =>
+    attemptCase(`${what} keeps the job and changes the receipt`, needs, async (session) => {
+      const before = await session.pushAndTake('kept', { maxAttempts: 9, metadata: { tenant: 'acme' } });
+      await end(session, before);
+      const after = await session.take();
+      expectSame(after.body, before.body, 'the body');
+      expectSame(after.queue, before.queue, 'the queue');
+      expectSame(after.priority, before.priority, 'the priority');
+      expectSame(after.header.leaseSeconds, before.header.leaseSeconds, "the job's own lease");
+      assert.notDeepEqual(after.handle, before.handle, 'Each delivery must have its own receipt.');
+      assert.ok(after.header.serial > before.header.serial, 'Every transition must raise the serial.');
+    }),
   ),
   attemptCase(
     'releases, lost leases, deferrals and give-backs add up',

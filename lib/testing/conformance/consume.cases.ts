@@ -7,48 +7,25 @@ import { expectSame, jobOf, textOf } from './expect.js';
 import { rawItem } from './fixtures.js';
 import type { Session } from './session.js';
 
-/** Collects what a consumer delivers, so that a case can wait for it. */
+/** Collects what a consumer delivers or reports, so that a case can wait for it. */
 class Inbox<T> {
-  readonly #waitMs: number;
-  readonly #items: T[] = [];
-  #end: Error | null = null;
+  readonly items: T[] = [];
   readonly #wakeup = new Wakeup();
 
-  constructor(waitMs: number) {
-    this.#waitMs = waitMs;
-  }
+  constructor(
+    readonly what: string,
+    readonly waitMs: number,
+  ) {}
 
-  get size(): number {
-    return this.#items.length;
-  }
-
-  put(item: T): void {
-    this.#items.push(item);
+  readonly put = (item: T): void => {
+    this.items.push(item);
     this.#wakeup.wake();
-  }
-
-  end(error: Error): void {
-    this.#end = error;
-    this.#wakeup.wake();
-  }
+  };
 
   async next(): Promise<T> {
-    await this.#until(() => this.#items.length > 0, 'an item');
-    return this.#items.shift() as T;
-  }
-
-  async ended(): Promise<Error> {
-    await this.#until(() => this.#end !== null, 'the end of the consumer');
-    return this.#end as Error;
-  }
-
-  async #until(there: () => boolean, what: string): Promise<void> {
-    const deadline = performance.now() + this.#waitMs;
-    while (!there()) {
-      const leftMs = deadline - performance.now();
-      assert.ok(leftMs > 0, `Timed out waiting for ${what}.`);
-      await this.#wakeup.wait(leftMs);
-    }
+    if (this.items.length === 0) await this.#wakeup.wait(this.waitMs);
+    assert.ok(this.items.length > 0, `Timed out waiting for ${this.what}.`);
+    return this.items.shift() as T;
   }
 }
 
@@ -58,16 +35,14 @@ const consumeCase = topic('consume', { pushDelivery: true });
 async function consuming(
   session: Session,
   prefetch: number,
-  body: (inbox: Inbox<ReserveResult>, consumption: Consumption) => Promise<void>,
+  body: (inbox: Inbox<ReserveResult>, consumption: Consumption, ends: Inbox<Error>) => Promise<void>,
 ): Promise<void> {
-  const inbox = new Inbox<ReserveResult>(session.waitMs);
-  const consumption = await session.connection.consume(session.queue, {
-    prefetch,
-    take: (result) => inbox.put(result),
-    ended: (error) => inbox.end(error),
-  });
+  const inbox = new Inbox<ReserveResult>('an item', session.waitMs);
+  const ends = new Inbox<Error>('the end of the consumer', session.waitMs);
+  const options = { prefetch, take: inbox.put, ended: ends.put };
+  const consumption = await session.connection.consume(session.queue, options);
   try {
-    await body(inbox, consumption);
+    await body(inbox, consumption, ends);
   } finally {
     await consumption.stop();
   }
@@ -91,7 +66,7 @@ export const consumeCases: readonly ConformanceCase[] = [
     await consuming(session, 2, async (inbox) => {
       const held = [jobOf(await inbox.next()), jobOf(await inbox.next())];
       await session.expectNext('c');
-      expectSame(inbox.size, 0, 'deliveries beyond the prefetch');
+      expectSame(inbox.items.length, 0, 'deliveries beyond the prefetch');
       await session.settler.ack(held[0] as QueuedJob);
       expectSame(textOf(jobOf(await inbox.next())), 'd', 'the job after the ack');
     });
@@ -104,7 +79,7 @@ export const consumeCases: readonly ConformanceCase[] = [
       await session.push('b');
       await session.expectNext('b');
       await session.settler.ack(job);
-      expectSame(inbox.size, 0, 'deliveries after the stop');
+      expectSame(inbox.items.length, 0, 'deliveries after the stop');
     });
   }),
   consumeCase('only the queue that was asked for is consumed', async (session) => {
@@ -138,10 +113,10 @@ export const consumeCases: readonly ConformanceCase[] = [
     { facilities: ['disconnect'], extend: false },
     async (session) => {
       await session.push('a');
-      await consuming(session, 1, async (inbox) => {
+      await consuming(session, 1, async (inbox, _, ends) => {
         const job = jobOf(await inbox.next());
-        await session.disconnect();
-        assert.ok((await inbox.ended()) instanceof Error, 'A consumer must report a lost connection.');
+        await session.facility('disconnect')();
+        assert.ok((await ends.next()) instanceof Error, 'A consumer must report a lost connection.');
         expectSame(job.lost?.aborted, true, 'lost.aborted');
         expectSame((await session.take()).id, job.id, 'the redelivered job');
       });
@@ -159,7 +134,7 @@ export const consumeCases: readonly ConformanceCase[] = [
         await Promise.all(done.map((job) => session.settler.ack(job)));
         // This request follows the acks on their channel, so its response proves that they arrived.
         await consumption.stop();
-        await session.disconnect();
+        await session.facility('disconnect')();
       });
       await session.expectNext('held');
       await session.expectNothing('the other jobs were acked');

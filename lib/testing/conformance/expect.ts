@@ -28,16 +28,17 @@ export function expectEach<Entry, Field extends keyof Entry & string>(
   expectSame(values, expected, `the ${field} of each entry`);
 }
 
-/** Follows the cursors of a list in pages of three, and returns all entries. */
+/** Follows the cursors of a list in small pages, and returns all entries. */
 export async function allPages<Page extends { readonly cursor: string | null }, Entry>(
   list: (query: { limit: number; cursor?: string }) => Promise<Page>,
   entriesOf: (page: Page) => readonly Entry[],
+  limit = 3,
 ): Promise<Entry[]> {
   const entries: Entry[] = [];
   let cursor: string | null = null;
   do {
-    const page = await list({ limit: 3, ...(cursor !== null && { cursor }) });
-    assert.ok(entriesOf(page).length <= 3, 'A page must not exceed its limit.');
+    const page = await list({ limit, ...(cursor !== null && { cursor }) });
+    assert.ok(entriesOf(page).length <= limit, 'A page must not exceed its limit.');
     entries.push(...entriesOf(page));
     cursor = page.cursor;
   } while (cursor !== null);

@@ -1,14 +1,13 @@
 import assert from 'node:assert/strict';
 import {
   canListQueues,
-  InvalidQueueArgumentException,
   keepsFailedJobs,
   PushManyException,
   QueueServerException,
   ServerRefused,
   StaleJobHandleException,
 } from '../../contract/index.js';
-import { ackOf, acts } from './acts.js';
+import { ackOf, type Act, acts } from './acts.js';
 import { type ConformanceCase, topic } from './conformance-case.js';
 import { at, expectSame, withText } from './expect.js';
 import type { Session } from './session.js';
@@ -17,15 +16,19 @@ const lostCase = topic('lost', { extend: false, facilities: ['disconnect'] });
 const silenceCase = topic('silence', { facilities: ['silence'] });
 const refusalCase = topic('refusal', { facilities: ['refuse'] });
 
-async function expectUnknown(settling: Promise<void>): Promise<void> {
-  await assert.rejects(settling, (error) => {
-    assert.ok(error instanceof QueueServerException, `Expected an unknown outcome, but got ${error}.`);
-    assert.ok(
-      !(error instanceof ServerRefused),
-      'A request that may have been applied must not be reported as refused.',
-    );
-    return true;
-  });
+/** Loses one part of the settlement of a new job, and then lets its lease end. Returns the job's id. */
+async function expectUnknown(session: Session, part: 'request' | 'answer', act: Act): Promise<string> {
+  const id = await session.push('a');
+  const job = await session.take();
+  await session.facility('silence')(part);
+  const error = await act(session, job).catch((thrown: unknown) => thrown);
+  assert.ok(error instanceof QueueServerException, `Expected an unknown outcome, but got ${error}.`);
+  assert.ok(
+    !(error instanceof ServerRefused),
+    'A request that may have been applied must not be reported as refused.',
+  );
+  await session.expireLease();
+  return id;
 }
 
 /** Empties the queue and returns the ids that were in it. Waits for the first `atLeast` jobs, which must arrive. */
@@ -45,7 +48,7 @@ export const faultCases: readonly ConformanceCase[] = [
   lostCase('a delivery whose channel was closed is told so, and comes again', async (session) => {
     const job = await session.pushAndTake('a');
     expectSame(job.lost?.aborted, false, 'lost.aborted before the disconnect');
-    await session.disconnect();
+    await session.facility('disconnect')();
     expectSame(job.lost?.aborted, true, 'lost.aborted');
     const again = await session.take();
     expectSame(again.id, job.id, 'the redelivered job');
@@ -58,14 +61,14 @@ export const faultCases: readonly ConformanceCase[] = [
     await session.settler.ack(withText(jobs, 'second'));
     // This request follows the ack on its channel, so its response proves that the ack arrived.
     await session.expectNothing('one job is reserved and the other was acked');
-    await session.disconnect();
+    await session.facility('disconnect')();
     await session.expectNext('first');
     await session.expectNothing('the job was acked');
   }),
   ...(['ack', 'release', 'fail'] as const).map((operation) =>
     lostCase(`${operation} after its channel was closed is stale and reaches nobody`, async (session) => {
       const job = await session.pushAndTake('a');
-      await session.disconnect();
+      await session.facility('disconnect')();
       const again = await session.take();
       await assert.rejects(() => acts[operation](session, job), StaleJobHandleException);
       await session.expectNothing('the job is still reserved');
@@ -77,14 +80,8 @@ export const faultCases: readonly ConformanceCase[] = [
     silenceCase(
       `a push whose ${part} is lost rejects, and never as if nothing had been sent`,
       async (session) => {
-        await session.silence(part);
-        await assert.rejects(session.push('a'), (error) => {
-          assert.ok(
-            !(error instanceof InvalidQueueArgumentException) && error instanceof QueueServerException,
-            'The push must reject with a QueueServerException.',
-          );
-          return true;
-        });
+        await session.facility('silence')(part);
+        await assert.rejects(session.push('a'), QueueServerException);
         assert.ok((await drain(session)).length <= 1, 'The job must be stored at most once.');
         const id = await session.push('b');
         expectSame(await drain(session, 1), [id], 'the next push');
@@ -94,11 +91,7 @@ export const faultCases: readonly ConformanceCase[] = [
       silenceCase(
         `a ${operation} whose ${part} is lost is unknown, and the job comes again`,
         async (session) => {
-          const id = await session.push('a');
-          const job = await session.take();
-          await session.silence(part);
-          await expectUnknown(session.settler[operation](job));
-          await session.expireLease();
+          const id = await expectUnknown(session, part, acts[operation]);
           const ids = await drain(session, 1);
           assert.ok(ids.length >= 1, 'The job must not be lost.');
           expectSame(new Set(ids), new Set([id]), 'the redelivered ids');
@@ -108,11 +101,7 @@ export const faultCases: readonly ConformanceCase[] = [
     silenceCase(
       `a fail whose ${part} is lost is unknown, and the job is kept or comes again`,
       async (session) => {
-        const id = await session.push('a');
-        const job = await session.take();
-        await session.silence(part);
-        await expectUnknown(session.settler.fail(job, new Error('no')));
-        await session.expireLease();
+        const id = await expectUnknown(session, part, acts.fail);
         const { backend } = session;
         const kept = keepsFailedJobs(backend) && (await backend.findFailed(id, session.queue)) !== null;
         const mayBeGone = kept || (part === 'answer' && !keepsFailedJobs(backend));
@@ -125,10 +114,7 @@ export const faultCases: readonly ConformanceCase[] = [
       `an ack whose ${part} is lost is unknown, and leaves the other deliveries`,
       { facilities: ['silence', 'silenceAck'] },
       async (session) => {
-        const job = await session.pushAndTake('a');
-        await session.silence(part);
-        await expectUnknown(session.settler.ack(job));
-        await session.expireLease();
+        await expectUnknown(session, part, acts.ack);
         assert.ok((await drain(session)).length <= 1, 'The job must be redelivered at most once.');
         await session.push('b');
         await session.expectNext('b');
@@ -139,7 +125,7 @@ export const faultCases: readonly ConformanceCase[] = [
     'pushMany() answers for each entry when one is refused',
     { atomicPushMany: false },
     async (session) => {
-      await session.refuse(3);
+      await session.facility('refuse')(3);
       const failure: unknown = await session.fill(25).catch((error: unknown) => error);
       assert.ok(failure instanceof PushManyException, `Expected a PushManyException, but got ${failure}.`);
       const refused = failure.outcomes.flatMap(({ status }, index) => (status === 'applied' ? [] : [index]));
@@ -156,7 +142,7 @@ export const faultCases: readonly ConformanceCase[] = [
     async (session) => {
       await session.pushAll(Array.from({ length: 15 }, (_, index) => String(index)));
       const items = await session.items(15);
-      await session.refuse(2);
+      await session.facility('refuse')(2);
       const statuses = (await session.backend.settle(items.map(ackOf))).map(({ status }) => status);
       expectSame(
         statuses,
@@ -171,7 +157,7 @@ export const faultCases: readonly ConformanceCase[] = [
   ),
   refusalCase('a settlement that was refused can be sent again', async (session) => {
     const job = await session.pushAndTake('a');
-    await session.refuse(0);
+    await session.facility('refuse')(0);
     await assert.rejects(session.settler.ack(job), ServerRefused);
     await session.settler.ack(job);
     await session.expireLease();

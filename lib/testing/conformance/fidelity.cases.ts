@@ -60,18 +60,6 @@ const values: readonly (readonly [what: string, value: WireValue])[] = [
   ['200 KB of characters that need escapes', '"\\\n\0\u{1f600}é'.repeat(20_000)],
 ];
 
-/** Checks the value at the first delivery, and again after a release. */
-async function comesBackEqual(session: Session, value: WireValue): Promise<void> {
-  const first = await session.pushAndTake(new Parcel(value));
-  expectSame(first.args['contents'], value, 'the first delivery');
-  await session.settler.release(first, { delaySeconds: session.delaySeconds });
-  await session.passDelay();
-  const second = await session.take();
-  expectSame(second.args['contents'], value, 'the delivery after a release');
-  expectSame(JSON.stringify(second.args), JSON.stringify(first.args), 'the order of the keys');
-  await session.settler.ack(second);
-}
-
 const metadata: readonly (readonly [what: string, entries: Readonly<Record<string, string>>])[] = [
   ['none', {}],
   ['strange text', { a: '\0 \' " ` ? :name $1 \\ \u{1f600}', b: '', c: 'x\r\ny' }],
@@ -93,7 +81,17 @@ async function storeWithEnding(session: Session, ending: string): Promise<string
 
 export const fidelityCases: readonly ConformanceCase[] = [
   ...values.map(([what, value]) =>
-    fidelityCase(`${what} comes back equal`, (session) => comesBackEqual(session, value)),
+    fidelityCase(`${what} comes back equal`, async (session) => {
+      // Checks the value at the first delivery, and again after a release.
+      const first = await session.pushAndTake(new Parcel(value));
+      expectSame(first.args['contents'], value, 'the first delivery');
+      await session.settler.release(first, { delaySeconds: session.delaySeconds });
+      await session.passDelay();
+      const second = await session.take();
+      expectSame(second.args['contents'], value, 'the delivery after a release');
+      expectSame(JSON.stringify(second.args), JSON.stringify(first.args), 'the order of the keys');
+      await session.settler.ack(second);
+    }),
   ),
   ...metadata.map(([what, entries]) =>
     fidelityCase(`metadata with ${what} comes back equal`, async (session) => {

@@ -26,26 +26,14 @@ export class Parcel {
 }
 
 @Job({ name: 'conformance.short-lease', leaseSeconds: SHORT_LEASE_SECONDS })
-export class ShortLeaseNote {
-  constructor(readonly text: string) {}
-
-  handle(): void {}
-}
+export class ShortLeaseNote extends Note {}
 
 @Job({ name: 'conformance.long-lease', leaseSeconds: LONG_LEASE_SECONDS })
-export class LongLeaseNote {
-  constructor(readonly text: string) {}
-
-  handle(): void {}
-}
+export class LongLeaseNote extends Note {}
 
 /** A job with its own defaults. */
 @Job({ name: 'conformance.settled', queue: 'conformance-settled', maxAttempts: 7 })
-export class NoteWithSettings {
-  constructor(readonly text: string) {}
-
-  handle(): void {}
-}
+export class NoteWithSettings extends Note {}
 
 /** Not a job, because `@Job()` is missing. */
 export class NoJob {
@@ -53,7 +41,7 @@ export class NoJob {
 }
 
 type Raw = Omit<RawItem, 'queue'>;
-type Damage = (good: { readonly header: JobHeader; readonly body: JobBody }) => Raw;
+export type Fields = { readonly [field: string]: unknown };
 
 /** One way in which a stored item can be malformed. */
 export interface MalformedKind {
@@ -74,12 +62,12 @@ export const goodHeader: JobHeader = {
   uniqueKey: null,
 };
 
-function goodBody(text = 'raw'): JobBody {
+export function goodBody(): JobBody {
   return {
     id: randomBytes(16).toString('hex'),
     pushedAt: new Date().toISOString(),
     class: 'conformance.note',
-    args: { text },
+    args: { text: 'raw' },
     maxAttempts: null,
     metadata: {},
     chain: [],
@@ -87,24 +75,18 @@ function goodBody(text = 'raw'): JobBody {
 }
 
 /** A valid item with some fields replaced. A field that is undefined is left out. */
-export function rawItem(
-  header: { readonly [field: string]: unknown } = {},
-  body: { readonly [field: string]: unknown } = {},
-): Raw {
+export function rawItem(header: Fields = {}, body: Fields = {}): Raw {
   return { header: { ...goodHeader, ...header }, body: JSON.stringify({ ...goodBody(), ...body }) };
 }
 
-function kind(name: string, damage: Damage): MalformedKind {
-  return { kind: name, make: () => damage({ header: goodHeader, body: goodBody() }) };
-}
-
+const kind = (name: string, make: () => Raw): MalformedKind => ({ kind: name, make });
 const text = (body: string | Uint8Array): Raw => ({ header: { ...goodHeader }, body });
 
 const bytes: readonly MalformedKind[] = [
   kind('body: empty', () => text('')),
   kind('body: no JSON', () => text('not json at all')),
-  kind('body: JSON cut short', ({ body }) => text(JSON.stringify(body).slice(0, -5))),
-  kind('body: two JSON texts', ({ body }) => text(JSON.stringify(body).repeat(2))),
+  kind('body: JSON cut short', () => text(JSON.stringify(goodBody()).slice(0, -5))),
+  kind('body: two JSON texts', () => text(JSON.stringify(goodBody()).repeat(2))),
   kind('body: not UTF-8', () => text(new Uint8Array([0x7b, 0x22, 0xff, 0xfe, 0x22, 0x7d]))),
   kind('body: a NUL byte', () => text(new Uint8Array([0]))),
   kind('body: UTF-8 cut within a character', () => text(new TextEncoder().encode('{"a":"é').slice(0, -1))),
@@ -146,7 +128,7 @@ export const malformedKinds: readonly MalformedKind[] = [
   ...bodyFields.flatMap(([field, ...values]) =>
     values.map((value) => kind(`body.${field}: ${shapeOf(value)}`, () => rawItem({}, { [field]: value }))),
   ),
-  kind('header: unreadable', ({ body }) => ({ header: null, body: JSON.stringify(body) })),
+  kind('header: unreadable', () => ({ ...rawItem(), header: null })),
   ...headerFields.flatMap(([field, ...values]) =>
     values.map((value) => kind(`header.${field}: ${shapeOf(value)}`, () => rawItem({ [field]: value }))),
   ),

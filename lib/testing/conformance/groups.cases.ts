@@ -10,10 +10,9 @@ import {
   type QueuedJob,
   StaleJobHandleException,
 } from '../../contract/index.js';
-import { newId } from '../../queue/index.js';
 import { type ConformanceCase, topic } from './conformance-case.js';
-import { at, expectSame, jobsOf, textOf, textsOf } from './expect.js';
-import { Note } from './fixtures.js';
+import { allPages, at, expectSame, jobsOf, textOf, textsOf } from './expect.js';
+import { goodBody, Note } from './fixtures.js';
 import type { Session } from './session.js';
 
 export function groupsOf({ backend }: Session): GroupingBackend {
@@ -138,17 +137,9 @@ export const groupCases: readonly ConformanceCase[] = [
     'a grouped job in the plain queue moves to the end of its group, and spends no attempt',
     async (s) => {
       await pushGrouped(s, 'a1', 'a2');
-      const [id, pushedAt] = [newId(), new Date().toISOString()];
-      const fields = {
-        class: 'conformance.note',
-        args: { text: 'a3' },
-        maxAttempts: 1,
-        metadata: {},
-        chain: [],
-      };
-      const header = { leaseSeconds: null, priority: 0, uniqueKey: null };
-      const envelope = encodeEnvelope({ id, pushedAt, ...fields, group: 'a' }, header);
-      await s.backend.store([{ id, queue: s.queue, delaySeconds: 0, ...envelope }]);
+      const body = { ...goodBody(), args: { text: 'a3' }, maxAttempts: 1, group: 'a' };
+      const envelope = encodeEnvelope(body, { leaseSeconds: null, priority: 0, uniqueKey: null });
+      await s.backend.store([{ id: body.id, queue: s.queue, delaySeconds: 0, ...envelope }]);
       await pushGrouped(s, 'a4');
       await groupsOf(s).pauseFor(s.queue, 'a', s.delaySeconds);
       await s.expectNothing('the group is paused');
@@ -206,12 +197,11 @@ export const groupCases: readonly ConformanceCase[] = [
       ['delayed', [delayed]],
       ['reserved', [reserved]],
     ] as const) {
-      const listed: string[] = [];
-      for (let from: { cursor?: string } | null = {}; from !== null;) {
-        const { jobs, cursor } = await backend.listJobs({ queue, state, limit: 2, ...from });
-        listed.push(...jobs.map(({ id }) => id));
-        from = cursor === null ? null : { cursor };
-      }
+      const listed: string[] = await allPages(
+        (page) => backend.listJobs({ queue, state, ...page }),
+        ({ jobs }) => jobs.map(({ id }) => id),
+        2,
+      );
       expectSame(listed.toSorted(), ids.toSorted(), `the ${state} jobs`);
       for (const id of ids) expectSame((await backend.findJob(queue, id))?.state, state, 'the state');
     }

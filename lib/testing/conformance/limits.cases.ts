@@ -5,7 +5,6 @@ import {
   type QueueLimits,
   StaleJobHandleException,
 } from '../../contract/index.js';
-import type { QueueConnection } from '../../queue/index.js';
 import { type ConformanceCase, type Needs, runInSession } from './conformance-case.js';
 import { at, expectSame, jobsOf, textOf, textsOf } from './expect.js';
 import { expectStarts, groupsOf, pushGrouped } from './groups.cases.js';
@@ -67,208 +66,183 @@ function inEachScope(
   ];
 }
 
-/** Pushes on `other` while the only job of the group is acked, and expects the new job to be delivered. */
-async function racePushWithAck(
-  s: Session,
-  other: QueueConnection,
-  groups: number,
-  rounds: number,
-): Promise<void> {
-  const names = Array.from({ length: groups }, (_, index) => `group-${index}`);
-  const push = (group: string) => s.push(group, { group });
-  await Promise.all(names.map(push));
-  for (let round = 0; round < rounds; round += 1) {
-    const jobs = jobsOf(await s.gather(groups));
-    // An empty poll is where a backend may delete a group that it believes to be empty.
-    const [, , early] = await Promise.all([
-      Promise.all(jobs.map((job) => other.settler.ack(job))),
-      Promise.all(names.map(push)),
-      other.reserve([s.queue], groups),
-    ]);
-    await Promise.all(jobsOf(early).map((job) => other.settler.requeue(job)));
-  }
-  expectSame(textsOf(await s.gather(groups)).toSorted(), names.toSorted(), 'the last job of each group');
-}
-
 export const limitCases: readonly ConformanceCase[] = [
-  ...[
-    inEachScope(
-      'every settlement frees a permit of %s, and a renewal does not',
-      { concurrency: 2 },
-      async (s, group) => {
-        await s.pushAll(['1', '2', '3', '4', '5', '6'], { group });
-        const first = at(await expectStarts(s, '1', '2'), 0);
-        await s.settler.extend(first, { seconds: s.leaseSeconds });
-        await s.expectNothing('both permits are taken');
-        await s.expectCounts({ ready: 4, delayed: 0, reserved: 2 });
-        await expectHeld(s, group, 'concurrency');
-        const later = { delaySeconds: s.leaseSeconds * 10 };
-        await s.settler.ack(first);
-        await s.settler.fail(await expectStart(s, '3'), new Error('failed'));
-        await s.settler.release(await expectStart(s, '4'), later);
-        await s.settler.defer(await expectStart(s, '5'), later);
-        await expectStart(s, '6');
-      },
-    ),
-
-    inEachScope('a crashed worker holds a permit of %s for one lease', ONE, async (s, group) => {
-      await s.pushAll(['1', '2'], { group });
-      await expectStart(s, '1');
-      await s.expireLease();
-      const again = await expectStart(s, '1');
-      expectSame(again.attempts, 2, 'the attempt');
-      await s.settler.ack(again);
-      await expectStart(s, '2');
-    }),
-
-    inEachScope('a worker that thaws after a reclaim gets no second permit of %s', ONE, async (s, group) => {
-      await s.pushAll(['1', '2'], { group });
-      const frozen = await expectStart(s, '1');
-      await s.expireLease();
-      const reclaimed = await expectStart(s, '1');
-      await assert.rejects(s.settler.extend(frozen, { seconds: s.leaseSeconds }), StaleJobHandleException);
-      await assert.rejects(s.settler.ack(frozen), StaleJobHandleException);
-      await assert.rejects(s.settler.release(frozen), StaleJobHandleException);
-      await s.expectNothing('the reclaimed job holds the permit');
-      await s.settler.ack(reclaimed);
-      await expectStart(s, '2');
-    }),
-
-    inEachScope(
-      'a renewal that races with a reclaim leaves one valid lease in %s',
-      ONE,
-      async (s, group) => {
-        const other = await s.second();
-        await s.fill(10, { group });
-        let holder = await s.take();
-        for (let round = 1; round <= 5; round += 1) {
-          await s.push('urgent', { group, priority: round });
-          await s.expireLease();
-          const renewal = { operation: 'extend', receipt: holder.handle, seconds: s.leaseSeconds } as const;
-          const [taken, { status }] = await Promise.all([
-            other.reserve([s.queue], 5),
-            s.settler.attempt(holder, renewal),
-          ]);
-          const started = jobsOf([...taken, ...(await s.reserve(5))]);
-          const valid = status === 'applied' ? [holder, ...started] : started;
-          expectSame(valid.length, 1, 'the number of valid leases');
-          holder = at(valid, 0);
-        }
-      },
-      { facilities: ['clock', 'second'] },
-    ),
-
-    inEachScope(
-      'simultaneous reserves never exceed the concurrency of %s',
-      { concurrency: 3 },
-      async (s, group) => {
-        const workers = [s.connection, await s.second(), await s.second(), await s.second()];
-        await s.fill(40, { group });
-        for (let round = 0; round < 10; round += 1) {
-          const taken = await Promise.all(workers.map((worker) => worker.reserve([s.queue], 2)));
-          const jobs = jobsOf([...taken.flat(), ...(await s.reserve(5))]);
-          expectSame(jobs.length, 3, 'the number of running jobs');
-          await Promise.all(jobs.map((job) => s.settler.ack(job)));
-        }
-      },
-      SECOND,
-    ),
-
-    inEachScope('waiting for %s spends no attempt', ONE, async (s, group) => {
-      await s.pushAll(['1', '2'], { group, maxAttempts: 1 });
-      const first = await expectStart(s, '1');
-      await s.settler.extend(first, { seconds: 600 });
-      for (let poll = 0; poll < 50; poll += 1) await s.expectNothing('the permit is taken');
+  ...inEachScope(
+    'every settlement frees a permit of %s, and a renewal does not',
+    { concurrency: 2 },
+    async (s, group) => {
+      await s.pushAll(['1', '2', '3', '4', '5', '6'], { group });
+      const first = at(await expectStarts(s, '1', '2'), 0);
+      await s.settler.extend(first, { seconds: s.leaseSeconds });
+      await s.expectNothing('both permits are taken');
+      await s.expectCounts({ ready: 4, delayed: 0, reserved: 2 });
+      await expectHeld(s, group, 'concurrency');
+      const later = { delaySeconds: s.leaseSeconds * 10 };
       await s.settler.ack(first);
-      const second = await expectStart(s, '2');
-      expectSame([second.attempts, second.deferrals], [1, 0], 'the attempt and the deferrals');
-    }),
+      await s.settler.fail(await expectStart(s, '3'), new Error('failed'));
+      await s.settler.release(await expectStart(s, '4'), later);
+      await s.settler.defer(await expectStart(s, '5'), later);
+      await expectStart(s, '6');
+    },
+  ),
 
-    inEachScope(
-      'a waiting poll gets a job when another worker frees a permit of %s',
-      ONE,
-      async (s, group) => {
-        const other = await s.second();
-        await s.pushAll(['1', '2'], { group });
-        const first = at(jobsOf(await other.reserve([s.queue], 1)), 0);
-        const waiting = s.take();
-        await s.counts();
-        await other.settler.ack(first);
-        expectSame(textOf(await waiting), '2', 'the next job');
-      },
-      SECOND,
-    ),
+  ...inEachScope('a crashed worker holds a permit of %s for one lease', ONE, async (s, group) => {
+    await s.pushAll(['1', '2'], { group });
+    await expectStart(s, '1');
+    await s.expireLease();
+    const again = await expectStart(s, '1');
+    expectSame(again.attempts, 2, 'the attempt');
+    await s.settler.ack(again);
+    await expectStart(s, '2');
+  }),
 
-    inEachScope(
-      'a waiting poll gets a job when the rate of %s allows it',
-      { rate: { max: 1, perSeconds: 1, burst: 1 } },
-      async (s, group) => {
-        await s.pushAll(['1', '2'], { group });
-        await s.expectNext('1');
-        await Promise.all([s.expectNext('2'), s.pass(1)]);
-      },
-    ),
+  ...inEachScope('a worker that thaws after a reclaim gets no second permit of %s', ONE, async (s, group) => {
+    await s.pushAll(['1', '2'], { group });
+    const frozen = await expectStart(s, '1');
+    await s.expireLease();
+    const reclaimed = await expectStart(s, '1');
+    await assert.rejects(s.settler.extend(frozen, { seconds: s.leaseSeconds }), StaleJobHandleException);
+    await assert.rejects(s.settler.ack(frozen), StaleJobHandleException);
+    await assert.rejects(s.settler.release(frozen), StaleJobHandleException);
+    await s.expectNothing('the reclaimed job holds the permit');
+    await s.settler.ack(reclaimed);
+    await expectStart(s, '2');
+  }),
 
-    inEachScope(
-      'the rate of %s allows its burst, and then spreads the starts',
-      { rate: RATE },
-      async (s, group) => {
-        await s.fill(20, { group });
-        expectSame(await runAll(s), 2, 'the burst');
-        await expectHeld(s, group, 'rate');
-        await s.expectCounts({ ready: 18, delayed: 0, reserved: 0 });
-        const starts: number[] = [];
-        for (const seconds of [70, 70, 70, 40, 1_000]) {
-          await s.pass(seconds);
-          starts.push(await runAll(s));
-        }
-        expectSame(starts, [0, 1, 1, 0, 2], 'the starts at 70, 140, 210, 250 and 1,250 seconds');
-      },
-      CLOCK,
-    ),
-
-    inEachScope(
-      'the rate of %s counts retries, not empty polls, and outlives the last job',
-      { rate: RATE },
-      async (s, group) => {
-        for (let poll = 0; poll < 3; poll += 1) await s.expectNothing('the queue is empty');
-        await s.pushAll(['1'], { group });
-        await s.settler.release(await expectStart(s, '1'));
-        expectSame(await runAll(s), 1, 'the retries');
-        await s.pushAll(['2'], { group });
-        await s.expectNothing('the burst is spent');
-        await s.pass(101);
-        await expectStart(s, '2');
-      },
-      CLOCK,
-    ),
-
-    inEachScope('a refund returns one start to the rate of %s', { rate: RATE }, async (s, group) => {
-      const limiter = groupsOf(s);
-      if (limiter.refundStart === undefined) return;
-      await s.fill(20, { group });
-      await s.take();
-      for (let round = 0; round < 5; round += 1) {
-        const dropped = await s.take();
-        await s.expectNothing('the burst is spent');
-        limiter.refundStart(dropped.handle);
-        await s.settler.ack(dropped);
+  ...inEachScope(
+    'a renewal that races with a reclaim leaves one valid lease in %s',
+    ONE,
+    async (s, group) => {
+      const other = await s.second();
+      await s.fill(10, { group });
+      let holder = await s.take();
+      for (let round = 1; round <= 5; round += 1) {
+        await s.push('urgent', { group, priority: round });
+        await s.expireLease();
+        const renewal = { operation: 'extend', receipt: holder.handle, seconds: s.leaseSeconds } as const;
+        const [taken, { status }] = await Promise.all([
+          other.reserve([s.queue], 5),
+          s.settler.attempt(holder, renewal),
+        ]);
+        const started = jobsOf([...taken, ...(await s.reserve(5))]);
+        const valid = status === 'applied' ? [holder, ...started] : started;
+        expectSame(valid.length, 1, 'the number of valid leases');
+        holder = at(valid, 0);
       }
-      expectSame(await runAll(s), 1, 'the rest of the burst');
-    }),
+    },
+    { facilities: ['clock', 'second'] },
+  ),
 
-    inEachScope(
-      'simultaneous reserves share the rate of %s',
-      { rate: RATE },
-      async (s, group) => {
-        const workers = [s.connection, await s.second(), await s.second(), await s.second()];
-        await s.fill(20, { group });
+  ...inEachScope(
+    'simultaneous reserves never exceed the concurrency of %s',
+    { concurrency: 3 },
+    async (s, group) => {
+      const workers = [s.connection, await s.second(), await s.second(), await s.second()];
+      await s.fill(40, { group });
+      for (let round = 0; round < 10; round += 1) {
         const taken = await Promise.all(workers.map((worker) => worker.reserve([s.queue], 2)));
-        expectSame(taken.flat().length + (await runAll(s)), 2, 'the burst');
-      },
-      SECOND,
-    ),
-  ].flat(),
+        const jobs = jobsOf([...taken.flat(), ...(await s.reserve(5))]);
+        expectSame(jobs.length, 3, 'the number of running jobs');
+        await Promise.all(jobs.map((job) => s.settler.ack(job)));
+      }
+    },
+    SECOND,
+  ),
+
+  ...inEachScope('waiting for %s spends no attempt', ONE, async (s, group) => {
+    await s.pushAll(['1', '2'], { group, maxAttempts: 1 });
+    const first = await expectStart(s, '1');
+    await s.settler.extend(first, { seconds: 600 });
+    for (let poll = 0; poll < 50; poll += 1) await s.expectNothing('the permit is taken');
+    await s.settler.ack(first);
+    const second = await expectStart(s, '2');
+    expectSame([second.attempts, second.deferrals], [1, 0], 'the attempt and the deferrals');
+  }),
+
+  ...inEachScope(
+    'a waiting poll gets a job when another worker frees a permit of %s',
+    ONE,
+    async (s, group) => {
+      const other = await s.second();
+      await s.pushAll(['1', '2'], { group });
+      const first = at(jobsOf(await other.reserve([s.queue], 1)), 0);
+      const waiting = s.take();
+      await s.counts();
+      await other.settler.ack(first);
+      expectSame(textOf(await waiting), '2', 'the next job');
+    },
+    SECOND,
+  ),
+
+  ...inEachScope(
+    'a waiting poll gets a job when the rate of %s allows it',
+    { rate: { max: 1, perSeconds: 1, burst: 1 } },
+    async (s, group) => {
+      await s.pushAll(['1', '2'], { group });
+      await s.expectNext('1');
+      await Promise.all([s.expectNext('2'), s.pass(1)]);
+    },
+  ),
+
+  ...inEachScope(
+    'the rate of %s allows its burst, and then spreads the starts',
+    { rate: RATE },
+    async (s, group) => {
+      await s.fill(20, { group });
+      expectSame(await runAll(s), 2, 'the burst');
+      await expectHeld(s, group, 'rate');
+      await s.expectCounts({ ready: 18, delayed: 0, reserved: 0 });
+      const starts: number[] = [];
+      for (const seconds of [70, 70, 70, 40, 1_000]) {
+        await s.pass(seconds);
+        starts.push(await runAll(s));
+      }
+      expectSame(starts, [0, 1, 1, 0, 2], 'the starts at 70, 140, 210, 250 and 1,250 seconds');
+    },
+    CLOCK,
+  ),
+
+  ...inEachScope(
+    'the rate of %s counts retries, not empty polls, and outlives the last job',
+    { rate: RATE },
+    async (s, group) => {
+      for (let poll = 0; poll < 3; poll += 1) await s.expectNothing('the queue is empty');
+      await s.pushAll(['1'], { group });
+      await s.settler.release(await expectStart(s, '1'));
+      expectSame(await runAll(s), 1, 'the retries');
+      await s.pushAll(['2'], { group });
+      await s.expectNothing('the burst is spent');
+      await s.pass(101);
+      await expectStart(s, '2');
+    },
+    CLOCK,
+  ),
+
+  ...inEachScope('a refund returns one start to the rate of %s', { rate: RATE }, async (s, group) => {
+    const limiter = groupsOf(s);
+    if (limiter.refundStart === undefined) return;
+    await s.fill(20, { group });
+    await s.take();
+    for (let round = 0; round < 5; round += 1) {
+      const dropped = await s.take();
+      await s.expectNothing('the burst is spent');
+      limiter.refundStart(dropped.handle);
+      await s.settler.ack(dropped);
+    }
+    expectSame(await runAll(s), 1, 'the rest of the burst');
+  }),
+
+  ...inEachScope(
+    'simultaneous reserves share the rate of %s',
+    { rate: RATE },
+    async (s, group) => {
+      const workers = [s.connection, await s.second(), await s.second(), await s.second()];
+      await s.fill(20, { group });
+      const taken = await Promise.all(workers.map((worker) => worker.reserve([s.queue], 2)));
+      expectSame(taken.flat().length + (await runAll(s)), 2, 'the burst');
+    },
+    SECOND,
+  ),
 
   limited(
     'the concurrency of a queue counts plain and grouped jobs, and no other queue',
@@ -336,7 +310,22 @@ export const limitCases: readonly ConformanceCase[] = [
     'a push that races with the last ack of its group is not stranded',
     ONE_PER_GROUP,
     async (s) => {
-      await racePushWithAck(s, await s.second(), 50, 40);
+      const other = await s.second();
+      const names = Array.from({ length: 50 }, (_, index) => `group-${index}`);
+      const push = (group: string) => s.push(group, { group });
+      await Promise.all(names.map(push));
+      for (let round = 0; round < 40; round += 1) {
+        const jobs = jobsOf(await s.gather(names.length));
+        // An empty poll is where a backend may delete a group that it believes to be empty.
+        const [, , early] = await Promise.all([
+          Promise.all(jobs.map((job) => other.settler.ack(job))),
+          Promise.all(names.map(push)),
+          other.reserve([s.queue], names.length),
+        ]);
+        await Promise.all(jobsOf(early).map((job) => other.settler.requeue(job)));
+      }
+      const last = textsOf(await s.gather(names.length));
+      expectSame(last.toSorted(), names.toSorted(), 'the last job of each group');
     },
     SECOND,
   ),

@@ -7,7 +7,7 @@ import {
 import type { ReserveResult } from '../../queue/index.js';
 import { type ConformanceCase, topic } from './conformance-case.js';
 import { at, expectSame, textOf, textsOf } from './expect.js';
-import { type MalformedKind, malformedKinds, Note, rawItem } from './fixtures.js';
+import { malformedKinds, Note, rawItem } from './fixtures.js';
 import type { Session } from './session.js';
 
 const malformedCase = topic('malformed', { facilities: ['storeRaw'] });
@@ -26,43 +26,33 @@ function assertSettled(session: Session, result: ReserveResult | undefined): voi
   expectSame(result.disposition, capabilities.failedJobs === 'no' ? gone : 'failed-store', 'disposition');
 }
 
-async function isTakenOut(session: Session, { make }: MalformedKind): Promise<void> {
-  await session.storeRaw(make());
-  assertSettled(session, await session.poll([session.queue]));
-  await session.expectNothing('the item was removed');
-  await session.expectGone();
-  await session.push('good');
-  await session.expectNext('good');
-}
-
-/** Simulates a worker that crashed before it decoded the item. */
-async function isTakenOutOnReclaim(session: Session, { make }: MalformedKind): Promise<void> {
-  await session.storeRaw(make());
-  await session.item();
-  await session.expireLease();
-  assertSettled(session, await session.poll([session.queue]));
-  await session.expectNothing('the item was removed');
-  await session.push('good');
-  await session.expectNext('good');
-}
-
 const NEWER = rawItem({ v: 3, future: 'field' }, { shape: 'unknown' });
 
 export const malformedCases: readonly ConformanceCase[] = [
-  ...malformedKinds.map((kind) =>
-    malformedCase(
-      `${kind.kind} is taken out of the queue`,
-      {
-        holds: kind.kind,
-      },
-      (session) => isTakenOut(session, kind),
-    ),
+  ...malformedKinds.map(({ kind, make }) =>
+    malformedCase(`${kind} is taken out of the queue`, { holds: kind }, async (session) => {
+      await session.storeRaw(make());
+      assertSettled(session, await session.poll([session.queue]));
+      await session.expectNothing('the item was removed');
+      await session.expectGone();
+      await session.push('good');
+      await session.expectNext('good');
+    }),
   ),
-  ...malformedKinds.map((kind) =>
+  ...malformedKinds.map(({ kind, make }) =>
     malformedCase(
-      `${kind.kind} is taken out of the queue by a reclaim`,
-      { holds: kind.kind, extend: true },
-      (session) => isTakenOutOnReclaim(session, kind),
+      `${kind} is taken out of the queue by a reclaim`,
+      { holds: kind, extend: true },
+      async (session) => {
+        // Simulates a worker that crashed before it decoded the item.
+        await session.storeRaw(make());
+        await session.item();
+        await session.expireLease();
+        assertSettled(session, await session.poll([session.queue]));
+        await session.expectNothing('the item was removed');
+        await session.push('good');
+        await session.expectNext('good');
+      },
     ),
   ),
   malformedCase('in a batch the good jobs come, in order, and each bad item is told', async (session) => {

@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict';
-import { InvalidQueueArgumentException } from '../../contract/index.js';
 import { ClearableQueue } from '../../api/index.js';
+import { InvalidQueueArgumentException } from '../../contract/index.js';
 import { type ConformanceCase, topic } from './conformance-case.js';
 import { expectInvalid, expectSame } from './expect.js';
-import type { Session } from './session.js';
 
 const nameCase = topic('names');
 
@@ -44,24 +43,22 @@ const specialNames: readonly string[] = [
 /** Unusual beginnings of a valid name. */
 const beginnings: readonly string[] = ['0', '-', '_', '--', '__', 'A-Z_a-z_0-9'];
 
-async function refusesName(session: Session, what: string, name: unknown): Promise<void> {
-  const queue = name as string;
-  const refused = (call: () => Promise<unknown>, operation: string): Promise<void> =>
-    assert.rejects(call, InvalidQueueArgumentException, `${operation} must reject ${what}.`);
-  await refused(() => session.pop(1, [queue]), 'pop()');
-  await refused(() => session.connection.reserve([queue], 1), 'reserve()');
-  await refused(() => session.connection.size(queue), 'size()');
-  await refused(() => session.connection.counts(queue), 'counts()');
-  // For a push, undefined means that the option is left out.
-  if (name !== undefined) await refused(() => session.push('x', { queue }), 'push()');
-  if (session.backend.capabilities.clear) {
-    await refused(() => new ClearableQueue(session.api).clear(queue), 'clear()');
-  }
-}
-
 export const nameCases: readonly ConformanceCase[] = [
   ...badNames.map(([what, name]) =>
-    nameCase(`${what} is refused by every operation`, (session) => refusesName(session, what, name)),
+    nameCase(`${what} is refused by every operation`, async (session) => {
+      const queue = name as string;
+      const refused = (call: () => Promise<unknown>, operation: string): Promise<void> =>
+        assert.rejects(call, InvalidQueueArgumentException, `${operation} must reject ${what}.`);
+      await refused(() => session.pop(1, [queue]), 'pop()');
+      await refused(() => session.connection.reserve([queue], 1), 'reserve()');
+      await refused(() => session.connection.size(queue), 'size()');
+      await refused(() => session.connection.counts(queue), 'counts()');
+      // For a push, undefined means that the option is left out.
+      if (name !== undefined) await refused(() => session.push('x', { queue }), 'push()');
+      if (session.backend.capabilities.clear) {
+        await refused(() => new ClearableQueue(session.api).clear(queue), 'clear()');
+      }
+    }),
   ),
   nameCase('an empty list gives nothing at once, even without a deadline', async (session) => {
     await session.push('untouched');

@@ -3,7 +3,6 @@ import {
   type Acquired,
   acquirePermits,
   type AcquireRequest,
-  hasStateStore,
   type LimitSettings,
   NO_PERMITS,
   type StateStore,
@@ -13,8 +12,8 @@ import { sleep } from '../../internal/time.js';
 import { type ConformanceCase, topic } from './conformance-case.js';
 import { at, expectSame } from './expect.js';
 import type { Session } from './session.js';
+import { HOUR_MS, stateStoreOf } from './state.cases.js';
 
-const HOUR_MS = 3_600_000;
 const HOURLY = { rate: { max: 1, perSeconds: 3_600, burst: 3 } };
 
 /** The record of one limited queue, under a kind that only this case uses. */
@@ -24,8 +23,7 @@ class Limit {
   readonly #limits: LimitSettings;
 
   constructor({ backend, queue }: Session, limits: LimitSettings) {
-    assert.ok(hasStateStore(backend), 'The capability stateStore needs the method stateStore().');
-    this.#store = backend.stateStore();
+    this.#store = stateStoreOf(backend);
     this.#kind = queue;
     this.#limits = limits;
   }

@@ -1,24 +1,17 @@
 import assert from 'node:assert/strict';
-import type { QueuedJob } from '../../contract/index.js';
 import { type ConformanceCase, topic } from './conformance-case.js';
 import { expectInvalid, expectSame, textOf } from './expect.js';
 import type { Session } from './session.js';
 
 const popCase = topic('pop');
 
-/** A `pop()` in progress. */
-interface Waiting {
-  readonly result: Promise<QueuedJob | null>;
-  readonly ended: () => boolean;
-  readonly abort: () => void;
-}
-
+/** Starts a `pop()`. */
 function waitingPop(
   session: Session,
   timeoutSeconds: number,
   queues = [session.queue],
   connection = session.connection,
-): Waiting {
+) {
   const controller = new AbortController();
   let ended = false;
   const result = connection.pop(timeoutSeconds, queues, controller.signal).finally(() => {

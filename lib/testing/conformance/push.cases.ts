@@ -4,7 +4,7 @@ import type { JobInstance } from '../../jobs/index.js';
 import type { PushEntry, PushOptions } from '../../queue/index.js';
 import { type ConformanceCase, type Needs, topic } from './conformance-case.js';
 import { at, expectInvalid, expectSame, jobsOf, textOf, textsOf } from './expect.js';
-import { NoJob, Note, NoteWithSettings, Parcel, rawItem } from './fixtures.js';
+import { type Fields, goodBody, NoJob, Note, NoteWithSettings, Parcel, rawItem } from './fixtures.js';
 import type { Session } from './session.js';
 
 const pushCase = topic('push');
@@ -192,18 +192,15 @@ const allOrNoneCase = topic('push', { atomicPushMany: [true, 'same-queue'] });
 const GOOD_ENTRIES = 250;
 
 /** Headers that no push writes. A backend may accept or reject them, but only for the whole batch. */
-const strangeHeaders: readonly (readonly [what: string, header: { readonly [field: string]: unknown }])[] = [
+const strangeHeaders: readonly (readonly [what: string, header: Fields])[] = [
   ['attempts that are null', { attempts: null }],
   ['a priority that is missing', { priority: undefined }],
   ['a text as version', { v: 'one' }],
 ];
 
-type StrangeHeader = { readonly [field: string]: unknown };
-
-function entryOf(queue: string, header: StrangeHeader = {}): NewJob {
-  const raw = rawItem(header);
-  const { id } = JSON.parse(String(raw.body)) as { readonly id: string };
-  return { id, queue, header: raw.header, body: raw.body, delaySeconds: 0 } as never;
+function entryOf(queue: string, header: Fields = {}): NewJob {
+  const body = goodBody();
+  return { id: body.id, queue, ...rawItem(header, { ...body }), delaySeconds: 0 } as never;
 }
 
 function goodEntries(queue: string, count = GOOD_ENTRIES): NewJob[] {
@@ -216,43 +213,37 @@ async function storeStatuses({ backend }: Session, entries: readonly NewJob[]): 
   return outcomes.map(({ status }) => status);
 }
 
-/** Stores a batch whose last entry the backend may reject. If it accepts it, every entry must be stored. */
-async function storesAllOrNone(session: Session, strange: StrangeHeader): Promise<void> {
-  const { queue } = session;
-  const entries = [...goodEntries(queue), entryOf(queue, strange)];
-  const statuses = [...new Set(await storeStatuses(session, entries))];
-  expectSame(statuses.length, 1, 'the number of distinct outcomes');
-  if (statuses[0] === 'applied') await session.gather(GOOD_ENTRIES + 1);
-  await session.expectNothing('all stored jobs were delivered');
-}
-
-/** Stores to two queues, with the invalid entry on the second. Each queue must hold what its outcomes say. */
-async function storesByQueue(session: Session, strange: StrangeHeader): Promise<void> {
-  const queues = [session.queue, session.anotherQueue()] as const;
-  const mixed = goodEntries(queues[0], 5).flatMap((entry) => [entry, entryOf(queues[1])]);
-  const entries = [...mixed, entryOf(queues[1], strange)];
-  const outcomes = await storeStatuses(session, entries);
-  const seen = queues.map((queue) => {
-    const statuses = new Set(outcomes.filter((_, place) => entries[place]?.queue === queue));
-    expectSame(statuses.size, 1, 'the number of distinct outcomes');
-    return [...statuses][0];
-  });
-  if (session.backend.capabilities.atomicPushMany === true) {
-    expectSame(seen[0], seen[1], "the second queue's outcome");
-  }
-  for (const [index, queue] of queues.entries()) {
-    const { length } = entries.filter((entry) => entry.queue === queue);
-    if (seen[index] === 'applied') await session.gather(length, [queue]);
-    await session.expectNothing('all stored jobs were delivered', queue);
-  }
-}
-
-export const allOrNoneCases: readonly ConformanceCase[] = strangeHeaders.flatMap(([what, header]) => [
-  allOrNoneCase(`a store of many with one of ${what} stores all or none`, (session) =>
-    storesAllOrNone(session, header),
-  ),
+export const allOrNoneCases: readonly ConformanceCase[] = strangeHeaders.flatMap(([what, strange]) => [
+  allOrNoneCase(`a store of many with one of ${what} stores all or none`, async (session) => {
+    // Stores a batch whose last entry the backend may reject. If it accepts it, every entry must be stored.
+    const { queue } = session;
+    const entries = [...goodEntries(queue), entryOf(queue, strange)];
+    const statuses = [...new Set(await storeStatuses(session, entries))];
+    expectSame(statuses.length, 1, 'the number of distinct outcomes');
+    if (statuses[0] === 'applied') await session.gather(GOOD_ENTRIES + 1);
+    await session.expectNothing('all stored jobs were delivered');
+  }),
   allOrNoneCase(
     `a store over two queues with one of ${what} answers for each queue what is there`,
-    (session) => storesByQueue(session, header),
+    async (session) => {
+      // Stores to two queues, with the invalid entry on the second. Each queue must hold what its outcomes say.
+      const queues = [session.queue, session.anotherQueue()] as const;
+      const mixed = goodEntries(queues[0], 5).flatMap((entry) => [entry, entryOf(queues[1])]);
+      const entries = [...mixed, entryOf(queues[1], strange)];
+      const outcomes = await storeStatuses(session, entries);
+      const seen = queues.map((queue) => {
+        const statuses = new Set(outcomes.filter((_, place) => entries[place]?.queue === queue));
+        expectSame(statuses.size, 1, 'the number of distinct outcomes');
+        return [...statuses][0];
+      });
+      if (session.backend.capabilities.atomicPushMany === true) {
+        expectSame(seen[0], seen[1], "the second queue's outcome");
+      }
+      for (const [index, queue] of queues.entries()) {
+        const { length } = entries.filter((entry) => entry.queue === queue);
+        if (seen[index] === 'applied') await session.gather(length, [queue]);
+        await session.expectNothing('all stored jobs were delivered', queue);
+      }
+    },
   ),
 ]);

@@ -20,7 +20,7 @@ import {
 } from '../../queue/index.js';
 import { at, expectSame, jobOf, textOf, textsOf } from './expect.js';
 import { Note } from './fixtures.js';
-import type { ConformanceHarness, OpenedStore, RawItem } from './harness.js';
+import type { ConformanceHarness, Facility, OpenedStore, RawItem } from './harness.js';
 
 const DEFAULT_WAIT_MS = 3_000;
 
@@ -162,8 +162,7 @@ export class Session {
 
   /** Returns the next result, or undefined if none arrives within `waitMs`. */
   async poll(queues: readonly string[]): Promise<ReserveResult | undefined> {
-    const timeoutMs = this.waitMs;
-    return (await this.connection.next(queues, { limit: 1, timeoutMs, signal: NEVER })).items[0];
+    return (await this.connection.next(queues, { limit: 1, timeoutMs: this.waitMs, signal: NEVER })).items[0];
   }
 
   get waitMs(): number {
@@ -305,39 +304,27 @@ export class Session {
   /** A margin that covers the granularity of the backend's clock. */
   get slackSeconds(): number {
     const { delayGranularitySeconds } = this.harness.capabilities;
-    return this.#store.advance === undefined ? delayGranularitySeconds + 0.1 : delayGranularitySeconds + 1;
+    return delayGranularitySeconds + (this.#store.advance === undefined ? 0.1 : 1);
+  }
+
+  /** The harness's method for a facility that the case needs. */
+  facility<Name extends Facility & keyof OpenedStore>(name: Name): NonNullable<OpenedStore[Name]> {
+    const method = this.#store[name];
+    assert.ok(method, `The facility ${name} needs the method ${name}().`);
+    return method.bind(this.#store) as typeof method;
   }
 
   async storeRaw(item: Omit<RawItem, 'queue'> & { readonly queue?: string }): Promise<void> {
-    assert.ok(this.#store.storeRaw, 'The facility storeRaw needs the method storeRaw().');
-    await this.#store.storeRaw({ queue: this.queue, ...item });
-  }
-
-  async disconnect(): Promise<void> {
-    assert.ok(this.#store.disconnect, 'The facility disconnect needs the method disconnect().');
-    await this.#store.disconnect();
-  }
-
-  async silence(lost: 'request' | 'answer'): Promise<void> {
-    assert.ok(this.#store.silence, 'The facility silence needs the method silence().');
-    await this.#store.silence(lost);
-  }
-
-  async refuse(entry: number): Promise<void> {
-    assert.ok(this.#store.refuse, 'The facility refuse needs the method refuse().');
-    await this.#store.refuse(entry);
+    await this.facility('storeRaw')({ queue: this.queue, ...item });
   }
 
   /** A separate connection to the same store. */
   async second(): Promise<QueueConnection> {
-    assert.ok(this.#store.second, 'The facility second needs the method second().');
-    return this.#connect(await this.#store.second());
+    return this.#connect(await this.facility('second')());
   }
 
   #connect(backend: QueueBackend): QueueConnection {
-    const report = (message: string): void => {
-      this.warnings.push(message);
-    };
+    const report = (message: string): void => void this.warnings.push(message);
     return createConnection({ name: 'default', backend, reporter: { warn: report, error: report } });
   }
 }

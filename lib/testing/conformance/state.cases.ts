@@ -13,9 +13,9 @@ import { allPages, at, expectEach, expectInvalid, expectSame } from './expect.js
 import type { Session } from './session.js';
 
 const PAST = { at: 1 };
-const HOUR_MS = 3_600_000;
+export const HOUR_MS = 3_600_000;
 
-function storeOf(backend: QueueBackend): StateStore {
+export function stateStoreOf(backend: QueueBackend): StateStore {
   assert.ok(hasStateStore(backend), 'The capability stateStore needs the method stateStore().');
   return backend.stateStore();
 }
@@ -23,11 +23,12 @@ function storeOf(backend: QueueBackend): StateStore {
 /** A state store, with a kind that only this case uses. */
 class Records {
   readonly store: StateStore;
-  readonly kind: string;
 
-  constructor(backend: QueueBackend, kind: string) {
-    this.store = storeOf(backend);
-    this.kind = kind;
+  constructor(
+    backend: QueueBackend,
+    readonly kind: string,
+  ) {
+    this.store = stateStoreOf(backend);
   }
 
   write(name: string, ifVersion: string | null, put: Partial<StatePut> | null = {}): StateWrite {
