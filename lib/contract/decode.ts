@@ -105,14 +105,15 @@ function decodeBody(body: Fields, version: number): JobBody {
       decodeStep(step, `body.chain[${index}]`, version),
     ),
   };
+  // Another producer may use the names of the remaining fields on a job of version 1.
   if (version < FEATURES_VERSION) return withFeatures(plain, body, 'body');
   const decoded = {
     ...plain,
-    ...decodeTracking(body, 'body', version),
+    ...decodeTracking(body, 'body'),
     ...decodeSchedule(body),
     ...decodeCompletion(body),
-    ...decodeGroup(body, 'body', version),
-    ...decodeMembership(body, 'body', version),
+    ...decodeGroup(body, 'body'),
+    ...decodeMembership(body, 'body'),
     ...decodeDebounce(body),
   };
   return withFeatures(decoded, body, 'body');
@@ -135,20 +136,15 @@ function withFeatures<Job extends StoredArguments>(job: Job, { undefinedArgs }: 
     : { ...job, undefinedArgs: names(undefinedArgs, `${at}.undefinedArgs`) };
 }
 
-/** Another producer may use a field of this name on a job of version 1. */
-function decodeTracking(
-  fields: Fields,
-  at: string,
-  version: number,
-): { readonly track: Tracking } | undefined {
-  if (version < FEATURES_VERSION || fields['track'] === undefined) return undefined;
+function decodeTracking(fields: Fields, at: string): { readonly track: Tracking } | undefined {
+  if (fields['track'] === undefined) return undefined;
   const track = record(fields['track'], `${at}.track`);
   if (track['retentionSeconds'] === undefined) return { track: {} };
   return { track: { retentionSeconds: positive(track, 'retentionSeconds', `${at}.track`) } };
 }
 
-function decodeGroup({ group }: Fields, at: string, version: number): { readonly group: string } | undefined {
-  if (version < FEATURES_VERSION || group === undefined) return undefined;
+function decodeGroup({ group }: Fields, at: string): { readonly group: string } | undefined {
+  if (group === undefined) return undefined;
   if (!isGroup(group)) throw malformed(`${at}.group`, 'a group name');
   return { group };
 }
@@ -165,12 +161,8 @@ function decodeDebounce({ debounce }: Fields): Pick<JobBody, 'debounce'> | undef
   };
 }
 
-function decodeMembership(
-  { batch }: Fields,
-  owner: string,
-  version: number,
-): Pick<JobBody, 'batch'> | undefined {
-  if (version < FEATURES_VERSION || batch === undefined) return undefined;
+function decodeMembership({ batch }: Fields, owner: string): Pick<JobBody, 'batch'> | undefined {
+  if (batch === undefined) return undefined;
   const at = `${owner}.batch`;
   const fields = record(batch, at);
   const index = fields['index'] === undefined ? undefined : integer(fields, 'index', 0, 2 ** 31, at);
@@ -201,6 +193,7 @@ function decodeStep(value: unknown, at: string, version: number): ChainStep {
   if (typeof delaySeconds !== 'number' || !(delaySeconds >= 0)) {
     throw malformed(`${at}.delaySeconds`, 'a number of 0 or more');
   }
+  const features: Fields = version < FEATURES_VERSION ? {} : step;
   const decoded = {
     id: matching(step, 'id', ID_PATTERN, at),
     queue: step['queue'],
@@ -211,10 +204,10 @@ function decodeStep(value: unknown, at: string, version: number): ChainStep {
     leaseSeconds: step['leaseSeconds'] === null ? null : positive(step, 'leaseSeconds', at),
     delaySeconds,
     metadata: strings(step['metadata'], `${at}.metadata`),
-    ...(version >= FEATURES_VERSION && step['longDelay'] === true && { longDelay: true as const }),
-    ...decodeTracking(step, at, version),
-    ...decodeGroup(step, at, version),
-    ...decodeMembership(step, at, version),
+    ...(features['longDelay'] === true && { longDelay: true as const }),
+    ...decodeTracking(features, at),
+    ...decodeGroup(features, at),
+    ...decodeMembership(features, at),
   };
   return withFeatures(decoded, step, at);
 }

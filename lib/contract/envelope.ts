@@ -123,18 +123,8 @@ export interface Membership {
   readonly name?: string | undefined;
 }
 
-/** A later job of a chain, which is stored when the job before it succeeds. */
-export interface ChainStep extends StoredArguments {
-  /** The id that the job will have. It is assigned when the chain is pushed. */
-  readonly id: string;
-  readonly queue: string;
-  readonly class: string;
-  readonly maxAttempts: number | null;
-  readonly priority: number;
-  readonly leaseSeconds: number | null;
-  readonly delaySeconds: number;
-  /** These entries are added to the metadata that the job inherits from the job before it. */
-  readonly metadata: { readonly [key: string]: string };
+/** The optional fields that a job and a later job of its chain can both have. */
+interface SharedFeatures {
   /** The delay of this chain step needs the outbox. It is absent on other jobs. */
   readonly longDelay?: true | undefined;
   /** It is absent unless the job is tracked. */
@@ -145,12 +135,26 @@ export interface ChainStep extends StoredArguments {
   readonly batch?: Membership | undefined;
 }
 
+/** A later job of a chain, which is stored when the job before it succeeds. */
+export interface ChainStep extends StoredArguments, SharedFeatures {
+  /** The id that the job will have. It is assigned when the chain is pushed. */
+  readonly id: string;
+  readonly queue: string;
+  readonly class: string;
+  readonly maxAttempts: number | null;
+  readonly priority: number;
+  readonly leaseSeconds: number | null;
+  readonly delaySeconds: number;
+  /** These entries are added to the metadata that the job inherits from the job before it. */
+  readonly metadata: { readonly [key: string]: string };
+}
+
 /**
  * The immutable part of an envelope. It is stored as JSON text that no transition changes, so unknown fields survive.
  *
  * @publicApi
  */
-export interface JobBody extends StoredArguments {
+export interface JobBody extends StoredArguments, SharedFeatures {
   /** 32 hexadecimal digits, assigned at the push and kept through retries. Ids from this package begin with the time. */
   readonly id: string;
   /** When the job was pushed, by the producer's clock, as an RFC 3339 time in UTC. */
@@ -166,14 +170,6 @@ export interface JobBody extends StoredArguments {
   readonly schedule?: { readonly name: string; readonly at: number } | undefined;
   /** The attempt that committed `delivery.complete()`, and its result. The handler of such a job must not run again. */
   readonly completed?: ({ readonly attempts: number } & StoredResult) | undefined;
-  /** The delay of this chain step needs the outbox. It is absent on other jobs. */
-  readonly longDelay?: true | undefined;
-  /** It is absent unless the job is tracked. */
-  readonly track?: Tracking | undefined;
-  /** It is absent unless the job has a group. */
-  readonly group?: string | undefined;
-  /** It is absent unless the job belongs to a batch or flow. */
-  readonly batch?: Membership | undefined;
 }
 
 export function encodeBody(body: JobBody): string {

@@ -169,7 +169,7 @@ export class QueueConnection implements ObservedConnection {
     const invalid = (problem: string): Error =>
       new QueueConfigurationException(
         `The state store of ${this.description} cannot be ${description}, because ${problem}. ` +
-          `Set stateStore or ${stateStoreVariable(this.name)} to the name of a SQL or Redis connection.`,
+          `Set stateStore or ${variableOf(this.name, 'STATE_STORE')} to the name of a SQL or Redis connection.`,
       );
     if (!hasStateStore(backend)) throw invalid('that backend cannot hold state');
     if (this.backend.capabilities.durable && !backend.capabilities.durable)
@@ -189,7 +189,7 @@ export class QueueConnection implements ObservedConnection {
     const value = hasStateStore(this.backend) ? 'true' : "'<name of a SQL or Redis connection>'";
     throw new QueueConfigurationException(
       `${feature} needs a state store, but ${this.description} has none. Add \`stateStore: ${value}\` to its options, ` +
-        `or set ${stateStoreVariable(this.name)} if the environment configures it.`,
+        `or set ${variableOf(this.name, 'STATE_STORE')} if the environment configures it.`,
     );
   }
 
@@ -278,10 +278,6 @@ export class QueueConnection implements ObservedConnection {
         'To use a worker or QueueConsumer, choose a backend that stores jobs.',
     );
   }
-}
-
-function stateStoreVariable(connection: string): string {
-  return variableOf(connection, 'STATE_STORE');
 }
 
 /** Returns the environment variable of one of a connection's options. */
