@@ -21,10 +21,8 @@ import {
   type ConnectionDirectory,
   DEFAULT_CONNECTION,
   definitionOfPushed,
-  hasOptions,
   NO_OPTIONS,
   parseDefaults,
-  parseEntryOptions,
   parsePushOptions,
   pushChain,
   type PushEntry,
@@ -33,6 +31,8 @@ import {
   type PushRequest,
   type PushResult,
   type QueueConnection,
+  requestOf,
+  requestsOfChain,
 } from '../queue/index.js';
 
 /**
@@ -226,15 +226,7 @@ function requestsOf(method: string, entries: readonly PushEntry[], given: PushMa
   }
   if (method === 'chain()') assertChainLength(method, entries.length);
   else assertJobCount(method, entries.length);
-  const all = parseDefaults(method, given);
-  // The `runAt` of a chain is its start, so the later steps do not inherit it.
-  const { runAt: _, ...laterDefaults } = all;
-  return Array.from(entries, (entry: PushEntry, index) => {
-    const defaults = method === 'chain()' && index > 0 ? laterDefaults : all;
-    const call = `${method}[${index}]`;
-    const job = hasOptions(entry) ? entry.job : entry;
-    const definition = definitionOfPushed(job, call);
-    const options = hasOptions(entry) ? parseEntryOptions(call, entry, defaults) : defaults;
-    return { job, definition, options, call };
-  });
+  const defaults = parseDefaults(method, given);
+  if (method === 'chain()') return requestsOfChain(method, entries, defaults);
+  return Array.from(entries, (entry: PushEntry, index) => requestOf(`${method}[${index}]`, entry, defaults));
 }

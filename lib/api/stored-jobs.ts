@@ -1,7 +1,6 @@
 import * as v from 'valibot';
 import {
   type BrowsingBackend,
-  decodeItem,
   type FailedJobsBackend,
   type Failure,
   InvalidQueueArgumentException,
@@ -21,6 +20,7 @@ import {
 import { unwrapped } from '../features/outbox/index.js';
 import type { FailedJobChanges, Removal } from '../features/tracking/index.js';
 import { oneOf } from '../internal/options.js';
+import { jobIn } from '../queue/index.js';
 
 /** The fields of a stored job. Arguments are not redacted. */
 export type JobView = Pick<
@@ -240,9 +240,6 @@ function browsedJobOf(stored: StoredJob): BrowsedJob {
 }
 
 function viewOf(stored: StoredJob | StoredFailedJob): JobView | null {
-  const { queue, header, body } = unwrapped(stored);
-  const decoded = decodeItem({ queue, receipt: null, header, body, leaseSeconds: null });
-  if (decoded.kind !== 'job') return null;
-  const { group } = decoded.job.body;
-  return group === undefined ? decoded.job : Object.assign(decoded.job, { group });
+  const job = jobIn(unwrapped(stored));
+  return job?.body.group === undefined ? job : Object.assign(job, { group: job.body.group });
 }

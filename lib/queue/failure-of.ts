@@ -1,5 +1,5 @@
 import { types } from 'node:util';
-import type { Failure, FailureCause } from '../contract/index.js';
+import { type Failure, type FailureCause, QueueServerException } from '../contract/index.js';
 import { DeadlineExceeded } from '../internal/deadline.js';
 import { REDACTED } from '../jobs/index.js';
 
@@ -37,6 +37,17 @@ export function failureOf(error: unknown, cause: FailureCause, secrets: readonly
     // Redaction can make a string longer than the engine allows.
     return { cause, error: typeof error, message: '(unreadable)', stack: null };
   }
+}
+
+/** The name and the message of `failureOf()`, for a record of the state store. */
+export function summaryOf(thrown: unknown, secrets?: readonly string[]): { name: string; message: string } {
+  const { error: name, message } = failureOf(thrown, 'fatal', secrets);
+  return { name, message };
+}
+
+/** For `catch()`. It swallows the error of a server, and throws any other. */
+export function ignoreOutage(error: unknown): void {
+  if (!(error instanceof QueueServerException)) throw error;
 }
 
 /** Returns an error as it is, and wraps any other thrown value in one. */

@@ -1,9 +1,7 @@
 import type { FailureCause, LimitStatus, NewJob, QueuedJob, StoreOutcome } from '../contract/index.js';
 import type { DeliveryScope, JobDefinition } from '../jobs/index.js';
-import type { StateView } from '../state/index.js';
+import type { Awaitable, StateView } from '../state/index.js';
 import type { CheckedPush } from './prepare-push.js';
-
-type Awaitable<T> = T | Promise<T>;
 
 /**
  * The points at which a feature of this package joins a connection or a worker. It is not a public API.

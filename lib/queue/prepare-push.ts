@@ -29,7 +29,13 @@ import {
   uniqueKeyOf,
 } from '../jobs/index.js';
 import { type JobTemplate, MAX_TEMPLATE_BYTES } from '../state/index.js';
-import { mergeMetadata, type PushOptions } from './push-options.js';
+import {
+  hasOptions,
+  mergeMetadata,
+  parseEntryOptions,
+  type PushEntry,
+  type PushOptions,
+} from './push-options.js';
 import { carrierOf } from './telemetry.js';
 
 type Metadata = Readonly<Record<string, string>>;
@@ -73,6 +79,22 @@ export function definitionOfPushed(job: unknown, call: string): JobDefinition {
     if (!(error instanceof JobDeclarationException)) throw error;
     throw new InvalidQueueArgumentException(`${call}: ${error.message}`, { cause: error });
   }
+}
+
+/** Validates one entry of a list. `defaults` are valid already. */
+export function requestOf(call: string, entry: PushEntry, defaults: PushOptions): PushRequest {
+  const job = hasOptions(entry) ? entry.job : entry;
+  const definition = definitionOfPushed(job, call);
+  const options = hasOptions(entry) ? parseEntryOptions(call, entry, defaults) : defaults;
+  return { job, definition, options, call };
+}
+
+/** The `runAt` of a chain is its start, so the later steps do not inherit it. */
+export function requestsOfChain(call: string, steps: readonly PushEntry[], defaults: PushOptions) {
+  const { runAt: _, ...later } = defaults;
+  return Array.from(steps, (step, index) =>
+    requestOf(`${call}[${index}]`, step, index > 0 ? later : defaults),
+  );
 }
 
 /**
@@ -203,16 +225,19 @@ export function templateOf(
   job = encodePush(push, null),
 ): JobTemplate {
   const { queue, header, body } = job;
-  const bytes = Buffer.byteLength(body);
-  if (bytes > MAX_TEMPLATE_BYTES) {
-    throw new UnserializableJobException(
-      `${push.call}: job ${push.definition.name} has ${bytes} bytes, but the limit for a job that waits in the state store ` +
-        `is ${MAX_TEMPLATE_BYTES}. Store large data elsewhere and pass a reference.`,
-    );
-  }
+  assertFitsRecord(push, job, 'for a job that waits in the state store');
   const rejection = backend.checkJobs?.([job]);
   if (rejection) throw rejection;
   return { queue, header, body: JSON.parse(body) as JobBody };
+}
+
+/** `where` completes "the limit". A character has at most three bytes. */
+export function assertFitsRecord({ call, definition }: CheckedPush, { body }: NewJob, where: string): void {
+  if (body.length * 3 <= MAX_TEMPLATE_BYTES || Buffer.byteLength(body) <= MAX_TEMPLATE_BYTES) return;
+  throw new UnserializableJobException(
+    `${call}: job ${definition.name} has ${Buffer.byteLength(body)} bytes, but the limit ${where} is ` +
+      `${MAX_TEMPLATE_BYTES}. Store large data elsewhere and pass a reference.`,
+  );
 }
 
 function encodeSteps(

@@ -185,11 +185,12 @@ export function assertKnownOptions(
   options: object,
   known: readonly string[],
   unlisted: readonly string[] = [],
+  Exception: new (message: string) => Error = InvalidQueueArgumentException,
 ): void {
   const unknown = Object.keys(options).find((key) => !known.includes(key) && !unlisted.includes(key));
   if (unknown === undefined) return;
   const offered = known.filter((key) => !unlisted.includes(key));
-  throw new InvalidQueueArgumentException(
+  throw new Exception(
     `${call}: the option "${unknown}" is unknown.${didYouMean(unknown, offered)} The options are ${offered.join(', ')}.`,
   );
 }

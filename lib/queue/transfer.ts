@@ -2,12 +2,15 @@
 // its destination before it is acked at its source, so a crash in between repeats it and never loses it.
 import {
   canBrowse,
+  decodeItem,
   isRejection,
   type NewJob,
   type QueueBackend,
+  type ReservedItem,
   type Settlement,
   type StoreOutcome,
 } from '../contract/index.js';
+import { batchFiller, type BatchLimits } from '../internal/batcher.js';
 import { sleep } from '../internal/time.js';
 
 /** The most characters of bodies that one request stores, unless a single job has more. */
@@ -18,17 +21,21 @@ const SETTLE_RETRY_MS = 250;
 
 /** Splits jobs into groups that each fit into one request. */
 export function splitBySize<Job extends NewJob>(jobs: Iterable<Job>): Job[][] {
-  const groups: Job[][] = [];
-  let room = -1;
-  for (const job of jobs) {
-    if (job.body.length > room) {
-      groups.push([]);
-      room = MAX_REQUEST_LENGTH;
+  return inParts(jobs, { maxSize: MAX_REQUEST_LENGTH, sizeOf: ({ body }) => body.length });
+}
+
+export function inParts<Item>(items: Iterable<Item>, limits: BatchLimits<Item>): Item[][] {
+  const parts: Item[][] = [];
+  let fits: ((item: Item) => boolean) | undefined;
+  for (const item of items) {
+    if (fits?.(item) !== true) {
+      fits = batchFiller(limits);
+      fits(item);
+      parts.push([]);
     }
-    groups.at(-1)?.push(job);
-    room -= job.body.length;
+    parts.at(-1)?.push(item);
   }
-  return groups;
+  return parts;
 }
 
 /**
@@ -48,6 +55,12 @@ export async function storeEach(
   for (const half of [rejected.slice(0, middle), rejected.slice(middle)])
     if (half.length > 0) again.push(...(await storeEach(to, half)));
   return outcomes.map((outcome) => (isRejection(outcome) ? (again.shift() as StoreOutcome) : outcome));
+}
+
+/** Decodes a job that is not reserved. Returns null if it is not a job of this version. */
+export function jobIn({ queue, header, body }: Pick<ReservedItem, 'queue' | 'header' | 'body'>) {
+  const decoded = decodeItem({ queue, receipt: null, header, body, leaseSeconds: null });
+  return decoded.kind === 'job' ? decoded.job : null;
 }
 
 /** Whether the job is known to be in its queue. After `duplicate`, that means that it holds its unique key itself. */

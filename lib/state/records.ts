@@ -15,7 +15,7 @@ export const PAGE = {
   cursor: v.optional(must('the cursor of the previous page', v.string())),
 };
 
-type Awaitable<T> = T | Promise<T>;
+export type Awaitable<T> = T | Promise<T>;
 
 /** When a record is due, when it expires and where it is listed. */
 export type Storage = Omit<StatePut, 'version' | 'value'>;

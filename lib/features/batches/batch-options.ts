@@ -7,16 +7,16 @@ import {
   assertChainLength,
   assertJobCount,
   assertKnownOptions,
-  definitionOfPushed,
   hasOptions,
   type JobEntry,
   OPTION_NAMES,
   parseDefaults,
-  parseEntryOptions,
   type PushEntry,
   type PushManyOptions,
   type PushOptions,
   type PushRequest,
+  requestOf,
+  requestsOfChain,
   SINGLE_JOB_OPTIONS,
 } from '../../queue/index.js';
 import { MAX_TEMPLATE_BYTES } from '../../state/index.js';
@@ -192,33 +192,16 @@ function parseBatchOptions(call: string, options: BatchOptions) {
 }
 
 function parseSteps(call: string, entry: BatchEntry, defaults: PushOptions): Steps {
-  if (!isChain(entry)) return [parseStep(call, entry, defaults)];
+  if (!isChain(entry)) return [requestOf(call, entry, defaults)];
   const steps = stepsOf(entry);
   assertChainLength(call, steps.length, MAX_TEMPLATE_BYTES);
-  const [first, ...later] = steps;
-  if (first === undefined) throw invalid(`${call}: chain must be an array of at least one job.`);
+  if (steps.length === 0) throw invalid(`${call}: chain must be an array of at least one job.`);
   const other = Object.keys(entry).find((key) => key !== 'chain');
   if (other !== undefined)
     throw invalid(
       `${call}: a chain cannot have the option "${other}". Set it on a step, as in { job, ${other} }.`,
     );
-  // The `runAt` of a chain is its start, so the later steps do not inherit it.
-  const { runAt: _, ...laterDefaults } = defaults;
-  return [
-    parseStep(`${call}.chain[0]`, first, defaults),
-    ...later.map((step, index) => parseStep(`${call}.chain[${index + 1}]`, step, laterDefaults)),
-  ];
-}
-
-function parseStep(call: string, entry: PushEntry, defaults: PushOptions): PushRequest {
-  const job = hasOptions(entry) ? entry.job : entry;
-  const definition = definitionOfPushed(job, call);
-  return {
-    job,
-    definition,
-    options: hasOptions(entry) ? parseEntryOptions(call, entry, defaults) : defaults,
-    call,
-  };
+  return requestsOfChain(`${call}.chain`, steps, defaults) as [PushRequest, ...PushRequest[]];
 }
 
 function stepsOf({ chain }: ChainEntry): readonly PushEntry[] {

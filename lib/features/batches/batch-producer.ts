@@ -11,20 +11,20 @@ import {
   type StateWrite,
   type StoreOutcome,
   UnknownBatchException,
-  UnserializableJobException,
 } from '../../contract/index.js';
-import { batchFiller } from '../../internal/batcher.js';
 import {
   assertChain,
+  assertFitsRecord,
   assertSameTransaction,
   type CheckedPush,
   encodeAll,
   encodePush,
+  inParts,
   newId,
   type PushSpans,
   type QueueConnection,
 } from '../../queue/index.js';
-import { assertWritten, MAX_TEMPLATE_BYTES } from '../../state/index.js';
+import { assertWritten } from '../../state/index.js';
 import { type BatchRequest, MAX_MEMBERS, type Steps } from './batch-options.js';
 import type { MemberReport } from './batch-progress.js';
 import type { BatchRecord, Callback } from './batch-record.js';
@@ -60,8 +60,9 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
   const heldIndexes = new Set(flow?.dependents.map(({ index }) => index));
   const all = check(connection, [...request.members, ...request.callbacks.map(([, steps]) => steps)]);
   const members = all.slice(0, request.members.length);
+  const isHeld = (index: number): boolean => index >= members.length || heldIndexes.has(index);
   for (const [index, pushes] of all.entries()) {
-    if (index >= members.length || heldIndexes.has(index)) assertCanBeHeld(pushes[0]);
+    if (isHeld(index)) assertCanBeHeld(pushes[0]);
     else assertMember(pushes, transaction, request.deadlineSeconds);
     if (flow !== null) assertNoUniqueKey(pushes[0]);
     if (pushes[0].uniqueKey !== null && connection.staging?.takes(pushes, transaction)) {
@@ -79,7 +80,6 @@ export async function createBatch(connection: QueueConnection, request: BatchReq
     );
   }
   const id = newId();
-  const isHeld = (index: number): boolean => index >= members.length || heldIndexes.has(index);
   const ids = await withSpans(connection, all, async (spans) => {
     const keyOf = (index: number) => request.callbacks[index - members.length]?.[0] ?? index;
     const jobs = encodeAll(call, all, (pushes, index) => {
@@ -119,8 +119,9 @@ export async function addMembers(
       `${call}: add() cannot join a transaction. Call it after the commit, or pass every member to queue.batch().`,
     );
   }
+  const batches = connection.feature(Batches);
   let first = 0;
-  const batch = await connection.feature(Batches).progress.update(id, (current) => {
+  const batch = await batches.progress.update(id, (current) => {
     assertOpen(id, current, isOwnJob, members.length);
     for (const pushes of members) assertMember(pushes, undefined, current.deadlineSeconds);
     first = current.numbered;
@@ -132,18 +133,11 @@ export async function addMembers(
     const jobs = encodeAll('add()', members, (pushes, place) =>
       encode(pushes, { id, index: first + place }, spans, place, false),
     );
-    const encoded = members.map((pushes, place) => ({
-      key: first + place,
-      pushes,
-      job: jobs[place] as NewJob,
-    }));
+    const encoded = members.map((pushes, at) => ({ key: first + at, pushes, job: jobs[at] as NewJob }));
     const outcomes = await push(connection, encoded, spans);
-    await connection
-      .feature(Batches)
-      .apply(id, reportsOf(encoded, outcomes))
-      .catch((error: unknown) => {
-        throw outcomes.some(mayBeStored) ? partlyStored('add()', error) : error;
-      });
+    await batches.apply(id, reportsOf(encoded, outcomes)).catch((error: unknown) => {
+      throw outcomes.some(mayBeStored) ? partlyStored('add()', error) : error;
+    });
     if (outcomes.some((outcome) => 'error' in outcome))
       throw new PushManyException(
         encoded.map(({ job }) => job.id),
@@ -216,7 +210,7 @@ async function storeInTransaction(creation: Creation): Promise<readonly StoreOut
   assertWritten(outcomes);
   const { batch, parts } = firstRecords(creation, reportsOf(queued, outcomes));
   const writes = [...parts, records.creationOf(id, { ...batch, sealed: !request.open })];
-  for (const part of inParts(writes, ({ put }) => put?.value.length ?? 0))
+  for (const part of inParts(writes, { ...PART, sizeOf: ({ put }) => put?.value.length ?? 0 }))
     assertWritten(await records.client.store.write(part, { transaction: request.transaction }));
   return outcomes;
 }
@@ -302,19 +296,15 @@ async function withSpans<Result>(
 function encode(pushes: Pushes, batch: Membership, spans: PushSpans, place: number, isHeld: boolean): NewJob {
   const [first, ...later] = isHeld ? pushes.map((each) => ({ ...each, track: each.track ?? {} })) : pushes;
   const job = encodePush(first, spans.of(place), later, batch);
-  if (job.body.length * 3 <= MAX_TEMPLATE_BYTES || Buffer.byteLength(job.body) <= MAX_TEMPLATE_BYTES)
-    return job;
-  throw new UnserializableJobException(
-    `${first.call}: job ${first.definition.name} has ${Buffer.byteLength(job.body)} bytes, but the limit in a batch or ` +
-      `flow is ${MAX_TEMPLATE_BYTES}. Store large data elsewhere and pass a reference.`,
-  );
+  assertFitsRecord(first, job, 'in a batch or flow');
+  return job;
 }
 
 /** Stores jobs in parts, and stops after a part that fails. Errors are returned as outcomes. */
 async function push({ pusher }: QueueConnection, members: readonly Encoded[], spans: PushSpans) {
   const outcomes: StoreOutcome[] = [];
   let failure: Error | undefined;
-  for (const part of inParts(members, ({ job }) => job.body.length)) {
+  for (const part of inParts(members, { ...PART, sizeOf: ({ job }) => job.body.length })) {
     const error = failure;
     const stored: readonly StoreOutcome[] = error
       ? part.map(() => ({ status: 'refused', error }))
@@ -329,20 +319,6 @@ async function push({ pusher }: QueueConnection, members: readonly Encoded[], sp
     failure = stored.find((outcome) => 'error' in outcome)?.error;
   }
   return outcomes;
-}
-
-function inParts<Item>(items: readonly Item[], sizeOf: (item: Item) => number): Item[][] {
-  const parts: Item[][] = [];
-  let fits: ((item: Item) => boolean) | undefined;
-  for (const item of items) {
-    if (fits?.(item) !== true) {
-      fits = batchFiller({ ...PART, sizeOf });
-      fits(item);
-      parts.push([]);
-    }
-    parts.at(-1)?.push(item);
-  }
-  return parts;
 }
 
 function reportsOf(members: readonly Encoded[], outcomes: readonly StoreOutcome[]): MemberReport[] {

@@ -1,5 +1,5 @@
 import { isRejection, keepsFailedJobs, type StoreOutcome } from '../../contract/index.js';
-import { errorText, storeEach } from '../../queue/index.js';
+import { storeEach, summaryOf } from '../../queue/index.js';
 import {
   assertWritten,
   type JobTemplate,
@@ -179,11 +179,8 @@ export class BatchProgress {
             state === 'released' ? this.#heldJob(id, index) : this.#copyOfFailed(id, batch, index),
           ),
         );
-        const outcomes = await this.#push(
-          id,
-          state === 'released' ? this.#tracker : this.#retryTarget,
-          found,
-        );
+        const target = state === 'released' ? this.#tracker : this.#retryTarget;
+        const outcomes = await this.#push(id, target, found);
         const ended: MemberReport[] = [];
         for (const [place, index] of indexes.entries()) {
           const [job, outcome] = [found[place], outcomes[place] as StoreOutcome];
@@ -235,13 +232,8 @@ export class BatchProgress {
     jobs: readonly (JobTemplate | null)[],
     renew?: () => Promise<unknown>,
   ) {
-    const pushed = [
-      ...(await pushPending(
-        target,
-        jobs.filter((job) => job !== null),
-        renew,
-      )),
-    ];
+    const found = jobs.filter((job) => job !== null);
+    const pushed = [...(await pushPending(target, found, renew))];
     return jobs.map((job): StoreOutcome => {
       const outcome = (job && pushed.shift()) ?? {
         status: 'refused',
@@ -322,6 +314,5 @@ function pushedAt({ queue, header, body, delaySeconds }: JobTemplate, time: numb
 }
 
 function rejectionOf({ queue, header, body }: JobTemplate, error: Error): MemberFailure {
-  const { message } = errorText(error);
-  return { queue, header, body, attempts: 0, error: { name: error.name, message }, failedAt: Date.now() };
+  return { queue, header, body, attempts: 0, error: summaryOf(error), failedAt: Date.now() };
 }

@@ -10,11 +10,11 @@ import { secretsOf } from '../../jobs/index.js';
 import {
   EarlierResult,
   errorText,
-  failureOf,
   type Feature,
   type JobEnd,
   type QueueConnection,
   storedResult,
+  summaryOf,
 } from '../../queue/index.js';
 import {
   assertWritten,
@@ -258,17 +258,11 @@ function reportOf(job: QueuedJob, index: number, outcome: MemberOutcome): Member
   const state = MEMBER[outcome.state];
   if (outcome.state === 'cancelled') return { index, state };
   if (outcome.state === 'failed') {
-    const { error: name, message } = failureOf(outcome.error, 'fatal', secrets());
+    const error = summaryOf(outcome.error, secrets());
     const { header, body } = encodeEnvelope(job.body, job.header);
     const copy = { queue: job.queue, header, body: JSON.parse(body) as JobBody };
     const failedDelivery = outcome.cause && failedDeliveryOf(job, outcome.cause);
-    const failure = {
-      ...copy,
-      attempts: job.attempts,
-      error: { name, message },
-      failedAt: Date.now(),
-      failedDelivery,
-    };
+    const failure = { ...copy, attempts: job.attempts, error, failedAt: Date.now(), failedDelivery };
     return { index, state, failure };
   }
   const name = job.body.batch?.name;

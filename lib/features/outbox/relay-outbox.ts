@@ -1,5 +1,5 @@
-import { QueueConfigurationException, QueueServerException } from '../../contract/index.js';
-import type { Feature, QueueConnection } from '../../queue/index.js';
+import { QueueConfigurationException } from '../../contract/index.js';
+import { type Feature, ignoreOutage, type QueueConnection } from '../../queue/index.js';
 import { errorFields, type WorkerContext, type WorkerFeature, type WorkerLog } from '../../worker/index.js';
 import { outboxOf } from './outbox.js';
 import { Relay, type RelayObserver } from './relay.js';
@@ -24,9 +24,7 @@ function relayIn(connection: QueueConnection, { options: { queues }, log }: Work
         );
       }
       // Missing tables stop the worker. An outage of the database does not keep it from running the broker's jobs.
-      await outbox?.backend.connect().catch((error: unknown) => {
-        if (!(error instanceof QueueServerException)) throw error;
-      });
+      await outbox?.backend.connect().catch(ignoreOutage);
     },
     async whileFetching(signal) {
       if (outbox === null) return;

@@ -18,6 +18,7 @@ import {
   asError,
   failureOf,
   isQueued,
+  jobIn,
   MAX_REQUEST_LENGTH,
   type QueueConnection,
   requeueOf,
@@ -201,9 +202,9 @@ export class Relay {
   }
 
   /** No worker will see the job, so its status is recorded here. */
-  async #recordFailure({ queue, header, body }: NewJob, error: Error): Promise<void> {
-    const decoded = decodeItem({ queue, header, body, receipt: null, leaseSeconds: null });
-    if (decoded.kind === 'job') await this.#target.recordEnd(decoded.job, { state: 'failed', error });
+  async #recordFailure(stored: NewJob, error: Error): Promise<void> {
+    const job = jobIn(stored);
+    if (job !== null) await this.#target.recordEnd(job, { state: 'failed', error });
   }
 
   #unreadable(row: ReservedItem): Settlement {

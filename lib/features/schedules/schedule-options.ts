@@ -1,10 +1,15 @@
 import * as v from 'valibot';
 import { NAME } from '../../contract/index.js';
 import { describe, describeType } from '../../internal/describe.js';
-import { didYouMean } from '../../internal/near-miss.js';
 import { type EntriesOf, integer, must, oneOf, parseOptions } from '../../internal/options.js';
 import type { JobInstance } from '../../jobs/index.js';
-import { errorText, parsePushOptions, type PushOptions, type QueueConnection } from '../../queue/index.js';
+import {
+  assertKnownOptions,
+  errorText,
+  parsePushOptions,
+  type PushOptions,
+  type QueueConnection,
+} from '../../queue/index.js';
 import { TIMER_PREFIX } from '../../state/index.js';
 import { standardPattern, timingWarnings } from './spelling.js';
 import { nextTimeOf, offsetsOf, type TimingRule } from './timing.js';
@@ -114,12 +119,7 @@ export function parseSettings(
   if (typeof settings !== 'object' || settings === null)
     throw new Exception(`${call}: options must be an object, but got ${describeType(settings)}.`);
   const known = [...otherKeys, ...Object.keys(RULES.entries), ...PUSH_KEYS];
-  const unknown = Object.keys(settings).find((key) => !known.includes(key));
-  if (unknown !== undefined) {
-    throw new Exception(
-      `${call}: the option "${unknown}" is unknown.${didYouMean(unknown, known)} The options are ${known.join(', ')}.`,
-    );
-  }
+  assertKnownOptions(call, settings, known, [], Exception);
   const {
     cron = null,
     timeZone,

@@ -1,6 +1,5 @@
 import {
   type BrowsingBackend,
-  decodeItem,
   type FailedJobsBackend,
   FEATURES_VERSION,
   type JobBody,
@@ -11,7 +10,7 @@ import {
   type StoredJob,
 } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
-import type { WaitingJobs } from '../../queue/index.js';
+import { jobIn, type WaitingJobs } from '../../queue/index.js';
 import {
   cancelled,
   claimLeftMs,
@@ -199,10 +198,6 @@ async function mapFailed<T>(
 
 /** Decodes a stored job if it belongs to a batch, or if it or a later job of its chain is tracked. */
 function trackedJobOf(stored: StoredJob | StoredFailedJob | null): QueuedJob | null {
-  if (stored?.header?.v !== FEATURES_VERSION) return null;
-  const { queue, header, body } = stored;
-  const decoded = decodeItem({ queue, receipt: null, header, body, leaseSeconds: null });
-  if (decoded.kind !== 'job') return null;
-  const { job } = decoded;
-  return [job.body, ...job.body.chain].some(({ track, batch }) => track ?? batch) ? job : null;
+  const job = stored?.header?.v === FEATURES_VERSION ? jobIn(stored) : null;
+  return job && [job.body, ...job.body.chain].some(({ track, batch }) => track ?? batch) ? job : null;
 }

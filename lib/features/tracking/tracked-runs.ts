@@ -1,19 +1,16 @@
-import {
-  JobCancelledException,
-  QueueServerException,
-  SchemaOutdatedException,
-} from '../../contract/index.js';
+import { JobCancelledException, SchemaOutdatedException } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
   DEFAULT_CONNECTION,
   DeliveryData,
   errorText,
-  failureOf,
   type Feature,
   type HeldDelivery,
+  ignoreOutage,
   type QueueConnection,
   type ReadRecord,
   storedResult,
+  summaryOf,
   type Verdict,
 } from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
@@ -64,11 +61,7 @@ export class TrackedRuns implements Feature {
     const jobs = this.#worker.registry.definitions();
     if (!settings.track && !jobs.some((job) => job.track && (job.connection ?? DEFAULT_CONNECTION) === name))
       return;
-    try {
-      await this.#records.client.store.connect();
-    } catch (error) {
-      if (!(error instanceof QueueServerException)) throw error;
-    }
+    await this.#records.client.store.connect().catch(ignoreOutage);
   }
 
   async periodicTask(): Promise<number | null> {
@@ -173,10 +166,7 @@ export class TrackedRuns implements Feature {
   ): Promise<(running: JobRecord) => JobRecord> {
     const { job, definition } = delivery;
     const secrets = () => secretsOf(definition, job.args);
-    const errorOf = (thrown: unknown): JobRecord['error'] => {
-      const { error: name, message } = failureOf(thrown, 'fatal', secrets());
-      return { name, message };
-    };
+    const errorOf = (thrown: unknown) => summaryOf(thrown, secrets());
     if (verdict.action === 'succeed') {
       // A middleware may have swallowed the handler's error.
       const returned = await delivery.handling?.catch(() => undefined);

@@ -2,13 +2,12 @@ import type { JobBody, NewJob, QueuedJob, StateOutcome, StoreOutcome } from '../
 import { secretsOf } from '../../jobs/index.js';
 import {
   type CheckedPush,
-  errorText,
-  failureOf,
   type Feature,
   isQueued,
   type JobEnd,
   type QueueConnection,
   storeEach,
+  summaryOf,
 } from '../../queue/index.js';
 import { assertWritten, NEW_VERSION, type PushTarget } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
@@ -124,19 +123,18 @@ export class Tracker implements WorkerFeature, PushTarget {
   }
 
   async reject(job: NewJob, error: Error): Promise<void> {
-    const failure = { name: error.name, message: errorText(error).message };
     await this.records.update(job.id, (stored) => {
       const record = stored ?? waitingRecordOf(job);
-      return record.state === 'waiting' ? { ...finished(record, 'failed'), error: failure } : undefined;
+      return record.state === 'waiting'
+        ? { ...finished(record, 'failed'), error: summaryOf(error) }
+        : undefined;
     });
   }
 
   async recordEnd(job: QueuedJob, end: JobEnd): Promise<void> {
     if (job.body.track === undefined || !this.connection.hasStateStore || end.state === 'cancelled') return;
     // The job's class is not known here, so every argument counts as sensitive.
-    const failure =
-      end.state === 'failed' ? failureOf(end.error, 'fatal', secretsOf(null, job.args)) : undefined;
-    const error = failure && { name: failure.error, message: failure.message };
+    const error = end.state === 'failed' ? summaryOf(end.error, secretsOf(null, job.args)) : undefined;
     await this.records.update(job.id, (stored, view) => {
       const record = stored ?? waitingRecord(job.body, job.queue);
       if (record.state === 'succeeded') return undefined;
