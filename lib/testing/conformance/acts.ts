@@ -6,7 +6,7 @@ export type Act = (session: Session, job: QueuedJob) => Promise<void>;
 /** What can happen to a delivery. */
 export const acts = {
   ack: (session, job) => session.settler.ack(job),
-  fail: (session, job) => session.settler.fail(job, new Error('failed')),
+  fail: (session, job) => session.fail(job),
   release: (session, job) => session.settler.release(job),
   defer: (session, job) => session.settler.defer(job),
   requeue: (session, job) => session.settler.requeue(job),

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { type Act, acts } from './acts.js';
-import { type ConformanceCase, type Needs, topic } from './conformance-case.js';
+import { type Needs, topic } from './conformance-case.js';
 import { expectSame } from './expect.js';
 
 const attemptCase = topic('attempts');
@@ -16,7 +16,7 @@ interface Return {
 
 function withDelay(operation: 'release' | 'defer'): Act {
   return async (session, job) => {
-    await session.settler[operation](job, { delaySeconds: session.delaySeconds });
+    await session.settler[operation](job, session.delayed);
     await session.passDelay();
   };
 }
@@ -30,7 +30,7 @@ const returns: readonly Return[] = [
   { what: 'a give-back', needs: { freeDeferral: true }, adds: [0, 0], end: acts.requeue },
 ];
 
-export const attemptCases: readonly ConformanceCase[] = [
+export const attemptCases = [
   ...returns.map(({ what, needs, adds, end }) =>
     attemptCase(`${what} adds ${adds[0]} to attempts and ${adds[1]} to deferrals`, needs, async (session) => {
       let job = await session.pushAndTake('a');
@@ -78,14 +78,14 @@ export const attemptCases: readonly ConformanceCase[] = [
     { extend: true },
     async (session) => {
       const job = await session.pushAndTake('a');
-      await session.settler.extend(job, { seconds: session.leaseSeconds });
-      await session.settler.extend(job, { seconds: session.leaseSeconds });
+      await acts.extend(session, job);
+      await acts.extend(session, job);
       await session.settler.release(job);
       await session.expectAttempt(2);
     },
   ),
   attemptCase('one job’s attempts are not another’s', async (session) => {
-    await session.settler.release(await session.pushAndTake('a'), { delaySeconds: session.delaySeconds });
+    await session.settler.release(await session.pushAndTake('a'), session.delayed);
     await session.push('b');
     await session.expectAttempt(1);
   }),

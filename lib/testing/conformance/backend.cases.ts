@@ -1,12 +1,7 @@
 import assert from 'node:assert/strict';
-import {
-  canPause,
-  missingMethods,
-  type PausingBackend,
-  QueueNotConsumableException,
-} from '../../contract/index.js';
+import { canPause, missingMethods, QueueNotConsumableException } from '../../contract/index.js';
 import { ackOf } from './acts.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { SECOND, topic } from './conformance-case.js';
 import { expectSame, textsOf } from './expect.js';
 import type { Session } from './session.js';
 
@@ -14,12 +9,21 @@ const backendCase = topic('backend');
 const anyBackendCase = topic('backend', { delivers: [true, false] });
 const pauseCase = topic('pause', { pause: true });
 
-function pausable({ backend }: Session): PausingBackend {
+function setPaused({ backend, queue }: Session, isPaused: boolean): Promise<void> {
   assert.ok(canPause(backend));
-  return backend;
+  return isPaused ? backend.pauseQueue(queue) : backend.resumeQueue(queue);
 }
 
-export const backendCases: readonly ConformanceCase[] = [
+/** Waits for work on the case's queue, and expects none. */
+async function expectEmptyWait(
+  { backend, queue }: Session,
+  timeoutMs: number,
+  signal = new AbortController().signal,
+) {
+  expectSame(await backend.waitForWork([queue], { timeoutMs, limit: 1, signal }), [], 'waitForWork()');
+}
+
+export const backendCases = [
   anyBackendCase('says the same of itself as its harness does', async (session) => {
     expectSame(
       { ...session.backend.capabilities },
@@ -56,50 +60,40 @@ export const backendCases: readonly ConformanceCase[] = [
       "the item's lease",
     );
   }),
-  backendCase('a wait ends by its bound', async (session) => {
-    const options = { timeoutMs: 50, limit: 1, signal: new AbortController().signal };
-    expectSame(await session.backend.waitForWork([session.queue], options), [], 'waitForWork()');
-  }),
-  backendCase('a wait ends at once when its signal was aborted before', async (session) => {
-    const options = { timeoutMs: 600_000, limit: 1, signal: AbortSignal.abort() };
-    expectSame(await session.backend.waitForWork([session.queue], options), [], 'waitForWork()');
-  }),
+  backendCase('a wait ends by its bound', (session) => expectEmptyWait(session, 50)),
+  backendCase('a wait ends at once when its signal was aborted before', (session) =>
+    expectEmptyWait(session, 600_000, AbortSignal.abort()),
+  ),
   backendCase('a wait takes no longer for work on a queue that nobody asked for', async (session) => {
-    const options = { timeoutMs: 50, limit: 1, signal: new AbortController().signal };
-    const waiting = session.backend.waitForWork([session.queue], options);
     const other = session.anotherQueue();
-    await session.push('there', { queue: other });
-    expectSame(await waiting, [], 'waitForWork()');
+    await Promise.all([expectEmptyWait(session, 50), session.push('there', { queue: other })]);
     await session.expectNext('there', other);
   }),
   pauseCase('nothing is reserved from a paused queue; the rest goes on', async (session) => {
     await session.pushAll(['held', 'a']);
     const held = await session.take();
-    await pausable(session).pauseQueue(session.queue);
+    await setPaused(session, true);
     await session.expectNothing('it is paused');
     await session.push('b');
     await session.settler.release(held);
     await session.expectCounts({ ready: 3, reserved: 0, paused: true });
     await session.expectNothing('it is still paused');
-    await pausable(session).resumeQueue(session.queue);
+    await setPaused(session, false);
     await session.expectCounts({ ready: 3, paused: false });
-    expectSame((await session.takeMany(3)).length, 3, 'the number of resumed jobs');
+    await session.takeMany(3);
   }),
   pauseCase('other queues of the list go on', async (session) => {
     const other = session.anotherQueue();
     await session.push('paused');
     await session.push('running', { queue: other });
-    await pausable(session).pauseQueue(session.queue);
+    await setPaused(session, true);
     expectSame(textsOf(await session.gather(1, [session.queue, other])), ['running'], 'the delivered jobs');
     await session.expectCounts({ paused: false }, 'the other queue', other);
-    await pausable(session).resumeQueue(session.queue);
+    await setPaused(session, false);
   }),
   pauseCase('pausing and resuming twice is the same as once', async (session) => {
     await session.push('a');
-    await pausable(session).resumeQueue(session.queue);
-    await pausable(session).pauseQueue(session.queue);
-    await pausable(session).pauseQueue(session.queue);
-    await pausable(session).resumeQueue(session.queue);
+    for (const isPaused of [false, true, true, false]) await setPaused(session, isPaused);
     await session.expectNext('a');
   }),
   pauseCase(
@@ -107,22 +101,22 @@ export const backendCases: readonly ConformanceCase[] = [
     { extend: true },
     async (session) => {
       await session.pushAndTake('lost');
-      await session.push('due', { delaySeconds: session.delaySeconds });
-      await pausable(session).pauseQueue(session.queue);
+      await session.push('due', session.delayed);
+      await setPaused(session, true);
       await session.expireLease();
       await session.expectNothing('it is paused');
       await session.expectCounts({ ready: 2, delayed: 0, reserved: 0, paused: true });
-      await pausable(session).resumeQueue(session.queue);
-      expectSame((await session.takeMany(2)).length, 2, 'the number of resumed jobs');
+      await setPaused(session, false);
+      await session.takeMany(2);
     },
   ),
-  pauseCase('a pause holds for every process', { facilities: ['second'] }, async (session) => {
+  pauseCase('a pause holds for every process', SECOND, async (session) => {
     const other = await session.second();
     await session.push('a');
-    await pausable(session).pauseQueue(session.queue);
+    await setPaused(session, true);
     expectSame(await other.reserve([session.queue], 1), [], "another process's reserve()");
     expectSame((await other.counts(session.queue)).paused, true, "another process's paused flag");
-    await pausable(session).resumeQueue(session.queue);
+    await setPaused(session, false);
     expectSame((await session.available(1, other)).length, 1, 'the number of resumed jobs');
   }),
   backendCase(
@@ -144,7 +138,7 @@ export const backendCases: readonly ConformanceCase[] = [
     { delivers: false },
     async (session) => {
       await assert.rejects(async () => session.pop(1), QueueNotConsumableException);
-      await assert.rejects(() => session.connection.reserve([session.queue], 1), QueueNotConsumableException);
+      await assert.rejects(() => session.reserve(1), QueueNotConsumableException);
       await session.expectCounts({ ready: 0, oldestReadySeconds: null });
     },
   ),

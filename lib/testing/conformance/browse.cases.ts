@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { type BrowsingBackend, canBrowse, type JobState } from '../../contract/index.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { topic } from './conformance-case.js';
 import { allPages, expectSame } from './expect.js';
-import { Note, rawItem } from './fixtures.js';
+import { rawItem } from './fixtures.js';
 import type { Session } from './session.js';
 
 const browseCase = topic('browse', { browse: true });
@@ -18,12 +18,12 @@ async function idsIn(session: Session, state: JobState): Promise<string[]> {
   return jobs.map(({ id }) => id).toSorted();
 }
 
-export const browseCases: readonly ConformanceCase[] = [
+export const browseCases = [
   browseCase('jobs are listed by their state, by time', async (session) => {
     const held = await session.push('held');
     await session.take();
     const ready = await session.push('ready');
-    const delayed = await session.push('delayed', { delaySeconds: session.delaySeconds });
+    const delayed = await session.push('delayed', session.delayed);
     await session.push('elsewhere', { queue: session.anotherQueue() });
     expectSame(await idsIn(session, 'ready'), [ready], 'the ready jobs');
     expectSame(await idsIn(session, 'delayed'), [delayed], 'the delayed jobs');
@@ -48,7 +48,7 @@ export const browseCases: readonly ConformanceCase[] = [
     expectSame(seen.toSorted(), ids.toSorted(), 'the ids of all pages');
   }),
   browseCase('a job is found by its id, as it is stored', async (session) => {
-    const id = await session.push('a', { delaySeconds: session.delaySeconds });
+    const id = await session.push('a', session.delayed);
     const found = await browserOf(session).findJob(session.queue, id);
     assert.ok(found !== null, 'findJob() must find a waiting job.');
     expectSame([found.id, found.queue, found.state], [id, session.queue, 'delayed'], 'id, queue and state');
@@ -80,7 +80,7 @@ export const browseCases: readonly ConformanceCase[] = [
   }),
   browseCase('a ready or delayed job that is removed is gone', async (session) => {
     const ready = await session.push('ready');
-    const delayed = await session.push('delayed', { delaySeconds: session.delaySeconds });
+    const delayed = await session.push('delayed', session.delayed);
     await session.push('kept');
     for (const id of [ready, delayed]) {
       expectSame(await browserOf(session).removeJob(session.queue, id), true, 'removeJob()');
@@ -102,13 +102,12 @@ export const browseCases: readonly ConformanceCase[] = [
     expectSame((await session.take()).id, id, 'the next job');
   }),
   browseCase('a removal frees the unique key', { unique: true }, async (session) => {
-    const options = { queue: session.queue, uniqueKey: 'k' };
-    const id = await session.api.push(new Note('a'), options);
+    const id = await session.pushKey('k');
     await browserOf(session).removeJob(session.queue, String(id));
-    assert.notEqual(await session.api.push(new Note('b'), options), null);
+    assert.notEqual(await session.pushKey('k'), null);
   }),
   browseCase('a delayed job that is promoted is ready now', async (session) => {
-    const id = await session.push('a', { delaySeconds: session.delaySeconds });
+    const id = await session.push('a', session.delayed);
     expectSame(await browserOf(session).promoteJob(session.queue, id), true, 'promoteJob()');
     await session.expectCounts({ ready: 1, delayed: 0 });
     const job = await session.take();

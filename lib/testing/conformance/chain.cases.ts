@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { StaleJobHandleException } from '../../contract/index.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { topic } from './conformance-case.js';
 import { expectSame, textOf } from './expect.js';
 import { storeOf } from './failed.cases.js';
 import { Note } from './fixtures.js';
@@ -14,7 +14,7 @@ function pushChain(session: Session, texts: readonly string[], options: object =
   return session.api.chain(entries);
 }
 
-export const chainCases: readonly ConformanceCase[] = [
+export const chainCases = [
   chainCase('each job is there when the one before it was acknowledged, and not before', async (session) => {
     const ids = await pushChain(session, ['a', 'b', 'c']);
     for (const [index, text] of ['a', 'b', 'c'].entries()) {
@@ -31,7 +31,7 @@ export const chainCases: readonly ConformanceCase[] = [
       { job: new Note('a'), queue: session.queue },
       { job: new Note('b'), queue: other, delaySeconds: session.delaySeconds, maxAttempts: 4 },
     ]);
-    await session.settler.ack(await session.take());
+    await session.ackNext();
     await session.expectDelayed(other);
     const next = await session.take(other);
     expectSame([textOf(next), next.maxAttempts], ['b', 4], 'text and maxAttempts');
@@ -41,7 +41,7 @@ export const chainCases: readonly ConformanceCase[] = [
       { job: new Note('a'), queue: session.queue, metadata: { tenant: 'acme', step: '1' } },
       { job: new Note('b'), queue: session.queue, metadata: { step: '2' } },
     ]);
-    await session.settler.ack(await session.take());
+    await session.ackNext();
     expectSame({ ...(await session.take()).metadata }, { tenant: 'acme', step: '2' }, 'the metadata');
   }),
   chainCase('a step has its own priority', { priorityLevels: ['full', 'levels'] }, async (session) => {
@@ -65,7 +65,7 @@ export const chainCases: readonly ConformanceCase[] = [
   }),
   chainCase('a step that fails for good ends its chain', async (session) => {
     await pushChain(session, ['a', 'b']);
-    await session.settler.fail(await session.take(), new Error('no'));
+    await session.fail(await session.take());
     await session.expectCounts({ ready: 0 });
     await session.expectNothing('the chain has ended');
   }),
@@ -89,9 +89,9 @@ export const chainCases: readonly ConformanceCase[] = [
     async (session) => {
       await pushChain(session, ['a', 'b']);
       const job = await session.take();
-      await session.settler.fail(job, new Error('no'));
+      await session.fail(job);
       await storeOf(session).retryFailed(job.id, session.queue);
-      await session.settler.ack(await session.take());
+      await session.ackNext();
       await session.expectNext('b');
     },
   ),

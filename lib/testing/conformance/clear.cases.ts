@@ -1,22 +1,22 @@
 import assert from 'node:assert/strict';
 import { QueueNotClearableException } from '../../contract/index.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { SECOND, topic } from './conformance-case.js';
 import { at, expectSame, jobsOf, textOf } from './expect.js';
 import { Note } from './fixtures.js';
 
 const clearCase = topic('clear', { clear: true });
 
-export const clearCases: readonly ConformanceCase[] = [
+export const clearCases = [
   clearCase('ready and delayed jobs are removed and counted', async (session) => {
     await session.pushAll(['a', 'b', 'c']);
-    await session.pushAll(['x', 'y'], { delaySeconds: session.delaySeconds });
+    await session.pushAll(['x', 'y'], session.delayed);
     await session.expectCleared(5);
     await session.expectCounts({ ready: 0, delayed: 0 });
     await session.passDelay();
     await session.expectNothing('the jobs were removed');
   }),
   clearCase('a delayed job that is due is removed too', async (session) => {
-    await session.push('a', { delaySeconds: session.delaySeconds });
+    await session.push('a', session.delayed);
     await session.passDelay();
     await session.expectCleared(1);
     await session.expectNothing('the job was removed');
@@ -99,7 +99,7 @@ export const clearCases: readonly ConformanceCase[] = [
     for (const job of delivered) await session.settler.ack(job);
     await session.expectCounts({ ready: 0, delayed: 0 });
   }),
-  clearCase('what another process holds is left', { facilities: ['second'] }, async (session) => {
+  clearCase('what another process holds is left', SECOND, async (session) => {
     const other = await session.second();
     await session.pushAll(['held', 'a']);
     const held = at(jobsOf(await session.available(1, other)), 0);

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { type QueuedJob, StaleJobHandleException } from '../../contract/index.js';
-import type { QueueConnection } from '../../queue/index.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { SECOND, topic } from './conformance-case.js';
 import { expectSame, jobsOf } from './expect.js';
 import type { Session } from './session.js';
 
@@ -11,11 +10,7 @@ const concurrencyCase = topic('concurrency');
 const MOST_DELIVERIES = 1_000;
 
 /** Reserves until the queue is empty. Fails if it never is, because the backend repeats its deliveries. */
-async function drain(
-  session: Session,
-  limit: number,
-  connection: QueueConnection = session.connection,
-): Promise<QueuedJob[]> {
+async function drain(session: Session, limit: number, connection = session.connection): Promise<QueuedJob[]> {
   const jobs: QueuedJob[] = [];
   for (;;) {
     const batch = jobsOf(await session.available(limit, connection));
@@ -40,11 +35,11 @@ async function wereApplied(settlements: readonly Promise<void>[]): Promise<boole
   });
 }
 
-export const concurrencyCases: readonly ConformanceCase[] = [
+export const concurrencyCases = [
   ...[1, 7].map((limit) =>
     concurrencyCase(
       `two consumers that reserve ${limit} at a time never share a delivery`,
-      { facilities: ['second'] },
+      SECOND,
       async (session) => {
         const other = await session.second();
         const ids = await session.fill(120);
@@ -78,18 +73,14 @@ export const concurrencyCases: readonly ConformanceCase[] = [
       expectSame(new Set(jobs.map((job) => job.attempts)), new Set([2]), 'attempts');
     },
   ),
-  concurrencyCase(
-    'due jobs are promoted once, whoever looks at the same time',
-    { facilities: ['second'] },
-    async (session) => {
-      const other = await session.second();
-      const texts = Array.from({ length: 30 }, (_, index) => String(index));
-      const ids = await session.pushAll(texts, { delaySeconds: session.delaySeconds });
-      await session.passDelay();
-      const drained = await Promise.all([drain(session, 2), drain(session, 2, other)]);
-      expectEachOnce(drained.flat(), ids);
-    },
-  ),
+  concurrencyCase('due jobs are promoted once, whoever looks at the same time', SECOND, async (session) => {
+    const other = await session.second();
+    const texts = Array.from({ length: 30 }, (_, index) => String(index));
+    const ids = await session.pushAll(texts, session.delayed);
+    await session.passDelay();
+    const drained = await Promise.all([drain(session, 2), drain(session, 2, other)]);
+    expectEachOnce(drained.flat(), ids);
+  }),
   concurrencyCase('pushes at the same time are all stored', async (session) => {
     const ids = await Promise.all(Array.from({ length: 50 }, (_, index) => session.push(String(index))));
     expectEachOnce(await drain(session, 50), ids);
@@ -149,7 +140,6 @@ export const concurrencyCases: readonly ConformanceCase[] = [
           if (job === null) return;
           await session.settler.ack(job);
           done.push(job.id);
-          if (done.length === total) return;
         }
       };
       await Promise.all([push(), consume()]);

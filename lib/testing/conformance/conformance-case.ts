@@ -14,6 +14,9 @@ export type Needs = {
   readonly holds?: string;
 };
 
+export const CLOCK: Needs = { facilities: ['clock'] };
+export const SECOND: Needs = { facilities: ['second'] };
+
 /** Lists what the backend lacks, such as "capability clear: true". It is empty when the case applies. */
 export function unmetNeeds(needs: Needs, harness: ConformanceHarness): readonly string[] {
   const { facilities = [], holds, ...capabilities } = needs;

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { type Consumption, QueuedJob, QueueNotConsumableException } from '../../contract/index.js';
 import { Wakeup } from '../../internal/time.js';
 import type { ReserveResult } from '../../queue/index.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { topic } from './conformance-case.js';
 import { expectSame, jobOf, textOf } from './expect.js';
 import { rawItem } from './fixtures.js';
 import type { Session } from './session.js';
@@ -48,7 +48,7 @@ async function consuming(
   }
 }
 
-export const consumeCases: readonly ConformanceCase[] = [
+export const consumeCases = [
   consumeCase('what is there and what is pushed later comes by itself, oldest first', async (session) => {
     await session.pushAll(['a', 'b']);
     await consuming(session, 10, async (inbox) => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { CLOCK, SECOND, topic } from './conformance-case.js';
 import { at, expectSame } from './expect.js';
 import type { Session } from './session.js';
 
@@ -12,6 +12,10 @@ async function ageOf(session: Session): Promise<number> {
   const { oldestReadySeconds } = await session.counts();
   assert.ok(oldestReadySeconds !== null, 'oldestReadySeconds must not be null.');
   return oldestReadySeconds;
+}
+
+async function expectSize({ connection, queue }: Session, size: number): Promise<void> {
+  expectSame(await connection.size(queue), size, 'size()');
 }
 
 async function expectListed(session: Session, queue: string, isListed: boolean, what: string): Promise<void> {
@@ -32,7 +36,7 @@ async function expectEventually(session: Session, ready: number): Promise<void> 
   }
 }
 
-export const countCases: readonly ConformanceCase[] = [
+export const countCases = [
   countCase('a queue that never existed counts nothing', async (session) => {
     const { ready, delayed, reserved, oldestReadySeconds, paused } = await session.counts();
     expectSame(ready, 0, 'ready');
@@ -40,7 +44,7 @@ export const countCases: readonly ConformanceCase[] = [
     assert.ok(reserved === 0 || reserved === null, 'reserved must be 0 or null.');
     expectSame(oldestReadySeconds, null, 'oldestReadySeconds');
     expectSame(paused, false, 'paused');
-    expectSame(await session.connection.size(session.queue), 0, 'size()');
+    await expectSize(session, 0);
   }),
   countCase('ready jobs are counted', async (session) => {
     await session.pushAll(['a', 'b', 'c']);
@@ -48,12 +52,12 @@ export const countCases: readonly ConformanceCase[] = [
   }),
   countCase('delayed jobs are counted apart, and by size() too', async (session) => {
     await session.push('now');
-    await session.pushAll(['x', 'y'], { delaySeconds: session.delaySeconds });
+    await session.pushAll(['x', 'y'], session.delayed);
     await session.expectCounts({ ready: 1, delayed: 2, reserved: 0 });
-    expectSame(await session.connection.size(session.queue), 3, 'size()');
+    await expectSize(session, 3);
   }),
   countCase('a delayed job that is due counts as ready, before anyone looked for it', async (session) => {
-    await session.push('a', { delaySeconds: session.delaySeconds });
+    await session.push('a', session.delayed);
     await session.passDelay();
     await session.expectCounts({ ready: 1, delayed: 0 });
   }),
@@ -61,7 +65,7 @@ export const countCases: readonly ConformanceCase[] = [
     await session.pushAll(['a', 'b', 'c']);
     await session.takeMany(2);
     await session.expectCounts({ ready: 1, delayed: 0, reserved: 2 });
-    expectSame(await session.connection.size(session.queue), 1, 'size()');
+    await expectSize(session, 1);
   }),
   countCase(
     'a reservation that expired counts as ready, before anyone reclaimed it',
@@ -71,17 +75,16 @@ export const countCases: readonly ConformanceCase[] = [
       await session.take();
       await session.expireLease();
       await session.expectCounts({ ready: 2, reserved: 0 });
-      expectSame(await session.connection.size(session.queue), 2, 'size()');
+      await expectSize(session, 2);
     },
   ),
   countCase('counting changes nothing', async (session) => {
     await session.pushAll(['a', 'b']);
     await session.take();
-    await session.push('c', { delaySeconds: session.delaySeconds });
-    const first = await session.counts();
+    await session.push('c', session.delayed);
+    const { oldestReadySeconds: _first, ...expected } = await session.counts();
     for (let round = 0; round < 5; round += 1) {
       const { oldestReadySeconds: _age, ...counts } = await session.counts();
-      const { oldestReadySeconds: _first, ...expected } = first;
       expectSame(counts, expected, 'repeated counts');
     }
     await session.expectAttempt(1);
@@ -100,7 +103,7 @@ export const countCases: readonly ConformanceCase[] = [
     await session.expectCounts({ ready: 1, delayed: 0, reserved: 0 }, 'a pushed job');
     const first = await session.take();
     await session.expectCounts({ ready: 0, delayed: 0, reserved: 1 }, 'a reserved job');
-    await settler.release(first, { delaySeconds: session.delaySeconds });
+    await settler.release(first, session.delayed);
     await session.expectCounts({ ready: 0, delayed: 1, reserved: 0 }, 'a delayed job');
     await session.passDelay();
     await session.expectCounts({ ready: 1, delayed: 0, reserved: 0 }, 'a due job');
@@ -108,7 +111,7 @@ export const countCases: readonly ConformanceCase[] = [
     await session.expectCounts({ ready: 0, delayed: 0, reserved: 0 }, 'an acked job');
   }),
   countCase('failed jobs are counted as far as the backend keeps them', async (session) => {
-    await session.settler.fail(await session.pushAndTake('a'), new Error('given up on'));
+    await session.fail(await session.pushAndTake('a'));
     const { ready, reserved, failed } = await session.counts();
     expectSame(ready, 0, 'ready');
     expectSame(reserved, 0, 'reserved');
@@ -116,10 +119,10 @@ export const countCases: readonly ConformanceCase[] = [
       assert.ok(failed === 0 || failed === null, 'failed must be 0 or null.');
     if (session.backend.capabilities.failedJobs === 'yes') expectSame(failed, 1, 'failed');
   }),
-  countCase('another process counts the same', { facilities: ['second'] }, async (session) => {
+  countCase('another process counts the same', SECOND, async (session) => {
     const other = await session.second();
     await session.pushAll(['a', 'b']);
-    await session.push('c', { delaySeconds: session.delaySeconds });
+    await session.push('c', session.delayed);
     await session.take();
     const { oldestReadySeconds: _here, ...here } = await session.counts();
     const { oldestReadySeconds: _there, ...there } = await other.counts(session.queue);
@@ -139,18 +142,17 @@ export const countCases: readonly ConformanceCase[] = [
         (await ageOf(session)) >= session.delaySeconds - 0.01,
         'The age must be that of the oldest job.',
       );
-      await session.settler.ack(await session.take());
+      await session.ackNext();
       assert.ok((await ageOf(session)) < session.delaySeconds, 'An acked job must not count.');
     },
   ),
   countCase('there is no age without a ready job', async (session) => {
-    await session.push('delayed', { delaySeconds: session.delaySeconds });
-    await session.push('held');
-    await session.take();
+    await session.push('delayed', session.delayed);
+    await session.pushAndTake('held');
     await session.expectCounts({ ready: 0, oldestReadySeconds: null });
   }),
-  countCase('a delay does not count as waiting', { facilities: ['clock'] }, async (session) => {
-    await session.push('a', { delaySeconds: session.delaySeconds });
+  countCase('a delay does not count as waiting', CLOCK, async (session) => {
+    await session.push('a', session.delayed);
     await session.passDelay();
     const age = await ageOf(session);
     assert.ok(
@@ -160,11 +162,11 @@ export const countCases: readonly ConformanceCase[] = [
   }),
   countCase(
     'the age is that of the job waiting longest, also behind delayed and lost ones',
-    { facilities: ['clock'] },
+    CLOCK,
     async (session) => {
       await session.pushAndTake('held');
       await session.push('waiting');
-      await session.push('delayed', { delaySeconds: session.delaySeconds });
+      await session.push('delayed', session.delayed);
       await session.passDelay();
       const age = await ageOf(session);
       assert.ok(age >= session.delaySeconds, `Expected the waiting job’s age, but got ${age} s.`);
@@ -199,8 +201,7 @@ export const countCases: readonly ConformanceCase[] = [
   listCase('names a queue whose jobs are delayed or reserved', async (session) => {
     const [delayed, held] = [session.anotherQueue(), session.anotherQueue()];
     await session.push('x', { queue: delayed, delaySeconds: session.delaySeconds });
-    await session.push('x', { queue: held });
-    await session.take(held);
+    await session.pushAndTake('x', { queue: held });
     await expectListed(session, delayed, true, 'a queue with a delayed job');
     await expectListed(session, held, true, 'a queue with a reserved job');
     await expectListed(session, session.queue, false, 'an unused queue');
@@ -213,7 +214,7 @@ export const countCases: readonly ConformanceCase[] = [
     await session.settler.ack(at(jobs, 1));
     await expectListed(session, session.queue, false, 'an empty queue');
   }),
-  listCase('names a queue that another process filled', { facilities: ['second'] }, async (session) => {
+  listCase('names a queue that another process filled', SECOND, async (session) => {
     const other = await session.second();
     await session.push('a');
     assert.ok((await other.queues()).includes(session.queue), 'Another process must list the queue.');

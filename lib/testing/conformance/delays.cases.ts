@@ -1,4 +1,4 @@
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { SECOND, topic } from './conformance-case.js';
 import { expectInvalid, expectSame, jobsOf, textOf } from './expect.js';
 
 const delayCase = topic('delays');
@@ -7,7 +7,7 @@ const YEAR = 365 * 86_400;
 /** Delays that need an injected clock. Each is checked shortly before and after its end. */
 const lengths: readonly number[] = [2, 2.9, 59, 3_600, 86_400, 30 * 86_400, YEAR, 30 * YEAR, 1e10];
 
-export const delayCases: readonly ConformanceCase[] = [
+export const delayCases = [
   ...lengths.map((delaySeconds) =>
     delayCase(
       `a delay of ${delaySeconds} s is a floor`,
@@ -24,7 +24,7 @@ export const delayCases: readonly ConformanceCase[] = [
     ),
   ),
   delayCase('a delayed job comes when its delay is over, and not before', async (session) => {
-    await session.push('later', { delaySeconds: session.delaySeconds });
+    await session.push('later', session.delayed);
     await session.expectDelayed();
     const job = await session.take();
     expectSame(textOf(job), 'later', 'the job after its delay');
@@ -41,12 +41,12 @@ export const delayCases: readonly ConformanceCase[] = [
     await session.expectNext('now');
   }),
   delayCase('a released job waits for its delay', async (session) => {
-    await session.settler.release(await session.pushAndTake('a'), { delaySeconds: session.delaySeconds });
+    await session.settler.release(await session.pushAndTake('a'), session.delayed);
     await session.expectDelayed();
     await session.expectAttempt(2);
   }),
   delayCase('a deferred job waits for its delay', async (session) => {
-    await session.settler.defer(await session.pushAndTake('a'), { delaySeconds: session.delaySeconds });
+    await session.settler.defer(await session.pushAndTake('a'), session.delayed);
     await session.expectDelayed();
     const job = await session.take();
     if (session.backend.capabilities.freeDeferral)
@@ -80,37 +80,33 @@ export const delayCases: readonly ConformanceCase[] = [
   }),
   delayCase('of many jobs that fall due together none is lost', async (session) => {
     const count = 230;
-    await session.fill(count, { delaySeconds: session.delaySeconds });
+    await session.fill(count, session.delayed);
     await session.expectDelayed();
-    const seen = new Set((await session.takeMany(count)).map(textOf));
+    const seen = new Set(await session.takeTexts(count));
     expectSame(seen.size, count, 'the number of distinct jobs');
     await session.expectNothing('each job was already delivered');
   }),
   delayCase('a due job and jobs pushed later are all found', async (session) => {
-    await session.push('due', { delaySeconds: session.delaySeconds });
+    await session.push('due', session.delayed);
     await session.pushAll(['a', 'b']);
     await session.passDelay();
-    const texts = (await session.takeMany(3)).map(textOf);
+    const texts = await session.takeTexts(3);
     expectSame(texts.toSorted(), ['a', 'b', 'due'], 'the delivered jobs');
   }),
   delayCase('a due job on one queue is found behind an empty one', async (session) => {
     const empty = session.anotherQueue();
-    await session.push('due', { delaySeconds: session.delaySeconds });
+    await session.push('due', session.delayed);
     await session.passDelay();
     const [job] = jobsOf(await session.gather(1, [empty, session.queue]));
     expectSame(job && textOf(job), 'due', 'the delivered job');
   }),
-  delayCase(
-    'another process sees the delay as this one does',
-    { facilities: ['second'] },
-    async (session) => {
-      const other = await session.second();
-      await session.push('later', { delaySeconds: session.delaySeconds });
-      expectSame(await other.reserve([session.queue], 1), [], "another process's reserve()");
-      await session.passDelay();
-      expectSame(jobsOf(await session.available(1, other)).length, 1, "another process's deliveries");
-    },
-  ),
+  delayCase('another process sees the delay as this one does', SECOND, async (session) => {
+    const other = await session.second();
+    await session.push('later', session.delayed);
+    expectSame(await other.reserve([session.queue], 1), [], "another process's reserve()");
+    await session.passDelay();
+    expectSame(jobsOf(await session.available(1, other)).length, 1, "another process's deliveries");
+  }),
   delayCase('a delay above the backend’s longest is refused and nothing is stored', async (session) => {
     const longest = session.backend.capabilities.maxPushDelaySeconds;
     if (longest === Infinity) {

@@ -6,9 +6,9 @@ import {
   MAX_FAILED_SCAN,
   type StoredFailedJob,
 } from '../../contract/index.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
-import { allPages, at, expectEach, expectInvalid, expectSame, textOf } from './expect.js';
-import { malformedKinds, Note, rawItem } from './fixtures.js';
+import { SECOND, topic } from './conformance-case.js';
+import { allPages, at, expectEach, expectInvalid, expectSame } from './expect.js';
+import { malformedKinds, rawItem } from './fixtures.js';
 import type { Session } from './session.js';
 
 const failedCase = topic('failed', { failedJobs: ['yes', 'scan'] });
@@ -34,7 +34,7 @@ async function failNote(session: Session, text: string, options: { queue?: strin
 /** How far the server's clock may differ from ours. */
 const SKEW_MS = 60_000;
 
-export const failedCases: readonly ConformanceCase[] = [
+export const failedCases = [
   failedCase('a failed job is kept as it was, with what went wrong and when', async (session) => {
     const before = Date.now();
     await session.settler.release(
@@ -62,7 +62,7 @@ export const failedCases: readonly ConformanceCase[] = [
         async (session) => {
           const raw = make();
           await session.storeRaw(raw);
-          await session.poll([session.queue]);
+          await session.poll();
           const stored = at(await listed(session), 0);
           expectSame(Buffer.from(stored.body), Buffer.from(raw.body), 'the stored bytes');
           expectSame(stored.failure.cause, 'undecodable', 'the cause');
@@ -83,7 +83,7 @@ export const failedCases: readonly ConformanceCase[] = [
   failedCase('a stale fail keeps nothing', { fencedSettlement: true }, async (session) => {
     const job = await session.pushAndTake('a');
     await session.settler.ack(job);
-    await assert.rejects(() => session.settler.fail(job, new Error('late')));
+    await assert.rejects(() => session.fail(job));
     expectSame(await listed(session), [], 'the failed jobs');
   }),
   failedCase('a clear leaves failed jobs', { clear: true }, async (session) => {
@@ -119,10 +119,7 @@ export const failedCases: readonly ConformanceCase[] = [
     expectSame(await storeOf(session).findFailed(id, session.queue), null, 'findFailed()');
     expectSame(
       await storeOf(session).listFailed({ queue: session.queue, limit: 5 }),
-      {
-        jobs: [],
-        cursor: null,
-      },
+      { jobs: [], cursor: null },
       'listFailed()',
     );
   }),
@@ -175,7 +172,7 @@ export const failedCases: readonly ConformanceCase[] = [
     await session.settler.release(await session.pushAndTake('a', { priority: 0, maxAttempts: 3 }));
     await session.settler.defer(await session.take());
     const job = await session.take();
-    await session.settler.fail(job, new Error('no'));
+    await session.fail(job);
     expectSame(await storeOf(session).retryFailed(job.id, session.queue), 'retried', 'retryFailed()');
     await session.expectCounts({ ready: 1, failed: 0 });
     const again = await session.take();
@@ -189,7 +186,7 @@ export const failedCases: readonly ConformanceCase[] = [
   }),
   failedCase('a retry keeps the priority', { priorityLevels: 'full' }, async (session) => {
     const job = await session.pushAndTake('low', { priority: -5 });
-    await session.settler.fail(job, new Error('no'));
+    await session.fail(job);
     await storeOf(session).retryFailed(job.id, session.queue);
     await session.push('plain');
     await session.expectOrder(['plain', 'low']);
@@ -207,29 +204,28 @@ export const failedCases: readonly ConformanceCase[] = [
     await failNote(session, 'there', { queue: other });
     const result = await storeOf(session).retryAllFailed(session.queue);
     expectSame({ ...result }, { retried: 3, duplicates: 0 }, 'retryAllFailed()');
-    expectSame((await session.takeMany(3)).length, 3, 'the number of retried jobs');
+    await session.takeMany(3);
     await session.expectCounts({ ready: 0, failed: 1 }, 'the other queue', other);
   }),
   failedCase('a retry of all brings back the oldest failure first', async (session) => {
     const texts = ['a', 'b', 'c', 'd', 'e'];
     for (const text of texts) await failNote(session, text);
     await storeOf(session).retryAllFailed(session.queue);
-    session.expectTexts((await session.takeMany(texts.length)).map(textOf), texts);
+    await session.expectDelivered(texts);
   }),
   failedCase(
     'a retry whose unique key is held by another job is a duplicate and stays',
     { unique: true },
     async (session) => {
-      const options = { queue: session.queue, uniqueKey: 'k' };
-      const id = await session.api.push(new Note('first'), options);
-      await session.settler.fail(await session.take(), new Error('no'));
-      await session.api.push(new Note('second'), options);
+      const id = await session.pushKey('k');
+      await session.fail(await session.take());
+      await session.pushKey('k');
       const retry = () => storeOf(session).retryFailed(String(id), session.queue);
       expectSame(await retry(), 'duplicate', 'a retry with a held key');
       await session.expectCounts({ ready: 1, failed: 1 });
-      await session.settler.ack(await session.take());
+      await session.ackNext();
       expectSame(await retry(), 'retried', 'a retry with a free key');
-      expectSame(await session.api.push(new Note('third'), options), null, 'a duplicate of the retried job');
+      expectSame(await session.pushKey('k'), null, 'a duplicate of the retried job');
     },
   ),
 
@@ -251,7 +247,7 @@ export const failedCases: readonly ConformanceCase[] = [
     expectSame(await listed(session), [], 'the failed jobs');
     await session.expectCounts({ failed: 1 }, 'the other queue', other);
   }),
-  failedCase('another process sees the same failed jobs', { facilities: ['second'] }, async (session) => {
+  failedCase('another process sees the same failed jobs', SECOND, async (session) => {
     const id = await failNote(session, 'a');
     const { backend } = await session.second();
     assert.ok(keepsFailedJobs(backend));

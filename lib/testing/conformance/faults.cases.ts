@@ -8,7 +8,7 @@ import {
   StaleJobHandleException,
 } from '../../contract/index.js';
 import { ackOf, type Act, acts } from './acts.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { topic } from './conformance-case.js';
 import { at, expectSame, withText } from './expect.js';
 import type { Session } from './session.js';
 
@@ -35,7 +35,7 @@ async function expectUnknown(session: Session, part: 'request' | 'answer', act: 
 async function drain(session: Session, atLeast = 0): Promise<string[]> {
   const ids: string[] = [];
   for (;;) {
-    const [item] = ids.length < atLeast ? [await session.poll([session.queue])] : await session.available(1);
+    const [item] = ids.length < atLeast ? [await session.poll()] : await session.available(1);
     if (item === undefined) return ids;
     assert.ok('handle' in item, 'The queue must contain only valid jobs.');
     ids.push(item.id);
@@ -43,7 +43,7 @@ async function drain(session: Session, atLeast = 0): Promise<string[]> {
   }
 }
 
-export const faultCases: readonly ConformanceCase[] = [
+export const faultCases = [
   // Deliveries that end when their channel closes.
   lostCase('a delivery whose channel was closed is told so, and comes again', async (session) => {
     const job = await session.pushAndTake('a');

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { WireValue } from '../../contract/index.js';
 import { ackOf } from './acts.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { topic } from './conformance-case.js';
 import { expectSame } from './expect.js';
 import { goodHeader, Parcel } from './fixtures.js';
 import type { Session } from './session.js';
@@ -79,13 +79,12 @@ async function storeWithEnding(session: Session, ending: string): Promise<string
   return body;
 }
 
-export const fidelityCases: readonly ConformanceCase[] = [
+export const fidelityCases = [
   ...values.map(([what, value]) =>
     fidelityCase(`${what} comes back equal`, async (session) => {
-      // Checks the value at the first delivery, and again after a release.
       const first = await session.pushAndTake(new Parcel(value));
       expectSame(first.args['contents'], value, 'the first delivery');
-      await session.settler.release(first, { delaySeconds: session.delaySeconds });
+      await session.settler.release(first, session.delayed);
       await session.passDelay();
       const second = await session.take();
       expectSame(second.args['contents'], value, 'the delivery after a release');
@@ -116,7 +115,7 @@ export const fidelityCases: readonly ConformanceCase[] = [
     const { settler } = session;
     await settler.release(await session.take());
     await settler.defer(await session.take());
-    await settler.release(await session.take(), { delaySeconds: session.delaySeconds });
+    await settler.release(await session.take(), session.delayed);
     await session.passDelay();
     const item = await session.item();
     expectSame(item.body, body, 'the body after every transition');

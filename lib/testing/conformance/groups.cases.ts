@@ -10,7 +10,7 @@ import {
   type QueuedJob,
   StaleJobHandleException,
 } from '../../contract/index.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { topic } from './conformance-case.js';
 import { allPages, at, expectSame, jobsOf, textOf, textsOf } from './expect.js';
 import { goodBody, Note } from './fixtures.js';
 import type { Session } from './session.js';
@@ -18,6 +18,10 @@ import type { Session } from './session.js';
 export function groupsOf({ backend }: Session): GroupingBackend {
   assert.ok(hasGroups(backend), 'The capability groups needs the methods pauseFor() and limitStatus().');
   return backend;
+}
+
+export function pauseFor(s: Session, name: string | null, seconds = s.delaySeconds): Promise<void> {
+  return groupsOf(s).pauseFor(s.queue, name, seconds);
 }
 
 /** Pushes notes such as "a1", whose first letter is their group. A note that begins with "-" has no group. */
@@ -41,7 +45,7 @@ function expectRounds(texts: readonly string[], ...rounds: string[][]): void {
 
 const group = topic('groups', { groups: true });
 
-export const groupCases: readonly ConformanceCase[] = [
+export const groupCases = [
   group('an item names the group that it was reserved from, and a plain item names none', async (s) => {
     const names = ['a', 'A', 'a ', 'é', 'e', '0', '00', 'null', '\'|{x}:%_\\"', '😀', '界'.repeat(128)];
     for (const name of names) await s.push('grouped', { group: name });
@@ -53,7 +57,7 @@ export const groupCases: readonly ConformanceCase[] = [
 
   group('groups take turns, and the jobs without a group share one turn', async (s) => {
     await pushGrouped(s, 'a1', 'a2', 'a3', 'a4', '-1', '-2', '-3', 'b1', 'b2');
-    const texts = (await s.takeMany(9)).map(textOf);
+    const texts = await s.takeTexts(9);
     expectRounds(texts, ['-1', 'a1', 'b1'], ['-2', 'a2', 'b2'], ['-3', 'a3'], ['a4']);
   }),
 
@@ -67,7 +71,7 @@ export const groupCases: readonly ConformanceCase[] = [
     await s.fill(200, { group: 'a' });
     await s.take();
     await pushGrouped(s, 'b1');
-    assert.ok((await s.takeMany(2)).map(textOf).includes('b1'), 'The new group did not get the next turn.');
+    assert.ok((await s.takeTexts(2)).includes('b1'), 'The new group did not get the next turn.');
   }),
 
   group('priorities and deferrals order the jobs within a group', { priorityLevels: 'full' }, async (s) => {
@@ -91,7 +95,7 @@ export const groupCases: readonly ConformanceCase[] = [
 
   group('a job stays in its group when it is released, and when its lease expires', async (s) => {
     await pushGrouped(s, 'a1');
-    await s.settler.release(await s.take(), { delaySeconds: s.delaySeconds });
+    await s.settler.release(await s.take(), s.delayed);
     await s.expectCounts({ ready: 0, delayed: 1, reserved: 0 });
     await s.passDelay();
     const second = await s.item();
@@ -115,19 +119,18 @@ export const groupCases: readonly ConformanceCase[] = [
   }),
 
   group('a unique key holds across the groups and the plain jobs of a queue', { unique: true }, async (s) => {
-    const push = (name: string | null) =>
-      s.api.push(new Note('x'), { queue: s.queue, uniqueKey: 'key', group: name });
+    const push = (name: string | null) => s.pushKey('key', { group: name });
     assert.ok((await push('a')) !== null);
     expectSame([await push('a'), await push('b'), await push(null)], [null, null, null], 'the duplicates');
-    await s.settler.ack(await s.take());
+    await s.ackNext();
     assert.ok((await push('b')) !== null, 'The ack did not free the key.');
   }),
 
   group('pushMany() and a chain store each job in its own group', async (s) => {
     const entries = ['a', null, 'b'].map((name) => ({ job: new Note(String(name)), group: name }));
     await s.api.chain(entries, { queue: s.queue });
-    await s.settler.ack(await s.take());
-    await s.settler.ack(await s.take());
+    await s.ackNext();
+    await s.ackNext();
     expectSame((await s.item()).group, 'b', 'the group of the last step');
     await s.api.pushMany(entries, { queue: s.queue });
     expectSame((await s.items(3)).map((item) => item.group).toSorted(), ['a', 'b', undefined], 'the groups');
@@ -141,7 +144,7 @@ export const groupCases: readonly ConformanceCase[] = [
       const envelope = encodeEnvelope(body, { leaseSeconds: null, priority: 0, uniqueKey: null });
       await s.backend.store([{ id: body.id, queue: s.queue, delaySeconds: 0, ...envelope }]);
       await pushGrouped(s, 'a4');
-      await groupsOf(s).pauseFor(s.queue, 'a', s.delaySeconds);
+      await pauseFor(s, 'a');
       await s.expectNothing('the group is paused');
       await s.expectCounts({ ready: 4, delayed: 0, reserved: 0 });
       await s.passDelay();
@@ -154,9 +157,9 @@ export const groupCases: readonly ConformanceCase[] = [
   group('a failed job returns to its group when it is retried', { failedJobs: 'yes' }, async (s) => {
     assert.ok(keepsFailedJobs(s.backend));
     const id = await s.push('a1', { group: 'a' });
-    await s.settler.fail(await s.take(), new Error('failed'));
+    await s.fail(await s.take());
     await s.expectCounts({ ready: 0, reserved: 0, failed: 1 });
-    await groupsOf(s).pauseFor(s.queue, 'a', s.delaySeconds);
+    await pauseFor(s, 'a');
     expectSame(await s.backend.retryFailed(id), 'retried', 'retryFailed()');
     await s.expectNothing('the group is paused');
     await s.passDelay();
@@ -237,8 +240,8 @@ export const groupCases: readonly ConformanceCase[] = [
     const other = s.anotherQueue();
     await pushGrouped(s, 'a1', 'b1', '-1');
     await s.push('elsewhere', { queue: other, group: 'a' });
-    await groupsOf(s).pauseFor(s.queue, 'a', s.delaySeconds * 2 + s.slackSeconds);
-    await groupsOf(s).pauseFor(s.queue, 'a', s.delaySeconds / 2);
+    await pauseFor(s, 'a', s.delaySeconds * 2 + s.slackSeconds);
+    await pauseFor(s, 'a', s.delaySeconds / 2);
     for (const job of await expectStarts(s, 'b1', '-1')) await s.settler.ack(job);
     await s.expectNext('elsewhere', other);
     await s.passDelay();
@@ -250,7 +253,7 @@ export const groupCases: readonly ConformanceCase[] = [
   group('a pause outlives the last job of its group', async (s) => {
     await pushGrouped(s, 'a1');
     const job = await s.take();
-    await groupsOf(s).pauseFor(s.queue, 'a', s.delaySeconds);
+    await pauseFor(s, 'a');
     await s.settler.ack(job);
     await s.expectNothing('the queue is empty');
     await pushGrouped(s, 'a2');

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { CLOCK, topic } from './conformance-case.js';
 import { at, expectInvalid, expectSame, jobsOf, textOf } from './expect.js';
 import { LONG_LEASE_SECONDS, LongLeaseNote, SHORT_LEASE_SECONDS, ShortLeaseNote } from './fixtures.js';
 
 const leaseCase = topic('leases', { extend: true });
 
-export const leaseCases: readonly ConformanceCase[] = [
+export const leaseCases = [
   leaseCase('a reserved job is nobody else’s until its lease ends', async (session) => {
     await session.pushAndTake('a');
     await session.expectNothing('the job is reserved');
@@ -14,7 +14,7 @@ export const leaseCases: readonly ConformanceCase[] = [
     await session.expireLease();
     await session.expectNext('a');
   }),
-  leaseCase('a lease lasts to its last second', { facilities: ['clock'] }, async (session) => {
+  leaseCase('a lease lasts to its last second', CLOCK, async (session) => {
     await session.push('a');
     const end = session.now + session.leaseSeconds;
     await session.take();
@@ -76,7 +76,7 @@ export const leaseCases: readonly ConformanceCase[] = [
     await session.settler.ack(job);
     await session.expectNothing('the default lease has not ended');
   }),
-  leaseCase('a job’s own longer lease ends later', { facilities: ['clock'] }, async (session) => {
+  leaseCase('a job’s own longer lease ends later', CLOCK, async (session) => {
     await session.push(new LongLeaseNote('long'));
     await session.push('plain');
     await session.takeMany(2);
@@ -84,7 +84,7 @@ export const leaseCases: readonly ConformanceCase[] = [
     await session.expectNext('plain');
     await session.expectNothing('the longer lease has not ended');
     await session.pass(LONG_LEASE_SECONDS);
-    const found = (await session.takeMany(2)).map(textOf);
+    const found = await session.takeTexts(2);
     assert.ok(found.includes('long'), 'A job must be redelivered after its own lease.');
   }),
   leaseCase('a job keeps its own lease length through a release', async (session) => {

@@ -5,9 +5,9 @@ import {
   type QueueLimits,
   StaleJobHandleException,
 } from '../../contract/index.js';
-import { type ConformanceCase, type Needs, runInSession } from './conformance-case.js';
+import { CLOCK, type ConformanceCase, type Needs, runInSession, SECOND } from './conformance-case.js';
 import { at, expectSame, jobsOf, textOf, textsOf } from './expect.js';
-import { expectStarts, groupsOf, pushGrouped } from './groups.cases.js';
+import { expectStarts, groupsOf, pauseFor, pushGrouped } from './groups.cases.js';
 import type { Session } from './session.js';
 
 /** Declares a case whose queue has these limits. */
@@ -24,8 +24,6 @@ function limited(
   };
 }
 
-const CLOCK: Needs = { facilities: ['clock'] };
-const SECOND: Needs = { facilities: ['second'] };
 const ONE = { concurrency: 1 };
 const ONE_PER_GROUP = { perGroup: ONE };
 const ORDERED = { perGroup: { concurrency: 1, ordered: true } };
@@ -66,7 +64,7 @@ function inEachScope(
   ];
 }
 
-export const limitCases: readonly ConformanceCase[] = [
+export const limitCases = [
   ...inEachScope(
     'every settlement frees a permit of %s, and a renewal does not',
     { concurrency: 2 },
@@ -79,7 +77,7 @@ export const limitCases: readonly ConformanceCase[] = [
       await expectHeld(s, group, 'concurrency');
       const later = { delaySeconds: s.leaseSeconds * 10 };
       await s.settler.ack(first);
-      await s.settler.fail(await expectStart(s, '3'), new Error('failed'));
+      await s.fail(await expectStart(s, '3'));
       await s.settler.release(await expectStart(s, '4'), later);
       await s.settler.defer(await expectStart(s, '5'), later);
       await expectStart(s, '6');
@@ -207,10 +205,10 @@ export const limitCases: readonly ConformanceCase[] = [
     { rate: RATE },
     async (s, group) => {
       for (let poll = 0; poll < 3; poll += 1) await s.expectNothing('the queue is empty');
-      await s.pushAll(['1'], { group });
+      await s.push('1', { group });
       await s.settler.release(await expectStart(s, '1'));
       expectSame(await runAll(s), 1, 'the retries');
-      await s.pushAll(['2'], { group });
+      await s.push('2', { group });
       await s.expectNothing('the burst is spent');
       await s.pass(101);
       await expectStart(s, '2');
@@ -332,8 +330,8 @@ export const limitCases: readonly ConformanceCase[] = [
 
   limited('pauseFor() stops a whole queue, and a shorter pause does not end it', {}, async (s) => {
     await pushGrouped(s, '-1');
-    await groupsOf(s).pauseFor(s.queue, null, s.delaySeconds * 2 + s.slackSeconds);
-    await groupsOf(s).pauseFor(s.queue, null, s.delaySeconds / 2);
+    await pauseFor(s, null, s.delaySeconds * 2 + s.slackSeconds);
+    await pauseFor(s, null, s.delaySeconds / 2);
     await expectHeldBy(s, 'paused');
     await pushGrouped(s, 'a1');
     await s.passDelay();
@@ -346,7 +344,7 @@ export const limitCases: readonly ConformanceCase[] = [
   limited('an ack does not end the pause of its group', ONE_PER_GROUP, async (s) => {
     await pushGrouped(s, 'a1', 'a2');
     const first = await expectStart(s, 'a1');
-    await groupsOf(s).pauseFor(s.queue, 'a', s.delaySeconds);
+    await pauseFor(s, 'a');
     await s.settler.ack(first);
     await s.expectNothing('the group is paused');
     await expectHeldBy(s, null, 'paused');
@@ -362,7 +360,7 @@ export const limitCases: readonly ConformanceCase[] = [
       let job = await expectStart(s, 'a1');
       await s.push('urgent', { group: 'a', priority: 10 });
       for (const operation of ['release', 'defer', 'requeue'] as const) {
-        await s.settler[operation](job, { delaySeconds: s.delaySeconds });
+        await s.settler[operation](job, s.delayed);
         await s.expectNothing('the first job waits for its retry');
         await expectHeldBy(s, null, 'order');
         await s.passDelay();
@@ -371,7 +369,7 @@ export const limitCases: readonly ConformanceCase[] = [
       await s.settler.release(job);
       await expectStart(s, 'a1');
       await s.expireLease();
-      await s.settler.fail(await expectStart(s, 'a1'), new Error('failed'));
+      await s.fail(await expectStart(s, 'a1'));
       await s.settler.ack(await expectStart(s, 'urgent'));
       await expectStart(s, 'a2');
     },

@@ -5,9 +5,9 @@ import {
   QueuedJob,
 } from '../../contract/index.js';
 import type { ReserveResult } from '../../queue/index.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { topic } from './conformance-case.js';
 import { at, expectSame, textOf, textsOf } from './expect.js';
-import { malformedKinds, Note, rawItem } from './fixtures.js';
+import { malformedKinds, rawItem } from './fixtures.js';
 import type { Session } from './session.js';
 
 const malformedCase = topic('malformed', { facilities: ['storeRaw'] });
@@ -28,11 +28,11 @@ function assertSettled(session: Session, result: ReserveResult | undefined): voi
 
 const NEWER = rawItem({ v: 3, future: 'field' }, { shape: 'unknown' });
 
-export const malformedCases: readonly ConformanceCase[] = [
+export const malformedCases = [
   ...malformedKinds.map(({ kind, make }) =>
     malformedCase(`${kind} is taken out of the queue`, { holds: kind }, async (session) => {
       await session.storeRaw(make());
-      assertSettled(session, await session.poll([session.queue]));
+      assertSettled(session, await session.poll());
       await session.expectNothing('the item was removed');
       await session.expectGone();
       await session.push('good');
@@ -48,7 +48,7 @@ export const malformedCases: readonly ConformanceCase[] = [
         await session.storeRaw(make());
         await session.item();
         await session.expireLease();
-        assertSettled(session, await session.poll([session.queue]));
+        assertSettled(session, await session.poll());
         await session.expectNothing('the item was removed');
         await session.push('good');
         await session.expectNext('good');
@@ -125,25 +125,20 @@ export const malformedCases: readonly ConformanceCase[] = [
       rawItem({}, { metadata: { password: [secret] } }),
     ]) {
       await session.storeRaw(item);
-      const result = await session.poll([session.queue]);
+      const result = await session.poll();
       assertSettled(session, result);
       for (const error of [result, (result as Error).cause] as Error[])
         assert.ok(!error.message.includes(secret), 'Neither the error nor its cause may show stored data.');
     }
   }),
   malformedCase('a bad item frees its unique key', { unique: true }, async (session) => {
-    const options = { queue: session.queue, uniqueKey: 'k' };
-    await session.api.push(new Note('k'), options);
+    await session.pushKey('k');
     const held = await session.take();
     const { uniqueKey } = held.header;
     await session.settler.ack(held);
     await session.storeRaw(rawItem({ uniqueKey }, { class: '' }));
-    assertSettled(session, await session.poll([session.queue]));
-    expectSame(
-      typeof (await session.api.push(new Note('k'), options)),
-      'string',
-      "the type of the next push's id",
-    );
+    assertSettled(session, await session.poll());
+    expectSame(typeof (await session.pushKey('k')), 'string', "the type of the next push's id");
   }),
   malformedCase('a class that no code knows is a job like any other to the queue', async (session) => {
     await session.storeRaw(rawItem({}, { class: 'nobody.knows', args: { a: [1, { b: null }] } }));

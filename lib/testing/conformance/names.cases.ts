@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { ClearableQueue } from '../../api/index.js';
 import { InvalidQueueArgumentException } from '../../contract/index.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { topic } from './conformance-case.js';
 import { expectInvalid, expectSame } from './expect.js';
 
 const nameCase = topic('names');
@@ -43,7 +43,7 @@ const specialNames: readonly string[] = [
 /** Unusual beginnings of a valid name. */
 const beginnings: readonly string[] = ['0', '-', '_', '--', '__', 'A-Z_a-z_0-9'];
 
-export const nameCases: readonly ConformanceCase[] = [
+export const nameCases = [
   ...badNames.map(([what, name]) =>
     nameCase(`${what} is refused by every operation`, async (session) => {
       const queue = name as string;

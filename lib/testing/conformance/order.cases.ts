@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { topic } from './conformance-case.js';
 import { at, expectEach, expectInvalid, expectSame, jobsOf, textOf, textsOf } from './expect.js';
 import { Note } from './fixtures.js';
 import type { Session } from './session.js';
@@ -7,10 +7,10 @@ import type { Session } from './session.js';
 const orderCase = topic('order');
 const LETTERS = [...'abcdefghijklmnopqrst'];
 
-export const orderCases: readonly ConformanceCase[] = [
+export const orderCases = [
   orderCase('jobs pushed without a delay come oldest first', async (session) => {
     await session.pushAll(LETTERS);
-    session.expectTexts((await session.takeMany(LETTERS.length)).map(textOf), LETTERS);
+    await session.expectDelivered(LETTERS);
   }),
   orderCase('a batch is in order too', async (session) => {
     await session.pushAll(LETTERS);
@@ -26,8 +26,8 @@ export const orderCases: readonly ConformanceCase[] = [
       await session.settler.release(at(held, 1));
       await session.settler.release(at(held, 0));
       const others = ['a', 'b', 'c', 'd'].filter((text) => !held.some((job) => textOf(job) === text));
-      session.expectTexts((await session.takeMany(2)).map(textOf), held.map(textOf), 'the released jobs');
-      session.expectTexts((await session.takeMany(2)).map(textOf), others);
+      await session.expectDelivered(held.map(textOf), 'the released jobs');
+      await session.expectDelivered(others);
     },
   ),
   orderCase(
@@ -53,7 +53,7 @@ export const orderCases: readonly ConformanceCase[] = [
     async (session) => {
       const { queue, delaySeconds } = session;
       await session.api.pushMany(LETTERS.map((text) => ({ job: new Note(text), queue, delaySeconds })));
-      await session.pass(delaySeconds + session.slackSeconds);
+      await session.passDelay();
       session.expectTexts(textsOf(await session.gather(LETTERS.length)), LETTERS);
     },
   ),
@@ -68,14 +68,14 @@ export const orderCases: readonly ConformanceCase[] = [
     },
   ),
   orderCase('a delayed job at the front holds nothing back', async (session) => {
-    await session.push('later', { delaySeconds: session.delaySeconds });
+    await session.push('later', session.delayed);
     await session.pushAll(['a', 'b']);
-    session.expectTexts((await session.takeMany(2)).map(textOf), ['a', 'b']);
+    await session.expectDelivered(['a', 'b']);
   }),
   orderCase('a reserved job at the front holds nothing back', async (session) => {
     await session.pushAndTake('held');
     await session.pushAll(['a', 'b']);
-    session.expectTexts((await session.takeMany(2)).map(textOf), ['a', 'b']);
+    await session.expectDelivered(['a', 'b']);
   }),
 
   // Several queues.
@@ -105,7 +105,7 @@ export const orderCases: readonly ConformanceCase[] = [
   ),
   orderCase('a batch fills up from the queues in list order', async (session) => {
     const [second, third] = [session.anotherQueue(), session.anotherQueue()];
-    await session.pushAll(['3a'], { queue: third });
+    await session.push('3a', { queue: third });
     await session.pushAll(['2a', '2b'], { queue: second });
     await session.pushAll(['1a', '1b']);
     const jobs = jobsOf(await session.gather(4, [session.queue, second, third]));
@@ -177,7 +177,7 @@ async function deliversByPriority(session: Session, priorities: readonly number[
   expectEach(jobs, 'priority', expected);
 }
 
-export const priorityCases: readonly ConformanceCase[] = [
+export const priorityCases = [
   priorityCase('higher priorities come first', (session) =>
     deliversByPriority(session, [0, -100, 50, 100, -1, 1, 99, -99]),
   ),
@@ -196,7 +196,7 @@ export const priorityCases: readonly ConformanceCase[] = [
     ] as const) {
       await session.push(text, { priority });
     }
-    const texts = (await session.takeMany(5)).map(textOf);
+    const texts = await session.takeTexts(5);
     session.expectTexts(texts.slice(0, 3), ['a', 'b', 'c']);
     session.expectTexts(texts.slice(3), ['x', 'y']);
   }),

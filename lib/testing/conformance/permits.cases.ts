@@ -64,7 +64,7 @@ function permitCase(
   );
 }
 
-export const permitCases: readonly ConformanceCase[] = [
+export const permitCases = [
   permitCase(
     'permits are granted up to the concurrency, until their holder releases them',
     { concurrency: 5 },

@@ -1,12 +1,11 @@
 import assert from 'node:assert/strict';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { SECOND, topic } from './conformance-case.js';
 import { expectInvalid, expectSame, textOf } from './expect.js';
 import type { Session } from './session.js';
 
 const popCase = topic('pop');
 
-/** Starts a `pop()`. */
-function waitingPop(
+function startPop(
   session: Session,
   timeoutSeconds: number,
   queues = [session.queue],
@@ -28,7 +27,13 @@ async function untilWaiting(session: Session): Promise<void> {
   await session.expectNothing('the queue is empty while pop() waits');
 }
 
-export const popCases: readonly ConformanceCase[] = [
+async function waitingPop(...args: Parameters<typeof startPop>) {
+  const pop = startPop(...args);
+  await untilWaiting(args[0]);
+  return pop;
+}
+
+export const popCases = [
   ...[-1, -0.001, Number.NaN, Infinity, '5', null].map((timeout) =>
     popCase(`a timeout of ${typeof timeout === 'string' ? 'text' : timeout} is refused`, async (session) => {
       await session.push('untouched');
@@ -38,7 +43,7 @@ export const popCases: readonly ConformanceCase[] = [
   ),
   popCase('a positive timeout looks that long and then answers null', async (session) => {
     const before = performance.now();
-    expectSame(await waitingPop(session, 0.25).result, null, 'pop()');
+    expectSame(await startPop(session, 0.25).result, null, 'pop()');
     // Timers may fire up to a millisecond early.
     assert.ok(performance.now() - before >= 249, 'pop() must wait until its timeout.');
   }),
@@ -48,34 +53,30 @@ export const popCases: readonly ConformanceCase[] = [
       [5, 'b'],
     ] as const) {
       await session.push(text);
-      const job = await waitingPop(session, timeout).result;
+      const job = await startPop(session, timeout).result;
       expectSame(job && textOf(job), text, 'pop()');
     }
   }),
   popCase('a timeout of 0 waits until a job comes', async (session) => {
-    const pop = waitingPop(session, 0);
-    await untilWaiting(session);
+    const pop = await waitingPop(session, 0);
     expectSame(pop.ended(), false, 'whether pop() has returned');
     const id = await session.push('late');
     expectSame((await pop.result)?.id, id, 'pop()');
   }),
   popCase('a push during a wait ends it', async (session) => {
-    const pop = waitingPop(session, 20);
-    await untilWaiting(session);
+    const pop = await waitingPop(session, 20);
     const id = await session.push('late');
     expectSame((await pop.result)?.id, id, 'pop()');
   }),
   popCase('a release during a wait ends it', async (session) => {
     const held = await session.pushAndTake('a');
-    const pop = waitingPop(session, 20);
-    await untilWaiting(session);
+    const pop = await waitingPop(session, 20);
     await session.settler.release(held);
     expectSame((await pop.result)?.attempts, 2, 'attempts');
   }),
   popCase('a job that falls due during a wait is found', async (session) => {
-    await session.push('a', { delaySeconds: session.delaySeconds });
-    const pop = waitingPop(session, 60);
-    await untilWaiting(session);
+    await session.push('a', session.delayed);
+    const pop = await waitingPop(session, 60);
     await session.passDelay();
     const job = await pop.result;
     expectSame(job && textOf(job), 'a', 'pop()');
@@ -85,22 +86,16 @@ export const popCases: readonly ConformanceCase[] = [
     { extend: true, countsCrashes: true },
     async (session) => {
       await session.pushAndTake('a');
-      const pop = waitingPop(session, 60);
-      await untilWaiting(session);
+      const pop = await waitingPop(session, 60);
       await session.expireLease();
       expectSame((await pop.result)?.attempts, 2, 'attempts');
     },
   ),
-  popCase(
-    'a push by another process is found by a waiting pop',
-    { facilities: ['second'] },
-    async (session) => {
-      const { result } = waitingPop(session, 20, [session.queue], await session.second());
-      await untilWaiting(session);
-      const id = await session.push('late');
-      expectSame((await result)?.id, id, "another process's pop()");
-    },
-  ),
+  popCase('a push by another process is found by a waiting pop', SECOND, async (session) => {
+    const { result } = await waitingPop(session, 20, [session.queue], await session.second());
+    const id = await session.push('late');
+    expectSame((await result)?.id, id, "another process's pop()");
+  }),
 
   // Abort signals.
   popCase('a signal that is aborted already gives null and takes nothing', async (session) => {
@@ -113,8 +108,7 @@ export const popCases: readonly ConformanceCase[] = [
   }),
   ...[0, 60].map((timeout) =>
     popCase(`an abort ends a wait with timeout ${timeout}, and the next job is left`, async (session) => {
-      const pop = waitingPop(session, timeout);
-      await untilWaiting(session);
+      const pop = await waitingPop(session, timeout);
       pop.abort();
       expectSame(await pop.result, null, 'an aborted pop()');
       const id = await session.push('for the next one');
@@ -123,7 +117,7 @@ export const popCases: readonly ConformanceCase[] = [
   ),
   popCase('an abort that races a push never loses the job', async (session) => {
     for (let round = 0; round < 20; round += 1) {
-      const pop = waitingPop(session, 30);
+      const pop = startPop(session, 30);
       if (round % 2 === 0) await untilWaiting(session);
       const push = session.push(`round ${round}`);
       pop.abort();
@@ -137,7 +131,7 @@ export const popCases: readonly ConformanceCase[] = [
 
   // Several waits, jobs or queues.
   popCase('one job ends one of two waits', async (session) => {
-    const pops = [waitingPop(session, 30), waitingPop(session, 30)];
+    const pops = [startPop(session, 30), startPop(session, 30)];
     await untilWaiting(session);
     const first = await session.push('first');
     const winner = await Promise.race(pops.map((pop) => pop.result));
@@ -148,19 +142,18 @@ export const popCases: readonly ConformanceCase[] = [
   }),
   popCase('pop() takes one job and leaves the rest', async (session) => {
     await session.pushAll(['a', 'b', 'c']);
-    assert.ok(await waitingPop(session, 5).result, 'pop() must return a ready job.');
+    assert.ok(await startPop(session, 5).result, 'pop() must return a ready job.');
     await session.expectCounts({ ready: 2 });
   }),
   popCase('a later queue of the list is looked at before any wait', async (session) => {
     const other = session.anotherQueue();
     await session.push('there', { queue: other });
-    const job = await waitingPop(session, 30, [session.queue, other]).result;
+    const job = await startPop(session, 30, [session.queue, other]).result;
     expectSame(job?.queue, other, "the job's queue");
   }),
   popCase('a job that comes to a later queue during the wait is found', async (session) => {
     const other = session.anotherQueue();
-    const pop = waitingPop(session, 30, [session.queue, other]);
-    await untilWaiting(session);
+    const pop = await waitingPop(session, 30, [session.queue, other]);
     const id = await session.push('there', { queue: other });
     expectSame((await pop.result)?.id, id, 'pop()');
   }),

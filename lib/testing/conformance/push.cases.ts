@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { type NewJob, UnserializableJobException } from '../../contract/index.js';
 import type { JobInstance } from '../../jobs/index.js';
 import type { PushEntry, PushOptions } from '../../queue/index.js';
-import { type ConformanceCase, type Needs, topic } from './conformance-case.js';
+import { type Needs, topic } from './conformance-case.js';
 import { at, expectInvalid, expectSame, jobsOf, textOf, textsOf } from './expect.js';
 import { type Fields, goodBody, NoJob, Note, NoteWithSettings, Parcel, rawItem } from './fixtures.js';
 import type { Session } from './session.js';
@@ -50,7 +50,7 @@ const unsupported: readonly (readonly [title: string, needs: Needs, options: Pus
   ],
 ];
 
-export const pushCases: readonly ConformanceCase[] = [
+export const pushCases = [
   ...badOptions.map(([what, options]) =>
     pushCase(`${what} is refused and nothing is stored`, async (session) => {
       await expectInvalid(() => session.push('x', options as PushOptions));
@@ -89,8 +89,7 @@ export const pushCases: readonly ConformanceCase[] = [
   }),
   ...[null, 0, 1, 3, Number.MAX_SAFE_INTEGER].map((maxAttempts) =>
     pushCase(`maxAttempts ${maxAttempts} travels with the job`, async (session) => {
-      await session.push('a', { maxAttempts });
-      expectSame((await session.take()).maxAttempts, maxAttempts, 'maxAttempts');
+      expectSame((await session.pushAndTake('a', { maxAttempts })).maxAttempts, maxAttempts, 'maxAttempts');
     }),
   ),
   pushCase('options left out are the job class’s own', async (session) => {
@@ -213,7 +212,7 @@ async function storeStatuses({ backend }: Session, entries: readonly NewJob[]): 
   return outcomes.map(({ status }) => status);
 }
 
-export const allOrNoneCases: readonly ConformanceCase[] = strangeHeaders.flatMap(([what, strange]) => [
+export const allOrNoneCases = strangeHeaders.flatMap(([what, strange]) => [
   allOrNoneCase(`a store of many with one of ${what} stores all or none`, async (session) => {
     // Stores a batch whose last entry the backend may reject. If it accepts it, every entry must be stored.
     const { queue } = session;

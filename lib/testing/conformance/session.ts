@@ -50,6 +50,8 @@ export class Session {
   readonly leaseSeconds: number;
   /** A delay that is long enough to poll before it ends. */
   readonly delaySeconds: number;
+  /** The options for that delay. */
+  readonly delayed: { readonly delaySeconds: number };
   readonly warnings: string[] = [];
   readonly #store: OpenedStore;
   /** How far the store's clock was advanced. */
@@ -62,6 +64,7 @@ export class Session {
     this.backend = store.backend;
     this.leaseSeconds = leaseSeconds;
     this.delaySeconds = Math.max(leaseSeconds / 2, harness.capabilities.delayGranularitySeconds);
+    this.delayed = { delaySeconds: this.delaySeconds };
     this.connection = this.#connect(store.backend);
     const directory = new ConnectionDirectory();
     directory.add(this.connection);
@@ -112,6 +115,11 @@ export class Session {
     return this.take(options.queue);
   }
 
+  /** Pushes a note with a unique key. Returns null for a duplicate. */
+  pushKey(uniqueKey: string, options: PushOptions = {}): Promise<string | null> {
+    return this.api.push(new Note(uniqueKey), { queue: this.queue, uniqueKey, ...options });
+  }
+
   /** Pushes numbered notes in one call. */
   fill(count: number, options: PushOptions = {}): Promise<(string | null)[]> {
     const { queue } = this;
@@ -134,18 +142,35 @@ export class Session {
   }
 
   async expectOrder(texts: readonly string[]): Promise<void> {
-    expectSame((await this.takeMany(texts.length)).map(textOf), texts, 'the order of the next jobs');
+    expectSame(await this.takeTexts(texts.length), texts, 'the order of the next jobs');
+  }
+
+  /** Like `expectOrder()`, but accepts any order if the backend keeps none. */
+  async expectDelivered(texts: readonly string[], what?: string): Promise<void> {
+    this.expectTexts(await this.takeTexts(texts.length), texts, what);
   }
 
   /** Returns the next delivery, and fails if none arrives within `waitMs`. */
-  async take(queue: string = this.queue): Promise<QueuedJob> {
+  async take(queue = this.queue): Promise<QueuedJob> {
     return jobOf(await this.poll([queue]));
   }
 
-  async takeMany(count: number, queue: string = this.queue): Promise<QueuedJob[]> {
+  async takeMany(count: number): Promise<QueuedJob[]> {
     const jobs: QueuedJob[] = [];
-    while (jobs.length < count) jobs.push(await this.take(queue));
+    while (jobs.length < count) jobs.push(await this.take());
     return jobs;
+  }
+
+  async takeTexts(count: number): Promise<string[]> {
+    return (await this.takeMany(count)).map(textOf);
+  }
+
+  async ackNext(): Promise<void> {
+    await this.settler.ack(await this.take());
+  }
+
+  fail(job: QueuedJob): Promise<void> {
+    return this.settler.fail(job, new Error('failed'));
   }
 
   /** Returns the job with this id from a queue that other runs use too. Jobs that they left behind are acked. */
@@ -153,7 +178,7 @@ export class Session {
     for (let leftovers = 0; leftovers <= MOST_LEFTOVERS; leftovers += 1) {
       const job = await this.take(queue);
       if (job.id === id) return job;
-      await this.connection.settler.ack(job);
+      await this.settler.ack(job);
     }
     assert.fail(
       `Expected the job that was pushed onto "${queue}", but got more than ${MOST_LEFTOVERS} others.`,
@@ -161,7 +186,7 @@ export class Session {
   }
 
   /** Returns the next result, or undefined if none arrives within `waitMs`. */
-  async poll(queues: readonly string[]): Promise<ReserveResult | undefined> {
+  async poll(queues: readonly string[] = [this.queue]): Promise<ReserveResult | undefined> {
     return (await this.connection.next(queues, { limit: 1, timeoutMs: this.waitMs, signal: NEVER })).items[0];
   }
 
@@ -184,7 +209,7 @@ export class Session {
   }
 
   /** Reserves up to `limit` jobs that are ready now. A backend without order or exact counts gets time to find them. */
-  async available(limit: number, connection: QueueConnection = this.connection): Promise<ReserveResult[]> {
+  async available(limit: number, connection = this.connection): Promise<ReserveResult[]> {
     const { keepsOrder, exactCounts } = this.harness.capabilities;
     if (keepsOrder && exactCounts) return connection.reserve([this.queue], limit);
     const options = { limit, timeoutMs: this.harness.quietMs ?? this.waitMs, signal: NEVER };
@@ -224,7 +249,7 @@ export class Session {
   }
 
   /** Fails if the queue delivers anything now. */
-  async expectNothing(why: string, queue: string = this.queue): Promise<void> {
+  async expectNothing(why: string, queue = this.queue): Promise<void> {
     const texts = textsOf(await this.connection.reserve([queue], 10));
     expectSame(texts, [], `reserve() when ${why}`);
   }
@@ -242,16 +267,12 @@ export class Session {
     await this.passDelay();
   }
 
-  counts(queue: string = this.queue): Promise<QueueCounts> {
+  counts(queue = this.queue): Promise<QueueCounts> {
     return this.connection.counts(queue);
   }
 
   /** Compares the given counts, as far as the backend knows them exactly. */
-  async expectCounts(
-    expected: Partial<QueueCounts>,
-    what = 'the queue',
-    queue: string = this.queue,
-  ): Promise<void> {
+  async expectCounts(expected: Partial<QueueCounts>, what = 'the queue', queue = this.queue): Promise<void> {
     const counts: { readonly [name: string]: unknown } = { ...(await this.counts(queue)) };
     const certain = Object.entries(expected).filter(
       ([name]) => this.backend.capabilities.exactCounts || name === 'paused',
@@ -273,7 +294,7 @@ export class Session {
     return false;
   }
 
-  clear(queue: string = this.queue): Promise<number> {
+  clear(queue = this.queue): Promise<number> {
     return new ClearableQueue(this.api).clear(queue);
   }
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { NewJob, Settlement } from '../../contract/index.js';
 import { ackOf } from './acts.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { topic } from './conformance-case.js';
 import { at, expectEach, expectInvalid, expectSame, textOf, withText } from './expect.js';
 import type { Session } from './session.js';
 
@@ -19,13 +19,13 @@ async function followUpOf(session: Session, queue = session.queue, delaySeconds 
   return { id: job.id, queue, header, body: JSON.stringify(job.body), delaySeconds };
 }
 
-export const settlementCases: readonly ConformanceCase[] = [
+export const settlementCases = [
   settleCase('an acknowledged job is gone for good', async (session) => {
     await session.settler.ack(await session.pushAndTake('a'));
     await session.expectGone();
   }),
   settleCase('a failed job leaves the queue for good', async (session) => {
-    await session.settler.fail(await session.pushAndTake('a'), new Error('given up on'));
+    await session.fail(await session.pushAndTake('a'));
     await session.expectGone();
   }),
   settleCase('no text of an error keeps a failure from being recorded', async (session) => {
@@ -52,7 +52,7 @@ export const settlementCases: readonly ConformanceCase[] = [
     const jobs = await session.takeMany(4);
     await session.settler.ack(withText(jobs, 'acked'));
     await session.settler.release(withText(jobs, 'released'));
-    await session.settler.fail(withText(jobs, 'failed'), new Error('given up on'));
+    await session.fail(withText(jobs, 'failed'));
     await session.expectNext('released');
     await session.expectNothing('the fourth job is reserved');
     await session.settler.ack(withText(jobs, 'kept'));
@@ -78,9 +78,7 @@ export const settlementCases: readonly ConformanceCase[] = [
     await session.expectOrder(['deferred', 'urgent', 'b']);
   }),
   settleCase('after a delay a deferred job comes before everything else too', deferral, async (session) => {
-    await session.settler.defer(await session.pushAndTake('deferred'), {
-      delaySeconds: session.delaySeconds,
-    });
+    await session.settler.defer(await session.pushAndTake('deferred'), session.delayed);
     await session.push('urgent', { priority: 100 });
     await session.passDelay();
     await session.expectOrder(['deferred', 'urgent']);
@@ -94,7 +92,7 @@ export const settlementCases: readonly ConformanceCase[] = [
     await session.settler.release(at(jobs, 0));
     await session.push('more urgent', { priority: 100 });
     await session.settler.release(deferred);
-    const texts = (await session.takeMany(3)).map(textOf);
+    const texts = await session.takeTexts(3);
     expectSame(texts.toSorted(), ['deferred', 'more urgent', 'urgent'], 'the delivered jobs');
     expectSame(texts[2], 'deferred', 'the last job');
   }),

@@ -3,6 +3,7 @@ import { type QueuedJob, type SettleOperation, StaleJobHandleException } from '.
 import { type Act, acts } from './acts.js';
 import { type ConformanceCase, type Needs, topic } from './conformance-case.js';
 import { expectSame } from './expect.js';
+import type { Session } from './session.js';
 
 const staleCase = topic('stale', { fencedSettlement: true });
 
@@ -18,17 +19,25 @@ const endings: readonly { what: string; needs: Needs; again: boolean; act: Act }
   { what: 'a reclaim', needs: { extend: true }, again: true, act: acts.expire },
 ];
 
-function isStale(job: QueuedJob, operation: SettleOperation): (error: unknown) => true {
-  return (error) => {
-    assert.ok(
-      error instanceof StaleJobHandleException,
-      `Expected ${operation}() to be stale, but got ${error}.`,
-    );
-    expectSame(error.operation, operation, 'error.operation');
-    expectSame(error.queue, job.queue, 'error.queue');
-    expectSame(error.jobId, job.id, 'error.jobId');
-    return true;
-  };
+function expectStale(
+  session: Session,
+  job: QueuedJob,
+  operation: SettleOperation,
+  act: Act = acts[operation],
+) {
+  return assert.rejects(
+    () => act(session, job),
+    (error) => {
+      assert.ok(
+        error instanceof StaleJobHandleException,
+        `Expected ${operation}() to be stale, but got ${error}.`,
+      );
+      expectSame(error.operation, operation, 'error.operation');
+      expectSame(error.queue, job.queue, 'error.queue');
+      expectSame(error.jobId, job.id, 'error.jobId');
+      return true;
+    },
+  );
 }
 
 function afterEnding(ending: (typeof endings)[number], operation: SettleOperation): ConformanceCase {
@@ -40,7 +49,7 @@ function afterEnding(ending: (typeof endings)[number], operation: SettleOperatio
       await ending.act(session, old);
       const current = ending.again ? await session.take() : null;
       const before = await session.counts();
-      await assert.rejects(() => acts[operation](session, old), isStale(old, operation));
+      await expectStale(session, old, operation);
       const { ready, delayed, reserved, failed } = await session.counts();
       expectSame(
         { ready, delayed, reserved, failed },
@@ -62,8 +71,8 @@ function whileItWaits(operation: SettleOperation): ConformanceCase {
     operation === 'extend' ? { extend: true } : {},
     async (session) => {
       const old = await session.pushAndTake('a');
-      await session.settler.release(old, { delaySeconds: session.delaySeconds });
-      await assert.rejects(() => acts[operation](session, old), isStale(old, operation));
+      await session.settler.release(old, session.delayed);
+      await expectStale(session, old, operation);
       await session.expectDelayed();
       await session.expectAttempt(2);
     },
@@ -87,7 +96,7 @@ function beforeReclaim(operation: SettleOperation): ConformanceCase {
   );
 }
 
-export const staleCases: readonly ConformanceCase[] = [
+export const staleCases = [
   ...endings.flatMap((ending) => operations.map((operation) => afterEnding(ending, operation))),
   ...operations.map(whileItWaits),
   ...operations.map(beforeReclaim),
@@ -106,7 +115,7 @@ export const staleCases: readonly ConformanceCase[] = [
         body: String(template?.body),
         delaySeconds: 0,
       };
-      await assert.rejects(() => session.settler.ack(job, [followUp]), isStale(job, 'ack'));
+      await expectStale(session, job, 'ack', () => session.settler.ack(job, [followUp]));
       await session.expectNothing('no follow-up was stored');
     },
   ),
@@ -120,7 +129,7 @@ export const staleCases: readonly ConformanceCase[] = [
       const [current] = await session.available(1, other);
       assert.ok(current !== undefined && 'handle' in current, 'Another process must reclaim the job.');
       for (const operation of operations) {
-        await assert.rejects(() => acts[operation](session, lost), isStale(lost, operation));
+        await expectStale(session, lost, operation);
       }
       await other.settler.ack(current);
       await session.expectCounts({ ready: 0, reserved: 0 });

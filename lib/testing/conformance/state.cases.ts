@@ -8,7 +8,7 @@ import {
   type StateStore,
   type StateWrite,
 } from '../../contract/index.js';
-import { type ConformanceCase, type Needs, topic } from './conformance-case.js';
+import { type ConformanceCase, type Needs, SECOND, topic } from './conformance-case.js';
 import { allPages, at, expectEach, expectInvalid, expectSame } from './expect.js';
 import type { Session } from './session.js';
 
@@ -78,7 +78,7 @@ function stateCase(
   );
 }
 
-export const stateCases: readonly ConformanceCase[] = [
+export const stateCases = [
   stateCase('a record is read as it was written, with the time of the write', async (records) => {
     await records.store.connect();
     const before = await records.store.read(records.kind, []);
@@ -162,7 +162,7 @@ export const stateCases: readonly ConformanceCase[] = [
         );
       }
     },
-    { facilities: ['second'] },
+    SECOND,
   ),
 
   // Expiry and due times.
@@ -247,7 +247,7 @@ export const stateCases: readonly ConformanceCase[] = [
         'the leased records',
       );
     },
-    { facilities: ['second'] },
+    SECOND,
   ),
 
   // Listed groups.

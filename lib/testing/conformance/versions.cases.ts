@@ -1,6 +1,6 @@
 import type { QueuedJob } from '../../contract/index.js';
 import { Job } from '../../jobs/index.js';
-import { type ConformanceCase, topic } from './conformance-case.js';
+import { topic } from './conformance-case.js';
 import { expectSame } from './expect.js';
 import { storeOf } from './failed.cases.js';
 import { Note, rawItem } from './fixtures.js';
@@ -27,7 +27,7 @@ function expectVersion2(job: QueuedJob, when: string): void {
   );
 }
 
-export const versionCases: readonly ConformanceCase[] = [
+export const versionCases = [
   versionCase('jobs that are stored together each keep their version', async (session) => {
     const jobs = [new Note('a'), new Remark('b'), new Remark('c', 'given')];
     await session.api.pushMany(jobs, { queue: session.queue });
@@ -45,7 +45,7 @@ export const versionCases: readonly ConformanceCase[] = [
     { failedJobs: ['yes', 'scan'] },
     async (session) => {
       const id = await session.push(new Remark('a'));
-      await session.settler.fail(await session.take(), new Error('no'));
+      await session.fail(await session.take());
       await storeOf(session).retryFailed(id, session.queue);
       expectVersion2(await session.take(), 'after retryFailed()');
     },
