@@ -37,11 +37,12 @@ export class Connections {
     this.#options = options;
   }
 
-  /** Opens the selected connection and its state store, without contacting their servers. */
-  async open(): Promise<Queue> {
+  /** Opens the selected connection and its state store, without contacting their servers. `neededBy` requires a store. */
+  async open(neededBy?: string): Promise<Queue> {
     const queue = await this.openJobs();
     await this.openStateStore(queue.connection);
     await this.openOutbox(queue.connection);
+    if (neededBy !== undefined) queue.connection.state(neededBy);
     return queue;
   }
 

@@ -15,6 +15,14 @@ export class CommandRefusedException extends QueueException {
   readonly code = 'QUEUE_COMMAND_REFUSED';
 }
 
+/** `what` names what the command would delete. */
+export function assertForced(force: boolean, what: string): void {
+  if (force) return;
+  throw new CommandRefusedException(
+    `This would permanently delete ${what}. Nothing was changed. Add --force to confirm.`,
+  );
+}
+
 const REJECTIONS = [
   CommandRefusedException,
   QueueNotAdministrableException,

@@ -67,12 +67,11 @@ export function pageQuery({ limit, cursor }: Settings<ReturnType<typeof pageOpti
 export const REQUIRED = 'none (required)';
 
 export function queuesOption(defaultText: string) {
-  const summary = 'Comma-separated queue names. Can be repeated.';
   return {
     ...listOf(NAME_PATTERN, 'queue names of 1 to 80 letters, digits, "_" or "-"'),
     flag: 'queue',
     takes: 'names',
-    summary,
+    summary: 'Comma-separated queue names. Can be repeated.',
     defaultText,
     repeatable: true,
   };

@@ -19,8 +19,7 @@ import { errorText } from '../queue/index.js';
 import { type Command, type ExitCode, exitCodeOf } from './command.js';
 import { BATCH_COMMANDS } from './commands/batches.js';
 import { doctorCommand } from './commands/doctor.js';
-import { failedListCommand, failedShowCommand } from './commands/failed-inspect.js';
-import { failedFlushCommand, failedForgetCommand, failedRetryCommand } from './commands/failed-manage.js';
+import { FAILED_COMMANDS } from './commands/failed.js';
 import { jobCancelCommand, jobShowCommand } from './commands/jobs.js';
 import { migrateCommand } from './commands/migrate.js';
 import { moveCommand } from './commands/move.js';
@@ -33,11 +32,7 @@ import { type OutputStream, shellWord, Terminal } from './terminal.js';
 
 export const COMMANDS: readonly Command[] = [
   statsCommand,
-  failedListCommand,
-  failedShowCommand,
-  failedRetryCommand,
-  failedForgetCommand,
-  failedFlushCommand,
+  ...FAILED_COMMANDS,
   jobShowCommand,
   jobCancelCommand,
   ...BATCH_COMMANDS,

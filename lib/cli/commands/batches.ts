@@ -42,9 +42,8 @@ const listCommand = command({
     },
     ...pageOptions('batches'),
   },
-  async run({ state, ...flags }, context) {
-    const { terminal } = context;
-    const queue = await open(context);
+  async run({ state, ...flags }, { terminal, connections }) {
+    const queue = await connections.open('`batch`');
     const { batches } = new QueueAdmin(queue);
     const page = await batches.list({ state, ...pageQuery(flags) });
     const counts = await batches.counts();
@@ -155,16 +154,10 @@ const removeCommand = command({
 
 export const BATCH_COMMANDS = [listCommand, showCommand, cancelCommand, retryCommand, removeCommand];
 
-async function open({ connections }: CommandContext): Promise<Queue> {
-  const queue = await connections.open();
-  queue.connection.state('`batch`');
-  return queue;
-}
-
 /** Rejects the command if there is no such batch. */
-async function find(flag: string | undefined, context: CommandContext) {
+async function find(flag: string | undefined, { connections }: CommandContext) {
   const id = required('id', flag);
-  const queue = await open(context);
+  const queue = await connections.open('`batch`');
   const batch = queue.batch(id);
   const status = await batch.status();
   if (status !== null) return { connection: queue.name, batch, status };

@@ -8,7 +8,8 @@ import { formatAge, formatJobs } from '../terminal.js';
 export async function checkOutbox(
   outbox: Outbox,
   target: string,
-  { waitedSeconds, observeSeconds }: { readonly waitedSeconds: number; readonly observeSeconds: number },
+  waitedSeconds: number,
+  observeSeconds: number,
 ): Promise<Finding[]> {
   const { name, queue, backend } = outbox;
   const flags = `--connection=${name} --queue=${queue}`;

@@ -64,20 +64,18 @@ export const doctorCommand = command({
       ...store.findings,
       ...warnings.filter(isNew).map((text) => warning('server', text)),
     ];
+    const add = async (topic: string, checking: Promise<Finding[]>) =>
+      findings.push(...(await checking.catch((error: unknown) => [errorFinding(topic, error)])));
     if (server.exitCode === 0) {
-      const checking = checkQueues(queue, queues, terminal, waitedSeconds, observeSeconds);
-      findings.push(...(await checking.catch((error: unknown) => [errorFinding('queues', error)])));
-    }
-    if (queue.connection.hasStateStore && server.exitCode === 0 && store.exitCode === 0) {
-      for (const [topic, check] of Object.entries({ schedules: checkSchedules, batches: checkBatches })) {
-        const checking = check(queue, waitedSeconds);
-        findings.push(...(await checking.catch((error: unknown) => [errorFinding(topic, error)])));
+      await add('queues', checkQueues(queue, queues, terminal, waitedSeconds, observeSeconds));
+      if (queue.connection.hasStateStore && store.exitCode === 0) {
+        await add('schedules', checkSchedules(queue, waitedSeconds));
+        await add('batches', checkBatches(queue, waitedSeconds));
       }
     }
     try {
       const outbox = await connections.openOutbox(queue.connection, () => undefined);
-      if (outbox !== null)
-        findings.push(...(await checkOutbox(outbox, name, { waitedSeconds, observeSeconds })));
+      if (outbox !== null) findings.push(...(await checkOutbox(outbox, name, waitedSeconds, observeSeconds)));
     } catch (error) {
       findings.push({ ...errorFinding('outbox', error), topic: 'outbox' });
     }

@@ -13,8 +13,7 @@ export const jobShowCommand = command({
   options,
   async run({ ids }, { terminal, connections }) {
     const wanted = required('id', ids);
-    const queue = await connections.open();
-    queue.connection.state('`job show`');
+    const queue = await connections.open('`job show`');
     const jobs: object[] = [];
     for (const id of wanted) {
       const status = await queue.job(id).status();
@@ -34,8 +33,7 @@ export const jobCancelCommand = command({
   options,
   async run({ ids }, { terminal, connections }) {
     const wanted = required('id', ids);
-    const queue = await connections.open();
-    queue.connection.state('`job cancel`');
+    const queue = await connections.open('`job cancel`');
     const jobs: { id: string; state: string | null }[] = [];
     for (const id of wanted) {
       const job = queue.job(id);

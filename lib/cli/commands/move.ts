@@ -33,21 +33,20 @@ export const moveCommand = command({
       throw usageError(`--from and --to must be different connections, but both are "${to}".`);
     }
     const source = await connections.openJobs(from);
+    const { backend, settings } = source.connection;
     const { backend: destination, stateStoreName } = (await connections.openJobs(to)).connection;
-    if (await isSameStore(source.connection.backend, destination)) {
+    if (await isSameStore(backend, destination)) {
       throw new CommandRefusedException(
         `The connections "${from}" and "${to}" store their jobs in the same place. Nothing was changed.`,
       );
     }
     const counted = await countQueues(source, queues);
     await warnOfEmptyQueues(source, counted, terminal);
-    const isOutbox = await Promise.all(
-      counted.map((row) => hasOutboxRows(source.connection.backend, row.queue)),
-    );
+    const isOutbox = await Promise.all(counted.map((row) => hasOutboxRows(backend, row.queue)));
     const rows = counted.filter((_, index) => !isOutbox[index]);
     if (rows.length < counted.length)
       terminal.note('An outbox is not moved. The workers of its connection relay it.');
-    if (source.connection.settings.outbox !== undefined) {
+    if (settings.outbox !== undefined) {
       terminal.note(
         `Jobs in the outbox of "${from}" are not moved. Keep a worker for it until the outbox is empty.`,
       );
@@ -58,7 +57,7 @@ export const moveCommand = command({
         `These queues are paused and cannot be moved: ${quoted(paused)}. Nothing was changed. Resume them, or select the others with --queue.`,
       );
     }
-    for (const warning of limitations(source.connection.backend, destination)) terminal.note(warning);
+    for (const warning of limitations(backend, destination)) terminal.note(warning);
     if (![null, stateStoreName].includes(source.connection.stateStoreName)) {
       terminal.note(
         `The connection "${to}" does not use the state store of "${from}", so moved tracked jobs lose their status, and ` +
@@ -71,7 +70,7 @@ export const moveCommand = command({
         if (stop.aborted) break;
         const tally = new MoveTally(row.queue);
         tallies.push(tally);
-        await moveQueue(source, destination, { tally, before: row }, context);
+        await moveQueue(source, destination, tally, row, context);
       }
     } finally {
       terminal.printJson({ from, to, queues: tallies });
@@ -116,7 +115,8 @@ function* limitations(source: QueueBackend, { driver, capabilities: to }: QueueB
 async function moveQueue(
   source: Queue,
   destination: QueueBackend,
-  { tally, before }: { tally: MoveTally; before: QueueCounts },
+  tally: MoveTally,
+  before: QueueCounts,
   { terminal, stop }: CommandContext,
 ): Promise<void> {
   const { backend } = source.connection;

@@ -1,5 +1,5 @@
 import { ClearableQueue, QueueAdmin } from '../../api/index.js';
-import { command, type CommandContext, CommandRefusedException } from '../command.js';
+import { assertForced, command, type CommandContext } from '../command.js';
 import { CONNECTION, FORCE, queuesOption, REQUIRED, required } from '../options.js';
 import { Progress } from '../progress.js';
 import { countQueues, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
@@ -59,12 +59,7 @@ export const clearCommand = command({
     const clearable = new ClearableQueue(queue);
     const rows = await countQueues(queue, names);
     await warnOfEmptyQueues(queue, rows, terminal);
-    if (!force) {
-      const jobs = rows.map((row) => `${formatJobs(waitingJobs(row))} from "${row.queue}"`);
-      throw new CommandRefusedException(
-        `This would permanently delete ${jobs.join(', ')}. Nothing was changed. Add --force to confirm.`,
-      );
-    }
+    assertForced(force, rows.map((row) => `${formatJobs(waitingJobs(row))} from "${row.queue}"`).join(', '));
     const cleared: { queue: string; removed: number }[] = [];
     for (const row of rows) {
       if (stop.aborted) break;

@@ -1,6 +1,12 @@
 import { QueueSchedules, type Schedule } from '../../api/index.js';
 import { TEXT } from '../../module/configuration/option.js';
-import { type Command, command, type CommandContext, CommandRefusedException } from '../command.js';
+import {
+  assertForced,
+  type Command,
+  command,
+  type CommandContext,
+  CommandRefusedException,
+} from '../command.js';
 import { CONNECTION, FORCE, pageOptions, pageQuery, REQUIRED, required } from '../options.js';
 import { formatTable, UNKNOWN } from '../terminal.js';
 
@@ -87,11 +93,7 @@ const removeCommand = command({
       terminal.note(
         `warning: A worker that still declares "${name}" stores it again. To stop it, pause it instead.`,
       );
-    if (!flags.force) {
-      throw new CommandRefusedException(
-        `This would permanently delete the schedule "${name}". Nothing was changed. Add --force to confirm.`,
-      );
-    }
+    assertForced(flags.force, `the schedule "${name}"`);
     await schedules.remove(name);
     terminal.print(`"${name}": removed`);
     terminal.printJson({ connection, removed: name });
@@ -102,8 +104,7 @@ const removeCommand = command({
 export const SCHEDULE_COMMANDS = [listCommand, pauseCommand, resumeCommand, runCommand, removeCommand];
 
 async function open({ connections }: CommandContext) {
-  const queue = await connections.open();
-  queue.connection.state('`schedules`');
+  const queue = await connections.open('`schedules`');
   return { connection: queue.name, schedules: new QueueSchedules(queue) };
 }
 

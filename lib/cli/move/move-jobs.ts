@@ -105,7 +105,7 @@ async function moveReady(
       const items = await from.reserve([tally.queue], Math.min(BATCH_SIZE, target - tally.processed));
       emptyFetches = items.length === 0 ? emptyFetches + 1 : 0;
       for (const { receipt } of items) held.add(receipt);
-      await moveBatch(from, to, { items, held, tally });
+      await moveBatch(from, to, items, held, tally);
       onBatch();
     }
   } finally {
@@ -136,7 +136,9 @@ export async function moveAllReady(
 async function moveBatch(
   from: QueueBackend,
   to: Destination,
-  { items, held, tally }: { items: readonly ReservedItem[]; held: Set<Receipt>; tally: MoveTally },
+  items: readonly ReservedItem[],
+  held: Set<Receipt>,
+  tally: MoveTally,
 ): Promise<void> {
   const receipts = new Map<NewJob, Receipt>();
   const finish = async (jobs: readonly NewJob[], results: readonly StoreResult[]): Promise<void> => {

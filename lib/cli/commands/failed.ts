@@ -1,0 +1,265 @@
+import { type FailedJob, type FailedJobs, type Queue, QueueAdmin } from '../../api/index.js';
+import { NAME, QueueConfigurationException, type RetryOutcome } from '../../contract/index.js';
+import { usageError } from '../../module/configuration/flags.js';
+import { SWITCH } from '../../module/configuration/option.js';
+import { quoted } from '../../module/connections.js';
+import { assertForced, command, type CommandContext } from '../command.js';
+import { CONNECTION, FORCE, IDS, pageOptions, pageQuery, queuesOption, required } from '../options.js';
+import { Progress } from '../progress.js';
+import { warnOfEmptyQueues, warnOfSimilarQueues } from '../queue-counts.js';
+import { formatCount, formatErrorLine, formatFields, formatJobs, formatTable, UNKNOWN } from '../terminal.js';
+
+const MAX_ERROR_WIDTH = 60;
+const PAGE_SIZE = 100;
+
+const OPTIONS = { connection: CONNECTION, queues: queuesOption('all queues') };
+
+/** The flags of the commands that select failed jobs by id. */
+const BY_ID_OPTIONS = {
+  connection: CONNECTION,
+  queue: {
+    schema: NAME,
+    flag: 'queue',
+    takes: 'name',
+    summary: 'The queue that the jobs belong to. Required on RabbitMQ.',
+    defaultText: 'all queues',
+  },
+  ids: IDS,
+};
+
+/** Rejects a command without `--queue` if the backend can read the failed jobs of only one queue at a time. */
+function assertQueueNamed({ connection: { backend, name } }: Queue, flag: unknown): void {
+  if (flag !== undefined || backend.capabilities.failedJobs !== 'scan') return;
+  throw new QueueConfigurationException(
+    `The ${backend.driver} backend of the connection "${name}" stores failed jobs per queue. Name the queue, as in --queue=mail.`,
+  );
+}
+
+function inQueue(queue: string | undefined): { readonly queue?: string } {
+  return queue === undefined ? {} : { queue };
+}
+
+const listCommand = command({
+  name: 'failed list',
+  summary: 'Lists failed jobs, newest first.',
+  details: [
+    'Job arguments are not shown. On RabbitMQ, --queue is required and the oldest jobs are listed first.',
+  ],
+  options: {
+    ...OPTIONS,
+    ...pageOptions('jobs', ', per queue if --queue is set'),
+  },
+  async run({ queues, ...flags }, { terminal, connections }) {
+    const hasSeveralQueues = queues !== undefined && queues.length > 1;
+    if (flags.cursor !== undefined && hasSeveralQueues)
+      throw usageError('--cursor works with only one --queue.');
+    const queue = await connections.openJobs();
+    const { failed } = new QueueAdmin(queue);
+    assertQueueNamed(queue, queues);
+    const jobs: FailedReport[] = [];
+    let cursor: string | null = null;
+    for (const name of queues ?? [undefined]) {
+      const page = await failed.list({ ...pageQuery(flags), ...inQueue(name) });
+      jobs.push(...page.jobs.map(reportOf));
+      if (!hasSeveralQueues) cursor = page.cursor;
+    }
+    terminal.printJson({ connection: queue.name, jobs, cursor });
+    const titles = ['id', 'queue', 'class', 'attempts', 'failed at', 'cause', 'error'];
+    terminal.print(
+      jobs.length === 0 ? 'no failed jobs' : formatTable([titles, ...jobs.map(rowOf)], ['attempts']),
+    );
+    if (jobs.length === 0) await warnOfSimilarQueues(queue, queues, terminal);
+    terminal.noteNextPage(cursor);
+    return 0;
+  },
+});
+
+function rowOf(job: FailedReport): string[] {
+  const error = formatErrorLine(job.error, job.message, MAX_ERROR_WIDTH);
+  return [job.id, job.queue, job.class ?? UNKNOWN, formatCount(job.attempts), job.failedAt, job.cause, error];
+}
+
+const showCommand = command({
+  name: 'failed show',
+  summary: 'Shows the details of failed jobs by id.',
+  details: [
+    'By default only the names and sizes of arguments are shown. The CLI does not load your job classes, so',
+    'it cannot tell which arguments are marked @Sensitive().',
+  ],
+  options: {
+    ...BY_ID_OPTIONS,
+    showArgs: { ...SWITCH, flag: 'show-args', summary: 'Show argument values, including sensitive ones.' },
+  },
+  async run({ queue: name, ids, showArgs }, { terminal, connections }) {
+    const wanted = required('id', ids);
+    const queue = await connections.openJobs();
+    const { failed } = new QueueAdmin(queue);
+    assertQueueNamed(queue, name);
+    const jobs: object[] = [];
+    for (const id of wanted) {
+      const job = await failed.find(id, inQueue(name));
+      if (job === null) terminal.note(`${id}: no such failed job`);
+      else jobs.push({ ...reportOf(job), ...(showArgs && payloadOf(job)) });
+    }
+    terminal.printJson({ connection: queue.name, jobs });
+    for (const job of jobs) terminal.print(`${formatFields(job)}\n`);
+    return jobs.length === wanted.length ? 0 : 1;
+  },
+});
+
+type FailedReport = ReturnType<typeof reportOf>;
+
+/** Describes a failed job without its argument values. The fields of its envelope are null if it cannot be decoded. */
+function reportOf({ id, queue, job, body, failure, failedAt }: FailedJob) {
+  const sizes = Object.entries(job?.args ?? {}).map(([name, value]) => [
+    name,
+    Buffer.byteLength(JSON.stringify(value)),
+  ]);
+  return {
+    id,
+    queue,
+    class: job?.class ?? null,
+    attempts: job?.attempts ?? null,
+    maxAttempts: job?.maxAttempts ?? null,
+    priority: job?.priority ?? null,
+    pushedAt: job?.pushedAt.toISOString() ?? null,
+    failedAt: failedAt.toISOString(),
+    ...failure,
+    metadata: job?.metadata ?? null,
+    bodyBytes: Buffer.byteLength(body),
+    argumentBytes: job === null ? null : Object.fromEntries(sizes),
+  };
+}
+
+/** Returns the arguments, or the raw body if it cannot be decoded. */
+function payloadOf({ job, body }: FailedJob): object {
+  if (job !== null) return { args: job.args };
+  return typeof body === 'string' ? { body } : { bodyBase64: Buffer.from(body).toString('base64') };
+}
+
+const RETRY_OUTCOMES: Readonly<Record<RetryOutcome, string>> = {
+  retried: 'requeued',
+  missing: 'no such failed job',
+  duplicate: 'not requeued, because another job has its unique key',
+};
+
+const retryCommand = command({
+  name: 'failed retry',
+  summary: 'Requeues failed jobs and resets their attempts.',
+  options: {
+    ...OPTIONS,
+    ids: IDS,
+    all: { ...SWITCH, flag: 'all', summary: 'Retry all failed jobs of the selected queues.' },
+  },
+  async run({ queues, ids, all }, context) {
+    if (all === (ids !== undefined)) throw usageError('Select the jobs with either --id or --all.');
+    if (!all && queues !== undefined && queues.length > 1)
+      throw usageError('--id works with only one --queue.');
+    const { terminal, connections } = context;
+    const queue = await connections.open();
+    const { failed } = new QueueAdmin(queue);
+    assertQueueNamed(queue, queues);
+    if (ids !== undefined) {
+      const jobs: { id: string; outcome: RetryOutcome }[] = [];
+      for (const id of ids) {
+        const outcome = await failed.retry(id, inQueue(queues?.[0]));
+        jobs.push({ id, outcome });
+        terminal.print(`${id}: ${RETRY_OUTCOMES[outcome]}`);
+      }
+      terminal.printJson({ jobs });
+      return jobs.every(({ outcome }) => outcome === 'retried') ? 0 : 1;
+    }
+    const total = { retried: 0, duplicates: 0 };
+    const isComplete = await forEachQueue(queue, queues, context, async (name) => {
+      const { retried, duplicates } = await failed.retryAll({ queue: name });
+      total.retried += retried;
+      total.duplicates += duplicates;
+    });
+    terminal.printJson(total);
+    terminal.print(`requeued ${formatJobs(total.retried)}`);
+    if (total.duplicates === 0) return isComplete ? 0 : 1;
+    terminal.print(`skipped ${formatJobs(total.duplicates)}, because other jobs have the same unique keys`);
+    return 1;
+  },
+});
+
+const forgetCommand = command({
+  name: 'failed forget',
+  summary: 'Deletes failed jobs by id.',
+  options: BY_ID_OPTIONS,
+  async run({ queue: name, ids }, { terminal, connections }) {
+    const wanted = required('id', ids);
+    const queue = await connections.open();
+    const { failed } = new QueueAdmin(queue);
+    assertQueueNamed(queue, name);
+    const jobs: { id: string; forgotten: boolean }[] = [];
+    for (const id of wanted) {
+      const forgotten = await failed.forget(id, inQueue(name));
+      jobs.push({ id, forgotten });
+      terminal.print(`${id}: ${forgotten ? 'deleted' : 'no such failed job'}`);
+    }
+    terminal.printJson({ jobs });
+    return jobs.every(({ forgotten }) => forgotten) ? 0 : 1;
+  },
+});
+
+const flushCommand = command({
+  name: 'failed flush',
+  summary: 'Deletes all failed jobs of queues.',
+  options: { ...OPTIONS, force: FORCE },
+  async run({ queues, force }, context) {
+    const { terminal, connections } = context;
+    const queue = await connections.open();
+    const { failed } = new QueueAdmin(queue);
+    assertForced(force, `the failed jobs of ${queues === undefined ? 'every queue' : quoted(queues)}`);
+    assertQueueNamed(queue, queues);
+    let flushed = 0;
+    const isComplete = await forEachQueue(queue, queues, context, async (name) => {
+      flushed += await failed.flush({ queue: name });
+    });
+    terminal.printJson({ connection: queue.name, flushed });
+    terminal.print(`deleted ${formatJobs(flushed)}`);
+    return isComplete ? 0 : 1;
+  },
+});
+
+export const FAILED_COMMANDS = [listCommand, showCommand, retryCommand, forgetCommand, flushCommand];
+
+/** Processes the failed jobs of one queue after another, and shows the progress. Returns false if a signal stopped it. */
+async function forEachQueue(
+  queue: Queue,
+  names: readonly string[] | undefined,
+  { terminal, stop }: CommandContext,
+  action: (name: string) => Promise<void>,
+): Promise<boolean> {
+  const finished: string[] = [];
+  for await (const name of names ?? queuesWithFailures(new QueueAdmin(queue).failed)) {
+    if (stop.aborted) {
+      terminal.noteInterrupted(finished);
+      return false;
+    }
+    const remaining = async (): Promise<number | null> => (await queue.counts(name)).failed;
+    const counts = await queue.counts(name);
+    if (names !== undefined) await warnOfEmptyQueues(queue, [{ queue: name, ...counts }], terminal);
+    await new Progress(terminal, name, counts.failed ?? 0).track(action(name), remaining);
+    finished.push(name);
+  }
+  return true;
+}
+
+/**
+ * Pages through the failed jobs, newest first, and yields each queue once. A job that fails in the meantime is newer than
+ * the cursor, so it cannot keep the command running.
+ */
+async function* queuesWithFailures(failed: FailedJobs): AsyncGenerator<string> {
+  const seen = new Set<string>();
+  let page = await failed.list({ limit: PAGE_SIZE });
+  for (;;) {
+    for (const { queue } of page.jobs) {
+      if (!seen.has(queue)) yield queue;
+      seen.add(queue);
+    }
+    if (page.cursor === null) return;
+    page = await failed.list({ limit: PAGE_SIZE, cursor: page.cursor });
+  }
+}
