@@ -98,11 +98,12 @@ export class BoardState {
   }
 
   async scheduleCount(): Promise<number> {
-    return (await this.guard.read(() => this.#ownSchedules(SCHEDULES_CACHE_MS)))?.length ?? 0;
+    return (await this.schedules(SCHEDULES_CACHE_MS)).length;
   }
 
-  async schedules(): Promise<Schedule[]> {
-    return (await this.guard.read(() => this.#ownSchedules(0))) ?? [];
+  async schedules(maxAgeMs = 0): Promise<Schedule[]> {
+    const all = await this.guard.read(() => this.#schedules.read(maxAgeMs));
+    return all?.filter(({ queue }) => queue === this.#queue) ?? [];
   }
 
   removeSchedule(name: string): Promise<boolean> {
@@ -115,10 +116,6 @@ export class BoardState {
         'The schedule is declared in code, so a worker would store it again. Pause it with `kinetis-queue schedules pause`.',
       );
     });
-  }
-
-  async #ownSchedules(maxAgeMs: number): Promise<Schedule[]> {
-    return (await this.#schedules.read(maxAgeMs)).filter(({ queue }) => queue === this.#queue);
   }
 
   /** A refresh has already waited for the store once. */

@@ -168,7 +168,22 @@ export class QueueBoardAdapter extends BaseAdapter {
 
   async #boardJobs(jobs: readonly StoredJob[], retry: (id: string) => Promise<void>): Promise<QueueJob[]> {
     const statuses = await this.#state?.statuses(jobs.map(({ id }) => id));
-    return jobs.map((job) => this.#boardJob(job, statuses?.get(job.id), () => retry(job.id)));
+    return jobs.map((job) => {
+      const json = this.#presenter.present(job, statuses?.get(job.id));
+      return {
+        id: job.id,
+        opts: json.delay === undefined ? {} : { delay: json.delay },
+        toJSON: () => json,
+        getState: async () => STATUS_OF[job.state],
+        retry: () => retry(job.id),
+        remove: () => this.#queue.remove(job),
+        promote: () => this.#queue.promote(job.id),
+        // Without this method, Bull Board would report success. It also holds only redacted and truncated arguments.
+        updateData: rejectWith(
+          'The dashboard cannot change the arguments of a job. Remove the job and push a new one.',
+        ),
+      };
+    });
   }
 
   #statusJob(status: TrackedStatus): QueueJob & { readonly id: string } {
@@ -183,27 +198,6 @@ export class QueueBoardAdapter extends BaseAdapter {
       remove: async () => this.#state?.cancel(status.id),
       promote: reject,
       updateData: reject,
-    };
-  }
-
-  #boardJob(
-    job: StoredJob,
-    status: TrackedStatus | undefined,
-    retry: () => Promise<void>,
-  ): QueueJob & { readonly id: string } {
-    const json = this.#presenter.present(job, status);
-    return {
-      id: job.id,
-      opts: json.delay === undefined ? {} : { delay: json.delay },
-      toJSON: () => json,
-      getState: async () => STATUS_OF[job.state],
-      retry,
-      remove: () => this.#queue.remove(job),
-      promote: () => this.#queue.promote(job.id),
-      // Without this method, Bull Board would report success. It also holds only redacted and truncated arguments.
-      updateData: rejectWith(
-        'The dashboard cannot change the arguments of a job. Remove the job and push a new one.',
-      ),
     };
   }
 
