@@ -294,8 +294,8 @@ export class Session {
     return false;
   }
 
-  clear(queue = this.queue): Promise<number> {
-    return new ClearableQueue(this.api).clear(queue);
+  clear(): Promise<number> {
+    return new ClearableQueue(this.api).clear(this.queue);
   }
 
   async expectCleared(count: number): Promise<void> {
@@ -335,7 +335,7 @@ export class Session {
     return method.bind(this.#store) as typeof method;
   }
 
-  async storeRaw(item: Omit<RawItem, 'queue'> & { readonly queue?: string }): Promise<void> {
+  async storeRaw(item: Omit<RawItem, 'queue'>): Promise<void> {
     await this.facility('storeRaw')({ queue: this.queue, ...item });
   }
 

@@ -51,7 +51,7 @@ export interface PushExpectation<J = AnyJob> {
 export type PushMatch<J = AnyJob> =
   (AnyJob extends J ? JobInstance : J) | PushExpectation<J> | ((job: J, push: RecordedPush) => boolean);
 
-const KNOWN: ReadonlySet<string> = new Set([
+const KNOWN: readonly string[] = [
   'args',
   'connection',
   'queue',
@@ -61,7 +61,7 @@ const KNOWN: ReadonlySet<string> = new Set([
   'uniqueKey',
   'group',
   'metadata',
-] satisfies (keyof PushExpectation)[]);
+] satisfies (keyof PushExpectation)[];
 
 export type PushTest = (push: RecordedPush, definition: JobDefinition) => boolean;
 
@@ -90,14 +90,14 @@ export function isJob(value: unknown): value is JobInstance {
 }
 
 function checkExpectation(expected: PushExpectation, target: JobDefinition | null, what: string): void {
-  const known = [...KNOWN].join(', ');
+  const known = KNOWN.join(', ');
   if (typeof expected !== 'object' || expected === null) {
     throw new InvalidQueueArgumentException(
       `${what} takes a job, a function or an object with some of ${known}, but got ${describe(expected)}.`,
     );
   }
   for (const key of Object.keys(expected)) {
-    if (KNOWN.has(key)) continue;
+    if (KNOWN.includes(key)) continue;
     throw new InvalidQueueArgumentException(
       `${what}: "${key}" is unknown. Use ${known}, and put the arguments of the job in args.`,
     );
@@ -120,16 +120,13 @@ function meets(
   for (const [key, value] of Object.entries(plain)) {
     if (value !== undefined && Reflect.get(push, key) !== value) return false;
   }
-  if (uniqueKey !== undefined && push.uniqueKeyHash !== hashOf(uniqueKey)) return false;
+  const hash = uniqueKey == null ? uniqueKey : hashUniqueKey(uniqueKey);
+  if (hash !== undefined && push.uniqueKeyHash !== hash) return false;
   if (group !== undefined && push.group !== group?.toString()) return false;
   for (const [key, value] of Object.entries(metadata ?? {})) if (push.metadata[key] !== value) return false;
   if (args === undefined) return true;
   const job = rebuildJob(definition, push);
   return Object.entries(args).every(([name, value]) => isDeepStrictEqual(Reflect.get(job, name), value));
-}
-
-function hashOf(key: string | null): string | null {
-  return key === null ? null : hashUniqueKey(key);
 }
 
 const MOST_LINES = 20;
@@ -183,10 +180,7 @@ export function describeMatch<J>(match: PushMatch<J> | undefined, target: JobDef
     return ` with the arguments (${shownArguments(redactArguments(target, encodeArguments(target, match).args))})`;
   }
   if (isJob(match)) return ` with the arguments of a ${jobDefinitionOf(match).name}`;
-  return describeExpectation(match as PushExpectation, target);
-}
-
-function describeExpectation({ args, ...options }: PushExpectation, target: JobDefinition | null): string {
+  const { args, ...options } = match as PushExpectation;
   const parts = Object.entries(options).map(
     ([key, value]) => `${key} ${typeof value === 'string' ? `"${value}"` : shown(value)}`,
   );

@@ -1,11 +1,5 @@
-import type {
-  ChainStep,
-  ClearingBackend,
-  FailedJobsBackend,
-  JobBody,
-  NewJob,
-  WireValue,
-} from '../../contract/index.js';
+import type { ChainStep, JobBody, NewJob, WireValue } from '../../contract/index.js';
+import type { MemoryBackend } from '../../backends/memory/memory-backend.js';
 import type { MemoryStateStore } from '../../backends/memory/memory-state-store.js';
 import type { JobDefinition } from '../../jobs/index.js';
 
@@ -64,15 +58,11 @@ function recordedPushOf(connection: string, job: NewJob, followUp: boolean): Rec
   };
 }
 
-/** A backend that `clear()` can empty. */
-export type EmptiableStore = ClearingBackend &
-  FailedJobsBackend & { queues(): Promise<readonly string[]>; stateStore(): MemoryStateStore };
-
 /** The pushes of one application under test, on all its connections, in order. */
 export class PushRecord {
   readonly pushes: RecordedPush[] = [];
   readonly #definitions = new Map<string, JobDefinition>();
-  readonly #stores: EmptiableStore[] = [];
+  readonly #stores: MemoryBackend[] = [];
   #nowMs = Date.now();
 
   /** Time stands still for recorded queues, so that no delay ends unexpectedly. */
@@ -94,7 +84,7 @@ export class PushRecord {
     return push;
   }
 
-  keep(store: EmptiableStore): void {
+  keep(store: MemoryBackend): void {
     this.#stores.push(store);
   }
 
@@ -109,7 +99,7 @@ export class PushRecord {
     for (const store of this.#stores) {
       for (const queue of await store.queues()) await store.clear(queue);
       await store.flushFailed();
-      store.stateStore().clear();
+      (store.stateStore() as MemoryStateStore).clear();
     }
   }
 }

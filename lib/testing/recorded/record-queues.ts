@@ -1,4 +1,5 @@
 import { ModuleRef } from '@nestjs/core';
+import type { MemoryBackend } from '../../backends/memory/memory-backend.js';
 import { memory } from '../../backends/memory/memory.js';
 import {
   type NewJob,
@@ -25,7 +26,7 @@ import {
   QueueConnection,
   type QueueConnectionOptions,
 } from '../../queue/index.js';
-import { type EmptiableStore, PushRecord } from './push-record.js';
+import { PushRecord } from './push-record.js';
 import { RecordedQueues } from './recorded-queues.js';
 
 /** What `recordQueues` needs of Nest’s `TestingModuleBuilder`. */
@@ -85,7 +86,7 @@ async function openRecorded(
 ): Promise<ConnectionDirectory> {
   const factory = memory({ clock: record.clock, stateStore: true, track, limits });
   for (const name of application.settings.connections) {
-    const store = (await factory(application.backendContext(name))) as QueueBackend & EmptiableStore;
+    const store = (await factory(application.backendContext(name))) as MemoryBackend;
     const backend = recording(store, name, record, application);
     application.addConnection(new RecordedConnection(application.connectionOptions(name, backend), record));
   }
@@ -134,7 +135,7 @@ export class RecordedConnection extends QueueConnection {
 
 /** Records what the backend stores. A transaction is accepted and ignored. */
 function recording(
-  store: QueueBackend & EmptiableStore,
+  store: MemoryBackend,
   connection: string,
   record: PushRecord,
   application: QueueApplication,

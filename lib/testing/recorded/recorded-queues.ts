@@ -106,11 +106,8 @@ export class RecordedQueues {
 }
 
 function nameOf(job: ChainedJob): string {
-  return typeof job === 'string' ? job : definitionOf(job).name;
-}
-
-function definitionOf(job: JobClass | JobInstance): JobDefinition {
-  return isJob(job) ? jobDefinitionOf(job) : jobDefinition(job);
+  if (typeof job === 'string') return job;
+  return (isJob(job) ? jobDefinitionOf(job) : jobDefinition(job)).name;
 }
 
 function isChainOf(push: RecordedPush, jobs: readonly ChainedJob[]): boolean {
@@ -119,7 +116,7 @@ function isChainOf(push: RecordedPush, jobs: readonly ChainedJob[]): boolean {
   return jobs.every((job, index) => {
     const step = steps[index];
     if (step?.class !== nameOf(job)) return false;
-    return !isJob(job) || isDeepStrictEqual(encodeArguments(definitionOf(job), job).args, step.args);
+    return !isJob(job) || isDeepStrictEqual(encodeArguments(jobDefinitionOf(job), job).args, step.args);
   });
 }
 

@@ -90,9 +90,7 @@ export async function fireSchedules(app: ApplicationUnderTest): Promise<string[]
   return (await fireDue(applicationOf(app, 'fireSchedules()').connections.all())).ids;
 }
 
-async function fireDue(
-  connections: readonly QueueConnection[],
-): Promise<{ ids: string[]; nextDueAt: number }> {
+async function fireDue(connections: readonly QueueConnection[]) {
   const reports: TimerReport[] = [];
   const all = [];
   for (const connection of connections) all.push(await fireTimers(connection, (each) => reports.push(each)));

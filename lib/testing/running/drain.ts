@@ -216,17 +216,12 @@ async function delayedJobs(connection: QueueConnection): Promise<readonly Stored
   const found: StoredJob[] = [];
   for (const queue of await connection.queues()) {
     if ((await connection.counts(queue)).paused) continue;
-    let cursor: string | null | undefined;
-    do {
-      const page = await backend.listJobs({
-        queue,
-        state: 'delayed',
-        limit: PAGE,
-        ...(cursor == null ? {} : { cursor }),
-      });
-      found.push(...page.jobs);
-      cursor = page.cursor;
-    } while (cursor !== null);
+    for (let from = {}; ;) {
+      const { jobs, cursor } = await backend.listJobs({ queue, state: 'delayed', limit: PAGE, ...from });
+      found.push(...jobs);
+      if (cursor === null) break;
+      from = { cursor };
+    }
   }
   return found;
 }

@@ -86,17 +86,17 @@ export async function runJob(
   job: JobInstance,
   options: RunJobOptions = {},
 ): Promise<JobOutcome> {
-  const application = applicationOf(app, 'runJob()');
-  const definition = definitionOfPushed(job, 'runJob()');
+  const call = 'runJob()';
+  const application = applicationOf(app, call);
+  const definition = definitionOfPushed(job, call);
   assertListed(application, definition);
   const { attempts = 1, deferrals = 0, connection: name, schedule, ...push } = options;
-  parseArgument('runJob()', DELIVERY, { attempts, deferrals, schedule });
+  parseArgument(call, DELIVERY, { attempts, deferrals, schedule });
   if (schedule !== undefined) push.track = true;
   const served = application.connections.get(name ?? definition.connection ?? DEFAULT_CONNECTION);
   const delivery = new OneDelivery(served.backend, { attempts: attempts - 1, deferrals }, schedule);
   const connection = createConnection(application.connectionOptions(served.name, delivery));
   connection.useStateStore(connection);
-  const call = 'runJob()';
   await connection.pusher.push({ job, definition, options: parsePushOptions(call, push), call });
   assertRebuilds(delivery, definition);
   // Without this, a tracked job's attempts would be counted by its new record, and not by the option `attempts`.
