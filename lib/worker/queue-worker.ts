@@ -15,7 +15,7 @@ import { type Feature, TelemetryGuard } from '../queue/index.js';
 import { skipCompleted } from './delivery/completion.js';
 import { byHook, Delivery, type DeliveryContext } from './delivery/delivery.js';
 import { SettlementSender } from './delivery/settlement.js';
-import { leaseOptions, Watchdog } from './delivery/watchdog.js';
+import { Watchdog } from './delivery/watchdog.js';
 import { FetchLoop, resultOfError } from './fetch/fetch-loop.js';
 import { whyNoPrefetch } from './fetch/prefetch.js';
 import { RunLimits } from './fetch/run-limits.js';
@@ -119,7 +119,6 @@ export class QueueWorker {
       reporter: new Reporter(dependencies, options.name, log),
       sender: new SettlementSender(connection, log),
       watchdog: this.#watchdog,
-      leases: leaseOptions(connection.settler, options.renewLeases, log, this.#watchdog),
       slots: this.#slots,
       onAbandoned: () => this.#checkAbandoned(),
       onInternalError: (error) => this.#fail('a settlement had an internal error', error),

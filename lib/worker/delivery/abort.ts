@@ -3,11 +3,12 @@ import { describeJob } from '../report/log.js';
 
 /** The signal of one delivery, and why it aborted. */
 export class AbortState {
+  /** Null unless the worker is forced to stop. */
+  stopReason: Error | null = null;
   readonly #job: QueuedJob;
   /** Created on first use, because it is expensive and most handlers never read it. */
   #controller: AbortController | null = null;
   #reason: Error | null = null;
-  #stopReason: Error | null = null;
   /** The backend's signal for a closed channel. All deliveries of the channel share it. */
   #lost: AbortSignal | null;
 
@@ -27,15 +28,10 @@ export class AbortState {
     return this.#controller.signal;
   }
 
-  /** Null unless the worker is forced to stop. */
-  get stopReason(): Error | null {
-    return this.#stopReason;
-  }
-
   /** Why the worker asked the handler to end, if that is not the job's fault. */
   get interruption(): 'forced-stop' | 'lease-lost' | null {
     this.#noteLoss();
-    if (this.#stopReason !== null) return 'forced-stop';
+    if (this.stopReason !== null) return 'forced-stop';
     return this.#reason instanceof LeaseLostException ? 'lease-lost' : null;
   }
 
@@ -47,7 +43,7 @@ export class AbortState {
   }
 
   stop(reason: Error): void {
-    this.#stopReason ??= reason;
+    this.stopReason ??= reason;
     this.abort(reason);
   }
 
@@ -75,28 +71,20 @@ export class AbortState {
 
 /** The timeout of a job with its middleware, and the grace period after it. The watchdog drives it through `check()`. */
 export class TimeLimit {
+  /** The end of the timeout, then the end of the grace period, then Infinity. */
+  dueAt: number;
+  /** Null until the job has timed out. */
+  error: JobTimeoutException | null = null;
   readonly #job: QueuedJob;
   readonly #seconds: number;
   readonly #graceSeconds: number;
-  #error: JobTimeoutException | null = null;
-  #dueAt: number;
   #onGraceOver: (() => void) | undefined;
 
   constructor(job: QueuedJob, seconds: number, graceSeconds: number) {
     this.#job = job;
     this.#seconds = seconds;
     this.#graceSeconds = graceSeconds;
-    this.#dueAt = performance.now() + seconds * 1_000;
-  }
-
-  /** The end of the timeout, then the end of the grace period, then Infinity. */
-  get dueAt(): number {
-    return this.#dueAt;
-  }
-
-  /** Null until the job has timed out. */
-  get error(): JobTimeoutException | null {
-    return this.#error;
+    this.dueAt = performance.now() + seconds * 1_000;
   }
 
   /** Returns whether the grace period ends before the attempt does. The end of the attempt cancels the limit. */
@@ -104,21 +92,21 @@ export class TimeLimit {
     return new Promise((resolve) => {
       this.#onGraceOver = () => resolve(true);
       void attempt.then(() => {
-        this.#dueAt = Infinity;
+        this.dueAt = Infinity;
         resolve(false);
       });
     });
   }
 
   check(now: number): void {
-    if (now < this.#dueAt) return;
-    if (this.#error !== null) {
-      this.#dueAt = Infinity;
+    if (now < this.dueAt) return;
+    if (this.error !== null) {
+      this.dueAt = Infinity;
       this.#onGraceOver?.();
       return;
     }
-    this.#dueAt = now + this.#graceSeconds * 1_000;
-    this.#error = new JobTimeoutException(
+    this.dueAt = now + this.#graceSeconds * 1_000;
+    this.error = new JobTimeoutException(
       `${describeJob(this.#job)} timed out after ${this.#seconds} s, including middleware. Raise timeoutSeconds, or ` +
         'make the job faster. To end it promptly, pass delivery.signal to the calls that it awaits.',
     );

@@ -20,7 +20,7 @@ import { errorFields, type WorkerLog } from '../report/log.js';
 import { endSpan, type Reporter } from '../report/reporter.js';
 import { AbortState, TimeLimit } from './abort.js';
 import { Completion } from './completion.js';
-import { Lease, type LeaseOptions } from './lease.js';
+import { Lease } from './lease.js';
 import { throughMiddleware } from './middleware.js';
 import type { SettlementResult, SettlementSender } from './settlement.js';
 import { fail, readable, rebuild, requeue, SUCCEED, verdictOnError } from './verdict.js';
@@ -59,7 +59,6 @@ export interface DeliveryContext extends Omit<WorkerDependencies, 'telemetry'> {
   readonly reporter: Reporter;
   readonly sender: SettlementSender;
   readonly watchdog: { watch(delivery: Delivery): void; checkLag(delivery: Delivery): void };
-  readonly leases: LeaseOptions<Delivery>;
   readonly slots: {
     settlementSent(delivery: Delivery, verdict: Verdict): void;
     settlementFailed(delivery: Delivery): void;
@@ -77,7 +76,9 @@ export class Delivery implements HeldDelivery {
   /** When the delivery got its slot, or until then when it arrived. */
   startedAt = performance.now();
   /** Null on a backend without leases. */
-  readonly lease: Lease<Delivery> | null = null;
+  readonly lease: Lease | null = null;
+  scope: DeliveryScope | null = null;
+  instance: object | null = null;
   handling: Promise<unknown> | null = null;
   isCompleted: boolean;
   isSkipped = false;
@@ -90,8 +91,6 @@ export class Delivery implements HeldDelivery {
   readonly #context: DeliveryContext;
   readonly #abort: AbortState;
   #state: State = 'reserved';
-  #scope: DeliveryScope | null = null;
-  #instance: object | null = null;
   #timeLimit: TimeLimit | null = null;
   #span: JobSpan | null = null;
   #completion: Completion | null = null;
@@ -108,7 +107,7 @@ export class Delivery implements HeldDelivery {
     if (job.body.completed !== undefined)
       this.handling = Promise.resolve(new EarlierResult(job.body.completed));
     if (!connection.backend.capabilities.extend || job.leaseSeconds === null) return;
-    this.lease = new Lease(this, job.leaseSeconds * 1_000, reservedAt, context.leases);
+    this.lease = new Lease(this, job.leaseSeconds * 1_000, reservedAt, context);
   }
 
   /** Resolves when the handler has ended, whatever it did. Rejects only with an internal error. */
@@ -142,7 +141,7 @@ export class Delivery implements HeldDelivery {
     } finally {
       this.#abort.stopListening();
       try {
-        await this.#scope?.dispose();
+        await this.scope?.dispose();
       } catch (error) {
         log.job('error', 'job.disposal-failed', job, null, errorFields(error));
       }
@@ -152,7 +151,7 @@ export class Delivery implements HeldDelivery {
   /** A scope that cannot be opened fails the attempt, as a handler that throws would. */
   #openScope(view: JobDelivery): Thrown {
     try {
-      this.#scope = this.#context.scopes.open(this.definition, view);
+      this.scope = this.#context.scopes.open(this.definition, view);
       return null;
     } catch (error) {
       return { error };
@@ -163,13 +162,13 @@ export class Delivery implements HeldDelivery {
     const seconds = this.definition?.timeoutSeconds ?? null;
     if (seconds === null) return null;
     this.#timeLimit = new TimeLimit(this.job, seconds, this.#context.options.timeoutGraceSeconds);
-    this.#context.watchdog.watch(this);
+    this.reschedule();
     return this.#timeLimit;
   }
 
   /** Runs the middleware, and the handler inside it. Never rejects. */
   #attempt(view: JobDelivery, scopeFailure: Thrown): Promise<Thrown> {
-    const scope = this.#scope;
+    const { scope } = this;
     const { middleware } = this.#context;
     try {
       if (scope === null) return Promise.resolve(this.#reportStart()).then(() => scopeFailure, threw);
@@ -195,7 +194,7 @@ export class Delivery implements HeldDelivery {
   #handle(scope: DeliveryScope): Promise<unknown> {
     this.#assertMayStart();
     const instance = rebuild(this.definition, this.job);
-    this.#instance = instance;
+    this.instance = instance;
     return this.withinSpan(() => (this.handling = scope.handle(instance)));
   }
 
@@ -295,14 +294,6 @@ export class Delivery implements HeldDelivery {
     return this.#context.connection.name;
   }
 
-  get scope(): DeliveryScope | null {
-    return this.#scope;
-  }
-
-  get instance(): object | null {
-    return this.#instance;
-  }
-
   get signal(): AbortSignal {
     return this.#abort.signal;
   }
@@ -323,6 +314,10 @@ export class Delivery implements HeldDelivery {
   /** When `check()` next has something to do. */
   get dueAt(): number {
     return Math.min(this.lease?.dueAt ?? Infinity, this.#timeLimit?.dueAt ?? Infinity);
+  }
+
+  reschedule(): void {
+    this.#context.watchdog.watch(this);
   }
 
   /** Renews the lease, aborts the signal or abandons the handler, if that is due. */

@@ -4,8 +4,8 @@ import {
   type SettleOutcome,
   StaleJobHandleException,
 } from '../../contract/index.js';
-import type { Settler } from '../../queue/index.js';
-import { describeJob } from '../report/log.js';
+import type { HeldDelivery, QueueConnection } from '../../queue/index.js';
+import { describeJob, errorFields, type WorkerLog } from '../report/log.js';
 
 /** A lease is renewed when this share of it has passed. */
 const RENEW_AFTER = 1 / 3;
@@ -13,25 +13,26 @@ const RENEW_AFTER = 1 / 3;
 const RETRY_AFTER = 1 / 10;
 const LONGEST_RETRY_MS = 5_000;
 
-/** The leases of a worker share these. */
-export interface LeaseOptions<Holder> {
-  readonly settler: Settler;
-  readonly renews: boolean;
-  /** Called once, when another worker may have the job. */
-  onLost(holder: Holder, reason: LeaseLostException): void;
-  onRenewalFailed(holder: Holder, error: unknown): void;
-  /** `dueAt` has changed. */
-  onRescheduled(holder: Holder): void;
+/** What a lease needs of its `Delivery`. */
+interface Holder extends HeldDelivery {
+  /** Called when `dueAt` has changed. */
+  reschedule(): void;
+}
+
+interface Context {
+  readonly connection: QueueConnection;
+  readonly options: { readonly renewLeases: boolean };
+  readonly log: WorkerLog;
 }
 
 /**
  * The lease of one delivery. Renewals and the handler's own `extend()` calls are sent one at a time, so that none
  * overtakes another. All times are from `performance.now()`.
  */
-export class Lease<Holder extends { readonly job: QueuedJob } = { readonly job: QueuedJob }> {
+export class Lease {
   readonly lengthMs: number;
   readonly #holder: Holder;
-  readonly #options: LeaseOptions<Holder>;
+  readonly #context: Context;
   #endsAt: number;
   #renewAt: number;
   #inFlight: Promise<void> | undefined;
@@ -39,10 +40,10 @@ export class Lease<Holder extends { readonly job: QueuedJob } = { readonly job: 
   #isLost = false;
   #suspensions = 0;
 
-  constructor(holder: Holder, lengthMs: number, reservedAt: number, options: LeaseOptions<Holder>) {
+  constructor(holder: Holder, lengthMs: number, reservedAt: number, context: Context) {
     this.#holder = holder;
     this.lengthMs = lengthMs;
-    this.#options = options;
+    this.#context = context;
     this.#endsAt = reservedAt + lengthMs;
     this.#renewAt = reservedAt + lengthMs * RENEW_AFTER;
   }
@@ -92,7 +93,7 @@ export class Lease<Holder extends { readonly job: QueuedJob } = { readonly job: 
     const isDue = this.#suspensions === 1 && !this.#hasEnded && performance.now() >= this.#nextRenewal;
     if (isDue) await this.#renew();
     this.#suspensions -= 1;
-    if (!this.#hasEnded) this.#options.onRescheduled(this.#holder);
+    if (!this.#hasEnded) this.#holder.reschedule();
   }
 
   get #job(): QueuedJob {
@@ -100,7 +101,7 @@ export class Lease<Holder extends { readonly job: QueuedJob } = { readonly job: 
   }
 
   get #nextRenewal(): number {
-    return this.#options.renews && this.#inFlight === undefined ? this.#renewAt : Infinity;
+    return this.#context.options.renewLeases && this.#inFlight === undefined ? this.#renewAt : Infinity;
   }
 
   #expire(): void {
@@ -114,12 +115,12 @@ export class Lease<Holder extends { readonly job: QueuedJob } = { readonly job: 
 
   async #renew(): Promise<void> {
     const outcome = await this.#send(this.lengthMs / 1_000);
-    if ('error' in outcome && !this.#hasEnded) this.#options.onRenewalFailed(this.#holder, outcome.error);
+    if ('error' in outcome && !this.#hasEnded) this.#warn('job.renewal-failed', errorFields(outcome.error));
   }
 
   #send(seconds: number): Promise<SettleOutcome> {
     const sentAt = performance.now();
-    const sending = this.#options.settler
+    const sending = this.#context.connection.settler
       .attempt(this.#job, { operation: 'extend', receipt: this.#job.handle, seconds })
       .catch((error: Error): SettleOutcome => ({ status: 'unknown', error }));
     this.#inFlight = sending.then((outcome) => this.#apply(outcome, sentAt, seconds * 1_000));
@@ -144,7 +145,7 @@ export class Lease<Holder extends { readonly job: QueuedJob } = { readonly job: 
       this.#endsAt = Math.min(this.#endsAt, endsAt);
       this.#renewAt = performance.now() + Math.min(this.lengthMs * RETRY_AFTER, LONGEST_RETRY_MS);
     }
-    if (!this.#hasEnded) this.#options.onRescheduled(this.#holder);
+    if (!this.#hasEnded) this.#holder.reschedule();
   }
 
   #lose(reason: string, cause?: Error): void {
@@ -153,7 +154,12 @@ export class Lease<Holder extends { readonly job: QueuedJob } = { readonly job: 
     const message =
       `${describeJob(this.#job)} lost its lease, because ${reason}. Another worker may run the job, so the handler ` +
       'should stop. If this happens often, raise leaseSeconds.';
-    this.#options.onLost(this.#holder, new LeaseLostException(message, { cause }));
+    this.#warn('job.lease-lost', { error: message });
+    this.#holder.abort(new LeaseLostException(message, { cause }));
+  }
+
+  #warn(event: 'job.renewal-failed' | 'job.lease-lost', fields: Record<string, unknown>): void {
+    this.#context.log.job('warn', event, this.#job, this.#holder.durationMs, fields);
   }
 
   #staleError(): Error {

@@ -29,13 +29,6 @@ type SendResult = SettlementResult | { readonly status: 'rejected'; readonly err
 
 type Leased = HeldDelivery & { readonly lease: Lease | null };
 
-interface Repeats {
-  /** The outcome of the attempt that was already made. */
-  readonly first: SettleOutcome;
-  readonly stored: (() => void) | undefined;
-  readonly onRepeat: () => void;
-}
-
 export const APPLIED: SettlementResult = { status: 'applied' };
 
 /** A settlement that the server rejected is repeated this often even after the lease, and without a warning. */
@@ -79,17 +72,20 @@ export class SettlementSender {
       const settlement = settler.settlementOf(job, verdict, secrets);
       return settler.attempt(job, settlement, stored).then((first) => {
         if (first.status === 'applied') return APPLIED;
-        return this.#repeat(delivery, settlement, { first, stored, onRepeat }).catch(internalError);
+        return this.#repeat(delivery, settlement, first, stored, onRepeat).catch(internalError);
       }, internalError);
     } catch (error) {
       return Promise.resolve(internalError(error));
     }
   }
 
+  /** `first` is the outcome of the attempt that was already made. */
   async #repeat(
     delivery: Leased,
     settlement: Settlement,
-    { first, stored, onRepeat }: Repeats,
+    first: SettleOutcome,
+    stored: (() => void) | undefined,
+    onRepeat: () => void,
   ): Promise<SettlementResult> {
     const { job, lease } = delivery;
     const { settler, backend } = this.#connection;

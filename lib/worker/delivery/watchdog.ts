@@ -1,9 +1,7 @@
 import { inCleanContext } from '../../internal/clean-context.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
-import type { Settler } from '../../queue/index.js';
-import { errorFields, type WorkerLog } from '../report/log.js';
+import type { WorkerLog } from '../report/log.js';
 import type { Delivery } from './delivery.js';
-import type { LeaseOptions } from './lease.js';
 
 /** How often the event loop's lag is measured, and how much lag causes a warning, as shares of a lease. */
 const LAG_INTERVAL = 1 / 12;
@@ -99,24 +97,4 @@ export class Watchdog {
         'If the job, a middleware, a listener or a hook hangs, restart this worker. Set timeoutSeconds to limit a job.',
     });
   }
-}
-
-/** Connects the leases of a worker to its log and its watchdog. */
-export function leaseOptions(
-  settler: Settler,
-  renews: boolean,
-  log: WorkerLog,
-  watchdog: Watchdog,
-): LeaseOptions<Delivery> {
-  return {
-    settler,
-    renews,
-    onLost(delivery, reason) {
-      log.job('warn', 'job.lease-lost', delivery.job, delivery.durationMs, { error: reason.message });
-      delivery.abort(reason);
-    },
-    onRenewalFailed: ({ job, durationMs }, error) =>
-      log.job('warn', 'job.renewal-failed', job, durationMs, errorFields(error)),
-    onRescheduled: (delivery) => watchdog.watch(delivery),
-  };
 }

@@ -120,7 +120,7 @@ export const workerMutants: SourceMutants = {
     ),
   },
   'a worker does not abort a handler whose lease is lost': {
-    patches: [code('delivery/watchdog', '      delivery.abort(reason);\n', '')],
+    patches: [code('delivery/lease', 'this.#holder.abort(new LeaseLostException(message, { cause }));', '')],
     caughtBy: caughtBy(
       'lease-renewal',
       'a renewal that is stale aborts the signal at once; the outcome still goes to the backend',
