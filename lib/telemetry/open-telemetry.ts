@@ -1,12 +1,11 @@
 import { trace } from '@opentelemetry/api';
 import { QueueConfigurationException, type QueueTelemetry } from '../contract/index.js';
 import { checkPeer, type Peer } from '../internal/peer.js';
-import { DISPOSITION, operationAttributes, SCOPE_NAME } from './attributes.js';
+import { operationAttributes, SCOPE_NAME } from './attributes.js';
 import { createInstruments, type Instruments } from './instruments.js';
-import { startJobSpan } from './job-spans.js';
 import { type OpenTelemetryOptions, telemetrySettings } from './open-telemetry.options.js';
-import { startPushSpan } from './push-spans.js';
 import { QueueGauges } from './queue-gauges.js';
+import { startJobSpan, startPushSpan } from './spans.js';
 
 const OPENTELEMETRY: Peer = {
   name: '@opentelemetry/api',
@@ -39,7 +38,7 @@ export function openTelemetry(options: OpenTelemetryOptions = {}): QueueTelemetr
     startJob: (job, connection) => startJobSpan(tracer, instruments(), job, connection, settings),
     malformed({ queue, disposition }, connection) {
       const attributes = operationAttributes('process', connection, queue);
-      instruments().malformed.add(1, { ...attributes, [DISPOSITION]: disposition });
+      instruments().malformed.add(1, { ...attributes, 'kinetis_queue.disposition': disposition });
     },
     openConnection(connection) {
       const queues = settings.measureQueues?.[connection.name];

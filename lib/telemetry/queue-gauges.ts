@@ -1,7 +1,7 @@
 import { type Attributes, type BatchObservableResult, diag } from '@opentelemetry/api';
 import type { LimitStatus, ObservedConnection, StopObserving } from '../contract/index.js';
 import { endsWithin } from '../internal/deadline.js';
-import { errorTypeOf, GROUP_RANK, LIMIT_KIND, queueAttributes } from './attributes.js';
+import { errorTypeOf, queueAttributes } from './attributes.js';
 import type { Instruments } from './instruments.js';
 
 const LARGEST_GROUPS = 5;
@@ -80,12 +80,12 @@ export class QueueGauges {
   #observeLimits(result: BatchObservableResult, status: LimitStatus, attributes: Attributes): void {
     const { limited, groups, groupWaiting } = this.#instruments;
     for (const kind of ['concurrency', 'rate', 'paused'])
-      result.observe(limited, Number(status.heldBy === kind), { ...attributes, [LIMIT_KIND]: kind });
+      result.observe(limited, Number(status.heldBy === kind), { ...attributes, 'kinetis_queue.limit': kind });
     result.observe(groups, status.groups, attributes);
     for (let rank = 1; rank <= LARGEST_GROUPS; rank += 1)
       result.observe(groupWaiting, status.largestGroups[rank - 1]?.waiting ?? 0, {
         ...attributes,
-        [GROUP_RANK]: rank,
+        'kinetis_queue.group.rank': rank,
       });
   }
 }
