@@ -58,17 +58,10 @@ export function defineListenerJob(
     }
   };
   Object.defineProperty(target, 'name', { value: id });
-  const event = {
-    index: 0,
-    property: 'event',
-    parameter: 'event',
-    sensitive: false,
-    optional: false,
-    warning: null,
-  };
+  const event = { property: 'event', parameter: 'event', sensitive: false, optional: false, warning: null };
   const args = [
     planArgument({ ...event, job: id, codec: stringCodec, advice: 'Emit an event whose name is a string.' }),
-    ...parameters.map((parameter, index) => planValue(id, parameter, index + 1, settings.sensitive)),
+    ...parameters.map((parameter) => planValue(id, parameter, settings.sensitive)),
   ];
   const group = settings.group && ((job: unknown) => settings.group?.(...valuesOf(job as object)));
   return defineJob(
@@ -78,12 +71,12 @@ export function defineListenerJob(
 }
 
 /** Every value is optional. For a missing one, the listener gets undefined, as it would inside `emit()`. */
-function planValue(id: string, parameter: ValueParameter, index: number, sensitive: boolean): ArgumentPlan {
+function planValue(id: string, parameter: ValueParameter, sensitive: boolean): ArgumentPlan {
   const { name } = parameter;
   const codec = codecFor(id, parameter);
   const { parts } = codec;
   const warning = parts?.flatMap((part) => part.warning ?? []).join(' ') || null;
-  const plan = { index, property: name, parameter: name, sensitive, optional: true, warning, parts };
+  const plan = { property: name, parameter: name, sensitive, optional: true, warning, parts };
   return planArgument({ ...plan, job: id, codec, advice: ADVICE });
 }
 

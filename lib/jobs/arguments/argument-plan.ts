@@ -10,13 +10,11 @@ import { InvalidValue } from './wire-value.js';
 
 /** How one argument is serialized. It is computed once, when its class is decorated. */
 export interface ArgumentPlan {
-  /** Its position among the constructor's parameters. */
-  readonly index: number;
   /** The property that holds the value, and its stored name. Minifiers rename parameters, but not properties. */
   readonly property: string;
   /** Its entry in `undefinedArgs`: the property, or `payload.property` for an argument of an event's constructor. */
   readonly parameter: string;
-  readonly codec?: Codec;
+  readonly codec: Codec;
   readonly sensitive: boolean;
   /** The parameter has a default, a `??` fallback or `@Optional()`, so a stored job may lack it. */
   readonly optional: boolean;
@@ -33,7 +31,6 @@ export interface ArgumentPlan {
 interface ArgumentSettings extends Omit<ArgumentPlan, 'encode' | 'decode'> {
   /** The job's name, for error messages. */
   readonly job: string;
-  readonly codec: Codec;
   /** Replaces the advice to use `@Arg()`, for a parameter on which it cannot be used. */
   readonly advice?: string;
 }

@@ -7,13 +7,6 @@ import { type ArgumentPlan, planArgument } from './argument-plan.js';
 import { builtInCodec, plainCodec } from './built-in-codecs.js';
 import { isDataClass } from './tagged-codec.js';
 
-interface ConstructorSubject extends ClassSubject {
-  /** The job's name, for error messages. */
-  readonly job: string;
-  /** What precedes each property in `undefinedArgs`, such as `payload.`. */
-  readonly prefix: string;
-}
-
 /**
  * Plans how the constructor arguments of a job class or an event class are serialized.
  *
@@ -22,17 +15,14 @@ interface ConstructorSubject extends ClassSubject {
 export function planConstructor(
   target: Function,
   args: readonly string[] | null,
-  subject: ConstructorSubject,
+  subject: ClassSubject,
 ): readonly ArgumentPlan[] {
-  return namedParameters(target, args, subject).map((parameter, position) =>
-    planParameter(parameter, position, subject),
-  );
+  return namedParameters(target, args, subject).map((parameter) => planParameter(parameter, subject));
 }
 
 function planParameter(
   { property, sources, hasDefault }: NamedParameter,
-  position: number,
-  subject: ConstructorSubject,
+  subject: ClassSubject,
 ): ArgumentPlan {
   const marks = sources.map(({ owner, index }) => parameterMarks(owner).get(index));
   const typed = sources.find(({ owner }) => Reflect.hasOwnMetadata(EMITTED_TYPES, owner));
@@ -40,7 +30,6 @@ function planParameter(
   const codec = marks.find((mark) => mark?.codec)?.codec ?? builtInCodec(type);
   return planArgument({
     job: subject.job,
-    index: position,
     property,
     parameter: subject.prefix + property,
     codec: codec ?? plainCodec,

@@ -12,6 +12,10 @@ export interface ClassSubject {
   readonly title: string;
   /** False for an event class, which has neither `@Job({ args })` nor `handle()`. */
   readonly isJob: boolean;
+  /** The job's name, for error messages. */
+  readonly job: string;
+  /** What precedes each property in `undefinedArgs`, such as `payload.`. */
+  readonly prefix: string;
 }
 
 /**
@@ -25,7 +29,15 @@ export function namedParameters(
   subject: ClassSubject,
 ): readonly NamedParameter[] {
   const shape = constructorShape(target);
-  if (args !== null) return fromArgsOption(target, args, shape, `${subject.title}: @Job({ args })`);
+  if (args !== null) {
+    const problem = argsProblem(target, args, shape);
+    if (problem !== null) throw new JobDeclarationException(`${subject.title}: @Job({ args }) ${problem}`);
+    return args.map((property, index) => ({
+      property,
+      hasDefault: shape?.[index]?.hasDefault ?? (shape === null && index >= target.length),
+      sources: shape?.[index]?.sources ?? [{ owner: target, index }],
+    }));
+  }
   if (shape === null) {
     throw new JobDeclarationException(
       `${subject.title}: the constructor cannot be read, because the class or a superclass is native code or was ` +
@@ -54,21 +66,6 @@ function advice(shape: readonly ParameterShape[], { isJob }: ClassSubject): stri
   if (!isJob) return `${assign}.`;
   const names = shape.map(({ property, name }, index) => `'${property ?? name ?? `property${index + 1}`}'`);
   return `${assign}, or list the properties in order with @Job({ args: [${names.join(', ') || "'first', …"}] }).`;
-}
-
-function fromArgsOption(
-  target: Function,
-  args: readonly string[],
-  shape: ConstructorShape,
-  option: string,
-): readonly NamedParameter[] {
-  const problem = argsProblem(target, args, shape);
-  if (problem !== null) throw new JobDeclarationException(`${option} ${problem}`);
-  return args.map((property, index) => ({
-    property,
-    hasDefault: shape?.[index]?.hasDefault ?? (shape === null && index >= target.length),
-    sources: shape?.[index]?.sources ?? [{ owner: target, index }],
-  }));
 }
 
 function argsProblem(target: Function, args: readonly string[], shape: ConstructorShape): string | null {
