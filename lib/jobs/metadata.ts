@@ -15,7 +15,7 @@ export interface InjectedParameter {
 }
 
 /** Reads a list that is stored on `target` itself. Returns an empty list if there is none. */
-export function ownMetadataList<Entry = unknown>(key: string, target: object): readonly Entry[] {
+export function ownMetadataList<Entry = unknown>(key: unknown, target: object): readonly Entry[] {
   const list: unknown = Reflect.getOwnMetadata(key, target);
   return Array.isArray(list) ? list : [];
 }

@@ -1,6 +1,7 @@
 import type { ModulesContainer } from '@nestjs/core';
 import { JobDeclarationException } from '../contract/index.js';
 import { assertNotMinified, type JobDefinition } from '../jobs/index.js';
+import { ownMetadataList } from '../jobs/metadata.js';
 import {
   addJobSource,
   componentsOf,
@@ -42,7 +43,7 @@ export interface QueuedListener extends ListenerMark, ListenerMethod {
 const MARKS = Symbol('kinetis-queue:queued-events');
 
 export function markListener(prototype: object, mark: ListenerMark): void {
-  Reflect.defineProperty(prototype, MARKS, { value: [...ownMarks(prototype), mark], configurable: true });
+  Reflect.defineMetadata(MARKS, [...ownMetadataList(MARKS, prototype), mark], prototype);
   // This way, a worker runs the listener's jobs even if it does not import KinetisQueueListenersModule.
   addJobSource(prototype, listenerJobs);
 }
@@ -51,14 +52,8 @@ export function markListener(prototype: object, mark: ListenerMark): void {
 export function queuedEventMarks(prototype: object): readonly ListenerMark[] {
   const superclass = Reflect.getPrototypeOf(prototype);
   const inherited = superclass === null ? [] : queuedEventMarks(superclass);
-  const own = ownMarks(prototype);
+  const own = ownMetadataList<ListenerMark>(MARKS, prototype);
   return [...inherited.filter((mark) => own.every(({ method }) => method !== mark.method)), ...own];
-}
-
-function ownMarks(prototype: object): readonly ListenerMark[] {
-  return (
-    (Reflect.getOwnPropertyDescriptor(prototype, MARKS)?.value as readonly ListenerMark[] | undefined) ?? []
-  );
 }
 
 /** The subscriber and the worker of one application must use the same job classes. */

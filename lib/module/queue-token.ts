@@ -87,12 +87,9 @@ export function unknownConnectionProviders(known: readonly string[]): Provider[]
 
 function namedTokens(target: unknown): unknown[] {
   if (typeof target !== 'function') return [];
-  const parameters = metadata<{ param: unknown }>(INJECTED_PARAMETERS, target).map(({ param }) => param);
-  const properties = metadata<{ type: unknown }>(INJECTED_PROPERTIES, target).map(({ type }) => type);
-  return [...parameters, ...properties];
-}
-
-function metadata<Entry>(key: string, target: object): readonly Entry[] {
-  const found: unknown = Reflect.getMetadata(key, target);
-  return Array.isArray(found) ? found : [];
+  const entries = [INJECTED_PARAMETERS, INJECTED_PROPERTIES].flatMap(
+    (key) => Reflect.getMetadata(key, target) ?? [],
+  );
+  // A parameter's token is its `param`, and a property's is its `type`.
+  return entries.map(({ param, type }) => param ?? type);
 }
