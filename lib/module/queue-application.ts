@@ -12,13 +12,22 @@ import {
   JobDeclarationException,
   type NewJob,
   type QueueBackend,
+  QueueConfigurationException,
   type QueueTelemetry,
   type StopObserving,
 } from '../contract/index.js';
-import { type DeclaredSchedule, Scheduler } from '../features/schedules/index.js';
+import { markedListeners } from '../events/index.js';
+import { DeclaredSchedule, Scheduler } from '../features/schedules/index.js';
+import { describe } from '../internal/describe.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { type JobDefinition, type JobMiddleware, JobRegistry, type ProviderRef } from '../jobs/index.js';
-import { checkNest, discoverJobs, NestDeliveryScopes } from '../jobs/scope/index.js';
+import {
+  checkNest,
+  componentsOf,
+  discoverJobs,
+  NestDeliveryScopes,
+  prototypeOf,
+} from '../jobs/scope/index.js';
 import {
   type CaptureMetadata,
   ConnectionDirectory,
@@ -31,11 +40,9 @@ import {
 import { InlineRunner, type JobEventListener } from '../worker/index.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
 import { assertBackend, assertConnectionNames, assertFactories, unknownConnection } from './connections.js';
-import { discoverListeners, findMiddleware } from './discovery.js';
 import { applicationReader, environmentNames } from './environment-connections.js';
 import { createConnection, linkConnections } from './features.js';
 import { mikroOrmContext } from './mikro-orm-context.js';
-import { discoverSchedules } from './provide-schedules.js';
 import type { InAppWorkerOptions } from './queue-module-options.js';
 import { assertKnownConnections } from './queue-token.js';
 
@@ -49,7 +56,6 @@ export interface QueueApplicationSettings {
   readonly worker: InAppWorkerOptions | readonly InAppWorkerOptions[] | undefined;
 }
 
-/** The jobs, listeners and middleware of an application. */
 export interface ApplicationJobs {
   readonly registry: JobRegistry;
   readonly scopes: NestDeliveryScopes;
@@ -84,8 +90,7 @@ export class QueueApplication implements OnModuleInit, BeforeApplicationShutdown
 
   /** Read this only after all providers exist, because handlers depend on them. */
   get jobs(): ApplicationJobs {
-    this.#jobs ??= this.#discover();
-    return this.#jobs;
+    return (this.#jobs ??= this.#discover());
   }
 
   async onModuleInit(): Promise<void> {
@@ -235,4 +240,51 @@ function reporterOf(logger: Logger): QueueReporter {
     warn: (message, error) => logger.warn(withError(message, error)),
     error: (message, error) => logger.error(withError(message, error), errorText(error).stack),
   };
+}
+
+/** Finds the `@OnJobEvent` methods of all providers and controllers. */
+function discoverListeners(modules: ModulesContainer): readonly JobEventListener[] {
+  return componentsOf(modules).flatMap(({ wrapper, host }) => {
+    const provider = { name: wrapper.name, wrapper, host };
+    return markedListeners(prototypeOf(wrapper)).map(({ method, events }) => ({ provider, method, events }));
+  });
+}
+
+/** Finds the provider of each middleware class, in any module. */
+function findMiddleware(
+  modules: ModulesContainer,
+  classes: readonly Type<JobMiddleware>[],
+): readonly ProviderRef[] {
+  return classes.map((target, index) => {
+    const at = `KinetisQueueModule: middleware[${index}]`;
+    if (typeof target !== 'function') {
+      throw new QueueConfigurationException(
+        `${at} must be a provider class, but got ${describe(target)}. If it is undefined, look for a circular import.`,
+      );
+    }
+    if (typeof Reflect.get(target.prototype as object, 'use') !== 'function') {
+      throw new QueueConfigurationException(
+        `${at}: ${target.name} is not a job middleware. Add a method use(delivery, next) to it.`,
+      );
+    }
+    for (const host of modules.values()) {
+      const wrapper = host.providers.get(target);
+      if (wrapper !== undefined) return { name: target.name, wrapper, host };
+    }
+    throw new QueueConfigurationException(
+      `${at}: ${target.name} is not a provider. Add it to the providers of the module that has its dependencies.`,
+    );
+  });
+}
+
+/** Finds the schedules of all modules. They are values, so they exist before any provider is created. */
+function discoverSchedules(modules: ModulesContainer, connections: readonly string[]): DeclaredSchedule[] {
+  const schedules = componentsOf(modules).flatMap(({ wrapper: { token, instance } }) =>
+    typeof token === 'symbol' && instance instanceof DeclaredSchedule ? [instance] : [],
+  );
+  for (const { description, connection } of schedules) {
+    if (connections.includes(connection)) continue;
+    throw new QueueConfigurationException(unknownConnection(`${description} uses`, connection, connections));
+  }
+  return schedules;
 }

@@ -1,5 +1,5 @@
 import { type INestApplicationContext, Logger, type LoggerService, type LogLevel } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
+import { ModulesContainer, NestFactory } from '@nestjs/core';
 import {
   DuplicateQueueModuleException,
   InvalidQueueArgumentException,
@@ -33,7 +33,6 @@ import { environmentNames } from '../environment-connections.js';
 import { QueueApplication } from '../queue-application.js';
 import { buildWorker, connectionOf, planWorkers, workerNameOf } from './build-worker.js';
 import { defaultLogger, NestWorkerLogger } from './default-logger.js';
-import { countNestSchedules } from './nest-schedules.js';
 import { type ApplicationModule, WorkerDrain, WorkerRootModule } from './shutdown-order.js';
 
 /**
@@ -296,4 +295,30 @@ function queueApplicationOf(app: INestApplicationContext): QueueApplication {
 
 function textOf(error: unknown): string {
   return error instanceof Error ? error.message : errorText(error).message;
+}
+
+/** The part of `@nestjs/schedule`'s registry that is read here. The package itself is never imported. */
+interface SchedulerRegistry {
+  getCronJobs(): ReadonlyMap<string, { readonly isActive?: boolean; readonly running?: boolean }>;
+  getIntervals(): readonly string[];
+  getTimeouts(): readonly string[];
+}
+
+/** Counts the crons, intervals and timeouts that `@nestjs/schedule` runs in an initialized application. */
+function countNestSchedules(app: INestApplicationContext): number {
+  let count = 0;
+  for (const { providers } of app.get(ModulesContainer, { strict: false }).values()) {
+    for (const { name, instance } of providers.values()) {
+      if (name !== 'SchedulerRegistry' || !isRegistry(instance)) continue;
+      // A disabled cron is registered, but not started. `running` was renamed to `isActive` in version 4 of `cron`.
+      const crons = [...instance.getCronJobs().values()].filter((cron) => cron.isActive ?? cron.running);
+      count += crons.length + instance.getIntervals().length + instance.getTimeouts().length;
+    }
+  }
+  return count;
+}
+
+function isRegistry(instance: unknown): instance is SchedulerRegistry {
+  const methods = ['getCronJobs', 'getIntervals', 'getTimeouts'];
+  return methods.every((method) => typeof Reflect.get(Object(instance), method) === 'function');
 }
