@@ -23,7 +23,7 @@ export function unknownConnection(subject: string, connection: string, known: re
   );
 }
 
-function invalid(message: string): QueueConfigurationException {
+export function invalid(message: string): QueueConfigurationException {
   return new QueueConfigurationException(`KinetisQueueModule: ${message}`);
 }
 

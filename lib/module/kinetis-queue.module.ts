@@ -1,11 +1,10 @@
 import { randomUUID } from 'node:crypto';
 import { type DynamicModule, Module, type Provider } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import * as v from 'valibot';
-import { type BackendFactory, QueueConfigurationException } from '../contract/index.js';
+import type { BackendFactory } from '../contract/index.js';
 import { didYouMean } from '../internal/near-miss.js';
-import { parseOptions } from '../internal/options.js';
 import { installedVersion } from '../internal/peer.js';
+import { invalid } from './connections.js';
 import { applicationFactories, environmentNames } from './environment-connections.js';
 import {
   CONNECTION_FACTORIES,
@@ -90,25 +89,21 @@ const KNOWN_OPTIONS = [
   'worker',
 ];
 
-/** TypeScript reports a misspelled option only in an object literal. */
-const OPTION_NAME = v.picklist(
-  KNOWN_OPTIONS,
-  ({ input }) => `"${input}" is unknown.${didYouMean(String(input), KNOWN_OPTIONS) || ' Remove it.'}`,
-);
-
-interface Registration {
-  readonly imports?: DynamicModule['imports'];
-  readonly fromEnvironment?: boolean;
-}
-
 function register(
   options: QueueModuleSettings,
   connections: readonly string[],
   factories: Provider[],
-  { imports = [], fromEnvironment = false }: Registration = {},
+  {
+    imports = [],
+    fromEnvironment = false,
+  }: { imports?: DynamicModule['imports']; fromEnvironment?: boolean } = {},
 ): DynamicModule {
-  for (const key of Object.keys(options))
-    parseOptions('KinetisQueueModule: the option', OPTION_NAME, key, QueueConfigurationException);
+  // TypeScript reports a misspelled option only in an object literal.
+  const unknown = Object.keys(options).find((key) => !KNOWN_OPTIONS.includes(key));
+  if (unknown !== undefined) {
+    const advice = didYouMean(unknown, KNOWN_OPTIONS) || ' Remove it.';
+    throw invalid(`the option "${unknown}" is unknown.${advice}`);
+  }
   const { captureMetadata, middleware = [], telemetry, worker, isGlobal = true } = options;
   const providers = queueProviders({
     connections,

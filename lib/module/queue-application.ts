@@ -39,7 +39,13 @@ import {
 } from '../queue/index.js';
 import { InlineRunner, type JobEventListener } from '../worker/index.js';
 import { inspectEnvironment } from './configuration/inspect-environment.js';
-import { assertBackend, assertConnectionNames, assertFactories, unknownConnection } from './connections.js';
+import {
+  assertBackend,
+  assertConnectionNames,
+  assertFactories,
+  invalid,
+  unknownConnection,
+} from './connections.js';
 import { applicationReader, environmentNames } from './environment-connections.js';
 import { createConnection, linkConnections } from './features.js';
 import { mikroOrmContext } from './mikro-orm-context.js';
@@ -256,22 +262,20 @@ function findMiddleware(
   classes: readonly Type<JobMiddleware>[],
 ): readonly ProviderRef[] {
   return classes.map((target, index) => {
-    const at = `KinetisQueueModule: middleware[${index}]`;
+    const at = `middleware[${index}]`;
     if (typeof target !== 'function') {
-      throw new QueueConfigurationException(
+      throw invalid(
         `${at} must be a provider class, but got ${describe(target)}. If it is undefined, look for a circular import.`,
       );
     }
     if (typeof Reflect.get(target.prototype as object, 'use') !== 'function') {
-      throw new QueueConfigurationException(
-        `${at}: ${target.name} is not a job middleware. Add a method use(delivery, next) to it.`,
-      );
+      throw invalid(`${at}: ${target.name} is not a job middleware. Add a method use(delivery, next) to it.`);
     }
     for (const host of modules.values()) {
       const wrapper = host.providers.get(target);
       if (wrapper !== undefined) return { name: target.name, wrapper, host };
     }
-    throw new QueueConfigurationException(
+    throw invalid(
       `${at}: ${target.name} is not a provider. Add it to the providers of the module that has its dependencies.`,
     );
   });

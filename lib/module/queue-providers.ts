@@ -58,23 +58,18 @@ export function facadesOf(connection: string): FactoryProvider[] {
   const queue = getQueueToken(connection);
   // A view is transient, so that a backend that lacks it fails only where it is injected. It wraps the provider of Queue,
   // so that overriding Queue in a test overrides the view too.
-  const view = (
-    facade: typeof ClearableQueue | typeof QueueAdmin | typeof QueueConsumer | typeof QueueSchedules,
-  ): FactoryProvider => ({
+  const views = [ClearableQueue, QueueAdmin, QueueConsumer, QueueSchedules].map((facade) => ({
     provide: getQueueToken(connection, facade),
     scope: Scope.TRANSIENT,
     inject: [queue],
     useFactory: (base: Queue) => new facade(base),
-  });
+  }));
   return [
     {
       provide: queue,
       inject: [ConnectionDirectory],
       useFactory: (directory: ConnectionDirectory) => new Queue(directory.get(connection), directory),
     },
-    view(ClearableQueue),
-    view(QueueAdmin),
-    view(QueueConsumer),
-    view(QueueSchedules),
+    ...views,
   ];
 }

@@ -7,18 +7,17 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { ModuleRef, ModulesContainer } from '@nestjs/core';
-import { QueueConfigurationException } from '../../contract/index.js';
 import { describe } from '../../internal/describe.js';
 import { didYouMean } from '../../internal/near-miss.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
 import { type QueueWorker, WorkerLog, type WorkerResult } from '../../worker/index.js';
 import { checkOption, type Option } from '../configuration/option.js';
-import type { Environment } from '../configuration/variables.js';
 import {
   type GivenWorkerOptions,
   readWorkerEnvironment,
   WORKER_OPTIONS,
 } from '../configuration/worker-options.js';
+import { invalid } from '../connections.js';
 import { QueueApplication } from '../queue-application.js';
 import type { InAppWorkerOptions } from '../queue-module-options.js';
 import { buildWorker, planWorkers, type WorkerPlan } from './build-worker.js';
@@ -71,7 +70,7 @@ export class InAppWorker implements OnApplicationBootstrap, OnModuleDestroy {
       return;
     }
     // All are built before any starts, so that a failed boot leaves no worker running.
-    const built = checkInAppOptions(options, process.env)
+    const built = checkInAppOptions(options)
       .flatMap((given) => planWorkers(application, given))
       .filter(({ connection }) => this.#delivers(connection))
       .map((plan) => ({ plan, worker: buildWorker(application, plan, this.#logger) }));
@@ -148,17 +147,14 @@ const IN_APP_OPTIONS: ReadonlyMap<string, Option> = new Map(
 /** Validates the options, and merges them over those from the environment. */
 function checkInAppOptions(
   options: InAppWorkerOptions | readonly InAppWorkerOptions[],
-  environment: Environment,
 ): GivenWorkerOptions[] {
-  const defaults = readWorkerEnvironment(environment);
+  const defaults = readWorkerEnvironment(process.env);
   if (!Array.isArray(options)) return [checkEntry('worker', options, defaults)];
   // The same connection and queues cannot be meant for every entry.
   const shared = { ...defaults, connection: undefined, queues: undefined };
   return options.map((entry, index) => {
     if (typeof entry === 'object' && entry !== null) return checkEntry(`worker[${index}]`, entry, shared);
-    throw new QueueConfigurationException(
-      `KinetisQueueModule: worker[${index}] must be an object of worker options, but got ${describe(entry)}.`,
-    );
+    throw invalid(`worker[${index}] must be an object of worker options, but got ${describe(entry)}.`);
   });
 }
 
@@ -167,9 +163,7 @@ function checkEntry(path: string, options: object, defaults: object): GivenWorke
   for (const [key, value] of Object.entries(options)) {
     const option = IN_APP_OPTIONS.get(key);
     if (option === undefined) {
-      throw new QueueConfigurationException(
-        `KinetisQueueModule: ${path}: unknown option ${key}.${didYouMean(key, IN_APP_OPTIONS.keys())}`,
-      );
+      throw invalid(`${path}: unknown option ${key}.${didYouMean(key, IN_APP_OPTIONS.keys())}`);
     }
     if (value !== undefined) given[key] = checkOption(option, `KinetisQueueModule: ${path}.${key}`, value);
   }
