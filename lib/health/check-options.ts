@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { NAME } from '../contract/index.js';
 import { LONGEST_TIMER_MS } from '../internal/deadline.js';
-import { type EntriesOf, must, positive } from '../internal/options.js';
+import { type EntriesOf, finite, must, positive } from '../internal/options.js';
 import { DEFAULT_CONNECTION } from '../queue/index.js';
 
 /**
@@ -46,7 +46,7 @@ export const CONNECTION_CHECK = v.object({
   timeoutMs: v.optional(positive('milliseconds', LONGEST_TIMER_MS), 1_000),
 } satisfies EntriesOf<ConnectionCheckOptions>);
 
-const LIMIT = v.optional(must('a finite number of 0 or more', v.pipe(v.number(), v.finite(), v.minValue(0))));
+const LIMIT = v.optional(finite('a finite number of 0 or more', 0));
 
 export const OUTBOX_CHECK = v.object({
   ...CONNECTION_CHECK.entries,

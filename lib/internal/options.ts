@@ -30,6 +30,10 @@ export function integer(min: number, max = Number.MAX_SAFE_INTEGER): Schema<numb
   return must(`an integer ${range}`, v.pipe(v.number(), v.integer(), v.minValue(min), v.maxValue(max)));
 }
 
+export function finite(expected: string, min: number, max = Number.MAX_VALUE): Schema<number> {
+  return must(expected, v.pipe(v.number(), v.minValue(min), v.maxValue(max)));
+}
+
 /** A finite number above 0. `unit` is a plural, such as "seconds". */
 export function positive(unit: string, max = Number.MAX_VALUE): Schema<number> {
   const limit = max === Number.MAX_VALUE ? '' : ` up to ${max}`;

@@ -1,7 +1,6 @@
 import * as v from 'valibot';
 import {
   type GroupName,
-  JobDeclarationException,
   MAX_ATTEMPTS,
   NAME,
   POSITIVE_SECONDS,
@@ -10,7 +9,7 @@ import {
   type TrackOption,
 } from '../contract/index.js';
 import { didYouMean } from '../internal/near-miss.js';
-import { type EntriesOf, must, parseOptions } from '../internal/options.js';
+import { type EntriesOf, finite, must } from '../internal/options.js';
 
 /** A delay that grows with each attempt. */
 export interface ExponentialBackoff {
@@ -80,10 +79,6 @@ export const STORED_NAME = must(
   v.custom<string>((value) => typeof value === 'string' && value !== '' && value.isWellFormed()),
 );
 
-function finite(expected: string, min: number, max = Number.MAX_VALUE) {
-  return must(expected, v.pipe(v.number(), v.minValue(min), v.maxValue(max)));
-}
-
 const SECONDS = finite('a finite number of seconds, 0 or more', 0);
 
 /** Unlike the options of a connection, those of a decorator have always rejected an unknown key. */
@@ -133,13 +128,9 @@ export const SHARED_JOB_OPTIONS = {
 
 export type SharedJobSettings = v.InferOutput<v.ObjectSchema<typeof SHARED_JOB_OPTIONS, undefined>>;
 
-const JOB_OPTIONS = decoratorOptions({
+export const JOB_OPTIONS = decoratorOptions({
   name: v.optional(STORED_NAME),
   ...SHARED_JOB_OPTIONS,
   args: v.optional(must('an array of property names', v.array(STORED_NAME))),
   inject: v.optional(must('an array of injection tokens', v.array(v.unknown()))),
 } satisfies EntriesOf<JobOptions>);
-
-export function parseJobOptions(target: Function, options: JobOptions): v.InferOutput<typeof JOB_OPTIONS> {
-  return parseOptions(`@Job() of ${target.name}`, JOB_OPTIONS, options, JobDeclarationException);
-}

@@ -1,5 +1,6 @@
 import 'reflect-metadata';
 import { JobDeclarationException } from '../contract/index.js';
+import { parseOptions } from '../internal/options.js';
 import type { DeclarationMismatch } from './arguments/arg.decorator.js';
 import { planConstructor } from './arguments/plan-constructor.js';
 import {
@@ -9,7 +10,7 @@ import {
   type JobInstance,
   type OnJobFailedOptions,
 } from './job-definition.js';
-import { type JobOptions, parseJobOptions } from './job-options.js';
+import { JOB_OPTIONS, type JobOptions } from './job-options.js';
 
 const ON_FAILED = 'kinetis-queue:on-job-failed';
 
@@ -30,7 +31,7 @@ function declareJob(target: JobClass, options: JobOptions): void {
   const title = `Job class ${target.name}`;
   const prototype = target.prototype as object;
   if (isJobClass(target)) throw new JobDeclarationException(`${title} has @Job() twice. Remove one.`);
-  const settings = parseJobOptions(target, options);
+  const settings = parseOptions(`@Job() of ${target.name}`, JOB_OPTIONS, options, JobDeclarationException);
   const name = settings.name ?? target.name;
   if (name === '') {
     throw new JobDeclarationException("A job class has no name. Name the class, or use @Job({ name: '…' }).");

@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { NAME_PATTERN } from '../../contract/index.js';
-import { integer, must, positive } from '../../internal/options.js';
+import { finite, integer, must, positive } from '../../internal/options.js';
 import { DEFAULT_CONNECTION } from '../../queue/index.js';
 import { exitCodeHelp, HELP_FLAG, helpColumns, helpRow } from './flags.js';
 import {
@@ -17,10 +17,7 @@ import {
 } from './option.js';
 import { type Environment, Variables } from './variables.js';
 
-const SECONDS_OR_ZERO = numeric(
-  must('0 or a positive number of seconds', v.pipe(v.number(), v.finite(), v.minValue(0))),
-  'seconds',
-);
+const SECONDS_OR_ZERO = numeric(finite('0 or a positive number of seconds', 0), 'seconds');
 
 const NAME = NAME_PATTERN.source.slice(1, -1);
 
