@@ -11,8 +11,7 @@ import {
   prototypeOf,
   type ProviderWrapper,
 } from '../jobs/scope/index.js';
-import { defineListenerJob } from './listener-job.js';
-import { type ListenerMethod, readListenerMethod } from './listener-parameters.js';
+import { defineListenerJob, type ListenerMethod, readListenerMethod } from './listener-job.js';
 import {
   type EventName,
   ignoredOptions,

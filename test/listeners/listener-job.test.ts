@@ -2,8 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { OnQueuedEvent, QueuedEvent } from '../../lib/event-emitter.js';
 import { Arg, JobReconstructionException, UnserializableJobException } from '../../lib/index.js';
 import { encodeArguments, rebuildJob } from '../../lib/jobs/index.js';
-import { defineListenerJob } from '../../lib/listeners/listener-job.js';
-import { readListenerMethod } from '../../lib/listeners/listener-parameters.js';
+import { defineListenerJob, readListenerMethod } from '../../lib/listeners/listener-job.js';
 import { queuedEventMarks } from '../../lib/listeners/discover-queued-listeners.js';
 import { mentions } from '../support/mentions.js';
 

@@ -24,7 +24,7 @@ import {
   listenerWarnings,
   type QueuedListener,
 } from '../discover-queued-listeners.js';
-import { callListener, QueuedEvent } from '../listener-parameters.js';
+import { callListener, QueuedEvent } from '../listener-job.js';
 
 const EVENT_EMITTER: Peer = {
   name: '@nestjs/event-emitter',
