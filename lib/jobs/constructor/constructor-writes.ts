@@ -1,13 +1,4 @@
 import type { AnyNode, AssignmentExpression, CallExpression, Expression, FunctionExpression } from 'acorn';
-import {
-  assignedTargets,
-  childrenOf,
-  lastValue,
-  ownPropertyName,
-  type PassedVariable,
-  passedVariable,
-  stringValue,
-} from './syntax.js';
 
 /** One write to a property of the instance. */
 interface PropertyWrite {
@@ -193,4 +184,93 @@ function varNames(node: AnyNode): string[] {
 
 function declaredNames(pattern: AnyNode | null | undefined): string[] {
   return assignedTargets(pattern).flatMap((target) => (target.type === 'Identifier' ? [target.name] : []));
+}
+
+/** Returns the property in `this.name`, `this['name']` or `this.#name`, and null for any other node. */
+function ownPropertyName(node: AnyNode): string | null {
+  if (node.type !== 'MemberExpression' || node.object.type !== 'ThisExpression') return null;
+  if (node.property.type === 'PrivateIdentifier') return `#${node.property.name}`;
+  if (!node.computed) return node.property.type === 'Identifier' ? node.property.name : null;
+  return stringValue(node.property);
+}
+
+function stringValue(node: AnyNode | undefined): string | null {
+  return node?.type === 'Literal' && typeof node.value === 'string' ? node.value : null;
+}
+
+/** The part of an expression that gives its value. For `(count(), x)` and `a = x`, it is `x`. */
+function lastValue(node: Expression): Expression {
+  if (node.type === 'AssignmentExpression' && node.operator === '=') return lastValue(node.right);
+  const last = node.type === 'SequenceExpression' ? node.expressions.at(-1) : undefined;
+  return last === undefined ? node : lastValue(last);
+}
+
+/** The variables and member expressions that a pattern or a declaration assigns to. */
+function assignedTargets(node: AnyNode | null | undefined): AnyNode[] {
+  switch (node?.type) {
+    case 'VariableDeclaration':
+      return node.declarations.flatMap((declarator) => assignedTargets(declarator.id));
+    case 'ObjectPattern':
+      return node.properties.flatMap(assignedTargets);
+    case 'Property':
+      return assignedTargets(node.value);
+    case 'ArrayPattern':
+      return node.elements.flatMap(assignedTargets);
+    case 'AssignmentPattern':
+      return assignedTargets(node.left);
+    case 'RestElement':
+      return assignedTargets(node.argument);
+    default:
+      return node == null ? [] : [node];
+  }
+}
+
+/** The children of a node, in source order. */
+function childrenOf(node: AnyNode): AnyNode[] {
+  return Object.values(node)
+    .flat()
+    .filter((value): value is AnyNode => typeof (value as Partial<AnyNode> | null)?.type === 'string');
+}
+
+/** A variable that is used unchanged, or with a `??` fallback. */
+interface PassedVariable {
+  readonly name: string;
+  readonly hasFallback: boolean;
+}
+
+/**
+ * Recognises `p` and `p ?? …`, and what compilers emit for the latter on older targets:
+ * `p !== null && p !== void 0 ? p : …` and `null == p ? … : p`.
+ */
+function passedVariable(node: Expression): PassedVariable | null {
+  if (node.type === 'Identifier') return { name: node.name, hasFallback: false };
+  if (node.type === 'LogicalExpression' && node.operator === '??' && node.left.type === 'Identifier') {
+    return { name: node.left.name, hasFallback: true };
+  }
+  if (node.type !== 'ConditionalExpression') return null;
+  const test = nullTest(node.test);
+  const kept = test?.isTrueIfSet ? node.consequent : node.alternate;
+  return kept.type === 'Identifier' && kept.name === test?.name
+    ? { name: kept.name, hasFallback: true }
+    : null;
+}
+
+function nullTest(node: Expression): { readonly name: string; readonly isTrueIfSet: boolean } | null {
+  if (node.type === 'LogicalExpression' && node.operator !== '??') {
+    const left = nullTest(node.left);
+    const right = nullTest(node.right);
+    const agree = left !== null && left.name === right?.name && left.isTrueIfSet === right.isTrueIfSet;
+    return agree && left.isTrueIfSet === (node.operator === '&&') ? left : null;
+  }
+  if (node.type !== 'BinaryExpression' || !/^[!=]==?$/.test(node.operator)) return null;
+  const tested = isNullish(node.left) ? node.right : isNullish(node.right) ? node.left : null;
+  return tested?.type === 'Identifier'
+    ? { name: tested.name, isTrueIfSet: node.operator.startsWith('!') }
+    : null;
+}
+
+function isNullish(node: AnyNode): boolean {
+  if (node.type === 'Literal') return node.raw === 'null';
+  if (node.type === 'Identifier') return node.name === 'undefined';
+  return node.type === 'UnaryExpression' && node.operator === 'void' && node.argument.type === 'Literal';
 }
