@@ -17,7 +17,7 @@ import {
   encodeInstance,
   type JobDefinition,
   JobDelivery,
-  rebuildInstance,
+  rebuildJob,
 } from '../jobs/index.js';
 import { EMITTED_TYPES } from '../jobs/metadata.js';
 import type { EventClass, ListenerSettings } from './queued-event-options.js';
@@ -204,8 +204,8 @@ function eventClassCodec(id: string, name: string, target: EventClass): ValueCod
       const stored = copyWireValue(value);
       if (stored === null) return null;
       if (!isWireObject(stored)) throw wrongType(stored, `the arguments of ${target.name}`);
-      if (args.length > 0) return rebuildInstance(type, { args: stored, undefinedArgs });
-      const instance = rebuildInstance(type, { args: {} });
+      if (args.length > 0) return rebuildJob(type, { args: stored, undefinedArgs });
+      const instance = rebuildJob(type, { args: {} });
       if (Object.entries(stored).every(([key, each]) => defineOwn(instance, key, each))) return instance;
       throw new InvalidValue(`an object whose properties cannot be set on a new ${target.name}`);
     },

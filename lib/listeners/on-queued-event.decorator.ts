@@ -1,7 +1,13 @@
 import { JobDeclarationException } from '../contract/index.js';
+import { parseOptions } from '../internal/options.js';
 import type { ArgCheck, DeclarationMismatch, KnownOptions } from '../jobs/index.js';
 import { markListener } from './discover-queued-listeners.js';
-import { type EventName, parseListenerOptions, type QueuedEventOptions } from './queued-event-options.js';
+import {
+  EVENT_NAME,
+  type EventName,
+  LISTENER_OPTIONS,
+  type QueuedEventOptions,
+} from './queued-event-options.js';
 
 /* oxlint-disable typescript/no-explicit-any -- `unknown[]` would reject every typed method and constructor */
 
@@ -34,7 +40,9 @@ export function OnQueuedEvent<const O extends QueuedEventOptions = QueuedEventOp
       );
     }
     const given = options ?? {};
-    const settings = parseListenerOptions(`${owner}.${method}()`, event, given);
+    const title = `@OnQueuedEvent() of ${owner}.${method}()`;
+    parseOptions(`${title}: event`, EVENT_NAME, event, JobDeclarationException);
+    const settings = parseOptions(title, LISTENER_OPTIONS, given, JobDeclarationException);
     markListener(prototype, { method, event, options: given, settings });
   };
 }

@@ -1,6 +1,6 @@
 import * as v from 'valibot';
-import { DELAY_SECONDS, type GroupName, JobDeclarationException } from '../contract/index.js';
-import { BOOLEAN, type EntriesOf, must, parseOptions } from '../internal/options.js';
+import { DELAY_SECONDS, type GroupName } from '../contract/index.js';
+import { BOOLEAN, type EntriesOf, must } from '../internal/options.js';
 import {
   type ArgDeclaration,
   decoratorOptions,
@@ -43,7 +43,7 @@ export interface QueuedEventOptions extends SharedJobOptions {
   readonly sensitive?: boolean;
 }
 
-const EVENT_NAME = must(
+export const EVENT_NAME = must(
   "a non-empty string, or an array of the name's segments",
   v.union([STORED_NAME, v.pipe(v.array(STORED_NAME), v.nonEmpty())]),
 );
@@ -57,20 +57,9 @@ export const QUEUED_EVENT_OPTIONS = {
   sensitive: v.optional(BOOLEAN, false),
 } satisfies EntriesOf<QueuedEventOptions>;
 
-const OPTIONS = decoratorOptions(QUEUED_EVENT_OPTIONS);
+export const LISTENER_OPTIONS = decoratorOptions(QUEUED_EVENT_OPTIONS);
 
-export type ListenerSettings = v.InferOutput<typeof OPTIONS>;
-
-/** Checks the arguments of `@OnQueuedEvent()`, and returns the options with their defaults. */
-export function parseListenerOptions(
-  method: string,
-  event: unknown,
-  options: QueuedEventOptions,
-): ListenerSettings {
-  const owner = `@OnQueuedEvent() of ${method}`;
-  parseOptions(`${owner}: event`, EVENT_NAME, event, JobDeclarationException);
-  return parseOptions(owner, OPTIONS, options, JobDeclarationException);
-}
+export type ListenerSettings = v.InferOutput<typeof LISTENER_OPTIONS>;
 
 /** The options that are set although they have no effect, because the listener is inline. */
 export function ignoredOptions(options: QueuedEventOptions): readonly string[] {

@@ -6,16 +6,16 @@ import {
   type WireObject,
   type WireValue,
 } from '../../contract/index.js';
-import type { JobDefinition, JobInstance } from '../job-definition.js';
+import type { JobDefinition } from '../job-definition.js';
 import type { ArgumentPlan } from './argument-plan.js';
 import { errorName } from './custom-codecs.js';
 import { BudgetExceeded, SizeBudget } from './size-budget.js';
 
 /** A job class or an event class, whose instances are stored as their constructor's arguments. */
-interface SerializableClass {
+interface SerializableClass<Instance = object> {
   readonly name: string;
   // oxlint-disable-next-line typescript/no-explicit-any -- the plans check the arguments
-  readonly target: new (...args: any[]) => object;
+  readonly target: new (...args: any[]) => Instance;
   readonly args: readonly ArgumentPlan[];
 }
 
@@ -84,15 +84,14 @@ function readArgument(
 }
 
 /**
- * Calls the job's constructor with its decoded arguments. The job shares no object with `stored`.
+ * Calls the constructor of a job or an event with its decoded arguments. The result shares no object with `stored`.
  *
  * @throws JobReconstructionException if the arguments do not match the constructor, or if the constructor throws
  */
-export function rebuildJob(definition: JobDefinition, stored: StoredArguments): JobInstance {
-  return rebuildInstance(definition, stored) as JobInstance;
-}
-
-export function rebuildInstance(type: SerializableClass, stored: StoredArguments): object {
+export function rebuildJob<Instance extends object>(
+  type: SerializableClass<Instance>,
+  stored: StoredArguments,
+): Instance {
   const values = decodeArguments(type, stored);
   try {
     return new type.target(...values);

@@ -105,12 +105,10 @@ export const SQL_OPTIONS = { ...DATABASE, username: DB_USERNAME, databaseUrl: DA
 
 type Driver = keyof typeof DATABASE_SPELLINGS;
 
-type ParsedUrl = ReturnType<typeof readUrl>;
-
 type DatabaseTable = OptionTable & { readonly url: Option };
 
 /** Only looks at the URL. `sql()` reads its TLS files and reports its parameters. */
-function parseUrl(variables: Variables, option: Option): ParsedUrl | undefined {
+function parseUrl(variables: Variables, option: Option) {
   const text = variables.text(option);
   return text === undefined
     ? undefined

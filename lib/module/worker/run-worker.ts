@@ -204,10 +204,10 @@ class WorkerProcess {
     try {
       this.#worker = worker;
       const running = worker.run();
-      drain.before(() => {
+      drain.before = () => {
         worker.stop();
         return running;
-      });
+      };
       if (this.#stopped) worker.stop();
       return await running;
     } finally {

@@ -54,7 +54,8 @@ export class HookOrderProbeModule implements OnModuleInit {
 export class WorkerDrain {
   /** True once the application has begun to close. */
   begun = false;
-  #drain: (() => Promise<unknown>) | null = null;
+  /** The work that must end before any provider is destroyed. */
+  before: (() => Promise<unknown>) | null = null;
   #reportClosed: () => void = () => undefined;
   /** Resolves when every provider of the application was destroyed. */
   readonly closed = new Promise<void>((resolve) => (this.#reportClosed = resolve));
@@ -64,14 +65,9 @@ export class WorkerDrain {
     return this.#closedEnds >= 2;
   }
 
-  /** Sets the work that must end before any provider is destroyed. */
-  before(drain: () => Promise<unknown>): void {
-    this.#drain = drain;
-  }
-
   async run(): Promise<void> {
     this.begun = true;
-    await this.#drain?.();
+    await this.before?.();
   }
 
   /** The modules at both ends of the hook order call this from their last hook. */
