@@ -3,7 +3,6 @@ import { atEndOfTick } from './time.js';
 /** A hold delays a request by this long at most, because the holder's connection may be stalled. */
 const LONGEST_HOLD_MS = 20;
 
-/** A request and the promise of its caller. */
 export interface Pending<Request, Result> {
   readonly request: Request;
   /** The value of `performance.now()` when it was added. */

@@ -1,7 +1,6 @@
 /** The longest delay that a timer accepts. A longer one would fire at once. */
 export const LONGEST_TIMER_MS = 2_147_483_647;
 
-/** A deadline is counted down in this many steps. */
 const STEPS = 10;
 /** The share of a step that counts when the event loop was blocked. It is not zero, so that every deadline expires. */
 const BLOCKED_SHARE = 0.1;

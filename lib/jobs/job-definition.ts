@@ -52,7 +52,6 @@ export interface JobDefinition {
 
 const DEFINITION = 'kinetis-queue:job';
 
-/** Creates the definition of a job and stores it on the job's class. */
 export function defineJob(
   settings: SharedJobSettings,
   fields: Omit<JobDefinition, keyof SharedJobSettings>,

@@ -156,7 +156,6 @@ async function loadBackend({ backend, options }: ReturnType<typeof readConnectio
   }
 }
 
-/** Returns the backend of a connection and its options. */
 export function readConnection(variables: Variables, reader: EnvironmentReader, warn: Warn) {
   const backend = variables.read(CONNECTION_OPTIONS.backend);
   if (backend === undefined) throw missingBackend(variables, reader);

@@ -248,7 +248,6 @@ function reporterOf(logger: Logger): QueueReporter {
   };
 }
 
-/** Finds the `@OnJobEvent` methods of all providers and controllers. */
 function discoverListeners(modules: ModulesContainer): readonly JobEventListener[] {
   return componentsOf(modules).flatMap(({ wrapper, host }) => {
     const provider = { name: wrapper.name, wrapper, host };
@@ -256,7 +255,6 @@ function discoverListeners(modules: ModulesContainer): readonly JobEventListener
   });
 }
 
-/** Finds the provider of each middleware class, in any module. */
 function findMiddleware(
   modules: ModulesContainer,
   classes: readonly Type<JobMiddleware>[],

@@ -38,7 +38,6 @@ export function queueProviders(settings: QueueApplicationSettings): Provider[] {
   ];
 }
 
-/** Tokens that the module does not export. */
 const INTERNAL: ReadonlySet<unknown> = new Set([
   QueueApplication,
   QUEUE_SETTINGS,

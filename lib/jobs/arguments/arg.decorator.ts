@@ -146,7 +146,6 @@ function whyUnsupported(declaration: unknown): string {
         `decode(), or a Standard Schema, but got ${describeType(declaration)}.`;
 }
 
-/** What `@Arg()` and `@Sensitive()` recorded for one constructor parameter. */
 interface ParameterMarks {
   readonly sensitive?: true;
   readonly codec?: Codec;

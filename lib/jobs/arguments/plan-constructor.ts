@@ -12,7 +12,6 @@ import { type ArgumentPlan, planArgument } from './argument-plan.js';
 import { builtInCodec, plainCodec } from './built-in-codecs.js';
 import { isDataClass } from './tagged-codec.js';
 
-/** A constructor parameter whose property is known. */
 interface NamedParameter extends Pick<ParameterShape, 'hasDefault' | 'sources'> {
   readonly property: string;
 }

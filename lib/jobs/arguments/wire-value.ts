@@ -58,7 +58,6 @@ export type Tagger = (
   budget: SizeBudget,
 ) => readonly [tag: string, content: string | object] | string | null;
 
-/** How values are copied. */
 export interface WireFormat {
   readonly tagger: Tagger | null;
   /** Replaces a lone surrogate with U+FFFD, instead of rejecting it. */

@@ -1,6 +1,5 @@
 import type { AnyNode, AssignmentExpression, CallExpression, Expression, FunctionExpression } from 'acorn';
 
-/** One write to a property of the instance. */
 interface PropertyWrite {
   readonly property: string;
   /** The variable that is assigned, or null if the property gets any other value. */

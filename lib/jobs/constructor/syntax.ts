@@ -9,7 +9,6 @@ export function isNative(target: object): boolean {
   return /\{\s*\[native code\]\s*\}\s*$/.test(sourceOf(target));
 }
 
-/** A class and its superclasses. */
 export function classChain(target: Function): readonly Function[] {
   const parent: unknown = Object.getPrototypeOf(target);
   // The chain ends at Function.prototype, which is a function too, but has no `prototype`.

@@ -74,7 +74,6 @@ function jobSourcesOf(prototype: object): readonly JobSource[] {
 export interface DiscoveredJobs {
   readonly definitions: readonly JobDefinition[];
   readonly plans: readonly MethodPlan[];
-  /** Warnings to log at boot. */
   readonly warnings: readonly string[];
 }
 

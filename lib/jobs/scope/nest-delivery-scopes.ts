@@ -28,7 +28,6 @@ export const jobDeliveryProvider: FactoryProvider = {
 
 type JobPlans = Partial<Record<MethodPlan['method'], MethodPlan>>;
 
-/** Opens delivery scopes in one Nest application. */
 export class NestDeliveryScopes implements DeliveryScopes {
   readonly index: ProviderIndex;
   readonly #plans = new Map<JobDefinition['target'], JobPlans>();

@@ -143,7 +143,6 @@ function selectVariables(variables: Variables, hasMikroOrm: boolean): DatabaseTa
   return { driver, url: DATABASE_URL, ssl, schema, ...credentials };
 }
 
-/** Returns the options whose variables a SQL connection reads. */
 export function sqlOptionsInUse(variables: Variables, hasMikroOrm: boolean): Option[] {
   try {
     return Object.values({ ...selectVariables(variables, hasMikroOrm), ...SWITCHES });
@@ -153,7 +152,6 @@ export function sqlOptionsInUse(variables: Variables, hasMikroOrm: boolean): Opt
   }
 }
 
-/** Returns the names of the variables that can select a database for a connection. */
 export function selectingVariables(variables: Variables): string[] {
   const fallback = variables.connection === DEFAULT_CONNECTION ? [DATABASE_URL] : [];
   return [...fallback, DATABASE.url, DATABASE.database].map((option) => variables.name(option));

@@ -46,7 +46,6 @@ export function peekAtDotEnv(folder: string): Environment {
   }
 }
 
-/** Returns the env files that Node was started with. */
 export function nodeEnvFiles(): string[] {
   const option = { type: 'string', multiple: true } as const;
   const options = { 'env-file': option, 'env-file-if-exists': option };

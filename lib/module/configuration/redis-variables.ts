@@ -51,7 +51,6 @@ export const REDIS_OPTIONS = {
   },
 } satisfies OptionTable;
 
-/** Returns the options of `redis()` that the Redis variables set. */
 export function readRedis(variables: Variables) {
   const { idlePollSeconds, ...server } = variables.readAll(REDIS_OPTIONS, REDIS_OPTIONS.url);
   return { ...serverOptions(variables, server), ...(idlePollSeconds !== undefined && { idlePollSeconds }) };

@@ -14,7 +14,6 @@ import { type GivenWorkerOptions, QUEUE_ENTRY, WORKER_OPTIONS } from '../configu
 import { quoted } from '../connections.js';
 import type { QueueApplication } from '../queue-application.js';
 
-/** The connection and options of a worker. */
 export interface WorkerPlan {
   readonly connection: QueueConnection;
   readonly options: WorkerOptions;
