@@ -3,7 +3,7 @@ import {
   SchemaOutdatedException,
   type SchemaState,
 } from '../../contract/index.js';
-import { all, run } from './dialects/statement.js';
+import { run } from './dialects/statement.js';
 import { isMikroOrm, type MikroOrmLike } from './executor/mikro-orm.js';
 import {
   GROUPS_SCHEMA_VERSION,
@@ -13,6 +13,7 @@ import {
   STATE_SCHEMA_VERSION,
 } from './migrations.js';
 import { databaseSource, type SourceContext } from './open-database.js';
+import { tryPermission } from './permissions.js';
 import { failedAs, translateError } from './server-errors.js';
 import { SqlClient } from './sql-client.js';
 import {
@@ -22,7 +23,6 @@ import {
   sqlSettings,
   unknownSqlOptions,
 } from './sql.options.js';
-import { stateDialectOf } from './state/sql-state-store.js';
 
 /**
  * Where the tables go. Pass the same values as to `sql()`.
@@ -130,13 +130,14 @@ async function findTables(client: SqlClient): Promise<{ present: number; wasDrop
   const { dialect } = await client.database();
   const present = await client.session((session) => dialect.presentVersion(session));
   const probes = [
-    [STATE_SCHEMA_VERSION, stateDialectOf(dialect).sql.mayRead],
-    [GROUPS_SCHEMA_VERSION, dialect.groupSql.mayRead],
-    [GROUPS_SCHEMA_VERSION, dialect.groupSql.mayReadArrivals],
+    [STATE_SCHEMA_VERSION, 'state_records'],
+    [GROUPS_SCHEMA_VERSION, 'groups'],
+    [GROUPS_SCHEMA_VERSION, 'group_arrivals'],
   ] as const;
-  for (const [version, probe] of probes) {
+  for (const [version, table] of probes) {
     try {
-      if (present >= version) await client.session((session) => all(session, probe));
+      if (present >= version)
+        await client.session((session) => tryPermission(session, dialect, ['select', table]));
     } catch (error) {
       if (failedAs(error, 'schema')) return { present: version - 1, wasDropped: true };
       if (!failedAs(error, 'forbidden')) throw error;

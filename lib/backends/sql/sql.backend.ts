@@ -396,7 +396,11 @@ export class SqlBackend
   }
 
   diagnose(): Promise<readonly Finding[]> {
-    return diagnoseSql(this.#client, this.#settings, this.#neededVersion, this.#stateStore !== undefined);
+    const hasStateStore = this.#stateStore !== undefined;
+    return translated(
+      'diagnose()',
+      diagnoseSql(this.#client, this.#settings, this.#neededVersion, hasStateStore),
+    );
   }
 
   async close(): Promise<void> {

@@ -2,6 +2,7 @@ import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/ind
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { queuesOf, seqsOf } from '../job-row.js';
 import { MYSQL_STATEMENTS } from '../mysql-statements.generated.js';
+import { tryPermission } from '../permissions.js';
 import { type TableNames, TABLES } from '../tables.js';
 import { classifyMysql, isDuplicateKey } from './driver-errors.js';
 import { publicGrantFindings } from './findings.js';
@@ -195,7 +196,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
 
   /** This write changes nothing. It makes a worker fail at startup, and not at its first job, if no write can be logged. */
   override async checkSettings(session: SqlSession): Promise<null> {
-    await run(session, this.sql.mayUpdateJob).catch((error: unknown) => {
+    await tryPermission(session, this, ['update', 'jobs']).catch((error: unknown) => {
       if (!(error instanceof Error && 'errno' in error) || classifyMysql(error) === 'unknown') throw error;
     });
     return null;

@@ -19,6 +19,7 @@ import type { SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { assertSchema, STATE_SCHEMA_VERSION } from '../migrations.js';
+import { tryPermission } from '../permissions.js';
 import { failedAs, migrateHintFor, translateError } from '../server-errors.js';
 import { SqlBatcher } from '../sql-batcher.js';
 import type { SqlClient } from '../sql-client.js';
@@ -67,7 +68,7 @@ export class SqlStateStore implements JoiningStateStore {
   }
 
   async connect(): Promise<void> {
-    await this.#run((session, { sql }) => all(session, sql.mayRead));
+    await this.#run((session, { queue }) => tryPermission(session, queue, ['select', 'state_records']));
   }
 
   read(kind: string, names: readonly string[]): Promise<StateSnapshot<StateRecord | null>> {
