@@ -77,3 +77,59 @@ export interface Capabilities {
   /** Jobs can have a group, and `reserve()` applies the connection's limits. Defaults to false. */
   readonly groups?: boolean;
 }
+
+/** What the memory, SQL and Redis backends have in common. */
+export const DATABASE_CAPABILITIES: Capabilities = {
+  durable: true,
+  delivers: true,
+  fencedSettlement: true,
+  priorityLevels: 'full',
+  unique: true,
+  maxPushDelaySeconds: Infinity,
+  maxReleaseDelaySeconds: Infinity,
+  delayGranularitySeconds: 0.001,
+  exactCounts: true,
+  clear: true,
+  failedJobs: 'yes',
+  browse: true,
+  extend: true,
+  pause: true,
+  transactionalPush: false,
+  listQueues: true,
+  countsCrashes: true,
+  freeDeferral: true,
+  keepsOrder: true,
+  keepsPlace: true,
+  atomicFollowUps: true,
+  atomicPushMany: true,
+  pushDelivery: false,
+  stateStore: true,
+  groups: true,
+};
+
+/** A backend that stores and delivers jobs, and has no optional feature. */
+export const BASIC_CAPABILITIES: Capabilities = {
+  durable: true,
+  delivers: true,
+  fencedSettlement: false,
+  priorityLevels: 'none',
+  unique: false,
+  maxPushDelaySeconds: Infinity,
+  maxReleaseDelaySeconds: Infinity,
+  delayGranularitySeconds: 0,
+  exactCounts: false,
+  clear: false,
+  failedJobs: 'no',
+  browse: false,
+  extend: false,
+  pause: false,
+  transactionalPush: false,
+  listQueues: false,
+  countsCrashes: false,
+  freeDeferral: false,
+  keepsOrder: false,
+  keepsPlace: false,
+  atomicFollowUps: false,
+  atomicPushMany: false,
+  pushDelivery: false,
+};

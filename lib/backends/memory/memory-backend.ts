@@ -4,6 +4,7 @@ import {
   type BrowsingBackend,
   type Capabilities,
   type ClearingBackend,
+  DATABASE_CAPABILITIES,
   type FailedJobsBackend,
   type FailedJobsPage,
   type FailedJobsQuery,
@@ -21,8 +22,8 @@ import {
   RetentionWarnings,
   type RetryAllResult,
   type RetryOutcome,
-  type SettleOutcome,
   type Settlement,
+  type SettleOutcome,
   type StateStore,
   type StateStoreBackend,
   type StoredFailedJob,
@@ -41,33 +42,7 @@ export interface MemoryClock {
   now(): number;
 }
 
-export const MEMORY_CAPABILITIES: Capabilities = {
-  durable: false,
-  delivers: true,
-  fencedSettlement: true,
-  priorityLevels: 'full',
-  unique: true,
-  maxPushDelaySeconds: Infinity,
-  maxReleaseDelaySeconds: Infinity,
-  delayGranularitySeconds: 0.001,
-  exactCounts: true,
-  clear: true,
-  failedJobs: 'yes',
-  browse: true,
-  extend: true,
-  pause: true,
-  transactionalPush: false,
-  listQueues: true,
-  countsCrashes: true,
-  freeDeferral: true,
-  keepsOrder: true,
-  keepsPlace: true,
-  atomicFollowUps: true,
-  atomicPushMany: true,
-  pushDelivery: false,
-  stateStore: true,
-  groups: true,
-};
+export const MEMORY_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, durable: false };
 
 /** A test can move its clock at any time, so a wait never lasts longer than this. */
 const MAX_PAUSE_MS = 1_000;

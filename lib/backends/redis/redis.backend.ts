@@ -6,6 +6,7 @@ import {
   type BrowsingBackend,
   type Capabilities,
   type ClearingBackend,
+  DATABASE_CAPABILITIES,
   type DiagnosingBackend,
   type FailedJobsBackend,
   type FailedJobsPage,
@@ -74,31 +75,9 @@ export function redis(options: RedisOptions = {}): BackendFactory {
 }
 
 export const REDIS_CAPABILITIES: Capabilities = {
-  durable: true,
-  delivers: true,
-  fencedSettlement: true,
-  priorityLevels: 'full',
-  unique: true,
-  maxPushDelaySeconds: Number.POSITIVE_INFINITY,
-  maxReleaseDelaySeconds: Number.POSITIVE_INFINITY,
-  delayGranularitySeconds: 0.001,
-  exactCounts: true,
-  clear: true,
-  failedJobs: 'yes',
-  browse: true,
-  extend: true,
-  pause: true,
-  transactionalPush: false,
-  listQueues: true,
-  countsCrashes: true,
-  freeDeferral: true,
-  keepsOrder: true,
-  keepsPlace: true,
+  ...DATABASE_CAPABILITIES,
   atomicFollowUps: 'same-queue',
   atomicPushMany: 'same-queue',
-  pushDelivery: false,
-  stateStore: true,
-  groups: true,
 };
 
 /** The most jobs that one script of `clear()` deletes. The server does nothing else while it runs. */

@@ -7,6 +7,7 @@ import {
   type ClearingBackend,
   type CompletingBackend,
   type CompletionState,
+  DATABASE_CAPABILITIES,
   type DiagnosingBackend,
   type FailedJobsBackend,
   type FailedJobsPage,
@@ -72,33 +73,7 @@ import { StoreBatches } from './store-batches.js';
 import { completeInTransaction, completionState, preventCompletion } from './transactions/complete-job.js';
 import { storeInTransaction } from './transactions/join-transaction.js';
 
-export const SQL_CAPABILITIES: Capabilities = {
-  durable: true,
-  delivers: true,
-  fencedSettlement: true,
-  priorityLevels: 'full',
-  unique: true,
-  maxPushDelaySeconds: Number.POSITIVE_INFINITY,
-  maxReleaseDelaySeconds: Number.POSITIVE_INFINITY,
-  delayGranularitySeconds: 0.001,
-  exactCounts: true,
-  clear: true,
-  failedJobs: 'yes',
-  browse: true,
-  extend: true,
-  pause: true,
-  transactionalPush: true,
-  listQueues: true,
-  countsCrashes: true,
-  freeDeferral: true,
-  keepsOrder: true,
-  keepsPlace: true,
-  atomicFollowUps: true,
-  atomicPushMany: true,
-  pushDelivery: false,
-  stateStore: true,
-  groups: true,
-};
+export const SQL_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, transactionalPush: true };
 
 /** The most rows that one statement of `clear()` deletes. SQLite has one writer, and its statements block this process. */
 const CLEAR_BATCH_SIZE = 1_000;

@@ -1,5 +1,6 @@
 import { ok, warning } from '../../contract/findings.js';
 import {
+  BASIC_CAPABILITIES,
   type Capabilities,
   type DiagnosingBackend,
   type Finding,
@@ -21,29 +22,11 @@ import type { SqsSettings } from './sqs.options.js';
 import { Sender } from './store.js';
 
 export const SQS_CAPABILITIES: Capabilities = {
-  durable: true,
-  delivers: true,
-  fencedSettlement: false,
-  priorityLevels: 'none',
-  unique: false,
+  ...BASIC_CAPABILITIES,
   maxPushDelaySeconds: 900,
   maxReleaseDelaySeconds: MAX_VISIBILITY_SECONDS,
   delayGranularitySeconds: 1,
-  exactCounts: false,
-  clear: false,
-  failedJobs: 'no',
-  browse: false,
   extend: true,
-  pause: false,
-  transactionalPush: false,
-  listQueues: false,
-  countsCrashes: false,
-  freeDeferral: false,
-  keepsOrder: false,
-  keepsPlace: false,
-  atomicFollowUps: false,
-  atomicPushMany: false,
-  pushDelivery: false,
 };
 
 /** Stores jobs as messages in standard queues. The visibility timeout is the lease. */

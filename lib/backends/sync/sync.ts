@@ -1,6 +1,7 @@
 import {
   type BackendContext,
   type BackendFactory,
+  BASIC_CAPABILITIES,
   type Capabilities,
   type NewJob,
   type QueueBackend,
@@ -29,29 +30,10 @@ export function sync(options?: unknown): BackendFactory {
 }
 
 export const SYNC_CAPABILITIES: Capabilities = {
+  ...BASIC_CAPABILITIES,
   durable: false,
   delivers: false,
-  fencedSettlement: false,
-  priorityLevels: 'none',
-  unique: false,
-  maxPushDelaySeconds: Infinity,
-  maxReleaseDelaySeconds: Infinity,
-  delayGranularitySeconds: 0,
   exactCounts: true,
-  clear: false,
-  failedJobs: 'no',
-  browse: false,
-  extend: false,
-  pause: false,
-  transactionalPush: false,
-  listQueues: false,
-  countsCrashes: false,
-  freeDeferral: false,
-  keepsOrder: false,
-  keepsPlace: false,
-  atomicFollowUps: false,
-  atomicPushMany: false,
-  pushDelivery: false,
 };
 
 class SyncBackend implements QueueBackend {
