@@ -3,7 +3,7 @@ import { leaseSecondsOf, type ReservedItem, ServerRefused, type WaitOptions } fr
 import { BATCH_ENTRIES, HEADER_ATTRIBUTES, headerOf } from './message.js';
 import type { SqsQueues } from './queues.js';
 import { SqsReceipt } from './receipt.js';
-import type { SettlementBatches } from './settlement-batches.js';
+import type { Settler } from './settle.js';
 
 /** The most receives that one poll of a queue has in flight. */
 const MAX_IN_FLIGHT = 10;
@@ -13,22 +13,22 @@ const SKIP_SECONDS = 5;
 /** Receives jobs. A queue that rejects requests, usually because it is missing, does not hold up the other queues. */
 export class Receiver {
   readonly #queues: SqsQueues;
-  readonly #batches: SettlementBatches;
+  readonly #settler: Settler;
   readonly #warn: (message: string) => void;
   /** The queues that had more jobs than their last poll could take in one receive. */
   readonly #busy = new Set<string>();
   readonly #rejecting = new Map<string, { error: ServerRefused; skipUntilMs: number; isReported: boolean }>();
 
-  constructor(queues: SqsQueues, batches: SettlementBatches, warn: (message: string) => void) {
+  constructor(queues: SqsQueues, settler: Settler, warn: (message: string) => void) {
     this.#queues = queues;
-    this.#batches = batches;
+    this.#settler = settler;
     this.#warn = warn;
   }
 
   /** Polls the queues in order, without waiting. Throws `ServerRefused` only if every polled queue rejects. */
   async reserve(queues: readonly string[], limit: number): Promise<readonly ReservedItem[]> {
     // A job that was just requeued must be found.
-    await this.#batches.requeued(queues);
+    await this.#settler.requeued(queues);
     const nowMs = this.#queues.now();
     const items: ReservedItem[] = [];
     let hasResponded = false;
@@ -151,7 +151,7 @@ export class Receiver {
     const seconds =
       receipt.visibility(leaseSecondsOf(jobLease, leaseSeconds), this.#queues.now())?.seconds ?? 0;
     if (seconds === leaseSeconds) return leaseSeconds;
-    const { status } = await this.#batches.hide({ receipt, seconds, action: 'reserve()' });
+    const { status } = await this.#settler.hide({ receipt, seconds, action: 'reserve()' });
     if (status === 'applied') return seconds;
     return status === 'unknown' ? Math.min(seconds, leaseSeconds) : leaseSeconds;
   }

@@ -17,7 +17,6 @@ import { BATCH_ENTRIES, MAX_VISIBILITY_SECONDS } from './message.js';
 import { SqsQueues } from './queues.js';
 import { Receiver } from './receive.js';
 import { Settler } from './settle.js';
-import { SettlementBatches } from './settlement-batches.js';
 import type { SqsSettings } from './sqs.options.js';
 import { Sender } from './store.js';
 
@@ -60,10 +59,9 @@ export class SqsBackend implements DiagnosingBackend {
     this.idlePollSeconds = settings.idlePollSeconds ?? settings.waitTimeSeconds;
     this.keepsFailedElsewhere = settings.deadLetterQueue !== undefined;
     this.#queues = new SqsQueues(settings, now);
-    const batches = new SettlementBatches(this.#queues);
+    this.#settler = new Settler(this.#queues);
     this.#sender = new Sender(this.#queues);
-    this.#receiver = new Receiver(this.#queues, batches, warn);
-    this.#settler = new Settler(this.#queues, batches);
+    this.#receiver = new Receiver(this.#queues, this.#settler, warn);
   }
 
   /** Every request to SQS needs a queue, so SQS is contacted only if a dead-letter queue is set. */

@@ -33,9 +33,7 @@ export const sqsMutants: SourceMutants = {
     ),
   },
   'sqs takes a settlement without an answer for applied': {
-    patches: [
-      code('settlement-batches', ": { status: 'unknown', error, safeToRepeat };", ": { status: 'applied' };"),
-    ],
+    patches: [code('settle', ": { status: 'unknown', error, safeToRepeat };", ": { status: 'applied' };")],
     caughtBy: caughtBy('silence: a release whose request is lost is unknown, and the job comes again'),
   },
   'sqs lets the SDK send a push again': {
@@ -49,7 +47,7 @@ export const sqsMutants: SourceMutants = {
   'sqs settles the neighbour of an entry in its batch': {
     patches: [
       code(
-        'settlement-batches',
+        'settle',
         "'DeleteMessageBatch', queue, handles)",
         "'DeleteMessageBatch', queue, handles.slice(-1))",
       ),
