@@ -1,15 +1,11 @@
 import type { GetMessage } from 'amqplib';
-import { MAX_FAILED_SCAN, ServerRefused, type StoredFailedJob } from '../../contract/index.js';
-import { sleep } from '../../internal/time.js';
-import type { Connection } from './connection.js';
+import { MAX_FAILED_SCAN, type StoredFailedJob } from '../../contract/index.js';
 import { failedJobIn } from './dead-letter-message.js';
-import { briefTimeoutMs, UNAVAILABLE } from './declarations.js';
+import { UNAVAILABLE } from './declarations.js';
 import type { DeliveryChannel } from './delivery-channel.js';
 import { ACCESS_REFUSED, isMissing, replyCodeOf } from './errors.js';
 import type { Session } from './session.js';
-import { deadQueue, deadQueueName, quorumDeadQueueName, workQueueName } from './topology.js';
-
-const REQUEUE_POLL_MS = 5;
+import { deadQueueName, quorumDeadQueueName, workQueueName } from './topology.js';
 
 /** A failed job that a scan holds. Acking the message removes the job. */
 export interface DeadLetter {
@@ -38,7 +34,7 @@ export async function findDeadQueues(session: Session, queue: string): Promise<F
     queueType === 'classic'
       ? [await check(classic)]
       : await Promise.all([
-          session.declarations.unreplicated.request(`count ${classic}`, () => check(classic)),
+          session.declarations.unlessUnavailable(`count ${classic}`, () => check(classic)),
           check(quorumDeadQueueName(workQueue)).catch(noneIfForbidden),
         ]);
   const found = replies.flatMap((reply) => (reply === null || reply === UNAVAILABLE ? [] : [reply]));
@@ -49,7 +45,7 @@ export async function findDeadQueues(session: Session, queue: string): Promise<F
   };
 }
 
-function sum(numbers: readonly number[]): number {
+export function sum(numbers: readonly number[]): number {
   return numbers.reduce((total, number) => total + number, 0);
 }
 
@@ -59,87 +55,7 @@ function noneIfForbidden(error: unknown): null {
   return null;
 }
 
-/**
- * Reads and purges dead-letter queues. RabbitMQ shows a message only by delivering it, so a scan holds what it has read
- * until it ends. Operations on one queue run one after another, because none can see what another holds.
- */
-export class DeadLetterQueues {
-  readonly #connection: Connection;
-  /** For each queue, the end of its last operation. */
-  readonly #locks = new Map<string, Promise<unknown>>();
-
-  constructor(connection: Connection) {
-    this.#connection = connection;
-  }
-
-  /** `use` returns whether it found anything. It is called again if a quorum queue was still starting. */
-  scan(queue: string, use: (next: NextLetter) => Promise<boolean>): Promise<void> {
-    return this.#withLock(queue, async (session, names) => {
-      const workQueue = workQueueName(session.settings.queuePrefix, queue);
-      const readers: Reader[] = [];
-      try {
-        for (const name of names)
-          readers.push(new Reader(await session.openDeliveryChannel(), name, queue, workQueue));
-        return await use(() => takeOldest(readers));
-      } finally {
-        const left = await Promise.all(readers.map((reader) => reader.close()));
-        // The scan has its result even if this fails. The next operation reports a lost connection.
-        await this.#waitForRequeue(session, queue, sum(left)).catch(() => undefined);
-      }
-    });
-  }
-
-  /** Returns how many jobs were deleted. */
-  async purge(queue: string): Promise<number> {
-    let purged = 0;
-    await this.#withLock(queue, async (session, names) => {
-      for (const name of names) purged += await session.withPassiveChannel((channel) => channel.purge(name));
-      return purged > 0;
-    });
-    return purged;
-  }
-
-  #withLock(
-    queue: string,
-    work: (session: Session, names: readonly string[]) => Promise<boolean>,
-  ): Promise<void> {
-    const run = async (session: Session): Promise<void> => {
-      const { names, isComplete } = await findDeadQueues(session, queue);
-      const isFound = await work(session, names);
-      if (!isComplete) this.#reportIncomplete(queue, isFound);
-    };
-    const done = (this.#locks.get(queue) ?? Promise.resolve()).then(() => this.#connection.whenStarted(run));
-    const release = (): void => {
-      if (this.#locks.get(queue) === lock) this.#locks.delete(queue);
-    };
-    const lock = done.then(release, release);
-    this.#locks.set(queue, lock);
-    return done;
-  }
-
-  /** An empty result is an error, because the jobs may be in the queue that could not be read. */
-  #reportIncomplete(queue: string, isFound: boolean): void {
-    const message =
-      `The dead-letter queue "${deadQueue(this.#connection.settings, queue).name}" is unavailable, so its failed jobs ` +
-      'were left out. Try again when its RabbitMQ node is running.';
-    if (!isFound) throw new ServerRefused(message);
-    this.#connection.warn(message);
-  }
-
-  /**
-   * RabbitMQ confirms that a channel is closed before it requeues the channel's messages, so the next operation could
-   * miss them. The wait is brief, because another process may have taken them.
-   */
-  async #waitForRequeue(session: Session, queue: string, expected: number): Promise<void> {
-    if (expected === 0) return;
-    const giveUpAt = performance.now() + briefTimeoutMs(session.settings);
-    while ((await findDeadQueues(session, queue)).messages < expected && performance.now() < giveUpAt) {
-      await sleep(REQUEUE_POLL_MS);
-    }
-  }
-}
-
-async function takeOldest(readers: readonly Reader[]): Promise<DeadLetter | null> {
+export async function takeOldest(readers: readonly Reader[]): Promise<DeadLetter | null> {
   let oldest: { readonly reader: Reader; readonly failedAt: Date } | undefined;
   for (const reader of readers) {
     const failedAt = (await reader.peek())?.job.failedAt;
@@ -150,7 +66,7 @@ async function takeOldest(readers: readonly Reader[]): Promise<DeadLetter | null
 }
 
 /** Reads one dead-letter queue on its own channel. */
-class Reader {
+export class Reader {
   readonly #channel: DeliveryChannel;
   readonly #name: string;
   readonly #queue: string;

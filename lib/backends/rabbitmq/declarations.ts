@@ -30,17 +30,17 @@ type DeclaredAt = number | typeof UNAVAILABLE;
 /** Declares queues and exchanges once per connection, until one is found missing. Concurrent callers share a request. */
 export class Declarations {
   readonly #settings: RabbitMqSettings;
-  readonly unreplicated: UnreplicatedQueues;
   readonly #warn: (message: string) => void;
   readonly #done = new Map<string, Promise<unknown>>();
   readonly #inFlight = new Map<string, Promise<DeclaredAt>>();
+  /** The keys of requests that are overdue and have not ended yet. */
+  readonly #stalled = new Set<string>();
   readonly channel: DeclaringChannel;
   /** For the classic queues of a quorum setup, which can block their channel. */
   readonly #classicChannel: DeclaringChannel;
 
   constructor(client: ChannelModel, settings: RabbitMqSettings, warn: (message: string) => void) {
     this.#settings = settings;
-    this.unreplicated = new UnreplicatedQueues(settings);
     this.#warn = warn;
     this.channel = new DeclaringChannel(client, settings.confirmTimeoutMs);
     this.#classicChannel = new DeclaringChannel(client, settings.confirmTimeoutMs);
@@ -92,13 +92,33 @@ export class Declarations {
     for (const key of this.#done.keys()) if (key.split(' ')[1] === queue) this.#done.delete(key);
   }
 
+  /**
+   * Guards a request to a classic queue of a quorum setup. While the node of such a queue is down, RabbitMQ either rejects
+   * a request or blocks its channel for about a minute. The request must therefore not share a channel with other work. It
+   * is not sent while an earlier one with the same key is overdue.
+   */
+  async unlessUnavailable<T>(key: string, send: () => Promise<T>): Promise<T | typeof UNAVAILABLE> {
+    if (this.#stalled.has(key)) return UNAVAILABLE;
+    const response = send();
+    try {
+      return await within(briefTimeoutMs(this.#settings), response);
+    } catch (error) {
+      if (isStopped(error)) return UNAVAILABLE;
+      if (!(error instanceof DeadlineExceeded)) throw error;
+      this.#stalled.add(key);
+      const ended = (): void => void this.#stalled.delete(key);
+      response.then(ended, ended);
+      return UNAVAILABLE;
+    }
+  }
+
   /** A quorum setup goes on without its classic queues. RabbitMQ keeps expired jobs until their target is back. */
   async #declare(topology: Topology): Promise<DeclaredAt> {
     const classic = this.#settings.queueType === 'quorum' ? topology.filter(isClassicQueue) : [];
     if (classic.length === 0) return this.channel.declare(topology);
     const key = `declare ${classic.map(({ name }) => name).join(' ')}`;
     const [declaredAt] = await Promise.all([
-      this.unreplicated.request(key, () => this.#classicChannel.declare(classic)),
+      this.unlessUnavailable(key, () => this.#classicChannel.declare(classic)),
       this.channel.declare(topology.filter((step) => !isClassicQueue(step))),
     ]);
     return declaredAt;
@@ -203,34 +223,4 @@ function sendDeclaration(channel: Channel, step: Declaration): Promise<unknown> 
 /** How long to wait for something that an operation can do without. One second by default. */
 export function briefTimeoutMs({ confirmTimeoutMs }: RabbitMqSettings): number {
   return Math.ceil(confirmTimeoutMs / 5);
-}
-
-/**
- * Guards requests to the classic queues of a quorum setup. While the node of such a queue is down, RabbitMQ either rejects
- * a request or blocks its channel for about a minute. The request must therefore not share a channel with other work.
- */
-class UnreplicatedQueues {
-  readonly #timeoutMs: number;
-  /** The keys of requests that are overdue and have not ended yet. */
-  readonly #stalled = new Set<string>();
-
-  constructor(settings: RabbitMqSettings) {
-    this.#timeoutMs = briefTimeoutMs(settings);
-  }
-
-  /** The request is not sent while an earlier one with the same key is overdue. */
-  async request<T>(key: string, send: () => Promise<T>): Promise<T | typeof UNAVAILABLE> {
-    if (this.#stalled.has(key)) return UNAVAILABLE;
-    const response = send();
-    try {
-      return await within(this.#timeoutMs, response);
-    } catch (error) {
-      if (isStopped(error)) return UNAVAILABLE;
-      if (!(error instanceof DeadlineExceeded)) throw error;
-      this.#stalled.add(key);
-      const ended = (): void => void this.#stalled.delete(key);
-      response.then(ended, ended);
-      return UNAVAILABLE;
-    }
-  }
 }

@@ -6,19 +6,33 @@ import {
   MAX_FAILED_SCAN,
   type RetryAllResult,
   type RetryOutcome,
+  ServerRefused,
   type StoredFailedJob,
 } from '../../contract/index.js';
 import { Batchers } from '../../internal/batcher.js';
+import { sleep } from '../../internal/time.js';
 import type { Connection } from './connection.js';
 import { retriedHeaders } from './dead-letter-message.js';
-import { type DeadLetter, DeadLetterQueues, type NextLetter } from './dead-letter-queues.js';
+import {
+  type DeadLetter,
+  findDeadQueues,
+  type NextLetter,
+  Reader,
+  sum,
+  takeOldest,
+} from './dead-letter-queues.js';
+import { briefTimeoutMs } from './declarations.js';
 import { translateErrors } from './errors.js';
 import { levelOf, receivedContent } from './message.js';
 import { sendMessage } from './publish.js';
+import type { Session } from './session.js';
+import { deadQueue, workQueueName } from './topology.js';
 
 /** Retrying all jobs publishes this many at once, or fewer if they reach the size. */
 const BATCH_JOBS = 200;
 const BATCH_BYTES = 4 * 1_024 * 1_024;
+
+const REQUEUE_POLL_MS = 5;
 
 interface Lookup {
   readonly id: string;
@@ -27,11 +41,16 @@ interface Lookup {
 
 type Found = Promise<StoredFailedJob | null>;
 
-/** The operations on failed jobs. RabbitMQ can only read them in order, starting with the oldest. */
+/**
+ * The operations on failed jobs, oldest first. RabbitMQ shows a message only by delivering it, so a scan holds what it has
+ * read until it ends. Operations on one queue run one after another, because none can see what another holds.
+ */
 export class RabbitMqFailedJobs {
-  readonly #queues: DeadLetterQueues;
+  readonly #receiving: Connection;
   readonly #publishing: Connection;
   readonly #onRetried: (queue: string) => void;
+  /** For each queue, the end of its last operation. */
+  readonly #locks = new Map<string, Promise<unknown>>();
   readonly #lookups = new Batchers<Lookup, Found>((queue) => ({
     overlap: 'never',
     keyOf: ({ id }) => id,
@@ -39,14 +58,14 @@ export class RabbitMqFailedJobs {
   }));
 
   constructor(receiving: Connection, publishing: Connection, onRetried: (queue: string) => void) {
-    this.#queues = new DeadLetterQueues(receiving);
+    this.#receiving = receiving;
     this.#publishing = publishing;
     this.#onRetried = onRetried;
   }
 
   async list({ queue, limit }: FailedJobsQuery): Promise<FailedJobsPage> {
     let jobs: StoredFailedJob[] = [];
-    await this.#scan(queue, async (next) => {
+    await this.#scan(required(queue), async (next) => {
       jobs = (await nextBatch(next, Math.min(limit, MAX_FAILED_SCAN), Infinity)).map(({ job }) => job);
       return jobs.length > 0;
     });
@@ -86,7 +105,7 @@ export class RabbitMqFailedJobs {
 
   async retryAll(queue?: string): Promise<RetryAllResult> {
     let retried = 0;
-    await this.#scan(queue, async (next) => {
+    await this.#scan(required(queue), async (next) => {
       for (;;) {
         const batch = await nextBatch(next, BATCH_JOBS, BATCH_BYTES);
         if (batch.length === 0) return retried > 0;
@@ -104,11 +123,68 @@ export class RabbitMqFailedJobs {
   }
 
   async flush(queue?: string): Promise<number> {
-    return translateErrors('failed jobs', this.#queues.purge(required(queue)));
+    let purged = 0;
+    await this.#withLock(required(queue), async (session, names) => {
+      for (const name of names) purged += await session.withPassiveChannel((channel) => channel.purge(name));
+      return purged > 0;
+    });
+    return purged;
   }
 
-  #scan(queue: string | undefined, use: (next: NextLetter) => Promise<boolean>): Promise<void> {
-    return translateErrors('failed jobs', this.#queues.scan(required(queue), use));
+  /** `use` returns whether it found anything. It is called again if a quorum queue was still starting. */
+  #scan(queue: string, use: (next: NextLetter) => Promise<boolean>): Promise<void> {
+    return this.#withLock(queue, async (session, names) => {
+      const workQueue = workQueueName(session.settings.queuePrefix, queue);
+      const readers: Reader[] = [];
+      try {
+        for (const name of names)
+          readers.push(new Reader(await session.openDeliveryChannel(), name, queue, workQueue));
+        return await use(() => takeOldest(readers));
+      } finally {
+        const left = await Promise.all(readers.map((reader) => reader.close()));
+        // The scan has its result even if this fails. The next operation reports a lost connection.
+        await this.#waitForRequeue(session, queue, sum(left)).catch(() => undefined);
+      }
+    });
+  }
+
+  #withLock(
+    queue: string,
+    work: (session: Session, names: readonly string[]) => Promise<boolean>,
+  ): Promise<void> {
+    const run = async (session: Session): Promise<void> => {
+      const { names, isComplete } = await findDeadQueues(session, queue);
+      const isFound = await work(session, names);
+      if (!isComplete) this.#reportIncomplete(queue, isFound);
+    };
+    const done = (this.#locks.get(queue) ?? Promise.resolve()).then(() => this.#receiving.whenStarted(run));
+    const release = (): void => {
+      if (this.#locks.get(queue) === lock) this.#locks.delete(queue);
+    };
+    const lock = done.then(release, release);
+    this.#locks.set(queue, lock);
+    return translateErrors('failed jobs', done);
+  }
+
+  /** An empty result is an error, because the jobs may be in the queue that could not be read. */
+  #reportIncomplete(queue: string, isFound: boolean): void {
+    const message =
+      `The dead-letter queue "${deadQueue(this.#receiving.settings, queue).name}" is unavailable, so its failed jobs ` +
+      'were left out. Try again when its RabbitMQ node is running.';
+    if (!isFound) throw new ServerRefused(message);
+    this.#receiving.warn(message);
+  }
+
+  /**
+   * RabbitMQ confirms that a channel is closed before it requeues the channel's messages, so the next operation could
+   * miss them. The wait is brief, because another process may have taken them.
+   */
+  async #waitForRequeue(session: Session, queue: string, expected: number): Promise<void> {
+    if (expected === 0) return;
+    const giveUpAt = performance.now() + briefTimeoutMs(session.settings);
+    while ((await findDeadQueues(session, queue)).messages < expected && performance.now() < giveUpAt) {
+      await sleep(REQUEUE_POLL_MS);
+    }
   }
 
   /** A crash between the publish and the removal leaves the job in both queues, but never loses it. */
