@@ -167,6 +167,7 @@ export function redisSettings(given: RedisOptions) {
   warnings.push(...keyPrefixWarnings(clients, urls, prefix), ...localhostWarnings(given));
   return {
     source,
+    isCluster: source.kind === 'cluster' || (source.kind === 'client' && source.client.isCluster),
     /** The TLS options of every connection, for `doctor`. */
     tls: tlsOptionsOf(clients, urls),
     prefix,

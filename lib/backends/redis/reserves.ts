@@ -56,8 +56,7 @@ export class Reserves {
     this.#settings = settings;
     this.#settlements = settlements;
     this.#notifications = notifications;
-    const { source } = settings;
-    this.#isSharded = source.kind === 'cluster' || (source.kind === 'client' && source.client.isCluster);
+    this.#isSharded = settings.isCluster;
   }
 
   /** The milliseconds until a delay or a lease ends in one of the queues, as of their last reserve. */

@@ -16,7 +16,7 @@ import {
   type StateWrite,
 } from '../../../contract/index.js';
 import { randomText } from '../../../internal/random.js';
-import { isReply, translated, translateError } from '../server-errors.js';
+import { isReply, translateError } from '../server-errors.js';
 import {
   argumentsOfWrites,
   fieldOf,
@@ -26,9 +26,7 @@ import {
   recordOf,
   storedPlaceIn,
 } from './record-text.js';
-import { byShard, shardOf, type ShardReply, type Shards } from './shards.js';
-
-const ACTION = 'state store';
+import { ACTION, byShard, shardOf, type ShardReply, type Shards } from './shards.js';
 
 /** A due time or null, and then whatever the script found. */
 type DueReply = readonly [next: Buffer | null, ...found: Buffer[]];
@@ -47,7 +45,7 @@ export class RedisStateStore implements StateStore {
   }
 
   async connect(): Promise<void> {
-    const replies = await translated(ACTION, this.#shards.onAll<Buffer[]>('refusedCommands'));
+    const replies = await this.#shards.onAll<Buffer[]>('refusedCommands');
     const missing = new Set(
       replies.flatMap(({ reply }) => reply.map((name) => `+${String(name).toLowerCase()}`)),
     );
@@ -57,8 +55,24 @@ export class RedisStateStore implements StateStore {
     );
   }
 
-  read(kind: string, names: readonly string[]): Promise<StateSnapshot<StateRecord | null>> {
-    return this.#read(kind, names);
+  /** With `places`, a record that is no longer at its place counts as absent. */
+  async read(
+    kind: string,
+    names: readonly string[],
+    places: readonly string[] = [],
+  ): Promise<StateSnapshot<StateRecord | null>> {
+    const groups = byShard([...names.entries()], ([, name]) => shardOf(name));
+    // Any shard can tell the time.
+    if (names.length === 0) groups.set(0, []);
+    const fields = mapValues(groups, (group) => group.map(([, name]) => fieldOf(kind, name)));
+    const replies = await this.#shards.on<unknown[]>('read', fields);
+    const records: (StateRecord | null)[] = names.map(() => null);
+    for (const { shard, now, reply } of replies) {
+      for (const [at, [index, name]] of (groups.get(shard) ?? []).entries()) {
+        records[index] = recordOf(name, reply[at], now, places[index]);
+      }
+    }
+    return { now: timeOf(replies), records };
   }
 
   async write(writes: readonly StateWrite[]): Promise<readonly StateOutcome[]> {
@@ -75,7 +89,7 @@ export class RedisStateStore implements StateStore {
   }
 
   async claimDue(kind: string, { limit, leaseMs }: { limit: number; leaseMs: number }): Promise<DueRecords> {
-    const found = await translated(ACTION, this.#shards.onAll<DueReply>('findDue', [kind, limit]));
+    const found = await this.#shards.onAll<DueReply>('findDue', [kind, limit]);
     const earliest = found
       .flatMap(({ shard, reply: [, ...times] }) => times.map((time) => ({ shard, time: Number(time) })))
       .sort((a, b) => a.time - b.time)
@@ -84,7 +98,7 @@ export class RedisStateStore implements StateStore {
       byShard(earliest, ({ shard }) => shard),
       ({ length }) => [kind, length, leaseMs],
     );
-    const claimed = await translated(ACTION, this.#shards.on<DueReply>('claimDue', shares));
+    const claimed = await this.#shards.on<DueReply>('claimDue', shares);
     const records = claimed.flatMap(({ now, reply: [, ...pairs] }) =>
       pairs.flatMap(
         (field, at) => (at % 2 === 0 && recordOf(nameIn(String(field)), pairs[at + 1], now)) || [],
@@ -102,12 +116,12 @@ export class RedisStateStore implements StateStore {
   ): Promise<StatePage> {
     const after = cursor === undefined ? '' : placeText(placeOfStateCursor(cursor));
     const args = [fieldOf(kind, group), after, limit + 1];
-    const replies = await translated(ACTION, this.#shards.onAll<Buffer[]>('list', args));
+    const replies = await this.#shards.onAll<Buffer[]>('list', args);
     const members = replies.flatMap(({ reply }) => reply.map(String)).sort();
     const page = members.slice(0, limit);
     const last = page.at(-1);
     if (last === undefined) return { now: timeOf(replies), records: [], cursor: null };
-    const { now, records } = await this.#read(kind, page.map(nameIn), page.map(storedPlaceIn));
+    const { now, records } = await this.read(kind, page.map(nameIn), page.map(storedPlaceIn));
     return {
       now,
       records: records.filter((record) => record !== null),
@@ -126,18 +140,18 @@ export class RedisStateStore implements StateStore {
     const { count, members } = await this.#endOf(kind, group, expected);
     const excess = members.slice(0, Math.max(0, Math.min(count - keep, expected)));
     const shares = byShard(excess, (member) => shardOf(nameIn(member)));
-    return sumOf(await translated(ACTION, this.#shards.on<number>('trim', shares)));
+    return sumOf(await this.#shards.on<number>('trim', shares));
   }
 
   async removeExpired(limit: number): Promise<number> {
     const shares = new Map<number, number[]>();
     let left = limit;
-    for (const { shard, reply } of await translated(ACTION, this.#shards.onAll<number>('countExpired'))) {
+    for (const { shard, reply } of await this.#shards.onAll<number>('countExpired')) {
       const share = Math.min(reply, left);
       if (share > 0) shares.set(shard, [share]);
       left -= share;
     }
-    return sumOf(await translated(ACTION, this.#shards.on<number>('removeExpired', shares)));
+    return sumOf(await this.#shards.on<number>('removeExpired', shares));
   }
 
   async acquire(kind: string, name: string, request: AcquireRequest): Promise<Acquired> {
@@ -149,38 +163,15 @@ export class RedisStateStore implements StateStore {
       PERMITS_UNUSED_MS,
       PERMITS_WAITING_MS,
     ];
-    const replies = await translated(
-      ACTION,
-      this.#shards.on<AcquireReply>('acquire', new Map([[shardOf(name), args]])),
-    );
+    const replies = await this.#shards.on<AcquireReply>('acquire', new Map([[shardOf(name), args]]));
     const [starts, permits, reason, waitMs, now] = (replies[0] as ShardReply<AcquireReply>).reply;
     return { starts, permits, heldBy: (String(reason) || null) as Acquired['heldBy'], waitMs, now };
-  }
-
-  /** With `places`, a record that is no longer at its place counts as absent. */
-  async #read(
-    kind: string,
-    names: readonly string[],
-    places: readonly string[] = [],
-  ): Promise<StateSnapshot<StateRecord | null>> {
-    const groups = byShard([...names.entries()], ([, name]) => shardOf(name));
-    // Any shard can tell the time.
-    if (names.length === 0) groups.set(0, []);
-    const fields = mapValues(groups, (group) => group.map(([, name]) => fieldOf(kind, name)));
-    const replies = await translated(ACTION, this.#shards.on<unknown[]>('read', fields));
-    const records: (StateRecord | null)[] = names.map(() => null);
-    for (const { shard, now, reply } of replies) {
-      for (const [at, [index, name]] of (groups.get(shard) ?? []).entries()) {
-        records[index] = recordOf(name, reply[at], now, places[index]);
-      }
-    }
-    return { now: timeOf(replies), records };
   }
 
   /** Counts a group, and returns at least its last `limit` members, last first. */
   async #endOf(kind: string, group: string, limit: number): Promise<{ count: number; members: string[] }> {
     const args = [fieldOf(kind, group), limit];
-    const replies = await translated(ACTION, this.#shards.onAll<[number, Buffer[]]>('count', args));
+    const replies = await this.#shards.onAll<[number, Buffer[]]>('count', args);
     const members = replies.flatMap(({ reply: [, last] }) => last.map(String));
     return {
       count: replies.reduce((sum, { reply: [count] }) => sum + count, 0),

@@ -2,7 +2,10 @@ import type { Argument, RedisConnection } from '../connection.js';
 import { runScript } from '../keyspace.js';
 import type { RedisSettings } from '../redis.options.js';
 import { STATE_SCRIPTS } from '../scripts.generated.js';
-import { isReply } from '../server-errors.js';
+import { isReply, translated } from '../server-errors.js';
+
+/** Begins the error messages. */
+export const ACTION = 'state store';
 
 type ScriptName = keyof typeof STATE_SCRIPTS;
 
@@ -46,10 +49,10 @@ export class Shards {
   readonly #prefix: string;
   #isCluster: boolean;
 
-  constructor(connection: RedisConnection, { prefix, source }: RedisSettings) {
+  constructor(connection: RedisConnection, { prefix, isCluster }: RedisSettings) {
     this.#connection = connection;
     this.#prefix = prefix;
-    this.#isCluster = source.kind === 'cluster' || (source.kind === 'client' && source.client.isCluster);
+    this.#isCluster = isCluster;
   }
 
   /** Runs a script on every shard, with the same arguments. */
@@ -59,7 +62,7 @@ export class Shards {
 
   /** Runs a script on the shards that have arguments. Rejects if it fails on any of them. */
   on<Reply>(name: ScriptName, args: ReadonlyMap<number, readonly Argument[]>): Promise<ShardReply<Reply>[]> {
-    return Promise.all(this.onEach<Reply>(name, args));
+    return translated(ACTION, Promise.all(this.onEach<Reply>(name, args)));
   }
 
   /** Returns a promise for each entry of `args`, in order, because one node of a cluster can fail alone. */
