@@ -144,6 +144,20 @@ export function startsAllowed(rate: Rate, fullAt: number, now: number): number {
   return Math.max(0, rate.burst - Math.max(0, used));
 }
 
+/** Returns how many more jobs may start now, and the limit that is reached if none may. */
+export function roomOf(
+  state: { readonly fullAt: number; readonly pausedUntil: number },
+  limits: Omit<LimitSettings, 'perGroup'> | undefined,
+  running: number,
+  now: number,
+) {
+  if (state.pausedUntil > now) return { room: 0, heldBy: 'paused' } as const;
+  const free = (limits?.concurrency ?? Infinity) - running;
+  if (free <= 0) return { room: 0, heldBy: 'concurrency' } as const;
+  const room = Math.min(free, limits?.rate ? startsAllowed(limits.rate, state.fullAt, now) : Infinity);
+  return { room, heldBy: room === 0 ? 'rate' : null } as const;
+}
+
 /** Returns `fullAt` after `count` jobs have started. */
 export function afterStarts(rate: Rate, fullAt: number, now: number, count: number): number {
   return Math.max(fullAt, now) + count * intervalMs(rate);

@@ -47,6 +47,10 @@ export interface ExtendSettlement {
 /** What a worker asks of a backend for one delivery. */
 export type Settlement = AckSettlement | ReturnSettlement | FailSettlement | ExtendSettlement;
 
+export function followUpsOf(settlement: Settlement): readonly NewJob[] {
+  return settlement.operation === 'ack' ? settlement.followUps : [];
+}
+
 /**
  * The outcome of one settlement.
  * - `applied`: the server confirmed it.

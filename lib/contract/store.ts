@@ -40,8 +40,8 @@ const CHARACTERS_OF_WEIGHT = 4_096;
 export const MAX_STORE_WEIGHT = 500;
 
 /** A job weighs 1, plus 1 for every 4 KB of its body. */
-export function storeWeightOf({ body }: NewJob): number {
-  return 1 + Math.floor(body.length / CHARACTERS_OF_WEIGHT);
+export function storeWeightOf(jobs: readonly NewJob[]): number {
+  return jobs.reduce((weight, { body }) => weight + 1 + Math.floor(body.length / CHARACTERS_OF_WEIGHT), 0);
 }
 
 /**
@@ -68,4 +68,9 @@ function isUniformWith(first: NewJob, { queue, delaySeconds, header, group }: Ne
     header.priority === first.header.priority &&
     header.rank === first.header.rank
   );
+}
+
+/** Rounds up, because a job must never run early. */
+export function delayMsOf(delaySeconds: number): number {
+  return Math.ceil(delaySeconds * 1_000);
 }

@@ -3,8 +3,7 @@ import {
   type LimitSettings,
   type LimitStatus,
   parseLimits,
-  type QueueLimits,
-  startsAllowed,
+  roomOf,
 } from '../../contract/index.js';
 import type { Keyspace } from './keyspace.js';
 
@@ -39,11 +38,11 @@ export async function readLimitStatus(
       group: String(name),
       waiting: Math.max(0, Number(jobs) - running),
       running,
-      heldBy: heldBy(row, limits?.perGroup ?? {}, now) ?? (isHeldInOrder ? 'order' : null),
+      heldBy: heldBy(row, limits?.perGroup, now) ?? (isHeldInOrder ? 'order' : null),
     };
   });
   return {
-    limits: limits as QueueLimits | null,
+    limits,
     heldBy: limits === null ? null : heldBy(queueRow, limits, now),
     groups,
     largestGroups: statuses.sort((a, b) => b.waiting - a.waiting).slice(0, largest),
@@ -52,10 +51,8 @@ export async function readLimitStatus(
 
 function heldBy(
   [, , running, , fullAt, pausedUntil]: Row,
-  { concurrency = Infinity, rate }: Omit<LimitSettings, 'perGroup'>,
+  limits: LimitSettings['perGroup'] | LimitSettings,
   now: number,
 ): LimitStatus['heldBy'] {
-  if (now < Number(pausedUntil)) return 'paused';
-  if (running >= concurrency) return 'concurrency';
-  return rate !== undefined && startsAllowed(rate, Number(fullAt), now) === 0 ? 'rate' : null;
+  return roomOf({ fullAt: Number(fullAt), pausedUntil: Number(pausedUntil) }, limits, running, now).heldBy;
 }

@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import type { JobHeader, NewJob, RawHeader } from '../../contract/index.js';
-import { areUniform } from '../../contract/store.js';
+import { areUniform, delayMsOf, type JobHeader, type NewJob, type RawHeader } from '../../contract/index.js';
 import { utf8Text } from '../../internal/utf8.js';
 import type { Argument } from './connection.js';
 
@@ -78,11 +77,6 @@ export function headOf(header: JobHeader): string {
     `${v}|${serial}|${attempts}|${deferrals}|${graceRounds}|${leaseSeconds ?? ''}|` +
     `${priority}|${rank}|${uniqueKey ?? ''}`
   );
-}
-
-/** Rounds up, because a job must never run early. */
-export function delayMsOf(delaySeconds: number): number {
-  return Math.ceil(delaySeconds * 1_000);
 }
 
 /** A rank that a sorted set cannot order by counts as 0. */

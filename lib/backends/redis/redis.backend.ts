@@ -1,4 +1,3 @@
-import { RetentionWarnings } from '../../contract/failed-jobs-retention.js';
 import {
   type BackendFactory,
   type BrowsePage,
@@ -7,6 +6,7 @@ import {
   type Capabilities,
   type ClearingBackend,
   DATABASE_CAPABILITIES,
+  delayMsOf,
   type DiagnosingBackend,
   type FailedJobsBackend,
   type FailedJobsPage,
@@ -21,6 +21,7 @@ import {
   type PausingBackend,
   type QueueCounts,
   type ReservedItem,
+  RetentionWarnings,
   type RetryAllResult,
   type RetryOutcome,
   type Settlement,
@@ -42,7 +43,6 @@ import { FailedJobs } from './failed-jobs.js';
 import { findJob, listJobs } from './job-browser.js';
 import { Keyspace, notificationChannel, queueKey } from './keyspace.js';
 import { readLimitStatus } from './limit-status.js';
-import { delayMsOf } from './member.js';
 import { Notifications } from './notifications.js';
 import { importIoRedis } from './open-client.js';
 import { receiptOf, RedisReceipt } from './receipt.js';

@@ -1,8 +1,8 @@
 import type { ConnectionOptions } from 'node:tls';
 import type { Cluster, ClusterNode, ClusterOptions, Redis, RedisOptions as ClientOptions } from 'ioredis';
 import * as v from 'valibot';
-import { FAILED_JOBS } from '../../contract/failed-jobs-retention.js';
 import {
+  FAILED_JOBS,
   type FailedJobsOption,
   FEATURE_OPTIONS,
   type FeatureOptions,

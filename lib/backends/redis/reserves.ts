@@ -1,6 +1,6 @@
-import { failedSettlement } from '../../contract/failed-outcomes.js';
 import {
   addRefund,
+  failedSettlement,
   leaseSecondsOf,
   limitsOf,
   type Refund,

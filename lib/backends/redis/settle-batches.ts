@@ -1,11 +1,16 @@
 import { randomBytes } from 'node:crypto';
-import type { RetentionWarnings } from '../../contract/failed-jobs-retention.js';
-import { failedSettlement } from '../../contract/failed-outcomes.js';
-import type { NewJob, Settlement, SettleOutcome } from '../../contract/index.js';
+import {
+  delayMsOf,
+  failedSettlement,
+  followUpsOf,
+  type RetentionWarnings,
+  type Settlement,
+  type SettleOutcome,
+} from '../../contract/index.js';
 import { Batchers } from '../../internal/batcher.js';
 import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
-import { argumentsOf, delayMsOf } from './member.js';
+import { argumentsOf } from './member.js';
 import { isGrouped, outcomeOf, receiptOf, type RedisReceipt, tokenOf } from './receipt.js';
 import type { RedisSettings } from './redis.options.js';
 import { isReply, translateError } from './server-errors.js';
@@ -90,10 +95,6 @@ function isPlainAck(settlement: Settlement): boolean {
   return (
     settlement.operation === 'ack' && settlement.followUps.length === 0 && !tokenOf(settlement).endsWith('h')
   );
-}
-
-function followUpsOf(settlement: Settlement): readonly NewJob[] {
-  return settlement.operation === 'ack' ? settlement.followUps : [];
 }
 
 /** Returns the arguments that scripts/settle.lua reads for one settlement. */

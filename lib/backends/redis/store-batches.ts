@@ -1,6 +1,12 @@
-import { failedStore } from '../../contract/failed-outcomes.js';
-import { ConnectionFailed, type NewJob, OutcomeUnknown, type StoreOutcome } from '../../contract/index.js';
-import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/store.js';
+import {
+  ConnectionFailed,
+  failedStore,
+  MAX_STORE_WEIGHT,
+  type NewJob,
+  OutcomeUnknown,
+  type StoreOutcome,
+  storeWeightOf,
+} from '../../contract/index.js';
 import { Batchers } from '../../internal/batcher.js';
 import type { Keyspace } from './keyspace.js';
 import { argumentsOf, plainArgumentsOf } from './member.js';
@@ -21,7 +27,7 @@ export class StoreBatches {
   readonly #sizeLimit: SizeLimit;
   readonly #batchers = new Batchers<Jobs, Outcomes>((queue) => ({
     maxSize: MAX_STORE_WEIGHT,
-    sizeOf: (jobs) => jobs.reduce((weight, job) => weight + storeWeightOf(job), 0),
+    sizeOf: storeWeightOf,
     send: async (pushes) => {
       // `flat()` takes several times as long.
       const outcomes = await this.#send(queue, ([] as Jobs).concat(...pushes), false);

@@ -1,5 +1,4 @@
-import { RetentionWarnings } from '../../contract/failed-jobs-retention.js';
-import type { FailedJobsRetention } from '../../contract/index.js';
+import { type FailedJobsRetention, RetentionWarnings } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
 import { StatementFailed } from './server-errors.js';
 import type { SqlClient, Work } from './sql-client.js';

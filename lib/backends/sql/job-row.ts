@@ -1,4 +1,5 @@
 import {
+  delayMsOf,
   type ExtendSettlement,
   type FailureCause,
   type JobState,
@@ -37,11 +38,6 @@ export function asSqlReceipt(receipt: Receipt): SqlReceipt {
   throw new TypeError(
     'settle(): the receipt is not from the sql backend. Pass the one that reserve() returned.',
   );
-}
-
-/** Rounds up, because a job must never run early. */
-export function delayMsOf(delaySeconds: number): number {
-  return Math.ceil(delaySeconds * 1_000);
 }
 
 export interface JobColumns {

@@ -1,10 +1,10 @@
 import {
-  type NewJob,
-  type SettleOutcome,
+  failedSettlement,
+  followUpsOf,
   type Settlement,
+  type SettleOutcome,
   UnserializableJobException,
 } from '../../contract/index.js';
-import { failedSettlement } from '../../contract/failed-outcomes.js';
 import { type Batch, requestsOf, resolveAll } from '../../internal/batcher.js';
 import type { FencedSettlement, AckAndReserve, ReserveRequest, SqlDialect } from './dialects/sql-dialect.js';
 import { type SqlRow, type SqlSession, waitedInVain } from './executor/sql-executor.js';
@@ -155,10 +155,13 @@ async function settleWithFollowUps(
   dialect: SqlDialect,
   entries: readonly FencedSettlement[],
 ): Promise<readonly boolean[]> {
-  if (entries.every((entry) => followUpsOf(entry).length === 0)) return dialect.settle(session, entries);
+  if (entries.every((entry) => followUpsOf(entry.settlement).length === 0))
+    return dialect.settle(session, entries);
   return session.atomically(async () => {
     const applied = await dialect.settle(session, entries);
-    const due = entries.flatMap((entry, index) => (applied[index] === true ? followUpsOf(entry) : []));
+    const due = entries.flatMap((entry, index) =>
+      applied[index] === true ? followUpsOf(entry.settlement) : [],
+    );
     if (due.length > 0) await dialect.insert(session, due);
     return applied;
   });
@@ -166,10 +169,6 @@ async function settleWithFollowUps(
 
 function isPlainAck({ settlement }: FencedSettlement): boolean {
   return settlement.operation === 'ack' && settlement.followUps.length === 0;
-}
-
-function followUpsOf({ settlement }: FencedSettlement): readonly NewJob[] {
-  return settlement.operation === 'ack' ? settlement.followUps : [];
 }
 
 function outcomeOf(applied: boolean): SettleOutcome {

@@ -1,6 +1,6 @@
 import * as v from 'valibot';
-import { FAILED_JOBS } from '../../contract/failed-jobs-retention.js';
 import {
+  FAILED_JOBS,
   type FailedJobsOption,
   FEATURE_OPTIONS,
   type FeatureOptions,

@@ -1,11 +1,12 @@
 import {
+  failedStore,
+  MAX_STORE_WEIGHT,
   type NewJob,
   type StoreOutcome,
+  storeWeightOf,
   TransactionRequiredException,
   UnserializableJobException,
 } from '../../contract/index.js';
-import { failedStore } from '../../contract/failed-outcomes.js';
-import { MAX_STORE_WEIGHT, storeWeightOf } from '../../contract/store.js';
 import { AcquireFailed } from './executor/sql-executor.js';
 import { readyQueuesOf } from './job-row.js';
 import type { Notifications } from './notifications.js';
@@ -23,7 +24,7 @@ export class StoreBatches {
     this.#acquireTimeoutMs = settings.acquireTimeoutMs;
     this.#batcher = new SqlBatcher({
       maxSize: MAX_STORE_WEIGHT,
-      sizeOf: (jobs) => jobs.reduce((weight, job) => weight + storeWeightOf(job), 0),
+      sizeOf: storeWeightOf,
       acquireTimeoutMs: settings.acquireTimeoutMs,
       longestLockWaitMs: () => settings.commandTimeoutMs,
       isSuspect: (jobs) => jobs.some(({ header }) => header.uniqueKey !== null),

@@ -1,5 +1,9 @@
-import { failedStore } from '../../contract/failed-outcomes.js';
-import { InvalidQueueArgumentException, type NewJob, type StoreOutcome } from '../../contract/index.js';
+import {
+  failedStore,
+  InvalidQueueArgumentException,
+  type NewJob,
+  type StoreOutcome,
+} from '../../contract/index.js';
 import { Batchers, batchFiller, type BatchLimits } from '../../internal/batcher.js';
 import { tooLarge } from './errors.js';
 import { BATCH_ENTRIES, messageOf, type OutgoingMessage } from './message.js';

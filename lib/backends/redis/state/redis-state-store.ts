@@ -1,8 +1,8 @@
-import { failedStore } from '../../../contract/failed-outcomes.js';
 import {
   type Acquired,
   type AcquireRequest,
   type DueRecords,
+  failedStore,
   PERMITS_UNUSED_MS,
   PERMITS_WAITING_MS,
   placeOfStateCursor,

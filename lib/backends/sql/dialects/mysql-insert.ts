@@ -1,14 +1,6 @@
-import { type NewJob, UnserializableJobException } from '../../../contract/index.js';
-import { areUniform } from '../../../contract/store.js';
+import { areUniform, delayMsOf, type NewJob, UnserializableJobException } from '../../../contract/index.js';
 import type { SqlSession, SqlValue } from '../executor/sql-executor.js';
-import {
-  columnsOf,
-  delayMsOf,
-  encodeStoredBody,
-  hasGroup,
-  type JobColumns,
-  type NewJobColumns,
-} from '../job-row.js';
+import { columnsOf, encodeStoredBody, hasGroup, type JobColumns, type NewJobColumns } from '../job-row.js';
 import { classifyMysql } from './driver-errors.js';
 import { escapedBytesOf, type MysqlServer, type Packing } from './mysql-server.js';
 import { type CallersTransaction, uniqueKeyOf } from './sql-dialect.js';

@@ -1,5 +1,4 @@
-import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
-import { areUniform } from '../../../contract/store.js';
+import { areUniform, type FailedJobsRetention, type Finding, type NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import {
   columnsOf,

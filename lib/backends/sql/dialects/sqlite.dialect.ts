@@ -1,6 +1,5 @@
 import { warning } from '../../../contract/findings.js';
-import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
-import { areUniform } from '../../../contract/store.js';
+import { areUniform, type FailedJobsRetention, type Finding, type NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import type { GROUP_STATEMENTS } from '../groups/statements.generated.js';
 import { columnsOf, encodeStoredBody, extensionMsOf, hasGroup, queuesOf, returnOf } from '../job-row.js';

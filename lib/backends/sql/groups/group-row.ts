@@ -1,10 +1,4 @@
-import {
-  type GroupLimits,
-  latestFullAt,
-  nextStartAt,
-  type Rate,
-  startsAllowed,
-} from '../../../contract/index.js';
+import { latestFullAt, nextStartAt, type Rate, startsAllowed } from '../../../contract/index.js';
 import type { SqlRow } from '../executor/sql-executor.js';
 
 /**
@@ -67,18 +61,6 @@ export function textOrNull(value: unknown): string | null {
 
 export function numberOrNull(value: unknown): number | null {
   return value === null || value === undefined ? null : Number(value);
-}
-
-/** The limits that a group and a queue have in common. */
-export type Limits = Pick<GroupLimits, 'concurrency'> & { readonly rate?: Rate | undefined };
-
-/** Returns how many more jobs may start now, and the limit that is reached if none may. */
-export function roomOf(row: GroupRow, limits: Limits | undefined, running: number, now: number) {
-  if (row.pausedUntil > now) return { room: 0, heldBy: 'paused' } as const;
-  const free = (limits?.concurrency ?? Infinity) - running;
-  if (free <= 0) return { room: 0, heldBy: 'concurrency' } as const;
-  const room = Math.min(free, limits?.rate ? startsAllowed(limits.rate, row.fullAt, now) : Infinity);
-  return { room, heldBy: room === 0 ? 'rate' : null } as const;
 }
 
 /** Lowers the state that a slower rate left in a row. Returns true if it did. */

@@ -8,6 +8,7 @@ import {
   parseLimits,
   proposeLimits,
   type Refund,
+  roomOf,
   type VersionedLimits,
 } from '../../../contract/index.js';
 import type { ReserveRequest } from '../dialects/sql-dialect.js';
@@ -20,7 +21,6 @@ import {
   groupRowOf,
   numberOrNull,
   openAt,
-  roomOf,
   WHOLE_QUEUE,
 } from './group-row.js';
 import type { GroupTable, Snapshot } from './group-table.js';

@@ -8,6 +8,7 @@ import {
   type NewJob,
   parseLimits,
   type Refund,
+  roomOf,
   SchemaOutdatedException,
 } from '../../../contract/index.js';
 import { deleteInBatches } from '../../../internal/batcher.js';
@@ -16,18 +17,10 @@ import { all } from '../dialects/statement.js';
 import type { SqlRow } from '../executor/sql-executor.js';
 import { queuesOf, type SqlReceipt } from '../job-row.js';
 import { assertSchema, GROUPS_SCHEMA_VERSION } from '../migrations.js';
-import { Blocked, StatementFailed, translateError } from '../server-errors.js';
+import { Blocked, failedAs, translateError } from '../server-errors.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
-import {
-  bounded,
-  decodeGroup,
-  encodeGroup,
-  groupRowOf,
-  numberOrNull,
-  roomOf,
-  WHOLE_QUEUE,
-} from './group-row.js';
+import { bounded, decodeGroup, encodeGroup, groupRowOf, numberOrNull, WHOLE_QUEUE } from './group-row.js';
 import { GroupTable } from './group-table.js';
 import { clearGroupedJobs, hasGroupedJobs } from './grouped-jobs.js';
 import { type Proposal, Round, type RoundResult } from './round.js';
@@ -94,7 +87,7 @@ export class SqlGroups {
       for (const queue of queuesOf(rows)) this.#watch(queue);
     } catch (error) {
       // An application without limits need not have the tables or the permissions.
-      if (this.isInUse || !lacksTables(error)) throw error;
+      if (this.isInUse || !failedAs(error, 'schema', 'forbidden')) throw error;
     }
   }
 
@@ -183,7 +176,7 @@ export class SqlGroups {
         statusOf(new GroupTable(session, dialect, queue), configured, largest),
       );
     } catch (error) {
-      if (configured !== undefined || !lacksTables(error)) throw error;
+      if (configured !== undefined || !failedAs(error, 'schema', 'forbidden')) throw error;
       if (await this.#client.session((session, dialect) => hasGroupedJobs(session, dialect, queue)))
         throw error;
       return NO_GROUPS;
@@ -315,10 +308,6 @@ async function statusOf(
     groups: numberOrNull(rows[0]?.['total']) ?? 0,
     largestGroups: rows.slice(0, largest).map(groupOf),
   };
-}
-
-function lacksTables(error: unknown): boolean {
-  return error instanceof StatementFailed && (error.kind === 'schema' || error.kind === 'forbidden');
 }
 
 /** Returns the queues before the first one that matches. */

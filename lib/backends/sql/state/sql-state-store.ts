@@ -1,6 +1,6 @@
-import { failedStore } from '../../../contract/failed-outcomes.js';
 import {
   type DueRecords,
+  failedStore,
   type JoiningStateStore,
   placeOfStateCursor,
   SchemaOutdatedException,
