@@ -3,7 +3,6 @@ import type {
   FailedJobsRetention,
   FailSettlement,
   Finding,
-  JobState,
   NewJob,
   ReturnSettlement,
   Settlement,
@@ -224,20 +223,6 @@ export abstract class SqlDialect<Name extends string = never> {
   async schemaVersion(session: SqlSession): Promise<number> {
     return Number((await first(session, this.sql.schemaVersion))?.['version'] ?? 0);
   }
-
-  /** Operations on single jobs. A job that is due counts as ready, whatever its stored state. */
-  readonly browse = {
-    /** Returns the jobs after `seq`. */
-    list: (session: SqlSession, page: { queue: string; state: JobState; seq: number; limit: number }) =>
-      page.state === 'ready'
-        ? all(session, this.sql.browseReady, page)
-        : all(session, this.sql.browseWaiting, { ...page, state: page.state === 'delayed' ? 1 : 2 }),
-    find: (session: SqlSession, queue: string, id: string) => first(session, this.sql.findJob, { id, queue }),
-    remove: async (session: SqlSession, queue: string, id: string) =>
-      (await run(session, this.sql.removeJob, { id, queue })) > 0,
-    promote: async (session: SqlSession, queue: string, id: string) =>
-      (await run(session, this.sql.promoteJob, { id, queue })) > 0,
-  };
 
   /** Moves failed jobs back to their queues, and returns the queue of each. A job whose unique key is held stays failed. */
   retryFailed(session: SqlSession, seqs: readonly number[]) {

@@ -22,8 +22,10 @@ export async function listJobs(
   dialect: SqlDialect,
   page: { queue: string; state: JobState; seq: number; limit: number },
 ): Promise<readonly SqlRow[]> {
-  if (!(await hasGroupedJobs(session, dialect, page.queue))) return dialect.browse.list(session, page);
-  return all(session, dialect.groupSql.browse, { ...page, state: JOB_STATES.indexOf(page.state) });
+  const plain = page.state === 'ready' ? dialect.sql.browseReady : dialect.sql.browseWaiting;
+  const statement = (await hasGroupedJobs(session, dialect, page.queue)) ? dialect.groupSql.browse : plain;
+
+  return all(session, statement, { ...page, state: JOB_STATES.indexOf(page.state) });
 }
 
 export async function findJob(
@@ -32,7 +34,7 @@ export async function findJob(
   queue: string,
   id: string,
 ): Promise<SqlRow | null> {
-  const row = await dialect.browse.find(session, queue, id);
+  const row = await first(session, dialect.sql.findJob, { queue, id });
   const isGrouped = Number(row?.['state']) === 2 && Number(row?.['due_at']) >= GROUP_READY;
   return isGrouped ? first(session, dialect.groupSql.findJob, { queue, id }) : row;
 }
@@ -44,7 +46,7 @@ export async function changeJob(
   change: 'remove' | 'promote',
   { queue, id }: { readonly queue: string; readonly id: string },
 ): Promise<boolean> {
-  if (await dialect.browse[change](session, queue, id)) return true;
+  if ((await run(session, dialect.sql[`${change}Job`], { queue, id })) > 0) return true;
   const row = await findJob(session, dialect, queue, id);
   if (row?.['group_name'] === undefined) return false;
   const job = { seq: Number(row['seq']), id };
