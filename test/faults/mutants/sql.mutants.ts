@@ -32,8 +32,8 @@ export const sqlMutants: SourceMutants = {
     patches: [
       {
         file: 'lib/backends/sql/settle-batches.ts',
-        find: 'applied[index] === true ? followUpsOf(entry) : []',
-        replace: 'applied[index] === undefined ? [] : followUpsOf(entry)',
+        find: 'applied[index] === true ? followUpsOf(entry.settlement) : []',
+        replace: 'applied[index] === undefined ? [] : followUpsOf(entry.settlement)',
       },
     ],
     caughtBy: { suite: 'sqlite', cases: ['stale: an ack that is stale stores no follow-ups'] },
