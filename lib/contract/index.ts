@@ -6,7 +6,6 @@ export * from './decode.js';
 export * from './diagnosis.js';
 export * from './envelope.js';
 export * from './exceptions.js';
-export * from './failed-jobs-backend.js';
 export * from './failed-jobs-retention.js';
 export * from './failed-outcomes.js';
 export * from './feature-options.js';

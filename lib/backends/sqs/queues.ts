@@ -1,9 +1,8 @@
 import type { BatchResultErrorEntry } from '@aws-sdk/client-sqs';
 import { InvalidQueueArgumentException } from '../../contract/index.js';
 import { backoffMs, sleep } from '../../internal/time.js';
-import { translateError } from './errors.js';
+import { EntryFailed, RequestFailed, translateError } from './errors.js';
 import { MAX_NAME_LENGTH, type OutgoingMessage } from './message.js';
-import { EntryFailed, RequestFailed } from './request-failed.js';
 import type { SqsSettings } from './sqs.options.js';
 import { type Input, Transport } from './transport.js';
 

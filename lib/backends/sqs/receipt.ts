@@ -1,6 +1,6 @@
 import type { Receipt } from '../../contract/index.js';
+import type { RequestFailed } from './errors.js';
 import { MAX_VISIBILITY_SECONDS, type MessageContent } from './message.js';
-import type { RequestFailed } from './request-failed.js';
 
 /** The time that a request is given to reach SQS. */
 const TRANSIT_MS = 500;

@@ -7,11 +7,10 @@ import {
 } from '../../contract/index.js';
 import { Batchers } from '../../internal/batcher.js';
 import { InFlight } from '../../internal/in-flight.js';
-import { tooLarge } from './errors.js';
+import { type RequestFailed, tooLarge } from './errors.js';
 import { BATCH_ENTRIES, deadLetterCopy, MAX_VISIBILITY_SECONDS } from './message.js';
 import { type BatchResults, combined, type SqsQueues } from './queues.js';
 import { asSqsReceipt, type SqsReceipt } from './receipt.js';
-import type { RequestFailed } from './request-failed.js';
 
 /** Requests are billed, so a batch that is not full waits for the one in flight. */
 const BATCHING = { maxCount: BATCH_ENTRIES, overlap: 'when-full' } as const;

@@ -5,10 +5,9 @@ import {
   type StoreOutcome,
 } from '../../contract/index.js';
 import { Batchers, batchFiller, type BatchLimits } from '../../internal/batcher.js';
-import { tooLarge } from './errors.js';
+import { EntryFailed, type RequestFailed, tooLarge } from './errors.js';
 import { BATCH_ENTRIES, messageOf, type OutgoingMessage } from './message.js';
 import type { BatchResults, SqsQueues } from './queues.js';
-import { EntryFailed, type RequestFailed } from './request-failed.js';
 
 /** The most requests that one `pushMany()` has in flight. */
 const MAX_IN_FLIGHT = 8;

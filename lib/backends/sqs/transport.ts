@@ -4,9 +4,8 @@ import { QueueUnavailableException } from '../../contract/index.js';
 import { DeadlineExceeded, LONGEST_TIMER_MS, within } from '../../internal/deadline.js';
 import { InFlight } from '../../internal/in-flight.js';
 import { importPeer, type Peer } from '../../internal/peer.js';
-import { notPrepared } from './errors.js';
+import { notPrepared, RequestFailed, type Stage } from './errors.js';
 import { KeptSockets } from './kept-sockets.js';
-import { RequestFailed, type Stage } from './request-failed.js';
 import type { SqsOptions, SqsSettings } from './sqs.options.js';
 
 /** The responses of all requests that this backend makes. */

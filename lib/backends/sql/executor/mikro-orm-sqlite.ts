@@ -8,9 +8,10 @@ import {
   type SqlExecutor,
   type SqlRow,
   type SqlSession,
+  type Statements,
+  withTransactions,
 } from './sql-executor.js';
 import { LOCK_SLICE_MS, type BetterSqliteHandle, sqliteStatements, withFileLock } from './sqlite.executor.js';
-import { type Statements, withTransactions } from './transaction.js';
 
 /** How often a connection with an open transaction is checked again, in milliseconds. */
 const RECHECK_MS = 10;
@@ -58,7 +59,7 @@ function runShared<T>(
     const isLong = timeout > LOCK_SLICE_MS;
     if (isLong) await statements.all(`pragma busy_timeout = ${LOCK_SLICE_MS}`);
     try {
-      return await work(withTransactions(statements, { begin: 'begin immediate' }));
+      return await work(withTransactions(statements, 'begin immediate'));
     } finally {
       // The application may have closed the connection, and that must not replace the outcome of the work.
       if (isLong) await statements.all(`pragma busy_timeout = ${timeout}`).catch(() => undefined);

@@ -1,7 +1,6 @@
 import { asConfigurationError, endsMysqlConnection } from '../dialects/driver-errors.js';
 import type { ServerProtocol } from './server.executor.js';
-import type { SqlRow, SqlValue } from './sql-executor.js';
-import type { Statements } from './transaction.js';
+import type { SqlRow, SqlValue, Statements } from './sql-executor.js';
 import { withoutOption } from './without-option.js';
 
 /** How long a statement waits for a row that another transaction has locked, in seconds. */

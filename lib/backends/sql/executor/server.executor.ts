@@ -2,8 +2,7 @@ import { DeadlineExceeded, within } from '../../../internal/deadline.js';
 import { responds } from '../../../internal/freeze.js';
 import { ConnectionPool, type PooledConnection } from './connection-pool.js';
 import type { Connect } from './server-connection.js';
-import { AcquireFailed, type SqlExecutor } from './sql-executor.js';
-import { type Statements, withTransactions } from './transaction.js';
+import { AcquireFailed, type SqlExecutor, type Statements, withTransactions } from './sql-executor.js';
 
 /** What differs between PostgreSQL and MySQL on a connection of the queue. */
 export interface ServerProtocol {
@@ -88,7 +87,7 @@ export function serverExecutor(
           : acquireLive(acquireTimeoutMs));
         const { statements, end } = guard(connection.raw, protocol, commandTimeoutMs);
         try {
-          return await work(withTransactions(statements, { begin: protocol.begin }));
+          return await work(withTransactions(statements, protocol.begin));
         } catch (error) {
           if (!(error instanceof TransactionExpired) || attempt === MAX_ATTEMPTS) throw error;
         } finally {

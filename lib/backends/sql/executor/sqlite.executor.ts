@@ -2,8 +2,14 @@ import { existsSync, mkdirSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { SchemaOutdatedException } from '../../../contract/index.js';
-import { AcquireFailed, type SqlExecutor, type SqlRow, type SqlValue } from './sql-executor.js';
-import { type Statements, withTransactions } from './transaction.js';
+import {
+  AcquireFailed,
+  type SqlExecutor,
+  type SqlRow,
+  type SqlValue,
+  type Statements,
+  withTransactions,
+} from './sql-executor.js';
 
 /**
  * The longest time for which one statement waits for another connection's lock, in milliseconds. SQLite blocks the event
@@ -93,7 +99,7 @@ export function openSqliteFile(Database: SqliteClass, file: string, mayCreate: b
     session: (_options, work) =>
       withFileLock(key, () => {
         if (isClosed) throw new AcquireFailed('lost', 'The connection to the database was closed.');
-        return work(withTransactions(statements, { begin: 'begin immediate' }));
+        return work(withTransactions(statements, 'begin immediate'));
       }),
     close: () =>
       withFileLock(key, async () => {

@@ -2,9 +2,8 @@ import { InvalidQueueArgumentException } from '../../../contract/index.js';
 import { describeType } from '../../../internal/describe.js';
 import { mysqlStatements } from '../executor/mysql.driver.js';
 import { pgStatements } from '../executor/pg.driver.js';
-import type { SqlRow, SqlValue } from '../executor/sql-executor.js';
+import type { SqlRow, SqlValue, Statements } from '../executor/sql-executor.js';
 import { type BetterSqliteHandle, sqliteStatements } from '../executor/sqlite.executor.js';
-import type { Statements } from '../executor/transaction.js';
 
 /** A transaction of the application. Its one job is to run a statement inside that transaction. */
 export interface AdaptedTransaction {

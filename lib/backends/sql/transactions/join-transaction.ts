@@ -6,8 +6,7 @@ import {
   UnserializableJobException,
 } from '../../../contract/index.js';
 import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
-import type { SqlSession } from '../executor/sql-executor.js';
-import type { Statements } from '../executor/transaction.js';
+import type { SqlSession, Statements } from '../executor/sql-executor.js';
 import { readyQueuesOf } from '../job-row.js';
 import { StatementFailed, translateError, withoutValues } from '../server-errors.js';
 import { failureOf, type SqlClient } from '../sql-client.js';

@@ -1,7 +1,6 @@
 import { ServerRefused } from '../../../contract/index.js';
 import type { CallersTransaction } from '../dialects/sql-dialect.js';
-import type { SqlRow, SqlValue } from '../executor/sql-executor.js';
-import type { Statements } from '../executor/transaction.js';
+import type { SqlRow, SqlValue, Statements } from '../executor/sql-executor.js';
 import { withoutValues } from '../server-errors.js';
 import { type AdaptedTransaction, has, invalidTransaction, notInTransaction } from './client-adapters.js';
 import { type CheckedSession, otherDatabase, readFacts } from './portable-session.js';

@@ -1,6 +1,5 @@
 import type { CallersTransaction, SqlDialect } from '../dialects/sql-dialect.js';
-import type { SqlRow, SqlValue } from '../executor/sql-executor.js';
-import type { Statements } from '../executor/transaction.js';
+import type { SqlRow, SqlValue, Statements } from '../executor/sql-executor.js';
 import { type AdaptedTransaction, invalidTransaction, notInTransaction } from './client-adapters.js';
 
 /** The application's session, after the checks of its kind of database. */

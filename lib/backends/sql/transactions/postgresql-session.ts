@@ -1,7 +1,6 @@
 import { randomText } from '../../../internal/random.js';
 import { classifyPostgresql } from '../dialects/driver-errors.js';
-import type { SqlRow, SqlValue } from '../executor/sql-executor.js';
-import type { Statements } from '../executor/transaction.js';
+import type { SqlRow, SqlValue, Statements } from '../executor/sql-executor.js';
 import { type AdaptedTransaction, has, invalidTransaction, notInTransaction } from './client-adapters.js';
 import { asPostgresqlValue, type CheckedSession, readFacts } from './portable-session.js';
 

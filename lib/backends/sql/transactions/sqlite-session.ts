@@ -1,4 +1,4 @@
-import type { Statements } from '../executor/transaction.js';
+import type { Statements } from '../executor/sql-executor.js';
 import { type AdaptedTransaction, notInTransaction } from './client-adapters.js';
 import { type CheckedSession, otherDatabase, readFacts } from './portable-session.js';
 
