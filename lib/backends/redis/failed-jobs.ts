@@ -100,8 +100,8 @@ export class FailedJobs {
 
   async #page(queue: string, bound: string, limit: number): Promise<Listed[]> {
     const reply = await this.#keyspace.run<Buffer[]>('listFailed', queue, [bound, limit]);
-    return Array.from({ length: reply.length / 4 }, (_, index) => {
-      const [id, , record, largeBody] = reply.slice(4 * index, 4 * index + 4);
+    return Array.from({ length: reply.length / 3 }, (_, index) => {
+      const [id, record, largeBody] = reply.slice(3 * index, 3 * index + 3);
       return readRecord(queue, String(id), record as Buffer, largeBody);
     });
   }

@@ -19,7 +19,7 @@ export class RedisReceipt {
   }
 }
 
-export function receiptOf({ receipt }: Pick<Settlement, 'receipt'>): RedisReceipt {
+export function receiptOf({ receipt }: Settlement): RedisReceipt {
   if (receipt instanceof RedisReceipt) return receipt;
   throw new TypeError(
     'settle(): the receipt is not from the redis backend. Pass the one that reserve() returned.',

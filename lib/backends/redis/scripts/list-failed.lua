@@ -1,7 +1,7 @@
 -- Lists the failed jobs of a queue, newest first.
 -- KEYS: failed, failed-index, bodies
 -- ARGV: the latest time as a bound of ZREVRANGEBYSCORE, limit.
--- Result: four values for each job: id, time in µs, record, large body (or empty).
+-- Result: three values for each job: id, record, large body (or empty).
 -- @include member, failed
 local page = {}
 for _, id in ipairs(redis.call('ZREVRANGEBYSCORE', FAILED_INDEX, ARGV[1], '-inf', 'LIMIT', 0, ARGV[2])) do
@@ -9,7 +9,7 @@ for _, id in ipairs(redis.call('ZREVRANGEBYSCORE', FAILED_INDEX, ARGV[1], '-inf'
   if record then
     local job = read(read_failed(record))
     local body = job and job[13] ~= '' and redis.call('HGET', BODIES, job[13]) or ''
-    for _, value in ipairs({ id, string.match(record, '^%d+'), record, body }) do page[#page + 1] = value end
+    for _, value in ipairs({ id, record, body }) do page[#page + 1] = value end
   end
 end
 return page

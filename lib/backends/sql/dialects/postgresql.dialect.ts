@@ -1,4 +1,4 @@
-import { areUniform, type FailedJobsRetention, type Finding, type NewJob } from '../../../contract/index.js';
+import { areUniform, type Finding, type NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import {
   columnsOf,
@@ -40,8 +40,8 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   override readonly notificationChannel = `${this.tables.prefix}work`;
   readonly #probes = new RecentProbes();
 
-  constructor(tables: TableNames, retention: FailedJobsRetention | null) {
-    super('postgresql', POSTGRESQL_STATEMENTS, tables, retention);
+  constructor(tables: TableNames, keepsFailed: boolean) {
+    super('postgresql', POSTGRESQL_STATEMENTS, tables, keepsFailed);
   }
 
   protected async insertRows(

@@ -1,6 +1,5 @@
 import type {
   ExtendSettlement,
-  FailedJobsRetention,
   FailSettlement,
   Finding,
   NewJob,
@@ -91,7 +90,6 @@ export interface InsertOptions {
 export abstract class SqlDialect<Name extends string = never> {
   readonly sql: NamedStatements<CommonName | Name>;
   readonly groupSql: GroupStatements;
-  protected readonly keepsFailed: boolean;
   abstract readonly classify: (error: unknown) => SqlFailure;
   /** Null if the database has no notifications. */
   readonly notificationChannel: string | null = null;
@@ -104,11 +102,10 @@ export abstract class SqlDialect<Name extends string = never> {
     readonly name: 'sqlite' | 'postgresql' | 'mysql',
     statements: NamedStatements<CommonName | Name>,
     readonly tables: TableNames,
-    retention: FailedJobsRetention | null,
+    protected readonly keepsFailed: boolean,
   ) {
     this.sql = this.onTables(statements);
     this.groupSql = this.onTables<keyof GroupStatements>(GROUP_STATEMENTS[name]);
-    this.keepsFailed = retention !== null;
   }
 
   /** Returns statements with the application's table prefix and schema. */

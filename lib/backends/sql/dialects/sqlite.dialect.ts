@@ -1,5 +1,5 @@
 import { warning } from '../../../contract/findings.js';
-import { areUniform, type FailedJobsRetention, type Finding, type NewJob } from '../../../contract/index.js';
+import { areUniform, type Finding, type NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import type { GROUP_STATEMENTS } from '../groups/statements.generated.js';
 import { columnsOf, encodeStoredBody, extensionMsOf, hasGroup, queuesOf, returnOf } from '../job-row.js';
@@ -27,8 +27,8 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
   readonly classify = classifySqlite;
   declare readonly groupSql: NamedStatements<keyof typeof GROUP_STATEMENTS.sqlite>;
 
-  constructor(tables: TableNames, retention: FailedJobsRetention | null) {
-    super('sqlite', SQLITE_STATEMENTS, tables, retention);
+  constructor(tables: TableNames, keepsFailed: boolean) {
+    super('sqlite', SQLITE_STATEMENTS, tables, keepsFailed);
   }
 
   protected insertRows(

@@ -6,7 +6,7 @@ import { all, first, isTrue, run, seqList } from '../dialects/statement.js';
 import { preparingInTransactions } from '../executor/pg.driver.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { seqsOf } from '../job-row.js';
-import { bounded, type GroupRow, groupRowOf, numberOrNull, textOrNull, WHOLE_QUEUE } from './group-row.js';
+import { bounded, type GroupRow, groupRowOf, textOrNull, WHOLE_QUEUE } from './group-row.js';
 
 /** The row of the whole queue. */
 export interface QueueRow extends GroupRow {
@@ -86,8 +86,8 @@ export class GroupTable {
       hasPlainDue: isTrue(row['plain_due']),
       hasArrivals: isTrue(row['has_arrivals']),
       hasGroups: isTrue(row['has_groups']),
-      nextJobAt: numberOrNull(row['next_job_at']) ?? Infinity,
-      nextGroupAt: numberOrNull(row['next_group_at']) ?? Infinity,
+      nextJobAt: Number(row['next_job_at'] ?? Infinity),
+      nextGroupAt: Number(row['next_group_at'] ?? Infinity),
     };
   }
 

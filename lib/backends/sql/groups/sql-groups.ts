@@ -20,7 +20,7 @@ import { assertSchema, GROUPS_SCHEMA_VERSION } from '../migrations.js';
 import { Blocked, failedAs, translateError } from '../server-errors.js';
 import type { SqlClient } from '../sql-client.js';
 import type { SqlSettings } from '../sql.options.js';
-import { bounded, decodeGroup, encodeGroup, groupRowOf, numberOrNull, WHOLE_QUEUE } from './group-row.js';
+import { bounded, decodeGroup, encodeGroup, groupRowOf, WHOLE_QUEUE } from './group-row.js';
 import { GroupTable } from './group-table.js';
 import { clearGroupedJobs, hasGroupedJobs } from './grouped-jobs.js';
 import { type Proposal, Round, type RoundResult } from './round.js';
@@ -108,7 +108,7 @@ export class SqlGroups {
    * grouped job. `settled` resolves when this connection's earlier settlements have been applied.
    */
   async reserve(
-    request: Omit<ReserveRequest, 'onGrouped'>,
+    request: ReserveRequest,
     plain: (request: ReserveRequest) => Promise<readonly SqlRow[]>,
     settled: () => Promise<void>,
   ): Promise<readonly SqlRow[]> {
@@ -141,11 +141,8 @@ export class SqlGroups {
   }
 
   async renewLimits(queue: string): Promise<void> {
-    await this.#reserveInLine(
-      queue,
-      { queues: [queue], limit: 0, token: '', leaseSeconds: 0, onGrouped: this.#watch },
-      async () => undefined,
-    );
+    const request = { queues: [queue], limit: 0, token: '', leaseSeconds: 0 };
+    await this.#reserveInLine(queue, request, async () => undefined);
   }
 
   refundStart({ queue, start }: SqlReceipt): void {
@@ -305,7 +302,7 @@ async function statusOf(
   return {
     limits: limits ?? null,
     heldBy: limits === undefined ? null : roomOf(own, limits, running, now).heldBy,
-    groups: numberOrNull(rows[0]?.['total']) ?? 0,
+    groups: Number(rows[0]?.['total'] ?? 0),
     largestGroups: rows.slice(0, largest).map(groupOf),
   };
 }

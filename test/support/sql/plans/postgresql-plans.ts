@@ -108,7 +108,7 @@ async function insertValues(name: StatementName): Promise<readonly PlanValue[]> 
     },
     atomically: <T>(work: () => Promise<T>) => work(),
   };
-  const dialect = new PostgresqlDialect({ prefix: 'kinetis_queue_', schema: null }, null);
+  const dialect = new PostgresqlDialect({ prefix: 'kinetis_queue_', schema: null }, false);
   await dialect.insert(
     session,
     forEach(null).map((_, index) =>
