@@ -15,7 +15,6 @@ import { BinaryHeap } from '../../internal/binary-heap.js';
 import { changeHeader, type MemoryEntry, type MemoryReceipt } from './memory-entry.js';
 import { Limit, MemoryGroups } from './memory-groups.js';
 
-/** One queue, with its ready, delayed and reserved jobs. */
 export class MemoryQueue {
   readonly #settings: LimitSettings | undefined;
   readonly #limit: Limit;
@@ -169,7 +168,6 @@ export class MemoryQueue {
     return true;
   }
 
-  /** Removes ready and delayed jobs, and returns how many. */
   clear(): number {
     const removed = [...this.#ready.drain(), ...this.#delayed.drain()];
     for (const entry of removed) this.#drop(entry);
@@ -244,7 +242,6 @@ export class MemoryQueue {
   }
 }
 
-/** A due delayed job and an expired reservation count as ready. */
 function stateOf(entry: MemoryEntry, now: number): JobState {
   return entry.state === 'ready' || entry.dueAt <= now ? 'ready' : (entry.state as JobState);
 }

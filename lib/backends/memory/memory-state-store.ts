@@ -21,7 +21,6 @@ interface Entry {
   dueAt: number;
 }
 
-/** The records of one kind. */
 class Kind {
   readonly entries = new Map<string, Entry>();
   /** No record is due before this time, so an idle poll need not check them. */

@@ -45,7 +45,6 @@ export class DeliveryChannel {
     return this.#lost.signal.aborted;
   }
 
-  /** The number of unsettled deliveries. */
   get held(): number {
     return this.#unsettled.size;
   }

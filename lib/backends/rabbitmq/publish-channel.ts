@@ -50,12 +50,10 @@ export class PublishChannel {
     return this.#inFlight.track(this.#writer?.write(message) ?? this.#publishOnceOpen(message));
   }
 
-  /** Resolves when the publishes that are in flight now have ended. */
   published(): Promise<void> {
     return this.#inFlight.ended();
   }
 
-  /** Closes the channel after the publishes in flight have ended. */
   async close(): Promise<void> {
     await this.#inFlight.ended();
     const writer = await this.#opening?.catch(() => undefined);

@@ -20,7 +20,6 @@ const MAX_GETS_AT_ONCE = 20;
 /** AMQP stores the prefetch count in two bytes. */
 const MAX_PREFETCH = 65_535;
 
-/** Polls the queues in the given order. */
 export async function reserveJobs(
   connection: Connection,
   queues: readonly string[],

@@ -21,7 +21,6 @@ export function isTimeout(error: unknown): boolean {
 /** Redis 6 puts this in front of an error that a command raised inside a script. */
 const SCRIPT_PREFIX = /^ERR Error running script .*?@user_script: ?\d+: -?(?=[A-Z]{3,} )/;
 
-/** Whether the error is a reply of the server. */
 export function isReply(error: unknown): error is Error {
   return error instanceof Error && error.name === 'ReplyError';
 }
@@ -82,7 +81,6 @@ export function translateError(error: unknown, action: string): unknown {
   );
 }
 
-/** Settles as `work` does, with its error translated. */
 export function translated<T>(action: string, work: Promise<T>): Promise<T> {
   return work.catch((error: unknown) => Promise.reject(translateError(error, action)));
 }

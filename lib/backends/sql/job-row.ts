@@ -84,7 +84,6 @@ export function hasGroup({ group }: NewJob): boolean {
   return group !== undefined;
 }
 
-/** Returns the queues of the jobs that have no delay. */
 export function readyQueuesOf(jobs: readonly NewJob[]): ReadonlySet<string> {
   const queues = new Set<string>();
   for (const { queue, delaySeconds } of jobs) if (delaySeconds === 0) queues.add(queue);

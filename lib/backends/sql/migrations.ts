@@ -23,7 +23,6 @@ const REASONS: Readonly<Record<number, string>> = {
   [GROUPS_SCHEMA_VERSION]: ' for limits and groups',
 };
 
-/** The version of the newest migration. */
 export const SCHEMA_VERSION = Math.max(...MIGRATIONS.sqlite.map(({ version }) => version));
 
 /** Throws if the tables are older than needed. Newer ones are fine. */

@@ -75,7 +75,6 @@ export class Notifications {
     };
   }
 
-  /** Starts to listen in the background, unless it has started. */
   listen(): void {
     if (this.#isEnabled) this.#listening ??= this.#startListening();
   }

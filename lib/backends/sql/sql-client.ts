@@ -11,7 +11,6 @@ import { Blocked, StatementFailed, withoutValues } from './server-errors.js';
 import { longestWaitMs } from './sql.options.js';
 import { eventLoopTurn, retryWhileLocked } from './waits.js';
 
-/** The default for the longest wait for a lock of another connection. */
 const LONGEST_LOCK_WAIT_MS = 5_000;
 
 export type Work<T> = (session: SqlSession, dialect: SqlDialect) => Promise<T>;
@@ -79,7 +78,6 @@ export class SqlClient {
     return result;
   }
 
-  /** Opens the database unless it is open. */
   database(): Promise<SqlDatabase> {
     if (this.#isClosed) return Promise.reject(new AcquireFailed('lost', 'This queue connection was closed.'));
     this.#opening ??= this.#open().then(

@@ -1,4 +1,3 @@
-/** The default prefix of the names of the queue's tables and indexes. */
 export const DEFAULT_TABLE_PREFIX = 'kinetis_queue_';
 
 /** Where the tables are. */

@@ -163,7 +163,6 @@ export function translateError(failure: RequestFailed, action: string, queue: st
   return new ConnectionFailed(`${action}: ${problem} Nothing was changed, so try again.${advice}`, { cause });
 }
 
-/** Reports a message that SQS rejected for its size. */
 export function tooLarge(
   { sizeLimit }: RequestFailed,
   action: string,

@@ -37,7 +37,6 @@ export class SqsQueues {
     );
   }
 
-  /** Returns the exception that reports a failed request to this queue. */
   translate(failure: RequestFailed, action: string, queue: string): Error {
     const kind = queue === this.settings.deadLetterQueue ? 'deadLetterQueue' : 'queue';
     return translateError(failure, action, `the ${kind} "${this.nameOf(queue)}"`);

@@ -175,7 +175,6 @@ export class Receiver {
   }
 }
 
-/** Returns the matching queues, or all of them if none matches. */
 function someOrAll(queues: readonly string[], matches: (queue: string) => boolean): readonly string[] {
   const matching = queues.filter(matches);
   return matching.length > 0 ? matching : queues;

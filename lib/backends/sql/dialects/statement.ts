@@ -10,7 +10,6 @@ export type NamedStatements<Name extends string> = { readonly [N in Name]: State
 
 export type Values = { readonly [name: string]: SqlValue };
 
-/** Runs a statement and returns the number of rows that it changed. */
 export function run(session: SqlSession, statement: Statement, values: Values = {}): Promise<number> {
   return session.run(statement.sql, positional(statement, values));
 }

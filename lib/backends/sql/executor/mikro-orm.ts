@@ -91,7 +91,6 @@ async function mikroOrmClass(): Promise<unknown> {
   }
 }
 
-/** Throws if the installed MikroORM is too old or too new. */
 export function checkMikroOrmVersion(): void {
   const version = installedVersion('@mikro-orm/core');
   if (version !== null && !isInRange(version, '^6.6 || ^7'))

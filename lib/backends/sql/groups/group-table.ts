@@ -8,7 +8,6 @@ import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { seqsOf } from '../job-row.js';
 import { bounded, type GroupRow, groupRowOf, textOrNull, WHOLE_QUEUE } from './group-row.js';
 
-/** The row of the whole queue. */
 export interface QueueRow extends GroupRow {
   /** The highest turn that a group has been given. */
   lastTurn: number;

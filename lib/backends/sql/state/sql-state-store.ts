@@ -154,7 +154,6 @@ export class SqlStateStore implements JoiningStateStore {
     return this.#run((session, dialect) => dialect.removeExpired(session, limit));
   }
 
-  /** Rejects the writes that wait for a lock. */
   close(): void {
     this.#writes.close();
   }
