@@ -227,6 +227,14 @@ describe('the checker accepts a run', () => {
     expect(brokenRules(false)).toContain('settled-twice');
   });
 
+  it('in which a worker requeued a prefetched job, got it again and failed it without a start', () => {
+    const leftovers = { ready: 0, delayed: 0, reserved: 0, failed: 1, failedIds: ['id-0'] };
+    const run = twoDone({ jobsWait: true, leftovers })
+      .settle('worker-1', 0, { operation: 'defer' })
+      .pass(0.5);
+    expect(run.settle('worker-1', 0, { operation: 'fail' }).broken()).toEqual([]);
+  });
+
   it('in which a second signal made a worker requeue its job', () => {
     const run = twoDone().start('worker-1', 0).fault('sigterm', 'worker-1');
     run.fault('second-sigterm', 'worker-1').settle('worker-1', 0, { operation: 'defer' }).exit('worker-1', 1);

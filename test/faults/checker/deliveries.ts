@@ -34,7 +34,8 @@ export function deliveriesOf(entries: readonly HistoryEntry[]): readonly Deliver
     const delivery = ownerOf(entry, own);
     const last = own.at(-1);
     if (delivery !== undefined) add(delivery, entry);
-    else if (last !== undefined && isSettlement(entry)) last.again = [...last.again, entry];
+    else if (last !== undefined && isSettlement(entry) && !failsAfterRequeue(entry, last))
+      last.again = [...last.again, entry];
     else {
       const begun = newDelivery(entry);
       deliveries.push(begun);
@@ -55,6 +56,15 @@ function ownerOf(entry: HandleEntry | SettleEntry, own: readonly Delivery[]): De
   const isAck = entry.operation === 'ack';
   const fitting = open.filter(({ end }) => isAck === (end !== null));
   return fitting.at(isAck && entry.kind === 'settle-ok' ? -1 : 0) ?? open[0];
+}
+
+/** A job that was requeued without starting can return as the same attempt, and then fail before it starts. */
+function failsAfterRequeue(
+  { operation, atUs, sentUs = atUs }: SettleEntry,
+  { start, settled }: Delivery,
+): boolean {
+  const isRequeued = start === null && settled?.kind === 'settle-ok' && settled.operation === 'defer';
+  return operation === 'fail' && isRequeued && sentUs > settled.atUs;
 }
 
 function belongsTo(entry: HandleEntry | SettleEntry, { end, threw, settled }: Delivery): boolean {
