@@ -72,6 +72,7 @@ export type {
   JobEntry,
   PushEntry,
   PushManyOptions,
+  OnDuplicate,
   PushOptions,
   DebounceOptions,
   PushResult,
@@ -116,6 +117,7 @@ export {
   MAX_FAILED_SCAN,
   newHeader,
   QueuedJob,
+  retentionOf,
 } from './contract/index.js';
 export type {
   AckSettlement,
@@ -126,6 +128,7 @@ export type {
   BrowsingBackend,
   Capabilities,
   ChainStep,
+  ClearFilter,
   ClearingBackend,
   ConsumeOptions,
   ConsumingBackend,
@@ -154,6 +157,7 @@ export type {
   HistoryOptions,
   JobBody,
   JobHeader,
+  JobReschedule,
   JobSpan,
   JobState,
   Limiter,

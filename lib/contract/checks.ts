@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import { describe } from '../internal/describe.js';
 import { integer, must, parseOptions, positive, type Schema } from '../internal/options.js';
 import { InvalidQueueArgumentException } from './exceptions.js';
 
@@ -63,6 +64,27 @@ export const UNIQUE_KEY = must(
   v.pipe(v.string(), v.nonEmpty(), v.maxLength(MAX_UNIQUE_KEY_LENGTH)),
   { secret: true },
 );
+
+export function plainObject(expected: string): Schema<Record<string, unknown>> {
+  const isPlain = (value: unknown): boolean => Object.prototype.toString.call(value) === '[object Object]';
+  return must(expected, v.custom<Record<string, unknown>>(isPlain));
+}
+
+/** An option by queue name. `v.record()` would skip a queue named `constructor`, so a `Map` is validated. */
+export function byQueue<Value>(what: string, value: Schema<Value>): Schema<Readonly<Record<string, Value>>> {
+  return v.pipe(
+    plainObject(`a plain object that has the ${what} of each queue by name`),
+    v.check(
+      (values) => Object.keys(values).every(isName),
+      ({ input }) =>
+        'must have queue names of 1 to 80 letters, digits, "_" or "-" as its keys, but got ' +
+        `${describe(Object.keys(input).find((key) => !isName(key)))}.`,
+    ),
+    v.transform((values) => new Map<unknown, unknown>(Object.entries(values))),
+    v.map(v.string(), value),
+    v.transform((values) => Object.fromEntries(values)),
+  );
+}
 
 type Metadata = Readonly<Record<string, string>>;
 

@@ -115,6 +115,7 @@ function decodeBody(body: Fields, version: number): JobBody {
     ...decodeGroup(body, 'body'),
     ...decodeMembership(body, 'body'),
     ...decodeDebounce(body),
+    ...(body['key'] !== undefined && { key: matching(body, 'key', SHA256, 'body') }),
   };
   return withFeatures(decoded, body, 'body');
 }
@@ -139,6 +140,7 @@ function withFeatures<Job extends StoredArguments>(job: Job, { undefinedArgs }: 
 function decodeTracking(fields: Fields, at: string): { readonly track: Tracking } | undefined {
   if (fields['track'] === undefined) return undefined;
   const track = record(fields['track'], `${at}.track`);
+  if (track['isTemporary'] === true) return { track: { isTemporary: true } };
   if (track['retentionSeconds'] === undefined) return { track: {} };
   return { track: { retentionSeconds: positive(track, 'retentionSeconds', `${at}.track`) } };
 }

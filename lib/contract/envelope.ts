@@ -19,6 +19,7 @@ export const FEATURE_FIELDS = [
   'group',
   'batch',
   'completed',
+  'key',
 ] as const satisfies readonly (keyof JobBody)[];
 
 /** The `rank` of a deferred job. It is above every priority, and lasts until the next delivery. */
@@ -111,6 +112,8 @@ export interface StoredResult {
 export interface Tracking {
   /** How long the status is kept after the job has finished. Defaults to the connection's `history.maxAgeSeconds`. */
   readonly retentionSeconds?: number | undefined;
+  /** The application did not ask for tracking. The status only serves the job's `key`, and ends with the job. */
+  readonly isTemporary?: true | undefined;
 }
 
 /** The place of a job in a batch or flow. */
@@ -166,6 +169,8 @@ export interface JobBody extends StoredArguments, SharedFeatures {
   readonly chain: readonly ChainStep[];
   /** The hash of a debounced job's key, and the ids of that key's unfinished earlier jobs. It is absent on other jobs. */
   readonly debounce?: { readonly key: string; readonly replaces: readonly string[] } | undefined;
+  /** The hash of the unique key, if the state store holds it for a backend without keys. It is absent on other jobs. */
+  readonly key?: string | undefined;
   /** The schedule that pushed the job, and the due time in milliseconds since 1970. It is absent on other jobs. */
   readonly schedule?: { readonly name: string; readonly at: number } | undefined;
   /** The attempt that committed `delivery.complete()`, and its result. The handler of such a job must not run again. */

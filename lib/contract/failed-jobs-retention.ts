@@ -1,6 +1,6 @@
 import * as v from 'valibot';
-import { type EntriesOf, must, parseOptions, type Schema } from '../internal/options.js';
-import { MAX_DELAY_SECONDS } from './checks.js';
+import { type EntriesOf, must, parseOptions, type Schema, strictOptions } from '../internal/options.js';
+import { byQueue, MAX_DELAY_SECONDS } from './checks.js';
 import { QueueConfigurationException } from './exceptions.js';
 
 /**
@@ -16,48 +16,70 @@ export type FailedJobsOption =
       readonly maxAgeSeconds?: number;
       /** Defaults to 10,000 jobs per queue. `Infinity` keeps any number. */
       readonly maxCount?: number;
+      /** Other limits by queue name, or `false` to keep none of that queue. An omitted limit is the one above. */
+      readonly queues?: Readonly<
+        Record<string, false | { readonly maxAgeSeconds?: number; readonly maxCount?: number }>
+      >;
     };
 
 /** The option with its defaults. `Infinity` becomes a limit that is never reached and that every server can store. */
 export interface FailedJobsRetention {
   readonly maxAgeSeconds: number;
   readonly maxCount: number;
+  /** The queues that have their own retention. Read it with `retentionOf()`. */
+  readonly queues?: Readonly<Record<string, FailedJobsRetention | null>>;
+}
+
+/** Returns the retention of one queue, or null if none of its failed jobs are kept. */
+export function retentionOf(all: FailedJobsRetention | null, queue: string): FailedJobsRetention | null {
+  return all?.queues !== undefined && Object.hasOwn(all.queues, queue) ? (all.queues[queue] ?? null) : all;
+}
+
+const MAX_AGE = must('a positive number of seconds', v.pipe(v.number(), v.gtValue(0)));
+const MAX_COUNT = must(
+  'an integer of 1 or more',
+  v.union([v.literal(Infinity), v.pipe(v.number(), v.safeInteger(), v.minValue(1))]),
+  { advice: 'Set `failedJobs: false` to keep none.' },
+);
+
+function falseOr<Limits extends v.GenericSchema>(limits: Limits) {
+  return must(
+    'false or { maxAgeSeconds, maxCount }',
+    v.lazy((input) => (input === false ? v.literal(false) : limits)),
+  );
 }
 
 const RETENTION = v.object({
-  maxAgeSeconds: v.optional(
-    must('a positive number of seconds', v.pipe(v.number(), v.gtValue(0))),
-    30 * 24 * 3_600,
-  ),
-  maxCount: v.optional(
-    must(
-      'an integer of 1 or more',
-      v.union([v.literal(Infinity), v.pipe(v.number(), v.safeInteger(), v.minValue(1))]),
-      {
-        advice: 'Set `failedJobs: false` to keep none.',
-      },
+  maxAgeSeconds: v.optional(MAX_AGE, 30 * 24 * 3_600),
+  maxCount: v.optional(MAX_COUNT, 10_000),
+  queues: v.optional(
+    byQueue(
+      'retention',
+      falseOr(strictOptions({ maxAgeSeconds: v.optional(MAX_AGE), maxCount: v.optional(MAX_COUNT) })),
     ),
-    10_000,
   ),
 } satisfies EntriesOf<FailedJobsRetention>);
 
+function storable(maxAgeSeconds: number, maxCount: number): FailedJobsRetention {
+  return {
+    maxAgeSeconds: Math.min(maxAgeSeconds, MAX_DELAY_SECONDS),
+    maxCount: Math.min(maxCount, Number.MAX_SAFE_INTEGER),
+  };
+}
+
 /** The `failedJobs` option of a backend. Its output is null when no failed jobs are kept. */
 export const FAILED_JOBS: Schema<FailedJobsRetention | null> = v.pipe(
-  v.optional(
-    must(
-      'false or { maxAgeSeconds, maxCount }',
-      v.lazy((input) => (input === false ? v.literal(false) : RETENTION)),
-    ),
-    {},
-  ),
-  v.transform((limits) =>
-    limits === false
-      ? null
-      : {
-          maxAgeSeconds: Math.min(limits.maxAgeSeconds, MAX_DELAY_SECONDS),
-          maxCount: Math.min(limits.maxCount, Number.MAX_SAFE_INTEGER),
-        },
-  ),
+  v.optional(falseOr(RETENTION), {}),
+  v.transform((limits) => {
+    if (limits === false) return null;
+    const { maxAgeSeconds, maxCount, queues } = limits;
+    if (queues === undefined) return storable(maxAgeSeconds, maxCount);
+    const own = Object.entries(queues).map(([queue, each]) => [
+      queue,
+      each === false ? null : storable(each.maxAgeSeconds ?? maxAgeSeconds, each.maxCount ?? maxCount),
+    ]);
+    return { ...storable(maxAgeSeconds, maxCount), queues: Object.fromEntries(own) };
+  }),
 );
 
 /** Validates the `failedJobs` option of a custom backend. `what` begins the error message, such as "memory()". */

@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { BOOLEAN, type EntriesOf, integer, must, type Schema, strictOptions } from '../internal/options.js';
-import { isName, NAME, POSITIVE_SECONDS } from './checks.js';
+import { byQueue, isName, NAME, POSITIVE_SECONDS } from './checks.js';
 import { LIMITS, type QueueLimits } from './limits.js';
 
 /**
@@ -33,6 +33,8 @@ export interface HistoryOptions {
   readonly maxAgeSeconds?: number;
   /** Counted separately for each queue and final state. Defaults to 10,000. */
   readonly maxCount?: number;
+  /** Other limits by queue name. An omitted limit is the one above. */
+  readonly queues?: Readonly<Record<string, Omit<HistoryOptions, 'queues'>>>;
 }
 
 /** Whether a job is tracked. An object turns tracking on, and sets how many seconds the finished job's status is kept. */
@@ -57,6 +59,12 @@ export const FEATURE_OPTIONS = {
     v.object({
       maxAgeSeconds: v.optional(POSITIVE_SECONDS, 24 * 3_600),
       maxCount: v.optional(integer(1), 10_000),
+      queues: v.optional(
+        byQueue(
+          'retention',
+          strictOptions({ maxAgeSeconds: v.optional(POSITIVE_SECONDS), maxCount: v.optional(integer(1)) }),
+        ),
+      ),
     } satisfies EntriesOf<HistoryOptions>),
     {},
   ),

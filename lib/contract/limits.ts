@@ -1,7 +1,6 @@
 import * as v from 'valibot';
-import { describe } from '../internal/describe.js';
 import { BOOLEAN, type EntriesOf, integer, must, type Schema, strictOptions } from '../internal/options.js';
-import { isName, POSITIVE_SECONDS } from './checks.js';
+import { byQueue, plainObject, POSITIVE_SECONDS } from './checks.js';
 import type { Receipt } from './settlement.js';
 
 /**
@@ -42,11 +41,6 @@ export interface QueueLimits {
 }
 
 /** The entries of a `Map` or an array would be ignored, and the queue would run without its limits. */
-function plainObject(expected: string): Schema<Record<string, unknown>> {
-  const isPlain = (value: unknown): boolean => Object.prototype.toString.call(value) === '[object Object]';
-  return must(expected, v.custom<Record<string, unknown>>(isPlain));
-}
-
 const RATE = v.pipe(
   plainObject('an object such as { max: 100, perSeconds: 1 }'),
   strictOptions({
@@ -81,19 +75,8 @@ const QUEUE_LIMITS = v.pipe(
   } satisfies EntriesOf<QueueLimits>),
 );
 
-/** The option `limits`, by queue name. `v.record()` would skip a queue named `constructor`, so a `Map` is validated. */
-export const LIMITS: Schema<Readonly<Record<string, LimitSettings>>> = v.pipe(
-  plainObject('a plain object that has the limits of each queue by name'),
-  v.check(
-    (limits) => Object.keys(limits).every(isName),
-    ({ input }) =>
-      'must have queue names of 1 to 80 letters, digits, "_" or "-" as its keys, but got ' +
-      `${describe(Object.keys(input).find((key) => !isName(key)))}.`,
-  ),
-  v.transform((limits) => new Map<unknown, unknown>(Object.entries(limits))),
-  v.map(v.string(), QUEUE_LIMITS),
-  v.transform((limits) => Object.fromEntries(limits)),
-);
+/** The option `limits`. */
+export const LIMITS: Schema<Readonly<Record<string, LimitSettings>>> = byQueue('limits', QUEUE_LIMITS);
 
 /** `RateLimit` with its default. */
 export type Rate = v.InferOutput<typeof RATE>;

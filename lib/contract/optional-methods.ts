@@ -3,6 +3,7 @@ import type { Limiter } from './limits.js';
 import type { QueueBackend, ReservedItem } from './queue-backend.js';
 import type { Failure } from './settlement.js';
 import type { StateStore } from './state-store.js';
+import type { StoreOptions } from './store.js';
 
 /** A backend that can discard waiting jobs. Declared by `capabilities.clear`. */
 export interface ClearingBackend extends QueueBackend {
@@ -11,6 +12,16 @@ export interface ClearingBackend extends QueueBackend {
    * reservation, even an expired one.
    */
   clear(queue: string): Promise<number>;
+  /** Like `clear()`, for only the jobs that match the filter. */
+  clearMatching?(queue: string, filter: ClearFilter): Promise<number>;
+}
+
+/** Selects waiting jobs. A job must match every field that is set. */
+export interface ClearFilter {
+  /** A delayed job that is due counts as ready. */
+  readonly state?: 'ready' | 'delayed' | undefined;
+  /** Compared with `pushedAt` of the job's body. A job without a readable one does not match. */
+  readonly pushedBefore?: Date | undefined;
 }
 
 export function isClearing(backend: QueueBackend): backend is ClearingBackend {
@@ -110,6 +121,13 @@ export interface BrowsePage {
 /** With `newest`, a backend that has to scan for an id may give up after its newest jobs. Others can ignore it. */
 export type JobSearch = 'all' | 'newest';
 
+/** The new due time of a waiting job. */
+export interface JobReschedule {
+  readonly delaySeconds: number;
+  /** Replaces the job's body, if that mentions the due time. */
+  readonly body?: string | undefined;
+}
+
 /** A backend whose jobs can be listed and changed one by one. Declared by `capabilities.browse`. */
 export interface BrowsingBackend extends QueueBackend {
   listJobs(query: BrowseQuery): Promise<BrowsePage>;
@@ -121,6 +139,22 @@ export interface BrowsingBackend extends QueueBackend {
   removeJob(queue: string, id: string, search?: JobSearch): Promise<boolean>;
   /** Makes a delayed job ready. Returns false if there is no such job. */
   promoteJob(queue: string, id: string): Promise<boolean>;
+  /**
+   * Returns the ready, delayed or reserved job that holds a unique key, even if that job moves during the call. Its cost
+   * does not grow with the queue. With a `transaction`, it finds the job that made `store()` in that transaction return
+   * `duplicate`, unless that job has ended since. A connection needs it for `find()` and `onDuplicate`.
+   */
+  findByKey?(
+    queue: string,
+    uniqueKey: string,
+    options?: Pick<StoreOptions, 'transaction'>,
+  ): Promise<StoredJob | null>;
+  /**
+   * Gives a ready or delayed job a new delay, and keeps its key, group and counters. Without a delay, a delayed job becomes
+   * ready and a ready one stays in its place. Returns false if there is no such job. It never changes a reservation, even
+   * an expired one, or a job that has committed `complete()`.
+   */
+  rescheduleJob?(queue: string, id: string, change: JobReschedule): Promise<boolean>;
   /**
    * Returns the id of the job that holds a unique key. It is for a backend whose `findJob()` can miss a job that moves.
    *
@@ -264,6 +298,8 @@ export interface FailedJobsBackend extends QueueBackend {
   forgetFailed(id: string, queue?: string): Promise<boolean>;
   /** Deletes the failed jobs of one queue or of all, and returns how many. Unique keys do not change. */
   flushFailed(queue?: string): Promise<number>;
+  /** Like `flushFailed()`, for only the jobs whose `failedAt` is before this time. */
+  flushFailedBefore?(time: Date, queue?: string): Promise<number>;
 }
 
 export function keepsFailedJobs(backend: QueueBackend): backend is FailedJobsBackend {

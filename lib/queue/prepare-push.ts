@@ -66,6 +66,7 @@ export interface CheckedPush extends PushRequest {
   readonly priority: number;
   /** The hash of the key. */
   readonly uniqueKey: string | null;
+  readonly isKeyInStateStore: boolean;
   readonly metadata: Metadata;
   readonly track: Tracking | undefined;
   readonly group: string | undefined;
@@ -114,7 +115,14 @@ export function checkPush(
       `${call}: only push() accepts the option debounce. Call push() for each job. Calls at the same time share their requests.`,
     );
   }
+  // So does a push that joins or replaces.
+  if (options.onDuplicate !== undefined && options.onDuplicate !== 'drop') {
+    throw new InvalidQueueArgumentException(
+      `${call}: only push() and pushMany() accept onDuplicate: '${options.onDuplicate}'. Push this job on its own.`,
+    );
+  }
   const key = options.uniqueKey ?? uniqueKeyOf(job);
+  const isKeyInStateStore = key !== null && keepsKeysInStateStore(backend);
   const delaySeconds =
     options.runAt === undefined ? (options.delaySeconds ?? 0) : secondsUntil(options.runAt);
   const push: CheckedPush = {
@@ -130,15 +138,22 @@ export function checkPush(
     maxAttempts: options.maxAttempts === undefined ? definition.maxAttempts : options.maxAttempts,
     priority: options.priority ?? definition.priority,
     uniqueKey: key === null ? null : hashUniqueKey(key),
+    isKeyInStateStore,
     metadata:
       previous !== undefined && previous.options.metadata === options.metadata
         ? previous.metadata
         : mergeMetadata(call, captured, options.metadata),
-    track: trackingOf(options, definition, backend),
+    track:
+      trackingOf(options, definition, backend) ?? (isKeyInStateStore ? { isTemporary: true } : undefined),
     group: (options.group === undefined ? groupOf(definition, job) : options.group)?.toString(),
   };
   assertSupported(push, backend);
   return push;
+}
+
+/** Whether the backend has no unique keys, so that the connection's state store holds them. */
+export function keepsKeysInStateStore({ capabilities, featureOptions }: QueueBackend): boolean {
+  return capabilities.delivers && !capabilities.unique && Boolean(featureOptions?.stateStore);
 }
 
 /** A backend that runs the job inside the push has no status to keep. */
@@ -168,7 +183,7 @@ function assertSupported(push: CheckedPush, backend: QueueBackend): void {
   }
   // A backend that runs the job inside the push has nothing to delay, to order or to deduplicate.
   if (!capabilities.delivers) return;
-  if (push.hasLongDelay && !hasOutbox) {
+  if (push.hasLongDelay && !hasOutbox && !push.isKeyInStateStore) {
     const option = push.options.runAt === undefined ? 'delaySeconds' : 'the seconds until runAt';
     throw new InvalidQueueArgumentException(
       `${push.call}: ${option} must be at most ${capabilities.maxPushDelaySeconds} on the backend "${driver}", ` +
@@ -177,7 +192,12 @@ function assertSupported(push: CheckedPush, backend: QueueBackend): void {
   }
   if (push.priority !== 0 && capabilities.priorityLevels === 'none')
     throw unsupported('priority', whyNot?.priority);
-  if (push.uniqueKey !== null && !capabilities.unique) throw unsupported('uniqueKey');
+  if (push.uniqueKey !== null && !capabilities.unique && !push.isKeyInStateStore) {
+    throw new InvalidQueueArgumentException(
+      `${push.call}: the backend "${driver}" does not support the uniqueKey option by itself. Remove it, or add ` +
+        "`stateStore: '<name of a SQL or Redis connection>'` to the connection's options.",
+    );
+  }
   if (push.group !== undefined && !hasGroups(backend))
     throw unsupported('group', 'The SQL, Redis and memory backends have groups.');
 }
@@ -206,6 +226,7 @@ export function encodePush(
       track: push.track,
       batch,
       group: push.group,
+      key: push.isKeyInStateStore ? (push.uniqueKey ?? undefined) : undefined,
     },
     { leaseSeconds: definition.leaseSeconds, priority: push.priority, uniqueKey: push.uniqueKey },
   );
@@ -303,7 +324,11 @@ function metadataLength(metadata: Metadata | undefined): number {
 
 /** Only the hash of a unique key is stored, because it has a fixed length and reveals no application data. */
 export function hashUniqueKey(key: string): string {
-  return createHash('sha256').update(key).digest('hex');
+  const hash = createHash('sha256');
+  // UTF-8 would turn every lone surrogate into the same character. It never has the byte 0xff.
+  if (key.isWellFormed()) hash.update(key);
+  else hash.update(Uint8Array.of(0xff)).update(key, 'utf16le');
+  return hash.digest('hex');
 }
 
 /**

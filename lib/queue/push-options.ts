@@ -17,7 +17,7 @@ import {
 } from '../contract/index.js';
 import { describe } from '../internal/describe.js';
 import { didYouMean } from '../internal/near-miss.js';
-import { type EntriesOf, must, strictOptions } from '../internal/options.js';
+import { type EntriesOf, must, oneOf, strictOptions } from '../internal/options.js';
 import type { JobInstance } from '../jobs/index.js';
 
 /**
@@ -36,8 +36,10 @@ export interface PushOptions {
   readonly maxAttempts?: number | null;
   /** An integer from −100 to 100. Higher priorities run first. Defaults to the job's priority. */
   readonly priority?: number;
-  /** 1 to 255 characters. While a job in the queue has this key, another push with it stores nothing and returns null. */
+  /** 1 to 255 characters. One job of a queue has this key at a time, and `queue.find()` returns that job. */
   readonly uniqueKey?: string;
+  /** What the push does if another job has its unique key. Defaults to `drop`. */
+  readonly onDuplicate?: OnDuplicate;
   /** String keys and values that are stored with the job, up to 4 KB in total. */
   readonly metadata?: Readonly<Record<string, string>>;
   /** Keeps the job's status, progress and result for `queue.job(id)`. Defaults to the job's `track`. */
@@ -49,6 +51,16 @@ export interface PushOptions {
   /** An open database transaction. The job is stored only if it commits. The backend must support transactions. */
   readonly transaction?: unknown;
 }
+
+/**
+ * What a push does if another job has its unique key.
+ * - `drop` stores nothing and returns null.
+ * - `join` stores nothing and returns the id of that job.
+ * - `replace` cancels that job, or runs after it if it is running. It tracks the new job, so it needs a state store.
+ *
+ * @publicApi
+ */
+export type OnDuplicate = 'drop' | 'join' | 'replace';
 
 /**
  * The option `debounce` of a push.
@@ -80,12 +92,14 @@ export interface JobEntry<J extends JobInstance = JobInstance> extends Omit<Push
 /** One entry of `pushMany` or `chain`. */
 export type PushEntry = JobInstance | JobEntry;
 
-/** The job's id. It can be null only if the push has a unique key, and so can be a duplicate. */
-export type PushResult<J, O> = J extends { uniqueKey(): string }
-  ? string | null
-  : 'uniqueKey' extends keyof O
+/** The job's id. It can be null only if the push has a unique key, and so can be dropped as a duplicate. */
+export type PushResult<J, O> = O extends { readonly onDuplicate: 'join' | 'replace' }
+  ? string
+  : J extends { uniqueKey(): string }
     ? string | null
-    : string;
+    : 'uniqueKey' extends keyof O
+      ? string | null
+      : string;
 
 const PUSH_OPTIONS = v.object({
   queue: v.optional(NAME),
@@ -100,6 +114,7 @@ const PUSH_OPTIONS = v.object({
   maxAttempts: v.optional(MAX_ATTEMPTS),
   priority: v.optional(PRIORITY),
   uniqueKey: v.optional(UNIQUE_KEY),
+  onDuplicate: v.optional(oneOf('drop', 'join', 'replace')),
   metadata: v.optional(
     v.pipe(
       METADATA,

@@ -1,5 +1,5 @@
-import { createHash } from 'node:crypto';
 import * as v from 'valibot';
+import { hashUniqueKey } from '../../queue/index.js';
 import { type JobTemplate, type RecordType, type Storage, TEMPLATE, timerPrefix } from '../../state/index.js';
 
 export const DEBOUNCE = 'debounce';
@@ -33,7 +33,7 @@ export const NO_JOBS: DebounceState = { waiting: null, pending: null, jobIds: []
 
 /** A key is application data, so only its hash is stored. Like a unique key, it belongs to one queue. */
 export function hashOfKey(queue: string, key: string): string {
-  return createHash('sha256').update(`${queue}\n${key}`).digest('hex');
+  return hashUniqueKey(`${queue}\n${key}`);
 }
 
 const SCHEMA = v.object({

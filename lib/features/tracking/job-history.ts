@@ -74,7 +74,7 @@ export class HistorySweeper {
 
   /** Returns the milliseconds until the next call. Each call deletes one batch of each sort, so that a stop can end it. */
   async sweep(): Promise<number> {
-    const { client, history } = this.#records;
+    const { client } = this.#records;
     const isDue = performance.now() - this.#sweptAt >= SWEEP_MS;
     const queues = isDue ? this.#queues : [...this.#grown];
     this.#grown.clear();
@@ -82,7 +82,7 @@ export class HistorySweeper {
     let hasMore = hasMoreExpired;
     for (const queue of queues) {
       for (const state of FINISHED_STATES) {
-        const options = { keep: history.maxCount, limit: DELETE_LIMIT };
+        const options = { keep: this.#records.historyOf(queue).maxCount, limit: DELETE_LIMIT };
         const deleted = await client.store.trim(
           this.#records.kind,
           this.#records.groupOf(queue, state),

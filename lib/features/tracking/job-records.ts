@@ -21,7 +21,7 @@ const SCHEMA = v.object({ state: v.string(), attempts: v.pipe(v.number(), v.inte
 
 /** The records of one connection's tracked jobs, and how long each is kept. */
 export class JobRecords extends Records<JobRecord> {
-  readonly history: FeatureSettings['history'];
+  readonly #history: FeatureSettings['history'];
   readonly #connection: string;
 
   constructor(connection: QueueConnection) {
@@ -35,7 +35,7 @@ export class JobRecords extends Records<JobRecord> {
       },
       storage: (record) => this.#storageOf(record),
     });
-    this.history = connection.settings.history;
+    this.#history = connection.settings.history;
     this.#connection = connection.name;
   }
 
@@ -65,6 +65,13 @@ export class JobRecords extends Records<JobRecord> {
     );
   }
 
+  /** How long and how many finished jobs of a queue are kept. */
+  historyOf(queue: string): { readonly maxAgeSeconds: number; readonly maxCount: number } {
+    const { maxAgeSeconds, maxCount, queues } = this.#history;
+    const own = queues !== undefined && Object.hasOwn(queues, queue) ? queues[queue] : undefined;
+    return { maxAgeSeconds: own?.maxAgeSeconds ?? maxAgeSeconds, maxCount: own?.maxCount ?? maxCount };
+  }
+
   /** The group in which the history of a queue is listed. */
   groupOf(queue: string, state: FinishedJobState): string {
     return `${this.#connection}:${queue}:${state}`;
@@ -80,7 +87,7 @@ export class JobRecords extends Records<JobRecord> {
   }: JobRecord): Storage {
     if (!isFinished(state) || isQueued) return { expires: after(UNFINISHED_SECONDS + delaySeconds) };
     return {
-      expires: after(retentionSeconds ?? this.history.maxAgeSeconds),
+      expires: after(retentionSeconds ?? this.historyOf(queue).maxAgeSeconds),
       listed: { group: this.groupOf(queue, state), position: -finishedAt },
     };
   }
