@@ -116,6 +116,7 @@ function decodeBody(body: Fields, version: number): JobBody {
     ...decodeMembership(body, 'body'),
     ...decodeDebounce(body),
     ...(body['key'] !== undefined && { key: matching(body, 'key', SHA256, 'body') }),
+    ...(body['dueAt'] !== undefined && { dueAt: integer(body, 'dueAt', 0, 8e15, 'body') }),
   };
   return withFeatures(decoded, body, 'body');
 }

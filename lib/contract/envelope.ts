@@ -173,6 +173,8 @@ export interface JobBody extends StoredArguments, SharedFeatures {
   readonly key?: string | undefined;
   /** The schedule that pushed the job, and the due time in milliseconds since 1970. It is absent on other jobs. */
   readonly schedule?: { readonly name: string; readonly at: number } | undefined;
+  /** When the job becomes ready, in milliseconds since 1970 by the producer's clock. It is absent unless the job expires. */
+  readonly dueAt?: number | undefined;
   /** The attempt that committed `delivery.complete()`, and its result. The handler of such a job must not run again. */
   readonly completed?: ({ readonly attempts: number } & StoredResult) | undefined;
 }

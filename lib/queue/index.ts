@@ -1,5 +1,6 @@
 export * from './call-limits.js';
 export * from './chains.js';
+export * from './due-time.js';
 export * from './failure-of.js';
 export * from './feature.js';
 export * from './prepare-push.js';
