@@ -13,6 +13,7 @@ export * from './limits.js';
 export * from './optional-methods.js';
 export * from './pages.js';
 export * from './permits.js';
+export * from './pushed-before.js';
 export * from './queue-backend.js';
 export * from './queued-job.js';
 export * from './settlement.js';

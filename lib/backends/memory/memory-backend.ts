@@ -3,6 +3,7 @@ import {
   type BrowseQuery,
   type BrowsingBackend,
   type Capabilities,
+  type ClearFilter,
   type ClearingBackend,
   DATABASE_CAPABILITIES,
   type FailedJobsBackend,
@@ -10,6 +11,7 @@ import {
   type FailedJobsQuery,
   type FailedJobsRetention,
   type GroupingBackend,
+  type JobReschedule,
   leaseSecondsOf,
   type LimitSettings,
   limitsOf,
@@ -138,7 +140,11 @@ export class MemoryBackend
   }
 
   async clear(queue: string): Promise<number> {
-    return this.#notifying(this.#queues.get(queue)?.clear() ?? 0);
+    return this.clearMatching(queue, {});
+  }
+
+  async clearMatching(queue: string, filter: ClearFilter): Promise<number> {
+    return this.#notifying(this.#queues.get(queue)?.clear(filter, this.#clock.now()) ?? 0);
   }
 
   async queues(): Promise<readonly string[]> {
@@ -201,9 +207,11 @@ export class MemoryBackend
   }
 
   async flushFailed(queue?: string): Promise<number> {
-    const ids = this.#failed?.ids(queue) ?? [];
-    for (const id of ids) this.#failed?.remove(id);
-    return ids.length;
+    return this.#failed?.flush(queue, Infinity) ?? 0;
+  }
+
+  async flushFailedBefore(time: Date, queue?: string): Promise<number> {
+    return this.#failed?.flush(queue, time.getTime()) ?? 0;
   }
 
   async listJobs(query: BrowseQuery): Promise<BrowsePage> {
@@ -215,16 +223,25 @@ export class MemoryBackend
     return entry === undefined ? null : storedJob(entry, this.#clock.now());
   }
 
+  async findByKey(queue: string, uniqueKey: string): Promise<StoredJob | null> {
+    const entry = this.#queues.get(queue)?.findByKey(uniqueKey);
+    return entry === undefined ? null : storedJob(entry, this.#clock.now());
+  }
+
   async removeJob(queue: string, id: string): Promise<boolean> {
     const entry = this.#find(queue, id);
     return entry !== undefined && this.#notifying(this.#queue(queue).discard(entry));
   }
 
   async promoteJob(queue: string, id: string): Promise<boolean> {
+    return this.#find(queue, id)?.state === 'delayed' && this.rescheduleJob(queue, id, { delaySeconds: 0 });
+  }
+
+  async rescheduleJob(queue: string, id: string, change: JobReschedule): Promise<boolean> {
     const entry = this.#find(queue, id);
-    if (entry === undefined || !this.#queue(queue).promote(entry, this.#clock.now())) return false;
-    this.#notifier.notifyAll();
-    return true;
+    return (
+      entry !== undefined && this.#notifying(this.#queue(queue).reschedule(entry, change, this.#clock.now()))
+    );
   }
 
   stateStore(): StateStore {
@@ -243,10 +260,7 @@ export class MemoryBackend
   }
 
   #find(queue: string, id: string): MemoryEntry | undefined {
-    return this.#queues
-      .get(queue)
-      ?.entries()
-      .find((entry) => entry.id === id);
+    return this.#queues.get(queue)?.find(id);
   }
 
   #add(job: NewJob): StoreOutcome {

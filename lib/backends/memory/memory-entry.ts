@@ -41,11 +41,21 @@ function before(a: MemoryEntry, b: MemoryEntry): boolean {
   return rankA === rankB ? a.seq < b.seq : rankA > rankB;
 }
 
+/** Holds jobs in some order. */
+interface Line {
+  readonly size: number;
+  push(entry: MemoryEntry): void;
+  peek(): MemoryEntry | undefined;
+  pop(): MemoryEntry | undefined;
+  values(): readonly MemoryEntry[];
+  drain(): readonly MemoryEntry[];
+}
+
 /**
- * Ready jobs, ordered by rank and then `seq`. Most arrive in that order and go into a list, which costs O(1). Only those
- * that overtake another job go into a heap.
+ * Ordered by rank and then `seq`. Most jobs arrive in that order and go into a list, which costs O(1). Only those that
+ * overtake another job go into a heap.
  */
-export class ReadyJobs {
+class RankedLine implements Line {
   /** The list is two stacks: its first jobs in reverse, and those added since. */
   #front: MemoryEntry[] = [];
   #back: MemoryEntry[] = [];
@@ -61,29 +71,83 @@ export class ReadyJobs {
     else this.#back.push(entry);
   }
 
-  pop(): MemoryEntry | undefined {
+  peek(): MemoryEntry | undefined {
     if (this.#front.length === 0) this.#front = this.#back.splice(0).toReversed();
     const first = this.#front.at(-1);
     const other = this.#overtaking.peek();
-    const overtakes = other !== undefined && (first === undefined || before(other, first));
-    return overtakes ? this.#overtaking.pop() : this.#front.pop();
+    return other !== undefined && (first === undefined || before(other, first)) ? other : first;
+  }
+
+  pop(): MemoryEntry | undefined {
+    return this.peek() === this.#front.at(-1) ? this.#front.pop() : this.#overtaking.pop();
+  }
+
+  values(): readonly MemoryEntry[] {
+    return [...this.#front.toReversed(), ...this.#back, ...this.#overtaking.values()];
+  }
+
+  drain(): readonly MemoryEntry[] {
+    const all = this.values();
+    this.#front = [];
+    this.#back = [];
+    this.#overtaking.drain();
+    return all;
+  }
+}
+
+/** Removes a job without a search: the job stays in the line and is skipped. */
+class WaitingJobs {
+  readonly #line: Line;
+  #removed: Set<MemoryEntry> | null = null;
+
+  constructor(line: Line) {
+    this.#line = line;
+  }
+
+  get size(): number {
+    return this.#line.size - (this.#removed?.size ?? 0);
+  }
+
+  push(entry: MemoryEntry): void {
+    this.#line.push(entry);
+  }
+
+  peek(): MemoryEntry | undefined {
+    this.#skipRemoved();
+    return this.#line.peek();
+  }
+
+  pop(): MemoryEntry | undefined {
+    this.#skipRemoved();
+    return this.#line.pop();
   }
 
   /** In no particular order. */
   values(): readonly MemoryEntry[] {
-    return [...this.#front, ...this.#back, ...this.#overtaking.values()];
+    return this.#line.values().filter((entry) => this.#removed?.has(entry) !== true);
   }
 
-  /** Removes and returns all jobs, in no particular order. */
-  drain(): readonly MemoryEntry[] {
-    return [...this.#front.splice(0), ...this.#back.splice(0), ...this.#overtaking.drain()];
+  /** The entry must be here. It must not be pushed again, and its place in the order must not change. */
+  remove(entry: MemoryEntry): void {
+    const removed = (this.#removed ??= new Set()).add(entry);
+    if (removed.size <= this.size) return;
+    this.#removed = null;
+    for (const other of this.#line.drain()) if (!removed.has(other)) this.#line.push(other);
   }
 
-  /** Removes a job from any position, in O(n). */
-  remove(entry: MemoryEntry): boolean {
-    const { size } = this;
-    this.#front = this.#front.filter((other) => other !== entry);
-    this.#back = this.#back.filter((other) => other !== entry);
-    return this.size < size || this.#overtaking.remove(entry);
+  #skipRemoved(): void {
+    while (this.#removed?.delete(this.#line.peek() as MemoryEntry) === true) this.#line.pop();
+  }
+}
+
+export class ReadyJobs extends WaitingJobs {
+  constructor() {
+    super(new RankedLine());
+  }
+}
+
+export class DelayedJobs extends WaitingJobs {
+  constructor() {
+    super(new BinaryHeap<MemoryEntry>((a, b) => a.dueAt < b.dueAt));
   }
 }

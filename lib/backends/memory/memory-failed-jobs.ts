@@ -7,6 +7,7 @@ import {
   type StoredFailedJob,
   pageOf,
   placeOfCursor,
+  retentionOf,
 } from '../../contract/index.js';
 import type { MemoryEntry } from './memory-entry.js';
 
@@ -35,13 +36,15 @@ export class MemoryFailedJobs {
 
   /** Adds a job, applies the retention to its queue, and returns how many jobs that deleted. */
   add(entry: MemoryEntry, failure: Failure, now: number): number {
+    const retention = retentionOf(this.#retention, entry.queue);
+    if (retention === null) return 0;
     // Two jobs share an id only when another program stored one of them.
     const id = this.#failed.has(entry.id) ? randomBytes(16).toString('hex') : entry.id;
     this.#place += 1;
     this.#failed.set(id, { id, place: this.#place, entry, failure, failedAt: now });
     const count = this.count(entry.queue) + 1;
     this.#counts.set(entry.queue, count);
-    this.#prune(entry.queue, now);
+    this.#prune(entry.queue, retention, now);
     return count - this.count(entry.queue);
   }
 
@@ -62,9 +65,13 @@ export class MemoryFailedJobs {
     return this.#failed.get(id)?.entry;
   }
 
-  ids(queue: string | undefined): readonly string[] {
-    const all = [...this.#failed.values()];
+  ids(queue: string | undefined, before = Infinity): readonly string[] {
+    const all = [...this.#failed.values()].filter(({ failedAt }) => failedAt < before);
     return all.filter(({ entry }) => queue === undefined || entry.queue === queue).map(({ id }) => id);
+  }
+
+  flush(queue: string | undefined, before: number): number {
+    return this.ids(queue, before).filter((id) => this.remove(id)).length;
   }
 
   remove(id: string): boolean {
@@ -75,10 +82,10 @@ export class MemoryFailedJobs {
     return true;
   }
 
-  #prune(queue: string, now: number): void {
-    const oldest = now - this.#retention.maxAgeSeconds * 1_000;
+  #prune(queue: string, { maxAgeSeconds, maxCount }: FailedJobsRetention, now: number): void {
+    const oldest = now - maxAgeSeconds * 1_000;
     for (const { id, entry, failedAt } of this.#failed.values()) {
-      const tooMany = this.count(queue) > this.#retention.maxCount;
+      const tooMany = this.count(queue) > maxCount;
       if (failedAt >= oldest && !tooMany) return;
       if (entry.queue === queue) this.remove(id);
     }

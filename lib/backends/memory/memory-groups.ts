@@ -169,15 +169,16 @@ export class MemoryGroups {
     return this.#all().flatMap((group) => [...group.ready.values(), ...group.readyHolder]);
   }
 
-  /** Removes and returns all ready jobs. The caller must call `leave()` for each. */
-  drain(): readonly MemoryEntry[] {
-    return this.#all().flatMap((group) => [...group.ready.drain(), ...group.readyHolder]);
+  /** Removes a ready job. The caller must then call `leave()` or `replace()`. */
+  remove(entry: MemoryEntry): void {
+    const group = this.#group(entry.group);
+    if (group.holder !== entry) group.ready.remove(entry);
   }
 
-  /** Removes a ready job. The caller must then call `leave()`. */
-  remove(entry: MemoryEntry): boolean {
+  /** Lets a new entry of the same job hold the group, if the old entry did. */
+  replace(entry: MemoryEntry, next: MemoryEntry): void {
     const group = this.#group(entry.group);
-    return group.readyHolder.includes(entry) || group.ready.remove(entry);
+    if (group.holder === entry) group.holder = next;
   }
 
   /** The groups that have jobs, largest first. */

@@ -1,7 +1,9 @@
 import {
   type BrowsePage,
   type BrowseQuery,
+  type ClearFilter,
   type HeaderChanges,
+  type JobReschedule,
   type JobState,
   type LimitSettings,
   type LimitStatus,
@@ -10,18 +12,20 @@ import {
   placeOfCursor,
   type QueueCounts,
   type StoredJob,
+  wasPushedBefore,
 } from '../../contract/index.js';
-import { BinaryHeap } from '../../internal/binary-heap.js';
-import { changeHeader, type MemoryEntry, type MemoryReceipt } from './memory-entry.js';
+import { changeHeader, DelayedJobs, type MemoryEntry, type MemoryReceipt } from './memory-entry.js';
 import { Limit, MemoryGroups } from './memory-groups.js';
 
 export class MemoryQueue {
   readonly #settings: LimitSettings | undefined;
   readonly #limit: Limit;
   readonly #ready: MemoryGroups;
-  readonly #delayed = new BinaryHeap<MemoryEntry>((a, b) => a.dueAt < b.dueAt);
+  readonly #delayed = new DelayedJobs();
   readonly #reserved = new Set<MemoryEntry>();
   readonly #keys = new Map<string, MemoryEntry>();
+  /** The first search for an id builds this, so other queues pay nothing. Another program may use an id twice. */
+  #ids: Map<string, readonly MemoryEntry[]> | null = null;
   /** No lease ends before this time, so most polls need not check the reservations. */
   #nextExpiry = Infinity;
   #size = 0;
@@ -50,6 +54,19 @@ export class MemoryQueue {
 
   holdsKey(key: string | null): boolean {
     return key !== null && this.#keys.has(key);
+  }
+
+  findByKey(key: string): MemoryEntry | undefined {
+    return this.#keys.get(key);
+  }
+
+  find(id: string): MemoryEntry | undefined {
+    if (this.#ids === null) {
+      this.#ids = new Map();
+      for (const entry of this.entries()) this.#index(entry);
+    }
+    const found = this.#ids.get(id);
+    return found?.find(isWaiting) ?? found?.[0];
   }
 
   add(job: NewJob, seq: number, now: number): void {
@@ -156,22 +173,35 @@ export class MemoryQueue {
 
   /** Removes a ready or delayed job. Returns false for any other job. */
   discard(entry: MemoryEntry): boolean {
-    if (!this.#ready.remove(entry) && !this.#delayed.remove(entry)) return false;
+    if (!isWaiting(entry)) return false;
+    this.#unplace(entry);
     this.#drop(entry);
     return true;
   }
 
-  /** Makes a delayed job ready. Returns false for any other job. */
-  promote(entry: MemoryEntry, now: number): boolean {
-    if (!this.#delayed.remove(entry)) return false;
-    this.#place(entry, now, 0);
+  /** Gives a ready or delayed job a new delay. Returns false for any other job. */
+  reschedule(entry: MemoryEntry, { delaySeconds, body = entry.body }: JobReschedule, now: number): boolean {
+    if (!isWaiting(entry)) return false;
+    // A removed entry cannot be pushed again, so a copy takes over.
+    const next = { ...entry, body };
+    const staysReady = delaySeconds <= 0 && stateOf(entry, now) === 'ready';
+    this.#unplace(entry);
+    this.#ready.replace(entry, next);
+    this.#enter(next);
+    this.#drop(entry);
+    this.#place(next, staysReady ? entry.dueAt : now, delaySeconds);
     return true;
   }
 
-  clear(): number {
-    const removed = [...this.#ready.drain(), ...this.#delayed.drain()];
-    for (const entry of removed) this.#drop(entry);
-    return removed.length;
+  clear({ state, pushedBefore }: ClearFilter, now: number): number {
+    const matching = this.entries().filter(
+      (entry) =>
+        isWaiting(entry) &&
+        (state === undefined || stateOf(entry, now) === state) &&
+        (pushedBefore === undefined || wasPushedBefore(entry.body, pushedBefore)),
+    );
+    for (const entry of matching) this.discard(entry);
+    return matching.length;
   }
 
   /** The cursor is the `seq` of the last job on the page. */
@@ -220,6 +250,10 @@ export class MemoryQueue {
     (delaySeconds > 0 ? this.#delayed : this.#ready).push(entry);
   }
 
+  #unplace(entry: MemoryEntry): void {
+    (entry.state === 'delayed' ? this.#delayed : this.#ready).remove(entry);
+  }
+
   #unreserve(entry: MemoryEntry): void {
     this.#reserved.delete(entry);
     this.#limit.running -= 1;
@@ -229,6 +263,7 @@ export class MemoryQueue {
   #enter(entry: MemoryEntry): void {
     this.#size += 1;
     this.#ready.join(entry);
+    this.#index(entry);
     const key = entry.header?.uniqueKey ?? null;
     if (key !== null) this.#keys.set(key, entry);
   }
@@ -237,9 +272,24 @@ export class MemoryQueue {
     entry.state = 'gone';
     this.#size -= 1;
     this.#ready.leave(entry);
+    this.#unindex(entry);
     const key = entry.header?.uniqueKey ?? null;
     if (key !== null && this.#keys.get(key) === entry) this.#keys.delete(key);
   }
+
+  #index(entry: MemoryEntry): void {
+    this.#ids?.set(entry.id, [...(this.#ids.get(entry.id) ?? []), entry]);
+  }
+
+  #unindex(entry: MemoryEntry): void {
+    const others = this.#ids?.get(entry.id)?.filter((other) => other !== entry);
+    if (others !== undefined && others.length > 0) this.#ids?.set(entry.id, others);
+    else this.#ids?.delete(entry.id);
+  }
+}
+
+function isWaiting(entry: MemoryEntry): boolean {
+  return entry.state === 'ready' || entry.state === 'delayed';
 }
 
 function stateOf(entry: MemoryEntry, now: number): JobState {
