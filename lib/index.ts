@@ -63,6 +63,7 @@ export type {
   FailedJobs,
   FailedJobsFilter,
   FailedJobsListOptions,
+  FindOptions,
   JobBrowser,
   JobView,
 } from './api/index.js';
@@ -84,9 +85,11 @@ export type {
   HistoryListOptions,
   JobHistory,
   JobStatus,
+  RescheduleOptions,
   TrackedJob,
   TrackedJobState,
 } from './features/tracking/index.js';
+export type { FoundJob } from './features/keys/index.js';
 export type { ResultOptions, WatchOptions } from './state/index.js';
 export type {
   MissedPolicy,

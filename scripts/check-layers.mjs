@@ -26,6 +26,7 @@ const LAYERS = {
   'features/tracking': FEATURE,
   'features/batches': [...FEATURE, 'features/tracking'],
   'features/debounce': [...FEATURE, 'features/tracking'],
+  'features/keys': [...FEATURE, 'features/tracking'],
   'features/schedules': [...FEATURE, 'features/tracking', 'cron-parser'],
   api: ['contract', 'jobs', 'state', 'queue', 'features'],
   'backends/memory': ['contract'],

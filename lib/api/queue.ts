@@ -1,4 +1,12 @@
-import { InvalidQueueArgumentException, JOB_ID, parseArgument, type QueueCounts } from '../contract/index.js';
+import * as v from 'valibot';
+import {
+  InvalidQueueArgumentException,
+  JOB_ID,
+  NAME,
+  parseArgument,
+  type QueueCounts,
+  UNIQUE_KEY,
+} from '../contract/index.js';
 import {
   Batch,
   type BatchEntry,
@@ -12,9 +20,18 @@ import {
   parseFlow,
 } from '../features/batches/index.js';
 import { Debouncer } from '../features/debounce/index.js';
+import { type FoundJob, Keys } from '../features/keys/index.js';
 import { TrackedJob, Tracker } from '../features/tracking/index.js';
 import { describeType } from '../internal/describe.js';
-import { isJobClass, type JobClass, jobDefinition, JobDelivery, type JobInstance } from '../jobs/index.js';
+import { strictOptions } from '../internal/options.js';
+import {
+  isJobClass,
+  type JobClass,
+  type JobDefinition,
+  jobDefinition,
+  JobDelivery,
+  type JobInstance,
+} from '../jobs/index.js';
 import {
   assertChainLength,
   assertJobCount,
@@ -34,6 +51,14 @@ import {
   requestOf,
   requestsOfChain,
 } from '../queue/index.js';
+
+/** The options of `queue.find()`. */
+export interface FindOptions {
+  /** Defaults to the queue of the job's class, or else to `default`. */
+  readonly queue?: string;
+}
+
+const FIND_OPTIONS = strictOptions({ queue: v.optional(NAME) });
 
 /**
  * Pushes jobs. Inject the class for the connection `default`, or use `@InjectQueue(name)` for another connection.
@@ -58,7 +83,7 @@ export class Queue {
     return this.connection.name;
   }
 
-  /** Stores a job and returns its id. Returns null if another job in the queue has the same unique key. */
+  /** Stores a job and returns its id. If another job in the queue has its unique key, `onDuplicate` decides. */
   push<J extends JobInstance, const O extends PushOptions = Record<never, never>>(
     job: J,
     options?: O,
@@ -71,6 +96,7 @@ export class Queue {
       const request = { job, definition, options: parsePushOptions(call, options), call };
       const connection = this.#route(request);
       const { debounce } = request.options;
+      if (joinsOrReplaces(request)) return connection.feature(Keys).push(request);
       return debounce === undefined
         ? connection.pusher.push(request)
         : connection.feature(Debouncer).push(request, debounce);
@@ -80,7 +106,7 @@ export class Queue {
   }
 
   /**
-   * Stores many jobs and returns their ids in order, with null for each duplicate. `options` are defaults for the entries.
+   * Stores many jobs and returns their ids in order, with null for each dropped duplicate. `options` are defaults for the entries.
    *
    * On a backend with `atomicPushMany`, all jobs are stored or none (for each queue, if it is `same-queue`), and a call
    * is limited to 10,000 entries and 8 MiB. If any job is not stored, `PushManyException` has the outcome of each entry.
@@ -90,7 +116,8 @@ export class Queue {
     options: PushManyOptions = NO_OPTIONS,
   ): Promise<(string | null)[]> {
     const requests = requestsOf('pushMany()', entries, options);
-    return this.#routeAll('pushMany()', requests).pusher.pushMany(requests);
+    const connection = this.#routeAll('pushMany()', requests);
+    return (requests.some(joinsOrReplaces) ? connection.feature(Keys) : connection.pusher).pushMany(requests);
   }
 
   /**
@@ -117,12 +144,33 @@ export class Queue {
     const call = 'job()';
     parseArgument(`${call}: id`, JOB_ID, id);
     if (jobClass === undefined) return new TrackedJob(this.connection.feature(Tracker), id);
-    if (!isJobClass(jobClass)) {
-      throw new InvalidQueueArgumentException(
-        `${call}: the second argument must be a class that has @Job(), but got ${describeType(jobClass)}.`,
-      );
-    }
-    return new TrackedJob(this.#route({ definition: jobDefinition(jobClass), call }).feature(Tracker), id);
+    return new TrackedJob(
+      this.#route({ definition: definitionOfClass(call, jobClass), call }).feature(Tracker),
+      id,
+    );
+  }
+
+  /**
+   * Returns the job that has a unique key, or else the last tracked job that had it, or null. The job's class selects its
+   * queue and connection, and gives the result its type. Pass `{ queue }` for a job that was pushed to another queue.
+   */
+  find<J extends JobInstance>(
+    uniqueKey: string,
+    jobClass: JobClass<J>,
+    options?: FindOptions,
+  ): Promise<FoundJob<Awaited<ReturnType<J['handle']>>> | null>;
+  find(uniqueKey: string, options?: FindOptions): Promise<FoundJob | null>;
+  async find(
+    uniqueKey: string,
+    second: JobClass | FindOptions = {},
+    third: FindOptions = {},
+  ): Promise<FoundJob | null> {
+    const call = 'find()';
+    parseArgument(`${call}: uniqueKey`, UNIQUE_KEY, uniqueKey);
+    const definition = typeof second === 'function' ? definitionOfClass(call, second) : null;
+    const options = parseArgument(call, FIND_OPTIONS, definition === null ? second : third);
+    const connection = definition === null ? this.connection : this.#route({ definition, call });
+    return connection.feature(Keys).find(options.queue ?? definition?.queue ?? 'default', uniqueKey);
   }
 
   /**
@@ -216,6 +264,17 @@ export class Queue {
         `Push it with @InjectQueue('${declared}'), or with the default Queue, which routes it there.`,
     );
   }
+}
+
+function definitionOfClass(call: string, jobClass: unknown): JobDefinition {
+  if (isJobClass(jobClass)) return jobDefinition(jobClass);
+  throw new InvalidQueueArgumentException(
+    `${call}: the second argument must be a class that has @Job(), but got ${describeType(jobClass)}.`,
+  );
+}
+
+function joinsOrReplaces({ options: { onDuplicate = 'drop' } }: PushRequest): boolean {
+  return onDuplicate !== 'drop';
 }
 
 function requestsOf(method: string, entries: readonly PushEntry[], given: PushManyOptions): PushRequest[] {

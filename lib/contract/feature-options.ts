@@ -10,7 +10,7 @@ import { LIMITS, type QueueLimits } from './limits.js';
  */
 export interface FeatureOptions {
   /**
-   * Where job status, schedules, batches and debounced jobs are kept: `true` for this connection's own server, or the
+   * Where job status, schedules, batches, debounced jobs and a broker's unique keys are kept: `true` for this connection's own server, or the
    * name of another connection. RabbitMQ and SQS must name one. Defaults to false, which turns those features off.
    */
   readonly stateStore?: boolean | string;
@@ -25,6 +25,11 @@ export interface FeatureOptions {
   readonly history?: HistoryOptions;
   /** Concurrency and rate limits by queue name. They hold across all workers. RabbitMQ and SQS need a `stateStore` for them. */
   readonly limits?: Readonly<Record<string, QueueLimits>>;
+  /**
+   * RabbitMQ and SQS cannot tell a purged job from one that is still queued. There, a job that has been ready for this many
+   * seconds without starting loses its unique key. Defaults to one day.
+   */
+  readonly uniqueKeyExpirySeconds?: number;
 }
 
 /** The retention of finished tracked jobs. */
@@ -69,6 +74,7 @@ export const FEATURE_OPTIONS = {
     {},
   ),
   limits: v.optional(LIMITS, {}),
+  uniqueKeyExpirySeconds: v.optional(POSITIVE_SECONDS, 24 * 3_600),
 } satisfies EntriesOf<FeatureOptions>;
 
 export const FEATURE_SETTINGS = v.object(FEATURE_OPTIONS);

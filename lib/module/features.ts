@@ -1,5 +1,6 @@
 import { admitMembers, Batches, recordMembers } from '../features/batches/index.js';
 import { Debouncer } from '../features/debounce/index.js';
+import { Keys } from '../features/keys/index.js';
 import { Limits } from '../features/limits/index.js';
 import { linkOutbox, relayOutbox } from '../features/outbox/index.js';
 import { Scheduler } from '../features/schedules/index.js';
@@ -18,8 +19,9 @@ export function allFeatures(connection: QueueConnection): WorkerFeature[] {
     tracker,
     new Batches(connection, tracker),
     recordMembers(connection),
-    // A debounced job holds its claim before it looks at those of the others, so two can never both start.
+    // A debounced or keyed job holds its claim before it looks at those of the others, so two can never both start.
     new Debouncer(connection, tracker),
+    new Keys(connection, tracker),
     new Scheduler(connection),
     relayOutbox(connection),
     warnOfBlockedSlots(connection),

@@ -27,7 +27,7 @@ export interface Feature {
    */
   recordEnd?(job: QueuedJob, end: JobEnd): Awaitable<unknown>;
   /** Called before the ready and delayed jobs of a queue are deleted. */
-  beforeClear?(queue: string): Promise<void>;
+  beforeClear?(queue: string): Promise<number | void>;
   /** Returns the limits of a queue for telemetry, or null if the connection has none for it. */
   limitStatus?(queue: string, largest: number): Promise<LimitStatus | null>;
   /** Called before the backends close. It finishes the calls in flight. */

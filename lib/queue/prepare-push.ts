@@ -163,7 +163,7 @@ function trackingOf(options: PushOptions, job: JobDefinition, backend: QueueBack
   return { ...(typeof job.track === 'object' ? job.track : {}), ...(track === true ? {} : track) };
 }
 
-function secondsUntil(time: Date): number {
+export function secondsUntil(time: Date): number {
   return Math.min(Math.max(0, time.getTime() - Date.now()) / 1_000, MAX_DELAY_SECONDS);
 }
 

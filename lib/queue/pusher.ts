@@ -22,12 +22,23 @@ const MAX_BYTES = 8 * 1_024 * 1_024;
 export type CaptureMetadata = () => Readonly<Record<string, string>> | undefined;
 
 /** A place from which a job that has not started can be removed. */
-export type WaitingJobs = Pick<BrowsingBackend, 'findJob' | 'removeJob'>;
+export type WaitingJobs = Pick<BrowsingBackend, 'findJob' | 'removeJob' | 'rescheduleJob'>;
 
 /** A place where some jobs wait before they reach the backend, such as an outbox. */
 export interface Staging extends WaitingJobs, Pick<QueueBackend, 'store'> {
   /** Whether the jobs of one call go there. They stay together, so that the call has one outcome. */
   takes(jobs: readonly Pick<NewJob, 'delaySeconds'>[], transaction?: unknown): boolean;
+}
+
+/** The outcome of a push. A duplicate that joined has the id of the job that holds its key. */
+export type PushOutcome = StoreOutcome & { readonly joinedId?: string };
+
+type Store = (jobs: readonly NewJob[], options?: StoreOptions) => Promise<readonly PushOutcome[]>;
+
+/** Stores the jobs of every call that has a unique key. */
+export interface KeyStore extends Pick<QueueBackend, 'store'> {
+  /** Counts the jobs that wait outside the backend. It is undefined if they never wait long. */
+  countDelayed(queue: string): Promise<number> | undefined;
 }
 
 /** What is needed of a `QueueConnection` to store jobs. */
@@ -59,19 +70,24 @@ export class Pusher {
     return requests.map((request) => (previous = checkPush(request, this.#backend, captured, previous)));
   }
 
-  push(request: PushRequest): Promise<string | null> {
-    return this.storeOne([checkPush(request, this.#backend, this.#captureMetadata?.())], encodePush);
+  /** `store` replaces that of the connection. */
+  push(request: PushRequest, store?: Store): Promise<string | null> {
+    return this.storeOne([checkPush(request, this.#backend, this.#captureMetadata?.())], encodePush, store);
   }
 
   /** Stores the first of `pushes`. `encode` may put the others into its body. */
-  storeOne(pushes: [CheckedPush, ...CheckedPush[]], encode: typeof encodePush): Promise<string | null> {
+  storeOne(
+    pushes: [CheckedPush, ...CheckedPush[]],
+    encode: typeof encodePush,
+    store?: Store,
+  ): Promise<string | null> {
     const [push] = pushes;
     const spans = this.#telemetry.startPush(push.id, push.definition.name, push.queue);
     const jobs = (): NewJob[] => [encode(push, spans.shared)];
-    return this.#store(pushes, spans, jobs, (outcomes) => idOf(push, outcomes[0]));
+    return this.#store(pushes, spans, jobs, (outcomes) => idOf(push, outcomes[0]), store);
   }
 
-  async pushMany(requests: readonly PushRequest[]): Promise<(string | null)[]> {
+  async pushMany(requests: readonly PushRequest[], store?: Store): Promise<(string | null)[]> {
     const isAlwaysAtomic = this.#backend.capabilities.atomicPushMany !== false;
     if (isAlwaysAtomic) assertFewEntries(requests.length);
     const pushes = this.check(requests);
@@ -84,7 +100,7 @@ export class Pusher {
     const maxBytes = isAtomic ? MAX_BYTES : Infinity;
     const encode = (): NewJob[] =>
       encodeAll('pushMany()', pushes, (push, index) => encodePush(push, spans.of(index)), maxBytes);
-    return this.#store(pushes, spans, encode, (outcomes) => idsOf(pushes, outcomes));
+    return this.#store(pushes, spans, encode, (outcomes) => idsOf(pushes, outcomes), store);
   }
 
   /** Stores jobs that the caller has encoded, in a span that the caller ends. `pushes` has every step of each chain. */
@@ -108,6 +124,7 @@ export class Pusher {
     spans: PushSpans,
     encode: () => readonly NewJob[],
     resultOf: (outcomes: readonly StoreOutcome[]) => Result,
+    store?: Store,
   ): Promise<Result> {
     const transaction = pushes[0]?.options.transaction;
     const options = transaction === undefined ? undefined : { transaction };
@@ -119,7 +136,7 @@ export class Pusher {
         if (returned instanceof Promise) await returned;
       }
       outcomes = await this.#telemetry.within(spans.shared, null, () =>
-        this.#connection.store(jobs, options),
+        store === undefined ? this.#connection.store(jobs, options) : store(jobs, options),
       );
       for (const feature of this.#hooks) {
         const returned = feature.afterPush?.(pushes, jobs, outcomes);
@@ -135,16 +152,16 @@ export class Pusher {
   }
 }
 
-function idOf(push: CheckedPush, outcome: StoreOutcome | undefined): string | null {
+function idOf(push: CheckedPush, outcome: PushOutcome | undefined): string | null {
   if (outcome === undefined) throw new TypeError("The backend's store() returned too few outcomes.");
   if (outcome.status === 'applied') return push.id;
-  if (outcome.status === 'duplicate') return null;
+  if (outcome.status === 'duplicate') return outcome.joinedId ?? null;
   throw outcome.error;
 }
 
-function idsOf(pushes: readonly CheckedPush[], outcomes: readonly StoreOutcome[]): (string | null)[] {
+function idsOf(pushes: readonly CheckedPush[], outcomes: readonly PushOutcome[]): (string | null)[] {
   if (outcomes.some((outcome) => 'error' in outcome)) {
-    const ids = pushes.map(({ id }) => id);
+    const ids = pushes.map(({ id }, index) => outcomes[index]?.joinedId ?? id);
     throw new PushManyException(ids, outcomes);
   }
   return pushes.map((push, index) => idOf(push, outcomes[index]));

@@ -33,7 +33,7 @@ import { StateClient } from '../state/state-client.js';
 import { Timers } from '../state/timers.js';
 import { Chains } from './chains.js';
 import type { Feature, JobEnd } from './feature.js';
-import { type CaptureMetadata, Pusher, type Staging, type WaitingJobs } from './pusher.js';
+import { type CaptureMetadata, type KeyStore, Pusher, type Staging, type WaitingJobs } from './pusher.js';
 import {
   type ConsumerOptions,
   type PollOptions,
@@ -76,6 +76,8 @@ export class QueueConnection implements ObservedConnection {
   readonly reporter: QueueReporter;
   /** Set before anything is pushed. */
   staging: Staging | null = null;
+  /** Set while the features are created. */
+  keys: KeyStore | null = null;
   /** The queues of this connection that hold the staged jobs of others. No worker can run them. */
   readonly stagingQueues = new Set<string>();
   readonly #receiver: Receiver;
@@ -122,8 +124,16 @@ export class QueueConnection implements ObservedConnection {
     this.reporter.warn(message);
   }
 
-  /** Stores encoded jobs, and stages them if they need it. Features call this, and not the backend's `store()`. */
+  /** Stores encoded jobs. Features call this, and not the backend's `store()`. */
   store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {
+    const { keys, backend } = this;
+    return keys !== null && jobs.some(hasKey) && backend.capabilities.delivers
+      ? keys.store(jobs, options)
+      : this.send(jobs, options);
+  }
+
+  /** Passes jobs to the backend, or stages them if they need it. */
+  send(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {
     const { staging } = this;
     return (staging?.takes(jobs, options?.transaction) ? staging : this.backend).store(jobs, options);
   }
@@ -238,7 +248,12 @@ export class QueueConnection implements ObservedConnection {
   }
 
   async counts(queue: string): Promise<QueueCounts> {
-    return this.backend.count(parseArgument('counts(): queue', NAME, queue));
+    return this.#count(parseArgument('counts(): queue', NAME, queue));
+  }
+
+  async #count(queue: string): Promise<QueueCounts> {
+    const [counts, waiting] = await Promise.all([this.backend.count(queue), this.keys?.countDelayed(queue)]);
+    return waiting ? { ...counts, delayed: (counts.delayed ?? 0) + waiting } : counts;
   }
 
   async limitStatus(queue: string, largest: number): Promise<LimitStatus | null> {
@@ -246,7 +261,7 @@ export class QueueConnection implements ObservedConnection {
   }
 
   async size(queue: string): Promise<number> {
-    const { ready, delayed } = await this.backend.count(parseArgument('size(): queue', NAME, queue));
+    const { ready, delayed } = await this.#count(parseArgument('size(): queue', NAME, queue));
     return ready + (delayed ?? 0);
   }
 
@@ -278,6 +293,10 @@ export class QueueConnection implements ObservedConnection {
         'To use a worker or QueueConsumer, choose a backend that stores jobs.',
     );
   }
+}
+
+function hasKey({ header }: NewJob): boolean {
+  return header.uniqueKey !== null;
 }
 
 /** Returns the environment variable of one of a connection's options. */

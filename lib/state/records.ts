@@ -73,8 +73,12 @@ export class Records<Value> {
     return (this.#poll ??= new RecordPoll(this.client, (id) => this.find(id), waitable));
   }
 
+  nameOf(id: string): string {
+    return this.#prefix + id;
+  }
+
   async read(id: string): Promise<RecordView<Value>> {
-    return this.viewOf(await this.client.read(this.kind, this.#prefix + id));
+    return this.viewOf(await this.client.read(this.kind, this.nameOf(id)));
   }
 
   /** Reads by an id that may come from a URL. One that no job or batch can have could fail other reads of its request. */
@@ -94,7 +98,7 @@ export class Records<Value> {
       written = { text: this.#textOf(value), value };
       return { value: written.text, ...storage };
     };
-    const after = await this.client.update(this.kind, this.#prefix + id, encode, known);
+    const after = await this.client.update(this.kind, this.nameOf(id), encode, known);
     const { now, record } = after;
     const isOwn = written !== undefined && written.text === record?.value;
     const view = isOwn ? { now, record, value: written?.value ?? null } : this.viewOf(after);
@@ -105,13 +109,13 @@ export class Records<Value> {
   /** The write that creates a record, unless it exists. Only such writes can be part of a transaction. */
   creationOf(id: string, value: Value, storage = this.#type.storage(value, id) as Storage): StateWrite {
     const put = { version: NEW_VERSION, value: this.#textOf(value), ...storage };
-    return { kind: this.kind, name: this.#prefix + id, ifVersion: null, put };
+    return { kind: this.kind, name: this.nameOf(id), ifVersion: null, put };
   }
 
   /** Deletes a record if it has this version. If that fails, the record expires or is due again. Never rejects. */
   async deleteIf(id: string, version: string): Promise<void> {
     await Promise.allSettled([
-      this.client.write({ kind: this.kind, name: this.#prefix + id, ifVersion: version, put: null }),
+      this.client.write({ kind: this.kind, name: this.nameOf(id), ifVersion: version, put: null }),
     ]);
   }
 

@@ -1,6 +1,7 @@
 import {
   type BrowsingBackend,
   canBrowse,
+  type JobReschedule,
   type JobState,
   type NewJob,
   type QueueBackend,
@@ -109,6 +110,18 @@ export class Outbox implements Staging {
   /** Like the method of a backend, for a job of the target. */
   removeJob(_queue: string, id: string): Promise<boolean> {
     return this.backend.removeJob(this.queue, id);
+  }
+
+  /** Like the method of a backend, for a job of the target. */
+  async rescheduleJob(_queue: string, id: string, { delaySeconds, body }: JobReschedule): Promise<boolean> {
+    const stored = await this.backend.findJob(this.queue, id);
+    const entry = stored && entryOf(stored);
+    if (entry === null) return false;
+    const job = { ...entry, delaySeconds, body: body ?? entry.body };
+    return (
+      (await this.backend.rescheduleJob?.(this.queue, id, rowOf(job, this.queue, this.holdsDelayOf(job)))) ??
+      false
+    );
   }
 
   async #ageOfFirst(state: JobState): Promise<number | null> {

@@ -162,7 +162,7 @@ export class Relay {
   async #store(queue: string, jobs: readonly RelayedJob[]): Promise<Settlement[]> {
     let outcomes: readonly StoreOutcome[];
     try {
-      outcomes = await storeEach(this.#target.backend, jobs);
+      outcomes = await storeEach(this.#target, jobs);
     } catch (error) {
       outcomes = jobs.map(() => ({ status: 'unknown', error: asError(error) }));
     }

@@ -4,6 +4,7 @@ export * from './job-record.js';
 export * from './job-records.js';
 export * from './outages.js';
 export * from './recorded-failure.js';
+export * from './reschedule.js';
 export * from './tracked-admin.js';
 export * from './tracked-job.js';
 export * from './tracker.js';

@@ -67,6 +67,8 @@ export interface JobRecord extends Tracking, StoredResult {
   readonly isForgetting?: true | undefined;
   /** The hash of the job's debounce key. */
   readonly debounceKey?: string | undefined;
+  /** The hash of the job's unique key, while the record of that key may know the job. */
+  readonly uniqueKey?: string | undefined;
 }
 
 export type StatusView = RecordView<JobRecord>;
@@ -115,7 +117,7 @@ export function cancelled(record: JobRecord, view: StatusView): JobRecord {
 
 /** It has every field, because a spread that adds a field is many times slower than one that replaces it. */
 export function waitingRecord(
-  job: Pick<JobBody, 'class' | 'pushedAt' | 'track' | 'debounce'>,
+  job: Pick<JobBody, 'class' | 'pushedAt' | 'track' | 'debounce' | 'key'>,
   queue: string,
   delaySeconds = 0,
 ): JobRecord {
@@ -137,12 +139,15 @@ export function waitingRecord(
     claimMs: undefined,
     failedDelivery: undefined,
     debounceKey: job.debounce?.key,
+    uniqueKey: job.key,
+    isTemporary: job.track?.isTemporary,
   };
 }
 
 /** Returns the tracked ones of jobs that run one after another. Each waits for the delays of those before it too. */
 export function recordsOfSteps(
-  steps: readonly Pick<ChainStep, 'id' | 'class' | 'queue' | 'delaySeconds' | 'track'>[],
+  steps: readonly (Pick<ChainStep, 'id' | 'class' | 'queue' | 'delaySeconds' | 'track'> &
+    Pick<JobBody, 'key'>)[],
   pushedAt: string,
 ): NewRecord[] {
   let delaySeconds = 0;

@@ -13,7 +13,7 @@ import {
 } from './job-record.js';
 
 /** The record of a job that never finishes is kept this long after its last write and its delay. */
-const UNFINISHED_SECONDS = 30 * 24 * 3_600;
+export const UNFINISHED_SECONDS = 30 * 24 * 3_600;
 /** A century. Every store can represent a time that is this far away. */
 const LONGEST_SECONDS = 100 * 365 * 24 * 3_600;
 
@@ -65,6 +65,18 @@ export class JobRecords extends Records<JobRecord> {
     );
   }
 
+  /** Call before a waiting job gets a new delay, so that its record outlives that. */
+  async keepThrough(id: string, delaySeconds: number): Promise<void> {
+    await this.update(id, (record) =>
+      record?.state === 'waiting' ? { ...record, delaySeconds } : undefined,
+    );
+  }
+
+  /** How many seconds the status of a job is kept after it has finished. */
+  retentionOf({ queue, body: { track } }: { readonly queue: string; readonly body: JobBody }): number {
+    return track?.isTemporary ? 0 : (track?.retentionSeconds ?? this.historyOf(queue).maxAgeSeconds);
+  }
+
   /** How long and how many finished jobs of a queue are kept. */
   historyOf(queue: string): { readonly maxAgeSeconds: number; readonly maxCount: number } {
     const { maxAgeSeconds, maxCount, queues } = this.#history;
@@ -84,15 +96,17 @@ export class JobRecords extends Records<JobRecord> {
     delaySeconds = 0,
     retentionSeconds,
     isQueued,
+    isTemporary,
   }: JobRecord): Storage {
-    if (!isFinished(state) || isQueued) return { expires: after(UNFINISHED_SECONDS + delaySeconds) };
+    if (!isFinished(state) || isQueued) return { expires: keptFor(UNFINISHED_SECONDS + delaySeconds) };
+    if (isTemporary) return { expires: { inMs: 1 } };
     return {
-      expires: after(retentionSeconds ?? this.historyOf(queue).maxAgeSeconds),
+      expires: keptFor(retentionSeconds ?? this.historyOf(queue).maxAgeSeconds),
       listed: { group: this.groupOf(queue, state), position: -finishedAt },
     };
   }
 }
 
-function after(seconds: number): { readonly inMs: number } {
+export function keptFor(seconds: number): { readonly inMs: number } {
   return { inMs: Math.ceil(Math.min(seconds, LONGEST_SECONDS) * 1_000) };
 }

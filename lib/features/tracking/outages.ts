@@ -3,6 +3,7 @@ import { QueueServerException } from '../../contract/index.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { errorText, type HeldDelivery, type QueueConnection, type Verdict } from '../../queue/index.js';
 import type { WorkerContext } from '../../worker/index.js';
+import type { StatusView } from './job-record.js';
 
 /** How long a job waits in its queue after the state store failed. */
 const OUTAGE_DELAY_SECONDS = 5;
@@ -10,6 +11,7 @@ const OUTAGE_DELAY_SECONDS = 5;
 export const SHORT_RETRY_MS = 1_000;
 /** How long a request is retried if nothing else would repeat it soon. */
 export const LONG_RETRY_MS = 30_000;
+const LONGEST_YIELD_SECONDS = 60;
 const BACKOFF = { firstMs: 50, longestMs: 1_000, jitter: true };
 
 /** Repeats a request after server errors, until `retryMs` have passed or the signal aborts. `onError` gets the first error. */
@@ -51,6 +53,16 @@ export class Outages {
     // A backend without delays would redeliver the job in a busy loop.
     if (delaySeconds === 0) await sleep(1_000, this.#worker.stopped);
     return { action: 'requeue', error, delaySeconds };
+  }
+
+  /**
+   * Requeues a job because another one of its key is running. The delay grows with that run, because SQS counts each delivery
+   * towards its redrive policy. If both may yield, give them different `extraSeconds`.
+   */
+  yieldTo(running: StatusView, key: string, extraSeconds: number): Promise<Verdict> {
+    const seconds = Math.max(1, Math.round((Date.now() - (running.value?.startedAt ?? 0)) / 2_000));
+    const reason = new Error(`Another job with the same ${key} is still running.`);
+    return this.requeue(reason, Math.min(seconds, LONGEST_YIELD_SECONDS) + extraSeconds);
   }
 
   log({ job }: HeldDelivery, error: unknown): void {

@@ -18,6 +18,7 @@ import {
   type StatusView,
 } from './job-record.js';
 import type { JobRecords } from './job-records.js';
+import { delayOf, type RescheduleOptions, rescheduleTracked } from './reschedule.js';
 import { removeCancelled } from './tracked-admin.js';
 import type { Tracker } from './tracker.js';
 
@@ -104,6 +105,16 @@ export class TrackedJob<Result = unknown> {
     if (claimLeftMs(view) === 0) await removeCancelled(this.#tracker, this.id, record, 'all');
     for (const listener of this.#tracker.onCancel) await listener(this.id, record);
     return true;
+  }
+
+  /**
+   * Gives a waiting job a new due time, earlier or later. It keeps its id, its arguments and its attempts. Returns false if
+   * the job is unknown, is running or has finished.
+   *
+   * @throws QueueNotAdministrableException if the job waits where it cannot be moved. The message says what to do instead.
+   */
+  async reschedule(options: RescheduleOptions): Promise<boolean> {
+    return rescheduleTracked(this.#tracker, this.id, delayOf(options));
   }
 }
 

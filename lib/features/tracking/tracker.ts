@@ -36,6 +36,9 @@ export class Tracker implements WorkerFeature, PushTarget {
   readonly records: JobRecords;
   /** Each is called when `cancel()` has cancelled a job. It must not reject. */
   readonly onCancel: ((id: string, record: JobRecord) => Promise<void>)[] = [];
+  /** Reschedules a job that waits outside its queue, and returns null for any other. */
+  onReschedule:
+    ((id: string, record: JobRecord, delaySeconds: number) => Promise<boolean | null>) | undefined;
 
   constructor(connection: QueueConnection) {
     this.connection = connection;
@@ -162,8 +165,9 @@ export class Tracker implements WorkerFeature, PushTarget {
   }
 }
 
-function waitingRecordOf({ queue, body, delaySeconds }: NewJob): JobRecord {
-  return waitingRecord(JSON.parse(body) as JobBody, queue, delaySeconds);
+export function waitingRecordOf({ queue, header, body, delaySeconds }: NewJob): JobRecord {
+  const key = header.uniqueKey ?? undefined;
+  return waitingRecord({ ...(JSON.parse(body) as JobBody), key }, queue, delaySeconds);
 }
 
 function isTracked({ track }: CheckedPush): boolean {
@@ -183,8 +187,8 @@ function recordsOfPushes(pushes: readonly CheckedPush[], jobs: readonly NewJob[]
   }
   return chains.map((chain) =>
     recordsOfSteps(
-      chain.map(({ id, definition, queue, delaySeconds, track }) => {
-        return { id, class: definition.name, queue, delaySeconds, track };
+      chain.map(({ id, definition, queue, delaySeconds, track, uniqueKey }) => {
+        return { id, class: definition.name, queue, delaySeconds, track, key: uniqueKey ?? undefined };
       }),
       chain[0]?.pushedAt ?? '',
     ),

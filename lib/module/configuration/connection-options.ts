@@ -77,6 +77,12 @@ export const CONNECTION_OPTIONS = {
     summary: 'How many finished jobs are kept for each queue and final state.',
     defaultText: '10000',
   },
+  uniqueKeyExpirySeconds: {
+    ...SECONDS,
+    variable: 'QUEUE_<NAME>_UNIQUE_KEY_EXPIRY_SECONDS',
+    summary: 'After how many seconds a ready job on RabbitMQ or SQS loses its unique key.',
+    defaultText: '86400',
+  },
   limits: {
     parse: parseJson,
     schema: LIMITS,

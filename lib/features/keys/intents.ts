@@ -1,0 +1,72 @@
+import type { QueueConnection } from '../../queue/index.js';
+import { assertWritten, Records, type RecordView, type Report } from '../../state/index.js';
+import { type Intent, INTENT_PREFIX, intentRecordType } from './key-record.js';
+import { type NextJobs, type Offer, producerMs } from './next-jobs.js';
+
+const PAGE_SIZE = 100;
+
+/**
+ * The pushes that join or replace in a transaction. A transaction can only create records, so it leaves an intent, which a
+ * rollback undoes. A worker applies it after the commit, and so does everyone who is about to rely on the key.
+ */
+export class Intents {
+  readonly #records: Records<Intent>;
+  readonly #connection: QueueConnection;
+  readonly #nextJobs: NextJobs;
+
+  constructor(connection: QueueConnection, nextJobs: NextJobs) {
+    this.#connection = connection;
+    this.#nextJobs = nextJobs;
+    this.#records = new Records(
+      () => connection.state('A job with a unique key'),
+      intentRecordType(connection.timers.kind),
+    );
+    connection.timers.on(INTENT_PREFIX, (id, view, report) =>
+      this.#apply(id, this.#records.viewOf(view), report),
+    );
+  }
+
+  /** Whether a push can leave an intent in its transaction. */
+  get arePossible(): boolean {
+    const { stateJoinsTransaction, staging, backend } = this.#connection;
+    return stateJoinsTransaction && (staging !== null || backend.capabilities.transactionalPush);
+  }
+
+  async create(offers: readonly Offer[], transaction: unknown): Promise<void> {
+    const writes = offers.map(({ key, template, onDuplicate }) => {
+      const intent = { key, template, replaces: onDuplicate === 'replace', producerMs: producerMs() };
+      return this.#records.creationOf(template.body.id, intent);
+    });
+    if (writes.length > 0) assertWritten(await this.#records.client.store.write(writes, { transaction }));
+  }
+
+  /** Applies the committed intents of a key. Returns whether it had any. */
+  async applyAll(key: string): Promise<boolean> {
+    let hadAny = false;
+    for (let cursor: string | null | undefined; this.arePossible && cursor !== null;) {
+      const page = await this.#records.list(key, PAGE_SIZE, cursor);
+      await Promise.all(page.views.map((view) => this.#apply(view.id, view)));
+      hadAny ||= page.views.length > 0;
+      cursor = page.cursor;
+    }
+    return hadAny;
+  }
+
+  /** It is safe to repeat, and in any order. */
+  async #apply(id: string, { value, record }: RecordView<Intent>, report?: Report): Promise<void> {
+    if (record === null) return;
+    if (value === null) return this.#records.deleteIf(id, record.version);
+    const { key, template, replaces } = value;
+    const order = [record.updatedAt, value.producerMs] as const;
+    const written = await this.#nextJobs.write({
+      key,
+      template,
+      onDuplicate: replaces ? 'replace' : 'join',
+      order,
+    });
+    // The caller has this job's id, so it cannot join a job that came first. It gets its turn later.
+    if ('holder' in written) return;
+    await this.#records.deleteIf(id, record.version);
+    if (written.view !== null) await this.#nextJobs.advance(key, written.view, report);
+  }
+}

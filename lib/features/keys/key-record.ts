@@ -1,0 +1,133 @@
+import * as v from 'valibot';
+import type { NewJob, QueuedJob } from '../../contract/index.js';
+import {
+  type JobTemplate,
+  type RecordType,
+  type RecordView,
+  type Storage,
+  TEMPLATE,
+  timerPrefix,
+} from '../../state/index.js';
+import { keptFor, UNFINISHED_SECONDS } from '../tracking/index.js';
+
+export const KEY_PREFIX = timerPrefix('key');
+export const INTENT_PREFIX = timerPrefix('key-intent');
+export const KEY_PREFIXES = [KEY_PREFIX, INTENT_PREFIX];
+
+/** When a push was made: the store's time, and then the producer's finer clock for pushes in the same millisecond. */
+export type PushOrder = readonly [storeMs: number, producerMs: number];
+
+/** The job that gets the key next. It is always tracked. Times are milliseconds since 1970 on the store's clock. */
+export interface NextJob {
+  readonly template: JobTemplate;
+  readonly dueAt: number;
+  /** It cancels a holder that is not running. Otherwise it waits for the holder to end. */
+  readonly replaces: boolean;
+  /** Set from the moment at which the job may be in its queue. Until this time, one process is pushing it. */
+  readonly sendingUntil?: number | undefined;
+}
+
+/** A job that was sent to a backend without unique keys. */
+export interface SentJob {
+  readonly id: string;
+  /** When it was sent, or the later time to which it was rescheduled. */
+  readonly dueAt: number;
+  /** It was rescheduled after it was sent, so it must not start before `dueAt`. */
+  readonly isPostponed?: true | undefined;
+  /** Its message has an expiry, which cannot be moved. */
+  readonly expires?: true | undefined;
+}
+
+/**
+ * The stored form of one unique key of one queue. A backend with unique keys knows their holders itself, so there the record
+ * exists only for tracked jobs.
+ */
+export interface KeyState {
+  /** The latest job that had the key. */
+  readonly lastId: string;
+  readonly next: NextJob | null;
+  /** Jobs that were `next` until another replaced them, without their arguments. Their statuses may not say so yet. */
+  readonly replaced: readonly NextJob[];
+  /** When a worker looks at `next` and `replaced` again. */
+  readonly checkAt: number;
+  /** The jobs that may not have ended. There are several only after the key has expired, or around a replacement. */
+  readonly sent: readonly SentJob[];
+  /** The latest replacement. A transaction may commit an earlier one after it. */
+  readonly replacement?: { readonly id: string; readonly order: PushOrder } | undefined;
+  /** The retention of the last job's status, once that job has ended. */
+  readonly keepSeconds?: number | undefined;
+}
+
+export type KeyView = RecordView<KeyState>;
+
+export const UNUSED_KEY: KeyState = { lastId: '', next: null, replaced: [], checkAt: 0, sent: [] };
+
+/** A push in a transaction, which can only create records. It becomes `next` of its key after the commit. */
+export interface Intent extends Pick<NextJob, 'template' | 'replaces'> {
+  readonly key: string;
+  readonly producerMs: number;
+}
+
+/** A key's record is named by its queue and its hash. */
+export function keyIdOf(queue: string, hash: string): string {
+  return `${queue}:${hash}`;
+}
+
+export function partsOf(key: string): readonly [queue: string, hash: string] {
+  return key.split(':') as [string, string];
+}
+
+/** Returns the id of the record of a job's key, or null if the job has no key. */
+export function keyOf({ queue, header, body }: NewJob | QueuedJob): string | null {
+  const hash = header.uniqueKey ?? (typeof body === 'string' ? null : body.key);
+  return hash == null ? null : keyIdOf(queue, hash);
+}
+
+export function idOf(next: Pick<NextJob, 'template'> | null | undefined): string | undefined {
+  return next?.template.body.id;
+}
+
+/** The groups in which the keys of a queue are listed: with a `next` job, with only `sent` jobs, or with neither. */
+export function groupOf(queue: string, stage: 'waiting' | 'sent' | 'ended'): string {
+  return `keys:${stage}:${queue}`;
+}
+
+const NEXT = v.object({ template: TEMPLATE, dueAt: v.number() });
+const SCHEMA = v.object({
+  lastId: v.string(),
+  next: v.nullable(NEXT),
+  replaced: v.array(NEXT),
+  checkAt: v.number(),
+  sent: v.array(v.object({ id: v.string(), dueAt: v.number() })),
+});
+
+/** A job never expires before it is pushed, however long the workers are down. */
+export function keyRecordType(kind: string, keyExpirySeconds: number): RecordType<KeyState> {
+  const storage = ({ next, replaced, checkAt, sent, keepSeconds }: KeyState, key: string): Storage | null => {
+    const listed = (stage: Parameters<typeof groupOf>[1], position = 0) => ({
+      listed: { group: groupOf(partsOf(key)[0], stage), position },
+    });
+    if (next !== null) return { due: { at: checkAt }, ...listed('waiting') };
+    if (replaced.length > 0) return { due: { at: checkAt } };
+    if (sent.length > 0) {
+      const delaySeconds = Math.max(0, ...sent.map(({ dueAt }) => dueAt - Date.now())) / 1_000;
+      return { expires: keptFor(UNFINISHED_SECONDS + delaySeconds + keyExpirySeconds), ...listed('sent') };
+    }
+    if (keepSeconds === undefined) return { expires: keptFor(UNFINISHED_SECONDS) };
+    return keepSeconds === 0 ? null : { expires: keptFor(keepSeconds), ...listed('ended', -Date.now()) };
+  };
+  return { kind, prefix: KEY_PREFIX, schema: SCHEMA, storage };
+}
+
+/** An intent is named by its job's id, and listed under its key. */
+export function intentRecordType(kind: string): RecordType<Intent> {
+  return {
+    kind,
+    prefix: INTENT_PREFIX,
+    schema: v.object({ key: v.string(), template: TEMPLATE, producerMs: v.number() }),
+    storage: ({ key, producerMs }) => ({
+      due: { inMs: 0 },
+      listed: { group: key, position: Math.floor(producerMs * 1_000) },
+    }),
+  };
+}

@@ -1,0 +1,222 @@
+import {
+  type ClearFilter,
+  InvalidQueueArgumentException,
+  type NewJob,
+  type QueuedJob,
+  type StoreOptions,
+  type StoreOutcome,
+} from '../../contract/index.js';
+import {
+  type Feature,
+  hashUniqueKey,
+  ignoreOutage,
+  type JobEnd,
+  type KeyStore,
+  type OnDuplicate,
+  type PushRequest,
+  type QueueConnection,
+} from '../../queue/index.js';
+import { isAhead } from '../../state/index.js';
+import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
+import { cancelUnlessRunning, isFinished, type JobRecord, stateIn, type Tracker } from '../tracking/index.js';
+import { FoundJob } from './found-job.js';
+import { type Holder, Holders } from './holders.js';
+import { Intents } from './intents.js';
+import { groupOf, idOf, keyIdOf, keyOf, type KeyState, type KeyView, UNUSED_KEY } from './key-record.js';
+import { ended, KeyRuns } from './key-runs.js';
+import { KeyedPushes, type KeyParts } from './keyed-pushes.js';
+import { NextJobs } from './next-jobs.js';
+import { rescheduleInRecord } from './reschedule.js';
+
+/** The unique keys of one connection (ADR 0061). */
+export class Keys implements WorkerFeature, KeyStore {
+  readonly #parts: KeyParts;
+  readonly #pushes: KeyedPushes;
+  /** The queues of this process's workers. */
+  readonly #queues = new Set<string>();
+
+  constructor(connection: QueueConnection, tracker: Tracker) {
+    const holders = new Holders(connection, tracker);
+    const nextJobs = new NextJobs(connection, tracker, holders);
+    this.#parts = { connection, tracker, holders, nextJobs, intents: new Intents(connection, nextJobs) };
+    this.#pushes = new KeyedPushes(this.#parts);
+    connection.keys = this;
+    connection.timers.onClockBack.push(async (isCertain) => void (isCertain && (await this.#repairTimes())));
+    tracker.onCancel.push((id, record) => this.#dropCancelled(id, record).catch(() => undefined));
+    tracker.onReschedule = (id, record, delaySeconds) =>
+      rescheduleInRecord(this.#parts, id, record, delaySeconds);
+  }
+
+  /** Pushes a job that joins or replaces. */
+  async push(request: PushRequest): Promise<string | null> {
+    const { requests, store } = this.#prepare([request]);
+    return this.#parts.connection.pusher.push(requests[0] as PushRequest, store);
+  }
+
+  /** Pushes jobs of which some join or replace. */
+  async pushMany(given: readonly PushRequest[]): Promise<(string | null)[]> {
+    const { requests, store } = this.#prepare(given);
+    return this.#parts.connection.pusher.pushMany(requests, store);
+  }
+
+  store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {
+    return this.#pushes.store(jobs, options);
+  }
+
+  /** An outage of the state store must not hide the backend's counts. */
+  countDelayed(queue: string): Promise<number> | undefined {
+    if (!this.#parts.holders.areInStateStore) return undefined;
+    const { client, kind } = this.#parts.nextJobs.records;
+    return client.store.count(kind, groupOf(queue, 'waiting')).catch(() => 0);
+  }
+
+  /** Returns the job that has a key or waits for it, or else the last tracked job that had it. */
+  async find<Result>(queue: string, uniqueKey: string): Promise<FoundJob<Result> | null> {
+    const { connection, holders, intents } = this.#parts;
+    // A backend that runs the job inside the push has no job to find.
+    if (!connection.backend.capabilities.delivers) return null;
+    holders.assertFindable('find()');
+    const key = keyIdOf(queue, hashUniqueKey(uniqueKey));
+    await intents.applyAll(key);
+    // A job that moves between the record and the queue is missed by one look, and then the record has changed.
+    for (let view = await this.#read(key); ;) {
+      const current = await this.#currentOf(key, view.value);
+      const last = current === null ? await this.#lastOf(view.value) : null;
+      const latest = current === null ? await this.#read(key) : view;
+      const found = current ?? last;
+      if (latest.record?.version === view.record?.version)
+        return found && new FoundJob(this.#parts, queue, found);
+      view = latest;
+    }
+  }
+
+  /** Lets a failed job have its key again, and returns false if another job has it. A backend with keys decides itself. */
+  async retake(job: QueuedJob): Promise<boolean> {
+    const key = keyOf(job);
+    if (key === null || job.body.key === undefined) return true;
+    let isFree = true;
+    await this.#parts.nextJobs.records.update(key, async (stored, { now }) => {
+      const state = stored ?? UNUSED_KEY;
+      isFree = ((await this.#currentOf(key, state))?.id ?? job.id) === job.id;
+      return isFree ? { ...state, lastId: job.id, sent: [{ id: job.id, dueAt: now }] } : undefined;
+    });
+    return isFree;
+  }
+
+  inWorker(worker: WorkerContext): Feature {
+    for (const queue of worker.options.queues) this.#queues.add(queue);
+    return new KeyRuns(this.#parts, worker);
+  }
+
+  recordEnd(job: QueuedJob, end: JobEnd): Promise<unknown> | undefined {
+    const { connection, tracker, nextJobs } = this.#parts;
+    const key = keyOf(job);
+    if (key === null || job.body.track === undefined || !connection.hasStateStore) return undefined;
+    // A job that fails without a delivery was rejected, so it never had its key.
+    const isHolder = job.body.key === undefined && (end.state !== 'failed' || job.handle !== null);
+    return nextJobs.records.update(key, (stored) => {
+      const state = isHolder && !stored?.next ? { ...(stored ?? UNUSED_KEY), lastId: job.id } : stored;
+      return state && ended(state, job.id, tracker.records.retentionOf(job));
+    });
+  }
+
+  /** Cancels the jobs that wait for a key, and those whose key would outlive their message. Returns how many waited. */
+  async beforeClear(queue: string, { state: wanted, pushedBefore }: ClearFilter = {}): Promise<number> {
+    const { connection, tracker, holders, nextJobs } = this.#parts;
+    if (!connection.hasStateStore) return 0;
+    let count = 0;
+    const cancel = async (job: Holder | null): Promise<boolean> => {
+      const isOld =
+        pushedBefore === undefined || (job?.status?.value?.pushedAt ?? Infinity) < pushedBefore.getTime();
+      if (job === null || !isOld || (wanted !== undefined && (wanted === 'delayed') !== (job.runAt !== null)))
+        return false;
+      return (await cancelUnlessRunning(tracker, job.id, null)).value?.state === 'cancelled';
+    };
+    const visit = async (key: string, view: KeyView): Promise<void> => {
+      await Promise.all((await holders.inRecord(view.value ?? UNUSED_KEY)).map(cancel));
+      if (!(await cancel(await nextJobs.waitingIn(view.value)))) return;
+      count += 1;
+      await nextJobs.advance(key, view);
+    };
+    await nextJobs.records.forEach(groupOf(queue, 'waiting'), visit);
+    if (holders.areInStateStore) await nextJobs.records.forEach(groupOf(queue, 'sent'), visit);
+    return count;
+  }
+
+  /** Checks what does not need the encoded jobs. The pusher gets the requests without their `onDuplicate`. */
+  #prepare(given: readonly PushRequest[]) {
+    const { connection, holders } = this.#parts;
+    const { delivers } = connection.backend.capabilities;
+    const policies: OnDuplicate[] = [];
+    const requests = given.map((request): PushRequest => {
+      const { onDuplicate = 'drop', ...options } = request.options;
+      policies.push(onDuplicate);
+      if (onDuplicate === 'drop') return request;
+      const what = `${request.call}: onDuplicate: '${onDuplicate}'`;
+      if (options.debounce !== undefined)
+        throw new InvalidQueueArgumentException(
+          `${what} cannot be combined with debounce. Remove one of them.`,
+        );
+      if (options.uniqueKey === undefined && typeof Reflect.get(request.job, 'uniqueKey') !== 'function') {
+        throw new InvalidQueueArgumentException(
+          `${what} needs a unique key. Add the option uniqueKey, or give ${request.definition.name} a uniqueKey() method.`,
+        );
+      }
+      if (!delivers) return { ...request, options };
+      holders.assertFindable(what);
+      if (onDuplicate === 'join') return { ...request, options };
+      connection.state(what);
+      return { ...request, options: { ...options, track: options.track || true } };
+    });
+    const store = (jobs: readonly NewJob[], options?: StoreOptions) =>
+      this.#pushes.store(jobs, options, policies);
+    return { requests, store: delivers ? store : undefined };
+  }
+
+  async #read(key: string): Promise<KeyView> {
+    const { connection, nextJobs } = this.#parts;
+    return connection.hasStateStore ? nextJobs.records.read(key) : { now: 0, record: null, value: null };
+  }
+
+  async #currentOf(key: string, state: KeyState | null): Promise<Holder | null> {
+    const { holders, nextJobs } = this.#parts;
+    const waiting = await nextJobs.waitingIn(state);
+    if (waiting !== null) return waiting;
+    if (!holders.areInStateStore) return holders.inBackend(key);
+    return (await holders.inRecord(state ?? UNUSED_KEY)).findLast(({ hasExpired }) => !hasExpired) ?? null;
+  }
+
+  /** A job that has not finished and has lost its key was cleared or purged. */
+  async #lastOf(state: KeyState | null): Promise<Holder | null> {
+    if (!state?.lastId) return null;
+    const status = await this.#parts.holders.readStatus(state.lastId);
+    const { value } = status;
+    if (value === null || value.isTemporary || !isFinished(stateIn(status) ?? value.state)) return null;
+    return { id: state.lastId, name: value.name, isTracked: true, status, runAt: null };
+  }
+
+  /** A job that is cancelled while it waits for its key never reaches a queue. */
+  async #dropCancelled(id: string, { queue, uniqueKey, startedAt }: JobRecord): Promise<void> {
+    if (uniqueKey === undefined || startedAt !== undefined) return;
+    const { nextJobs, intents } = this.#parts;
+    const key = keyIdOf(queue, uniqueKey);
+    await intents.applyAll(key).catch(ignoreOutage);
+    const view = await nextJobs.records.read(key);
+    if (idOf(view.value?.next) === id) await nextJobs.advance(key, view);
+  }
+
+  /** A job that was pushed while the store's clock was ahead waits from now. */
+  async #repairTimes(): Promise<void> {
+    const { records } = this.#parts.nextJobs;
+    const repair = (state: KeyState | null, { record, now }: KeyView) => {
+      if (!state?.next || record === null || !isAhead(record.updatedAt, now)) return undefined;
+      return {
+        ...state,
+        checkAt: now,
+        next: { ...state.next, dueAt: state.next.dueAt - (record.updatedAt - now) },
+      };
+    };
+    for (const queue of this.#queues)
+      await records.forEach(groupOf(queue, 'waiting'), (key, view) => records.update(key, repair, view));
+  }
+}

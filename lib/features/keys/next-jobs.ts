@@ -1,0 +1,323 @@
+import { isRejection, type NewJob, QueueServerException, type StoreOutcome } from '../../contract/index.js';
+import { ignoreOutage, type JobEnd, jobIn, type QueueConnection } from '../../queue/index.js';
+import {
+  isAhead,
+  type JobTemplate,
+  newJobOf,
+  pushPending,
+  type PushTarget,
+  Records,
+  type Report,
+  type StateView,
+  staysPending,
+  TIMER_LEASE_MS,
+} from '../../state/index.js';
+import {
+  cancelUnlessRunning,
+  isFinished,
+  removeCancelled,
+  type Tracker,
+  waitingRecordOf,
+} from '../tracking/index.js';
+import { hasEnded, type Holder, type Holders, isWanted, type ReadStatus } from './holders.js';
+import {
+  idOf,
+  KEY_PREFIX,
+  keyRecordType,
+  type KeyState,
+  type KeyView,
+  type NextJob,
+  type PushOrder,
+  UNUSED_KEY,
+} from './key-record.js';
+
+/** How often a job that waits for a running holder checks on it. The holder's worker usually pushes it sooner. */
+const BLOCKED_CHECK_MS = 1_000;
+/** The first is the job that was stored before a write. The others came with that write, and their pushes cancel them. */
+const MAX_REPLACED = 100;
+const MAX_BLOCKED_KEYS = 1_000;
+
+/** A job that asks for a key. */
+export interface Offer {
+  readonly key: string;
+  readonly template: JobTemplate;
+  readonly onDuplicate: 'drop' | 'join' | 'replace';
+  /** Set if the job was pushed earlier, in a transaction. */
+  readonly order?: PushOrder;
+}
+
+/** `duplicate` names the job that has the key, or will have it. */
+export type KeyOutcome = StoreOutcome & { readonly holder?: Holder };
+
+/** Returns the fields of a record that change. */
+type Change = (next: NextJob, now: number, current: KeyState) => Partial<KeyState>;
+
+/** The time of a push in this process. No two are the same. */
+export function producerMs(): number {
+  return (lastProducerMs = Math.max(Date.now(), lastProducerMs + 0.001));
+}
+
+let lastProducerMs = 0;
+
+/**
+ * The jobs that wait in the record of their key until it is free (ADR 0061). A job is written there before its predecessor
+ * is removed, so a crash never loses both. On a backend without unique keys, every keyed job passes through here and waits
+ * out its delay here.
+ */
+export class NextJobs {
+  readonly records: Records<KeyState>;
+  /** The keys whose next job this process saw waiting for a holder. An untracked holder has no other way to learn that. */
+  readonly blocked = new Set<string>();
+  readonly #connection: QueueConnection;
+  readonly #tracker: Tracker;
+  readonly #holders: Holders;
+  readonly #target: PushTarget;
+
+  constructor(connection: QueueConnection, tracker: Tracker, holders: Holders) {
+    const { timers, settings, backend } = connection;
+    this.#connection = connection;
+    this.#tracker = tracker;
+    this.#holders = holders;
+    this.records = new Records(
+      () => connection.state('A job with a unique key'),
+      keyRecordType(timers.kind, settings.uniqueKeyExpirySeconds),
+    );
+    this.#target = {
+      push: (jobs) => backend.store(holders.areInStateStore ? jobs.map(withoutKey) : jobs),
+      reject: async (job, error) => this.#recordEnd(job, { state: 'failed', error }),
+    };
+    timers.on(KEY_PREFIX, async (key, view, report) => {
+      const known = this.records.viewOf(view);
+      if (known.value === null) await this.records.update(key, (state) => (state ? undefined : null), known);
+      else await this.advance(key, known, report);
+    });
+  }
+
+  /** Returns the job that waits in a record, unless it has ended. */
+  async waitingIn(state: KeyState | null, read = this.#holders.readStatus): Promise<Holder | null> {
+    if (!state?.next) return null;
+    const { template, dueAt } = state.next;
+    const status = await read(template.body.id);
+    const runAt = dueAt > status.now ? new Date(dueAt) : null;
+    const holder = {
+      id: template.body.id,
+      name: template.body.class,
+      isTracked: isWanted(template.body.track),
+      status,
+      runAt,
+    };
+    return hasEnded(holder) ? null : holder;
+  }
+
+  /** Writes a job into its key's record, unless it is a duplicate. Returns the record if that job is now its `next`. */
+  async write(offer: Offer, read?: ReadStatus): Promise<{ holder: Holder } | { view: KeyView | null }> {
+    const { key, template, onDuplicate } = offer;
+    const { id } = template.body;
+    const pushedMs = producerMs();
+    let [holder, isKnown] = [null as Holder | null, false];
+    const view = await this.records.update(key, async (stored, { now }) => {
+      const state = stored ?? UNUSED_KEY;
+      const { next, replacement } = state;
+      const order = offer.order ?? [now, pushedMs];
+      holder = null;
+      isKnown = idOf(next) === id || replacement?.id === id || state.sent.some((each) => each.id === id);
+      if (isKnown) return undefined;
+      if (offer.order && onDuplicate === 'replace' && replacement && isBefore(order, replacement.order, now))
+        return undefined;
+      let active = await this.#holders.inRecord(state, read);
+      if (onDuplicate !== 'replace') {
+        active = active.filter(({ hasExpired }) => !hasExpired);
+        const joinable = active.findLast((each) => onDuplicate === 'drop' || !hasEnded(each));
+        holder = (await this.waitingIn(state, read)) ?? joinable ?? null;
+        if (holder !== null) return undefined;
+      }
+      const dueAt = order[0] + Math.ceil((template.delaySeconds ?? 0) * 1_000);
+      return {
+        lastId: id,
+        next: { template, dueAt, replaces: onDuplicate === 'replace' },
+        replaced: [...state.replaced, ...(next ? [withoutData(next)] : [])].slice(0, MAX_REPLACED),
+        checkAt: now + TIMER_LEASE_MS,
+        sent: state.sent.filter((job) => active.some((each) => each.id === job.id)),
+        replacement: onDuplicate === 'replace' ? { id, order } : replacement,
+      };
+    });
+    if (holder !== null) return { holder };
+    if (idOf(view.value?.next) === id) return { view };
+    // A later push replaced this job in the same write, or before its transaction committed.
+    if (!isKnown) await this.#cancel({ template });
+    return { view: null };
+  }
+
+  /** Writes a job into its key's record, and pushes it if it can. Once it is written, a worker completes what fails here. */
+  async push(offer: Offer, read?: ReadStatus): Promise<KeyOutcome> {
+    const written = await this.write(offer, read);
+    if ('holder' in written) return { status: 'duplicate', holder: written.holder };
+    const report: Report = ({ error }) => {
+      if (error instanceof QueueServerException) this.#warnOfDelay(error);
+    };
+    const outcome =
+      written.view &&
+      (await this.advance(offer.key, written.view, report).catch((error: unknown) => {
+        ignoreOutage(error);
+        this.#warnOfDelay(error as Error);
+      }));
+    return outcome && isRejection(outcome) ? outcome : { status: 'applied' };
+  }
+
+  /** Does whatever a record asks for and is possible now. Any number of processes may call it at once. */
+  async advance(key: string, known: StateView, report?: Report, tries = 3): Promise<StoreOutcome | void> {
+    let view = this.records.viewOf(known);
+    const { value: state } = view;
+    if (state === null || (state.next === null && state.replaced.length === 0)) return;
+    const id = idOf(state.next);
+    const done = new Set(state.replaced.map(idOf));
+    /** Changes the record if it still has the same next job, and returns whether it had. */
+    const change = async (of: Change): Promise<boolean> => {
+      let changes = null as Partial<KeyState> | null;
+      const apply = (current: KeyState | null, { now }: KeyView) => {
+        const replaced = current?.replaced.filter((each) => !done.has(idOf(each))) ?? [];
+        changes =
+          current?.next && idOf(current.next) === id ? of(current.next, now, { ...current, replaced }) : null;
+        if (current === null || (changes === null && replaced.length === current.replaced.length))
+          return undefined;
+        return { ...current, replaced, ...changes };
+      };
+      view = await this.records.update(key, apply, view);
+      return changes !== null;
+    };
+    this.blocked.delete(key);
+    await Promise.all(state.replaced.map((each) => this.#cancel(each)));
+    const step = state.next && (await this.#prepare(key, state, state.next));
+    if (step === 'free') {
+      const outcome = await this.#send(change, report);
+      return outcome?.status === 'duplicate' && tries > 1
+        ? this.advance(key, view, report, tries - 1)
+        : outcome;
+    }
+    if (step === 'cancelled') {
+      // The job leaves the record before its status may expire.
+      await change((next, _, { replaced }) => ({
+        next: null,
+        replaced: [...replaced, withoutData(next)],
+        keepSeconds: this.#tracker.records.retentionOf(next.template),
+      }));
+      return this.advance(key, view, report);
+    }
+    if (step === 'blocked') {
+      if (this.blocked.size >= MAX_BLOCKED_KEYS) this.blocked.clear();
+      this.blocked.add(key);
+    }
+    await change((_, now) => (step === 'blocked' ? { checkAt: now + BLOCKED_CHECK_MS } : { next: null }));
+  }
+
+  /** Evicts the holders that the next job replaces, and returns what keeps that job from being pushed. */
+  async #prepare(
+    key: string,
+    state: KeyState,
+    next: NextJob,
+  ): Promise<'free' | 'blocked' | 'cancelled' | 'pushed'> {
+    const { queue, body } = next.template;
+    const holders = this.#holders;
+    const [{ value: own }, found] = await Promise.all([
+      holders.readStatus(body.id),
+      holders.areInStateStore
+        ? holders.inRecord(state)
+        : holders.inBackend(key).then((each) => (each ? [each] : [])),
+    ]);
+    if (own === null)
+      await this.#tracker.create([{ id: body.id, record: waitingRecordOf(newJobOf(next.template)) }]);
+    const isCancelled = own?.state === 'cancelled';
+    if (isCancelled && next.sendingUntil !== undefined) return 'cancelled';
+    if (!isCancelled && own !== null && (own.startedAt !== undefined || isFinished(own.state)))
+      return 'pushed';
+    if (!isCancelled && found.some(({ id, stored }) => stored !== undefined && id === body.id))
+      return 'pushed';
+    const others = found.filter(({ id, hasExpired }) => id !== body.id && (next.replaces || !hasExpired));
+    let isFree = others.length === 0;
+    // A holder may be a later replacement, unless this job is still the next one after that holder was seen.
+    if (!isFree && next.replaces && idOf((await this.records.read(key)).value?.next) === body.id) {
+      for (const holder of others) holders.warnOfOtherClass(queue, body.class, holder, 'replaced');
+      isFree = (await Promise.all(others.map((holder) => holders.evict(holder)))).every(Boolean);
+    }
+    if (isCancelled) return 'cancelled';
+    return isFree ? 'free' : 'blocked';
+  }
+
+  /** Pushes the next job, unless another process does or it is not due on a backend that could not reschedule it. */
+  async #send(change: (of: Change) => Promise<boolean>, report?: Report): Promise<StoreOutcome | void> {
+    const { areInStateStore } = this.#holders;
+    const leased = (next: NextJob, now: number) => ({
+      next: { ...next, sendingUntil: now + TIMER_LEASE_MS },
+      checkAt: now + TIMER_LEASE_MS,
+    });
+    let job = null as JobTemplate | null;
+    const isOwn = await change((next, now, { sent }) => {
+      const { template, dueAt, sendingUntil = 0 } = next;
+      job = null;
+      if (sendingUntil > now && !isAhead(sendingUntil, now)) return { checkAt: sendingUntil };
+      if (areInStateStore && dueAt > now) return { checkAt: dueAt };
+      job = { ...template, delaySeconds: Math.max(dueAt - now, 0) / 1_000 };
+      const { id, dueAt: expiry } = template.body;
+      if (!areInStateStore || sent.some((each) => each.id === id)) return leased(next, now);
+      return {
+        ...leased(next, now),
+        sent: [...sent, { id, dueAt: now, ...(expiry !== undefined && { expires: true }) }],
+      };
+    });
+    if (!isOwn || job === null) return;
+    const { id } = job.body;
+    const [outcome] = (await pushPending(this.#target, [job], () => change(leased))) as [StoreOutcome];
+    if ('error' in outcome) report?.({ event: 'timer.failed', id, error: outcome.error });
+    if (outcome.status === 'applied') report?.({ event: 'timer.fired', id });
+    if (staysPending(outcome)) return outcome;
+    const isStillNext = await change((next, now) =>
+      outcome.status === 'duplicate'
+        ? { next: { ...next, sendingUntil: undefined }, checkAt: now + BLOCKED_CHECK_MS }
+        : { next: null },
+    );
+    if (isStillNext) return outcome;
+    // A job that was cancelled on its way would hold the key until it is due.
+    const { value } = await this.#holders.readStatus(id);
+    if (value?.state !== 'cancelled') return outcome;
+    if (outcome.status === 'applied') await removeCancelled(this.#tracker, id, value, 'newest');
+    else await this.#cancel({ template: job });
+    return outcome;
+  }
+
+  /** A job that may be in its queue keeps its status until it has left it. */
+  async #cancel({ template, sendingUntil }: Pick<NextJob, 'template' | 'sendingUntil'>): Promise<void> {
+    const { id } = template.body;
+    const wasSent = sendingUntil !== undefined;
+    const { value } = await cancelUnlessRunning(this.#tracker, id, wasSent ? 'newest' : null);
+    if (wasSent || !value?.isQueued || value.startedAt !== undefined) return;
+    await this.#recordEnd(newJobOf(template), { state: 'cancelled' });
+    await this.#tracker.records.dequeued(id);
+  }
+
+  /** The job never held its key, so it ends without one. */
+  async #recordEnd(stored: NewJob, end: JobEnd): Promise<void> {
+    const job = jobIn(withoutKey(stored));
+    if (job !== null) await this.#connection.recordEnd(job, end);
+  }
+
+  #warnOfDelay(error: Error): void {
+    this.#connection.warnOnce(
+      `A job with a unique key waits in the state store, because it could not be pushed yet. A worker will push it. ${error.message}`,
+      'next job',
+    );
+  }
+}
+
+/** A time that is ahead of the store's clock was written while that clock was wrong. */
+function isBefore([storeMs, ownMs]: PushOrder, other: PushOrder, now: number): boolean {
+  return other[0] <= now && (storeMs - other[0] || ownMs - other[1]) < 0;
+}
+
+function withoutKey(job: NewJob): NewJob {
+  return { ...job, header: { ...job.header, uniqueKey: null } };
+}
+
+function withoutData(next: NextJob): NextJob {
+  const { template } = next;
+  return { ...next, template: { ...template, body: { ...template.body, args: {}, metadata: {} } } };
+}

@@ -1,0 +1,78 @@
+import { QueueNotAdministrableException } from '../../contract/index.js';
+import { sleep } from '../../internal/time.js';
+import { staysPending, TIMER_LEASE_MS } from '../../state/index.js';
+import { type JobRecord, stateIn } from '../tracking/index.js';
+import { redeliveryTime } from './holders.js';
+import { idOf, keyIdOf, type KeyState, type SentJob } from './key-record.js';
+import type { KeyParts } from './keyed-pushes.js';
+
+const SENDING_POLL_MS = 50;
+
+/** Reschedules a job that its key's record knows, and returns null for any other. */
+export async function rescheduleInRecord(
+  parts: KeyParts,
+  id: string,
+  record: JobRecord,
+  delaySeconds: number,
+): Promise<boolean | null> {
+  if (record.uniqueKey === undefined) return null;
+  const { nextJobs, intents, tracker } = parts;
+  const key = keyIdOf(record.queue, record.uniqueKey);
+  await intents.applyAll(key);
+  for (;;) {
+    let isMoved = false;
+    const view = await nextJobs.records.update(key, (state, { now }) => {
+      const next = state?.next;
+      isMoved = idOf(next) === id && next?.sendingUntil === undefined;
+      if (!state || !next || !isMoved) return undefined;
+      const { template } = next;
+      const delayMs = Math.ceil(delaySeconds * 1_000);
+      const body =
+        template.body.dueAt === undefined ? template.body : { ...template.body, dueAt: Date.now() + delayMs };
+      const moved = { ...next, template: { ...template, body, delaySeconds }, dueAt: now + delayMs };
+      return { ...state, next: moved, checkAt: Math.min(state.checkAt, now + TIMER_LEASE_MS) };
+    });
+    if (isMoved) {
+      await tracker.records.keepThrough(id, delaySeconds);
+      await nextJobs.advance(key, view);
+      return true;
+    }
+    const sent = view.value?.sent.find((each) => each.id === id);
+    if (sent !== undefined) return postpone(parts, key, sent, delaySeconds);
+    if (idOf(view.value?.next) !== id) return null;
+    // The job is on its way to the queue, where it can be rescheduled.
+    const outcome = await nextJobs.advance(key, view);
+    if (outcome && 'error' in outcome && staysPending(outcome)) throw outcome.error;
+    await sleep(SENDING_POLL_MS);
+  }
+}
+
+/** A broker's message cannot be changed. The record gets the later time, and a worker requeues the job until then. */
+async function postpone(parts: KeyParts, key: string, sent: SentJob, delaySeconds: number): Promise<boolean> {
+  const { connection, holders, nextJobs } = parts;
+  const status = await holders.readStatus(sent.id);
+  if (stateIn(status) !== 'waiting') return false;
+  const dueAt = status.now + Math.ceil(delaySeconds * 1_000);
+  const { maxReleaseDelaySeconds } = connection.backend.capabilities;
+  const problems = [
+    [dueAt < redeliveryTime(status), 'cannot deliver it before its delay there has ended'],
+    [delaySeconds > maxReleaseDelaySeconds, `can delay it by at most ${maxReleaseDelaySeconds} seconds`],
+    [delaySeconds > 0 && sent.expires, 'cannot move its expiry'],
+  ] as const;
+  const [, problem] = problems.find(([applies]) => applies) ?? [];
+  if (problem !== undefined) {
+    throw new QueueNotAdministrableException(
+      `reschedule(): the job was already sent to ${connection.description}, which ${problem}. Push it again with ` +
+        "onDuplicate: 'replace'.",
+    );
+  }
+  const write = (job: SentJob) => (state: KeyState | null) =>
+    state && { ...state, sent: state.sent.map((each) => (each.id === job.id ? job : each)) };
+  await nextJobs.records.update(key, write({ ...sent, dueAt, isPostponed: true }));
+  const { value } = await holders.readStatus(sent.id);
+  // A delivery that began in the meantime may have read the record before this write.
+  if (value?.state === 'waiting' || (value?.state === 'running' && value.run === status.value?.run))
+    return true;
+  await nextJobs.records.update(key, write(sent));
+  return false;
+}
