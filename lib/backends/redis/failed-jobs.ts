@@ -88,11 +88,12 @@ export class FailedJobs {
     return false;
   }
 
-  async flush(queue: string | undefined): Promise<number> {
+  async flush(queue: string | undefined, before?: Date): Promise<number> {
+    const latest = before === undefined ? '+inf' : `(${before.getTime()}000`;
     let deleted = 0;
     for (const name of await this.#queuesOf(queue)) {
       deleted += await deleteInBatches(BATCH_SIZE, (limit) =>
-        this.#keyspace.run('flushFailed', name, [limit]),
+        this.#keyspace.run('flushFailed', name, [limit, latest]),
       );
     }
     return deleted;

@@ -8,74 +8,85 @@ import {
   placeOfCursor,
   type StoredJob,
 } from '../../contract/index.js';
+import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 import { readMember } from './member.js';
 
-/** The most members that one script searches. Ids are not indexed, so finding a job scans its queue. */
-const SCAN_SIZE = 1_000;
+/** How many values of each key a search for the `newest` jobs scans. */
+const NEWEST = 2_000;
 
-/** The keys to search, each with the state of a job in it whose score is in the future. */
-const STATES = {
-  delayed: 'delayed',
-  prioritized: 'ready',
-  pending: 'ready',
-  leased: 'reserved',
-  'group-delayed': 'delayed',
-  'group-ready': 'ready',
-  'group-leased': 'reserved',
-} as const;
+/** A scan can miss a job that an older worker moves meanwhile. A key whose job was deleted by hand is never found. */
+const MOST_SCANS_FOR_KEY = 5;
 
-interface FoundJob {
-  readonly key: string;
-  /** What the key holds for the job. */
-  readonly value: Buffer;
-  readonly job: StoredJob;
-}
+/** The result of scripts/find-job.lua. */
+type Found = number | [state: Buffer, member: Buffer, dueAt: Buffer, largeBody: Buffer];
 
-/** The cursor is an offset, so a job that moves between two pages may be listed twice or missed. */
+/**
+ * The cursor is an offset, so a job that moves between two pages may be listed twice or missed. Among ready jobs, it has a
+ * second offset for the keyed and tracked ones.
+ */
 export async function listJobs(keyspace: Keyspace, query: BrowseQuery): Promise<BrowsePage> {
   const { queue, state, limit } = query;
-  const skip = placeOfCursor(query.cursor, 0);
-  const reply = await keyspace.run<(Buffer | null)[]>('browse', queue, [state, skip, limit + 1]);
+  const [, first = query.cursor, second] = /^(\d+)-(\d+)$/.exec(query.cursor ?? '') ?? [];
+  const [skip, merged] = [placeOfCursor(first, 0), placeOfCursor(second, 0)];
+  const reply = await keyspace.run<(Buffer | null)[]>('browse', queue, [state, skip, limit + 1, merged]);
   const indexes = Array.from({ length: reply.length / 3 }, (_, index) => index);
   const jobsAt = (index: number): StoredJob[] => {
     const [member, dueAt, largeBody] = reply.slice(3 * index, 3 * index + 3);
     // A script that stopped between two writes can leave a token without a job.
     return member ? [storedJobOf(queue, state, member, dueAt, largeBody)] : [];
   };
-  const { jobs, cursor } = pageOf(indexes, limit, jobsAt, (index) => skip + index + 1);
+  const cursorAfter = (index: number): string => {
+    const mergedSoFar = state === 'ready' ? Number(reply[3 * index + 1]) : 0;
+    return `${skip + index + 1}${mergedSoFar > 0 ? `-${mergedSoFar}` : ''}`;
+  };
+  const { jobs, cursor } = pageOf(indexes, limit, jobsAt, cursorAfter);
   return { jobs: jobs.flat(), cursor };
+}
+
+/** Runs a script that includes scripts/parts/search.lua, until it returns something other than a cursor. */
+export async function runOnJob<Reply = number>(
+  keyspace: Keyspace,
+  script: 'findJob' | 'removeJob' | 'rescheduleJob',
+  {
+    queue,
+    id,
+    search,
+  }: { readonly queue: string; readonly id: string; readonly search?: JobSearch | undefined },
+  args: readonly Argument[] = [],
+): Promise<Reply> {
+  const depth = search === 'newest' ? NEWEST : '';
+  for (let cursor = ''; ;) {
+    const reply = await keyspace.run<Reply | Buffer>(script, queue, [id, depth, cursor, ...args]);
+    if (!Buffer.isBuffer(reply)) return reply;
+    cursor = String(reply);
+  }
 }
 
 export async function findJob(
   keyspace: Keyspace,
   queue: string,
   id: string,
-  search: JobSearch = 'all',
-): Promise<FoundJob | null> {
-  type Reply = [
-    found?: number,
-    member?: Buffer,
-    score?: Buffer,
-    isDue?: number,
-    largeBody?: Buffer,
-    value?: Buffer,
-  ];
-  const end = search === 'all' ? Infinity : 2 * SCAN_SIZE;
-  for (const [key, state] of Object.entries(STATES)) {
-    for (let from = 0; from < end; from += SCAN_SIZE) {
-      const reply = await keyspace.run<Reply>('findJob', queue, [key, id, from, SCAN_SIZE]);
-      const [found, member, score, isDue, largeBody, value] = reply;
-      if (found === undefined) break;
-      if (member === undefined || value === undefined) continue;
-      return {
-        key,
-        value,
-        job: storedJobOf(queue, isDue === 1 ? 'ready' : state, member, score, largeBody),
-      };
-    }
+  search?: JobSearch,
+): Promise<StoredJob | null> {
+  return jobOf(queue, await runOnJob<Found>(keyspace, 'findJob', { queue, id, search }, ['']));
+}
+
+export async function findByKey(
+  keyspace: Keyspace,
+  queue: string,
+  uniqueKey: string,
+): Promise<StoredJob | null> {
+  for (let scans = 1; ; scans += 1) {
+    const found = await runOnJob<Found>(keyspace, 'findJob', { queue, id: '' }, [uniqueKey]);
+    if (found !== -1 || scans === MOST_SCANS_FOR_KEY) return jobOf(queue, found);
   }
-  return null;
+}
+
+function jobOf(queue: string, found: Found): StoredJob | null {
+  if (typeof found === 'number') return null;
+  const [state, member, dueAt, largeBody] = found;
+  return storedJobOf(queue, String(state) as JobState, member, dueAt, largeBody);
 }
 
 function storedJobOf(

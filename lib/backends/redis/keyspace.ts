@@ -6,7 +6,15 @@ import { replyCodeOf } from './server-errors.js';
 type ScriptName = keyof typeof SCRIPTS;
 
 /** The keys of one queue. docs/redis.md describes them. */
-export type QueueKey = (typeof SCRIPTS)[ScriptName]['keys'][number];
+export type QueueKey = (typeof SCRIPTS)[ScriptName]['keys'][number] | 'locators';
+
+/** The keys that each script takes. See scripts/parts/locators-key.lua for the last one. */
+const KEYS = Object.fromEntries(
+  Object.entries(SCRIPTS).map(([name, { keys, source }]): [string, readonly QueueKey[]] => [
+    name,
+    source.includes('LOCATORS = KEYS[#KEYS]') ? [...keys, 'locators'] : keys,
+  ]),
+) as Record<ScriptName, readonly QueueKey[]>;
 
 /** The hash tag keeps the keys of a queue on one cluster node. */
 export function queueKey(prefix: string, queue: string, key: QueueKey): string {
@@ -67,9 +75,8 @@ export class Keyspace {
     args: readonly Argument[] = [],
     isSettlement = false,
   ): Promise<Reply> {
-    const script = SCRIPTS[name];
-    const keys = script.keys.map((key) => queueKey(this.#prefix, queue, key));
-    return runScript(this.#connection, script, keys, args, isSettlement);
+    const keys = KEYS[name].map((key) => queueKey(this.#prefix, queue, key));
+    return runScript(this.#connection, SCRIPTS[name], keys, args, isSettlement);
   }
 
   /** Runs a script that takes the key `pending` of each queue. A cluster rejects it. */

@@ -1,5 +1,12 @@
 import { randomBytes } from 'node:crypto';
-import { areUniform, delayMsOf, type JobHeader, type NewJob, type RawHeader } from '../../contract/index.js';
+import {
+  areUniform,
+  delayMsOf,
+  FEATURES_VERSION,
+  type JobHeader,
+  type NewJob,
+  type RawHeader,
+} from '../../contract/index.js';
 import { utf8Text } from '../../internal/utf8.js';
 import type { Argument } from './connection.js';
 
@@ -89,11 +96,24 @@ export function isLargerThan(bytes: number, text: string): boolean {
   return text.length * 3 > bytes && Buffer.byteLength(text) > bytes;
 }
 
+/** This may also be true for an untracked job with the word in its data, which only gives that job a locator. */
+function mentionsTracking(body: string): boolean {
+  return body.includes('"track"');
+}
+
+/**
+ * Returns the field of a large body in `bodies`, or '' for a small body. The id would not do: a chain's job that was
+ * stored twice has it twice, and the first to end would delete the body.
+ */
+export function refOf(body: string): string {
+  if (!isLargerThan(LARGEST_INLINE_BYTES, body)) return '';
+  return (mentionsTracking(body) ? 't' : '') + randomBytes(12).toString('hex');
+}
+
 /** Returns the 8 arguments that scripts/parts/store-job.lua reads for a new job. */
 export function argumentsOf(job: NewJob): Argument[] {
   const { id, header, body, delaySeconds } = job;
-  // The id would not do: a chain's job that was stored twice has it twice, and the first to end would delete the body.
-  const ref = isLargerThan(LARGEST_INLINE_BYTES, body) ? randomBytes(12).toString('hex') : '';
+  const ref = refOf(body);
   const head = `${headOf(header)}|${id}`;
   return [delayMsOf(delaySeconds), rankOf(job), header.uniqueKey ?? '', id, head, ref, body, job.group ?? ''];
 }
@@ -105,6 +125,7 @@ export function argumentsOf(job: NewJob): Argument[] {
 export function plainArgumentsOf(jobs: readonly NewJob[]): Argument[] | null {
   if (!areUniform(jobs) || jobs[0].delaySeconds !== 0 || rankOf(jobs[0]) !== 0) return null;
   if (jobs[0].group !== undefined) return null;
+  if (jobs[0].header.v >= FEATURES_VERSION && jobs.some(({ body }) => mentionsTracking(body))) return null;
   const lines: string[] = [];
   for (const { id, body } of jobs) {
     // A push writes no line breaks, but a job that is moved from another backend may contain them.

@@ -4,6 +4,7 @@ import {
   type BrowseQuery,
   type BrowsingBackend,
   type Capabilities,
+  type ClearFilter,
   type ClearingBackend,
   DATABASE_CAPABILITIES,
   delayMsOf,
@@ -13,6 +14,7 @@ import {
   type FailedJobsQuery,
   type Finding,
   type GroupingBackend,
+  type JobReschedule,
   type JobSearch,
   limitsOf,
   type LimitStatus,
@@ -37,12 +39,14 @@ import {
 } from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
 import { bindMembers } from '../../internal/bind-members.js';
+import { clearMatching } from './clear-matching.js';
 import { RedisConnection } from './connection.js';
 import { diagnoseRedis, durabilityWarnings } from './diagnose.js';
 import { FailedJobs } from './failed-jobs.js';
-import { findJob, listJobs } from './job-browser.js';
+import { findByKey, findJob, listJobs, runOnJob } from './job-browser.js';
 import { Keyspace, notificationChannel, queueKey } from './keyspace.js';
 import { readLimitStatus } from './limit-status.js';
+import { refOf } from './member.js';
 import { Notifications } from './notifications.js';
 import { importIoRedis } from './open-client.js';
 import { receiptOf, RedisReceipt } from './receipt.js';
@@ -212,6 +216,10 @@ export class RedisBackend
     );
   }
 
+  clearMatching(queue: string, filter: ClearFilter): Promise<number> {
+    return translated('clear()', clearMatching(this.#keyspace, queue, filter));
+  }
+
   async queues(): Promise<readonly string[]> {
     const names = await translated('queues()', this.#keyspace.queues());
     const replies = Promise.all(names.map((queue) => this.#keyspace.run('holdsJobs', queue)));
@@ -273,12 +281,20 @@ export class RedisBackend
     return translated('failed jobs', this.#failed.flush(queue));
   }
 
+  flushFailedBefore(time: Date, queue?: string): Promise<number> {
+    return translated('failed jobs', this.#failed.flush(queue, time));
+  }
+
   listJobs(query: BrowseQuery): Promise<BrowsePage> {
     return translated('browse()', listJobs(this.#keyspace, query));
   }
 
-  async findJob(queue: string, id: string, search?: JobSearch): Promise<StoredJob | null> {
-    return (await translated('browse()', findJob(this.#keyspace, queue, id, search)))?.job ?? null;
+  findJob(queue: string, id: string, search?: JobSearch): Promise<StoredJob | null> {
+    return translated('browse()', findJob(this.#keyspace, queue, id, search));
+  }
+
+  findByKey(queue: string, uniqueKey: string): Promise<StoredJob | null> {
+    return translated('find()', findByKey(this.#keyspace, queue, uniqueKey));
   }
 
   async uniqueKeyHolder(queue: string, uniqueKey: string): Promise<string | null> {
@@ -291,20 +307,30 @@ export class RedisBackend
   }
 
   async removeJob(queue: string, id: string, search?: JobSearch): Promise<boolean> {
-    const found = await translated('remove()', findJob(this.#keyspace, queue, id, search));
-    if (found === null || found.key.endsWith('leased')) return false;
-    const removed = await translated('remove()', this.#keyspace.run('removeJob', queue, [found.value]));
+    const reply = await translated('remove()', runOnJob(this.#keyspace, 'removeJob', { queue, id, search }));
     // A job that waited for its retry may have held its group.
-    if (found.key === 'group-delayed') this.#notifications.notify(queue);
-    return removed === 1;
+    if (reply === 2) this.#notifications.notify(queue);
+    return reply > 0;
   }
 
   async promoteJob(queue: string, id: string): Promise<boolean> {
-    const found = await translated('promote()', findJob(this.#keyspace, queue, id));
-    if (found === null || !found.key.endsWith('delayed')) return false;
-    const promoted = await translated('promote()', this.#keyspace.run('promoteJob', queue, [found.value]));
-    if (promoted === 1) this.#notifications.notify(queue);
-    return promoted === 1;
+    const reply = await translated(
+      'promote()',
+      runOnJob(this.#keyspace, 'rescheduleJob', { queue, id }, ['']),
+    );
+    if (reply === 1) this.#notifications.notify(queue);
+    return reply === 1;
+  }
+
+  async rescheduleJob(queue: string, id: string, change: JobReschedule): Promise<boolean> {
+    const { delaySeconds, body } = change;
+    const args = [delayMsOf(delaySeconds), ...(body === undefined ? [] : [refOf(body), body])];
+    const reply = await translated(
+      'reschedule()',
+      runOnJob(this.#keyspace, 'rescheduleJob', { queue, id }, args),
+    );
+    if (reply === 1 && this.#notifications.isDueSoon(change)) this.#notifications.notify(queue);
+    return reply === 1;
   }
 
   stateStore(): StateStore {

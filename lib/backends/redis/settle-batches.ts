@@ -3,6 +3,7 @@ import {
   delayMsOf,
   failedSettlement,
   followUpsOf,
+  retentionOf,
   type RetentionWarnings,
   type Settlement,
   type SettleOutcome,
@@ -69,7 +70,7 @@ export class SettleBatches {
   }
 
   async #sendSettlements(queue: string, settlements: readonly Settlement[]): Promise<SettleOutcome[]> {
-    const { failedJobs } = this.#settings;
+    const failedJobs = retentionOf(this.#settings.failedJobs, queue);
     const retention =
       failedJobs === null ? ['', ''] : [failedJobs.maxAgeSeconds * 1_000, failedJobs.maxCount];
     try {
@@ -90,7 +91,7 @@ export class SettleBatches {
   }
 }
 
-/** A token ends in "h" if its job holds a unique key or a large body, which the ack must free. */
+/** A token ends in "h" if its job has a unique key, a locator or a large body, which the ack must free. */
 function isPlainAck(settlement: Settlement): boolean {
   return (
     settlement.operation === 'ack' && settlement.followUps.length === 0 && !tokenOf(settlement).endsWith('h')

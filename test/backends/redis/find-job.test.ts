@@ -1,7 +1,7 @@
+import type { Redis } from 'ioredis';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { findJob } from '../../../lib/backends/redis/job-browser.js';
-import { type Keyspace, queueKey } from '../../../lib/backends/redis/keyspace.js';
-import { SCRIPTS } from '../../../lib/backends/redis/scripts.generated.js';
+import { findJob, runOnJob } from '../../../lib/backends/redis/job-browser.js';
+import { Keyspace, queueKey } from '../../../lib/backends/redis/keyspace.js';
 import { Tracker } from '../../../lib/features/tracking/index.js';
 import { isQueued } from '../../../lib/queue/index.js';
 import { FeatureFixture, wrap } from '../../support/feature-fixture.js';
@@ -10,22 +10,41 @@ import { isTested } from '../../support/servers.js';
 
 const uniqueKey = 'a'.repeat(64);
 
+/** A keyspace that calls `between` after each script. */
+function keyspaceWith(client: Redis, prefix: string, between: () => Promise<unknown>): Keyspace {
+  async function send(command: string, args: string[]): Promise<unknown> {
+    const reply = await client.callBuffer(command, ...args);
+    await between();
+    return reply;
+  }
+  return new Keyspace({ send } as never, prefix);
+}
+
 describe.runIf(isTested('redis'))('the search for a job', () => {
   it('finds a waiting job while workers take the jobs before it', async () => {
     const { prefix, client } = newPrefix();
     const backend = await openRedis({ prefix });
     const jobs = Array.from({ length: 2_100 }, () => newJob());
     await backend.store(jobs.map((job) => ({ ...job, header: { ...job.header, priority: 1, rank: 1 } })));
-    const keys = SCRIPTS.findJob.keys.map((key) => queueKey(prefix, 'mail', key));
-    const keyspace = {
-      async run(_script: string, _queue: string, args: string[]) {
-        const reply = await client.callBuffer('eval', SCRIPTS.findJob.source, keys.length, ...keys, ...args);
-        if (args[0] === 'prioritized') await client.zpopmin(queueKey(prefix, 'mail', 'prioritized'), 100);
-        return reply;
-      },
-    };
+    const keyspace = keyspaceWith(client, prefix, () =>
+      client.zpopmin(queueKey(prefix, 'mail', 'prioritized'), 100),
+    );
     const id = jobs[1_050]?.id as string;
-    expect(await findJob(keyspace as unknown as Keyspace, 'mail', id)).toMatchObject({ job: { id } });
+    expect(await findJob(keyspace, 'mail', id)).toMatchObject({ id });
+  });
+
+  it.each([
+    ['removeJob', []],
+    ['rescheduleJob', [60_000]],
+    ['rescheduleJob', ['']],
+  ] as const)('lets %s %j change a job that becomes ready meanwhile', async (script, args) => {
+    const { prefix, client } = newPrefix();
+    const backend = await openRedis({ prefix });
+    const jobs = Array.from({ length: 1_100 }, () => newJob({ delaySeconds: 3_600 }));
+    await backend.store(jobs);
+    const id = jobs[0]?.id as string;
+    const keyspace = keyspaceWith(client, prefix, () => backend.promoteJob('mail', id));
+    expect(await runOnJob(keyspace, script, { queue: 'mail', id }, args)).toBe(1);
   });
 
   it('gives up after the newest jobs of a backlog if it is asked to', async () => {

@@ -1,4 +1,4 @@
--- Acknowledges deliveries of one queue whose jobs have no unique key, large body or follow-ups.
+-- Acknowledges deliveries of one queue whose jobs have no locator, large body or follow-ups.
 -- KEYS: leased, running
 -- ARGV: their tokens.
 -- Result: 1 for each, or 0 if it is stale.

@@ -1,10 +1,10 @@
 -- Lists one page of a queue's jobs in one state. Ready jobs are in delivery order, first the plain ones and then those
 -- of each group. The due jobs and expired leases that no reserve has moved yet come last.
 -- KEYS: pending, delayed, leased, running, prioritized, bodies, group-ready, group-delayed, group-leased, group-running
--- ARGV: state (ready, delayed, reserved), offset, limit.
--- Result: three values for each job: member, due time in ms (empty for a ready job), large body (or empty). The member
--- is nil for a token without a job, which still counts towards the page.
--- @include now, member, groups, member-in
+-- ARGV: state (ready, delayed, reserved), offset, limit, how many of the jobs before the offset were merged into `pending`.
+-- Result: three values for each job: member, due time in ms, large body (or empty). The member is nil for a token without
+-- a job, which still counts towards the page. A ready job has, in place of the time, the fourth argument for the next page.
+-- @include now, member, ready, groups, member-in
 local skip, limit = tonumber(ARGV[2]), tonumber(ARGV[3])
 local page = {}
 
@@ -34,12 +34,15 @@ end
 
 if ARGV[1] == 'ready' then
   by_score(PRIORITIZED, '-inf', '(0')
-  if begins_in(redis.call('LLEN', PENDING)) then
-    local members = redis.call('LRANGE', PENDING, -skip - limit, -skip - 1)
-    for i = #members, 1, -1 do add(members[i], '') end
+  local listed, timed = redis.call('LLEN', PENDING), redis.call('ZCOUNT', PRIORITIZED, '0', '(' .. AFTER_TIMED)
+  if begins_in(listed + timed) then
+    local merged = math.max(skip - listed, math.min(tonumber(ARGV[4]), skip, timed))
+    local sorted = redis.call('ZRANGEBYSCORE', PRIORITIZED, '0', '(' .. AFTER_TIMED, 'LIMIT', merged, limit)
+    local members, counts = merge(sorted, redis.call('LRANGE', PENDING, merged - skip - limit, merged - skip - 1), limit)
+    for i, member in ipairs(members) do add(member, merged + counts[i]) end
     skip = 0
   end
-  by_score(PRIORITIZED, '0', '+inf')
+  by_score(PRIORITIZED, AFTER_TIMED, '+inf')
   by_score(GROUP_READY, '-inf', '+inf')
   for _, key in ipairs({ DELAYED, GROUP_DELAYED, LEASED, GROUP_LEASED }) do by_score(key, '-inf', ms(now)) end
 else

@@ -1,9 +1,9 @@
 -- Removes one batch of ready and delayed jobs with their large bodies, and frees their unique keys.
--- KEYS: pending, delayed, prioritized, unique, bodies, group-ready, group-delayed, group-permits, group-turns, group-sizes
+-- KEYS: pending, delayed, running, prioritized, unique, bodies, group-ready, group-delayed, group-running, group-permits, group-turns, group-sizes
 -- ARGV: limit.
 -- Result: the number removed. It is below the limit when none are left.
 -- @types-first
--- @include now, member, groups
+-- @include locators-key, now, member, groups, locators
 local left = tonumber(ARGV[1])
 local removed = 0
 
@@ -28,4 +28,5 @@ for _, key in ipairs({ GROUP_READY, GROUP_DELAYED }) do
   for _, entry in ipairs(entries) do discard_entry(entry) end
   removed = removed + #entries
 end
+if is_empty() then redis.pcall('DEL', LOCATORS) end
 return removed

@@ -25,6 +25,8 @@ local expired, reserved = split(LEASED, GROUP_LEASED)
 look(redis.call('LRANGE', PENDING, -100, -1))
 look(redis.call('ZRANGE', PRIORITIZED, 0, 99))
 look(redis.call('ZRANGE', PRIORITIZED, -100, -1))
+-- The next keyed or tracked job of priority 0 may be far from both ends.
+if prioritized > 200 then look(redis.call('ZRANGEBYSCORE', PRIORITIZED, 0, '+inf', 'LIMIT', 0, 1)) end
 local grouped = redis.call('ZCARD', GROUP_READY)
 if grouped > 0 then
   for _, groups in ipairs({ redis.call('ZRANGE', GROUP_TURNS, 0, 99), redis.call('ZRANGE', GROUP_SIZES, -100, -1) }) do

@@ -1,26 +1,16 @@
--- Searches a range of one key for a job id. The offset counts from the end at which jobs join, so it stays valid while
--- workers take jobs from the other end.
--- KEYS: pending, delayed, leased, running, prioritized, bodies, group-ready, group-delayed, group-leased, group-running
--- ARGV: name of the key, id, offset, number of members to search.
--- Result: empty past the end of the key, or 0 if the job is not in the range. Otherwise 1, the member, its score (empty
--- in pending), whether that time has passed (1 or 0), the large body (or empty), and the value in the key.
--- @include now, member, groups, member-in
-local places = {
-  pending = PENDING, delayed = DELAYED, leased = LEASED, prioritized = PRIORITIZED,
-  ['group-ready'] = GROUP_READY, ['group-delayed'] = GROUP_DELAYED, ['group-leased'] = GROUP_LEASED,
-}
-local name, id, from, count = ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4])
-local found = name == 'pending' and redis.call('LRANGE', PENDING, from, from + count - 1)
-  or redis.call('ZRANGE', places[name], -from - count, -from - 1)
-if #found == 0 then return {} end
-for _, entry in ipairs(found) do
-  local member = member_in(places[name], entry)
-  local job = member and string.find(member, id, 1, true) and read(member)
-  if job and job[10] == id then
-    local score = name == 'pending' and '' or redis.call('ZSCORE', places[name], entry)
-    local come = score ~= '' and tonumber(score) <= now and 1 or 0
-    local body = job[13] ~= '' and redis.call('HGET', BODIES, job[13]) or ''
-    return { 1, member, score, come, body, entry }
-  end
-end
-return { 0 }
+-- Finds a job by its id, or by its unique key.
+-- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running
+-- ARGV: three values for parts/search.lua, then a unique key (or empty). With a key, the id is that of its holder.
+-- Result: a cursor, or 0 if the job is not found, or -1 if it is not found although it holds the key. Otherwise the
+-- state, the member, the time at which that state ends, and the large body (or empty).
+-- @types-first
+-- @include locators-key, now, member, groups, member-in, locators, ended, search
+local by_key = ARGV[4] ~= ''
+local id = by_key and redis.call('HGET', UNIQUE, ARGV[4]) or not by_key and ARGV[1]
+if not id then return 0 end
+local found, cursor = search(id, by_key)
+if not found then return cursor or by_key and -1 or 0 end
+local state = RUNNING_OF[found.name] and 'reserved' or string.find(found.name, 'delayed') and 'delayed'
+local ends_at = state and redis.call('ZSCORE', KEY[found.name], found.value) or '0'
+local ref = found.job[13]
+return { tonumber(ends_at) > now and state or 'ready', found.member, ends_at, ref ~= '' and redis.call('HGET', BODIES, ref) or '' }

@@ -1,18 +1,14 @@
--- Removes one ready or delayed job, unless it has changed since it was found.
--- KEYS: pending, delayed, prioritized, unique, bodies, group-ready, group-delayed, group-permits, group-turns, group-sizes
--- ARGV: member, or entry of a grouped job.
--- Result: 1, or 0 when it is gone.
+-- Removes one ready or delayed job.
+-- KEYS: pending, delayed, leased, running, prioritized, unique, failed, bodies, group-ready, group-delayed, group-leased, group-running, group-permits, group-turns, group-sizes
+-- ARGV: three values for parts/search.lua.
+-- Result: a cursor, or 0 if there is no such job. Otherwise 1, or 2 if the job may have held its group.
 -- @types-first
--- @include now, member, groups
-if redis.call('ZREM', GROUP_READY, ARGV[1]) + redis.call('ZREM', GROUP_DELAYED, ARGV[1]) > 0 then
-  discard_entry(ARGV[1])
-  return 1
-end
--- This searches from the end at which jobs join, as find-job.lua does.
-local removed = redis.call('LREM', PENDING, 1, ARGV[1]) > 0
-  or redis.call('ZREM', PRIORITIZED, ARGV[1]) > 0
-  or redis.call('ZREM', DELAYED, ARGV[1]) > 0
-if not removed then return 0 end
-local job = read(ARGV[1])
-if job then free(job) end
-return 1
+-- @include locators-key, now, member, groups, member-in, locators, ended, search
+local found, cursor = search(ARGV[1])
+if not found or RUNNING_OF[found.name] then return cursor or 0 end
+-- LREM searches from the end at which jobs join, as the scan does.
+if found.name == 'pending' then redis.call('LREM', PENDING, 1, found.value) else redis.call('ZREM', KEY[found.name], found.value) end
+if string.find(found.name, '^group') then discard_entry(found.value) else free(found.job) end
+note_end(found.job)
+if changed_locators > 0 then remove_stale_locators() end
+return found.name == 'group-delayed' and 2 or 1

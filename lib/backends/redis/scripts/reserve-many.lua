@@ -6,7 +6,7 @@
 -- Result: ms to wait as in reserve.lua. The index of the queue at which an error stopped the reserve (or 0). A list for each
 -- queue with acknowledgements, which has 1 or 0 for each, and is empty after an error. A list for each queue with jobs,
 -- which has its index and three values for each job.
--- @include packed, queue-keys, now, member, ready, delivery, lease, claim, when-full
+-- @include packed, queue-keys, now, member, locate, ready, delivery, lease, claim, when-full
 select_queue(1)
 run_when_full()
 local left = tonumber(ARGV[1])

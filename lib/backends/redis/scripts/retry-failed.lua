@@ -3,7 +3,7 @@
 -- ARGV: ids.
 -- Result: 1 for each, 0 if it is not found, or 2 if another job holds its unique key.
 -- @types-first
--- @include now, member, ready, failed, when-full
+-- @include locators-key, now, member, locate, ready, failed, when-full
 run_when_full()
 local function retry(id)
   local record = redis.call('HGET', FAILED, id)
@@ -14,7 +14,7 @@ local function retry(id)
     if job[9] ~= '' and redis.call('HSETNX', UNIQUE, job[9], job[10]) == 0 then return 2 end
     raise(job, 2)
     job[3], job[4], job[5], job[8], job[12] = '0', '0', '0', job[7], ''
-    make_ready(job, now)
+    make_ready(job, due_after(0))
   else
     redis.call('LPUSH', PENDING, member)
   end

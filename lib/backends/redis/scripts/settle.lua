@@ -9,7 +9,7 @@
 --   extend: ms from now
 -- Result: 1 for each settlement, or 0 if it is stale. Then the number of failed jobs that retention deleted.
 -- @types-first
--- @include packed, now, member, ready, groups, store-job, failed, delivery, when-full
+-- @include packed, locators-key, now, member, locate, ready, groups, store-job, failed, ended, delivery, when-full
 run_when_full()
 local max_age, max_count = tonumber(ARGV[1]), tonumber(ARGV[2])
 local settle = {}
@@ -25,6 +25,7 @@ function settle.ack(token, i, member)
     for n = 0, count - 1 do store_job(i + 1 + 8 * n) end
     finish(token)
     local job = read(member)
+    note_end(job)
     if job then free(job) end
   end
   return i + 1 + 8 * count
@@ -39,6 +40,7 @@ local function return_plain(token, job, member, due)
   end
   if due then redis.call('ZADD', DELAYED, due, member) end
   end_delivery(token)
+  if due then locate(job, 'delayed', due, member) end
 end
 
 settle['return'] = function(token, i, member, entry)
@@ -56,7 +58,7 @@ settle['return'] = function(token, i, member, entry)
     end_group_delivery(token, false)
   elseif job and group ~= '' then
     job[11] = ms(now)
-    join_group(group, rank_of(job[8]), write(job), due)
+    join_group(group, rank_of(job[8]), write(job), due, job)
     end_delivery(token)
   else
     return_plain(token, job, member, due)
@@ -72,6 +74,7 @@ function settle.fail(token, i, member)
       has_failed = true
     end
     finish(token)
+    note_end(job, max_age ~= nil)
     if job then free(job, max_age ~= nil) end
   end
   return i + 2
@@ -92,4 +95,8 @@ while i <= #ARGV do
   i = settle[ARGV[i]](token, i + 2, member, entry)
 end
 applied[#applied + 1] = has_failed and prune_failed(max_age, max_count) or 0
+if changed_locators > 0 then
+  -- @include locators
+  remove_stale_locators()
+end
 return applied

@@ -1,4 +1,4 @@
--- Stores new jobs that have no delay, priority, group, unique key or large body.
+-- Stores new jobs that have no delay, priority, group, locator or large body.
 -- KEYS: pending
 -- ARGV: notification channel (empty for none), queue, the part of each member before its id, then strings with two
 -- lines for each job: its id and its body.

@@ -4,11 +4,15 @@
 -- each job (see parts/store-job.lua).
 -- Result: 1 for each job, or 0 if another job holds its unique key.
 -- @types-first
--- @include packed, now, member, ready, groups, store-job, when-full
+-- @include packed, locators-key, now, member, locate, ready, groups, store-job, when-full
 if ARGV[3] == '1' then run_when_full() end
 local stored = {}
 for i = 4, #ARGV, 8 do
   stored[#stored + 1] = store_job(i) and 1 or 0
+end
+if changed_locators > 0 then
+  -- @include locators
+  remove_stale_locators()
 end
 -- Notifications are optional, so a forbidden PUBLISH is not an error.
 if ARGV[1] ~= '' then redis.pcall('PUBLISH', ARGV[1], ARGV[2]) end

@@ -1,4 +1,4 @@
--- Acknowledges the tokens from ARGV[first] on. Their jobs must have no unique key, large body or follow-ups. Appends 1
+-- Acknowledges the tokens from ARGV[first] on. Their jobs must have no locator, large body or follow-ups. Appends 1
 -- for each, or 0 if it is stale.
 local function acknowledge(first, answer)
   if first > #ARGV then return answer end

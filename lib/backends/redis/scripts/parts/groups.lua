@@ -59,24 +59,26 @@ local function rank_digits(rank)
   return string.format('%04d', 1001 - rank)
 end
 
--- Stores a job of a group as ready, or as delayed if it has a due time.
-local function put_in_group(group, rank, place, member, due)
+-- Stores a job of a group as ready, or as delayed if it has a due time. `job` is for its locator.
+local function put_in_group(group, rank, place, member, due, job)
   local entry = entry_of(group, rank, place, member)
   if due then
     if rank == STARTED then redis.call('ZADD', GROUP_PERMITS, 0, hold_of(group, place)) end
     redis.call('ZADD', GROUP_DELAYED, due, entry)
+    locate(job, 'group-delayed', due, entry)
   else
     offer_turn(group)
     redis.call('ZADD', GROUP_READY, '0', entry)
+    locate(job, 'group-ready', '0', entry)
   end
 end
 
 -- Adds a job to the end of a group. The field in `limits` sends every worker to reserve-limited.lua.
 local is_marked = false
-local function join_group(group, rank, member, due)
+local function join_group(group, rank, member, due, job)
   if not is_marked then is_marked = redis.call('HSET', LIMITS, 'has-groups', 1) end
   redis.call('ZADD', GROUP_SIZES, 'INCR', '1', group)
-  put_in_group(group, rank_digits(rank), string.format('%013.0f', redis.call('INCR', PLACE)), member, due)
+  put_in_group(group, rank_digits(rank), string.format('%013.0f', redis.call('INCR', PLACE)), member, due, job)
 end
 
 -- Call after a job has left its group. The size is for `stats`, so a wrong one must not cost a group its turn.
@@ -96,7 +98,7 @@ local function return_to_group(entry, job, since, due)
     member = write(job)
     if rank ~= STARTED then rank = rank_digits(rank_of(job[8])) end
   end
-  put_in_group(group, rank, place, member, due)
+  put_in_group(group, rank, place, member, due, job)
 end
 
 local function promote_in_group(entry, since)

@@ -59,37 +59,40 @@ local function end_of(own)
 end
 
 -- The fields of parts/member.lua. Leasing a job increments its serial and resets its rank to its priority.
-local HEAD = '^(q1|[^|]*|)([^|]*)(|[^|]*|[^|]*|[^|]*|([^|]*)|([^|]*)|)[^|]*()|([^|]*)|[^|]*|[^|]*|[^|]*|([^|]*)|'
+local HEAD = '^(q1|([^|]*)|)([^|]*)(|[^|]*|[^|]*|[^|]*|([^|]*)|([^|]*)|)[^|]*()|([^|]*)|([^|]*)|[^|]*|[^|]*|([^|]*)|'
 -- Most jobs are new and have default options. A comparison of the prefix is enough for them.
 local NEW, LEASED_ONCE, REST = 'q1|1|0|0|0|0||0|0||', 'q1|1|1|0|0|0||0|0||', '^[^|]*|[^|]*|||'
 
--- Returns the member to store in `running`, the job's own lease, the suffix of its token, and its large body.
+-- Returns the member to store in `running`, the job's own lease, the suffix of its token, its large body, and its id if it
+-- has a locator.
 local function lead_out(member)
   if string.sub(member, 1, #NEW) == NEW and string.find(member, REST, #NEW + 1) then
     return LEASED_ONCE .. string.sub(member, #NEW + 1), '', '', ''
   end
-  local start, serial, middle, own, priority, rest, unique, ref = string.match(member, HEAD)
+  local start, version, serial, middle, own, priority, rest, unique, id, ref = string.match(member, HEAD)
   if not start then return member, '', '', '' end
   local body = ref ~= '' and redis.call('HGET', BODIES, ref) or ''
   member = start .. one_more(serial) .. middle .. priority .. string.sub(member, rest)
-  return member, own, (ref ~= '' or unique ~= '') and 'h' or '', body
+  local is_located = unique ~= '' or is_tracked(version, ref, member)
+  return member, own, (ref ~= '' or is_located) and 'h' or '', body, is_located and id
 end
 
 -- The time of a delivery in microseconds. Leasing a job takes longer than that, so the next reserve has later times.
 local delivered = math.floor(now * 1000)
 
--- Appends three values for each job to `answer`: its token, which ends in 'h' if the job has a unique key or a large
+-- Appends three values for each job to `answer`: its token, which ends in 'h' if the job has a locator or a large
 -- body, its member, and the large body (or empty).
 local function lease_plain(limit, has_ranks, answer)
   -- Returns false if a token is in use, so that a delivery never replaces another. Leftover tokens have no member.
   local function lease(members)
-    local leases, deliveries, n = {}, {}, #answer
+    local leases, deliveries, locators, n = {}, {}, {}, #answer
     for i, member in ipairs(members) do
-      local led, own, holds, body = lead_out(member)
+      local led, own, holds, body, id = lead_out(member)
       delivered = delivered + 1
       local delivery = string.format('%s.%.0f%s', token, delivered, holds)
       leases[2 * i - 1], leases[2 * i] = end_of(own), delivery
       deliveries[2 * i - 1], deliveries[2 * i] = delivery, led
+      if id then locators[#locators + 1], locators[#locators + 2] = id, 'leased 0 ' .. delivery end
       answer[n + 1], answer[n + 2], answer[n + 3] = delivery, led, body
       n = n + 3
     end
@@ -99,23 +102,33 @@ local function lease_plain(limit, has_ranks, answer)
       return false
     end
     redis.call('HSET', RUNNING, unpack(deliveries))
+    if #locators > 0 then redis.pcall('HSET', LOCATORS, unpack(locators)) end
     limit = limit - #members
     return true
+  end
+
+  local function lease_merged(sorted)
+    local members, counts = merge(sorted, redis.call('LRANGE', PENDING, -limit, -1), limit)
+    if not lease(members) then return end
+    local count = counts[#members]
+    if count > 0 then redis.call('ZREM', PRIORITIZED, unpack(sorted, 1, count)) end
+    if count < #members then redis.call('LTRIM', PENDING, 0, count - #members - 1) end
   end
 
   local function lease_prioritized(from, to)
     if limit < 1 or not has_ranks then return end
     local members = redis.call('ZRANGEBYSCORE', PRIORITIZED, from, to, 'LIMIT', 0, limit)
+    if #members > 0 and sorted_since(members[#members]) > 0 then return lease_merged(members) end
     if #members > 0 and lease(members) then redis.call('ZREM', PRIORITIZED, unpack(members)) end
   end
 
-  lease_prioritized('-inf', '(0')
+  lease_prioritized('-inf', '(' .. AFTER_TIMED)
   if limit > 0 then
     local members = redis.call('LRANGE', PENDING, -limit, -1)
     for i = 1, #members / 2 do members[i], members[#members + 1 - i] = members[#members + 1 - i], members[i] end
     if #members > 0 and lease(members) then redis.call('LTRIM', PENDING, 0, -#members - 1) end
   end
-  lease_prioritized('0', '+inf')
+  lease_prioritized(AFTER_TIMED, '+inf')
 end
 
 local function first_score(key)

@@ -119,19 +119,20 @@ end
 
 -- Leases the jobs that were dealt to the groups. Each candidate gets three values for each of its jobs in `leased`.
 local function lease_grouped(candidates)
-  local leases, deliveries, permits, taken = {}, {}, {}, {}
+  local leases, deliveries, permits, taken, locators = {}, {}, {}, {}, {}
   for _, candidate in ipairs(candidates) do
     local leased = {}
     for i = 1, candidate.entries and candidate.taken or 0 do
       local n = #taken + 1
       taken[n] = candidate.entries[i]
       local group, rank, place, member = split_entry(taken[n])
-      local led, own, holds, body = lead_out(member)
+      local led, own, holds, body, id = lead_out(member)
       -- The time keeps a request that arrives twice from replacing its own deliveries.
       local delivery = group .. '\t' .. token .. string.format('.%.0f', next_turn()) .. holds
       leases[2 * n - 1], leases[2 * n] = end_of(own), delivery
       deliveries[2 * n - 1], deliveries[2 * n] = delivery, entry_of(group, per_group.ordered and STARTED or rank, place, led)
       permits[2 * n - 1], permits[2 * n] = '0', delivery
+      if id then locators[#locators + 1], locators[#locators + 2] = id, 'group-leased 0 ' .. delivery end
       leased[3 * i - 2], leased[3 * i - 1], leased[3 * i] = delivery, led, body
     end
     candidate.leased, candidate.read = leased, 0
@@ -140,6 +141,7 @@ local function lease_grouped(candidates)
   redis.call('ZADD', GROUP_LEASED, unpack(leases))
   redis.call('ZADD', GROUP_PERMITS, unpack(permits))
   redis.call('HSET', GROUP_RUNNING, unpack(deliveries))
+  if #locators > 0 then redis.pcall('HSET', LOCATORS, unpack(locators)) end
   redis.call('ZREM', GROUP_READY, unpack(taken))
 end
 

@@ -25,8 +25,23 @@ local function raise(job, field)
   job[field] = one_more(job[field])
 end
 
--- Frees the job's unique key, unless another job holds it by now, and deletes its large body.
+-- The same test as in member.ts, which begins the ref of a tracked job with 't'. `text` contains the inline body.
+local function is_tracked(version, ref, text)
+  return version ~= '1' and (string.sub(ref, 1, 1) == 't' or string.find(text, '"track"', 1, true) ~= nil)
+end
+
+-- See parts/locate.lua.
+local changed_locators = 0
+local function has_locator(job)
+  return job[9] ~= '' or is_tracked(job[1], job[13], job.body)
+end
+
+-- Frees the job's unique key, unless another job holds it by now, and deletes its locator and its large body.
 local function free(job, keep_body)
+  if has_locator(job) then
+    redis.pcall('HDEL', LOCATORS, job[10])
+    changed_locators = changed_locators + 1
+  end
   if job[9] ~= '' and redis.call('HGET', UNIQUE, job[9]) == job[10] then redis.call('HDEL', UNIQUE, job[9]) end
   if job[13] ~= '' and not keep_body then redis.call('HDEL', BODIES, job[13]) end
 end

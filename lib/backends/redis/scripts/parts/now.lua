@@ -6,7 +6,7 @@ local function ms(time)
   return string.format('%.3f', time)
 end
 
--- The due time of a delayed job. Each is a microsecond later than the last, so that jobs with one delay keep their order.
+-- The time at which a job becomes ready. Each is a microsecond later than the last, so that jobs with one delay keep their order.
 local delayed_jobs = -1
 local function due_after(delay)
   delayed_jobs = delayed_jobs + 1

@@ -1,6 +1,6 @@
 -- For a script that serves several queues. It declares only `pending` of each, and derives the other keys, which have the
 -- same hash tag. The other parts then work on the selected queue. Reading a size also checks the type of its key.
-local DELAYED, LEASED, RUNNING, PRIORITIZED, BODIES, PLACE, PAUSED, LIMITS, TIMERS
+local DELAYED, LEASED, RUNNING, PRIORITIZED, BODIES, PLACE, PAUSED, LIMITS, TIMERS, LOCATORS
 local GROUP_READY, GROUP_DELAYED, GROUP_LEASED, GROUP_RUNNING, GROUP_PERMITS, GROUP_TURNS, GROUP_SIZES
 local DELAYED_SIZE, LEASED_SIZE, RUNNING_SIZE, PRIORITIZED_SIZE, PAUSED_SIZE, LIMITS_SIZE
 local TIMERS_SIZE, GROUP_DELAYED_SIZE, GROUP_LEASED_SIZE, GROUP_RUNNING_SIZE
@@ -22,7 +22,7 @@ local function select_group_keys()
 end
 
 local function read_sizes()
-  BODIES, PLACE, PAUSED = base .. 'bodies', base .. 'place', base .. 'paused'
+  BODIES, PLACE, PAUSED, LOCATORS = base .. 'bodies', base .. 'place', base .. 'paused', base .. 'locators'
   redis.call('LLEN', PENDING)
   redis.call('HLEN', BODIES)
   redis.call('STRLEN', PLACE)

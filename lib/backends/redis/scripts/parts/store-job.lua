@@ -8,17 +8,22 @@ local function store_job(i)
     redis.call('HSET', BODIES, ref, body)
     body = ''
   end
-  local since = delay > 0 and due_after(delay) or ms(now)
+  local since = due_after(delay)
   local place = rank ~= 0 and group == '' and redis.call('INCR', PLACE) or ''
   local member = 'q1|' .. head .. '|' .. since .. '|' .. place .. '|' .. ref .. '|' .. body
+  -- Only a job with a locator is read.
+  local job = (unique ~= '' or is_tracked(string.match(head, '^[^|]*'), ref, body)) and read(member)
   if group ~= '' then
-    join_group(group, rank, member, delay > 0 and since)
+    join_group(group, rank, member, delay > 0 and since, job)
   elseif delay > 0 then
     redis.call('ZADD', DELAYED, since, member)
-  elseif rank == 0 then
+    locate(job, 'delayed', since, member)
+  elseif rank == 0 and not job then
     redis.call('LPUSH', PENDING, member)
   else
-    redis.call('ZADD', PRIORITIZED, place_score(rank, place), member)
+    local score = rank == 0 and since or place_score(rank, place)
+    redis.call('ZADD', PRIORITIZED, score, member)
+    locate(job, 'prioritized', score, member)
   end
   return true
 end

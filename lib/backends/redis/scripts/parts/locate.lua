@@ -1,0 +1,9 @@
+-- The hash `locators` maps the id of a keyed or tracked job to '<name of a key> <score> <value without the body>'. The value
+-- of a reserved job is its token. A locator is only a hint, so an error in writing it is ignored. See ADR 0060.
+
+-- Call after `value` was added to a sorted set. `job` is nil if the member is malformed.
+local function locate(job, name, score, value)
+  if not job or not has_locator(job) then return end
+  redis.pcall('HSET', LOCATORS, job[10], name .. ' ' .. score .. ' ' .. string.sub(value, 1, #value - #job.body))
+  changed_locators = changed_locators + 1
+end

@@ -1,0 +1,67 @@
+-- Reads and removes the locators of parts/locate.lua.
+
+-- The script's keys by name.
+local KEY = {}
+for _, key in ipairs(KEYS) do KEY[string.sub(key, #PENDING - #'pending' + 1)] = key end
+local RUNNING_OF = { leased = KEY.running, ['group-leased'] = KEY['group-running'] }
+
+-- Compares bytes, as a sorted set does. The operator `<` depends on the server's locale.
+local function is_before(text, other)
+  for i = 1, math.min(#text, #other) do
+    local difference = string.byte(text, i) - string.byte(other, i)
+    if difference ~= 0 then return difference < 0 end
+  end
+  return #text < #other
+end
+
+-- The index that a value has or would have in a sorted set. Many values can share a score, so those are bisected.
+local function index_in(key, score, value)
+  local low = redis.call('ZCOUNT', key, '-inf', '(' .. score)
+  local high = low + redis.call('ZCOUNT', key, score, score)
+  while low < high do
+    local middle = math.floor((low + high) / 2)
+    if is_before(redis.call('ZRANGE', key, middle, middle)[1], value) then low = middle + 1 else high = middle end
+  end
+  return low
+end
+
+-- Returns the name of the key and the value in it, or nil if the locator is stale.
+local function follow(locator)
+  local name, score, head = string.match(locator, '^(%S+) (%S+) (.*)$')
+  if not name then return nil end
+  local key = KEY[name]
+  -- A script without the keys of deliveries cannot tell, and keeps the locator.
+  if not key then return name end
+  if RUNNING_OF[name] then return redis.call('HEXISTS', RUNNING_OF[name], head) == 1 and name or nil, head end
+  local function is_job(value) return value and string.sub(value, 1, #head) == head end
+  local value = name == 'group-ready' and redis.call('ZRANGE', key, '[' .. head, '+', 'BYLEX', 'LIMIT', 0, 1)[1]
+    or redis.call('ZRANGEBYSCORE', key, score, score, 'LIMIT', 0, 1)[1]
+  if value and not is_job(value) then
+    local index = index_in(key, score, head)
+    value = redis.call('ZRANGE', key, index, index)[1]
+  end
+  if is_job(value) then return name, value end
+end
+
+-- Covers the notes of parts/ended.lua and the reserved jobs.
+local SPARE_LOCATORS = 10000
+local MOST_DELETED_AT_ONCE = 50000
+
+local function is_empty()
+  return KEY.running and redis.call('EXISTS', PENDING, PRIORITIZED, DELAYED, GROUP_READY, GROUP_DELAYED, RUNNING, GROUP_RUNNING) == 0
+end
+
+-- Versions up to 0.2.0 leave the locators of the jobs that they end. Once most locators are stale, a sample is checked.
+local function remove_stale_locators()
+  local size = redis.pcall('HLEN', LOCATORS)
+  if type(size) ~= 'number' or size == 0 then return end
+  if size <= MOST_DELETED_AT_ONCE and is_empty() then return redis.pcall('DEL', LOCATORS) end
+  local waiting = PENDING_SIZE + PRIORITIZED_SIZE + DELAYED_SIZE + GROUP_READY_SIZE + GROUP_DELAYED_SIZE
+  if size <= 2 * (waiting + changed_locators) + SPARE_LOCATORS then return end
+  local sample = redis.pcall('HRANDFIELD', LOCATORS, 100 + 3 * changed_locators, 'WITHVALUES')
+  -- The user may lack this permission. The jobs are then found by a scan until they next move.
+  if sample.err then return redis.pcall('DEL', LOCATORS) end
+  for i = 1, #sample, 2 do
+    if not follow(sample[i + 1]) then redis.pcall('HDEL', LOCATORS, sample[i]) end
+  end
+end

@@ -1,0 +1,49 @@
+-- Finds a job by its locator, or else by one step of a scan. ARGV[1] is the id, ARGV[2] is how many values of each key to
+-- scan (or empty for all), and ARGV[3] is the cursor (or empty).
+local STEP = 1000
+
+-- In the order in which a job moves, so that a job that becomes ready or reserved between two steps is not missed.
+local SCANNED = { 'delayed', 'prioritized', 'pending', 'leased', 'group-delayed', 'group-ready', 'group-leased' }
+
+local place, offset, began = string.match(ARGV[3], '^(%d+) (%d+) (%S+)$')
+place, offset, began = tonumber(place) or 1, tonumber(offset) or 0, tonumber(began) or now
+
+local function job_at(name, value, id)
+  local member = member_in(KEY[name], value)
+  local job = member and string.find(member, id, 1, true) and read(member)
+  if job and job[10] == id then return { name = name, value = value, member = member, job = job } end
+end
+
+-- The offset counts from the end at which jobs join, so it stays valid while workers take jobs from the other end.
+local function scan(id)
+  local left, depth = STEP, tonumber(ARGV[2]) or math.huge
+  while SCANNED[place] do
+    if left == 0 then return nil, string.format('%d %d %s', place, offset, ms(began)) end
+    local name, count = SCANNED[place], math.min(left, depth - offset)
+    local values = name == 'pending' and redis.call('LRANGE', PENDING, offset, offset + count - 1)
+      or redis.call('ZRANGE', KEY[name], -offset - count, -offset - 1)
+    for i, value in ipairs(values) do
+      local found = job_at(name, value, id)
+      if found then
+        found.index = offset + i - 1
+        return found
+      end
+    end
+    left, offset = left - #values, offset + #values
+    if #values < count or offset >= depth then place, offset = place + 1, 0 end
+  end
+end
+
+-- Returns the job with the name of its key, the value in that key and its member. Otherwise returns nil, and a cursor if
+-- the scan is not finished.
+local function search(id, is_known_to_exist)
+  local locator = redis.pcall('HGET', LOCATORS, id)
+  if type(locator) == 'string' then
+    local name, value = follow(locator)
+    local found = name and job_at(name, value, id)
+    if found then return found end
+  elseif not is_known_to_exist and has_ended(id) then
+    return nil
+  end
+  return scan(id)
+end
