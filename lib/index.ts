@@ -59,9 +59,11 @@ export type {
 export type {
   BrowsedJob,
   BrowseOptions,
+  ClearOptions,
   FailedJob,
   FailedJobs,
   FailedJobsFilter,
+  FailedJobsFlushOptions,
   FailedJobsListOptions,
   FindOptions,
   JobBrowser,
@@ -82,6 +84,7 @@ export type {
 } from './queue/index.js';
 export type {
   FinishedJobState,
+  HistoryClearOptions,
   HistoryListOptions,
   JobHistory,
   JobStatus,

@@ -1,6 +1,8 @@
+import * as v from 'valibot';
 import {
   canBrowse,
   canPause,
+  type ClearFilter,
   type ClearingBackend,
   isClearing,
   keepsFailedJobs,
@@ -15,7 +17,8 @@ import {
 import { Batches, BatchList } from '../features/batches/index.js';
 import { Limits } from '../features/limits/index.js';
 import { JobHistory, Tracker, trackingFailedJobs, trackingRemovals } from '../features/tracking/index.js';
-import type { QueueConnection } from '../queue/index.js';
+import { oneOf } from '../internal/options.js';
+import { deletionOptions, type QueueConnection, timeAgo } from '../queue/index.js';
 import type { Queue } from './queue.js';
 import { FailedJobs, JobBrowser } from './stored-jobs.js';
 
@@ -97,6 +100,16 @@ export class QueueAdmin {
   }
 }
 
+/** The options of `ClearableQueue.clear()`. A job must match all that are set. */
+export interface ClearOptions {
+  /** Defaults to both states. A job that waits for its retry is delayed. */
+  readonly state?: 'ready' | 'delayed' | undefined;
+  /** Selects the jobs that were pushed more than this many seconds ago. */
+  readonly olderThanSeconds?: number | undefined;
+}
+
+const CLEAR_OPTIONS = v.optional(deletionOptions({ state: v.optional(oneOf('ready', 'delayed')) }), {});
+
 /**
  * Clears queues. Injecting it throws `QueueNotClearableException` if the backend cannot. It is separate from `Queue`, so
  * that only code that clears gets this error.
@@ -117,13 +130,46 @@ export class ClearableQueue {
     this.#connection = connection;
   }
 
+  /** Deletes the ready and delayed jobs that match the options. Returns how many it deleted. */
+  clear(queue: string, options: ClearOptions | undefined): Promise<number>;
   /** Deletes the ready and delayed jobs, but no reserved job. Returns how many it deleted. */
-  async clear(queue: string): Promise<number> {
+  clear(queue: string): Promise<number>;
+  async clear(queue: string, options?: unknown, collection?: unknown): Promise<number> {
     parseArgument('clear(): queue', NAME, queue);
+    // As a callback of `map()` or `forEach()`, this method gets an index or a key, and the collection.
+    const isCallback = typeof options !== 'object' && Symbol.iterator in Object(collection);
+    const given = parseArgument('clear()', CLEAR_OPTIONS, isCallback ? undefined : options);
+    assertCanFilter(this.#connection, given);
+    const filter: ClearFilter = {
+      ...(given.state !== undefined && { state: given.state }),
+      ...(given.olderThanSeconds !== undefined && { pushedBefore: timeAgo(given.olderThanSeconds) }),
+    };
     // An outage of the state store must not keep an operator from clearing a queue.
-    await Promise.allSettled(this.#connection.features.map((feature) => feature.beforeClear?.(queue)));
-    return this.#backend.clear(queue);
+    const hooks = await Promise.allSettled(
+      this.#connection.features.map((feature) => feature.beforeClear?.(queue, filter)),
+    );
+    const backend = this.#backend;
+    const isFiltered = Object.keys(filter).length > 0;
+    const deleted = await (isFiltered ? backend.clearMatching?.(queue, filter) : backend.clear(queue));
+    return hooks.reduce(
+      (sum, hook) => sum + ((hook.status === 'fulfilled' && hook.value) || 0),
+      deleted ?? 0,
+    );
   }
+}
+
+/** Throws `QueueNotClearableException` if the backend cannot apply the options. */
+export function assertCanFilter(
+  connection: QueueConnection,
+  { state, olderThanSeconds }: ClearOptions,
+): void {
+  const { backend } = connection;
+  if (state === undefined && olderThanSeconds === undefined) return;
+  if (!isClearing(backend) || backend.clearMatching === undefined)
+    throw new QueueNotClearableException(cannot('clear()', connection, 'clear jobs by state or age'));
+  if (olderThanSeconds === undefined || canBrowse(backend)) return;
+  const reason = 'It cannot read jobs while they wait, so it can select them only by state.';
+  throw new QueueNotClearableException(cannot('clear()', connection, 'clear jobs by age', reason));
 }
 
 function cannot(call: string, connection: QueueConnection, operation: string, reason?: string): string {

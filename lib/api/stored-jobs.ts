@@ -12,6 +12,7 @@ import {
   NAME,
   parseArgument,
   type QueuedJob,
+  QueueNotAdministrableException,
   type RetryAllResult,
   type RetryOutcome,
   type StoredFailedJob,
@@ -20,22 +21,23 @@ import {
 import { unwrapped } from '../features/outbox/index.js';
 import type { FailedJobChanges, Removal } from '../features/tracking/index.js';
 import { oneOf } from '../internal/options.js';
-import { jobIn } from '../queue/index.js';
+import { deletionOptions, jobIn, timeAgo } from '../queue/index.js';
+
+const VIEW_FIELDS = [
+  'id',
+  'class',
+  'args',
+  'queue',
+  'attempts',
+  'maxAttempts',
+  'priority',
+  'deferrals',
+  'pushedAt',
+  'metadata',
+] as const;
 
 /** The fields of a stored job. Arguments are not redacted. */
-export type JobView = Pick<
-  QueuedJob,
-  | 'id'
-  | 'class'
-  | 'args'
-  | 'queue'
-  | 'attempts'
-  | 'maxAttempts'
-  | 'priority'
-  | 'deferrals'
-  | 'pushedAt'
-  | 'metadata'
-> & {
+export type JobView = Pick<QueuedJob, (typeof VIEW_FIELDS)[number]> & {
   /** It is undefined if the job has no group. */
   readonly group?: string | undefined;
 };
@@ -76,6 +78,12 @@ export interface FailedJobsListOptions extends FailedJobsFilter {
   readonly cursor?: string;
 }
 
+/** The options of `failed.flush()`. */
+export interface FailedJobsFlushOptions extends FailedJobsFilter {
+  /** Selects the jobs that failed more than this many seconds ago. */
+  readonly olderThanSeconds?: number | undefined;
+}
+
 /** The options of `browse.list()`. */
 export interface BrowseOptions {
   readonly queue: string;
@@ -91,6 +99,9 @@ type Page<Job> = { readonly jobs: readonly Job[]; readonly cursor: string | null
 
 const PAGE_SIZE = v.optional(LIMIT, 50);
 const ONE_JOB = v.object({ queue: NAME, id: JOB_ID });
+const FLUSH_OPTIONS = deletionOptions({ queue: v.optional(NAME) });
+/** A program may pass one object to both `list()` and `flush()`. */
+const LIST_KEYS = ['queue', 'limit', 'cursor'];
 const BROWSE_QUERY = v.object({
   queue: NAME,
   limit: PAGE_SIZE,
@@ -159,10 +170,24 @@ export class FailedJobs {
     return this.#changes.forgetFailed(id, queue);
   }
 
-  /** Deletes all failed jobs, or those of one queue. Returns how many it deleted. */
-  async flush({ queue }: FailedJobsFilter = {}): Promise<number> {
+  /** Deletes all failed jobs, or those that match the options. Returns how many it deleted. */
+  async flush(options: FailedJobsFlushOptions = {}): Promise<number> {
+    const keys = Object.keys(options ?? {});
+    const isOfList =
+      keys.length > 0 && keys.every((key) => LIST_KEYS.includes(key)) && !('olderThanSeconds' in options);
+    const { queue, olderThanSeconds } = parseArgument(
+      'failed.flush()',
+      FLUSH_OPTIONS,
+      isOfList ? { queue: options.queue } : options,
+    );
     this.#checkQueue('failed.flush()', queue);
-    return this.#changes.flushFailed(queue);
+    if (olderThanSeconds === undefined) return this.#changes.flushFailed(queue);
+    if (this.#changes.flushFailedBefore !== undefined)
+      return this.#changes.flushFailedBefore(timeAgo(olderThanSeconds), queue);
+    throw new QueueNotAdministrableException(
+      `failed.flush(): the backend "${this.#backend.driver}" cannot delete failed jobs by age. List them, and call ` +
+        'forget() for the old ones.',
+    );
   }
 
   get #scans(): boolean {
@@ -239,7 +264,17 @@ function browsedJobOf(stored: StoredJob): BrowsedJob {
   return { id, queue, state, job: viewOf(stored), body, dueAt };
 }
 
+/** Spreading and JSON get exactly the fields of `JobView`. Those of `QueuedJob` stay readable, but are not enumerable. */
 function viewOf(stored: StoredJob | StoredFailedJob): JobView | null {
   const job = jobIn(unwrapped(stored));
-  return job?.body.group === undefined ? job : Object.assign(job, { group: job.body.group });
+  if (job === null) return null;
+  for (const name of Object.keys(job)) Object.defineProperty(job, name, { enumerable: false });
+  for (const name of VIEW_FIELDS)
+    Object.defineProperty(job, name, {
+      value: job[name],
+      enumerable: true,
+      writable: true,
+      configurable: true,
+    });
+  return job.body.group === undefined ? job : Object.assign(job, { group: job.body.group });
 }

@@ -1,4 +1,6 @@
-import { NAME, NAME_PATTERN } from '../contract/index.js';
+import * as v from 'valibot';
+import { MAX_DELAY_SECONDS, NAME, NAME_PATTERN } from '../contract/index.js';
+import { must } from '../internal/options.js';
 import { usageError } from '../module/configuration/flags.js';
 import {
   COUNT,
@@ -36,6 +38,38 @@ export const CONNECTION = {
 };
 
 export const FORCE = { ...SWITCH, flag: 'force', summary: 'Confirm the deletion, which cannot be undone.' };
+
+const UNIT_SECONDS = { d: 86_400, h: 3_600, m: 60, s: 1 };
+
+/** A number without a unit is rejected, because reading "7" as seconds would delete almost everything. */
+function secondsIn(age: unknown): number {
+  const [, count, unit] = /^(\d+(?:\.\d+)?)([dhms])$/.exec(String(age)) ?? [];
+  return Number(count) * UNIT_SECONDS[unit as keyof typeof UNIT_SECONDS];
+}
+
+const AGE = v.pipe(
+  must(
+    'a positive number with the unit s, m (minutes), h or d, such as 7d',
+    v.custom<string>((age) => secondsIn(age) > 0 && secondsIn(age) <= MAX_DELAY_SECONDS),
+  ),
+  v.transform((text) => ({ text, seconds: secondsIn(text) })),
+);
+
+/** `event` completes "jobs that …", such as "failed". */
+export function olderThanOption(event: string) {
+  return {
+    schema: AGE,
+    flag: 'older-than',
+    takes: 'age',
+    summary: `Delete only the jobs that ${event} longer ago than this, such as 90s, 30m, 12h or 7d.`,
+    defaultText: 'any age',
+  };
+}
+
+/** Describes `--older-than` after a noun, or returns an empty string without it. */
+export function describeAge(event: string, age: v.InferOutput<typeof AGE> | undefined): string {
+  return age === undefined ? '' : ` that ${event} more than ${age.text} ago`;
+}
 
 export const IDS = {
   ...listOf(/^[\w.:-]{1,255}$/, 'job ids'),

@@ -20,6 +20,7 @@ import { type Command, type ExitCode, exitCodeOf } from './command.js';
 import { BATCH_COMMANDS } from './commands/batches.js';
 import { doctorCommand } from './commands/doctor.js';
 import { FAILED_COMMANDS } from './commands/failed.js';
+import { historyClearCommand } from './commands/history.js';
 import { jobCancelCommand, jobShowCommand } from './commands/jobs.js';
 import { migrateCommand } from './commands/migrate.js';
 import { moveCommand } from './commands/move.js';
@@ -35,6 +36,7 @@ export const COMMANDS: readonly Command[] = [
   ...FAILED_COMMANDS,
   jobShowCommand,
   jobCancelCommand,
+  historyClearCommand,
   ...BATCH_COMMANDS,
   ...SCHEDULE_COMMANDS,
   pauseCommand,

@@ -43,7 +43,7 @@ export class Terminal {
   }
 
   #shown(text: string): string {
-    const suggested = /npx kinetis-queue (?:(?:failed|job|batch|schedules) )?[a-z]+/g;
+    const suggested = /npx kinetis-queue (?:(?:failed|job|history|batch|schedules) )?[a-z]+/g;
     return printable(
       text.replaceAll(suggested, (command) => command + this.flags),
       '\n\t',
@@ -58,8 +58,8 @@ export function formatCount(count: number | null): string {
   return count === null ? UNKNOWN : count.toLocaleString('en-US');
 }
 
-export function formatJobs(count: number): string {
-  return `${formatCount(count)} job${count === 1 ? '' : 's'}`;
+export function formatJobs(count: number, state?: string): string {
+  return `${formatCount(count)} ${state === undefined ? '' : `${state} `}job${count === 1 ? '' : 's'}`;
 }
 
 /** Uses the largest unit that gives a number of at least 2. */

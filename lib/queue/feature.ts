@@ -1,4 +1,11 @@
-import type { FailureCause, LimitStatus, NewJob, QueuedJob, StoreOutcome } from '../contract/index.js';
+import type {
+  ClearFilter,
+  FailureCause,
+  LimitStatus,
+  NewJob,
+  QueuedJob,
+  StoreOutcome,
+} from '../contract/index.js';
 import type { DeliveryScope, JobDefinition } from '../jobs/index.js';
 import type { Awaitable, StateView } from '../state/index.js';
 import type { CheckedPush } from './prepare-push.js';
@@ -26,8 +33,8 @@ export interface Feature {
    * `QueueConsumer`. It must be safe to repeat.
    */
   recordEnd?(job: QueuedJob, end: JobEnd): Awaitable<unknown>;
-  /** Called before the ready and delayed jobs of a queue are deleted. */
-  beforeClear?(queue: string): Promise<number | void>;
+  /** Called before the ready and delayed jobs of a queue are deleted. It may return how many jobs it deleted itself. */
+  beforeClear?(queue: string, filter: ClearFilter): Promise<number | void>;
   /** Returns the limits of a queue for telemetry, or null if the connection has none for it. */
   limitStatus?(queue: string, largest: number): Promise<LimitStatus | null>;
   /** Called before the backends close. It finishes the calls in flight. */

@@ -106,9 +106,13 @@ test.each([...STORES, ...BROKERS])(
     await failed('retry --all', 0, { retried: 1, duplicates: 0 });
     await giveUp(backend, reportJob(4));
     await failed('flush', 1);
+    await failed('flush --older-than=1h --force', 0, { flushed: 0 });
     await failed('flush --force', 0, { flushed: 1 });
 
     await run('clear --queue=imports', 1);
+    const none = { cleared: [{ queue: 'imports', removed: 0 }] };
+    await runUnless(isSqs, 'clear --queue=imports --state=delayed --force', 0, none);
+    await runUnless(isBroker, 'clear --queue=imports --older-than=1h --force', 0, none);
     await runUnless(isSqs, 'clear --queue=imports --force', 0, {
       cleared: [{ queue: 'imports', removed: 1 }],
     });
@@ -126,6 +130,7 @@ test.each([...STORES, ...BROKERS])(
     for (const action of ['show', 'cancel']) await run(`job ${action} --id=${SECOND}`, 64);
     for (const action of ['pause', 'resume', 'run', 'remove']) await run(`schedules ${action} --name=a`, 64);
     await run('schedules list', 64);
+    await run('history clear --queue=mail', 64);
     for (const action of ['show --id=a', 'cancel --id=a', 'retry --id=a', 'remove --id=a', 'list'])
       await run(`batch ${action}`, 64);
 

@@ -14,8 +14,11 @@ export interface DeadLetter {
   readonly channel: DeliveryChannel;
 }
 
+/** `newer` counts the failed jobs behind it, except those that another reader holds. */
+export type OldestLetter = DeadLetter & { readonly newer: number };
+
 /** Returns the next oldest job, or null at the end. Jobs that fail after the scan began are left out. */
-export type NextLetter = () => Promise<DeadLetter | null>;
+export type NextLetter = () => Promise<OldestLetter | null>;
 
 interface FoundQueues {
   /** The queues that exist and respond, with the classic queue first. */
@@ -55,14 +58,15 @@ function noneIfForbidden(error: unknown): null {
   return null;
 }
 
-export async function takeOldest(readers: readonly Reader[]): Promise<DeadLetter | null> {
+export async function takeOldest(readers: readonly Reader[]): Promise<OldestLetter | null> {
   let oldest: { readonly reader: Reader; readonly failedAt: Date } | undefined;
   for (const reader of readers) {
     const failedAt = (await reader.peek())?.job.failedAt;
     if (failedAt !== undefined && (oldest === undefined || failedAt < oldest.failedAt))
       oldest = { reader, failedAt };
   }
-  return oldest?.reader.take() ?? null;
+  const letter = oldest?.reader.take();
+  return letter ? { ...letter, newer: sum(readers.map(({ left }) => left)) } : null;
 }
 
 /** Reads one dead-letter queue on its own channel. */
@@ -84,6 +88,11 @@ export class Reader {
     this.#name = name;
     this.#queue = queue;
     this.#workQueue = workQueue;
+  }
+
+  /** How many messages have not been taken, as of the last read. */
+  get left(): number {
+    return this.#unread + (this.#head === null ? 0 : 1);
   }
 
   async peek(): Promise<DeadLetter | null> {

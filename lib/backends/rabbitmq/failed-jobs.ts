@@ -39,6 +39,14 @@ interface Lookup {
   readonly use: ((letter: DeadLetter) => Promise<void>) | undefined;
 }
 
+/** Selects the oldest failed jobs: those from before a time, and those that `keep` newer ones follow. */
+interface Trim {
+  readonly before: number;
+  readonly keep: number;
+  /** The most jobs to read. */
+  readonly limit: number;
+}
+
 type Found = Promise<StoredFailedJob | null>;
 
 /**
@@ -129,6 +137,29 @@ export class RabbitMqFailedJobs {
       return purged > 0;
     });
     return purged;
+  }
+
+  /**
+   * Deletes from the oldest job on, and stops at the first one that stays. `keptAt` is when that job failed, or null if the
+   * scan did not reach one. Each job is judged by the count that came with it, so concurrent calls never delete too many.
+   */
+  async trim(queue: string | undefined, { before, keep, limit }: Trim) {
+    let deleted = 0;
+    let keptAt = null as number | null;
+    await this.#scan(required(queue), async (next) => {
+      for (let read = 0; read < limit && keptAt === null; read += 1) {
+        const letter = await next();
+        if (letter === null) break;
+        // A message from another program has no time, and may be new.
+        const failedAt = letter.job.failedAt.getTime() || null;
+        if (letter.newer >= keep || (failedAt ?? Infinity) < before) {
+          await remove(letter, 'flush()');
+          deleted += 1;
+        } else keptAt = failedAt;
+      }
+      return deleted > 0 || keptAt !== null;
+    });
+    return { deleted, keptAt };
   }
 
   /** `use` returns whether it found anything. It is called again if a quorum queue was still starting. */

@@ -1,5 +1,5 @@
 import type { Replies } from 'amqplib';
-import type { QueueCounts } from '../../contract/index.js';
+import { type ClearFilter, type QueueCounts, QueueNotClearableException } from '../../contract/index.js';
 import type { PassiveChannel } from './channels.js';
 import type { Connection } from './connection.js';
 import { findDeadQueues } from './dead-letter-queues.js';
@@ -27,17 +27,26 @@ export async function countQueue(connection: Connection, queue: string): Promise
   });
 }
 
-/** Deletes the delayed and ready jobs, and returns their number. */
-export async function clearQueue(connection: Connection, queue: string): Promise<number> {
+/** Deletes the delayed and ready jobs, or those in one state, and returns their number. */
+export async function clearQueue(
+  connection: Connection,
+  queue: string,
+  { state, pushedBefore }: ClearFilter,
+): Promise<number> {
+  if (pushedBefore !== undefined) {
+    throw new QueueNotClearableException(
+      'clear(): RabbitMQ shows a waiting job only by delivering it, so it cannot select jobs by age. Select them by state.',
+    );
+  }
   const name = workQueueName(connection.settings.queuePrefix, queue);
   // The total includes attempts that were cut short.
   let removed = 0;
   await connection.whenStarted((session) =>
     session.withPassiveChannel(async (channel) => {
-      const tiers = await existingTiers(channel, name);
+      const tiers = state === 'ready' ? [] : await existingTiers(channel, name);
       // Going from the top down also catches the jobs that move meanwhile.
       for (const tier of tiers.toReversed()) removed += await channel.purge(tier.queue);
-      removed += await channel.purge(name);
+      if (state !== 'delayed') removed += await channel.purge(name);
     }),
   );
   return removed;

@@ -1,6 +1,7 @@
 import {
   BASIC_CAPABILITIES,
   type Capabilities,
+  type ClearFilter,
   type ClearingBackend,
   type ConsumeOptions,
   type Consumption,
@@ -29,6 +30,7 @@ import { longestHoldMs, MAX_LADDER_SECONDS } from './delays.js';
 import { diagnoseRabbitMq } from './diagnose.js';
 import { translateErrors } from './errors.js';
 import { RabbitMqFailedJobs } from './failed-jobs.js';
+import { FailedJobsPruner } from './failed-jobs-pruner.js';
 import { messageOf, sendMessage } from './publish.js';
 import { clearQueue, countQueue } from './queue-counts.js';
 import type { RabbitMqSettings } from './rabbitmq.options.js';
@@ -53,6 +55,7 @@ export class RabbitMqBackend
   readonly #receiving: Connection;
   readonly #settler: Settler;
   readonly #failed: RabbitMqFailedJobs;
+  readonly #pruner: FailedJobsPruner;
   readonly #notifier = new Notifier();
   readonly #inFlight = new InFlight();
 
@@ -65,6 +68,7 @@ export class RabbitMqBackend
     this.#failed = new RabbitMqFailedJobs(this.#receiving, this.#publishing, (queue) =>
       this.#notifier.notify(queue),
     );
+    this.#pruner = new FailedJobsPruner(this.#receiving, this.#failed);
   }
 
   async connect(): Promise<void> {
@@ -101,6 +105,8 @@ export class RabbitMqBackend
     for (const settlement of settlements) {
       if (settlement.operation === 'ack') {
         for (const { queue } of settlement.followUps) this.#notifier.notify(queue);
+      } else if (settlement.operation === 'fail') {
+        this.#pruner.noteFailure(asRabbitMqReceipt(settlement.receipt).queue);
       } else if ('delaySeconds' in settlement && settlement.delaySeconds === 0) {
         this.#notifier.notify(asRabbitMqReceipt(settlement.receipt).queue);
       }
@@ -123,7 +129,11 @@ export class RabbitMqBackend
   }
 
   clear(queue: string): Promise<number> {
-    return translateErrors('clear()', clearQueue(this.#receiving, queue));
+    return this.clearMatching(queue, {});
+  }
+
+  clearMatching(queue: string, filter: ClearFilter): Promise<number> {
+    return translateErrors('clear()', clearQueue(this.#receiving, queue, filter));
   }
 
   listFailed(query: FailedJobsQuery): Promise<FailedJobsPage> {
@@ -150,6 +160,11 @@ export class RabbitMqBackend
     return this.#failed.flush(queue);
   }
 
+  async flushFailedBefore(time: Date, queue?: string): Promise<number> {
+    return (await this.#failed.trim(queue, { before: time.getTime(), keep: Infinity, limit: Infinity }))
+      .deleted;
+  }
+
   diagnose(queues: readonly string[]): Promise<readonly Finding[]> {
     return translateErrors('diagnose()', diagnoseRabbitMq(this.#receiving, queues));
   }
@@ -157,6 +172,7 @@ export class RabbitMqBackend
   async close(): Promise<void> {
     this.#notifier.close();
     await this.#inFlight.ended();
+    await this.#pruner.finish();
     await Promise.all([this.#publishing.close(), this.#receiving.close()]);
   }
 }

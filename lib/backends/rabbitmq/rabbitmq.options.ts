@@ -1,9 +1,15 @@
 import type { ConnectionOptions as TlsOptions } from 'node:tls';
 import * as v from 'valibot';
-import { FEATURE_OPTIONS, type FeatureOptions, QueueConfigurationException } from '../../contract/index.js';
+import {
+  FAILED_JOBS,
+  type FailedJobsOption,
+  failedJobsRetention,
+  FEATURE_OPTIONS,
+  type FeatureOptions,
+  QueueConfigurationException,
+} from '../../contract/index.js';
 import { LONGEST_TIMER_MS } from '../../internal/deadline.js';
 import {
-  BOOLEAN,
   type EntriesOf,
   integer,
   must,
@@ -73,8 +79,11 @@ export interface RabbitMqOptions extends TopologyOptions, FeatureOptions {
   readonly heartbeatSeconds?: number;
   /** The name of the connection in RabbitMQ's management UI. Defaults to `kinetis <connection>`. */
   readonly connectionName?: string;
-  /** Whether jobs that fail permanently are kept in a dead-letter queue. Defaults to true. */
-  readonly failedJobs?: boolean;
+  /**
+   * Whether jobs that fail permanently are kept in a dead-letter queue, or how long and how many. Defaults to true. Unlike
+   * on other backends, both limits default to `Infinity`.
+   */
+  readonly failedJobs?: true | FailedJobsOption;
 }
 
 /** The longest `x-message-ttl` and `x-expires` that every RabbitMQ version accepts, about 49.7 days. */
@@ -114,6 +123,22 @@ const MAX_PRIORITY = must(
   { advice: 'It takes 3 levels to separate the priorities -100, 0 and 100, and 0 turns priorities off.' },
 );
 
+/** Like the option of other backends, but it also accepts `true`, and has no limits by default. */
+const DEAD_LETTERS = v.lazy((input) =>
+  v.pipe(
+    input === true ? v.unknown() : FAILED_JOBS,
+    v.transform(() => {
+      if (input === false) return null;
+      const {
+        maxAgeSeconds = Infinity,
+        maxCount = Infinity,
+        queues = {},
+      } = input as Exclude<FailedJobsOption, false>;
+      return failedJobsRetention({ maxAgeSeconds, maxCount, queues }, 'rabbitmq()');
+    }),
+  ),
+);
+
 export const RABBITMQ_OPTIONS = v.object({
   url: v.nullish(ADDRESSES, 'amqp://127.0.0.1:5672'),
   tls: v.optional(TLS, {}),
@@ -124,7 +149,7 @@ export const RABBITMQ_OPTIONS = v.object({
   connectionName: v.optional(
     must('a string of 1 to 200 characters', v.pipe(v.string(), v.nonEmpty(), v.maxLength(200))),
   ),
-  failedJobs: v.optional(BOOLEAN, true),
+  failedJobs: v.optional(DEAD_LETTERS, true),
   queuePrefix: v.nullish(QUEUE_PREFIX, ''),
   queueType: v.nullish(oneOf('classic', 'quorum'), 'classic'),
   delays: v.nullish(oneOf('ladder', 'hold'), 'ladder'),

@@ -4,6 +4,7 @@ import {
   OutcomeUnknown,
   PublishNotConfirmedException,
   type Receipt,
+  retentionOf,
   ServerRefused,
   type SettleOutcome,
   type Settlement,
@@ -175,7 +176,7 @@ function replacementsOf(
   const { content, contentType, headers } = receivedContent(message);
   const copy = { queue, content, contentType };
   if (settlement.operation === 'fail') {
-    if (!failedJobs) return [];
+    if (retentionOf(failedJobs, queue) === null) return [];
     const storedId = String(headers?.['id']);
     const id = ID_PATTERN.test(storedId) ? storedId : randomText(16, 'hex');
     const dead = deadHeaders(headers, queueType, {

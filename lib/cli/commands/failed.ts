@@ -4,7 +4,17 @@ import { usageError } from '../../module/configuration/flags.js';
 import { SWITCH } from '../../module/configuration/option.js';
 import { quoted } from '../../module/connections.js';
 import { assertForced, command, type CommandContext } from '../command.js';
-import { CONNECTION, FORCE, IDS, pageOptions, pageQuery, queuesOption, required } from '../options.js';
+import {
+  CONNECTION,
+  describeAge,
+  FORCE,
+  IDS,
+  olderThanOption,
+  pageOptions,
+  pageQuery,
+  queuesOption,
+  required,
+} from '../options.js';
 import { Progress } from '../progress.js';
 import { warnOfEmptyQueues, warnOfSimilarQueues } from '../queue-counts.js';
 import { formatCount, formatErrorLine, formatFields, formatJobs, formatTable, UNKNOWN } from '../terminal.js';
@@ -205,18 +215,20 @@ const forgetCommand = command({
 
 const flushCommand = command({
   name: 'failed flush',
-  summary: 'Deletes all failed jobs of queues.',
-  options: { ...OPTIONS, force: FORCE },
-  async run({ queues, force }, context) {
+  summary: 'Deletes the failed jobs of queues.',
+  options: { ...OPTIONS, olderThan: olderThanOption('failed'), force: FORCE },
+  async run({ queues, olderThan, force }, context) {
     const { terminal, connections } = context;
     const queue = await connections.open();
     const { failed } = new QueueAdmin(queue);
-    assertForced(force, `the failed jobs of ${queues === undefined ? 'every queue' : quoted(queues)}`);
+    const scope = queues === undefined ? 'every queue' : quoted(queues);
+    assertForced(force, `the failed jobs of ${scope}${describeAge('failed', olderThan)}`);
     assertQueueNamed(queue, queues);
     let flushed = 0;
-    const isComplete = await forEachQueue(queue, queues, context, async (name) => {
-      flushed += await failed.flush({ queue: name });
-    });
+    const flush = async (name: string): Promise<void> => {
+      flushed += await failed.flush({ queue: name, olderThanSeconds: olderThan?.seconds });
+    };
+    const isComplete = await forEachQueue(queue, queues, context, flush, { hasTotal: !olderThan });
     terminal.printJson({ connection: queue.name, flushed });
     terminal.print(`deleted ${formatJobs(flushed)}`);
     return isComplete ? 0 : 1;
@@ -231,6 +243,7 @@ async function forEachQueue(
   names: readonly string[] | undefined,
   { terminal, stop }: CommandContext,
   action: (name: string) => Promise<void>,
+  { hasTotal = true } = {},
 ): Promise<boolean> {
   const finished: string[] = [];
   for await (const name of names ?? queuesWithFailures(new QueueAdmin(queue).failed)) {
@@ -241,7 +254,7 @@ async function forEachQueue(
     const remaining = async (): Promise<number | null> => (await queue.counts(name)).failed;
     const counts = await queue.counts(name);
     if (names !== undefined) await warnOfEmptyQueues(queue, [{ queue: name, ...counts }], terminal);
-    await new Progress(terminal, name, counts.failed ?? 0).track(action(name), remaining);
+    await new Progress(terminal, name, hasTotal ? (counts.failed ?? 0) : 0).track(action(name), remaining);
     finished.push(name);
   }
   return true;

@@ -1,6 +1,16 @@
-import { ClearableQueue, QueueAdmin } from '../../api/index.js';
+import { assertCanFilter, ClearableQueue, QueueAdmin } from '../../api/index.js';
+import type { QueueCounts } from '../../contract/index.js';
+import { oneOf } from '../../internal/options.js';
 import { assertForced, command, type CommandContext } from '../command.js';
-import { CONNECTION, FORCE, queuesOption, REQUIRED, required } from '../options.js';
+import {
+  CONNECTION,
+  describeAge,
+  FORCE,
+  olderThanOption,
+  queuesOption,
+  REQUIRED,
+  required,
+} from '../options.js';
 import { Progress } from '../progress.js';
 import { countQueues, waitingJobs, warnOfEmptyQueues } from '../queue-counts.js';
 import { formatJobs } from '../terminal.js';
@@ -50,24 +60,46 @@ export const clearCommand = command({
   name: 'clear',
   summary: 'Deletes the ready and delayed jobs of queues.',
   details: ['Running jobs and failed jobs are kept. To delete failed jobs, use `failed flush`.'],
-  options: { ...options, force: FORCE },
-  async run({ queues, force }, { terminal, connections, stop }) {
+  options: {
+    ...options,
+    state: {
+      schema: oneOf('ready', 'delayed'),
+      flag: 'state',
+      takes: 'state',
+      summary: 'Delete only the ready or only the delayed jobs.',
+      defaultText: 'both',
+    },
+    olderThan: olderThanOption('were pushed'),
+    force: FORCE,
+  },
+  async run({ queues, state, olderThan, force }, { terminal, connections, stop }) {
     const names = required('queue', queues);
     const queue = await connections.openJobs();
     // Schedules learn of the deleted jobs through the state store, but the command also works without it.
     await connections.openStateStore(queue.connection).catch(() => undefined);
     const clearable = new ClearableQueue(queue);
+    const filter = { state, olderThanSeconds: olderThan?.seconds };
+    assertCanFilter(queue.connection, filter);
+    const inState = (counts: QueueCounts): number =>
+      state === undefined ? waitingJobs(counts) : (counts[state] ?? 0);
     const rows = await countQueues(queue, names);
     await warnOfEmptyQueues(queue, rows, terminal);
-    assertForced(force, rows.map((row) => `${formatJobs(waitingJobs(row))} from "${row.queue}"`).join(', '));
+    const counted = rows.map((row) => `${formatJobs(inState(row), state)} from "${row.queue}"`).join(', ');
+    assertForced(
+      force,
+      olderThan ? `the jobs${describeAge('were pushed', olderThan)}, out of ${counted}` : counted,
+    );
     const cleared: { queue: string; removed: number }[] = [];
     for (const row of rows) {
       if (stop.aborted) break;
-      const progress = new Progress(terminal, row.queue, waitingJobs(row));
-      const removed = await progress.track(clearable.clear(row.queue), () => queue.size(row.queue));
+      // Jobs are not counted by age, so there is then no total.
+      const progress = new Progress(terminal, row.queue, olderThan ? 0 : inState(row));
+      const removed = await progress.track(clearable.clear(row.queue, filter), async () =>
+        inState(await queue.counts(row.queue)),
+      );
       cleared.push({ queue: row.queue, removed });
       const kept = row.reserved ? `, and kept ${formatJobs(row.reserved)} that workers have reserved` : '';
-      terminal.print(`"${row.queue}": deleted ${formatJobs(removed)}${kept}`);
+      terminal.print(`"${row.queue}": deleted ${formatJobs(removed, state)}${kept}`);
     }
     terminal.printJson({ connection: queue.name, cleared });
     if (cleared.length === rows.length) return 0;

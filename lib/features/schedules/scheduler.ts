@@ -1,4 +1,9 @@
-import { QueueConfigurationException, type StoreOutcome } from '../../contract/index.js';
+import {
+  canBrowse,
+  type ClearFilter,
+  QueueConfigurationException,
+  type StoreOutcome,
+} from '../../contract/index.js';
 import type { JobRegistry } from '../../jobs/index.js';
 import type { Feature, QueueConnection } from '../../queue/index.js';
 import {
@@ -9,7 +14,7 @@ import {
   type StateView,
 } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
-import { cancelUnlessRunning, Tracker } from '../tracking/index.js';
+import { cancelUnlessRunning, isActive, Tracker } from '../tracking/index.js';
 import type { DeclaredSchedule } from './declared-schedule.js';
 import { afterPush, decideDue, type Fireable, pushJobs, type Step, withJob } from './firing.js';
 import {
@@ -77,14 +82,26 @@ export class Scheduler implements WorkerFeature {
   }
 
   /** A deleted job would keep its status, and would block a schedule that waits for it. */
-  async beforeClear(queue: string): Promise<void> {
+  async beforeClear(queue: string, filter: ClearFilter): Promise<void> {
     if (!this.#connection.hasStateStore) return;
     const tracker = this.#connection.feature(Tracker);
     await this.records.forEach(GROUP, async (_, { value: state }) => {
       if (!state?.plans.some(({ overlap }) => overlap === 'skip')) return;
       for (const id of state.jobIds)
-        if ((await tracker.status(id))?.queue === queue) await cancelUnlessRunning(tracker, id, null);
+        if (await this.#willBeCleared(id, queue, filter)) await cancelUnlessRunning(tracker, id, null);
     });
+  }
+
+  async #willBeCleared(id: string, queue: string, { state, pushedBefore }: ClearFilter): Promise<boolean> {
+    const { backend } = this.#connection;
+    const view = await this.#connection.feature(Tracker).records.find(id);
+    const { value: job, record, now } = view;
+    if (job?.queue !== queue || record === null || !isActive(view)) return false;
+    if (pushedBefore !== undefined && job.pushedAt >= pushedBefore.getTime()) return false;
+    if (state === undefined) return true;
+    if (canBrowse(backend)) return (await backend.findJob(queue, id))?.state === state;
+    const isDelayed = record.updatedAt + (job.delaySeconds ?? 0) * 1_000 > now;
+    return state === (isDelayed ? 'delayed' : 'ready');
   }
 
   declare(schedule: DeclaredSchedule): void {

@@ -1,8 +1,15 @@
 import * as v from 'valibot';
 import { NAME, parseArgument } from '../../contract/index.js';
 import { type EntriesOf, oneOf } from '../../internal/options.js';
-import { PAGE } from '../../state/index.js';
-import { FINISHED_STATES, type FinishedJobState, type JobStatus, statusOf } from './job-record.js';
+import { deletionOptions, timeAgo } from '../../queue/index.js';
+import { assertWritten, PAGE } from '../../state/index.js';
+import {
+  claimLeftMs,
+  FINISHED_STATES,
+  type FinishedJobState,
+  type JobStatus,
+  statusOf,
+} from './job-record.js';
 import type { JobRecords } from './job-records.js';
 
 /** The options of `history.list()`. */
@@ -21,6 +28,17 @@ const LIST_OPTIONS = v.object({
   state: v.optional(oneOf(...FINISHED_STATES), 'succeeded'),
   ...PAGE,
 } satisfies EntriesOf<HistoryListOptions>);
+
+/** The options of `history.clear()`. A job must match all that are set. */
+export interface HistoryClearOptions {
+  readonly queue: string;
+  /** Defaults to all three states. */
+  readonly state?: FinishedJobState | undefined;
+  /** Selects the jobs that finished more than this many seconds ago. */
+  readonly olderThanSeconds?: number | undefined;
+}
+
+const CLEAR_OPTIONS = deletionOptions({ queue: NAME, state: v.optional(oneOf(...FINISHED_STATES)) });
 
 /**
  * The tracked jobs of one connection that have finished and are still retained.
@@ -48,6 +66,26 @@ export class JobHistory {
   async counts(queue: string): Promise<Readonly<Record<FinishedJobState, number>>> {
     parseArgument('history.counts(): queue', NAME, queue);
     return this.#records.counts(FINISHED_STATES, (state) => this.#records.groupOf(queue, state));
+  }
+
+  /** Deletes the statuses and results of finished jobs, and returns how many. The failed jobs themselves are kept. */
+  async clear(options: HistoryClearOptions): Promise<number> {
+    const { queue, state, olderThanSeconds } = parseArgument('history.clear()', CLEAR_OPTIONS, options);
+    const before = olderThanSeconds === undefined ? null : timeAgo(olderThanSeconds).getTime();
+    const { client, kind } = this.#records;
+    let deleted = 0;
+    for (const each of state === undefined ? FINISHED_STATES : [state]) {
+      await this.#records.forEach(this.#records.groupOf(queue, each), async (name, view) => {
+        const isTooNew = before !== null && (view.value?.finishedAt ?? Infinity) >= before;
+        // The claim of a cancelled job keeps others from starting until its handler has ended.
+        if (view.record === null || isTooNew || claimLeftMs(view) > 0) return;
+        // A job that was retried since the read has another version, and keeps its status.
+        const outcome = await client.write({ kind, name, ifVersion: view.record.version, put: null });
+        assertWritten([outcome]);
+        if (outcome.status === 'applied') deleted += 1;
+      });
+    }
+    return deleted;
   }
 }
 

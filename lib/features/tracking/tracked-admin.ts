@@ -25,7 +25,7 @@ import type { Tracker } from './tracker.js';
 export type Removal = Pick<BrowsingBackend, 'removeJob'>;
 export type FailedJobChanges = Pick<
   FailedJobsBackend,
-  'retryFailed' | 'retryAllFailed' | 'forgetFailed' | 'flushFailed'
+  'retryFailed' | 'retryAllFailed' | 'forgetFailed' | 'flushFailed' | 'flushFailedBefore'
 >;
 
 // What an operator does to stored jobs must show in their status. A job is deleted only after its record says so, and is
@@ -116,6 +116,13 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
     await tracker.finish(() => (isDeleted ? records.cancelLaterSteps(body) : mark(undefined)));
     return isDeleted;
   };
+  const forgetChains = async (queue: string | undefined, before?: Date): Promise<number> => {
+    const chains = await mapFailed(backend, queue, async (job, failedAt) =>
+      (before === undefined || failedAt < before) && job.body.chain.some(({ track }) => track) ? job : [],
+    );
+    return (await Promise.all(chains.flat().map(forget))).filter(Boolean).length;
+  };
+  const flushBefore = backend.flushFailedBefore?.bind(backend);
   return {
     async retryFailed(id, queue) {
       // A status reads `failed` a moment before its job joins the failed jobs.
@@ -147,12 +154,13 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
       return job === null ? backend.forgetFailed(id, queue) : forget(job);
     },
     async flushFailed(queue) {
-      const chains = await mapFailed(backend, queue, async (job) =>
-        job.body.chain.some(({ track }) => track) ? job : [],
-      );
-      const forgotten = await Promise.all(chains.flat().map(forget));
-      return forgotten.filter(Boolean).length + (await backend.flushFailed(queue));
+      return (await forgetChains(queue)) + (await backend.flushFailed(queue));
     },
+    ...(flushBefore && {
+      async flushFailedBefore(time, queue) {
+        return (await forgetChains(queue, time)) + (await flushBefore(time, queue));
+      },
+    }),
   };
 }
 
@@ -185,12 +193,16 @@ export async function prepareRetry(
 async function mapFailed<T>(
   backend: FailedJobsBackend,
   queue: string | undefined,
-  visit: (job: QueuedJob) => Promise<T>,
+  visit: (job: QueuedJob, failedAt: Date) => Promise<T>,
 ): Promise<T[]> {
   const results: T[] = [];
   const query = { limit: MAX_FAILED_SCAN, ...(queue === undefined ? {} : { queue }) };
   for (let page = await backend.listFailed(query); ;) {
-    results.push(...(await Promise.all(page.jobs.flatMap((each) => trackedJobOf(each) ?? []).map(visit))));
+    const visits = page.jobs.flatMap((stored) => {
+      const job = trackedJobOf(stored);
+      return job === null ? [] : [visit(job, stored.failedAt)];
+    });
+    results.push(...(await Promise.all(visits)));
     if (page.cursor === null) return results;
     page = await backend.listFailed({ ...query, cursor: page.cursor });
   }

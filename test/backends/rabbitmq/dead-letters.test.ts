@@ -19,6 +19,7 @@ import {
 import { isTested } from '../../support/servers.js';
 
 const FAILURE = { cause: 'exhausted', error: 'Error', message: 'no', stack: null } as const;
+const DAY_MS = 86_400_000;
 const all = { queue: 'q', limit: 100 };
 
 describe.runIf(isTested('rabbitmq'))('dead letters', () => {
@@ -107,6 +108,59 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
     expect(Buffer.from(strange?.body as Uint8Array)).toEqual(Buffer.from([0xff, 0xfe]));
     expect(await backend.forgetFailed(strange?.id as string, 'q')).toBe(true);
     expect((await backend.listFailed(all)).jobs.map(({ id }) => id)).toEqual([jobs[0]?.id]);
+  });
+
+  const listed = async (backend: RabbitMqBackend) => (await backend.listFailed(all)).jobs.map(({ id }) => id);
+
+  /** Runs `work` with the clock of this process set back. */
+  async function daysAgo<T>(days: number, work: () => Promise<T>): Promise<T> {
+    vi.useFakeTimers({ toFake: ['Date'], now: Date.now() - days * DAY_MS });
+    return work().finally(() => vi.useRealTimers());
+  }
+
+  describe.each(['classic', 'quorum'] as const)('of a %s queue', (queueType) => {
+    it('are flushed by age, except those without a time', async () => {
+      const backend = await open({ queuePrefix: `test-age-${queueType}-`, queueType });
+      await daysAgo(9, () => failedJobs(backend, 50));
+      (await plainChannel(vhost.url)).sendToQueue(`test-age-${queueType}-q.dead`, Buffer.from('?'));
+      await waitFor('the message', async () => (await backend.count('q')).failed === 51);
+      await daysAgo(8, () => failedJobs(backend, 2));
+      const recent = await failedJobs(backend, 2);
+      expect(await backend.flushFailedBefore(new Date(Date.now() - 7 * DAY_MS), 'q')).toBe(52);
+      expect(await listed(backend)).toEqual([expect.any(String), ...recent]);
+    });
+
+    it('are deleted beyond maxCount, but never too many by several workers', async () => {
+      const options = { queuePrefix: `test-count-${queueType}-`, queueType };
+      const reader = await open(options);
+      await failedJobs(reader, 60);
+      const limited = { ...options, failedJobs: { queues: { q: { maxCount: 5 } } } };
+      const workers = [await open(limited), await open(limited), await open(limited)];
+      const newest: string[] = [];
+      for (const worker of workers) newest.push(...(await failedJobs(worker, 1)));
+      await Promise.all(workers.map((worker) => worker.close()));
+      await waitFor('the requeue', async () => (await reader.count('q')).failed! >= 5);
+      const last = await open(limited);
+      newest.push(...(await failedJobs(last, 1)));
+      await last.close();
+      const kept = await listed(reader);
+      expect([kept.length, kept.slice(1).toSorted()]).toEqual([5, newest.toSorted()]);
+    });
+  });
+
+  it('are deleted after maxAgeSeconds, and have no limit that was not set', async () => {
+    const options = { queuePrefix: 'test-max-age-' };
+    const reader = await open(options);
+    const old = await daysAgo(400, () => failedJobs(reader, 2));
+    const failWith = async (failed: RabbitMqOptions['failedJobs']) => {
+      const worker = await open({ ...options, failedJobs: failed });
+      return failedJobs(worker, 1).finally(() => worker.close());
+    };
+    const first = await failWith({ maxCount: 100, queues: { other: { maxAgeSeconds: 1 } } });
+    await failWith({ queues: { q: false } });
+    expect(await listed(reader)).toEqual([...old, ...first]);
+    const second = await failWith({ queues: { q: { maxAgeSeconds: 3_600 } } });
+    expect(await listed(reader)).toEqual([...first, ...second]);
   });
 
   it('are not kept with failedJobs: false', async () => {

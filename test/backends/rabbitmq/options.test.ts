@@ -20,7 +20,9 @@ const refused: readonly [why: string, options: { readonly [option: string]: unkn
   ['a timeout that is too long for a timer', { confirmTimeoutMs: 3e9 }, /\bconfirmTimeoutMs\b/],
   ['a heartbeat of 0', { heartbeatSeconds: 0 }, /heartbeatSeconds.*65,?535/],
   ['an empty connection name', { connectionName: '' }, /\bconnectionName\b/],
-  ['retention limits for failed jobs', { failedJobs: { maxCount: 1 } }, /\bfailedJobs\b/],
+  ['a retention of no failed jobs', { failedJobs: { maxCount: 0 } }, /\bfailedJobs\.maxCount\b/],
+  ['a misspelled limit of a queue', { failedJobs: { queues: { a: { max: 1 } } } }, /\bqueues\.a\.max\b/],
+  ['failedJobs as a string', { failedJobs: 'false' }, /\bfailedJobs\b/],
   ['a prefix with a dot', { queuePrefix: 'shop.' }, /queuePrefix/],
 ];
 

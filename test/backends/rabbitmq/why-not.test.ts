@@ -44,6 +44,11 @@ it('clearing a queue with hold delays is rejected, and the error names the ladde
   expect(() => new ClearableQueue(ladder)).not.toThrow();
 });
 
+it('clearing by age is rejected, and the error names what works', async () => {
+  const clearing = new ClearableQueue(await queueOf({})).clear('mail', { olderThanSeconds: 60 });
+  await expect(clearing).rejects.toMatchObject(naming('QUEUE_NOT_CLEARABLE', 'state'));
+});
+
 it('QueueAdmin is rejected when failed jobs are not kept, and the error names failedJobs', async () => {
   const queue = await queueOf({ failedJobs: false });
   expect(() => new QueueAdmin(queue)).toThrow(

@@ -1,11 +1,12 @@
 import { describe, expect, it } from 'vitest';
-import { ClearableQueue } from '../../../lib/api/index.js';
+import { ClearableQueue, type ClearOptions } from '../../../lib/api/index.js';
 import {
   ConnectionFailed,
   InvalidQueueArgumentException,
   type JobBody,
   OutcomeUnknown,
 } from '../../../lib/contract/index.js';
+import { DeferJobException } from '../../../lib/index.js';
 import { fireTimers } from '../../../lib/testing/running/timers.js';
 import { firedBy, type Interceptor } from '../../support/feature-fixture.js';
 import { LabelledJob } from '../../support/worker/worker-fixture.js';
@@ -129,6 +130,29 @@ describe.each(SOURCES)('a schedule from %s', (source) => {
       expect(await fixture.fire()).toHaveLength(1);
       await new ClearableQueue(fixture.queue).clear('default');
     }
+  });
+
+  it.each([true, false])('keeps its job through a clear that spares it (browse: %s)', async (browse) => {
+    const site = await timedSite(START);
+    Object.assign(site.servers.jobs, { capabilities: { ...site.servers.jobs.capabilities, browse } });
+    const fixture = (await site.create(source, { name, everySeconds: 10, overlap: 'skip' }))();
+    const stateAfter = async (options: ClearOptions) => {
+      const { lastJobId } = (await fixture.schedules.get(name))!;
+      await new ClearableQueue(fixture.queue).clear('default', options);
+      return (await fixture.queue.job(lastJobId!).status())?.state;
+    };
+    site.advance(10);
+    await fixture.fire();
+    expect(await stateAfter({ state: 'delayed' })).toBe('waiting');
+    if (browse) expect(await stateAfter({ olderThanSeconds: 36_500 * DAY })).toBe('waiting');
+    expect(await stateAfter({ state: 'ready' })).toBe('cancelled');
+
+    site.advance(10);
+    await fixture.fire();
+    fixture.handler = () => Promise.reject(new DeferJobException(600));
+    await fixture.work();
+    expect(await stateAfter({ state: 'ready' })).toBe('waiting');
+    expect(await stateAfter({ state: 'delayed' })).toBe('cancelled');
   });
 
   it('drops the due times of a pause, and runs now without moving the next time', async () => {

@@ -313,6 +313,21 @@ describe('a worker', () => {
     expect(await succeeded()).toBe(0);
   });
 
+  it("keeps the history of each queue by its own limits, and by the connection's for the rest", async () => {
+    const queues = { few: { maxCount: 1 }, long: { maxAgeSeconds: 600 } };
+    const { fixture } = await open({ history: { maxCount: 2, maxAgeSeconds: 30, queues } });
+    const names = ['few', 'long', 'constructor'];
+    const succeeded = () =>
+      Promise.all(names.map(async (name) => (await fixture.admin.history.counts(name)).succeeded));
+    fixture.start({ queues: names });
+    for (const queue of names) for (const label of 'abc') await fixture.push(label, { queue });
+    await eventually('the jobs', () => fixture.disposed === 9);
+    await vi.advanceTimersByTimeAsync(6_000);
+    expect(await succeeded()).toEqual([1, 2, 2]);
+    await vi.advanceTimersByTimeAsync(60_000);
+    expect(await succeeded()).toEqual([0, 2, 0]);
+  });
+
   it('drops a cancelled job whose delay is longer than the retention', async () => {
     const { fixture, push } = await open({ history: { maxAgeSeconds: 1 } }, { browse: false });
     const { id } = await push({ delaySeconds: 90 * 24 * 3_600 });

@@ -1,0 +1,94 @@
+import { MAX_DELAY_SECONDS, MAX_FAILED_SCAN, retentionOf, RetentionWarnings } from '../../contract/index.js';
+import { endsWithin } from '../../internal/deadline.js';
+import { sleep } from '../../internal/time.js';
+import type { Connection } from './connection.js';
+import { findDeadQueues } from './dead-letter-queues.js';
+import { translateErrors } from './errors.js';
+import type { RabbitMqFailedJobs } from './failed-jobs.js';
+
+/** The failures of this time share one run. */
+const PAUSE_MS = 1_000;
+
+/**
+ * Deletes the failed jobs that retention no longer covers, in the background after a failure. The broker's own limits are
+ * arguments of a queue, and an existing dead-letter queue rejects a declaration with new ones.
+ */
+export class FailedJobsPruner {
+  readonly #connection: Connection;
+  readonly #failed: RabbitMqFailedJobs;
+  readonly #warnings: RetentionWarnings;
+  /** The queues that have had a failure since they were last pruned. */
+  readonly #due = new Set<string>();
+  /** For each queue, when its oldest known job failed. A read hides a job from other readers, so it is avoided. */
+  readonly #oldest = new Map<string, number>();
+  #running: { readonly ended: Promise<unknown>; readonly hurry: AbortController } | undefined;
+  #hasWarned = false;
+
+  constructor(connection: Connection, failed: RabbitMqFailedJobs) {
+    this.#connection = connection;
+    this.#failed = failed;
+    this.#warnings = new RetentionWarnings((message) => connection.warn(message));
+  }
+
+  noteFailure(queue: string): void {
+    const limits = retentionOf(this.#connection.settings.failedJobs, queue);
+    if (limits === null) return;
+    if (limits.maxAgeSeconds >= MAX_DELAY_SECONDS && limits.maxCount >= Number.MAX_SAFE_INTEGER) return;
+    this.#due.add(queue);
+    if (this.#running !== undefined) return;
+    const hurry = new AbortController();
+    // Only a logger that throws can end a run early.
+    const ended = this.#run(hurry.signal).catch(() => (this.#running = undefined));
+    this.#running = { hurry, ended };
+  }
+
+  /** Prunes what is due without a pause. Call before the connection closes. */
+  async finish(): Promise<void> {
+    const running = this.#running;
+    running?.hurry.abort();
+    if (running !== undefined) await endsWithin(this.#connection.settings.confirmTimeoutMs, running.ended);
+    this.#due.clear();
+    this.#warnings.close();
+  }
+
+  async #run(hurry: AbortSignal): Promise<void> {
+    while (this.#due.size > 0) {
+      const queues = [...this.#due];
+      this.#due.clear();
+      let hasMore = false;
+      for (const queue of queues) {
+        const isUnfinished = await translateErrors('failed jobs', this.#prune(queue)).catch(
+          (error: unknown) => this.#warnOnce(error),
+        );
+        if (!isUnfinished || hurry.aborted) continue;
+        this.#due.add(queue);
+        hasMore = true;
+      }
+      if (!hasMore) await sleep(PAUSE_MS, hurry);
+    }
+    this.#running = undefined;
+  }
+
+  /** Deletes one batch, and returns whether it was full. */
+  async #prune(queue: string): Promise<boolean> {
+    const { maxAgeSeconds = Infinity, maxCount: keep = Infinity } =
+      retentionOf(this.#connection.settings.failedJobs, queue) ?? {};
+    const before = Date.now() - maxAgeSeconds * 1_000;
+    const found = await this.#connection.whenStarted((session) => findDeadQueues(session, queue));
+    if (!found.isComplete || (found.messages <= keep && (this.#oldest.get(queue) ?? 0) >= before))
+      return false;
+    const { deleted, keptAt } = await this.#failed.trim(queue, { before, keep, limit: MAX_FAILED_SCAN });
+    this.#oldest.set(queue, keptAt ?? 0);
+    this.#warnings.deleted(queue, deleted);
+    this.#hasWarned = false;
+    return deleted === MAX_FAILED_SCAN;
+  }
+
+  #warnOnce(error: unknown): void {
+    if (this.#hasWarned) return;
+    this.#hasWarned = true;
+    this.#connection.warn(
+      `rabbitmq(): could not delete old failed jobs (${String(error)}). The next failure tries again.`,
+    );
+  }
+}
