@@ -15,6 +15,7 @@ import {
   QueueNotClearableException,
 } from '../contract/index.js';
 import { Batches, BatchList } from '../features/batches/index.js';
+import { Keys } from '../features/keys/index.js';
 import { Limits } from '../features/limits/index.js';
 import { JobHistory, Tracker, trackingFailedJobs, trackingRemovals } from '../features/tracking/index.js';
 import { oneOf } from '../internal/options.js';
@@ -45,7 +46,9 @@ export class QueueAdmin {
     const { backend, hasStateStore } = this.#connection;
     if (!keepsFailedJobs(backend))
       throw this.#unsupported('failed', 'keep failed jobs', backend.whyNot?.failedJobs);
-    return new FailedJobs(backend, hasStateStore ? trackingFailedJobs(backend, this.#tracker) : backend);
+    if (!hasStateStore) return new FailedJobs(backend);
+    const changes = trackingFailedJobs(backend, this.#tracker);
+    return new FailedJobs(backend, this.#connection.feature(Keys).withKeys(backend, changes));
   }
 
   /** The jobs that are ready, delayed or reserved. */

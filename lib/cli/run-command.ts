@@ -21,7 +21,7 @@ import { BATCH_COMMANDS } from './commands/batches.js';
 import { doctorCommand } from './commands/doctor.js';
 import { FAILED_COMMANDS } from './commands/failed.js';
 import { historyClearCommand } from './commands/history.js';
-import { jobCancelCommand, jobShowCommand } from './commands/jobs.js';
+import { jobCancelCommand, jobRescheduleCommand, jobShowCommand } from './commands/jobs.js';
 import { migrateCommand } from './commands/migrate.js';
 import { moveCommand } from './commands/move.js';
 import { clearCommand, pauseCommand, resumeCommand } from './commands/queues.js';
@@ -36,6 +36,7 @@ export const COMMANDS: readonly Command[] = [
   ...FAILED_COMMANDS,
   jobShowCommand,
   jobCancelCommand,
+  jobRescheduleCommand,
   historyClearCommand,
   ...BATCH_COMMANDS,
   ...SCHEDULE_COMMANDS,

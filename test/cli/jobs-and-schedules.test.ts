@@ -91,6 +91,27 @@ describe.each(STORES)('on %s', (_, open) => {
     expect(err).toContain('unknown');
   });
 
+  test('job show, reschedule and cancel find a job by its key, and never print that key', async () => {
+    const { queue, json, text } = await start(open);
+    const id = await queue.push(new Export('a'), {
+      uniqueKey: 'a,b',
+      queue: 'mail',
+      delaySeconds: 60,
+      track: false,
+    });
+    const key = '--key=a,b --queue=mail';
+    expect(await json(`job reschedule ${key} --run-at=2999-01-01T00:00:00Z`)).toMatchObject({
+      jobs: [{ id, rescheduled: true }],
+    });
+    expect(await json(`job show ${key}`)).toMatchObject({
+      jobs: [{ id, state: 'waiting', runAt: expect.stringMatching(/^299[89]/) }],
+    });
+    expect(await json(`job cancel ${key}`)).toMatchObject({ jobs: [{ id, state: 'cancelled' }] });
+    expect(await text(`job show ${key}`)).toMatchObject({ code: 1, err: expect.not.stringContaining('a,b') });
+    for (const line of ['job show', `job reschedule ${key}`, `job reschedule ${key} --run-at=2999-01-01`])
+      expect((await text(line)).code).toBe(64);
+  });
+
   test('job cancel aborts a running job and can be repeated, but exits with 1 for a finished one', async () => {
     const { app, queue, json } = await start(open);
     const [finished, id] = [await queue.push(new Export('ok')), await queue.push(new Export('endless'))];

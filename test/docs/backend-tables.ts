@@ -21,7 +21,7 @@ const MEANINGS: { readonly [Name in keyof Capabilities]: string } = {
   durable: 'Jobs survive a restart',
   delivers: 'Workers run the jobs',
   transactionalPush: 'Push inside a database transaction',
-  unique: 'Deduplication by unique key',
+  unique: 'Unique keys without a state store',
   priorityLevels: 'Priorities',
   maxPushDelaySeconds: 'Longest push delay',
   maxReleaseDelaySeconds: 'Longest retry or deferral delay',
@@ -89,12 +89,17 @@ export function capabilitiesTable(): string {
   return table(['Capability', ...Object.keys(BACKENDS)], rows);
 }
 
+function featureCell(name: keyof Capabilities, value: Capabilities[keyof Capabilities]): string {
+  if (name === 'unique' && !value) return 'yes, with a state store';
+  return value === 'scan' ? 'oldest 1,000' : cell(value);
+}
+
 /** The README's short table of the durable backends. */
 export function featuresTable(): string {
   const shown = Object.entries(BACKENDS).filter(([, { durable }]) => durable);
   const rows = Object.entries(FEATURES).map(([feature, name]) => [
     feature,
-    ...shown.map(([, backend]) => (backend[name] === 'scan' ? 'oldest 1,000' : cell(backend[name]))),
+    ...shown.map(([, backend]) => featureCell(name, backend[name])),
   ]);
   return table(['Feature', ...shown.map(([name]) => name)], rows);
 }

@@ -1,5 +1,6 @@
 import {
   type ClearFilter,
+  type FailedJobsBackend,
   InvalidQueueArgumentException,
   type NewJob,
   type QueuedJob,
@@ -18,7 +19,15 @@ import {
 } from '../../queue/index.js';
 import { isAhead } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
-import { cancelUnlessRunning, isFinished, type JobRecord, stateIn, type Tracker } from '../tracking/index.js';
+import {
+  cancelUnlessRunning,
+  type FailedJobChanges,
+  isFinished,
+  type JobRecord,
+  stateIn,
+  type Tracker,
+} from '../tracking/index.js';
+import { retriesWithKeys } from './failed-jobs.js';
 import { FoundJob } from './found-job.js';
 import { type Holder, Holders } from './holders.js';
 import { Intents } from './intents.js';
@@ -72,7 +81,7 @@ export class Keys implements WorkerFeature, KeyStore {
 
   /** Returns the job that has a key or waits for it, or else the last tracked job that had it. */
   async find<Result>(queue: string, uniqueKey: string): Promise<FoundJob<Result> | null> {
-    const { connection, holders, intents } = this.#parts;
+    const { connection, holders, nextJobs, intents } = this.#parts;
     // A backend that runs the job inside the push has no job to find.
     if (!connection.backend.capabilities.delivers) return null;
     holders.assertFindable('find()');
@@ -80,7 +89,7 @@ export class Keys implements WorkerFeature, KeyStore {
     await intents.applyAll(key);
     // A job that moves between the record and the queue is missed by one look, and then the record has changed.
     for (let view = await this.#read(key); ;) {
-      const current = await this.#currentOf(key, view.value);
+      const current = await nextJobs.currentOf(key, view.value);
       const last = current === null ? await this.#lastOf(view.value) : null;
       const latest = current === null ? await this.#read(key) : view;
       const found = current ?? last;
@@ -90,17 +99,8 @@ export class Keys implements WorkerFeature, KeyStore {
     }
   }
 
-  /** Lets a failed job have its key again, and returns false if another job has it. A backend with keys decides itself. */
-  async retake(job: QueuedJob): Promise<boolean> {
-    const key = keyOf(job);
-    if (key === null || job.body.key === undefined) return true;
-    let isFree = true;
-    await this.#parts.nextJobs.records.update(key, async (stored, { now }) => {
-      const state = stored ?? UNUSED_KEY;
-      isFree = ((await this.#currentOf(key, state))?.id ?? job.id) === job.id;
-      return isFree ? { ...state, lastId: job.id, sent: [{ id: job.id, dueAt: now }] } : undefined;
-    });
-    return isFree;
+  withKeys(backend: FailedJobsBackend, changes: FailedJobChanges): FailedJobChanges {
+    return this.#parts.holders.areInStateStore ? retriesWithKeys(this.#parts, backend, changes) : changes;
   }
 
   inWorker(worker: WorkerContext): Feature {
@@ -121,7 +121,7 @@ export class Keys implements WorkerFeature, KeyStore {
   }
 
   /** Cancels the jobs that wait for a key, and those whose key would outlive their message. Returns how many waited. */
-  async beforeClear(queue: string, { state: wanted, pushedBefore }: ClearFilter = {}): Promise<number> {
+  async beforeClear(queue: string, { state: wanted, pushedBefore }: ClearFilter): Promise<number> {
     const { connection, tracker, holders, nextJobs } = this.#parts;
     if (!connection.hasStateStore) return 0;
     let count = 0;
@@ -176,14 +176,6 @@ export class Keys implements WorkerFeature, KeyStore {
   async #read(key: string): Promise<KeyView> {
     const { connection, nextJobs } = this.#parts;
     return connection.hasStateStore ? nextJobs.records.read(key) : { now: 0, record: null, value: null };
-  }
-
-  async #currentOf(key: string, state: KeyState | null): Promise<Holder | null> {
-    const { holders, nextJobs } = this.#parts;
-    const waiting = await nextJobs.waitingIn(state);
-    if (waiting !== null) return waiting;
-    if (!holders.areInStateStore) return holders.inBackend(key);
-    return (await holders.inRecord(state ?? UNUSED_KEY)).findLast(({ hasExpired }) => !hasExpired) ?? null;
   }
 
   /** A job that has not finished and has lost its key was cleared or purged. */

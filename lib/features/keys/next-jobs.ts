@@ -109,6 +109,15 @@ export class NextJobs {
     return hasEnded(holder) ? null : holder;
   }
 
+  /** Returns the job that waits for a key, or else the one that has it. */
+  async currentOf(key: string, state: KeyState | null): Promise<Holder | null> {
+    const holders = this.#holders;
+    const waiting = await this.waitingIn(state);
+    if (waiting !== null) return waiting;
+    if (!holders.areInStateStore) return holders.inBackend(key);
+    return (await holders.inRecord(state ?? UNUSED_KEY)).findLast(({ hasExpired }) => !hasExpired) ?? null;
+  }
+
   /** Writes a job into its key's record, unless it is a duplicate. Returns the record if that job is now its `next`. */
   async write(offer: Offer, read?: ReadStatus): Promise<{ holder: Holder } | { view: KeyView | null }> {
     const { key, template, onDuplicate } = offer;

@@ -20,7 +20,7 @@ import {
   type JobOutcome,
   ObservedWorker,
 } from './observed-worker.js';
-import { fireBatchTimers, nextDebounced } from './timers.js';
+import { fireFollowUpTimers, nextDebounced } from './timers.js';
 
 /**
  * Options of `drain()`.
@@ -76,7 +76,7 @@ export async function drain(app: ApplicationUnderTest, options: DrainOptions = {
       outcomes.push(next);
       if (outcomes.length > maxJobs) throw endless(outcomes, maxJobs);
     }
-    if ((await Promise.all(connections.map(fireBatchTimers))).includes(true)) continue;
+    if ((await Promise.all(connections.map(fireFollowUpTimers))).includes(true)) continue;
     if (!(await advanceToNext(connections, Boolean(delayed)))) return outcomes;
   }
 }

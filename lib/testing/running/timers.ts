@@ -1,6 +1,7 @@
 // What a worker's timers would do, for tests that have no running worker.
 import { BATCH_PREFIX } from '../../features/batches/index.js';
 import { DEBOUNCE, Debouncer } from '../../features/debounce/index.js';
+import { KEY_PREFIXES } from '../../features/keys/index.js';
 import type { QueueConnection } from '../../queue/index.js';
 import type { Report, TimerReport } from '../../state/index.js';
 
@@ -30,15 +31,17 @@ export function throwFailure(reports: readonly TimerReport[]): void {
   if (failure !== undefined) throw failure.error;
 }
 
-/** Fires the due timers of batches, and returns whether they pushed a job. Without a lease, the other timers stay due. */
-export async function fireBatchTimers(connection: QueueConnection): Promise<boolean> {
+/** Fires the due timers of batches and keys, and returns whether they pushed a job. Without a lease, the other timers stay due. */
+export async function fireFollowUpTimers(connection: QueueConnection): Promise<boolean> {
   const { hasStateStore, timers } = connection;
   if (!hasStateStore) return false;
   const { now, records } = await connection
     .state('drain()')
     .store.claimDue(timers.kind, { limit: 1_000, leaseMs: 0 });
   const reports: TimerReport[] = [];
-  const due = records.filter(({ name }) => name.startsWith(BATCH_PREFIX));
+  const due = records.filter(({ name }) =>
+    [BATCH_PREFIX, ...KEY_PREFIXES].some((prefix) => name.startsWith(prefix)),
+  );
   await Promise.all(
     due.map((record) => timers.fire(record.name, { now, record }, (each) => reports.push(each))),
   );
