@@ -3,6 +3,7 @@ import { newJob } from '../support/backends/jobs.js';
 import { FeatureFixture } from '../support/feature-fixture.js';
 import { mentions } from '../support/mentions.js';
 import { LabelledJob } from '../support/worker/worker-fixture.js';
+import { BROKERS } from './support/brokers.js';
 import { commandLine, jsonOf } from './support/command-line.js';
 import { filled } from './support/filled.js';
 import { sqliteStore } from './support/sqlite-store.js';
@@ -32,6 +33,22 @@ test('clear previews and deletes only the selected state or age', async () => {
   expect((await clear('--older-than=0.5d --force')).out).toMatch(mentions(0));
   expect((await clear('--older-than=90m --force')).out).toMatch(mentions(3));
 });
+
+test.each(BROKERS.filter(([name]) => name === 'rabbitmq'))(
+  'clear selects by state but not by age, on %s',
+  async (_, open) => {
+    const { env, backend } = await open();
+    const clear = (...flags: string[]) => jsonOf(['clear', '--queue=mail', ...flags], { env });
+    await backend.store([newJob(), newJob(), newJob({ delaySeconds: 64 })]);
+    expect((await commandLine(['clear', '--queue=mail', '--older-than=1s'], { env })).err).not.toContain(
+      '--force',
+    );
+    expect(await clear('--state=ready', '--force')).toMatchObject({ json: { cleared: [{ removed: 2 }] } });
+    await backend.store([newJob(), newJob()]);
+    expect(await clear('--state=delayed', '--force')).toMatchObject({ json: { cleared: [{ removed: 1 }] } });
+    expect(await backend.count('mail')).toMatchObject({ ready: 2, delayed: 0 });
+  },
+);
 
 test('failed flush previews and deletes only the old jobs', async () => {
   const { env, backend } = await sqliteStore();

@@ -13,7 +13,7 @@ it.each(['browsed', 'failed'])('a %s job has its documented fields in a copy and
   const fields = {
     id,
     class: job.class,
-    args: { label: 'a' },
+    args: { label: 'a', secret: 's3cret' },
     queue: 'default',
     attempts: 1,
     maxAttempts: null,
