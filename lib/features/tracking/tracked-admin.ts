@@ -103,19 +103,7 @@ async function removeWithChain(
 export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker): FailedJobChanges {
   const records = tracker.records;
   const find = async (id: string, queue?: string) => trackedJobOf(await backend.findFailed(id, queue));
-  /** A retry may win until the job is deleted, so the later steps are only marked until then. */
-  const forget = async ({ id, queue, body }: QueuedJob): Promise<boolean> => {
-    const mark = (isForgetting: true | undefined) =>
-      records.updateLaterSteps(body, (record) =>
-        record.state === 'waiting' && record.isForgetting !== isForgetting
-          ? { ...record, isForgetting }
-          : undefined,
-      );
-    await mark(true);
-    const isDeleted = await backend.forgetFailed(id, queue);
-    await tracker.finish(() => (isDeleted ? records.cancelLaterSteps(body) : mark(undefined)));
-    return isDeleted;
-  };
+  const forget = (job: QueuedJob) => forgetWithChain(backend, tracker, job);
   const forgetChains = async (queue: string | undefined, before?: Date): Promise<number> => {
     const chains = await mapFailed(backend, queue, async (job, failedAt) =>
       (before === undefined || failedAt < before) && job.body.chain.some(({ track }) => track) ? job : [],
@@ -162,6 +150,25 @@ export function trackingFailedJobs(backend: FailedJobsBackend, tracker: Tracker)
       },
     }),
   };
+}
+
+/** A retry may win until the job is deleted, so the later steps are only marked until then. */
+async function forgetWithChain(
+  backend: FailedJobsBackend,
+  tracker: Tracker,
+  { id, queue, body }: QueuedJob,
+): Promise<boolean> {
+  const records = tracker.records;
+  const mark = (isForgetting: true | undefined) =>
+    records.updateLaterSteps(body, (record) =>
+      record.state === 'waiting' && record.isForgetting !== isForgetting
+        ? { ...record, isForgetting }
+        : undefined,
+    );
+  await mark(true);
+  const isDeleted = await backend.forgetFailed(id, queue);
+  await tracker.finish(() => (isDeleted ? records.cancelLaterSteps(body) : mark(undefined)));
+  return isDeleted;
 }
 
 /**
