@@ -102,7 +102,9 @@ export class TrackedJob<Result = unknown> {
           : cancelled(stored, found));
     const view = await this.#records.update(this.id, change, before);
     if (record === undefined) return this.cancel();
-    if (claimLeftMs(view) === 0) await removeCancelled(this.#tracker, this.id, record, 'all');
+    // A job with a key may still be in the state store, and a search of its whole queue would be in vain.
+    const search = (record.uniqueKey ?? record.debounceKey) ? 'newest' : 'all';
+    if (claimLeftMs(view) === 0) await removeCancelled(this.#tracker, this.id, record, search);
     for (const listener of this.#tracker.onCancel) await listener(this.id, record);
     return true;
   }
