@@ -100,13 +100,13 @@ describe.each(STORES)('on %s', (_, open) => {
       track: false,
     });
     const key = '--key=a,b --queue=mail';
-    expect(await json(`job reschedule ${key} --run-at=2999-01-01T00:00:00Z`)).toMatchObject({
+    expect((await json(`job reschedule ${key} --run-at=2999-01-01T00:00:00Z`)).json).toMatchObject({
       jobs: [{ id, rescheduled: true }],
     });
-    expect(await json(`job show ${key}`)).toMatchObject({
+    expect((await json(`job show ${key}`)).json).toMatchObject({
       jobs: [{ id, state: 'waiting', runAt: expect.stringMatching(/^299[89]/) }],
     });
-    expect(await json(`job cancel ${key}`)).toMatchObject({ jobs: [{ id, state: 'cancelled' }] });
+    expect((await json(`job cancel ${key}`)).json).toMatchObject({ jobs: [{ id, state: 'cancelled' }] });
     expect(await text(`job show ${key}`)).toMatchObject({ code: 1, err: expect.not.stringContaining('a,b') });
     for (const line of ['job show', `job reschedule ${key}`, `job reschedule ${key} --run-at=2999-01-01`])
       expect((await text(line)).code).toBe(64);
