@@ -71,7 +71,7 @@ export class KeyRuns implements Feature {
     if (!connection.hasStateStore) return null;
     const { client, kind } = nextJobs.records;
     let hasMore = false;
-    for (const queue of [...this.#grown]) {
+    for (const queue of this.#grown) {
       const options = { keep: 3 * tracker.records.historyOf(queue).maxCount, limit: TRIM_LIMIT };
       if ((await client.store.trim(kind, groupOf(queue, 'ended'), options)) >= TRIM_LIMIT) hasMore = true;
       else this.#grown.delete(queue);

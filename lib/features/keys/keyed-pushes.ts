@@ -13,7 +13,7 @@ import {
 import { sleep } from '../../internal/time.js';
 import { ignoreOutage, type OnDuplicate, type PushOutcome, type QueueConnection } from '../../queue/index.js';
 import { type JobTemplate, MAX_TEMPLATE_BYTES, type Records } from '../../state/index.js';
-import type { Tracker } from '../tracking/index.js';
+import type { StatusView, Tracker } from '../tracking/index.js';
 import { hasEnded, type Holder, type Holders, isWanted } from './holders.js';
 import type { Intents } from './intents.js';
 import { keyOf } from './key-record.js';
@@ -127,53 +127,43 @@ export class KeyedPushes {
       : undefined;
   }
 
+  /** The statements of a transaction go one at a time. */
   async #resolveDuplicates(entries: readonly Entry[], options?: StoreOptions): Promise<void> {
-    const firsts = new Map<string | null, Entry>();
-    const resolve = async (entry: Entry): Promise<void> => {
-      entry.outcome = await (entry.onDuplicate === 'join'
-        ? this.#join(entry, options)
-        : this.#drop(entry, options));
-    };
-    // One entry speaks for all of its key, and it is one that joins if there is any.
+    const seen = new Set<string | null>();
+    const resolving: Promise<unknown>[] = [];
     for (const entry of entries) {
-      const first = firsts.get(entry.key);
-      if (
-        first === undefined ||
-        (first.outcome?.status === 'duplicate' &&
-          entry.onDuplicate === 'join' &&
-          first.onDuplicate === 'drop')
-      )
-        firsts.set(entry.key, entry);
+      const isRepeated = seen.has(entry.key);
+      seen.add(entry.key);
+      if (entry.outcome?.status !== 'duplicate') continue;
+      const outcome =
+        entry.onDuplicate === 'join' ? this.#join(entry, options) : this.#drop(entry, isRepeated, options);
+      resolving.push(outcome.then((each) => (entry.outcome = each)));
+      if (options?.transaction !== undefined) await resolving.pop();
     }
-    const duplicates = [...firsts.values()].filter(({ outcome }) => outcome?.status === 'duplicate');
-    if (options?.transaction === undefined) await Promise.all(duplicates.map(resolve));
-    else for (const entry of duplicates) await resolve(entry);
-    for (const entry of entries) {
-      const { job, outcome } = firsts.get(entry.key) as Entry;
-      if (job === entry.job || entry.outcome?.status !== 'duplicate') continue;
-      const { id, class: name, track } = JSON.parse(job.body) as JobBody;
-      const holder = { id, name, isTracked: isWanted(track), status: null, runAt: null };
-      entry.outcome = outcome?.status === 'applied' ? { status: 'duplicate', holder } : outcome;
-    }
+    await Promise.all(resolving);
   }
 
-  /** A status shows its outcome a moment before the ack frees the key. A push that has seen that outcome is not dropped. */
-  async #drop({ job, key }: Entry, options?: StoreOptions): Promise<KeyOutcome> {
+  /**
+   * A status shows its outcome a moment before the ack frees the key. A push that has seen that outcome is not dropped, unless
+   * it repeats a key of the same call.
+   */
+  async #drop(entry: Entry, isRepeated: boolean, options?: StoreOptions): Promise<KeyOutcome> {
     const { connection, holders } = this.#parts;
+    const { job, key } = entry;
     if (holders.backend === null || !this.#mayLookUp()) return DUPLICATE;
     if (options?.transaction !== undefined) {
-      // The transaction may hold the only connection.
-      const warn = (holder: Holder | null) =>
-        holder &&
-        this.#outcomeOf({ job, key, onDuplicate: 'drop', outcome: { status: 'duplicate', holder } });
-      holders.inBackend(key as string).then(warn, () => undefined);
+      // The transaction may hold the only connection, so the push does not wait for the warning.
+      holders.inBackend(key as string).then(
+        (holder) => holder && this.#warn(entry, holder),
+        () => undefined,
+      );
       return DUPLICATE;
     }
     for (let waitMs = 1; waitMs <= LONGEST_SETTLE_WAIT_MS; waitMs *= 2) {
       const holder = await holders.inBackend(key as string).catch(() => undefined);
-      if (holder === undefined || holder?.id === job.id) break;
+      if (holder === undefined || holder?.id === job.id || (isRepeated && holder === null)) break;
       if (holder !== null) {
-        if (!hasEnded(holder) || holder.status?.value?.state === 'cancelled')
+        if (isRepeated || !hasEnded(holder) || holder.status?.value?.state === 'cancelled')
           return { status: 'duplicate', holder };
         await sleep(waitMs);
       }
@@ -231,9 +221,12 @@ export class KeyedPushes {
       return;
     }
     // The entries of one key are decided one after another, and all look at the same holder.
-    const statuses = new Map<string, ReturnType<typeof holders.readStatus>>();
-    const read = (id: string) =>
-      statuses.get(id) ?? (statuses.set(id, holders.readStatus(id)).get(id) as never);
+    const statuses = new Map<string, Promise<StatusView>>();
+    const read = (id: string): Promise<StatusView> => {
+      const status = statuses.get(id) ?? holders.readStatus(id);
+      statuses.set(id, status);
+      return status;
+    };
     await Promise.all(
       entries.map(async (entry) => {
         entry.outcome = await nextJobs.push(offerOf(entry), read).catch(failedStore);
@@ -241,24 +234,22 @@ export class KeyedPushes {
     );
   }
 
-  #outcomeOf({ job, onDuplicate, outcome = DUPLICATE }: Entry): PushOutcome {
-    const { holder } = outcome;
-    if (holder === undefined) return outcome;
+  #outcomeOf(entry: Entry): PushOutcome {
+    const { outcome = DUPLICATE } = entry;
+    if (outcome.holder === undefined) return outcome;
+    this.#warn(entry, outcome.holder);
+    return entry.onDuplicate === 'join' ? { status: 'duplicate', joinedId: outcome.holder.id } : DUPLICATE;
+  }
+
+  #warn({ job, onDuplicate }: Entry, holder: Holder): void {
+    const { connection, holders } = this.#parts;
     const { class: name, track } = JSON.parse(job.body) as JobBody;
-    this.#parts.holders.warnOfOtherClass(
-      job.queue,
-      name,
-      holder,
-      onDuplicate === 'join' ? 'joined' : 'dropped',
+    holders.warnOfOtherClass(job.queue, name, holder, onDuplicate === 'join' ? 'joined' : 'dropped');
+    if (onDuplicate !== 'join' || !isWanted(track) || holder.isTracked) return;
+    connection.warnOnce(
+      `A tracked push of ${name} joined a job that is not tracked, so its id has no status and no result. Track every ` +
+        'job that has this key.',
     );
-    if (onDuplicate !== 'join') return DUPLICATE;
-    if (isWanted(track) && !holder.isTracked) {
-      this.#parts.connection.warnOnce(
-        `A tracked push of ${name} joined a job that is not tracked, so its id has no status and no result. Track every ` +
-          'job that has this key.',
-      );
-    }
-    return { status: 'duplicate', joinedId: holder.id };
   }
 
   #mayLookUp(): boolean {
