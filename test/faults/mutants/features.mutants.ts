@@ -90,4 +90,16 @@ export const featureMutants: SourceMutants = {
       'loses no push and repeats no finished run after a crash between any two calls',
     ),
   },
+  'a replacement evicts a holder that is running': {
+    patches: [code('features/keys/holders', 'view !== null && claimLeftMs(view) > 0', 'false')],
+    caughtBy: caughtBy('keys/logic', 'runs the last replacement once after a running job'),
+  },
+  'a job is retried after it was replaced': {
+    patches: [code('features/keys/key-runs', 'if (next?.replaces &&', 'if (false &&')],
+    caughtBy: caughtBy('keys/transactions', 'leaves the old job untouched after a rollback'),
+  },
+  'a late job runs alongside the holder of its key': {
+    patches: [code('features/keys/key-runs', 'return running ? this', 'return false ? this')],
+    caughtBy: caughtBy('keys/logic', 'never runs a late job alongside the new one'),
+  },
 };

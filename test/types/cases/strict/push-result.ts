@@ -40,3 +40,19 @@ void queue.push(null);
 void queue.push(undefined);
 // @ts-expect-error only maxAttempts may be null
 void queue.push(new Plain(), { delaySeconds: null });
+
+// A push that joins or replaces always has an id.
+export const joinedId: Promise<string> = queue.push(new Unique(), { onDuplicate: 'join' });
+export const replacingId: Promise<string> = queue.push(new Plain(), {
+  uniqueKey: key,
+  onDuplicate: 'replace',
+});
+// @ts-expect-error a duplicate is dropped
+export const droppedId: Promise<string> = queue.push(new Unique(), { onDuplicate: 'drop' });
+
+declare class Sum {
+  handle(): Promise<number>;
+}
+export const found: Promise<number | undefined> = queue.find(key, Sum).then((job) => job?.result());
+// @ts-expect-error the class gives the result its type
+export const mistyped: Promise<string | undefined> = queue.find(key, Sum).then((job) => job?.result());
