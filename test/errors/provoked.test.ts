@@ -231,7 +231,7 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
     // A healthy disk does not answer so: the error of one that does is translated.
     by: async () => {
       const failed = Object.assign(new Error('disk I/O error'), { code: 'SQLITE_IOERR_WRITE' });
-      const { classify } = new SqliteDialect({ prefix: '', schema: null }, false);
+      const { classify } = new SqliteDialect({ prefix: '', schema: null }, null);
       return translateError(new StatementFailed(classify(failed), failed), 'push()');
     },
     code: 'QUEUE_OUTCOME_UNKNOWN',

@@ -2,12 +2,14 @@ import { inspect } from 'node:util';
 import { Handle, InvalidQueueArgumentException, Job, type Queue, Sensitive } from '@kinetis/nestjs-queue';
 import Sqlite from 'better-sqlite3';
 import { drizzle } from 'drizzle-orm/better-sqlite3';
-import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { memory } from '../../lib/backends/memory/memory.js';
+import { SqlClient } from '../../lib/backends/sql/sql-client.js';
 import { MAX_DELAY_SECONDS } from '../../lib/contract/checks.js';
 import type { QueueBackend, StateStoreBackend } from '../../lib/contract/index.js';
 import { outboxOf, Relay, useOutbox } from '../../lib/features/outbox/index.js';
 import { createConnection } from '../../lib/module/features.js';
+import { hashUniqueKey } from '../../lib/queue/index.js';
 import { migrateSqlQueue, sql } from '../../lib/sql.js';
 import { backendContext, openBackend } from '../support/sql/files.js';
 import { queueOver } from '../support/sql/server-queue.js';
@@ -201,6 +203,52 @@ function sharedCases(): void {
       return ids[1];
     });
     expect(await storedIds()).toEqual([committed, id]);
+    expect(await orders()).toEqual([1]);
+  });
+
+  it('finds the holder of a key, also one that is uncommitted or newer than the snapshot', async () => {
+    const note = `? $1 :a ' " \\ 🐘`;
+    const finder = await openBackend({ url: database.url });
+    await client.transaction((transaction) => finder.findByKey('orders', '', { transaction }));
+    const { kind } = database;
+    onTestFinished(() => void vi.restoreAllMocks());
+    await client.transaction(async (transaction) => {
+      await client.execute(transaction, 'select count(*) from kinetis_queue_jobs');
+      const ids = {
+        other: await queue.push(new BookOrder(note), {
+          uniqueKey: 'other',
+          ...(kind === 'sqlite' && { transaction }),
+        }),
+        own: await queue.push(new BookOrder(note), {
+          transaction,
+          uniqueKey: 'own',
+          group: 'g',
+          delaySeconds: 60,
+        }),
+      };
+      expect(await queue.push(new BookOrder(), { transaction, uniqueKey: 'other' })).toBeNull();
+      for (const isStarved of kind === 'mysql' ? [false, true] : [false]) {
+        // Without a free connection of the queue, MySQL and MariaDB read in the transaction.
+        if (isStarved)
+          vi.spyOn(SqlClient.prototype, 'session').mockRejectedValue(new Error('No connection.'));
+        const find = (key: string) => finder.findByKey('orders', hashUniqueKey(key), { transaction });
+        const [other, own] = [await find('other'), await find('own')];
+        expect(other).toMatchObject({
+          id: ids.other,
+          queue: 'orders',
+          state: 'ready',
+          header: { attempts: 0 },
+        });
+        expect(own).toMatchObject({
+          id: ids.own,
+          state: 'delayed',
+          header: { uniqueKey: hashUniqueKey('own') },
+        });
+        expect(JSON.parse(String(own.body)).args).toEqual({ note });
+        expect(await find('free')).toBeNull();
+      }
+      await client.execute(transaction, 'insert into orders values (1)');
+    });
     expect(await orders()).toEqual([1]);
   });
 

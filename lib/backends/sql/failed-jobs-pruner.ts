@@ -1,5 +1,9 @@
-import { type FailedJobsRetention, RetentionWarnings } from '../../contract/index.js';
+import { type FailedJobsRetention, retentionOf, RetentionWarnings } from '../../contract/index.js';
 import { endsWithin } from '../../internal/deadline.js';
+import type { SqlDialect } from './dialects/sql-dialect.js';
+import { all, first, run, seqList } from './dialects/statement.js';
+import type { SqlSession } from './executor/sql-executor.js';
+import { seqsOf } from './job-row.js';
 import { StatementFailed } from './server-errors.js';
 import type { SqlClient, Work } from './sql-client.js';
 
@@ -9,6 +13,28 @@ export const FAILED_BATCH_SIZE = 100;
 /** How long settlements wait for a run of the pruner. A longer run continues in the background. */
 const LONGEST_WAIT_MS = 1_000;
 
+/** How often the queues without a new failure are pruned, if each one needs its own statements. */
+const SWEEP_INTERVAL_MS = 60_000;
+
+const NONE: FailedJobsRetention = { maxAgeSeconds: 0, maxCount: 0 };
+
+/** Reads the next batch of failed jobs in a range of positions, and deletes those that are old. */
+export function removeOldestFailed(
+  session: SqlSession,
+  { sql }: SqlDialect,
+  { queue, ...range }: { readonly queue: string | undefined; readonly after: number; readonly last: number },
+  isOld: (failedAt: number, now: number) => boolean,
+): Promise<{ removed: number; lastRead: number | undefined }> {
+  const statement = queue === undefined ? sql.oldestFailed : sql.oldestFailedOfQueue;
+  // SQLite could otherwise give the position of a job that has just been retried to a new failure.
+  return session.atomically(async () => {
+    const rows = await all(session, statement, { ...range, queue: queue ?? null, limit: FAILED_BATCH_SIZE });
+    const seqs = seqsOf(rows.filter((row) => isOld(Number(row['failed_at']), Number(row['now']))));
+    const removed = seqs.length === 0 ? 0 : await run(session, sql.removeFailed, seqList(seqs));
+    return { removed, lastRead: seqsOf(rows).at(-1) };
+  });
+}
+
 /**
  * Deletes the failed jobs that retention no longer covers. It runs after a failure was committed and outside the
  * settlement's batch, so nothing that happens here can change an outcome.
@@ -16,6 +42,9 @@ const LONGEST_WAIT_MS = 1_000;
 export class FailedJobsPruner {
   readonly #client: SqlClient;
   readonly #retention: FailedJobsRetention;
+  /** One statement deletes the jobs of all queues above this age. A shorter age takes statements for each queue. */
+  readonly #longestAgeSeconds: number;
+  #nextSweepAt: number;
   readonly #warn: (message: string) => void;
   readonly #warnings: RetentionWarnings;
   /** The queues that have had a failure since they were last pruned. */
@@ -27,6 +56,11 @@ export class FailedJobsPruner {
   constructor(client: SqlClient, retention: FailedJobsRetention, warn: (message: string) => void) {
     this.#client = client;
     this.#retention = retention;
+    const ages = [retention, ...Object.values(retention.queues ?? {})].map(
+      (each) => (each ?? NONE).maxAgeSeconds,
+    );
+    this.#longestAgeSeconds = Math.max(...ages);
+    this.#nextSweepAt = Math.min(...ages) < this.#longestAgeSeconds ? 0 : Infinity;
     this.#warn = warn;
     this.#warnings = new RetentionWarnings(warn);
   }
@@ -46,6 +80,7 @@ export class FailedJobsPruner {
 
   async #run(): Promise<void> {
     try {
+      if (performance.now() >= this.#nextSweepAt) await this.#makeAllDue();
       while (this.#due.size > 0 && !this.#closed) await this.#pruneDueQueues();
       this.#hasWarned = false;
     } catch (error) {
@@ -55,24 +90,47 @@ export class FailedJobsPruner {
     }
   }
 
+  async #makeAllDue(): Promise<void> {
+    this.#nextSweepAt = performance.now() + SWEEP_INTERVAL_MS;
+    for (let queue = ''; !this.#closed;) {
+      const values = { queue };
+      const next = await this.#client.session((session, { sql }) =>
+        first(session, sql.nextFailedQueue, values),
+      );
+      if (next === null) return;
+      this.#due.add((queue = String(next['queue'])));
+    }
+  }
+
   /** Deletes one batch for each queue. A queue that may have more to delete stays due. */
   async #pruneDueQueues(): Promise<void> {
-    const { maxAgeSeconds, maxCount } = this.#retention;
     const queues = [...this.#due];
     this.#due.clear();
-    const maxAgeMs = Math.ceil(maxAgeSeconds * 1_000);
+    const maxAgeMs = Math.ceil(this.#longestAgeSeconds * 1_000);
     const hasMoreOld = await this.#delete((session, dialect) =>
       dialect.pruneOlder(session, maxAgeMs, FAILED_BATCH_SIZE),
     );
     for (const queue of queues) {
-      // Without a limit, the statement would count all of the queue's failed jobs for nothing.
-      const hasMore =
-        maxCount < Number.MAX_SAFE_INTEGER &&
-        (await this.#delete((session, dialect) =>
-          dialect.pruneExcess(session, queue, maxCount, FAILED_BATCH_SIZE),
-        ));
-      if (hasMore || hasMoreOld) this.#due.add(queue);
+      if ((await this.#pruneQueue(queue)) || hasMoreOld) this.#due.add(queue);
     }
+  }
+
+  /** Returns whether a batch was full. */
+  async #pruneQueue(queue: string): Promise<boolean> {
+    const { maxAgeSeconds, maxCount } = retentionOf(this.#retention, queue) ?? NONE;
+    const pruneOlder: Work<string[]> = async (session, dialect) => {
+      const range = { queue, after: 0, last: Number.MAX_SAFE_INTEGER };
+      const isOld = (failedAt: number, now: number): boolean => now - failedAt > maxAgeSeconds * 1_000;
+      const { removed } = await removeOldestFailed(session, dialect, range, isOld);
+      return Array.from({ length: removed }, () => queue);
+    };
+    if (maxCount > 0 && maxAgeSeconds < this.#longestAgeSeconds && (await this.#delete(pruneOlder)))
+      return true;
+    // Without a limit, the statement would count all of the queue's failed jobs for nothing.
+    return (
+      maxCount < Number.MAX_SAFE_INTEGER &&
+      this.#delete((session, dialect) => dialect.pruneExcess(session, queue, maxCount, FAILED_BATCH_SIZE))
+    );
   }
 
   /** Returns whether the batch was full. */

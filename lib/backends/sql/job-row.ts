@@ -14,7 +14,7 @@ import {
 } from '../../contract/index.js';
 import { utf8Text } from '../../internal/utf8.js';
 import type { SqlRow } from './executor/sql-executor.js';
-import { decodeGroup, encodeGroup, GROUP_READY, timedMs } from './groups/group-row.js';
+import { decodeGroup, encodeGroup, GROUP_READY, GROUP_TIMED, timedMs } from './groups/group-row.js';
 
 /** Identifies a delivery by its row and the random token that the reservation wrote there. */
 export class SqlReceipt {
@@ -153,6 +153,23 @@ export function storedJobOf(row: SqlRow): StoredJob {
     body: decodeStoredBody(row['body']),
     dueAt: state === 'ready' ? null : new Date(Number(row['due_at'])),
   };
+}
+
+/** Where a job stands, from the columns `state`, `due_at`, `token` and `now`. They tell this of a grouped job too. */
+export function standingOf(row: SqlRow) {
+  const [stored, storedDueAt] = [Number(row['state']), Number(row['due_at'])];
+  const isGrouped = stored === 2 && storedDueAt >= GROUP_READY;
+  const isWaiting = isGrouped ? row['token'] === null : stored !== 2;
+  const dueAt = isGrouped ? storedDueAt - GROUP_TIMED : storedDueAt;
+  const isReady = stored === 0 || dueAt <= Number(row['now']);
+  const state: JobState = isReady ? 'ready' : isWaiting ? 'delayed' : 'reserved';
+  return { state, dueAt, isGrouped, isWaiting };
+}
+
+/** For the rows of find-job.sql and find-by-key.sql. */
+export function foundJobOf(row: SqlRow): StoredJob {
+  const { state, dueAt } = standingOf(row);
+  return storedJobOf({ ...row, state: JOB_STATES.indexOf(state), due_at: dueAt });
 }
 
 export function storedFailedJobOf(row: SqlRow): StoredFailedJob {

@@ -85,12 +85,12 @@ function openSqlite({ tables, failedJobs }: SqlSettings, open: () => SqlExecutor
   }
   const executor = open();
   const listen = (onWork: OnWork) => watchSqlite(executor, () => onWork(null));
-  return { executor, dialect: new SqliteDialect(tables, failedJobs !== null), listen };
+  return { executor, dialect: new SqliteDialect(tables, failedJobs), listen };
 }
 
 function openServer(settings: SqlSettings, isPostgresql: boolean, connect: Connect): SqlDatabase {
   const { tables, failedJobs, prepareStatements, commandTimeoutMs, idlePollSeconds = 0 } = settings;
-  const dialect = new (isPostgresql ? PostgresqlDialect : MysqlDialect)(tables, failedJobs !== null);
+  const dialect = new (isPostgresql ? PostgresqlDialect : MysqlDialect)(tables, failedJobs);
   const protocol = isPostgresql
     ? pgProtocol(prepareStatements, commandTimeoutMs)
     : mysqlProtocol(commandTimeoutMs);

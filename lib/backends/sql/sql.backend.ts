@@ -4,6 +4,7 @@ import {
   type BrowseQuery,
   type BrowsingBackend,
   type Capabilities,
+  type ClearFilter,
   type ClearingBackend,
   type CompletingBackend,
   type CompletionState,
@@ -14,6 +15,7 @@ import {
   type FailedJobsQuery,
   type Finding,
   type GroupingBackend,
+  type JobReschedule,
   type LimitStatus,
   type ListingBackend,
   type MigratingBackend,
@@ -39,15 +41,17 @@ import {
 } from '../../contract/index.js';
 import { deleteInBatches } from '../../internal/batcher.js';
 import { randomText } from '../../internal/random.js';
+import { clearMatching } from './clear-matching.js';
 import { diagnoseSql } from './diagnose.js';
 import type { AckAndReserve, CommonName, ReserveRequest } from './dialects/sql-dialect.js';
 import { all, first, isTrue, run, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
-import { FAILED_BATCH_SIZE, FailedJobsPruner } from './failed-jobs-pruner.js';
-import { changeJob, findJob, listJobs } from './groups/grouped-jobs.js';
+import { FAILED_BATCH_SIZE, FailedJobsPruner, removeOldestFailed } from './failed-jobs-pruner.js';
+import { changeJob, hasGroupedJobs, listJobs } from './groups/grouped-jobs.js';
 import { SqlGroups } from './groups/sql-groups.js';
 import {
   asSqlReceipt,
+  foundJobOf,
   isStorableId,
   queuesOf,
   readyQueuesOf,
@@ -64,6 +68,7 @@ import {
   STATE_SCHEMA_VERSION,
 } from './migrations.js';
 import { Notifications } from './notifications.js';
+import { rescheduleJob } from './reschedule-job.js';
 import { translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
 import type { SqlClient, Work } from './sql-client.js';
@@ -71,6 +76,7 @@ import type { SqlSettings } from './sql.options.js';
 import { SqlStateStore } from './state/sql-state-store.js';
 import { StoreBatches } from './store-batches.js';
 import { completeInTransaction, completionState, preventCompletion } from './transactions/complete-job.js';
+import { findInTransaction } from './transactions/find-in-transaction.js';
 import { storeInTransaction } from './transactions/join-transaction.js';
 
 export const SQL_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, transactionalPush: true };
@@ -256,6 +262,18 @@ export class SqlBackend
     return plain + (await translated('clear()', this.#groups.clear(queue, CLEAR_BATCH_SIZE)));
   }
 
+  async clearMatching(queue: string, filter: ClearFilter): Promise<number> {
+    const hasGroups = await this.#run('clear()', (session, dialect) =>
+      hasGroupedJobs(session, dialect, queue),
+    );
+    const cleared = await translated('clear()', clearMatching(this.#client, queue, filter));
+    if (hasGroups && cleared > 0) {
+      await translated('clear()', this.#groups.wakeAll(queue));
+      this.#notifications.notify(queue);
+    }
+    return cleared;
+  }
+
   pauseFor(queue: string, group: string | null, seconds: number): Promise<void> {
     return translated('pauseFor()', this.#groups.pauseFor(queue, group, seconds));
   }
@@ -338,6 +356,20 @@ export class SqlBackend
     );
   }
 
+  async flushFailedBefore(time: Date, queue?: string): Promise<number> {
+    const last = Number((await this.#read(FAILED, 'lastFailed'))[0]?.['seq'] ?? 0);
+    let flushed = 0;
+    for (let after = 0; after < last;) {
+      const range = { queue, after, last };
+      const batch = await this.#run(FAILED, (session, dialect) =>
+        removeOldestFailed(session, dialect, range, (failedAt) => failedAt < time.getTime()),
+      );
+      flushed += batch.removed;
+      after = batch.lastRead ?? last;
+    }
+    return flushed;
+  }
+
   async listJobs({ queue, state, limit, cursor }: BrowseQuery): Promise<BrowsePage> {
     const position = { queue, state, seq: placeOfCursor(cursor, 0), limit: limit + 1 };
     const rows = await this.#run('browse()', (session, dialect) => listJobs(session, dialect, position));
@@ -346,8 +378,21 @@ export class SqlBackend
 
   async findJob(queue: string, id: string): Promise<StoredJob | null> {
     if (!isStorableId(id)) return null;
-    const row = await this.#run('browse()', (session, dialect) => findJob(session, dialect, queue, id));
-    return row === null ? null : storedJobOf(row);
+    const [row] = await this.#read('browse()', 'findJob', { queue, id });
+    return row === undefined ? null : foundJobOf(row);
+  }
+
+  async findByKey(
+    queue: string,
+    uniqueKey: string,
+    { transaction }: Pick<StoreOptions, 'transaction'> = {},
+  ): Promise<StoredJob | null> {
+    const key = { queue, uniqueKey };
+    const row =
+      transaction === undefined
+        ? await this.#run('find()', (session, { sql }) => first(session, sql.findByKey, key))
+        : await findInTransaction(this.#client, this.#settings, key, transaction);
+    return row && foundJobOf(row);
   }
 
   removeJob(queue: string, id: string): Promise<boolean> {
@@ -356,6 +401,15 @@ export class SqlBackend
 
   promoteJob(queue: string, id: string): Promise<boolean> {
     return this.#changeJob('promote', queue, id);
+  }
+
+  async rescheduleJob(queue: string, id: string, change: JobReschedule): Promise<boolean> {
+    if (!isStorableId(id)) return false;
+    const isChanged = await this.#run('reschedule()', (session, dialect) =>
+      rescheduleJob(session, dialect, { queue, id }, change),
+    );
+    if (isChanged && change.delaySeconds <= this.idlePollSeconds) this.#notifications.notify(queue);
+    return isChanged;
   }
 
   stateStore(): StateStore {

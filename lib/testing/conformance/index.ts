@@ -10,6 +10,7 @@ import { nameCases } from './names.cases.js';
 import { settlementCases } from './settlement.cases.js';
 import { countCases } from './counts.cases.js';
 import { clearCases } from './clear.cases.js';
+import { optionalCases } from './optional.cases.js';
 import { orderCases, priorityCases } from './order.cases.js';
 import { uniqueCases } from './unique.cases.js';
 import { concurrencyCases } from './concurrency.cases.js';
@@ -61,6 +62,7 @@ export const conformanceCases: readonly ConformanceCase[] = [
   ...permitCases,
   ...groupCases,
   ...limitCases,
+  ...optionalCases,
 ];
 
 /** A case that does not apply to a backend, and what the backend lacks. */

@@ -44,6 +44,12 @@ const constantCost: StatementName[] = [
   'findJob',
   'removeJob',
   'promoteJob',
+  'findByKey',
+  'rescheduleJob',
+  'scan',
+  'bodies',
+  'clearGiven',
+  'nextFailedQueue',
 ];
 
 describe('the plans of the statements on SQLite', () => {

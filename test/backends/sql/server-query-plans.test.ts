@@ -89,7 +89,7 @@ describe.each(tested)('the plans of the statements on $server', ({ server, grows
   });
 
   it.each([
-    { name: 'findJob', index: 'kinetis_queue_jobs_id' },
+    { name: 'removeJob', index: 'kinetis_queue_jobs_id' },
     { name: 'findDue', index: 'kinetis_queue_jobs_due' },
   ] as const)('$name without its index is found out', async ({ name, index }) => {
     await backlog.all(`alter table kinetis_queue_jobs alter index ${index} ${hidden}`);

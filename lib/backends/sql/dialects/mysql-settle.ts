@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import type { FailSettlement } from '../../../contract/index.js';
+import type { FailedJobsRetention, FailSettlement } from '../../../contract/index.js';
 import type { SqlSession } from '../executor/sql-executor.js';
 import { extensionMsOf, printable, returnOf } from '../job-row.js';
 import type { MysqlServer, Packing } from './mysql-server.js';
@@ -11,7 +11,7 @@ export async function settleOnMysql(
   session: SqlSession,
   server: MysqlServer,
   entries: readonly FencedSettlement[],
-  keepsFailed: boolean,
+  retention: FailedJobsRetention | null,
 ): Promise<readonly boolean[]> {
   const { sql } = server;
 
@@ -32,7 +32,7 @@ export async function settleOnMysql(
   }
 
   // A single removal needs no transaction.
-  const [only] = entries.length === 1 ? groupsOf(entries, keepsFailed).removals : [];
+  const [only] = entries.length === 1 ? groupsOf(entries, retention).removals : [];
   if (only !== undefined) {
     return [(await run(session, sql.remove, { seq: only.receipt.seq, token: only.receipt.token })) === 1];
   }
@@ -40,7 +40,7 @@ export async function settleOnMysql(
     const rows = await all(session, sql.pickHeld, { given: JSON.stringify(sortedSeqs(entries)) });
     const held = new Set(rows.map((row) => `${String(row['seq'])}:${String(row['token'])}`));
     const current = entries.filter(({ receipt }) => held.has(receipt.key));
-    const { removals, failures, returns, extensions } = groupsOf(current, keepsFailed);
+    const { removals, failures, returns, extensions } = groupsOf(current, retention);
     const failed = failures.map(failureRowOf).sort((one, other) => one.seq - other.seq);
     const returned = returns.map(({ settlement, receipt: { seq } }) => ({ seq, ...returnOf(settlement) }));
     const extended = extensions.map(({ settlement, receipt: { seq } }) => ({

@@ -1,4 +1,4 @@
-import type { Finding, NewJob } from '../../../contract/index.js';
+import type { FailedJobsRetention, Finding, NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { queuesOf, seqsOf } from '../job-row.js';
 import { MYSQL_STATEMENTS } from '../mysql-statements.generated.js';
@@ -36,8 +36,8 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   readonly #inserter = new MysqlInserter(this.server);
   readonly #probes = new RecentProbes();
 
-  constructor(tables: TableNames, keepsFailed: boolean) {
-    super('mysql', MYSQL_STATEMENTS, tables, keepsFailed);
+  constructor(tables: TableNames, retention: FailedJobsRetention | null) {
+    super('mysql', MYSQL_STATEMENTS, tables, retention);
   }
 
   protected insertRows(
@@ -49,7 +49,7 @@ export class MysqlDialect extends SqlDialect<keyof typeof MYSQL_STATEMENTS> {
   }
 
   settle(session: SqlSession, entries: readonly FencedSettlement[]): Promise<readonly boolean[]> {
-    return settleOnMysql(session, this.server, entries, this.keepsFailed);
+    return settleOnMysql(session, this.server, entries, this.retention);
   }
 
   async reserve(session: SqlSession, request: ReserveRequest): Promise<readonly SqlRow[]> {

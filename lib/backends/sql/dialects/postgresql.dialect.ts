@@ -1,4 +1,4 @@
-import { areUniform, type Finding, type NewJob } from '../../../contract/index.js';
+import { areUniform, type FailedJobsRetention, type Finding, type NewJob } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import {
   columnsOf,
@@ -40,8 +40,8 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   override readonly notificationChannel = `${this.tables.prefix}work`;
   readonly #probes = new RecentProbes();
 
-  constructor(tables: TableNames, keepsFailed: boolean) {
-    super('postgresql', POSTGRESQL_STATEMENTS, tables, keepsFailed);
+  constructor(tables: TableNames, retention: FailedJobsRetention | null) {
+    super('postgresql', POSTGRESQL_STATEMENTS, tables, retention);
   }
 
   protected async insertRows(
@@ -124,7 +124,7 @@ export class PostgresqlDialect extends SqlDialect<keyof typeof POSTGRESQL_STATEM
   }
 
   async settle(session: SqlSession, entries: readonly FencedSettlement[]): Promise<readonly boolean[]> {
-    const { removals, failures, returns, extensions } = groupsOf(entries, this.keepsFailed);
+    const { removals, failures, returns, extensions } = groupsOf(entries, this.retention);
     const text = (value: string | null): string | null =>
       value === null ? null : printable(value, this.asciiOnly);
     const failureRows = failures.map(({ settlement: { failure } }) => ({

@@ -1,10 +1,12 @@
-import type {
-  ExtendSettlement,
-  FailSettlement,
-  Finding,
-  NewJob,
-  ReturnSettlement,
-  Settlement,
+import {
+  type ExtendSettlement,
+  type FailedJobsRetention,
+  type FailSettlement,
+  type Finding,
+  type NewJob,
+  retentionOf,
+  type ReturnSettlement,
+  type Settlement,
 } from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import { encodeGroup } from '../groups/group-row.js';
@@ -102,7 +104,7 @@ export abstract class SqlDialect<Name extends string = never> {
     readonly name: 'sqlite' | 'postgresql' | 'mysql',
     statements: NamedStatements<CommonName | Name>,
     readonly tables: TableNames,
-    protected readonly keepsFailed: boolean,
+    protected readonly retention: FailedJobsRetention | null,
   ) {
     this.sql = this.onTables(statements);
     this.groupSql = this.onTables<keyof GroupStatements>(GROUP_STATEMENTS[name]);
@@ -272,7 +274,7 @@ export function inOrder(rows: readonly SqlRow[], queues: readonly string[]): rea
 }
 
 /** Groups settlements by what happens to their rows. No receipt appears twice, so the groups can run in any order. */
-export function groupsOf(entries: readonly FencedSettlement[], keepsFailed: boolean) {
+export function groupsOf(entries: readonly FencedSettlement[], retention: FailedJobsRetention | null) {
   const removals: FencedSettlement[] = [];
   const failures: FencedSettlement<FailSettlement>[] = [];
   const returns: FencedSettlement<ReturnSettlement>[] = [];
@@ -282,7 +284,7 @@ export function groupsOf(entries: readonly FencedSettlement[], keepsFailed: bool
     if (settlement.operation === 'ack') removals.push(entry);
     else if (settlement.operation === 'extend') extensions.push({ settlement, receipt });
     else if (settlement.operation !== 'fail') returns.push({ settlement, receipt });
-    else if (keepsFailed) failures.push({ settlement, receipt });
+    else if (retentionOf(retention, receipt.queue) !== null) failures.push({ settlement, receipt });
     else removals.push(entry);
   }
   return { removals, failures, returns, extensions };

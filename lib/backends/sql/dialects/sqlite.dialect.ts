@@ -1,5 +1,11 @@
 import { warning } from '../../../contract/findings.js';
-import { areUniform, type Finding, type NewJob } from '../../../contract/index.js';
+import {
+  areUniform,
+  type FailedJobsRetention,
+  type Finding,
+  type NewJob,
+  retentionOf,
+} from '../../../contract/index.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
 import type { GROUP_STATEMENTS } from '../groups/statements.generated.js';
 import { columnsOf, encodeStoredBody, extensionMsOf, hasGroup, queuesOf, returnOf } from '../job-row.js';
@@ -27,8 +33,8 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
   readonly classify = classifySqlite;
   declare readonly groupSql: NamedStatements<keyof typeof GROUP_STATEMENTS.sqlite>;
 
-  constructor(tables: TableNames, keepsFailed: boolean) {
-    super('sqlite', SQLITE_STATEMENTS, tables, keepsFailed);
+  constructor(tables: TableNames, retention: FailedJobsRetention | null) {
+    super('sqlite', SQLITE_STATEMENTS, tables, retention);
   }
 
   protected insertRows(
@@ -113,12 +119,12 @@ export class SqliteDialect extends SqlDialect<keyof typeof SQLITE_STATEMENTS> {
 
   #settleOne(
     session: SqlSession,
-    { settlement, receipt: { seq, token } }: FencedSettlement,
+    { settlement, receipt: { seq, token, queue } }: FencedSettlement,
   ): Promise<number> {
     const { sql } = this;
     switch (settlement.operation) {
       case 'fail':
-        if (!this.keepsFailed) return run(session, sql.remove, { seq, token });
+        if (retentionOf(this.retention, queue) === null) return run(session, sql.remove, { seq, token });
         return session.atomically(async () => {
           await run(session, sql.fail, { ...settlement.failure, seq, token });
           return run(session, sql.remove, { seq, token });

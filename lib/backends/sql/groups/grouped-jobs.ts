@@ -2,8 +2,8 @@ import type { JobState, NewJob, ReturnSettlement, Settlement } from '../../../co
 import type { FencedSettlement, SqlDialect } from '../dialects/sql-dialect.js';
 import { all, first, run, seqList } from '../dialects/statement.js';
 import type { SqlRow, SqlSession } from '../executor/sql-executor.js';
-import { decodeStoredBody, JOB_STATES } from '../job-row.js';
-import { decodeGroup, GROUP_READY } from './group-row.js';
+import { decodeStoredBody, JOB_STATES, standingOf } from '../job-row.js';
+import { decodeGroup } from './group-row.js';
 
 // The operations on the jobs of a queue that may have grouped jobs. Each uses the columns of groups only after it has found
 // such a job, so that all of them work on tables of version 1.
@@ -28,17 +28,6 @@ export async function listJobs(
   return all(session, statement, { ...page, state: JOB_STATES.indexOf(page.state) });
 }
 
-export async function findJob(
-  session: SqlSession,
-  dialect: SqlDialect,
-  queue: string,
-  id: string,
-): Promise<SqlRow | null> {
-  const row = await first(session, dialect.sql.findJob, { queue, id });
-  const isGrouped = Number(row?.['state']) === 2 && Number(row?.['due_at']) >= GROUP_READY;
-  return isGrouped ? first(session, dialect.groupSql.findJob, { queue, id }) : row;
-}
-
 /** Removes or promotes a job. The group of a removed job is woken, because the job may have held it. */
 export async function changeJob(
   session: SqlSession,
@@ -47,13 +36,14 @@ export async function changeJob(
   { queue, id }: { readonly queue: string; readonly id: string },
 ): Promise<boolean> {
   if ((await run(session, dialect.sql[`${change}Job`], { queue, id })) > 0) return true;
-  const row = await findJob(session, dialect, queue, id);
-  if (row?.['group_name'] === undefined) return false;
+  const row = await first(session, dialect.sql.findJob, { queue, id });
+  if (row === null || !standingOf(row).isGrouped) return false;
   const job = { seq: Number(row['seq']), id };
   if (change === 'promote') return (await run(session, dialect.groupSql.promoteJob, job)) > 0;
   return session.atomically(async () => {
-    if ((await run(session, dialect.groupSql.removeJob, job)) === 0) return false;
-    await dialect.announce(session, [{ queue, group: decodeGroup(row['group_name']) }]);
+    const found = await first(session, dialect.groupSql.groupOfJob, job);
+    if (found === null || (await run(session, dialect.groupSql.removeJob, job)) === 0) return false;
+    await dialect.announce(session, [{ queue, group: decodeGroup(found['group_name']) }]);
     return true;
   });
 }

@@ -187,7 +187,7 @@ export class SqlGroups {
     const cleared = await deleteInBatches(batchSize, (limit) =>
       this.#client.session((session, dialect) => clearGroupedJobs(session, dialect, queue, limit)),
     );
-    await this.#locked(queue, async (table) => table.wakeAll((await table.snapshot()).now));
+    await this.wakeAll(queue);
     const batch = async (table: GroupTable): Promise<boolean> => {
       // This may be a tool that does not know the limits, so it must not replace the stored ones.
       const { stored, own } = await table.snapshot();
@@ -196,6 +196,11 @@ export class SqlGroups {
     };
     while (await this.#locked(queue, batch));
     return cleared;
+  }
+
+  /** Call after grouped jobs were deleted, because one of them may have held an ordered group. */
+  wakeAll(queue: string): Promise<void> {
+    return this.#locked(queue, async (table) => table.wakeAll((await table.snapshot()).now));
   }
 
   readonly #watch = (queue: string): Watched => {

@@ -47,6 +47,13 @@ export const MYSQL_PLANS: { readonly [Name in StatementName]?: PlanValues } = {
   findJob: {},
   removeJob: {},
   promoteJob: {},
+  findByKey: {},
+  lockByKey: {},
+  rescheduleJob: {},
+  scan: { ...RANGE, limit: 1_000 },
+  bodies: { seqs: HELD },
+  clearGiven: { seqs: HELD },
+  nextFailedQueue: {},
 };
 
 interface TableNode {

@@ -55,6 +55,12 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
   queues: {},
   removeJob: {},
   promoteJob: {},
+  findByKey: {},
+  rescheduleJob: {},
+  scan: { ...RANGE, limit: 1_000 },
+  bodies: { seqs: HELD },
+  clearGiven: { seqs: HELD },
+  nextFailedQueue: {},
 };
 
 interface PlanNode {
@@ -108,7 +114,7 @@ async function insertValues(name: StatementName): Promise<readonly PlanValue[]> 
     },
     atomically: <T>(work: () => Promise<T>) => work(),
   };
-  const dialect = new PostgresqlDialect({ prefix: 'kinetis_queue_', schema: null }, false);
+  const dialect = new PostgresqlDialect({ prefix: 'kinetis_queue_', schema: null }, null);
   await dialect.insert(
     session,
     forEach(null).map((_, index) =>

@@ -1,6 +1,6 @@
--- Returns one job. A job that is due counts as ready.
+-- Returns the rows of one job, also of a grouped one. It needs no column of version 3.
 select
-  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, body,
-  seq, due_at, case when due_at <= kinetis_now() then 0 else state end as state
-from kinetis_queue_jobs
+  id, queue, v, serial, attempts, deferrals, grace_rounds, lease_seconds, priority, rank, unique_key, jobs.body,
+  seq, due_at, state, token, kinetis_now() as now
+from kinetis_queue_jobs jobs /*if mysql: force index (kinetis_queue_jobs_id) */
 where id = :id and queue = :queue;
