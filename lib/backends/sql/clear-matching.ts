@@ -41,8 +41,8 @@ async function clearBatch(
       String(row['queue']) === queue && standing.isWaiting && standing.state === (state ?? standing.state)
     );
   }
-  const rows = await all(session, sql.scan, { after, last, limit: BATCH_SIZE });
-  let seqs = seqsOf(rows.filter(matches));
+  const rows = await all(session, sql.scan, { after, limit: BATCH_SIZE });
+  let seqs = seqsOf(rows.filter(matches)).filter((seq) => seq <= last);
   if (pushedBefore !== undefined) {
     const unread = seqs;
     for (seqs = []; unread.length > 0;) {

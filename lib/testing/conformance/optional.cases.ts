@@ -14,7 +14,7 @@ import { expectStarts, pushGrouped } from './groups.cases.js';
 import type { Session } from './session.js';
 
 type Backend = Required<BrowsingBackend & ClearingBackend & FailedJobsBackend>;
-type Body = (s: Session, backend: Backend, group?: string) => Promise<void>;
+type Body = (s: Session, backend: Backend, group: string | null) => Promise<void>;
 
 const NEEDS = {
   findByKey: { browse: true, unique: true },
@@ -34,7 +34,7 @@ function optional(
   limits?: QueueLimits,
 ): ConformanceCase {
   const run = async (s: Session): Promise<void> => {
-    if (typeof Reflect.get(s.backend, method) === 'function') await body(s, s.backend as Backend);
+    if (typeof Reflect.get(s.backend, method) === 'function') await body(s, s.backend as Backend, null);
   };
   return {
     title: `optional: ${method}() ${title}`,
@@ -116,7 +116,7 @@ export const optionalCases = [
     await s.expectCounts({ ready: 1, delayed: 0 });
     const item = await s.item();
     expectSame(
-      [item.header?.attempts, item.header?.priority, item.header?.uniqueKey, item.group],
+      [item.header?.attempts, item.header?.priority, item.header?.uniqueKey, item.group ?? null],
       [1, priority, hashUniqueKey('k'), group],
       'attempts, priority, key and group',
     );

@@ -4,10 +4,10 @@ import { migrated, newJob } from '../../support/sql/files.js';
 
 type StatementName = keyof typeof SQLITE_STATEMENTS;
 
-async function planOf(name: StatementName, analyzed: boolean): Promise<string[]> {
+async function planOf(name: StatementName, analyzed: boolean, length = 200): Promise<string[]> {
   const { backend, orm } = await migrated();
   await backend.store(
-    Array.from({ length: 200 }, (_, index) => newJob({ queue: `q${index % 3}`, delaySeconds: index % 2 })),
+    Array.from({ length }, (_, index) => newJob({ queue: `q${index % 3}`, delaySeconds: index % 2 })),
   );
   const connection = orm.em.getConnection();
   if (analyzed) await connection.execute('analyze');
@@ -64,6 +64,11 @@ describe('the plans of the statements on SQLite', () => {
       const plan = await planOf(name, analyzed);
       expect(plan.filter((step) => GROWS.test(step))).toEqual([]);
     },
+  );
+
+  it.each(['findJob', 'findByKey', 'removeJob', 'promoteJob', 'rescheduleJob'] as const)(
+    '%s walks no backlog with the statistics of a single job',
+    async (name) => expect((await planOf(name, true, 1)).filter((step) => GROWS.test(step))).toEqual([]),
   );
 
   it('reserve reads the ready jobs of one queue in the order of an index', async () => {

@@ -1,7 +1,12 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Backlog, openBacklog } from '../../support/sql/plans/backlog.js';
 import { growsOnMariadb, growsOnMysql, MYSQL_PLANS } from '../../support/sql/plans/mysql-plans.js';
-import { growsOnPostgresql, POSTGRESQL_PLANS } from '../../support/sql/plans/postgresql-plans.js';
+import {
+  growsForOneJob,
+  growsOnPostgresql,
+  OF_ONE_JOB,
+  POSTGRESQL_PLANS,
+} from '../../support/sql/plans/postgresql-plans.js';
 import { isTested } from '../../support/servers.js';
 
 const namesOf = <Plans extends object>(plans: Plans): (keyof Plans)[] =>
@@ -44,11 +49,29 @@ describe.runIf(isTested('postgres'))('the plans of the statements on PostgreSQL'
     expect(grows).not.toEqual([]);
   });
 
+  describe('with statistics from before the jobs of a queue were delayed or grouped', () => {
+    beforeAll(async () => {
+      await backlog.all('delete from kinetis_queue_jobs where state > 0 or seq > 60000');
+      await backlog.all("update kinetis_queue_jobs set queue = 'q0', unique_key = null");
+      await backlog.all('vacuum full analyze kinetis_queue_jobs');
+      await backlog.all(`
+        update kinetis_queue_jobs
+        set queue = 'q1', unique_key = 'key' || seq, state = 1 + seq / 2 % 2, due_at = due_at + 1e9 + seq / 2 % 2 * 4e15,
+          group_name = case when seq / 2 % 2 = 1 then 'g' end, group_state = nullif(seq / 2 % 2, 0)`);
+    });
+
+    const ofOneJob = modes.flatMap((mode) => Object.keys(OF_ONE_JOB).map((name) => ({ mode, name })));
+
+    it.each(ofOneJob)('$name: no backlog is walked or sorted ($mode)', async ({ mode, name }) => {
+      expect(await growsForOneJob(backlog, name, mode)).toEqual([]);
+    });
+  });
+
   describe('after a vacuum under an old snapshot recorded the tables as empty', () => {
     beforeAll(() => backlog.refillAfterVacuum());
 
     // The others serve operators, and may be slow until the server has analyzed the tables again.
-    const ofWorkers = cases.filter(({ name }) => !/Failed|queues/.test(name));
+    const ofWorkers = cases.filter(({ name }) => !/Failed|queues|scan/.test(name));
 
     it.each(ofWorkers)('$name: no backlog is walked or sorted ($mode)', async ({ mode, name }) => {
       expect(await growsOnPostgresql(backlog, name, mode)).toEqual([]);
@@ -89,7 +112,7 @@ describe.each(tested)('the plans of the statements on $server', ({ server, grows
   });
 
   it.each([
-    { name: 'removeJob', index: 'kinetis_queue_jobs_id' },
+    { name: 'findJob', index: 'kinetis_queue_jobs_id' },
     { name: 'findDue', index: 'kinetis_queue_jobs_due' },
   ] as const)('$name without its index is found out', async ({ name, index }) => {
     await backlog.all(`alter table kinetis_queue_jobs alter index ${index} ${hidden}`);

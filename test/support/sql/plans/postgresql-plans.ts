@@ -1,5 +1,6 @@
 import { PostgresqlDialect } from '../../../../lib/backends/sql/dialects/postgresql.dialect.js';
 import type { SqlValue } from '../../../../lib/backends/sql/executor/sql-executor.js';
+import { GROUP_STATEMENTS } from '../../../../lib/backends/sql/groups/statements.generated.js';
 import { POSTGRESQL_STATEMENTS } from '../../../../lib/backends/sql/postgresql-statements.generated.js';
 import { newJob } from '../files.js';
 import { type Backlog, MOST_ROWS } from './backlog.js';
@@ -66,6 +67,7 @@ export const POSTGRESQL_PLANS: { readonly [Name in StatementName]?: PlanValues }
 interface PlanNode {
   readonly 'Node Type': string;
   readonly 'Relation Name'?: string;
+  readonly 'Index Name'?: string;
   readonly 'Actual Rows': number;
   readonly 'Actual Loops': number;
   readonly 'Rows Removed by Filter'?: number;
@@ -89,6 +91,49 @@ export async function growsOnPostgresql(
   const placed = INSERTS.includes(name)
     ? await insertValues(name)
     : names.map((value) => values[value] ?? null);
+  return explain(backlog, sql, placed, mode);
+}
+
+/** The statements that find or change one job. */
+export const OF_ONE_JOB = {
+  ...Object.fromEntries(
+    (['findJob', 'findByKey', 'removeJob', 'promoteJob', 'rescheduleJob'] as const).map((name) => [
+      name,
+      POSTGRESQL_STATEMENTS[name],
+    ]),
+  ),
+  ...Object.fromEntries(
+    (['groupOfJob', 'removeJob', 'promoteJob', 'rescheduleJob'] as const).map((name) => [
+      `grouped ${name}`,
+      GROUP_STATEMENTS.postgresql[name],
+    ]),
+  ),
+};
+
+export function growsForOneJob(backlog: Backlog, name: string, mode: string): Promise<string[]> {
+  const { sql, names } = OF_ONE_JOB[name];
+  return explain(
+    backlog,
+    sql,
+    names.map((value) => VALUES[value] ?? null),
+    mode,
+    (plan) => [
+      ...growing(plan),
+      // A plan does not count the entries that it skips inside an index.
+      ...nodesOf(plan).flatMap(({ 'Index Name': index = '' }) =>
+        /_(ready|due|group)$/.test(index) ? index : [],
+      ),
+    ],
+  );
+}
+
+async function explain(
+  backlog: Backlog,
+  sql: string,
+  placed: readonly PlanValue[],
+  mode: string,
+  judge = growing,
+): Promise<string[]> {
   const given = placed.length === 0 ? '' : ` (${placed.map(literal).join(', ')})`;
   await backlog.all(`set plan_cache_mode = ${mode}`);
   await backlog.all(`prepare explained as ${sql}`);
@@ -96,7 +141,7 @@ export async function growsOnPostgresql(
     return await backlog.undone(async () => {
       const [row] = await backlog.all(`explain (analyze, format json) execute explained${given}`);
       const [{ Plan: plan }] = (row as { 'QUERY PLAN': [{ Plan: PlanNode }] })['QUERY PLAN'];
-      return growing(plan);
+      return judge(plan);
     });
   } finally {
     await backlog.all('deallocate explained');

@@ -1,5 +1,5 @@
 -- Makes a delayed job ready now. With a bare `state`, stale statistics can make the planner read all delayed jobs.
-update kinetis_queue_jobs /*if mysql: force index (kinetis_queue_jobs_id) */
+update kinetis_queue_jobs /*if sqlite: indexed by kinetis_queue_jobs_id */
 set
   state = 0,
   due_at = kinetis_now(),

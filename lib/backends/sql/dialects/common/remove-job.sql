@@ -1,2 +1,3 @@
 -- Deletes a job that no worker has reserved.
-delete from kinetis_queue_jobs where id = :id and queue = :queue and state <> 2;
+delete from kinetis_queue_jobs /*if sqlite: indexed by kinetis_queue_jobs_id */
+where id = :id and queue = :queue and state <> 2;

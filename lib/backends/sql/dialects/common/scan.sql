@@ -1,6 +1,6 @@
 -- Returns the next rows of all queues. A condition on the queue would leave no bound on the rows that it reads.
 select seq, queue, state, due_at, token, kinetis_now() as now
 from kinetis_queue_jobs
-where seq > :after and seq <= :last
+where seq > :after
 order by seq
 limit kinetis_limit();
