@@ -46,7 +46,7 @@ import { diagnoseSql } from './diagnose.js';
 import type { AckAndReserve, CommonName, ReserveRequest } from './dialects/sql-dialect.js';
 import { all, first, isTrue, run, type Values } from './dialects/statement.js';
 import type { SqlRow } from './executor/sql-executor.js';
-import { FAILED_BATCH_SIZE, FailedJobsPruner, removeOldestFailed } from './failed-jobs-pruner.js';
+import { FailedJobsPruner } from './failed-jobs-pruner.js';
 import { changeJob, hasGroupedJobs, listJobs } from './groups/grouped-jobs.js';
 import { SqlGroups } from './groups/sql-groups.js';
 import {
@@ -56,8 +56,6 @@ import {
   queuesOf,
   readyQueuesOf,
   reservedItemOf,
-  seqsOf,
-  storedFailedJobOf,
   storedJobOf,
 } from './job-row.js';
 import { migrateTables, schemaState } from './migrate.js';
@@ -72,6 +70,7 @@ import { rescheduleJob } from './reschedule-job.js';
 import { translated } from './server-errors.js';
 import { SettleBatches } from './settle-batches.js';
 import type { SqlClient, Work } from './sql-client.js';
+import { SqlFailedJobs } from './sql-failed-jobs.js';
 import type { SqlSettings } from './sql.options.js';
 import { SqlStateStore } from './state/sql-state-store.js';
 import { StoreBatches } from './store-batches.js';
@@ -83,9 +82,6 @@ export const SQL_CAPABILITIES: Capabilities = { ...DATABASE_CAPABILITIES, transa
 
 /** The most rows that one statement of `clear()` deletes. SQLite has one writer, and its statements block this process. */
 const CLEAR_BATCH_SIZE = 1_000;
-
-/** Begins the error messages of the methods for failed jobs. */
-const FAILED = 'failed jobs';
 
 /** Stores jobs as rows of a table. The dialects contain the SQL. */
 export class SqlBackend
@@ -112,6 +108,7 @@ export class SqlBackend
   readonly #stores: StoreBatches;
   readonly #settlements: SettleBatches;
   readonly #groups: SqlGroups;
+  readonly #failed: SqlFailedJobs;
   readonly #pruner: FailedJobsPruner | null;
   #stateStore: SqlStateStore | undefined;
 
@@ -127,6 +124,7 @@ export class SqlBackend
     this.#stores = new StoreBatches(client, this.#notifications, settings);
     this.#groups = new SqlGroups(client, settings, context.connection);
     this.#settlements = new SettleBatches(client, settings.acquireTimeoutMs, this.#groups.limitsConcurrency);
+    this.#failed = new SqlFailedJobs(client, this.#notifications);
     this.#pruner = failedJobs === null ? null : new FailedJobsPruner(client, failedJobs, warn);
   }
 
@@ -305,69 +303,32 @@ export class SqlBackend
     this.#notifications.notify(queue);
   }
 
-  async listFailed({ queue, limit, cursor }: FailedJobsQuery): Promise<FailedJobsPage> {
-    const seq = placeOfCursor(cursor, Number.MAX_SAFE_INTEGER);
-    const rows = await this.#read(FAILED, ...ofQueue('listFailed', queue, { seq, limit: limit + 1 }));
-    return pageOf(rows, limit, storedFailedJobOf, (row) => row['seq']);
+  listFailed(query: FailedJobsQuery): Promise<FailedJobsPage> {
+    return this.#failed.list(query);
   }
 
-  async findFailed(id: string): Promise<StoredFailedJob | null> {
-    if (!isStorableId(id)) return null;
-    const [row] = await this.#read(FAILED, 'findFailed', { id });
-    return row === undefined ? null : storedFailedJobOf(row);
+  findFailed(id: string): Promise<StoredFailedJob | null> {
+    return this.#failed.find(id);
   }
 
-  async retryFailed(id: string): Promise<RetryOutcome> {
-    if (!isStorableId(id)) return 'missing';
-    const batch = await this.#run(FAILED, async (session, dialect) => {
-      const row = await first(session, dialect.sql.findFailed, { id });
-      return row === null ? null : dialect.retryFailed(session, [Number(row['seq'])]);
-    });
-    const [queue] = batch?.queues ?? [];
-    if (queue === undefined) return batch?.duplicates === 1 ? 'duplicate' : 'missing';
-    this.#notifications.notify(queue);
-    return 'retried';
+  retryFailed(id: string): Promise<RetryOutcome> {
+    return this.#failed.retry(id);
   }
 
-  /** Oldest first. It stops at the job that was newest at the start, so a job that fails again is not retried twice. */
-  async retryAllFailed(queue?: string): Promise<RetryAllResult> {
-    const counts = { retried: 0, duplicates: 0 };
-    const last = Number((await this.#read(FAILED, 'lastFailed'))[0]?.['seq'] ?? 0);
-    for (let after = 0; after < last;) {
-      const range = { after, last, limit: FAILED_BATCH_SIZE };
-      const seqs = seqsOf(await this.#read(FAILED, ...ofQueue('oldestFailed', queue, range)));
-      if (seqs.length === 0) break;
-      const batch = await this.#run(FAILED, (session, dialect) => dialect.retryFailed(session, seqs));
-      for (const name of new Set(batch.queues)) this.#notifications.notify(name);
-      counts.retried += batch.queues.length;
-      counts.duplicates += batch.duplicates;
-      after = Math.max(...seqs);
-    }
-    return counts;
+  retryAllFailed(queue?: string): Promise<RetryAllResult> {
+    return this.#failed.retryAll(queue);
   }
 
-  async forgetFailed(id: string): Promise<boolean> {
-    return isStorableId(id) && (await this.#write(FAILED, 'forgetFailed', { id })) > 0;
+  forgetFailed(id: string): Promise<boolean> {
+    return this.#failed.forget(id);
   }
 
   flushFailed(queue?: string): Promise<number> {
-    return deleteInBatches(FAILED_BATCH_SIZE, (limit) =>
-      this.#write(FAILED, ...ofQueue('flushFailed', queue, { limit })),
-    );
+    return this.#failed.flush(queue);
   }
 
-  async flushFailedBefore(time: Date, queue?: string): Promise<number> {
-    const last = Number((await this.#read(FAILED, 'lastFailed'))[0]?.['seq'] ?? 0);
-    let flushed = 0;
-    for (let after = 0; after < last;) {
-      const range = { queue, after, last };
-      const batch = await this.#run(FAILED, (session, dialect) =>
-        removeOldestFailed(session, dialect, range, (failedAt) => failedAt < time.getTime()),
-      );
-      flushed += batch.removed;
-      after = batch.lastRead ?? last;
-    }
-    return flushed;
+  flushFailedBefore(time: Date, queue?: string): Promise<number> {
+    return this.#failed.flushBefore(time, queue);
   }
 
   async listJobs({ queue, state, limit, cursor }: BrowseQuery): Promise<BrowsePage> {
@@ -478,9 +439,4 @@ export class SqlBackend
   #write(action: string, statement: CommonName, values: Values): Promise<number> {
     return this.#run(action, (session, { sql }) => run(session, sql[statement], values));
   }
-}
-
-/** Picks the statement for the failed jobs of one queue or of all, and adds the queue to its values. */
-function ofQueue(name: `${'list' | 'oldest' | 'flush'}Failed`, queue: string | null = null, values: Values) {
-  return [queue === null ? name : (`${name}OfQueue` as const), { ...values, queue }] as const;
 }
