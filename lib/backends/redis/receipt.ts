@@ -30,6 +30,11 @@ export function isGrouped(settlement: Settlement): boolean {
   return receiptOf(settlement).group !== undefined;
 }
 
+/** The token contains the job's id, for scripts/parts/tracked-acks.lua. */
+export function isTracked(settlement: Settlement): boolean {
+  return tokenOf(settlement).startsWith('\f');
+}
+
 export function tokenOf(settlement: Settlement): string {
   return receiptOf(settlement).token;
 }

@@ -12,7 +12,7 @@ import { Batchers } from '../../internal/batcher.js';
 import type { Argument } from './connection.js';
 import type { Keyspace } from './keyspace.js';
 import { argumentsOf } from './member.js';
-import { isGrouped, outcomeOf, receiptOf, type RedisReceipt, tokenOf } from './receipt.js';
+import { isGrouped, isTracked, outcomeOf, receiptOf, type RedisReceipt, tokenOf } from './receipt.js';
 import type { RedisSettings } from './redis.options.js';
 import { isReply, translateError } from './server-errors.js';
 import type { SizeLimit } from './size-limit.js';
@@ -76,7 +76,7 @@ export class SettleBatches {
     try {
       // Failed jobs are found through the registry, which lacks a queue that only another program has written to.
       if (settlements.some(({ operation }) => operation === 'fail')) await this.#keyspace.register([queue]);
-      const reply: number[] = await (settlements.every(isPlainAck) && !settlements.some(isGrouped)
+      const reply: number[] = await (settlements.every(isPlainAck) && !settlements.some(needsMoreKeys)
         ? this.#keyspace.run('ack', queue, settlements.map(tokenOf), true)
         : this.#keyspace.run('settle', queue, [...retention, ...settlements.flatMap(settleArguments)], true));
       this.#retention.deleted(queue, reply[settlements.length] ?? 0);
@@ -91,7 +91,12 @@ export class SettleBatches {
   }
 }
 
-/** A token ends in "h" if its job has a unique key, a locator or a large body, which the ack must free. */
+/** scripts/ack.lua has only the keys of a plain delivery. */
+function needsMoreKeys(settlement: Settlement): boolean {
+  return isGrouped(settlement) || isTracked(settlement);
+}
+
+/** A token ends in "h" if its job holds something that the ack must free, such as a unique key or a large body. */
 function isPlainAck(settlement: Settlement): boolean {
   return (
     settlement.operation === 'ack' && settlement.followUps.length === 0 && !tokenOf(settlement).endsWith('h')

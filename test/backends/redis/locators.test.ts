@@ -198,6 +198,29 @@ describe.runIf(isTested('redis'))('alongside a version that knows no locators', 
   );
 });
 
+describe.runIf(isTested('redis'))('the ack of a tracked job that is sent with a reserve', () => {
+  it.each([[['mail']], [['other', 'mail']]])(
+    'of %j ends the job without a scan or a leftover',
+    async (queues) => {
+      const { prefix, client } = newPrefix();
+      const { backend, recordScripts } = await openRecordedRedis(prefix);
+      const jobs = many(1_100, () => tracked());
+      await backend.store([...jobs, ...many(400, () => tracked())]);
+      async function ackWithReserve(items: readonly ReservedItem[]): Promise<readonly ReservedItem[]> {
+        const acks = items.map(({ receipt }) => SETTLEMENTS.ack(receipt));
+        return (await Promise.all([backend.settle(acks), backend.reserve(queues, 400)]))[1];
+      }
+      const first = await backend.reserve(queues, 1);
+      const ran = recordScripts();
+      let items = await ackWithReserve(first);
+      expect(await backend.findJob('mail', jobs[0]?.id as string)).toBeNull();
+      expect(ran()).toHaveLength(2);
+      while (items.length > 0) items = await ackWithReserve(items);
+      expect(await keysOf(client, `${prefix}:{mail}`)).toEqual([]);
+    },
+  );
+});
+
 describe.runIf(isTested('redis'))('locators', () => {
   it('are not stored for other jobs', async () => {
     const { prefix, client } = newPrefix();

@@ -3,7 +3,7 @@
 -- ARGV: name of the key, state (or empty), a time in the format of `pushedAt` (or empty), then the cursor's values, if any.
 -- Result: the number removed, then the values of the next cursor unless the key is finished.
 -- @types-first
--- @include locators-key, now, member, ready, groups, locators, when-full
+-- @include locators-key, now, member, ready, groups, notes, locators, when-full
 run_when_full()
 local BATCH, MOST_BYTES = 1000, 8000000
 local name, state = ARGV[1], ARGV[2]

@@ -3,7 +3,7 @@
 -- ARGV: limit.
 -- Result: the number removed. It is below the limit when none are left.
 -- @types-first
--- @include locators-key, now, member, groups, locators
+-- @include locators-key, now, member, groups, notes, locators
 local left = tonumber(ARGV[1])
 local removed = 0
 

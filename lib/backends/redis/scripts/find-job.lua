@@ -4,7 +4,7 @@
 -- Result: a cursor, or 0 if the job is not found, or -1 if it is not found although it holds the key. Otherwise the
 -- state, the member, the time at which that state ends, and the large body (or empty).
 -- @types-first
--- @include locators-key, now, member, groups, member-in, locators, ended, search
+-- @include locators-key, now, member, groups, member-in, notes, locators, ended, search
 local by_key = ARGV[4] ~= ''
 local id = by_key and redis.call('HGET', UNIQUE, ARGV[4]) or not by_key and ARGV[1]
 if not id then return 0 end

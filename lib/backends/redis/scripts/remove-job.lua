@@ -3,7 +3,7 @@
 -- ARGV: three values for parts/search.lua.
 -- Result: a cursor, or 0 if there is no such job. Otherwise 1, or 2 if the job may have held its group.
 -- @types-first
--- @include locators-key, now, member, groups, member-in, locators, ended, search
+-- @include locators-key, now, member, groups, member-in, notes, locators, ended, search
 local found, cursor = search(ARGV[1])
 if not found or RUNNING_OF[found.name] then return cursor or 0 end
 -- LREM searches from the end at which jobs join, as the scan does.

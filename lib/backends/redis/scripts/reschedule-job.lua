@@ -3,7 +3,7 @@
 -- ARGV: three values for parts/search.lua, the delay in ms (empty to promote), then optionally a ref (or empty) and a new body.
 -- Result: a cursor, or 0 if there is no such job, or 1.
 -- @types-first
--- @include locators-key, now, member, locate, ready, groups, member-in, locators, ended, search, when-full
+-- @include locators-key, now, member, locate, ready, groups, member-in, notes, locators, ended, search, when-full
 local found, cursor = search(ARGV[1])
 if not found or RUNNING_OF[found.name] then return cursor or 0 end
 local name, value, job = found.name, found.value, found.job

@@ -8,7 +8,7 @@
 -- reserve-limited.lua. Then three values for each job (see parts/lease.lua). Then 1 for each acknowledgement, or 0 if it
 -- is stale.
 -- @types-first
--- @include locators-key, now, member, locate, ready, delivery, lease, claim, acknowledge, when-full
+-- @include locators-key, now, member, locate, ready, delivery, lease, claim, notes, tracked-acks, acknowledge, when-full
 run_when_full()
 local answer = { '-1' }
 if PAUSED_SIZE > 0 then return acknowledge(5, answer) end

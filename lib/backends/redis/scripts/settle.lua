@@ -9,7 +9,7 @@
 --   extend: ms from now
 -- Result: 1 for each settlement, or 0 if it is stale. Then the number of failed jobs that retention deleted.
 -- @types-first
--- @include packed, locators-key, now, member, locate, ready, groups, store-job, failed, ended, delivery, when-full
+-- @include packed, locators-key, now, member, locate, ready, groups, store-job, failed, notes, ended, delivery, when-full
 run_when_full()
 local max_age, max_count = tonumber(ARGV[1]), tonumber(ARGV[2])
 local settle = {}

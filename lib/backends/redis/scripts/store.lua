@@ -11,7 +11,7 @@ for i = 4, #ARGV, 8 do
   stored[#stored + 1] = store_job(i) and 1 or 0
 end
 if changed_locators > 0 then
-  -- @include locators
+  -- @include notes, locators
   remove_stale_locators()
 end
 -- Notifications are optional, so a forbidden PUBLISH is not an error.

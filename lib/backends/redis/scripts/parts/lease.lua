@@ -74,14 +74,16 @@ local function lead_out(member)
   local body = ref ~= '' and redis.call('HGET', BODIES, ref) or ''
   member = start .. one_more(serial) .. middle .. priority .. string.sub(member, rest)
   local is_located = unique ~= '' or is_tracked(version, ref, member)
-  return member, own, (ref ~= '' or is_located) and 'h' or '', body, is_located and id
+  -- Without limits and groups, the ack of a tracked job needs only the id; see parts/tracked-acks.lua.
+  local needs_member = is_located and (LIMITS_SIZE > 0 or not string.find(id, '^%x+$'))
+  return member, own, (needs_member or ref ~= '' or unique ~= '') and 'h' or '', body, is_located and id
 end
 
 -- The time of a delivery in microseconds. Leasing a job takes longer than that, so the next reserve has later times.
 local delivered = math.floor(now * 1000)
 
--- Appends three values for each job to `answer`: its token, which ends in 'h' if the job has a locator or a large
--- body, its member, and the large body (or empty).
+-- Appends three values for each job to `answer`: its token, which ends in 'h' if its ack must read the
+-- member, its member, and the large body (or empty).
 local function lease_plain(limit, has_ranks, answer)
   -- Returns false if a token is in use, so that a delivery never replaces another. Leftover tokens have no member.
   local function lease(members)
@@ -90,6 +92,7 @@ local function lease_plain(limit, has_ranks, answer)
       local led, own, holds, body, id = lead_out(member)
       delivered = delivered + 1
       local delivery = string.format('%s.%.0f%s', token, delivered, holds)
+      if id and holds == '' then delivery = '\f' .. id .. '\f' .. delivery end
       leases[2 * i - 1], leases[2 * i] = end_of(own), delivery
       deliveries[2 * i - 1], deliveries[2 * i] = delivery, led
       if id then locators[#locators + 1], locators[#locators + 2] = id, 'leased 0 ' .. delivery end

@@ -43,9 +43,8 @@ local function follow(locator)
   if is_job(value) then return name, value end
 end
 
--- Covers the notes of parts/ended.lua and the reserved jobs.
+-- Covers the notes of parts/notes.lua and the reserved jobs.
 local SPARE_LOCATORS = 10000
-local MOST_DELETED_AT_ONCE = 50000
 
 local function is_empty()
   return KEY.running and redis.call('EXISTS', PENDING, PRIORITIZED, DELAYED, GROUP_READY, GROUP_DELAYED, RUNNING, GROUP_RUNNING) == 0

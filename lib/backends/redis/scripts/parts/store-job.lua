@@ -11,8 +11,9 @@ local function store_job(i)
   local since = due_after(delay)
   local place = rank ~= 0 and group == '' and redis.call('INCR', PLACE) or ''
   local member = 'q1|' .. head .. '|' .. since .. '|' .. place .. '|' .. ref .. '|' .. body
-  -- Only a job with a locator is read.
-  local job = (unique ~= '' or is_tracked(string.match(head, '^[^|]*'), ref, body)) and read(member)
+  -- The fields that a locator needs, if the job has one.
+  local version = unique == '' and string.match(head, '^[^|]*')
+  local job = (unique ~= '' or is_tracked(version, ref, body)) and { version, [9] = unique, [10] = id, [13] = ref, body = body }
   if group ~= '' then
     join_group(group, rank, member, delay > 0 and since, job)
   elseif delay > 0 then
