@@ -214,8 +214,8 @@ export const redisMutants: SourceMutants = {
     patches: [
       script(
         'parts/lease',
-        '    local led, own, holds, body = lead_out(member)\n',
-        '    local led, own, holds, body = lead_out(member)\n    if not read(member) then limit = 0 return false end\n',
+        '    local led, own, holds, body, id = lead_out(member)\n',
+        '    local led, own, holds, body, id = lead_out(member)\n    if not read(member) then limit = 0 return false end\n',
       ),
     ],
     caughtBy: {
