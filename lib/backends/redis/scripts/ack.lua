@@ -3,6 +3,5 @@
 -- ARGV: their tokens.
 -- Result: 1 for each, or 0 if it is stale.
 -- @types-first
-local end_tracked = nil
 -- @include acknowledge
 return acknowledge(1, {})

@@ -69,7 +69,7 @@ local function trim_list(left, score)
     if matches(job) then
       matched[#matched + 1], removed = job, removed + 1
     else
-      score = math.max(score + 0.0005, math.min(now, listed_since(member)))
+      score = math.max(score + 0.0005, math.min(now, ready_since(member)))
       redis.call('ZADD', PRIORITIZED, string.format('%.17g', score), member)
     end
     taken = taken + 1

@@ -4,9 +4,13 @@
 -- `isFirst` and the `refunds` by group, then the tokens to acknowledge. Those come first, because they free permits.
 -- Result: that of reserve.lua. The wait also ends when a rate or a pause lets a job start.
 -- @types-first
--- @include locators-key, now, member, locate, ready, delivery, lease, groups, timers, stored-limits, notes, tracked-acks, limited, when-full
+-- @include locators-key, now, member, locate, ready, delivery, lease, groups, timers, stored-limits, limited, when-full
 run_when_full()
 local outcomes, answer = acknowledge_any(6, #ARGV), { '-1' }
+if string.find(table.concat(ARGV, '', 6), '\f', 1, true) then
+  -- @include notes, tracked-acks
+  end_tracked(6, #ARGV, outcomes)
+end
 answer[1] = wait_until(lease_limited(tonumber(ARGV[1]), ARGV[4], answer, cjson.decode(ARGV[5])))
 for _, outcome in ipairs(outcomes) do answer[#answer + 1] = outcome end
 return answer

@@ -6,7 +6,7 @@
 -- Result: ms to wait as in reserve.lua. The index of the queue at which an error stopped the reserve (or 0). A list for each
 -- queue with acknowledgements, which has 1 or 0 for each, and is empty after an error. A list for each queue with jobs,
 -- which has its index and three values for each job.
--- @include packed, queue-keys, now, member, locate, ready, delivery, lease, claim, notes, tracked-acks, when-full
+-- @include packed, queue-keys, now, member, locate, ready, delivery, lease, claim, when-full
 select_queue(1)
 run_when_full()
 local left = tonumber(ARGV[1])
@@ -29,7 +29,6 @@ local function acknowledge(first, last)
   local outcomes = {}
   for i = first, last do outcomes[#outcomes + 1] = redis.call('HDEL', RUNNING, ARGV[i]) end
   redis.call('ZREM', LEASED, unpack(ARGV, first, last))
-  end_tracked(first, last, outcomes)
   return outcomes
 end
 
@@ -38,14 +37,17 @@ local acknowledged, at = {}, 6
 while at <= #ARGV do
   local last = at + 1 + ARGV[at + 1]
   select_queue(tonumber(ARGV[at]))
-  select_locators()
   local is_done, outcomes = pcall(acknowledge, at + 2, last)
+  if is_done and string.find(table.concat(ARGV, '', at + 2, last), '\f', 1, true) then
+    -- @include notes, tracked-acks
+    LOCATORS = base .. 'locators'
+    pcall(end_tracked, at + 2, last, outcomes)
+  end
   acknowledged[#acknowledged + 1] = is_done and outcomes or {}
   at = last + 1
 end
 
 local function lease_from(index, jobs)
-  select_locators()
   read_sizes()
   local json = limits_by_index and limits_by_index[tostring(index)] or ''
   if json ~= '' or LIMITS_SIZE > 0 then

@@ -8,8 +8,17 @@
 -- reserve-limited.lua. Then three values for each job (see parts/lease.lua). Then 1 for each acknowledgement, or 0 if it
 -- is stale.
 -- @types-first
--- @include locators-key, now, member, locate, ready, delivery, lease, claim, notes, tracked-acks, acknowledge, when-full
+-- @include locators-key, now, member, locate, ready, delivery, lease, claim, acknowledge, when-full
 run_when_full()
+-- Lua creates every function anew in each run, so those for tracked jobs wait until a token needs them.
+if string.find(table.concat(ARGV, '', 5), '\f', 1, true) then
+  -- @include notes, tracked-acks
+  local acknowledge_plain = acknowledge
+  function acknowledge(first, answer)
+    end_tracked(first, #ARGV, acknowledge_plain(first, answer))
+    return answer
+  end
+end
 local answer = { '-1' }
 if PAUSED_SIZE > 0 then return acknowledge(5, answer) end
 if LIMITS_SIZE > 0 then return acknowledge(5, { 'limited' }) end

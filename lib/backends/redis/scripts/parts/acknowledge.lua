@@ -5,6 +5,5 @@ local function acknowledge(first, answer)
   for i = first, #ARGV do answer[#answer + 1] = redis.call('HDEL', RUNNING, ARGV[i]) end
   -- This must come last; see parts/delivery.lua.
   redis.call('ZREM', LEASED, unpack(ARGV, first))
-  if end_tracked then end_tracked(first, #ARGV, answer) end
   return answer
 end

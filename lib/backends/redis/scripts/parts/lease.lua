@@ -110,18 +110,17 @@ local function lease_plain(limit, has_ranks, answer)
     return true
   end
 
-  local function lease_merged(sorted)
-    local members, counts = merge(sorted, redis.call('LRANGE', PENDING, -limit, -1), limit)
-    if not lease(members) then return end
-    local count = counts[#members]
-    if count > 0 then redis.call('ZREM', PRIORITIZED, unpack(sorted, 1, count)) end
-    if count < #members then redis.call('LTRIM', PENDING, 0, count - #members - 1) end
-  end
-
   local function lease_prioritized(from, to)
     if limit < 1 or not has_ranks then return end
     local members = redis.call('ZRANGEBYSCORE', PRIORITIZED, from, to, 'LIMIT', 0, limit)
-    if #members > 0 and sorted_since(members[#members]) > 0 then return lease_merged(members) end
+    if from == '-inf' and #members > 0 and ready_since(members[#members]) > 0 then
+      local merged, counts = merge(members, redis.call('LRANGE', PENDING, -limit, -1), limit)
+      if not lease(merged) then return end
+      local count = counts[#merged]
+      if count > 0 then redis.call('ZREM', PRIORITIZED, unpack(members, 1, count)) end
+      if count < #merged then redis.call('LTRIM', PENDING, 0, count - #merged - 1) end
+      return
+    end
     if #members > 0 and lease(members) then redis.call('ZREM', PRIORITIZED, unpack(members)) end
   end
 

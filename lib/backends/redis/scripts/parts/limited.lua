@@ -17,7 +17,6 @@ local function acknowledge_any(first, last)
   end
   if has_grouped then free_permits(unpack(ARGV, first, last)) end
   if has_plain then redis.call('ZREM', LEASED, unpack(ARGV, first, last)) end
-  if has_plain then end_tracked(first, last, outcomes) end
   return outcomes
 end
 

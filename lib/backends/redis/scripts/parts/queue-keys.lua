@@ -14,10 +14,6 @@ local function select_queue(index)
   PRIORITIZED, LIMITS = base .. 'prioritized', base .. 'limits'
 end
 
-local function select_locators()
-  LOCATORS = base .. 'locators'
-end
-
 local function select_group_keys()
   TIMERS = base .. 'timers'
   GROUP_READY, GROUP_DELAYED, GROUP_LEASED = base .. 'group-ready', base .. 'group-delayed', base .. 'group-leased'
@@ -26,7 +22,7 @@ local function select_group_keys()
 end
 
 local function read_sizes()
-  BODIES, PLACE, PAUSED = base .. 'bodies', base .. 'place', base .. 'paused'
+  BODIES, PLACE, PAUSED, LOCATORS = base .. 'bodies', base .. 'place', base .. 'paused', base .. 'locators'
   redis.call('LLEN', PENDING)
   redis.call('HLEN', BODIES)
   redis.call('STRLEN', PLACE)

@@ -24,57 +24,47 @@ end
 -- A list cannot be searched, so a keyed or tracked job never joins `pending`. It waits in `prioritized`, scored by the time
 -- at which it became ready, which is between 0 and the scores of rank -1. A reserve merges the two by that time.
 local AFTER_TIMED = '4398046511104'
-local ORDER = '^q1|[^|]*|[^|]*|[^|]*|[^|]*|[^|]*|[^|]*|[^|]*|([^|]*)|[^|]*|[^|]*|([^|]*)|(d?)'
 
-local function listed_since(member)
-  local _, since = string.match(member, ORDER)
-  return tonumber(since) or 0
-end
-
--- For a member of `prioritized` whose score is below AFTER_TIMED. Returns 0 if it comes before all of `pending`.
-local function sorted_since(member)
-  local rank, since, delivered = string.match(member, ORDER)
-  return rank and delivered == '' and rank_of(rank) == 0 and tonumber(since) or 0
+-- When a member of `pending`, or of `prioritized` below AFTER_TIMED, became ready. It is 0 for one that comes first anyway.
+local function ready_since(member)
+  local rank, since, delivered = string.match(member, '^q1|[^|]*|[^|]*|[^|]*|[^|]*|[^|]*|[^|]*|[^|]*|([^|]*)|[^|]*|[^|]*|([^|]*)|(d?)')
+  return rank and delivered == '' and (rank == '0' or rank_of(rank) == 0) and tonumber(since) or 0
 end
 
 -- Merges members of `prioritized` with a range of `pending`, whose next job is last. Returns at most `limit` members,
 -- and for each how many of them up to there are from `prioritized`.
 local function merge(sorted, listed, limit)
   local members, counts, s, l = {}, {}, 1, #listed
+  local sorted_at, listed_at
   for i = 1, math.min(limit, #sorted + #listed) do
-    if l == 0 or sorted[s] and sorted_since(sorted[s]) <= listed_since(listed[l]) then
-      members[i], s = sorted[s], s + 1
+    if l > 0 and sorted[s] then
+      sorted_at, listed_at = sorted_at or ready_since(sorted[s]), listed_at or ready_since(listed[l])
+    end
+    if l == 0 or sorted[s] and sorted_at <= listed_at then
+      members[i], s, sorted_at = sorted[s], s + 1, nil
     else
-      members[i], l = listed[l], l - 1
+      members[i], l, listed_at = listed[l], l - 1, nil
     end
     counts[i] = s - 1
   end
   return members, counts
 end
 
-local function add_prioritized(job, score)
-  local member = write(job)
-  redis.call('ZADD', PRIORITIZED, score, member)
-  locate(job, 'prioritized', score, member)
-end
-
 -- Makes a job ready: at its place if it has one, and otherwise after the other jobs of its rank.
 local function make_ready(job, since)
   job[11] = ms(since)
-  local rank = rank_of(job[8])
-  if rank == 0 then
-    local delivered = string.match(job[12], '^d(%d+)$')
-    if delivered then
-      add_prioritized(job, returned_score(delivered))
-    elseif has_locator(job) then
-      add_prioritized(job, job[11])
-    else
-      redis.call('LPUSH', PENDING, write(job))
-    end
-    return
+  local rank, delivered, score = rank_of(job[8]), string.match(job[12], '^d(%d+)$'), job[11]
+  if rank ~= 0 then
+    local place = string.match(job[12], '^%d+$') or tostring(redis.call('INCR', PLACE))
+    -- A deferred job of priority 0 keeps its own place for later.
+    if not delivered then job[12] = place end
+    score = place_score(rank, place)
+  elseif delivered then
+    score = returned_score(delivered)
+  elseif not has_locator(job) then
+    return redis.call('LPUSH', PENDING, write(job))
   end
-  local place = string.match(job[12], '^%d+$') or tostring(redis.call('INCR', PLACE))
-  -- A deferred job of priority 0 keeps its own place for later.
-  if not string.find(job[12], '^d%d+$') then job[12] = place end
-  add_prioritized(job, place_score(rank, place))
+  local member = write(job)
+  redis.call('ZADD', PRIORITIZED, score, member)
+  locate(job, 'prioritized', score, member)
 end

@@ -1,7 +1,6 @@
 -- Call after the tokens from ARGV[first] to ARGV[last] were acknowledged, whose outcomes end `outcomes`. The token of a
 -- tracked job may contain its id (see parts/lease.lua), so that its locator is removed without reading its member.
 local function end_tracked(first, last, outcomes)
-  if not string.find(table.concat(ARGV, '', first, last), '\f', 1, true) then return end
   local ids, notes, time = {}, {}, '|' .. clock[1]
   for i = first, last do
     local id = outcomes[#outcomes - last + i] == 1 and string.match(ARGV[i], '\f(%x+)\f')
