@@ -30,6 +30,7 @@ export * from './contract/tracking-exceptions.js';
 export type {
   ArgCodec,
   ArgDeclaration,
+  AsyncBackoff,
   Backoff,
   CompleteOptions,
   ExponentialBackoff,
@@ -39,6 +40,7 @@ export type {
   JobOptions,
   OnJobFailedOptions,
   StandardSchema,
+  WithAsyncBackoff,
 } from './jobs/index.js';
 export type {
   Batch,

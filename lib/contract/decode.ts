@@ -9,6 +9,7 @@ import {
   type JobBody,
   type JobHeader,
   type StoredArguments,
+  type StoredBackoff,
   type Tracking,
   type WireObject,
 } from './envelope.js';
@@ -115,8 +116,10 @@ function decodeBody(body: Fields, version: number): JobBody {
     ...decodeGroup(body, 'body'),
     ...decodeMembership(body, 'body'),
     ...decodeDebounce(body),
+    ...decodeBackoff(body, 'body'),
+    ...decodeExpiry(body, 'body'),
     ...(body['key'] !== undefined && { key: matching(body, 'key', SHA256, 'body') }),
-    ...(body['dueAt'] !== undefined && { dueAt: integer(body, 'dueAt', 0, 8e15, 'body') }),
+    ...(body['dueAt'] !== undefined && { dueAt: integer(body, 'dueAt', 0, Number.MAX_SAFE_INTEGER, 'body') }),
   };
   return withFeatures(decoded, body, 'body');
 }
@@ -150,6 +153,20 @@ function decodeGroup({ group }: Fields, at: string): { readonly group: string } 
   if (group === undefined) return undefined;
   if (!isGroup(group)) throw malformed(`${at}.group`, 'a group name');
   return { group };
+}
+
+function decodeBackoff({ backoff }: Fields, at: string): Pick<JobBody, 'backoff'> | undefined {
+  if (backoff === undefined) return undefined;
+  const { base, factor = 0, max = 0, jitter = 0 } = Object(backoff) as Fields;
+  const numbers = base === undefined ? [backoff].flat() : [base, factor, max, jitter];
+  if (numbers.length === 0 || !numbers.every((each) => typeof each === 'number' && each >= 0))
+    throw malformed(`${at}.backoff`, 'a number of seconds, a list of them or an object with a base');
+  return { backoff: backoff as StoredBackoff };
+}
+
+function decodeExpiry(fields: Fields, at: string): Pick<JobBody, 'expiresInSeconds'> | undefined {
+  if (fields['expiresInSeconds'] === undefined) return undefined;
+  return { expiresInSeconds: positive(fields, 'expiresInSeconds', at) };
 }
 
 function decodeDebounce({ debounce }: Fields): Pick<JobBody, 'debounce'> | undefined {
@@ -211,6 +228,8 @@ function decodeStep(value: unknown, at: string, version: number): ChainStep {
     ...decodeTracking(features, at),
     ...decodeGroup(features, at),
     ...decodeMembership(features, at),
+    ...decodeBackoff(features, at),
+    ...decodeExpiry(features, at),
   };
   return withFeatures(decoded, step, at);
 }

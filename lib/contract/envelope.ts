@@ -1,3 +1,5 @@
+import { UNSTARTED_MARK } from './expiry.js';
+
 /** The envelope version of a job that needs no optional feature. */
 export const ENVELOPE_VERSION = 1;
 
@@ -20,6 +22,8 @@ export const FEATURE_FIELDS = [
   'batch',
   'completed',
   'key',
+  'backoff',
+  'expiresInSeconds',
 ] as const satisfies readonly (keyof JobBody)[];
 
 /** The `rank` of a deferred job. It is above every priority, and lasts until the next delivery. */
@@ -40,7 +44,7 @@ export interface JobHeader {
   readonly attempts: number;
   /** How many times the job was deferred. */
   readonly deferrals: number;
-  /** How many times the job was requeued because a worker could not rebuild it. */
+  /** How many times the job was requeued because a worker could not rebuild it. See also `UNSTARTED_MARK`. */
   readonly graceRounds: number;
   /** The job's lease in seconds, or null to use the connection's. */
   readonly leaseSeconds: number | null;
@@ -126,6 +130,21 @@ export interface Membership {
   readonly name?: string | undefined;
 }
 
+/** A delay that grows with each attempt. */
+export interface ExponentialBackoff {
+  /** The delay after the first attempt, in seconds. */
+  readonly base: number;
+  /** Each further delay is this many times longer. Defaults to 2. */
+  readonly factor?: number;
+  /** The longest delay, in seconds. There is no limit by default. */
+  readonly max?: number;
+  /** The largest share of the delay, from 0 to 1, that is randomly taken off. Defaults to 0. */
+  readonly jitter?: number;
+}
+
+/** A backoff that can be stored with a job: seconds, a list by attempt whose last entry repeats, or an exponential rule. */
+export type StoredBackoff = number | readonly number[] | ExponentialBackoff;
+
 /** The optional fields that a job and a later job of its chain can both have. */
 interface SharedFeatures {
   /** The delay of this chain step needs the outbox. It is absent on other jobs. */
@@ -136,6 +155,10 @@ interface SharedFeatures {
   readonly group?: string | undefined;
   /** It is absent unless the job belongs to a batch or flow. */
   readonly batch?: Membership | undefined;
+  /** It is absent unless the push has replaced the backoff of the job's class. */
+  readonly backoff?: StoredBackoff | undefined;
+  /** How long after its due time the job may start. It is absent unless the job expires. */
+  readonly expiresInSeconds?: number | undefined;
 }
 
 /** A later job of a chain, which is stored when the job before it succeeds. */
@@ -194,7 +217,11 @@ export function encodeEnvelope(
     if (body[field] !== undefined || (body.chain.length > 0 && isSetOnAny(body.chain, field)))
       requires.push(field);
   if (requires.length === 0) return { header, body: encodeBody(body) };
-  return { header: { ...header, v: FEATURES_VERSION }, body: JSON.stringify({ ...body, requires }) };
+  const graceRounds = body.dueAt === undefined ? 0 : UNSTARTED_MARK;
+  return {
+    header: { ...header, v: FEATURES_VERSION, graceRounds },
+    body: JSON.stringify({ ...body, requires }),
+  };
 }
 
 function isSetOnAny(steps: readonly Partial<JobBody>[], field: keyof JobBody): boolean {

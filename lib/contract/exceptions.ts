@@ -236,6 +236,15 @@ export class JobTimeoutException extends QueueException {
 }
 
 /**
+ * A job did not start within `expiresInSeconds` of its due time, so it failed permanently without running.
+ *
+ * @publicApi
+ */
+export class JobExpiredException extends QueueException {
+  readonly code = 'JOB_EXPIRED';
+}
+
+/**
  * The reason of a delivery's signal when its lease is lost. Either the backend rejected a renewal, which is the
  * `cause`, or no renewal succeeded for a whole lease. Another worker may run the job.
  *

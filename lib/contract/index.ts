@@ -6,6 +6,7 @@ export * from './decode.js';
 export * from './diagnosis.js';
 export * from './envelope.js';
 export * from './exceptions.js';
+export * from './expiry.js';
 export * from './failed-jobs-retention.js';
 export * from './failed-outcomes.js';
 export * from './feature-options.js';

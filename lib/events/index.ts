@@ -7,6 +7,16 @@ import type {
 
 export type JobEventFields = Pick<JobEvent, keyof JobEvent>;
 
+/** The application data of an event. It is read only when a listener asks for it. */
+export type JobEventData = Pick<JobSucceeded, 'args' | 'result'>;
+
+/** The fields are not enumerable, so an event that is logged, copied or compared shows no application data. */
+function addData(event: JobEvent, data: JobEventData | undefined, ...fields: (keyof JobEventData)[]): void {
+  if (data === undefined) return;
+  for (const field of fields)
+    Object.defineProperty(event, field, { get: () => data[field], configurable: true });
+}
+
 /** The base class of all events about a delivery. */
 export abstract class JobEvent {
   readonly id: string;
@@ -42,11 +52,18 @@ export class JobStarted extends JobEvent {}
  * @publicApi
  */
 export class JobSucceeded extends JobEvent {
+  /** The job's arguments, with the sensitive ones redacted. A worker always sets it. It is not enumerable. */
+  declare readonly args?: Readonly<Record<string, unknown>>;
+  /** What `handle()` returned. It is not redacted, and not enumerable. */
+  declare readonly result?: unknown;
+
   constructor(
     fields: JobEventFields,
     readonly durationMs: number,
+    data?: JobEventData,
   ) {
     super(fields);
+    addData(this, data, 'args', 'result');
   }
 }
 
@@ -56,13 +73,18 @@ export class JobSucceeded extends JobEvent {
  * @publicApi
  */
 export class JobReleased extends JobEvent {
+  /** The job's arguments, with the sensitive ones redacted. A worker always sets it. It is not enumerable. */
+  declare readonly args?: Readonly<Record<string, unknown>>;
+
   constructor(
     fields: JobEventFields,
     readonly error: unknown,
     readonly delaySeconds: number,
     readonly durationMs: number,
+    data?: Pick<JobEventData, 'args'>,
   ) {
     super(fields);
+    addData(this, data, 'args');
   }
 }
 

@@ -40,6 +40,7 @@ export interface JobDefinition {
   readonly priority: number;
   readonly leaseSeconds: number | null;
   readonly timeoutSeconds: number | null;
+  readonly expiresInSeconds?: number | undefined;
   /** It is undefined if the connection decides. */
   readonly track?: TrackOption | undefined;
   /** Its result has not been validated. */
@@ -66,6 +67,7 @@ export function defineJob(
     priority: settings.priority,
     leaseSeconds: settings.leaseSeconds ?? null,
     timeoutSeconds: settings.timeoutSeconds ?? null,
+    expiresInSeconds: settings.expiresInSeconds,
     track: settings.track,
     group: settings.group,
   });

@@ -1,27 +1,19 @@
 import * as v from 'valibot';
 import {
+  type ExponentialBackoff,
   type GroupName,
   MAX_ATTEMPTS,
   NAME,
   POSITIVE_SECONDS,
   PRIORITY,
+  type StoredBackoff,
   TRACK,
   type TrackOption,
 } from '../contract/index.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { type EntriesOf, finite, must } from '../internal/options.js';
 
-/** A delay that grows with each attempt. */
-export interface ExponentialBackoff {
-  /** The delay after the first attempt, in seconds. */
-  readonly base: number;
-  /** Each further delay is this many times longer. Defaults to 2. */
-  readonly factor?: number;
-  /** The longest delay, in seconds. There is no limit by default. */
-  readonly max?: number;
-  /** The largest share of the delay, from 0 to 1, that is randomly taken off. Defaults to 0. */
-  readonly jitter?: number;
-}
+export type { ExponentialBackoff };
 
 /**
  * The seconds to wait after a failed attempt. It is a number, a list by attempt whose last entry repeats, an exponential
@@ -29,8 +21,25 @@ export interface ExponentialBackoff {
  *
  * @publicApi
  */
-export type Backoff<J = object> =
-  number | readonly number[] | ExponentialBackoff | ((attempt: number, error: unknown, job: J) => number);
+export type Backoff<J = object> = StoredBackoff | ((attempt: number, error: unknown, job: J) => number);
+
+/**
+ * A backoff function that returns a promise. The worker waits for up to 10 seconds, and then retries without a delay.
+ *
+ * @publicApi
+ */
+export type AsyncBackoff<J = object> = (
+  attempt: number,
+  error: unknown,
+  job: J,
+) => number | PromiseLike<number>;
+
+/** The options of a decorator, which also accepts an async backoff function. Use it as `WithAsyncBackoff<JobOptions>`. */
+export type WithAsyncBackoff<Options> = Omit<Options, 'backoff'> & {
+  /** The delay between attempts, in seconds. Defaults to 0. */
+  // oxlint-disable-next-line typescript/no-explicit-any -- the job's class is known only where the decorator is applied
+  readonly backoff?: StoredBackoff | AsyncBackoff<any>;
+};
 
 /**
  * The options of `@Job()`.
@@ -57,6 +66,8 @@ export interface JobOptions {
   readonly leaseSeconds?: number;
   /** How many seconds the job may take, including its middleware. There is no limit by default. */
   readonly timeoutSeconds?: number;
+  /** A job that has not started this many seconds after its due time fails without running. There is no limit by default. */
+  readonly expiresInSeconds?: number;
   /** Keeps the job's status, progress and result for `queue.job(id)`. Defaults to the connection's `track`. */
   readonly track?: TrackOption;
   /**
@@ -106,12 +117,21 @@ const EXPONENTIAL_BACKOFF = decoratorOptions({
   jitter: v.optional(finite('a number from 0 to 1', 0, 1)),
 } satisfies EntriesOf<ExponentialBackoff>);
 
-/** The result of a backoff function is checked when it is called. */
-const BACKOFF = v.lazy((input) => {
-  if (typeof input === 'function') return v.function();
+/** Only a push can meet the error for a function. */
+export const STORED_BACKOFF = v.lazy((input) => {
+  if (typeof input === 'function')
+    return v.never(
+      'cannot be a function, because it is stored with the job. Pass seconds, a list of seconds or ' +
+        '{ base, factor, max, jitter }, or put the function in @Job({ backoff }).',
+    );
   if (Array.isArray(input)) return BACKOFF_LIST;
   return typeof input === 'object' && input !== null ? EXPONENTIAL_BACKOFF : SECONDS;
-}) as v.GenericSchema<unknown, Backoff>;
+}) as v.GenericSchema<unknown, StoredBackoff>;
+
+/** The result of a backoff function is checked when it is called. */
+const BACKOFF = v.lazy((input) =>
+  typeof input === 'function' ? v.function() : STORED_BACKOFF,
+) as v.GenericSchema<unknown, Backoff>;
 
 export const SHARED_JOB_OPTIONS = {
   aliases: v.optional(must('an array of former names', v.array(STORED_NAME)), []),
@@ -122,6 +142,7 @@ export const SHARED_JOB_OPTIONS = {
   priority: v.optional(PRIORITY, 0),
   leaseSeconds: v.optional(POSITIVE_SECONDS),
   timeoutSeconds: v.optional(POSITIVE_SECONDS),
+  expiresInSeconds: v.optional(POSITIVE_SECONDS),
   track: v.optional(TRACK),
   group: v.optional(must('a function such as (job) => job.tenantId', v.function(), { secret: true })),
 } satisfies EntriesOf<SharedJobOptions>;

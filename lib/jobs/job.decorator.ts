@@ -10,7 +10,7 @@ import {
   type JobInstance,
   type OnJobFailedOptions,
 } from './job-definition.js';
-import { JOB_OPTIONS, type JobOptions } from './job-options.js';
+import { JOB_OPTIONS, type JobOptions, type WithAsyncBackoff } from './job-options.js';
 
 const ON_FAILED = 'kinetis-queue:on-job-failed';
 
@@ -23,11 +23,11 @@ const ON_FAILED = 'kinetis-queue:on-job-failed';
  * @throws JobDeclarationException if the class or an option is invalid
  * @publicApi
  */
-export function Job<const O extends JobOptions = JobOptions>(options?: O) {
+export function Job<const O extends WithAsyncBackoff<JobOptions> = JobOptions>(options?: O) {
   return <C extends JobClass>(target: C & JobCheck<C, O>): void => declareJob(target, options ?? {});
 }
 
-function declareJob(target: JobClass, options: JobOptions): void {
+function declareJob(target: JobClass, options: WithAsyncBackoff<JobOptions>): void {
   const title = `Job class ${target.name}`;
   const prototype = target.prototype as object;
   if (isJobClass(target)) throw new JobDeclarationException(`${title} has @Job() twice. Remove one.`);
@@ -105,7 +105,7 @@ export type KnownOptions<O, Options, Decorator extends string> = [Exclude<keyof 
 
 /** The third parameter of a backoff function is the job. */
 type BackoffCheck<C extends JobClass, O> = O extends {
-  readonly backoff: (attempt: number, error: unknown, job: infer J) => number;
+  readonly backoff: (attempt: number, error: unknown, job: infer J) => unknown;
 }
   ? InstanceType<C> extends J
     ? unknown

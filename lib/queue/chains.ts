@@ -38,8 +38,10 @@ export function assertChain(pushes: readonly [CheckedPush, ...CheckedPush[]]): v
 /** Continues chains: the ack of each job stores the next one. */
 export class Chains implements Feature {
   readonly #telemetry: TelemetryGuard;
+  readonly #now: () => number;
 
-  constructor(telemetry: TelemetryGuard) {
+  constructor(telemetry: TelemetryGuard, now = (): number => Date.now()) {
+    this.#now = now;
     this.#telemetry = telemetry;
   }
 
@@ -58,8 +60,9 @@ export class Chains implements Feature {
     const spans = this.#telemetry.startPush(id, step.class, queue);
     // The inherited metadata has the carrier of the previous push, which the new carrier replaces.
     const metadata = { ...job.metadata, ...carrierOf(spans.shared), ...own };
+    const dueAt = step.expiresInSeconds && Math.ceil(this.#now() + delaySeconds * 1_000);
     const envelope = encodeEnvelope(
-      { id, pushedAt: new Date().toISOString(), ...fields, metadata, chain },
+      { id, pushedAt: new Date().toISOString(), ...fields, metadata, chain, dueAt },
       { leaseSeconds, priority, uniqueKey: null },
     );
     let hasEnded = false;

@@ -1,7 +1,7 @@
+export { withDueTime } from '../contract/index.js';
 export * from './call-limits.js';
 export * from './chains.js';
 export * from './deletion-options.js';
-export * from './due-time.js';
 export * from './failure-of.js';
 export * from './feature.js';
 export * from './prepare-push.js';

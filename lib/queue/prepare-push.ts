@@ -10,6 +10,7 @@ import {
   MAX_DELAY_SECONDS,
   type Membership,
   type NewJob,
+  nowOn,
   type PushSpan,
   type QueueBackend,
   type Tracking,
@@ -63,6 +64,9 @@ export interface CheckedPush extends PushRequest {
   /** The delay is longer than the backend supports, so it needs an outbox. */
   readonly hasLongDelay: boolean;
   readonly maxAttempts: number | null;
+  /** Both are undefined unless the job expires. `dueAt` counts from this push, so a job that is stored later needs a new one. */
+  readonly expiresInSeconds: number | undefined;
+  readonly dueAt: number | undefined;
   readonly priority: number;
   /** The hash of the key. */
   readonly uniqueKey: string | null;
@@ -125,6 +129,7 @@ export function checkPush(
   const isKeyInStateStore = key !== null && keepsKeysInStateStore(backend);
   const delaySeconds =
     options.runAt === undefined ? (options.delaySeconds ?? 0) : secondsUntil(options.runAt);
+  const { expiresInSeconds = definition.expiresInSeconds ?? null } = options;
   const push: CheckedPush = {
     job,
     definition,
@@ -136,6 +141,8 @@ export function checkPush(
     delaySeconds,
     hasLongDelay: delaySeconds > backend.capabilities.maxPushDelaySeconds,
     maxAttempts: options.maxAttempts === undefined ? definition.maxAttempts : options.maxAttempts,
+    expiresInSeconds: expiresInSeconds ?? undefined,
+    dueAt: expiresInSeconds === null ? undefined : Math.ceil(nowOn(backend) + delaySeconds * 1_000),
     priority: options.priority ?? definition.priority,
     uniqueKey: key === null ? null : hashUniqueKey(key),
     isKeyInStateStore,
@@ -227,6 +234,9 @@ export function encodePush(
       batch,
       group: push.group,
       key: push.isKeyInStateStore ? (push.uniqueKey ?? undefined) : undefined,
+      backoff: push.options.backoff,
+      expiresInSeconds: push.expiresInSeconds,
+      dueAt: push.dueAt,
     },
     { leaseSeconds: definition.leaseSeconds, priority: push.priority, uniqueKey: push.uniqueKey },
   );
@@ -294,6 +304,8 @@ function encodeSteps(
       track: push.track,
       group: push.group,
       batch,
+      backoff: options.backoff,
+      expiresInSeconds: push.expiresInSeconds,
     };
   });
 }

@@ -11,6 +11,7 @@ import {
   parseArgument,
   POSITIVE_SECONDS,
   PRIORITY,
+  type StoredBackoff,
   TRACK,
   type TrackOption,
   UNIQUE_KEY,
@@ -18,7 +19,7 @@ import {
 import { describe } from '../internal/describe.js';
 import { didYouMean } from '../internal/near-miss.js';
 import { type EntriesOf, must, oneOf, strictOptions } from '../internal/options.js';
-import type { JobInstance } from '../jobs/index.js';
+import { type JobInstance, STORED_BACKOFF } from '../jobs/index.js';
 
 /**
  * The options of one push. They take precedence over the options of `@Job()`.
@@ -34,6 +35,10 @@ export interface PushOptions {
   readonly runAt?: Date;
   /** 0 and 1 both mean no retries. Null selects the worker's default, even if the job sets its own. */
   readonly maxAttempts?: number | null;
+  /** The delay between attempts: seconds, a list of them, or an exponential rule. Defaults to the job's `backoff`. */
+  readonly backoff?: StoredBackoff;
+  /** The job fails without running if it has not started this long after its due time. Null means never. Defaults to the job's. */
+  readonly expiresInSeconds?: number | null;
   /** An integer from −100 to 100. Higher priorities run first. Defaults to the job's priority. */
   readonly priority?: number;
   /** 1 to 255 characters. One job of a queue has this key at a time, and `queue.find()` returns that job. */
@@ -112,6 +117,8 @@ const PUSH_OPTIONS = v.object({
     ),
   ),
   maxAttempts: v.optional(MAX_ATTEMPTS),
+  backoff: v.optional(STORED_BACKOFF),
+  expiresInSeconds: v.nullish(POSITIVE_SECONDS),
   priority: v.optional(PRIORITY),
   uniqueKey: v.optional(UNIQUE_KEY),
   onDuplicate: v.optional(oneOf('drop', 'join', 'replace')),

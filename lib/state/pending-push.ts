@@ -40,6 +40,12 @@ export function newJobOf({ queue, header, body, delaySeconds = 0 }: JobTemplate)
   return { id: body.id, queue, header, body: JSON.stringify(body), delaySeconds, group: body.group };
 }
 
+/** Returns a job with the due time from which its expiry counts, or without one. A job that has no expiry stays as it is. */
+export function dueAtTime(template: JobTemplate, at: number | null): JobTemplate {
+  if (template.body.expiresInSeconds === undefined) return template;
+  return { ...template, body: { ...template.body, dueAt: at === null ? undefined : Math.ceil(at) } };
+}
+
 /** Whether the push must be repeated. Any other job was stored, was a duplicate, or has ended as failed. */
 export function staysPending(outcome: StoreOutcome): boolean {
   return 'error' in outcome && !isRejection(outcome);

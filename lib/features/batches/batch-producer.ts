@@ -24,7 +24,7 @@ import {
   type PushSpans,
   type QueueConnection,
 } from '../../queue/index.js';
-import { assertWritten } from '../../state/index.js';
+import { assertWritten, dueAtTime } from '../../state/index.js';
 import { type BatchRequest, MAX_MEMBERS, type Steps } from './batch-options.js';
 import type { MemberReport } from './batch-progress.js';
 import type { BatchRecord, Callback } from './batch-record.js';
@@ -235,13 +235,14 @@ function firstRecords({ records, id, request, held }: Creation, stored: readonly
     tallies,
     callbacks: Object.fromEntries(request.callbacks.map(([name]) => [name, 'held'])),
   };
+  // A held job gets its due time when it is released.
   const parts: StateWrite[] = held.map(({ key, job: { queue, header, body, delaySeconds } }) =>
-    records.parts(id, 'held', batch).creationOf(String(key), {
-      queue,
-      header,
-      body: JSON.parse(body) as JobBody,
-      delaySeconds,
-    }),
+    records
+      .parts(id, 'held', batch)
+      .creationOf(
+        String(key),
+        dueAtTime({ queue, header, body: JSON.parse(body) as JobBody, delaySeconds }, null),
+      ),
   );
   const graph = flow?.dependents.map(
     ({ index, runAnyway, after }) => [index, Number(runAnyway), ...after] as const,

@@ -1,7 +1,8 @@
-import { isRejection, keepsFailedJobs, type StoreOutcome } from '../../contract/index.js';
+import { isRejection, keepsFailedJobs, nowOn, type StoreOutcome } from '../../contract/index.js';
 import { storeEach, summaryOf } from '../../queue/index.js';
 import {
   assertWritten,
+  dueAtTime,
   type JobTemplate,
   pushPending,
   type PushTarget,
@@ -251,7 +252,8 @@ export class BatchProgress {
   /** Held jobs are tracked, so one that is pushed twice still succeeds once. */
   async #heldJob(id: string, key: number | Callback): Promise<JobTemplate | null> {
     const job = await this.#records.readPart(id, 'held', key);
-    return job && pushedAt(job, Date.now());
+    const dueAt = nowOn(this.#tracker.connection.backend) + (job?.delaySeconds ?? 0) * 1_000;
+    return job && dueAtTime(pushedAt(job, Date.now()), dueAt);
   }
 
   /** From this write on, workers drop the failed job, should a redelivery or an operator's retry bring it back. */
@@ -263,7 +265,10 @@ export class BatchProgress {
         (failure) =>
           failure && { ...failure, isRetried: true, replacedUntil: Date.parse(failure.body.pushedAt) },
       );
-    return value && pushedAt(value, Math.max(Date.now(), Date.parse(value.body.pushedAt) + 1));
+    // As after an operator's retry, the copy does not expire.
+    return (
+      value && pushedAt(dueAtTime(value, null), Math.max(Date.now(), Date.parse(value.body.pushedAt) + 1))
+    );
   }
 
   /** Another job has the member's unique key. That may be the failed job itself, so it must not be dropped. */

@@ -259,7 +259,7 @@ function reportOf(job: QueuedJob, index: number, outcome: MemberOutcome): Member
   if (outcome.state === 'cancelled') return { index, state };
   if (outcome.state === 'failed') {
     const error = summaryOf(outcome.error, secrets());
-    const { header, body } = encodeEnvelope(job.body, job.header);
+    const { header, body } = encodeEnvelope({ ...job.body, dueAt: undefined }, job.header);
     const copy = { queue: job.queue, header, body: JSON.parse(body) as JobBody };
     const failedDelivery = outcome.cause && failedDeliveryOf(job, outcome.cause);
     const failure = { ...copy, attempts: job.attempts, error, failedAt: Date.now(), failedDelivery };

@@ -13,6 +13,7 @@ import {
   type Verdict,
 } from '../../queue/index.js';
 import {
+  dueAtTime,
   isAhead,
   type JobTemplate,
   NEW_VERSION,
@@ -138,7 +139,7 @@ export class Debouncer implements WorkerFeature {
       if (!state?.waiting) return state;
       const { waiting, jobIds } = state;
       if (waiting.dueAt > time) return undefined;
-      const { body } = waiting.template;
+      const { body } = dueAtTime(waiting.template, waiting.dueAt);
       const [own, ...views] = await Promise.all([
         statuses.read(body.id),
         ...jobIds.map((id) => statuses.read(id)),
@@ -177,7 +178,7 @@ export class Debouncer implements WorkerFeature {
       (state) => ('error' in outcome ? without(state, id) : { ...state, pending: null }),
       view,
     );
-    await Promise.all(outdated.map((each) => cancelUnlessRunning(this.#tracker, each)));
+    await Promise.all(outdated.map((each) => this.#cancelEarlier(each, template.body.class)));
     return after.value?.waiting?.dueAt;
   }
 
@@ -188,7 +189,10 @@ export class Debouncer implements WorkerFeature {
         overlap: 'never',
         send: async (pushes) => {
           try {
-            const id = await this.#store(pushes.at(-1) as Push);
+            const last = pushes.at(-1) as Push;
+            const id = await this.#store(last);
+            for (const { template } of pushes)
+              this.#warnOfOtherClass(template.body.class, last.template.body.class);
             return pushes.map(() => id);
           } finally {
             if (batcher.waiting.length === 0) this.#pushes.delete(hash);
@@ -214,12 +218,15 @@ export class Debouncer implements WorkerFeature {
     ): Promise<DebounceState | undefined> => {
       const state = stored ?? NO_JOBS;
       const waitingId = state.waiting?.template.body.id;
+      const waitingClass = state.waiting?.template.body.class ?? '';
       // A push that was stored during this one counts as the later of the two, so that no producer keeps losing.
       if (waitingId !== undefined && state.waiting?.pushId !== first.value?.waiting?.pushId) {
         [id, cancelled] = [waitingId, null];
+        this.#warnOfOtherClass(template.body.class, waitingClass);
         return undefined;
       }
       const joins = waitingId !== undefined && (await records.read(waitingId)).value?.state === 'waiting';
+      if (joins) this.#warnOfOtherClass(waitingClass, template.body.class);
       if (!joins && created === null) {
         const record = { ...waitingRecord(template.body, template.queue, seconds), debounceKey: hash };
         await this.#tracker.create([{ id: template.body.id, record }]);
@@ -231,7 +238,10 @@ export class Debouncer implements WorkerFeature {
       const dueAt = Math.ceil(Math.min(now + seconds * 1_000, firstPushAt + maxWaitSeconds * 1_000));
       const body = { ...template.body, id, debounce: { key: hash, replaces: [] } };
       const pushId = template.body.id;
-      return { ...state, waiting: { template: { ...template, body }, pushId, firstPushAt, dueAt } };
+      return {
+        ...state,
+        waiting: { template: dueAtTime({ ...template, body }, dueAt), pushId, firstPushAt, dueAt },
+      };
     };
     await this.records.update(hash, change, first);
     // If one of these fails, the status expires.
@@ -260,7 +270,7 @@ export class Debouncer implements WorkerFeature {
       const place = jobIds.indexOf(id);
       const others = await Promise.all([
         ...[...new Set([...replaces, ...jobIds.slice(0, Math.max(place, 0))])].map((each) =>
-          cancelUnlessRunning(this.#tracker, each),
+          this.#cancelEarlier(each, body.class),
         ),
         ...(value?.retried?.includes(id) ? jobIds.slice(place + 1) : []).map((each) =>
           this.#tracker.records.read(each),
@@ -279,6 +289,21 @@ export class Debouncer implements WorkerFeature {
     } catch (error) {
       return outages.requeue(error);
     }
+  }
+
+  async #cancelEarlier(id: string, laterClass: string): ReturnType<typeof cancelUnlessRunning> {
+    const view = await cancelUnlessRunning(this.#tracker, id);
+    if (view.value?.state === 'cancelled') this.#warnOfOtherClass(view.value.name, laterClass);
+    return view;
+  }
+
+  #warnOfOtherClass(dropped: string, kept: string): void {
+    if (dropped === kept) return;
+    this.#connection.warnOnce(
+      `A job ${dropped} was debounced in favour of a job ${kept}, because both have the same debounce key in one queue. ` +
+        "If both should run, put the job's name into the key.",
+      `debounce:${JSON.stringify([dropped, kept].sort())}`,
+    );
   }
 
   /** Frees the record, or makes a job that waited for this one due again. If that fails, the record's lease or expiry does. */

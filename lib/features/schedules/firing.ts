@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { canBrowse, type StoreOutcome } from '../../contract/index.js';
 import { errorText, type QueueConnection } from '../../queue/index.js';
 import {
+  dueAtTime,
   type JobTemplate,
   MAX_TEMPLATE_BYTES,
   newJobOf,
@@ -41,7 +42,7 @@ export interface Fireable {
 
 /** Creates the job of one firing. */
 export function jobOf(schedule: Fireable, id: string, at: number, now: number): JobTemplate {
-  const template = schedule.templateAt(at);
+  const template = dueAtTime(schedule.templateAt(at), at);
   const pushedAt = new Date(now).toISOString();
   return { ...template, body: { ...template.body, id, pushedAt, schedule: { name: schedule.name, at } } };
 }

@@ -23,7 +23,7 @@ export type OverlapPolicy = 'allow' | 'skip';
 /** The options that all schedules have. Set either `cron` or `everySeconds`. */
 export interface ScheduleSettings extends Pick<
   PushOptions,
-  'queue' | 'priority' | 'maxAttempts' | 'uniqueKey' | 'metadata' | 'group'
+  'queue' | 'priority' | 'maxAttempts' | 'backoff' | 'expiresInSeconds' | 'uniqueKey' | 'metadata' | 'group'
 > {
   /** A cron pattern with five fields, or six if the first is the second. */
   readonly cron?: string;
@@ -85,7 +85,16 @@ export const OVERLAP = oneOf('allow', 'skip');
 /** At most about 100 years. */
 export const EVERY_SECONDS = integer(1, 3_200_000_000);
 
-const PUSH_KEYS = ['queue', 'priority', 'maxAttempts', 'uniqueKey', 'metadata', 'group'] as const;
+const PUSH_KEYS = [
+  'queue',
+  'priority',
+  'maxAttempts',
+  'backoff',
+  'expiresInSeconds',
+  'uniqueKey',
+  'metadata',
+  'group',
+] as const;
 
 const RULES = v.object({
   cron: v.optional(must('a cron pattern such as "0 3 * * *"', v.string())),

@@ -1,5 +1,5 @@
 import { inspect, isDeepStrictEqual } from 'node:util';
-import { type GroupName, InvalidQueueArgumentException } from '../../contract/index.js';
+import { type GroupName, InvalidQueueArgumentException, type StoredBackoff } from '../../contract/index.js';
 import { describe } from '../../internal/describe.js';
 import {
   encodeArguments,
@@ -35,6 +35,10 @@ export interface PushExpectation<J = AnyJob> {
   readonly delaySeconds?: number;
   readonly priority?: number;
   readonly maxAttempts?: number | null;
+  /** The option as it was passed to the push, or null for none. */
+  readonly backoff?: StoredBackoff | null;
+  /** From the push or the job's class, or null for none. */
+  readonly expiresInSeconds?: number | null;
   /** The key as it was passed to the push, or null for none. */
   readonly uniqueKey?: string | null;
   /** Null for none. */
@@ -58,6 +62,8 @@ const KNOWN: readonly string[] = [
   'delaySeconds',
   'priority',
   'maxAttempts',
+  'backoff',
+  'expiresInSeconds',
   'uniqueKey',
   'group',
   'metadata',
@@ -118,7 +124,8 @@ function meets(
   { args, metadata, uniqueKey, group, ...plain }: PushExpectation,
 ): boolean {
   for (const [key, value] of Object.entries(plain)) {
-    if (value !== undefined && Reflect.get(push, key) !== value) return false;
+    if (value !== undefined && !isDeepStrictEqual(Reflect.get(push, key) ?? null, asStored(value)))
+      return false;
   }
   const hash = uniqueKey == null ? uniqueKey : hashUniqueKey(uniqueKey);
   if (hash !== undefined && push.uniqueKeyHash !== hash) return false;
@@ -127,6 +134,11 @@ function meets(
   if (args === undefined) return true;
   const job = rebuildJob(definition, push);
   return Object.entries(args).every(([name, value]) => isDeepStrictEqual(Reflect.get(job, name), value));
+}
+
+/** A stored option has no undefined fields. */
+function asStored(value: unknown): unknown {
+  return typeof value === 'object' || value === 0 ? JSON.parse(JSON.stringify(value)) : value;
 }
 
 const MOST_LINES = 20;
@@ -152,6 +164,8 @@ function described(push: RecordedPush, record: PushRecord): string {
   if (delaySeconds > 0) parts.push(`delaySeconds ${delaySeconds}`);
   if (priority !== 0) parts.push(`priority ${priority}`);
   if (maxAttempts !== null) parts.push(`maxAttempts ${maxAttempts}`);
+  if (push.backoff !== undefined) parts.push(`backoff ${shown(push.backoff)}`);
+  if (push.expiresInSeconds !== undefined) parts.push(`expiresInSeconds ${push.expiresInSeconds}`);
   if (push.group !== undefined) parts.push(`group "${push.group}"`);
   if (uniqueKeyHash !== null) parts.push('with a unique key');
   if (Object.keys(metadata).length > 0) parts.push(`metadata ${shown(metadata)}`);

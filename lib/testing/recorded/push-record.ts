@@ -1,4 +1,4 @@
-import type { ChainStep, JobBody, NewJob, WireValue } from '../../contract/index.js';
+import type { ChainStep, JobBody, NewJob, StoredBackoff, WireValue } from '../../contract/index.js';
 import type { MemoryBackend } from '../../backends/memory/memory-backend.js';
 import type { MemoryStateStore } from '../../backends/memory/memory-state-store.js';
 import type { JobDefinition } from '../../jobs/index.js';
@@ -22,6 +22,10 @@ export interface RecordedPush {
   readonly priority: number;
   /** Null means the worker's default. */
   readonly maxAttempts: number | null;
+  /** Absent unless the push has its own backoff. */
+  readonly backoff?: StoredBackoff;
+  /** From the push or the job's class. Absent if the job does not expire. */
+  readonly expiresInSeconds?: number;
   readonly metadata: { readonly [key: string]: string };
   /** SHA-256 of the unique key, null without one. */
   readonly uniqueKeyHash: string | null;
@@ -49,6 +53,8 @@ function recordedPushOf(connection: string, job: NewJob, followUp: boolean): Rec
     delaySeconds: job.delaySeconds,
     priority: job.header.priority,
     maxAttempts: body.maxAttempts,
+    ...(body.backoff !== undefined && { backoff: body.backoff }),
+    ...(body.expiresInSeconds !== undefined && { expiresInSeconds: body.expiresInSeconds }),
     metadata: body.metadata,
     uniqueKeyHash: job.header.uniqueKey,
     ...(body.group !== undefined && { group: body.group }),

@@ -3,7 +3,9 @@ import { MemoryStateStore } from '../../backends/memory/memory-state-store.js';
 import {
   canComplete,
   type Capabilities,
+  CLOCK,
   decodeItem,
+  DELAY_SECONDS,
   type FeatureOptions,
   type GroupingBackend,
   hasGroups,
@@ -47,12 +49,14 @@ import {
  */
 export interface RunJobOptions extends Pick<
   PushOptions,
-  'queue' | 'maxAttempts' | 'metadata' | 'priority' | 'track' | 'group'
+  'queue' | 'maxAttempts' | 'backoff' | 'expiresInSeconds' | 'metadata' | 'priority' | 'track' | 'group'
 > {
   /** Which attempt this is. Defaults to 1. */
   readonly attempts?: number;
   /** How often the job was deferred before. Defaults to 0. */
   readonly deferrals?: number;
+  /** How long after its due time the job is delivered, to test `expiresInSeconds`. Defaults to 0. */
+  readonly waitedSeconds?: number;
   /** Defaults to the job's own connection, or `default`. */
   readonly connection?: string;
   /** Runs the job as if this schedule had pushed it for this due time. Such a job is always tracked. */
@@ -62,6 +66,7 @@ export interface RunJobOptions extends Pick<
 const DELIVERY = v.object({
   attempts: integer(1),
   deferrals: integer(0),
+  waitedSeconds: DELAY_SECONDS,
   schedule: v.optional(
     must(
       'an object with a name and the Date scheduledAt',
@@ -90,8 +95,8 @@ export async function runJob(
   const application = applicationOf(app, call);
   const definition = definitionOfPushed(job, call);
   assertListed(application, definition);
-  const { attempts = 1, deferrals = 0, connection: name, schedule, ...push } = options;
-  parseArgument(call, DELIVERY, { attempts, deferrals, schedule });
+  const { attempts = 1, deferrals = 0, waitedSeconds = 0, connection: name, schedule, ...push } = options;
+  parseArgument(call, DELIVERY, { attempts, deferrals, waitedSeconds, schedule });
   if (schedule !== undefined) push.track = true;
   const served = application.connections.get(name ?? definition.connection ?? DEFAULT_CONNECTION);
   const delivery = new OneDelivery(served.backend, { attempts: attempts - 1, deferrals }, schedule);
@@ -99,6 +104,7 @@ export async function runJob(
   connection.useStateStore(connection);
   await connection.pusher.push({ job, definition, options: parsePushOptions(call, push), call });
   assertRebuilds(delivery, definition);
+  delivery.nowMs += waitedSeconds * 1_000;
   // Without this, a tracked job's attempts would be counted by its new record, and not by the option `attempts`.
   if (await connection.feature(Tracker).status(delivery.job?.id ?? ''))
     Object.assign(delivery.capabilities, { freeDeferral: true });
@@ -142,6 +148,8 @@ class OneDelivery implements StateStoreBackend, GroupingBackend {
   /** Ignores the transaction. */
   readonly markCompleted: (() => Promise<boolean>) | undefined;
   job: NewJob | null = null;
+  /** Time stands still at the job's due time, so that a slow test does not make the job expire. */
+  nowMs: number;
   readonly #schedule: RunJobOptions['schedule'];
   readonly #changes: Pick<JobHeader, 'attempts' | 'deferrals'>;
 
@@ -166,8 +174,13 @@ class OneDelivery implements StateStoreBackend, GroupingBackend {
     this.leaseSeconds = model.leaseSeconds ?? null;
     this.featureOptions = model.featureOptions ?? {};
     this.markCompleted = canComplete(model) || !capabilities.delivers ? async () => true : undefined;
+    this.nowMs = schedule?.scheduledAt.getTime() ?? Date.now();
     this.#schedule = schedule;
     this.#changes = changes;
+  }
+
+  [CLOCK](): number {
+    return this.nowMs;
   }
 
   stateStore(): StateStore {

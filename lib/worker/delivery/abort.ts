@@ -5,6 +5,8 @@ import { describeJob } from '../report/log.js';
 export class AbortState {
   /** Null unless the worker is forced to stop. */
   stopReason: Error | null = null;
+  /** Called at a forced stop. The signal cannot report that after a timeout has aborted it. */
+  onStop: (() => void) | undefined;
   readonly #job: QueuedJob;
   /** Created on first use, because it is expensive and most handlers never read it. */
   #controller: AbortController | null = null;
@@ -45,6 +47,7 @@ export class AbortState {
   stop(reason: Error): void {
     this.stopReason ??= reason;
     this.abort(reason);
+    this.onStop?.();
   }
 
   /** Call when the delivery has ended, because the channel's signal outlives it. */

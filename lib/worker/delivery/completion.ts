@@ -41,7 +41,7 @@ interface Completed extends HeldDelivery {
   readonly isForcedToStop: boolean;
   isCompleted: boolean;
   handling: Promise<unknown> | null;
-  verdictOn(error: unknown): Verdict;
+  verdictOn(error: unknown): Verdict | Promise<Verdict>;
 }
 
 interface Context {

@@ -1,5 +1,6 @@
 import {
   type JobSpan,
+  nowOn,
   parseArgument,
   POSITIVE_SECONDS,
   QueuedJob,
@@ -20,6 +21,7 @@ import { errorFields, type WorkerLog } from '../report/log.js';
 import { endSpan, type Reporter } from '../report/reporter.js';
 import { AbortState, TimeLimit } from './abort.js';
 import { Completion } from './completion.js';
+import { expiryOf, verdictOnExpiry } from './expiry.js';
 import { Lease } from './lease.js';
 import { throughMiddleware } from './middleware.js';
 import type { SettlementResult, SettlementSender } from './settlement.js';
@@ -73,6 +75,8 @@ export class Delivery implements HeldDelivery {
   job: QueuedJob;
   readonly definition: JobDefinition | null;
   readonly maxAttempts: number;
+  /** Null unless the job can expire. It is in milliseconds since 1970. */
+  readonly expiresAt: number | null;
   /** When the delivery got its slot, or until then when it arrived. */
   startedAt = performance.now();
   /** Null on a backend without leases. */
@@ -102,6 +106,7 @@ export class Delivery implements HeldDelivery {
     this.job = job;
     this.definition = registry.find(job.class);
     this.maxAttempts = job.maxAttempts ?? options.maxAttempts;
+    this.expiresAt = expiryOf(job, connection.backend.capabilities);
     this.#abort = new AbortState(job);
     this.isCompleted = job.body.completed !== undefined;
     if (job.body.completed !== undefined)
@@ -113,7 +118,7 @@ export class Delivery implements HeldDelivery {
   /** Resolves when the handler has ended, whatever it did. Rejects only with an internal error. */
   async run(): Promise<void> {
     const { job } = this;
-    const { having, log } = this.#context;
+    const { connection, having, log } = this.#context;
     if (job.lost?.aborted === true) {
       // The server redelivers the job, so there is nothing to run or to settle.
       const error = new StaleJobHandleException('release', job.queue, job.id);
@@ -128,6 +133,7 @@ export class Delivery implements HeldDelivery {
         // While the hook waited, the lease may have been lost or the worker forced to stop.
         if (this.#abort.interruption !== null) verdict ??= requeue(this.signal.reason);
       }
+      if (this.expiresAt !== null) verdict ??= verdictOnExpiry(this, nowOn(connection.backend));
       this.isSkipped = verdict !== undefined;
       // A job that does not run needs a scope too, for its listeners.
       const view = new JobDelivery(this);
@@ -226,15 +232,20 @@ export class Delivery implements HeldDelivery {
     if (this.#state !== 'running') return undefined;
     const { timeout } = this;
     if (timeout === null && thrown === null) return this.#settle(SUCCEED);
-    return this.#settle(this.verdictOn(timeout ?? readable(thrown?.error)));
+    const verdict = this.verdictOn(timeout ?? readable(thrown?.error));
+    if (!(verdict instanceof Promise)) return this.#settle(verdict);
+    // The attempt has failed, so a forced stop must not requeue the job. The lease is still renewed.
+    this.#state = 'settling';
+    return verdict.then((awaited) => this.#decideAndSend(awaited));
   }
 
-  verdictOn(error: unknown): Verdict {
+  verdictOn(error: unknown): Verdict | Promise<Verdict> {
     const { connection, options } = this.#context;
     return verdictOnError(this, error, {
       interruption: this.timeout === null ? this.#abort.interruption : null,
       capabilities: connection.backend.capabilities,
       schemaGraceSeconds: options.schemaGraceSeconds,
+      onForcedStop: (listener) => (this.isForcedToStop ? listener() : (this.#abort.onStop = listener)),
     });
   }
 
@@ -247,6 +258,10 @@ export class Delivery implements HeldDelivery {
   #settle(verdict: Verdict): Promise<void> | undefined {
     if (this.#state !== 'reserved' && this.#state !== 'running') return undefined;
     this.#state = 'settling';
+    return this.#decideAndSend(verdict);
+  }
+
+  #decideAndSend(verdict: Verdict): Promise<void> {
     return this.#completion?.decide(verdict).then((decided) => this.#send(decided)) ?? this.#send(verdict);
   }
 

@@ -12,8 +12,9 @@ import {
 } from '../../contract/index.js';
 import { backoffMs, sleep } from '../../internal/time.js';
 import { secretsOf } from '../../jobs/index.js';
-import type { FollowUps, HeldDelivery, QueueConnection, Verdict } from '../../queue/index.js';
+import type { FollowUps, QueueConnection, Verdict } from '../../queue/index.js';
 import { errorFields, type WorkerLog } from '../report/log.js';
+import { type ExpiringDelivery, keepingExpiry } from './expiry.js';
 import type { Lease } from './lease.js';
 import { requeue } from './verdict.js';
 
@@ -27,7 +28,7 @@ export type SettlementResult =
 /** `rejected`: the ack was not applied, because the backend will never accept its follow-ups. */
 type SendResult = SettlementResult | { readonly status: 'rejected'; readonly error: Error };
 
-type Leased = HeldDelivery & { readonly lease: Lease | null };
+type Leased = ExpiringDelivery & { readonly lease: Lease | null };
 
 export const APPLIED: SettlementResult = { status: 'applied' };
 
@@ -65,11 +66,14 @@ export class SettlementSender {
   /** Nearly every first attempt is applied, so it costs one promise and not an async function. */
   #send(delivery: Leased, verdict: Verdict, onRepeat: () => void): Promise<SettlementResult> {
     const { job, definition } = delivery;
-    const { settler } = this.#connection;
+    const { settler, backend } = this.#connection;
     const stored = followUpsOf(verdict)?.end;
     try {
       const secrets = verdict.action === 'fail' ? secretsOf(definition, job.args) : undefined;
-      const settlement = settler.settlementOf(job, verdict, secrets);
+      const plain = settler.settlementOf(job, verdict, secrets);
+      const mayExpire =
+        delivery.expiresAt !== null && plain.operation === 'release' && verdict.action !== 'retry';
+      const settlement = mayExpire ? keepingExpiry(plain, delivery, backend.capabilities) : plain;
       return settler.attempt(job, settlement, stored).then((first) => {
         if (first.status === 'applied') return APPLIED;
         return this.#repeat(delivery, settlement, first, stored, onRepeat).catch(internalError);

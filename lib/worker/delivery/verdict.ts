@@ -6,18 +6,26 @@ import {
   JobReconstructionException,
   MAX_DELAY_SECONDS,
   type QueuedJob,
+  UNSTARTED_MARK,
 } from '../../contract/index.js';
-import { type Backoff, type JobDefinition, rebuildJob } from '../../jobs/index.js';
+import { setDeadline } from '../../internal/deadline.js';
+import { type AsyncBackoff, type Backoff, type JobDefinition, rebuildJob } from '../../jobs/index.js';
 import type { HeldDelivery, Verdict } from '../../queue/index.js';
 
 /** How long a job that cannot be rebuilt waits before another worker, perhaps one with newer code, gets it. */
 const GRACE_ROUND_SECONDS = 30;
+/** How long a worker waits for an async backoff function. */
+const BACKOFF_WAIT_SECONDS = 10;
 
 interface Circumstances {
   readonly interruption: 'forced-stop' | 'lease-lost' | null;
   readonly capabilities: Capabilities;
   readonly schemaGraceSeconds: number;
+  readonly onForcedStop: OnForcedStop;
 }
+
+/** Registers a function that a forced stop of the worker calls. */
+type OnForcedStop = (listener: () => void) => void;
 
 type Delay = { readonly delaySeconds: number; readonly warning: string | null };
 
@@ -39,12 +47,12 @@ export function requeue(error: unknown): Verdict {
   return { action: 'requeue', error, delaySeconds: 0 };
 }
 
-/** The retry policy: decides what happens to a job that threw. It does no I/O. */
+/** The retry policy: decides what happens to a job that threw. It does no I/O, and waits only for an async backoff. */
 export function verdictOnError(
   { job, definition, instance, maxAttempts }: HeldDelivery,
   error: unknown,
-  { interruption, capabilities, schemaGraceSeconds }: Circumstances,
-): Verdict {
+  { interruption, capabilities, schemaGraceSeconds, onForcedStop }: Circumstances,
+): Verdict | Promise<Verdict> {
   const longest = capabilities.maxReleaseDelaySeconds;
   if (error instanceof FailJobException) return fail(error, 'fatal');
   if (error instanceof DeferJobException) {
@@ -58,7 +66,7 @@ export function verdictOnError(
   // Old and new code run together during a deploy, so a job that one cannot rebuild waits for the other.
   const notRebuilt = instance === null && error instanceof JobReconstructionException ? error.reason : null;
   // If the backend counts every delivery as an attempt, it does not store the rounds.
-  const rounds = capabilities.freeDeferral ? job.header.graceRounds : job.header.attempts;
+  const rounds = capabilities.freeDeferral ? job.header.graceRounds % UNSTARTED_MARK : job.header.attempts;
   if (notRebuilt !== null && rounds < Math.ceil(schemaGraceSeconds / GRACE_ROUND_SECONDS)) {
     const delaySeconds = Math.min(GRACE_ROUND_SECONDS, longest);
     return { action: 'postpone', error, delaySeconds, graceRounds: rounds + 1 };
@@ -66,19 +74,62 @@ export function verdictOnError(
   if (job.attempts >= maxAttempts)
     return fail(error, notRebuilt === 'unknown-class' ? notRebuilt : 'exhausted');
   const failed = { attempt: job.attempts, error, job: instance };
-  return { action: 'retry', error, ...delayAfter(definition?.backoff ?? 0, failed, longest) };
+  const delay = delayAfter(job.body.backoff ?? definition?.backoff ?? 0, failed, longest, onForcedStop);
+  if (delay instanceof Promise) return delay.then((awaited) => ({ action: 'retry', error, ...awaited }));
+  return { action: 'retry', error, ...delay };
 }
 
 /** Returns the delay before a retry. Never throws: if the backoff throws or gives no usable number, the delay is 0. */
-export function delayAfter(backoff: Backoff, failed: FailedAttempt, longestSeconds: number): Delay {
+export function delayAfter(
+  backoff: Backoff | AsyncBackoff,
+  failed: FailedAttempt,
+  longestSeconds: number,
+  onForcedStop?: OnForcedStop,
+): Delay | Promise<Delay> {
   try {
-    return checkedDelay(secondsAfter(backoff, failed), longestSeconds, 'The backoff');
+    const seconds = secondsAfter(backoff, failed);
+    if (isThenable(seconds)) return awaitedDelay(seconds, longestSeconds, onForcedStop);
+    return checkedDelay(seconds, longestSeconds, 'The backoff');
   } catch {
-    return { delaySeconds: 0, warning: 'The backoff function threw, so the job is retried without a delay.' };
+    return noDelay('threw');
   }
 }
 
-function secondsAfter(backoff: Backoff, { attempt, error, job }: FailedAttempt): unknown {
+/** The queries of some ORMs are not instances of `Promise`. */
+function isThenable(value: unknown): value is PromiseLike<unknown> {
+  return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function';
+}
+
+/** Never rejects, and ends in time even if `seconds` never settles. */
+function awaitedDelay(
+  seconds: PromiseLike<unknown>,
+  longestSeconds: number,
+  onForcedStop?: OnForcedStop,
+): Promise<Delay> {
+  return new Promise((resolve) => {
+    const cancel = setDeadline(BACKOFF_WAIT_SECONDS * 1_000, () =>
+      end(noDelay(`did not finish within ${BACKOFF_WAIT_SECONDS} s`)),
+    );
+    const end = (delay: Delay): void => {
+      cancel();
+      resolve(delay);
+    };
+    onForcedStop?.(() => end(noDelay('had not finished when the worker was forced to stop')));
+    Promise.resolve(seconds).then(
+      (awaited) => end(checkedDelay(awaited, longestSeconds, 'The backoff')),
+      () => end(noDelay('threw')),
+    );
+  });
+}
+
+function noDelay(problem: string): Delay {
+  return {
+    delaySeconds: 0,
+    warning: `The backoff function ${problem}, so the job is retried without a delay.`,
+  };
+}
+
+function secondsAfter(backoff: Backoff | AsyncBackoff, { attempt, error, job }: FailedAttempt): unknown {
   if (typeof backoff === 'number') return backoff;
   if (typeof backoff === 'function') return job === null ? 0 : backoff(attempt, error, job);
   if ('base' in backoff) {
@@ -92,8 +143,6 @@ function secondsAfter(backoff: Backoff, { attempt, error, job }: FailedAttempt):
 
 /** Returns a delay that the backend accepts. `source` begins the warning. */
 export function checkedDelay(seconds: unknown, longestSeconds: number, source: string): Delay {
-  // The result of an async backoff function is not awaited, so its rejection would be unhandled.
-  if (seconds instanceof Promise) seconds.catch(() => undefined);
   if (typeof seconds !== 'number' || Number.isNaN(seconds) || seconds < 0) {
     return { delaySeconds: 0, warning: `${source} must give 0 or more seconds. The delay is 0 instead.` };
   }

@@ -2,6 +2,7 @@ import type { DeliveryOutcome, JobSpan, MalformedJobSettledException } from '../
 import {
   type AnyJobEvent,
   JobDeferred,
+  type JobEventData,
   type JobEventFields,
   JobFailedPermanently,
   JobMalformed,
@@ -12,7 +13,13 @@ import {
   JobSucceeded,
 } from '../../events/index.js';
 import { type DeliveryScopes, redactArguments, secretsOf } from '../../jobs/index.js';
-import type { HeldDelivery, TelemetryGuard, Verdict } from '../../queue/index.js';
+import {
+  EarlierResult,
+  exactResultOf,
+  type HeldDelivery,
+  type TelemetryGuard,
+  type Verdict,
+} from '../../queue/index.js';
 import type { SettlementResult } from '../delivery/settlement.js';
 import type { JobEventListener, WorkerDependencies } from '../options.js';
 import { errorFields, type WorkerLog } from './log.js';
@@ -34,8 +41,8 @@ const PUBLIC_NAMES = {
 type Settled = Exclude<SettlementResult, { status: 'internal-error' }>;
 
 /**
- * Writes the log entries of deliveries and emits their events. A method returns a promise only if a listener
- * returned one. That promise never rejects.
+ * Writes the log entries of deliveries and emits their events. A method returns a promise only if it has a listener
+ * to call. That promise never rejects.
  */
 export class Reporter {
   readonly #listeners = new Map<unknown, JobEventListener[]>();
@@ -87,6 +94,7 @@ export class Reporter {
 
   settled(delivery: HeldDelivery, verdict: Verdict, result: Settled): Promise<void> | undefined {
     if (result.status === 'applied') {
+      if (verdict.action === 'succeed') return this.#succeeded(delivery);
       const event = this.#applied(delivery, verdict);
       return event && this.#emit(event, delivery);
     }
@@ -110,20 +118,40 @@ export class Reporter {
     await this.#emit(new JobMalformed(queue, this.#connection, this.#worker, error), null);
   }
 
-  /** Logs an applied settlement, and returns its event. No event describes a cancellation. */
-  #applied(delivery: HeldDelivery, verdict: Verdict): AnyJobEvent | undefined {
+  #succeeded(delivery: HeldDelivery): Promise<void> | undefined {
+    const { job, durationMs, handling } = delivery;
+    this.#log.job('log', 'job.succeeded', job, durationMs);
+    if (!this.#listeners.has(JobSucceeded)) return undefined;
+    const emit = (returned?: unknown): Promise<void> | undefined =>
+      this.#emit(
+        new JobSucceeded(this.#fieldsOf(delivery), durationMs, new EventData(delivery, returned)),
+        delivery,
+      );
+    // The handler has ended by now. A middleware may have swallowed its error.
+    return handling === null ? emit() : handling.then(emit, () => emit());
+  }
+
+  /** Logs any other applied settlement, and returns its event. No event describes a cancellation. */
+  #applied(
+    delivery: HeldDelivery,
+    verdict: Exclude<Verdict, { action: 'succeed' }>,
+  ): AnyJobEvent | undefined {
     const { job, definition, durationMs } = delivery;
     const fields = this.#fieldsOf(delivery);
     switch (verdict.action) {
-      case 'succeed':
-        this.#log.job('log', 'job.succeeded', job, durationMs);
-        return new JobSucceeded(fields, durationMs);
       case 'discard':
         this.#log.job('log', 'job.cancelled', job, durationMs);
         return undefined;
       case 'retry':
         this.#log.job('debug', 'job.released', job, durationMs, { delaySeconds: verdict.delaySeconds });
-        return new JobReleased(fields, verdict.error, verdict.delaySeconds, durationMs);
+        if (!this.#listeners.has(JobReleased)) return undefined;
+        return new JobReleased(
+          fields,
+          verdict.error,
+          verdict.delaySeconds,
+          durationMs,
+          new EventData(delivery),
+        );
       case 'defer':
       case 'postpone':
       case 'requeue': {
@@ -179,6 +207,30 @@ export class Reporter {
     delivery: HeldDelivery | null,
   ): void {
     this.#log.observerFailed(`${provider.name}.${String(method)}`, error, delivery?.job ?? null);
+  }
+}
+
+/** Copies the arguments on first use, because most listeners only count or log. */
+class EventData implements JobEventData {
+  readonly #job: HeldDelivery['job'];
+  readonly #definition: HeldDelivery['definition'];
+  #args: Record<string, unknown> | undefined;
+  #result: unknown;
+
+  constructor({ job, definition }: HeldDelivery, returned?: unknown) {
+    this.#job = job;
+    this.#definition = definition;
+    this.#result = returned;
+  }
+
+  get args(): Record<string, unknown> {
+    return (this.#args ??= redactArguments(this.#definition, this.#job.args));
+  }
+
+  get result(): unknown {
+    if (this.#result instanceof EarlierResult)
+      this.#result = exactResultOf(this.#job.class, this.#result.stored);
+    return this.#result;
   }
 }
 

@@ -1,0 +1,60 @@
+// The rules of `expiresInSeconds` in a worker (ADR 0060). They do no I/O. If a job may have started, it does not expire.
+import {
+  type Capabilities,
+  encodeEnvelope,
+  JobExpiredException,
+  type QueuedJob,
+  type ReturnSettlement,
+  type Settlement,
+  UNSTARTED_MARK,
+} from '../../contract/index.js';
+import type { HeldDelivery, Verdict } from '../../queue/index.js';
+import { describeJob } from '../report/log.js';
+import { fail } from './verdict.js';
+
+export interface ExpiringDelivery extends HeldDelivery {
+  /** The result of `expiryOf()` for the job as it arrived. */
+  readonly expiresAt: number | null;
+}
+
+/** Returns when a job expires. It is null if the job has no expiry, has started before or was retried by an operator. */
+export function expiryOf({ header, body }: QueuedJob, { freeDeferral }: Capabilities): number | null {
+  const { dueAt, expiresInSeconds } = body;
+  if (dueAt === undefined || expiresInSeconds === undefined) return null;
+  if (header.attempts > 0 || header.deferrals > 0) return null;
+  // Without `freeDeferral`, the backend does not store the mark.
+  if (freeDeferral && header.graceRounds < UNSTARTED_MARK) return null;
+  // Version 0.2.0 fires a stored schedule without renewing the due time.
+  return Math.max(dueAt, body.schedule?.at ?? 0) + expiresInSeconds * 1_000;
+}
+
+/** Call it after the `beforeRun` hooks, which may wait, and which know of the attempts of a duplicate message. */
+export function verdictOnExpiry({ job, expiresAt }: ExpiringDelivery, now: number): Verdict | undefined {
+  if (expiresAt === null || now <= expiresAt || job.attempts > 1) return undefined;
+  const error = new JobExpiredException(
+    `${describeJob(job)} expired without running, because it did not start within ${job.body.expiresInSeconds} s of its ` +
+      'due time. If that happens often, add workers or raise expiresInSeconds.',
+  );
+  return fail(error, 'fatal');
+}
+
+/** Returns the settlement for a release that spends no attempt. The next delivery can tell whether the job has started. */
+export function keepingExpiry(
+  release: ReturnSettlement,
+  { job, instance, lease }: HeldDelivery,
+  { freeDeferral, maxPushDelaySeconds }: Capabilities,
+): Settlement {
+  const { receipt, changes, delaySeconds } = release;
+  const { id, queue, header, body } = job;
+  const isUnstarted = instance === null && job.attempts === 1;
+  if (freeDeferral) {
+    const rounds = (changes.graceRounds ?? header.graceRounds) % UNSTARTED_MARK;
+    return { ...release, changes: { graceRounds: rounds + (isUnstarted ? UNSTARTED_MARK : 0) } };
+  }
+  // The backend would count this delivery as an attempt, so a new message replaces the job.
+  const isHeld = lease === null || performance.now() < lease.endsAt;
+  if (!isUnstarted || !isHeld || header.uniqueKey !== null || delaySeconds > maxPushDelaySeconds)
+    return release;
+  const copy = { id, queue, ...encodeEnvelope(body, header), delaySeconds, group: body.group };
+  return { operation: 'ack', receipt, followUps: [copy] };
+}
