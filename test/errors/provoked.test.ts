@@ -4,7 +4,7 @@ import { NestFactory } from '@nestjs/core';
 import { afterEach, expect, test, vi } from 'vitest';
 import { SqliteDialect } from '../../lib/backends/sql/dialects/sqlite.dialect.js';
 import { StatementFailed, translateError } from '../../lib/backends/sql/server-errors.js';
-import { encodeBody, type QueuedJob, type SettleOutcome } from '../../lib/contract/index.js';
+import { CLOCK, encodeBody, type QueuedJob, type SettleOutcome } from '../../lib/contract/index.js';
 import * as exceptions from '../../lib/contract/exceptions.js';
 import { JobFailedPermanently } from '../../lib/events/index.js';
 import { Handle, Job, type JobDelivery } from '../../lib/jobs/index.js';
@@ -179,6 +179,17 @@ const PROVOKED: Readonly<Partial<Record<ExceptionName, Provoked>>> = {
     },
     code: 'JOB_RECONSTRUCTION',
     names: ['label'],
+  },
+  JobExpiredException: {
+    by: async () => {
+      let now = Date.now();
+      const fixture = new WorkerFixture(Object.assign(new ScriptedBackend(), { [CLOCK]: () => now }));
+      await fixture.push(PAYLOAD, { expiresInSeconds: 1 });
+      now += 2_000;
+      return failureOf(fixture);
+    },
+    code: 'JOB_EXPIRED',
+    names: ['expiresInSeconds'],
   },
   JobTimeoutException: {
     by: async () => {

@@ -37,12 +37,8 @@ test.each([[Number.NaN], [-1], ['5'], [undefined]])(
   },
 );
 
-test('an async function means no delay, and its rejection is handled', async () => {
-  const rejecting: () => unknown = async () => {
-    throw error;
-  };
-  expect(delayAfter(rejecting as () => number, at(1), Infinity)).toMatchObject({ delaySeconds: 0 });
-  await new Promise((resolve) => setImmediate(resolve));
+test("the result of an async function is cut to the backend's limit", async () => {
+  expect(await delayAfter(async () => 100, at(1), 60)).toMatchObject({ delaySeconds: 60 });
 });
 
 test('a function that throws means no delay, with a warning', () => {

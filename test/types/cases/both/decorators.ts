@@ -1,5 +1,13 @@
 import * as v from 'valibot';
-import { Arg, Handle, Job, Sensitive } from '@kinetis/nestjs-queue';
+import {
+  Arg,
+  type Backoff,
+  Handle,
+  Job,
+  type JobOptions,
+  type PushOptions,
+  Sensitive,
+} from '@kinetis/nestjs-queue';
 
 class Mailer {
   send(): void {}
@@ -124,6 +132,25 @@ export class TooFewTokens {
 export class WrongBackoff {
   handle(): void {}
 }
+
+@Job({ backoff: async (attempt, _error, job: AwaitedBackoff) => attempt * job.pause })
+export class AwaitedBackoff {
+  readonly pause = 1;
+  handle(): void {}
+}
+
+// @ts-expect-error the async backoff is made for another job
+@Job({ backoff: async (attempt: number, _error: unknown, job: Chosen) => attempt * job.pause })
+export class WrongAsyncBackoff {
+  handle(): void {}
+}
+
+export function firstDelay(backoff: Backoff | JobOptions['backoff']): number {
+  return typeof backoff === 'function' ? backoff(1, null, {}) : 0;
+}
+
+// @ts-expect-error a push cannot store a function
+export const functionInPush: PushOptions = { backoff: () => 1 };
 
 // @ts-expect-error a list of texts is no backoff
 @Job({ backoff: ['10'] })
