@@ -7,7 +7,7 @@ import { WorkerFixture } from '../support/worker/worker-fixture.js';
 
 describeOnEachSite('expiry', (servers, backend) => {
   /** The clock of the producer and the worker, which does not move that of the server. */
-  async function pushed(queue: string, features: Feature[] = []) {
+  async function pushed(queue: string, features: Feature[] = [], group?: string) {
     const clock = { ms: Date.now() };
     const fixture = new WorkerFixture(
       wrap(servers.jobs, { [CLOCK]: () => clock.ms }),
@@ -15,7 +15,7 @@ describeOnEachSite('expiry', (servers, backend) => {
       null,
       features,
     );
-    const id = (await fixture.push('a', { queue, expiresInSeconds: 60, maxAttempts: 3 })) as string;
+    const id = (await fixture.push('a', { queue, group, expiresInSeconds: 60, maxAttempts: 3 })) as string;
     const deliver = async (seconds: number): Promise<void> => {
       clock.ms += seconds * 1_000;
       expect(await fixture.worker({ queues: [queue] }).processNext(20)).toBe(true);
@@ -23,12 +23,14 @@ describeOnEachSite('expiry', (servers, backend) => {
     return { fixture, id, deliver };
   }
 
-  it('fails a job that was requeued before it started', async () => {
+  const groups = backend === 'sqs' || backend === 'rabbitmq' ? [undefined] : [undefined, 'acme'];
+
+  it.each(groups)('fails a job that was requeued before it started (group: %s)', async (group) => {
     let requeues = 2;
     const requeue: Feature = {
       beforeRun: () => (requeues-- > 0 ? { action: 'requeue', error: null, delaySeconds: 0 } : undefined),
     };
-    const { fixture, id, deliver } = await pushed('requeued', [requeue]);
+    const { fixture, id, deliver } = await pushed('requeued', [requeue], group);
     for (const seconds of [0, 0, 61]) await deliver(seconds);
     expect(fixture.begun).toEqual([]);
     expect(fixture.logged('job.failed')).toMatchObject([{ id, cause: 'fatal' }]);

@@ -34,6 +34,16 @@ function rejecting(errorFor: (job: NewJob) => Error | false): Interceptor {
   };
 }
 
+it('relays a job that expires while it waits in the outbox, and a worker fails it', async () => {
+  const fixture = new OutboxFixture(await memoryOutbox());
+  await fixture.push('late', { transaction: COMMITTED, expiresInSeconds: 1 });
+  await fixture.push('timely', { transaction: COMMITTED, expiresInSeconds: 60 });
+  await pass(2);
+  fixture.start();
+  await waitFor('both jobs', () => fixture.logged('job.failed').length + fixture.begun.length === 2);
+  expect(fixture.begun).toEqual(['timely']);
+});
+
 describe('an outage', () => {
   it.for([
     new ConnectionFailed('down'),
