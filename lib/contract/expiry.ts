@@ -1,4 +1,4 @@
-// What the producer, the backends and the worker share about `expiresInSeconds` (ADR 0054).
+// What the producer, the backends and the worker share about `expiresInSeconds` (ADR 0062).
 
 /**
  * A job that expires is pushed with this many `graceRounds`, on top of which its rounds are counted. A requeue keeps the

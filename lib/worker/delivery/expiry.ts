@@ -1,4 +1,4 @@
-// The rules of `expiresInSeconds` in a worker (ADR 0054). They do no I/O. If a job may have started, it does not expire.
+// The rules of `expiresInSeconds` in a worker (ADR 0062). They do no I/O. If a job may have started, it does not expire.
 import {
   type Capabilities,
   encodeEnvelope,
