@@ -12,6 +12,7 @@ import {
   type LimitStatus,
   MalformedJobSettledException,
   NAME,
+  nowOn,
   type NewJob,
   type ObservedConnection,
   parseArgument,
@@ -99,7 +100,7 @@ export class QueueConnection implements ObservedConnection {
     this.telemetry = new TelemetryGuard(telemetry, name, (hook, error) =>
       reporter.warn(`The hook ${hook} threw. Jobs are not affected.`, error),
     );
-    const chains = new Chains(this.telemetry);
+    const chains = new Chains(this.telemetry, () => nowOn(backend));
     this.features = [...(features?.(this) ?? []), chains];
     const pushHooks = this.features.filter((feature) => 'beforePush' in feature || 'afterPush' in feature);
     this.pusher = new Pusher(this, this.telemetry, pushHooks, captureMetadata);

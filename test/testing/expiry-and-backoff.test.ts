@@ -63,6 +63,24 @@ test('a job expires by the recorded clock, and @OnJobFailed() is called', async 
   expect(failures).toEqual([EXPIRED.error]);
 });
 
+test('the next step of a chain counts from the recorded clock', async () => {
+  const { app, queue } = await compile();
+  await advanceTime(app, 1_000);
+  await queue.chain([new SendCode(), { job: new SendCode(), delaySeconds: 100 }]);
+  expect(await drain(app, { delayed: true })).toMatchObject([ACKED, ACKED]);
+});
+
+test('a job that is replaced or rescheduled counts from its new due time', async () => {
+  const { app, queue } = await compile();
+  await advanceTime(app, 1_000);
+  await queue.push(new SendCode(), { uniqueKey: 'a', onDuplicate: 'replace' });
+  const id = await queue.push(new SendCode(), { track: true });
+  await advanceTime(app, 100);
+  await queue.push(new SendCode(), { uniqueKey: 'a', onDuplicate: 'replace' });
+  await queue.job(id).reschedule({ delaySeconds: 100 });
+  expect(await drain(app, { delayed: true })).toMatchObject([ACKED, ACKED]);
+});
+
 test('each job of a schedule counts from its own due time, and has the backoff', async () => {
   const { app } = await compile();
   const options = { everySeconds: 3_600, expiresInSeconds: 600, maxAttempts: 2, backoff: 5 };

@@ -1,6 +1,8 @@
 import { expect, it } from 'vitest';
+import { asRabbitMqReceipt } from '../../lib/backends/rabbitmq/settle.js';
 import { CLOCK, DeferJobException, keepsFailedJobs } from '../../lib/contract/index.js';
 import type { Feature } from '../../lib/queue/index.js';
+import { waitFor } from '../support/eventually.js';
 import { wrap } from '../support/feature-fixture.js';
 import { describeOnEachSite } from '../support/feature-sites.js';
 import { WorkerFixture } from '../support/worker/worker-fixture.js';
@@ -44,6 +46,15 @@ describeOnEachSite('expiry', (servers, backend) => {
     fixture.handler = () => fixture.begun.length === 1 && Promise.reject(error);
     for (const seconds of [0, 61]) await deliver(seconds);
     expect(fixture.begun).toEqual(['a', 'a']);
+  });
+
+  it.runIf(backend === 'rabbitmq')('runs a job that the broker redelivers', async () => {
+    const { fixture, deliver } = await pushed('redelivered');
+    const item = await waitFor('the job', async () => (await servers.jobs.reserve(['redelivered'], 1))[0]);
+    const { channel, message } = asRabbitMqReceipt(item.receipt);
+    channel.requeue(message);
+    await deliver(61);
+    expect(fixture.begun).toEqual(['a']);
   });
 
   it.runIf(backend !== 'sqs')('runs an expired job that an operator retries', async () => {

@@ -5,6 +5,7 @@ import {
   type Capabilities,
   type ClearFilter,
   type ClearingBackend,
+  CLOCK,
   DATABASE_CAPABILITIES,
   type FailedJobsBackend,
   type FailedJobsPage,
@@ -88,6 +89,10 @@ export class MemoryBackend
     this.#failed = retention === null ? null : new MemoryFailedJobs(retention);
     this.capabilities =
       retention === null ? { ...MEMORY_CAPABILITIES, failedJobs: 'no' } : MEMORY_CAPABILITIES;
+  }
+
+  [CLOCK](): number {
+    return this.#clock.now();
   }
 
   async connect(): Promise<void> {}

@@ -4,6 +4,7 @@ import {
   type Consumption,
   type ReservedItem,
   ServerRefused,
+  UNSTARTED_MARK,
 } from '../../contract/index.js';
 import { within } from '../../internal/deadline.js';
 import { utf8Text } from '../../internal/utf8.js';
@@ -160,8 +161,12 @@ function reservedItem(
 ): ReservedItem {
   const { fields, properties } = message;
   // A shovel keeps the delivery count of the dead-letter queue, which rises each time that queue is read.
-  if (!fields.redelivered && properties.headers?.['deathReason'] !== undefined)
-    properties.headers = carriedHeaders(properties.headers);
+  const wasDead = properties.headers?.['deathReason'] !== undefined;
+  if (!fields.redelivered && wasDead) properties.headers = carriedHeaders(properties.headers);
+  // A job must not expire after a crash or a shovel, which no counter of a classic queue shows.
+  const rounds: unknown = properties.headers?.['graceRounds'];
+  if ((fields.redelivered || wasDead) && typeof rounds === 'number' && rounds >= UNSTARTED_MARK)
+    properties.headers = { ...properties.headers, graceRounds: rounds - UNSTARTED_MARK };
   return {
     queue,
     receipt: new RabbitMqReceipt(queue, channel, message),

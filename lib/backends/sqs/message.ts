@@ -1,6 +1,12 @@
 // The released format of a job's message, and the limits of SQS that apply to it. docs/sqs.md describes the format.
 import type { Message, MessageAttributeValue } from '@aws-sdk/client-sqs';
-import { type Failure, FIRST_VERSION, type NewJob, type RawHeader } from '../../contract/index.js';
+import {
+  type Failure,
+  FIRST_VERSION,
+  type NewJob,
+  type RawHeader,
+  withDueTime,
+} from '../../contract/index.js';
 
 /** The most entries in a batch, and the most messages from one receive. */
 export const BATCH_ENTRIES = 10;
@@ -114,7 +120,10 @@ export function deadLetterCopy(
   failure: Failure,
   maxBytes: number,
 ): OutgoingMessage {
-  const { body, attributes: received } = message;
+  const { attributes: received } = message;
+  // A redrive resets the receive count, and must not make the job expire again.
+  const unexpiring = withDueTime(message.body, null);
+  const body = unexpiring === undefined ? message.body : escapeForbidden(unexpiring);
   const origin = { failedQueue: text(queue), failedAt: text(new Date().toISOString()) };
   const withoutStack = { ...failure, stack: null };
   const details = [failure, withoutStack, { ...withoutStack, message: failure.message.slice(0, 200) }];

@@ -1,4 +1,4 @@
-import { QueueNotAdministrableException } from '../../contract/index.js';
+import { nowOn, QueueNotAdministrableException } from '../../contract/index.js';
 import { sleep } from '../../internal/time.js';
 import { staysPending, TIMER_LEASE_MS } from '../../state/index.js';
 import { type JobRecord, stateIn } from '../tracking/index.js';
@@ -28,7 +28,9 @@ export async function rescheduleInRecord(
       const { template } = next;
       const delayMs = Math.ceil(delaySeconds * 1_000);
       const body =
-        template.body.dueAt === undefined ? template.body : { ...template.body, dueAt: Date.now() + delayMs };
+        template.body.dueAt === undefined
+          ? template.body
+          : { ...template.body, dueAt: nowOn(parts.connection.backend) + delayMs };
       const moved = { ...next, template: { ...template, body, delaySeconds }, dueAt: now + delayMs };
       return { ...state, next: moved, checkAt: Math.min(state.checkAt, now + TIMER_LEASE_MS) };
     });

@@ -155,7 +155,8 @@ async function renewAll(
 /** A job that is requeued without running keeps its start, or it could be redelivered in a busy loop. */
 function onDropped(refund: (delivery: HeldDelivery) => void): NonNullable<Feature['afterRun']> {
   return (delivery, { action }) => {
-    if (delivery.isSkipped && (action === 'discard' || action === 'succeed')) refund(delivery);
+    if (delivery.isSkipped && (action === 'discard' || action === 'succeed' || action === 'fail'))
+      refund(delivery);
     return undefined;
   };
 }

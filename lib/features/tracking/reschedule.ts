@@ -1,5 +1,6 @@
 import {
   InvalidQueueArgumentException,
+  nowOn,
   type QueuedJob,
   QueueNotAdministrableException,
 } from '../../contract/index.js';
@@ -76,7 +77,10 @@ export async function rescheduleStored(
     }
     if (stored.state === 'reserved') continue;
     await beforeMove?.();
-    const body = withDueTime(Buffer.from(stored.body).toString(), Date.now() + delaySeconds * 1_000);
+    const body = withDueTime(
+      Buffer.from(stored.body).toString(),
+      nowOn(connection.backend) + delaySeconds * 1_000,
+    );
     if (await place.rescheduleJob(queue, id, { delaySeconds, body })) return true;
   }
   return isFound ? false : null;

@@ -2,7 +2,6 @@ import { ModuleRef } from '@nestjs/core';
 import type { MemoryBackend } from '../../backends/memory/memory-backend.js';
 import { memory } from '../../backends/memory/memory.js';
 import {
-  CLOCK,
   type NewJob,
   type QueueBackend,
   QueueConfigurationException,
@@ -152,7 +151,6 @@ function recording(
   };
   return Object.assign(store, {
     capabilities: { ...store.capabilities, transactionalPush: true },
-    [CLOCK]: record.clock.now,
     markCompleted: async () => true,
     async store(jobs: readonly NewJob[]) {
       const outcomes = await storing(jobs);

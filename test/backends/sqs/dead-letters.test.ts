@@ -155,6 +155,11 @@ describe('the dead-letter copy of a job', () => {
   const receipt = { queue: 'mail', message: { body: '{}', attributes } };
   const long = { ...FAILURE, message: 'm'.repeat(2_000), stack: 's'.repeat(5_000) };
   const copyOf = (maxBytes: number) => deadLetterCopy(receipt, long, maxBytes);
+  it('leaves out the due time, so that a redriven job does not expire', () => {
+    const message = { body: '{"dueAt":1,"text":"\\uffff"}', attributes: {} };
+    expect(deadLetterCopy({ queue: 'a', message }, long, 10_000).body).toBe('{"text":"\\uffff"}');
+  });
+
   const failureIn = (maxBytes: number): unknown =>
     JSON.parse(copyOf(maxBytes).attributes['failure']?.StringValue ?? 'null');
 

@@ -289,6 +289,15 @@ describe.each(['state store', 'backend'])('a rate in the %s', (place) => {
     ).toBeGreaterThanOrEqual(499);
   });
 
+  it('is not used up by expired jobs', async () => {
+    const producer = process(limits);
+    for (let index = 0; index < 50; index += 1) await producer.push('late', { expiresInSeconds: 0.001 });
+    await sleep(5);
+    await fill(2);
+    work(limits);
+    expect(await msUntil(started(2))).toBeLessThan(2_500);
+  });
+
   it('holds when a job is dropped so late that another has used the refilled start', async () => {
     await fillCancelled(1);
     await fill(3);
