@@ -45,8 +45,6 @@ import {
   outdatedJobs,
 } from './debounce-record.js';
 
-/** The longest time for which a job is requeued while an earlier job of its key runs. */
-const LONGEST_REQUEUE_SECONDS = 60;
 /**
  * Pushes without a pause would defeat every conditional write of a worker. While a busy key needs a worker, all producers
  * therefore leave it alone at the start of each period on the store's clock.
@@ -277,15 +275,8 @@ export class Debouncer implements WorkerFeature {
         ),
       ]);
       const running = others.find((view) => claimLeftMs(view) > 0);
-      if (running === undefined) return undefined;
-      // The delay grows with the run, because SQS counts each delivery towards its redrive policy.
-      const seconds = Math.max(1, Math.round((Date.now() - (running.value?.startedAt ?? 0)) / 2_000));
-      const reason = new Error('Another job with the same debounce key is still running.');
       // A retried job and a newer one may both yield, so the newer one waits longer.
-      return await outages.requeue(
-        reason,
-        Math.min(seconds, LONGEST_REQUEUE_SECONDS) + (value?.retried?.length ? place : 0),
-      );
+      return running && (await outages.yieldTo(running, 'debounce key', value?.retried?.length ? place : 0));
     } catch (error) {
       return outages.requeue(error);
     }

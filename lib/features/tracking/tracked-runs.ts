@@ -1,4 +1,4 @@
-import { JobCancelledException, SchemaOutdatedException } from '../../contract/index.js';
+import { JobCancelledException, JobExpiredException, SchemaOutdatedException } from '../../contract/index.js';
 import { secretsOf } from '../../jobs/index.js';
 import {
   DEFAULT_CONNECTION,
@@ -182,7 +182,14 @@ export class TrackedRuns implements Feature {
       return (running) => ({ ...finished(running, 'cancelled'), isQueued: true });
     if (verdict.action === 'fail') {
       const failedDelivery = { ...failedDeliveryOf(claim.job, verdict.cause), isUnsettled: true } as const;
-      return (running) => ({ ...finished(running, 'failed'), error: errorOf(verdict.error), failedDelivery });
+      const hasExpired = delivery.instance === null && verdict.error instanceof JobExpiredException;
+      const unstarted = hasExpired && { attempts: 0, startedAt: undefined };
+      return (running) => ({
+        ...finished(running, 'failed'),
+        error: errorOf(verdict.error),
+        failedDelivery,
+        ...unstarted,
+      });
     }
     const { action, delaySeconds, error } = verdict;
     const isSpent =

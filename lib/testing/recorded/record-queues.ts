@@ -10,6 +10,7 @@ import {
   type SettleOutcome,
 } from '../../contract/index.js';
 import { Debouncer } from '../../features/debounce/index.js';
+import { Keys } from '../../features/keys/index.js';
 import { quoted } from '../../module/connections.js';
 import { allFeatures, linkConnections } from '../../module/features.js';
 import { QueueApplication, type QueueApplicationSettings } from '../../module/queue-application.js';
@@ -23,6 +24,7 @@ import {
   ConnectionDirectory,
   DEFAULT_CONNECTION,
   type Feature,
+  type PushRequest,
   QueueConnection,
   type QueueConnectionOptions,
 } from '../../queue/index.js';
@@ -130,7 +132,16 @@ export class RecordedConnection extends QueueConnection {
       record.know(request.definition);
       return pushDebounced(request, debounce);
     };
+    // In a transaction, a replacement would wait for a worker.
+    const keys = this.feature(Keys);
+    const [push, pushMany] = [keys.push.bind(keys), keys.pushMany.bind(keys)];
+    keys.push = (request) => push(withoutTransaction(request));
+    keys.pushMany = (requests) => pushMany(requests.map(withoutTransaction));
   }
+}
+
+function withoutTransaction(request: PushRequest): PushRequest {
+  return { ...request, options: { ...request.options, transaction: undefined } };
 }
 
 /** Records what the backend stores. A transaction is accepted and ignored. */

@@ -256,7 +256,12 @@ describe.for([
     const id = await push(site, 'a', { track: true, expiresInSeconds: 1 });
     await sleep(1_100);
     expect(await site.runAll()).toEqual([]);
-    expect(await (await site.queue.find('k'))?.status()).toMatchObject({ id, state: 'failed' });
+    expect(await (await site.queue.find('k'))?.status()).toMatchObject({
+      id,
+      state: 'failed',
+      attempts: 0,
+      startedAt: null,
+    });
     expect(await push(site, 'b')).not.toBeNull();
   });
 
