@@ -5,6 +5,7 @@ import { type BrokerAddress, hostAndPort } from './address.js';
 // AMQP reply codes that close a channel.
 export const ACCESS_REFUSED = 403;
 const NOT_FOUND = 404;
+export const RESOURCE_LOCKED = 405;
 export const PRECONDITION_FAILED = 406;
 /** This one also closes the connection. */
 export const INTERNAL_ERROR = 541;

@@ -1,10 +1,11 @@
 import { MAX_DELAY_SECONDS, MAX_FAILED_SCAN, retentionOf, RetentionWarnings } from '../../contract/index.js';
-import { endsWithin } from '../../internal/deadline.js';
+import { endsWithin, within } from '../../internal/deadline.js';
 import { sleep } from '../../internal/time.js';
 import type { Connection } from './connection.js';
 import { findDeadQueues } from './dead-letter-queues.js';
-import { translateErrors } from './errors.js';
+import { replyCodeOf, RESOURCE_LOCKED, translateErrors } from './errors.js';
 import type { RabbitMqFailedJobs } from './failed-jobs.js';
+import { pruningLockName, workQueueName } from './topology.js';
 
 /** The failures of this time share one run. */
 const PAUSE_MS = 1_000;
@@ -57,31 +58,57 @@ export class FailedJobsPruner {
       this.#due.clear();
       let hasMore = false;
       for (const queue of queues) {
-        const isUnfinished = await translateErrors('failed jobs', this.#prune(queue)).catch(
-          (error: unknown) => this.#warnOnce(error),
+        const outcome = await translateErrors('failed jobs', this.#prune(queue)).catch((error: unknown) =>
+          this.#warnOnce(error),
         );
-        if (!isUnfinished || hurry.aborted) continue;
-        this.#due.add(queue);
-        hasMore = true;
+        if (hurry.aborted) continue;
+        if (outcome === 'more' || outcome === 'locked') this.#due.add(queue);
+        hasMore ||= outcome === 'more';
       }
       if (!hasMore) await sleep(PAUSE_MS, hurry);
     }
     this.#running = undefined;
   }
 
-  /** Deletes one batch, and returns whether it was full. */
-  async #prune(queue: string): Promise<boolean> {
+  /** Deletes one batch. */
+  async #prune(queue: string): Promise<'done' | 'more' | 'locked'> {
     const { maxAgeSeconds = Infinity, maxCount: keep = Infinity } =
       retentionOf(this.#connection.settings.failedJobs, queue) ?? {};
     const before = Date.now() - maxAgeSeconds * 1_000;
     const found = await this.#connection.whenStarted((session) => findDeadQueues(session, queue));
     if (!found.isComplete || (found.messages <= keep && (this.#oldest.get(queue) ?? 0) >= before))
-      return false;
-    const { deleted, keptAt } = await this.#failed.trim(queue, { before, keep, limit: MAX_FAILED_SCAN });
-    this.#oldest.set(queue, keptAt ?? 0);
-    this.#warnings.deleted(queue, deleted);
+      return 'done';
+    const trimmed = await this.#withLock(queue, () =>
+      this.#failed.trim(queue, { before, keep, limit: MAX_FAILED_SCAN }),
+    );
+    if (trimmed === null) return 'locked';
+    this.#oldest.set(queue, trimmed.keptAt ?? 0);
+    this.#warnings.deleted(queue, trimmed.deleted);
     this.#hasWarned = false;
-    return deleted === MAX_FAILED_SCAN;
+    return trimmed.deleted === MAX_FAILED_SCAN ? 'more' : 'done';
+  }
+
+  /**
+   * Returns null if another worker has the lock. Concurrent readers shuffle a quorum queue, and a later run would then
+   * delete newer jobs before older ones.
+   */
+  async #withLock<T>(queue: string, work: () => Promise<T>): Promise<T | null> {
+    const { queueType, queuePrefix, confirmTimeoutMs } = this.#connection.settings;
+    if (queueType === 'classic') return work();
+    const name = pruningLockName(workQueueName(queuePrefix, queue));
+    const lock = await (await this.#connection.session()).openDeliveryChannel();
+    try {
+      const options = { exclusive: true, durable: false, arguments: { 'x-queue-type': 'classic' } };
+      await within(confirmTimeoutMs, lock.channel.assertQueue(name, options));
+      return await work();
+    } catch (error) {
+      if (replyCodeOf(error) !== RESOURCE_LOCKED) throw error;
+      return null;
+    } finally {
+      // If this fails, the lock ends with the connection.
+      if (!lock.closed) await within(confirmTimeoutMs, lock.channel.deleteQueue(name)).catch(() => undefined);
+      await lock.close();
+    }
   }
 
   #warnOnce(error: unknown): void {

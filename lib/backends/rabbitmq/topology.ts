@@ -52,6 +52,11 @@ export function quorumDeadQueueName(workQueue: string): string {
   return `${workQueue}.quorum.dead`;
 }
 
+/** An exclusive queue that exists while a worker applies retention to the failed jobs of a quorum setup. */
+export function pruningLockName(workQueue: string): string {
+  return `${workQueue}.pruning`;
+}
+
 export function tierQueueName(workQueue: string, seconds: number): string {
   return `${workQueue}.delay.${seconds}s`;
 }

@@ -130,10 +130,10 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
       expect(await listed(backend)).toEqual([expect.any(String), ...recent]);
     });
 
-    it('are deleted beyond maxCount, but never too many by several workers', async () => {
+    it('are deleted oldest first beyond maxCount, also by several workers', async () => {
       const options = { queuePrefix: `test-count-${queueType}-`, queueType };
       const reader = await open(options);
-      await failedJobs(reader, 60);
+      const old = await failedJobs(reader, 60);
       const limited = { ...options, failedJobs: { queues: { q: { maxCount: 5 } } } };
       const workers = [await open(limited), await open(limited), await open(limited)];
       const newest: string[] = [];
@@ -144,7 +144,7 @@ describe.runIf(isTested('rabbitmq'))('dead letters', () => {
       newest.push(...(await failedJobs(last, 1)));
       await last.close();
       const kept = await listed(reader);
-      expect([kept.length, kept.slice(1).toSorted()]).toEqual([5, newest.toSorted()]);
+      expect(kept).toEqual([old.at(-1), ...newest]);
     });
   });
 
