@@ -154,6 +154,7 @@ export class ClearableQueue {
     const backend = this.#backend;
     const isFiltered = Object.keys(filter).length > 0;
     const deleted = await (isFiltered ? backend.clearMatching?.(queue, filter) : backend.clear(queue));
+    await Promise.allSettled(this.#connection.features.map((feature) => feature.afterClear?.(queue, filter)));
     return hooks.reduce(
       (sum, hook) => sum + ((hook.status === 'fulfilled' && hook.value) || 0),
       deleted ?? 0,

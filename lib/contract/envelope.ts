@@ -116,7 +116,7 @@ export interface StoredResult {
 export interface Tracking {
   /** How long the status is kept after the job has finished. Defaults to the connection's `history.maxAgeSeconds`. */
   readonly retentionSeconds?: number | undefined;
-  /** The application did not ask for tracking. The status only serves the job's `key`, and ends with the job. */
+  /** The application did not ask for tracking. The status only serves the job's key, and has no result. */
   readonly isTemporary?: true | undefined;
 }
 

@@ -35,6 +35,7 @@ export interface Feature {
   recordEnd?(job: QueuedJob, end: JobEnd): Awaitable<unknown>;
   /** Called before the ready and delayed jobs of a queue are deleted. It may return how many jobs it deleted itself. */
   beforeClear?(queue: string, filter: ClearFilter): Promise<number | void>;
+  afterClear?(queue: string, filter: ClearFilter): Promise<void>;
   /** Returns the limits of a queue for telemetry, or null if the connection has none for it. */
   limitStatus?(queue: string, largest: number): Promise<LimitStatus | null>;
   /** Called before the backends close. It finishes the calls in flight. */

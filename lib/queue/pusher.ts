@@ -37,6 +37,8 @@ type Store = (jobs: readonly NewJob[], options?: StoreOptions) => Promise<readon
 
 /** Stores the jobs of every call that has a unique key. */
 export interface KeyStore extends Pick<QueueBackend, 'store'> {
+  /** Call before a failed job is stored again past this store. Returns false if its key is known to be in use. */
+  retake(job: NewJob): Promise<boolean>;
   /** Counts the jobs that wait outside the backend. It is undefined if they never wait long. */
   countDelayed(queue: string): Promise<number> | undefined;
 }

@@ -285,7 +285,7 @@ export class BatchProgress {
   /** A copy replaces the backend's failed job. That is deleted first, because the copy has the same id and may fail too. */
   get #retryTarget(): PushTarget {
     const tracker = this.#tracker;
-    const { backend } = tracker.connection;
+    const { backend, keys } = tracker.connection;
     return {
       reject: async () => undefined,
       async push(jobs) {
@@ -295,7 +295,12 @@ export class BatchProgress {
             return prepareRetry(tracker.records, { queue, body: JSON.parse(body) as JobTemplate['body'] });
           }),
         );
-        const outcomes = jobs.length === 0 ? [] : await storeEach(backend, jobs);
+        const hasKey = await Promise.all(jobs.map((job) => keys?.retake(job) ?? true));
+        const free = jobs.filter((_, index) => hasKey[index]);
+        const stored = free.length === 0 ? [] : [...(await storeEach(backend, free))];
+        const outcomes = hasKey.map(
+          (each): StoreOutcome => (each && stored.shift()) || { status: 'duplicate' },
+        );
         await Promise.all(
           marks.map((markWaiting, index) => outcomes[index]?.status === 'applied' && markWaiting?.()),
         );

@@ -46,9 +46,7 @@ export class FoundJob<Result = unknown> {
 
   /** Returns null once a job that is not tracked has ended, or once the retention of a tracked job has. */
   async status(): Promise<JobStatus<Result> | null> {
-    if (this.#tracked === null) return this.#storedStatus();
-    const status = await this.#tracked.status();
-    return this.isTracked || status?.finishedAt === null ? status : null;
+    return this.#tracked?.status() ?? this.#storedStatus();
   }
 
   /** See `TrackedJob.result()`. It throws `UnknownJobException` if the job is not tracked. */

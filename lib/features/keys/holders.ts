@@ -1,11 +1,12 @@
 import {
   type BrowsingBackend,
   canBrowse,
+  hasCompletionMark,
   isCompleted,
+  preventCompletion,
   type QueuedJob,
   QueueNotAdministrableException,
   type StoredJob,
-  type Tracking,
 } from '../../contract/index.js';
 import { jobIn, keepsKeysInStateStore, type QueueConnection } from '../../queue/index.js';
 import {
@@ -13,12 +14,14 @@ import {
   claimLeftMs,
   isActive,
   isFinished,
+  type JobRecord,
   stateIn,
   type StatusView,
   type Tracker,
   trackingRemovals,
+  withClaimLeft,
 } from '../tracking/index.js';
-import { type KeyState, partsOf, type SentJob } from './key-record.js';
+import { isWanted, type KeyState, partsOf, type SentJob } from './key-record.js';
 
 /** A job that has a unique key, or had it. */
 export interface Holder {
@@ -41,13 +44,19 @@ export type ReadStatus = (id: string) => Promise<StatusView>;
 
 type KeyedBackend = BrowsingBackend & Required<Pick<BrowsingBackend, 'findByKey'>>;
 
-export function isWanted(track: Tracking | null | undefined): boolean {
-  return Boolean(track) && !track?.isTemporary;
-}
-
 /** Whether a holder has an outcome, and only keeps its key until its handler has ended and it is settled. */
 export function hasEnded({ status }: Holder): boolean {
   return status !== null && isFinished(stateIn(status) ?? 'waiting');
+}
+
+/** Whether a holder is cancelled and has no running handler. Its removal crashed, or came while a worker had it. */
+export function isLeftOver({ status }: Holder): boolean {
+  return status?.value?.state === 'cancelled' && claimLeftMs(status) === 0;
+}
+
+function markReplaced(record: JobRecord | null, view: StatusView): JobRecord | undefined {
+  if (record === null || record.isReplaced || isFinished(record.state)) return undefined;
+  return { ...withClaimLeft(record, view), isReplaced: true };
 }
 
 /** Returns when a job that a worker has returned to its queue with a delay is due, or 0 for any other job. */
@@ -122,8 +131,15 @@ export class Holders {
 
   /** Cancels and removes a holder unless it is running. Returns whether it has let go of its key. */
   async evict({ id, status, stored }: Holder): Promise<boolean> {
+    // The next delivery of a job that has committed `complete()` records its success.
+    if (stored !== undefined && hasCompletionMark(stored.body)) return false;
+    const mayCommit = status !== null && stateIn(status) === 'waiting' && status.value?.state === 'running';
+    if (mayCommit && !(await preventCompletion(this.#connection.backend, id))) return false;
     const view = status && (await cancelUnlessRunning(this.#tracker, id, null));
-    if (view !== null && claimLeftMs(view) > 0) return false;
+    if (view !== null && claimLeftMs(view) > 0) {
+      await this.#tracker.records.update(id, markReplaced, view);
+      return false;
+    }
     if (stored === undefined) return true;
     // The next delivery of a job that has an outcome must still settle it.
     return (view?.value?.state ?? 'cancelled') === 'cancelled' && this.remove(stored);

@@ -52,6 +52,23 @@ export class Intents {
     return hadAny;
   }
 
+  /** Applies the committed intents of all keys. Without a lease, the other timers stay due. */
+  async applyDue(): Promise<void> {
+    const { client, kind } = this.#records;
+    const seen = new Set<string>();
+    for (let hasNew = this.arePossible; hasNew;) {
+      const { now, records } = await client.store.claimDue(kind, { limit: PAGE_SIZE * 10, leaseMs: 0 });
+      const found = records.filter(({ name }) => name.startsWith(INTENT_PREFIX) && !seen.has(name));
+      for (const { name } of found) seen.add(name);
+      await Promise.all(
+        found.map((record) =>
+          this.#apply(record.name.slice(INTENT_PREFIX.length), this.#records.viewOf({ now, record })),
+        ),
+      );
+      hasNew = found.length > 0;
+    }
+  }
+
   /** It is safe to repeat, and in any order. */
   async #apply(id: string, { value, record }: RecordView<Intent>, report?: Report): Promise<void> {
     if (record === null) return;

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { NewJob, QueuedJob } from '../../contract/index.js';
+import type { JobBody, NewJob, QueuedJob, Tracking } from '../../contract/index.js';
 import {
   type JobTemplate,
   type RecordType,
@@ -8,7 +8,7 @@ import {
   TEMPLATE,
   timerPrefix,
 } from '../../state/index.js';
-import { keptFor, UNFINISHED_SECONDS } from '../tracking/index.js';
+import { type FinishedJobState, keptFor, UNFINISHED_SECONDS } from '../tracking/index.js';
 
 export const KEY_PREFIX = timerPrefix('key');
 export const INTENT_PREFIX = timerPrefix('key-intent');
@@ -38,13 +38,19 @@ export interface SentJob {
   readonly expires?: true | undefined;
 }
 
+export interface LastJob {
+  readonly id: string;
+  /** Set once the job has ended. The record then lasts as long as the job's status. */
+  readonly end?: { readonly state: FinishedJobState; readonly keepSeconds: number };
+}
+
 /**
  * The stored form of one unique key of one queue. A backend with unique keys knows their holders itself, so there the record
  * exists only for tracked jobs.
  */
 export interface KeyState {
-  /** The latest job that had the key. */
-  readonly lastId: string;
+  /** The latest job with the key that the application tracks. */
+  readonly last?: LastJob | undefined;
   readonly next: NextJob | null;
   /** Jobs that were `next` until another replaced them, without their arguments. Their statuses may not say so yet. */
   readonly replaced: readonly NextJob[];
@@ -54,13 +60,11 @@ export interface KeyState {
   readonly sent: readonly SentJob[];
   /** The latest replacement. A transaction may commit an earlier one after it. */
   readonly replacement?: { readonly id: string; readonly order: PushOrder } | undefined;
-  /** The retention of the last job's status, once that job has ended. */
-  readonly keepSeconds?: number | undefined;
 }
 
 export type KeyView = RecordView<KeyState>;
 
-export const UNUSED_KEY: KeyState = { lastId: '', next: null, replaced: [], checkAt: 0, sent: [] };
+export const UNUSED_KEY: KeyState = { next: null, replaced: [], checkAt: 0, sent: [] };
 
 /** A push in a transaction, which can only create records. It becomes `next` of its key after the commit. */
 export interface Intent extends Pick<NextJob, 'template' | 'replaces'> {
@@ -87,14 +91,28 @@ export function idOf(next: Pick<NextJob, 'template'> | null | undefined): string
   return next?.template.body.id;
 }
 
-/** The groups in which the keys of a queue are listed: with a `next` job, with only `sent` jobs, or with neither. */
-export function groupOf(queue: string, stage: 'waiting' | 'sent' | 'ended'): string {
+/** Whether the application asked for this tracking. */
+export function isWanted(track: Tracking | null | undefined): boolean {
+  return Boolean(track) && !track?.isTemporary;
+}
+
+export function withLast(state: KeyState, { id, track }: JobBody): KeyState {
+  return isWanted(track) ? { ...state, last: { id } } : state;
+}
+
+export function withEnd(state: KeyState, id: string, end: NonNullable<LastJob['end']>): KeyState {
+  const sent = state.sent.filter((each) => each.id !== id);
+  return { ...state, sent, last: state.last?.id === id ? { id, end } : state.last };
+}
+
+/** The groups in which the keys of a queue are listed: with a `next` job, with only `sent` jobs, or by their last job's end. */
+export function groupOf(queue: string, stage: 'waiting' | 'sent' | FinishedJobState): string {
   return `keys:${stage}:${queue}`;
 }
 
 const NEXT = v.object({ template: TEMPLATE, dueAt: v.number() });
 const SCHEMA = v.object({
-  lastId: v.string(),
+  last: v.optional(v.object({ id: v.string() })),
   next: v.nullable(NEXT),
   replaced: v.array(NEXT),
   checkAt: v.number(),
@@ -103,7 +121,7 @@ const SCHEMA = v.object({
 
 /** A job never expires before it is pushed, however long the workers are down. */
 export function keyRecordType(kind: string, keyExpirySeconds: number): RecordType<KeyState> {
-  const storage = ({ next, replaced, checkAt, sent, keepSeconds }: KeyState, key: string): Storage | null => {
+  const storage = ({ next, replaced, checkAt, sent, last }: KeyState, key: string): Storage | null => {
     const listed = (stage: Parameters<typeof groupOf>[1], position = 0) => ({
       listed: { group: groupOf(partsOf(key)[0], stage), position },
     });
@@ -113,8 +131,9 @@ export function keyRecordType(kind: string, keyExpirySeconds: number): RecordTyp
       const delaySeconds = Math.max(0, ...sent.map(({ dueAt }) => dueAt - Date.now())) / 1_000;
       return { expires: keptFor(UNFINISHED_SECONDS + delaySeconds + keyExpirySeconds), ...listed('sent') };
     }
-    if (keepSeconds === undefined) return { expires: keptFor(UNFINISHED_SECONDS) };
-    return keepSeconds === 0 ? null : { expires: keptFor(keepSeconds), ...listed('ended', -Date.now()) };
+    if (last === undefined) return null;
+    if (last.end === undefined) return { expires: keptFor(UNFINISHED_SECONDS) };
+    return { expires: keptFor(last.end.keepSeconds), ...listed(last.end.state, -Date.now()) };
   };
   return { kind, prefix: KEY_PREFIX, schema: SCHEMA, storage };
 }

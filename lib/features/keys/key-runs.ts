@@ -2,18 +2,31 @@ import { JobCancelledException, type QueuedJob } from '../../contract/index.js';
 import { DeliveryData, type Feature, type HeldDelivery, type Verdict } from '../../queue/index.js';
 import type { StateView } from '../../state/index.js';
 import type { WorkerContext } from '../../worker/index.js';
-import { claimLeftMs, Outages, SHORT_RETRY_MS } from '../tracking/index.js';
+import { claimLeftMs, FINISHED_STATES, Outages, SHORT_RETRY_MS } from '../tracking/index.js';
 import type { KeyParts } from './keyed-pushes.js';
-import { groupOf, idOf, keyOf, type KeyState, type KeyView, UNUSED_KEY } from './key-record.js';
+import {
+  groupOf,
+  idOf,
+  keyOf,
+  type KeyState,
+  type KeyView,
+  type NextJob,
+  UNUSED_KEY,
+  withEnd,
+  withLast,
+} from './key-record.js';
+import { replaces } from './next-jobs.js';
 
 const TRIM_MS = 5_000;
 const TRIM_LIMIT = 1_000;
 /** Most keys have no record yet, and the guess saves a read. */
 const ABSENT: StateView = { now: 0, record: null };
 
+const ENDS = { succeed: 'succeeded', fail: 'failed', discard: 'cancelled' } as const;
+
 const RECORD = new DeliveryData<KeyView>();
 
-/** Unique keys in a worker. A job that is not tracked causes no request here. */
+/** Unique keys in a worker. A job that is not tracked causes a request here only when it is retried. */
 export class KeyRuns implements Feature {
   readonly #parts: KeyParts;
   readonly #outages: Outages;
@@ -34,11 +47,14 @@ export class KeyRuns implements Feature {
   }
 
   /** A job that ends without running is its key's last job too. After the ack, `find()` would miss it for a moment. */
-  afterRun(delivery: HeldDelivery, verdict: Verdict): Promise<undefined> | undefined {
+  afterRun(delivery: HeldDelivery, verdict: Verdict): Promise<Verdict | undefined> | undefined {
     const { job } = delivery;
     const key = this.#trackedKeyOf(job);
-    if (key === null || job.body.key !== undefined || !isFinal(verdict) || RECORD.get(delivery))
-      return undefined;
+    if (key === null)
+      return verdict.action === 'retry' || verdict.action === 'defer'
+        ? this.#beforeRetry(delivery)
+        : undefined;
+    if (job.body.key !== undefined || !(verdict.action in ENDS) || RECORD.get(delivery)) return undefined;
     return this.#parts.nextJobs.records
       .update(key, (state) => arrived(state, job), ABSENT)
       .then(
@@ -54,10 +70,18 @@ export class KeyRuns implements Feature {
     const isTracked = this.#trackedKeyOf(job) !== null;
     const key = isTracked || nextJobs.blocked.size > 0 ? keyOf(job) : null;
     if (key === null || !(isTracked || nextJobs.blocked.has(key))) return undefined;
-    const hasEnded = isTracked && isFinal(verdict);
-    if (hasEnded) this.#grown.add(job.queue);
-    const end = (state: KeyState | null) => state && ended(state, job.id, tracker.records.retentionOf(job));
-    return (hasEnded ? nextJobs.records.update(key, end, RECORD.get(delivery)) : nextJobs.records.read(key))
+    const state = isTracked && verdict.action in ENDS ? ENDS[verdict.action as keyof typeof ENDS] : null;
+    if (state !== null) this.#grown.add(job.queue);
+    const end = state && { state, keepSeconds: tracker.records.retentionOf(job) };
+    return (
+      end
+        ? nextJobs.records.update(
+            key,
+            (stored) => stored && withEnd(stored, job.id, end),
+            RECORD.get(delivery),
+          )
+        : nextJobs.records.read(key)
+    )
       .then((view) => nextJobs.advance(key, view))
       .then(
         () => undefined,
@@ -65,18 +89,46 @@ export class KeyRuns implements Feature {
       );
   }
 
-  /** A key remembers its last job only while the history can have it, which keeps `maxCount` jobs in each of three states. */
+  /** A key remembers its last job only while the history can have it. */
   async periodicTask(): Promise<number | null> {
     const { connection, tracker, nextJobs } = this.#parts;
     if (!connection.hasStateStore) return null;
     const { client, kind } = nextJobs.records;
     let hasMore = false;
     for (const queue of this.#grown) {
-      const options = { keep: 3 * tracker.records.historyOf(queue).maxCount, limit: TRIM_LIMIT };
-      if ((await client.store.trim(kind, groupOf(queue, 'ended'), options)) >= TRIM_LIMIT) hasMore = true;
+      const options = { keep: tracker.records.historyOf(queue).maxCount, limit: TRIM_LIMIT };
+      const deleted = await Promise.all(
+        FINISHED_STATES.map((state) => client.store.trim(kind, groupOf(queue, state), options)),
+      );
+      if (deleted.includes(TRIM_LIMIT)) hasMore = true;
       else this.#grown.delete(queue);
     }
     return hasMore ? 0 : TRIM_MS;
+  }
+
+  /** A job that is not tracked has no status in which a replacement could have marked it. A batch would miss the discard. */
+  #beforeRetry(delivery: HeldDelivery): Promise<Verdict | undefined> | undefined {
+    const { job } = delivery;
+    const { connection, nextJobs } = this.#parts;
+    const key = connection.hasStateStore && job.body.batch === undefined ? keyOf(job) : null;
+    if (key === null) return undefined;
+    const check = async (): Promise<Verdict | undefined> => {
+      const discard = await this.#ifReplaced(job, (await nextJobs.records.read(key)).value?.next ?? null);
+      if (discard !== undefined) nextJobs.blocked.add(key);
+      return discard;
+    };
+    return check().catch(() => undefined);
+  }
+
+  /** A job that is already being pushed has seen the key free, so it does not replace this one. */
+  async #ifReplaced(job: QueuedJob, next: NextJob | null): Promise<Verdict | undefined> {
+    if (!next?.replaces || next.sendingUntil !== undefined || idOf(next) === job.id) return undefined;
+    const { value } = await this.#parts.holders.readStatus(next.template.body.id);
+    if (!replaces(next, value, Number(job.pushedAt))) return undefined;
+    const error = new JobCancelledException(
+      `Job ${job.class} (${job.id}) was replaced by a later push of its key.`,
+    );
+    return { action: 'discard', error };
   }
 
   #trackedKeyOf(job: QueuedJob): string | null {
@@ -103,12 +155,8 @@ export class KeyRuns implements Feature {
     RECORD.set(delivery, latest);
     const { next, sent } = latest.value ?? UNUSED_KEY;
     if (delivery.isCompleted) return undefined;
-    if (next?.replaces && next.sendingUntil === undefined && idOf(next) !== job.id) {
-      const error = new JobCancelledException(
-        `Job ${job.class} (${job.id}) was replaced by a later push of its key.`,
-      );
-      return { action: 'discard', error };
-    }
+    const discard = await this.#ifReplaced(job, next);
+    if (discard !== undefined) return discard;
     const place = sent.findIndex(({ id }) => id === job.id);
     const leftMs = sent[place]?.isPostponed ? sent[place].dueAt - latest.now : 0;
     if (leftMs > 0) return this.#outages.requeue(new Error('The job was rescheduled.'), leftMs / 1_000);
@@ -118,26 +166,15 @@ export class KeyRuns implements Feature {
   }
 }
 
-function isFinal({ action }: Verdict): boolean {
-  return action === 'succeed' || action === 'fail' || action === 'discard';
-}
-
 /**
  * Notes that a job is in its queue. If the state store holds its key, the record does not list a job that an operator has
  * retried or whose key has expired. That job joins the others, so that they never run at the same time.
  */
-export function arrived(stored: KeyState | null, { id, body }: QueuedJob, now = 0): KeyState | undefined {
-  const state = stored ?? UNUSED_KEY;
-  const next = idOf(state.next) === id ? null : state.next;
-  if (body.key === undefined)
-    return { ...state, next, lastId: next ? state.lastId : id, keepSeconds: undefined };
-  if (state.sent.some((each) => each.id === id)) return next === state.next ? undefined : { ...state, next };
-  const lastId = next !== null || state.sent.length > 0 ? state.lastId : id;
-  return { ...state, next, lastId, sent: [{ id, dueAt: now }, ...state.sent] };
-}
-
-/** Notes that a job has ended. If it is the last of its key, the record now lasts as long as its status. */
-export function ended(state: KeyState, id: string, keepSeconds: number): KeyState {
-  const sent = state.sent.filter((each) => each.id !== id);
-  return { ...state, sent, keepSeconds: state.lastId === id ? keepSeconds : state.keepSeconds };
+function arrived(stored: KeyState | null, { id, body }: QueuedJob, now = 0): KeyState | undefined {
+  const before = stored ?? UNUSED_KEY;
+  const state = idOf(before.next) === id ? { ...before, next: null } : before;
+  if (body.key === undefined) return state.next === null ? withLast(state, body) : state;
+  if (state.sent.some((each) => each.id === id)) return state === before ? undefined : state;
+  const sent = [{ id, dueAt: now }, ...state.sent];
+  return { ...(state.next === null && state.sent.length === 0 ? withLast(state, body) : state), sent };
 }

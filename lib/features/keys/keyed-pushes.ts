@@ -14,9 +14,9 @@ import { sleep } from '../../internal/time.js';
 import { ignoreOutage, type OnDuplicate, type PushOutcome, type QueueConnection } from '../../queue/index.js';
 import { type JobTemplate, MAX_TEMPLATE_BYTES, type Records } from '../../state/index.js';
 import type { StatusView, Tracker } from '../tracking/index.js';
-import { hasEnded, type Holder, type Holders, isWanted } from './holders.js';
+import { hasEnded, type Holder, type Holders, isLeftOver } from './holders.js';
 import type { Intents } from './intents.js';
-import { keyOf } from './key-record.js';
+import { isWanted, keyOf } from './key-record.js';
 import type { KeyOutcome, NextJobs, Offer } from './next-jobs.js';
 
 /** A dropped push looks at the holder, unless this many have done so within a second. */
@@ -66,12 +66,20 @@ export class KeyedPushes {
     const transaction = options?.transaction;
     const error = this.#problemOf(entries, transaction);
     if (error) return jobs.map(() => ({ status: 'refused', error }));
-    const isOffered = ({ key, onDuplicate }: Entry): boolean =>
-      onDuplicate === 'replace' ||
-      (key !== null && this.#parts.holders.areInStateStore && transaction === undefined);
-    const direct = entries.filter((entry) => !isOffered(entry));
+    // Once a key has a job in its record, the later entries with that key must see that job.
+    const inRecord = new Set<string | null>();
+    const [direct, offered]: [Entry[], Entry[]] = [[], []];
+    for (const entry of entries) {
+      const { key, onDuplicate } = entry;
+      const isOffered =
+        onDuplicate === 'replace' ||
+        (key !== null &&
+          transaction === undefined &&
+          (this.#parts.holders.areInStateStore || inRecord.has(key)));
+      if (isOffered) inRecord.add(key);
+      (isOffered ? offered : direct).push(entry);
+    }
     const failure = await this.#storeDirectly(direct, options);
-    const offered = entries.filter(isOffered);
     if (failure === undefined) await this.#offer(offered, transaction);
     else for (const entry of offered) entry.outcome = { status: 'refused', error: failure };
     return entries.map((entry) => this.#outcomeOf(entry));
@@ -105,9 +113,10 @@ export class KeyedPushes {
 
   /** Stores the entries in one request, as a call without keys would. Returns the error if that stored none. */
   async #storeDirectly(entries: readonly Entry[], options?: StoreOptions): Promise<Error | undefined> {
-    const { connection, nextJobs } = this.#parts;
+    const { connection, nextJobs, intents } = this.#parts;
     const transaction = options?.transaction;
     const joinNext = async (entry: Entry): Promise<void> => {
+      await intents.applyAll(entry.key as string);
       const holder = await nextJobs.waitingIn((await nextJobs.records.read(entry.key as string)).value);
       if (holder !== null) entry.outcome = { status: 'duplicate', holder };
     };
@@ -162,7 +171,9 @@ export class KeyedPushes {
     for (let waitMs = 1; waitMs <= LONGEST_SETTLE_WAIT_MS; waitMs *= 2) {
       const holder = await holders.inBackend(key as string).catch(() => undefined);
       if (holder === undefined || holder?.id === job.id || (isRepeated && holder === null)) break;
-      if (holder !== null) {
+      const isEvicted =
+        holder !== null && isLeftOver(holder) && (await holders.evict(holder).catch(() => false));
+      if (holder !== null && !isEvicted) {
         if (isRepeated || !hasEnded(holder) || holder.status?.value?.state === 'cancelled')
           return { status: 'duplicate', holder };
         await sleep(waitMs);
@@ -175,12 +186,11 @@ export class KeyedPushes {
 
   /** A holder that has ended cannot be joined, so the job waits for its key. */
   async #join(entry: Entry, options?: StoreOptions): Promise<KeyOutcome> {
-    const { connection, tracker, holders, nextJobs, intents } = this.#parts;
+    const { connection, tracker, holders, nextJobs } = this.#parts;
     const key = entry.key as string;
     const transaction = options?.transaction;
     const readStatus = (id: string) => readDuring(tracker.records, id, transaction);
     try {
-      if (transaction === undefined) await intents.applyAll(key);
       for (let tries = 0; tries < MAX_TRIES; tries += 1) {
         const holder = await holders.inBackend(key, readStatus, transaction);
         const state = connection.hasStateStore ? await readDuring(nextJobs.records, key, transaction) : null;
@@ -227,6 +237,11 @@ export class KeyedPushes {
       statuses.set(id, status);
       return status;
     };
+    // A committed replacement has the key before any of these entries.
+    const asking = new Set(
+      entries.filter(({ onDuplicate }) => onDuplicate !== 'replace').map(({ key }) => key as string),
+    );
+    await Promise.all([...asking].map((key) => intents.applyAll(key).catch(ignoreOutage)));
     await Promise.all(
       entries.map(async (entry) => {
         entry.outcome = await nextJobs.push(offerOf(entry), read).catch(failedStore);

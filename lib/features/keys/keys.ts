@@ -20,19 +20,29 @@ import {
 import { isAhead } from '../../state/index.js';
 import type { WorkerContext, WorkerFeature } from '../../worker/index.js';
 import {
-  cancelUnlessRunning,
   type FailedJobChanges,
   isFinished,
   type JobRecord,
   stateIn,
   type Tracker,
 } from '../tracking/index.js';
-import { retriesWithKeys } from './failed-jobs.js';
+import { clearKeys, freeClearedKeys } from './clearing.js';
+import { retriesWithKeys, takeKey } from './failed-jobs.js';
 import { FoundJob } from './found-job.js';
 import { type Holder, Holders } from './holders.js';
 import { Intents } from './intents.js';
-import { groupOf, idOf, keyIdOf, keyOf, type KeyState, type KeyView, UNUSED_KEY } from './key-record.js';
-import { ended, KeyRuns } from './key-runs.js';
+import {
+  groupOf,
+  idOf,
+  keyIdOf,
+  keyOf,
+  type KeyState,
+  type KeyView,
+  UNUSED_KEY,
+  withEnd,
+  withLast,
+} from './key-record.js';
+import { KeyRuns } from './key-runs.js';
 import { KeyedPushes, type KeyParts } from './keyed-pushes.js';
 import { NextJobs } from './next-jobs.js';
 import { rescheduleInRecord } from './reschedule.js';
@@ -99,6 +109,10 @@ export class Keys implements WorkerFeature, KeyStore {
     }
   }
 
+  retake(job: NewJob): Promise<boolean> {
+    return takeKey(this.#parts, job);
+  }
+
   withKeys(backend: FailedJobsBackend, changes: FailedJobChanges): FailedJobChanges {
     return this.#parts.holders.areInStateStore ? retriesWithKeys(this.#parts, backend, changes) : changes;
   }
@@ -115,32 +129,19 @@ export class Keys implements WorkerFeature, KeyStore {
     // A job that fails without a delivery was rejected, so it never had its key.
     const isHolder = job.body.key === undefined && (end.state !== 'failed' || job.handle !== null);
     return nextJobs.records.update(key, (stored) => {
-      const state = isHolder && !stored?.next ? { ...(stored ?? UNUSED_KEY), lastId: job.id } : stored;
-      return state && ended(state, job.id, tracker.records.retentionOf(job));
+      const state = isHolder && !stored?.next ? withLast(stored ?? UNUSED_KEY, job.body) : stored;
+      return (
+        state && withEnd(state, job.id, { state: end.state, keepSeconds: tracker.records.retentionOf(job) })
+      );
     });
   }
 
-  /** Cancels the jobs that wait for a key, and those whose key would outlive their message. Returns how many waited. */
-  async beforeClear(queue: string, { state: wanted, pushedBefore }: ClearFilter): Promise<number> {
-    const { connection, tracker, holders, nextJobs } = this.#parts;
-    if (!connection.hasStateStore) return 0;
-    let count = 0;
-    const cancel = async (job: Holder | null): Promise<boolean> => {
-      const isOld =
-        pushedBefore === undefined || (job?.status?.value?.pushedAt ?? Infinity) < pushedBefore.getTime();
-      if (job === null || !isOld || (wanted !== undefined && (wanted === 'delayed') !== (job.runAt !== null)))
-        return false;
-      return (await cancelUnlessRunning(tracker, job.id, null)).value?.state === 'cancelled';
-    };
-    const visit = async (key: string, view: KeyView): Promise<void> => {
-      await Promise.all((await holders.inRecord(view.value ?? UNUSED_KEY)).map(cancel));
-      if (!(await cancel(await nextJobs.waitingIn(view.value)))) return;
-      count += 1;
-      await nextJobs.advance(key, view);
-    };
-    await nextJobs.records.forEach(groupOf(queue, 'waiting'), visit);
-    if (holders.areInStateStore) await nextJobs.records.forEach(groupOf(queue, 'sent'), visit);
-    return count;
+  beforeClear(queue: string, filter: ClearFilter): Promise<number> {
+    return clearKeys(this.#parts, queue, filter);
+  }
+
+  afterClear(queue: string, filter: ClearFilter): Promise<void> {
+    return freeClearedKeys(this.#parts, queue, filter);
   }
 
   /** Checks what does not need the encoded jobs. The pusher gets the requests without their `onDuplicate`. */
@@ -180,11 +181,11 @@ export class Keys implements WorkerFeature, KeyStore {
 
   /** A job that has not finished and has lost its key was cleared or purged. */
   async #lastOf(state: KeyState | null): Promise<Holder | null> {
-    if (!state?.lastId) return null;
-    const status = await this.#parts.holders.readStatus(state.lastId);
+    if (!state?.last) return null;
+    const status = await this.#parts.holders.readStatus(state.last.id);
     const { value } = status;
-    if (value === null || value.isTemporary || !isFinished(stateIn(status) ?? value.state)) return null;
-    return { id: state.lastId, name: value.name, isTracked: true, status, runAt: null };
+    if (value === null || !isFinished(stateIn(status) ?? value.state)) return null;
+    return { id: state.last.id, name: value.name, isTracked: true, status, runAt: null };
   }
 
   /** A job that is cancelled while it waits for its key never reaches a queue. */

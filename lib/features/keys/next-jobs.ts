@@ -6,6 +6,7 @@ import {
   newJobOf,
   pushPending,
   type PushTarget,
+  type RecordChange,
   Records,
   type Report,
   type StateView,
@@ -15,13 +16,15 @@ import {
 import {
   cancelUnlessRunning,
   isFinished,
+  type JobRecord,
   removeCancelled,
   type Tracker,
   waitingRecordOf,
 } from '../tracking/index.js';
-import { hasEnded, type Holder, type Holders, isWanted, type ReadStatus } from './holders.js';
+import { hasEnded, type Holder, type Holders, isLeftOver, type ReadStatus } from './holders.js';
 import {
   idOf,
+  isWanted,
   KEY_PREFIX,
   keyRecordType,
   type KeyState,
@@ -29,12 +32,12 @@ import {
   type NextJob,
   type PushOrder,
   UNUSED_KEY,
+  withEnd,
+  withLast,
 } from './key-record.js';
 
 /** How often a job that waits for a running holder checks on it. The holder's worker usually pushes it sooner. */
 const BLOCKED_CHECK_MS = 1_000;
-/** The first is the job that was stored before a write. The others came with that write, and their pushes cancel them. */
-const MAX_REPLACED = 100;
 const MAX_BLOCKED_KEYS = 1_000;
 
 /** A job that asks for a key. */
@@ -68,6 +71,8 @@ export class NextJobs {
   readonly records: Records<KeyState>;
   /** The keys whose next job this process saw waiting for a holder. An untracked holder has no other way to learn that. */
   readonly blocked = new Set<string>();
+  /** The ids that this process is writing into a record. If one is replaced in the same write, its own push cancels it. */
+  readonly #unwritten = new Set<string>();
   readonly #connection: QueueConnection;
   readonly #tracker: Tracker;
   readonly #holders: Holders;
@@ -124,33 +129,39 @@ export class NextJobs {
     const { id } = template.body;
     const pushedMs = producerMs();
     let [holder, isKnown] = [null as Holder | null, false];
-    const view = await this.records.update(key, async (stored, { now }) => {
+    const change: RecordChange<KeyState> = async (stored, { now }) => {
+      this.#unwritten.delete(id);
       const state = stored ?? UNUSED_KEY;
       const { next, replacement } = state;
       const order = offer.order ?? [now, pushedMs];
       holder = null;
       isKnown = idOf(next) === id || replacement?.id === id || state.sent.some((each) => each.id === id);
-      if (isKnown) return undefined;
-      if (offer.order && onDuplicate === 'replace' && replacement && isBefore(order, replacement.order, now))
+      if (isKnown || (offer.order && replacement && isBefore(order, replacement.order, now)))
         return undefined;
       let active = await this.#holders.inRecord(state, read);
       if (onDuplicate !== 'replace') {
         active = active.filter(({ hasExpired }) => !hasExpired);
-        const joinable = active.findLast((each) => onDuplicate === 'drop' || !hasEnded(each));
-        holder = (await this.waitingIn(state, read)) ?? joinable ?? null;
+        holder = await this.waitingIn(state, read);
+        const stored = holder === null ? await this.#holders.inBackend(key) : null;
+        holder ??=
+          [...active, stored].findLast((each) => each && (onDuplicate === 'drop' || !hasEnded(each))) ?? null;
+        isKnown = holder?.id === id;
         if (holder !== null) return undefined;
       }
       const dueAt = order[0] + Math.ceil((template.delaySeconds ?? 0) * 1_000);
+      const isNextStored = next !== null && !this.#unwritten.has(next.template.body.id);
+      this.#unwritten.add(id);
       return {
-        lastId: id,
+        ...withLast(state, template.body),
         next: { template, dueAt, replaces: onDuplicate === 'replace' },
-        replaced: [...state.replaced, ...(next ? [withoutData(next)] : [])].slice(0, MAX_REPLACED),
+        replaced: isNextStored ? [...state.replaced, withoutData(next)] : state.replaced,
         checkAt: now + TIMER_LEASE_MS,
         sent: state.sent.filter((job) => active.some((each) => each.id === job.id)),
         replacement: onDuplicate === 'replace' ? { id, order } : replacement,
       };
-    });
-    if (holder !== null) return { holder };
+    };
+    const view = await this.records.update(key, change).finally(() => this.#unwritten.delete(id));
+    if (holder !== null && !isKnown) return { holder };
     if (idOf(view.value?.next) === id) return { view };
     // A later push replaced this job in the same write, or before its transaction committed.
     if (!isKnown) await this.#cancel({ template });
@@ -205,18 +216,29 @@ export class NextJobs {
     }
     if (step === 'cancelled') {
       // The job leaves the record before its status may expire.
-      await change((next, _, { replaced }) => ({
-        next: null,
-        replaced: [...replaced, withoutData(next)],
-        keepSeconds: this.#tracker.records.retentionOf(next.template),
-      }));
+      await change((next, _, current) => {
+        const end = {
+          state: 'cancelled',
+          keepSeconds: this.#tracker.records.retentionOf(next.template),
+        } as const;
+        const { last } = withEnd(current, next.template.body.id, end);
+        return { last, next: null, replaced: [...current.replaced, withoutData(next)] };
+      });
       return this.advance(key, view, report);
     }
     if (step === 'blocked') {
       if (this.blocked.size >= MAX_BLOCKED_KEYS) this.blocked.clear();
       this.blocked.add(key);
     }
-    await change((_, now) => (step === 'blocked' ? { checkAt: now + BLOCKED_CHECK_MS } : { next: null }));
+    await change((next, now) => {
+      if (step !== 'blocked') return { next: null };
+      // Another job has the key in the backend, so an earlier push of this one has failed.
+      const isUnsent = !this.#holders.areInStateStore && (next.sendingUntil ?? 0) <= now;
+      return {
+        next: isUnsent ? { ...next, sendingUntil: undefined } : next,
+        checkAt: now + BLOCKED_CHECK_MS,
+      };
+    });
   }
 
   /** Evicts the holders that the next job replaces, and returns what keeps that job from being pushed. */
@@ -242,12 +264,17 @@ export class NextJobs {
     if (!isCancelled && found.some(({ id, stored }) => stored !== undefined && id === body.id))
       return 'pushed';
     const others = found.filter(({ id, hasExpired }) => id !== body.id && (next.replaces || !hasExpired));
-    let isFree = others.length === 0;
+    const isReplaced = ({ status, stored }: Holder): boolean =>
+      replaces(next, own, status?.value?.pushedAt ?? Number(stored && jobIn(stored)?.pushedAt));
     // A holder may be a later replacement, unless this job is still the next one after that holder was seen.
-    if (!isFree && next.replaces && idOf((await this.records.read(key)).value?.next) === body.id) {
-      for (const holder of others) holders.warnOfOtherClass(queue, body.class, holder, 'replaced');
-      isFree = (await Promise.all(others.map((holder) => holders.evict(holder)))).every(Boolean);
-    }
+    const mayReplace =
+      others.some(isReplaced) && idOf((await this.records.read(key)).value?.next) === body.id;
+    const evictions = others.map(async (holder) => {
+      if (!mayReplace || !isReplaced(holder)) return isLeftOver(holder) && holders.evict(holder);
+      holders.warnOfOtherClass(queue, body.class, holder, 'replaced');
+      return holders.evict(holder);
+    });
+    const isFree = (await Promise.all(evictions)).every(Boolean);
     if (isCancelled) return 'cancelled';
     return isFree ? 'free' : 'blocked';
   }
@@ -315,6 +342,11 @@ export class NextJobs {
       'next job',
     );
   }
+}
+
+/** Whether the next job, which has this status, replaces one that was pushed at a time. A cancelled one spares later jobs. */
+export function replaces(next: NextJob, status: JobRecord | null, pushedAt: number): boolean {
+  return next.replaces && (status?.state !== 'cancelled' || pushedAt < (status.finishedAt ?? 0));
 }
 
 /** A time that is ahead of the store's clock was written while that clock was wrong. */

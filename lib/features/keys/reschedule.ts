@@ -71,7 +71,10 @@ async function postpone(parts: KeyParts, key: string, sent: SentJob, delaySecond
   const write = (job: SentJob) => (state: KeyState | null) =>
     state && { ...state, sent: state.sent.map((each) => (each.id === job.id ? job : each)) };
   await nextJobs.records.update(key, write({ ...sent, dueAt, isPostponed: true }));
-  const { value } = await holders.readStatus(sent.id);
+  const after = await holders.readStatus(sent.id);
+  const { value } = after;
+  // A worker has put the job off to its old time in the meantime.
+  if (redeliveryTime(after) > dueAt + TIMER_LEASE_MS) return postpone(parts, key, sent, delaySeconds);
   // A delivery that began in the meantime may have read the record before this write.
   if (value?.state === 'waiting' || (value?.state === 'running' && value.run === status.value?.run))
     return true;

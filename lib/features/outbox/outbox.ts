@@ -70,9 +70,10 @@ export class Outbox implements Staging {
     return transaction !== undefined || jobs.some((job) => this.holdsDelayOf(job));
   }
 
-  /** Whether the job spends its delay in the outbox. A shorter delay is left to the target. */
-  holdsDelayOf({ delaySeconds }: Pick<NewJob, 'delaySeconds'>): boolean {
-    return delaySeconds > this.#target.capabilities.maxPushDelaySeconds;
+  /** Whether the job spends its delay in the outbox. A shorter delay is left to the target, and so is that of a job with a key there. */
+  holdsDelayOf({ delaySeconds, header }: Pick<NewJob, 'delaySeconds'> & Partial<NewJob>): boolean {
+    const { maxPushDelaySeconds, unique } = this.#target.capabilities;
+    return delaySeconds > maxPushDelaySeconds && (unique || (header?.uniqueKey ?? null) === null);
   }
 
   async store(jobs: readonly NewJob[], options?: StoreOptions): Promise<readonly StoreOutcome[]> {

@@ -10,7 +10,7 @@ import { randomText } from '../../internal/random.js';
 import { secretsOf } from '../../jobs/index.js';
 import { type HeldDelivery, type Redact, redactor, storedProgress } from '../../queue/index.js';
 import { NEW_VERSION, POLL_MS, type RecordChange, type RecordWatcher } from '../../state/index.js';
-import { claimLeftMs, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
+import { cancelled, claimLeftMs, type JobRecord, type StatusView, waitingRecord } from './job-record.js';
 import type { JobRecords } from './job-records.js';
 import { repeatedFailure } from './recorded-failure.js';
 
@@ -84,6 +84,8 @@ export class Claim implements RecordWatcher<StatusView> {
       if (claimLeftMs(view) > 0) return undefined;
       if (found?.state === 'failed' && repeatedFailure(job, found, this.#options.capabilities))
         return undefined;
+      if (found?.isReplaced && found.state !== 'failed' && completed === undefined)
+        return cancelled(found, view);
       // This delivery only records the end of an earlier attempt.
       if (completed !== undefined) this.#progress = found?.progress;
       return {

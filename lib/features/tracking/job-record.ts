@@ -65,6 +65,8 @@ export interface JobRecord extends Tracking, StoredResult {
   readonly failedDelivery?: FailedDelivery | undefined;
   /** An earlier step of the job's chain is being forgotten. If that call crashes, the job counts as cancelled. */
   readonly isForgetting?: true | undefined;
+  /** A later job has replaced this one while it ran. It is cancelled instead of running again. */
+  readonly isReplaced?: true | undefined;
   /** The hash of the job's debounce key. */
   readonly debounceKey?: string | undefined;
   /** The hash of the job's unique key, while the record of that key may know the job. */
@@ -164,7 +166,7 @@ export function finished(record: JobRecord, state: FinishedJobState): JobRecord 
 
 export function statusOf<Result>(id: string, view: StatusView): JobStatus<Result> | null {
   const { value: record } = view;
-  if (record === null) return null;
+  if (record === null || (record.isTemporary && isFinished(record.state))) return null;
   const { name, queue, attempts, progress = null, error = null, startedAt, finishedAt } = record;
   return {
     id,

@@ -14,6 +14,8 @@ import {
 
 /** The record of a job that never finishes is kept this long after its last write and its delay. */
 export const UNFINISHED_SECONDS = 30 * 24 * 3_600;
+/** A temporary status outlives its job for this long, so that a redelivery or a second copy is recognized. */
+const TEMPORARY_SECONDS = 600;
 /** A century. Every store can represent a time that is this far away. */
 const LONGEST_SECONDS = 100 * 365 * 24 * 3_600;
 
@@ -74,7 +76,7 @@ export class JobRecords extends Records<JobRecord> {
 
   /** How many seconds the status of a job is kept after it has finished. */
   retentionOf({ queue, body: { track } }: { readonly queue: string; readonly body: JobBody }): number {
-    return track?.isTemporary ? 0 : (track?.retentionSeconds ?? this.historyOf(queue).maxAgeSeconds);
+    return track?.retentionSeconds ?? this.historyOf(queue).maxAgeSeconds;
   }
 
   /** How long and how many finished jobs of a queue are kept. */
@@ -99,7 +101,7 @@ export class JobRecords extends Records<JobRecord> {
     isTemporary,
   }: JobRecord): Storage {
     if (!isFinished(state) || isQueued) return { expires: keptFor(UNFINISHED_SECONDS + delaySeconds) };
-    if (isTemporary) return { expires: { inMs: 1 } };
+    if (isTemporary) return { expires: keptFor(TEMPORARY_SECONDS) };
     return {
       expires: keptFor(retentionSeconds ?? this.historyOf(queue).maxAgeSeconds),
       listed: { group: this.groupOf(queue, state), position: -finishedAt },

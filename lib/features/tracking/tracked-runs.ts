@@ -168,6 +168,7 @@ export class TrackedRuns implements Feature {
     const secrets = () => secretsOf(definition, job.args);
     const errorOf = (thrown: unknown) => summaryOf(thrown, secrets());
     if (verdict.action === 'succeed') {
+      if (job.body.track?.isTemporary) return (running) => finished(running, 'succeeded');
       // A middleware may have swallowed the handler's error.
       const returned = await delivery.handling?.catch(() => undefined);
       try {
@@ -178,8 +179,11 @@ export class TrackedRuns implements Feature {
         return (running) => ({ ...finished(running, 'succeeded'), error: errorOf(error) });
       }
     }
-    if (verdict.action === 'discard')
-      return (running) => ({ ...finished(running, 'cancelled'), isQueued: true });
+    const discard = (running: JobRecord): JobRecord => ({
+      ...finished(running, 'cancelled'),
+      isQueued: true,
+    });
+    if (verdict.action === 'discard') return discard;
     if (verdict.action === 'fail') {
       const failedDelivery = { ...failedDeliveryOf(claim.job, verdict.cause), isUnsettled: true } as const;
       const hasExpired = delivery.instance === null && verdict.error instanceof JobExpiredException;
@@ -194,13 +198,16 @@ export class TrackedRuns implements Feature {
     const { action, delaySeconds, error } = verdict;
     const isSpent =
       action === 'retry' || (action !== 'requeue' && !this.#claimOptions.capabilities.freeDeferral);
-    return (running) => ({
-      ...running,
-      state: 'waiting',
-      delaySeconds,
-      attempts: running.attempts - (isSpent ? 0 : 1),
-      error: action === 'retry' || action === 'postpone' ? errorOf(error) : running.error,
-    });
+    return (running) =>
+      running.isReplaced && !delivery.isCompleted
+        ? discard(running)
+        : {
+            ...running,
+            state: 'waiting',
+            delaySeconds,
+            attempts: running.attempts - (isSpent ? 0 : 1),
+            error: action === 'retry' || action === 'postpone' ? errorOf(error) : running.error,
+          };
   }
 
   /** Returns the verdict for a delivery whose job was decided, or is being run, by someone else. */
@@ -208,7 +215,9 @@ export class TrackedRuns implements Feature {
     const { job } = delivery;
     // The earlier delivery may have ended before it stored the next job of the chain.
     if (record?.state === 'succeeded') return { action: 'succeed' };
-    if (record?.state === 'cancelled') {
+    // The ack of this delivery would free the job's key while the handler of an earlier one is still running.
+    const isKeyInUse = (job.header.uniqueKey ?? job.body.key) !== undefined && claimLeftMs(claim.view) > 0;
+    if (record?.state === 'cancelled' && !isKeyInUse) {
       const records = this.#records;
       await this.#outages.retry(delivery, SHORT_RETRY_MS, () => records.cancelLaterSteps(job.body));
       this.#sweeper?.noteFinished(job.queue);

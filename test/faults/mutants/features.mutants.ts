@@ -95,7 +95,7 @@ export const featureMutants: SourceMutants = {
     caughtBy: caughtBy('keys/logic', 'runs the last replacement once after a running job'),
   },
   'a job is retried after it was replaced': {
-    patches: [code('features/keys/key-runs', 'if (next?.replaces &&', 'if (false &&')],
+    patches: [code('features/keys/key-runs', 'if (!next?.replaces ||', 'if (true ||')],
     caughtBy: caughtBy('keys/transactions', 'leaves the old job untouched after a rollback'),
   },
   'a late job runs alongside the holder of its key': {

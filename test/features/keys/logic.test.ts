@@ -224,7 +224,7 @@ describe.for([
     expect(await site.queue.find('k')).toBeNull();
     const { store } = site.main.connection.state('');
     await store.removeExpired(100);
-    expect(await store.count('timer:default', 'keys:ended:default')).toBe(0);
+    expect(await store.count('timer:default', 'keys:succeeded:default')).toBe(0);
   });
 
   it('postpones a ready job, and reschedules no job that has started', async () => {

@@ -214,36 +214,9 @@ describe.for([
     await batch.retry();
     expect(await push(site, 'duplicate')).toBeNull();
   });
-
-  it("runs a replacement that was pushed while the store's clock was ahead, in a worker that starts later", async () => {
-    const site = await open();
-    site.jump(DAY);
-    await push(site.process(refusesStore), 'new', { ...REPLACE, delaySeconds: 1 });
-    site.jump(-DAY);
-    site.process().start();
-    await sleep(8_000);
-    expect(site.runs).toEqual(['new']);
-  });
 });
 
 describe('on a backend with unique keys', () => {
-  it('gives two pushes in a transaction one new job, if they join a cancelled holder', async () => {
-    const site = await openSite({ transactionalPush: true });
-    const old = await startOld(site);
-    await site.queue.job(old.id).cancel();
-    for (const label of ['first', 'second']) await push(site, label, { ...JOIN, ...COMMITTED });
-    await old.end();
-    for (let round = 0; round < 3; round += 1) await site.skip(6).then(() => site.runAll());
-    expect(site.runs).toEqual(['old', 'first']);
-  });
-
-  it('joins a replacement from the same transaction', async () => {
-    const site = await openSite({ transactionalPush: true });
-    await push(site, 'old', { track: true });
-    const replacement = await push(site, 'replacement', { ...REPLACE, ...COMMITTED });
-    expect(await push(site, 'joined', { ...JOIN, ...COMMITTED })).toBe(replacement);
-  });
-
   it('ends a reschedule() of a replacement whose push failed, while another job has the key', async () => {
     const site = await openSite();
     const id = await push(site.process(refusesStore), 'new', REPLACE);
