@@ -139,8 +139,10 @@ export class ClearableQueue {
   clear(queue: string): Promise<number>;
   async clear(queue: string, options?: unknown, collection?: unknown): Promise<number> {
     parseArgument('clear(): queue', NAME, queue);
-    // As a callback of `map()` or `forEach()`, this method gets an index or a key, and the collection.
-    const isCallback = typeof options !== 'object' && Symbol.iterator in Object(collection);
+    // As a callback, this method gets an index, or a key and its collection. A larger number alone is more likely an age.
+    const isCallback =
+      (typeof options === 'number' && options < 60) ||
+      (typeof options !== 'object' && Symbol.iterator in Object(collection));
     const given = parseArgument('clear()', CLEAR_OPTIONS, isCallback ? undefined : options);
     assertCanFilter(this.#connection, given);
     const filter: ClearFilter = {

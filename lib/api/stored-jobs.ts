@@ -11,6 +11,7 @@ import {
   MAX_FAILED_SCAN,
   NAME,
   parseArgument,
+  plainObject,
   type QueuedJob,
   QueueNotAdministrableException,
   type RetryAllResult,
@@ -20,6 +21,7 @@ import {
 } from '../contract/index.js';
 import { unwrapped } from '../features/outbox/index.js';
 import type { FailedJobChanges, Removal } from '../features/tracking/index.js';
+import { nearMiss } from '../internal/near-miss.js';
 import { oneOf } from '../internal/options.js';
 import { deletionOptions, jobIn, timeAgo } from '../queue/index.js';
 
@@ -100,8 +102,8 @@ type Page<Job> = { readonly jobs: readonly Job[]; readonly cursor: string | null
 const PAGE_SIZE = v.optional(LIMIT, 50);
 const ONE_JOB = v.object({ queue: NAME, id: JOB_ID });
 const FLUSH_OPTIONS = deletionOptions({ queue: v.optional(NAME) });
-/** A program may pass one object to both `list()` and `flush()`. */
-const LIST_KEYS = ['queue', 'limit', 'cursor'];
+/** A program may pass any object that has a `queue`. Only keys that look like another filter must be known. */
+const FILTER_KEY = /^(older|newer|(max|min)?age|before|after|since|until|days|grace|state|status)/i;
 const BROWSE_QUERY = v.object({
   queue: NAME,
   limit: PAGE_SIZE,
@@ -172,13 +174,16 @@ export class FailedJobs {
 
   /** Deletes all failed jobs, or those that match the options. Returns how many it deleted. */
   async flush(options: FailedJobsFlushOptions = {}): Promise<number> {
-    const keys = Object.keys(options ?? {});
-    const isOfList =
-      keys.length > 0 && keys.every((key) => LIST_KEYS.includes(key)) && !('olderThanSeconds' in options);
+    const isPlain =
+      v.is(plainObject('options'), options as unknown) &&
+      !('olderThanSeconds' in options) &&
+      !Object.keys(options).some(
+        (key) => FILTER_KEY.test(key) || nearMiss(key, ['queue', 'olderThanSeconds']),
+      );
     const { queue, olderThanSeconds } = parseArgument(
       'failed.flush()',
       FLUSH_OPTIONS,
-      isOfList ? { queue: options.queue } : options,
+      isPlain ? { queue: options.queue } : options,
     );
     this.#checkQueue('failed.flush()', queue);
     if (olderThanSeconds === undefined) return this.#changes.flushFailed(queue);

@@ -72,6 +72,7 @@ describe('clear()', () => {
     const clear = clearable.clear.bind(clearable);
     await fixture.push('a');
     expect(await Promise.all(['other', queue].map(clear))).toEqual([0, 1]);
+    expect(await clear(queue, 0)).toBe(0);
     expect(await clear(queue, queue, new Set([queue]))).toBe(0);
   });
 
@@ -122,7 +123,7 @@ describe('failed.flush()', () => {
   it('accepts the options of list()', async () => {
     const { admin, fail } = await open();
     await fail();
-    expect(await admin.failed.flush({ queue: 'other', limit: 20 })).toBe(0);
+    expect(await admin.failed.flush({ queue: 'other', limit: 20, label: 'any' })).toBe(0);
     expect(await admin.failed.flush({ queue, limit: 20 })).toBe(1);
   });
 });
