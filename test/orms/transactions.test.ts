@@ -213,7 +213,9 @@ function sharedCases(): void {
     const { kind } = database;
     onTestFinished(() => void vi.restoreAllMocks());
     await client.transaction(async (transaction) => {
-      await client.execute(transaction, 'select count(*) from kinetis_queue_jobs');
+      // This takes the snapshot.
+      if (kind === 'mysql')
+        await client.execute(transaction, 'select count(*) into @jobs from kinetis_queue_jobs');
       const ids = {
         other: await queue.push(new BookOrder(note), {
           uniqueKey: 'other',
