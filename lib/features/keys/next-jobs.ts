@@ -142,9 +142,9 @@ export class NextJobs {
       if (onDuplicate !== 'replace') {
         active = active.filter(({ hasExpired }) => !hasExpired);
         holder = await this.waitingIn(state, read);
-        const stored = holder === null ? await this.#holders.inBackend(key) : null;
+        const queued = holder === null ? await this.#holders.inBackend(key) : null;
         holder ??=
-          [...active, stored].findLast((each) => each && (onDuplicate === 'drop' || !hasEnded(each))) ?? null;
+          [...active, queued].findLast((each) => each && (onDuplicate === 'drop' || !hasEnded(each))) ?? null;
         isKnown = holder?.id === id;
         if (holder !== null) return undefined;
       }
