@@ -27,13 +27,6 @@ export class BinaryHeap<T> {
     return items;
   }
 
-  /** Removes an item from any position, in O(n). */
-  remove(item: T): boolean {
-    if (!this.#items.includes(item)) return false;
-    for (const other of this.drain()) if (other !== item) this.push(other);
-    return true;
-  }
-
   push(item: T): void {
     const items = this.#items;
     let index = items.length;

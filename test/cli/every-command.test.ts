@@ -127,7 +127,8 @@ test.each([...STORES, ...BROKERS])(
     await runUnless(hasNoTables, 'migrate', 0, { connection: 'default' });
 
     // These need a state store. jobs-and-schedules.test.ts and batches.test.ts run them with one.
-    for (const action of ['show', 'cancel']) await run(`job ${action} --id=${SECOND}`, 64);
+    for (const action of ['show', 'cancel', 'reschedule --delay=0'])
+      await run(`job ${action} --id=${SECOND}`, 64);
     for (const action of ['pause', 'resume', 'run', 'remove']) await run(`schedules ${action} --name=a`, 64);
     await run('schedules list', 64);
     await run('history clear --queue=mail', 64);

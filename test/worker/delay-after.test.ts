@@ -53,8 +53,8 @@ test('a function is asked with the attempt, the error and the job, and not witho
   const job = {};
   const asked: unknown[] = [];
   const backoff = (...args: unknown[]): number => asked.push(args);
-  delayAfter(backoff, { attempt: 2, error, job }, Infinity);
-  delayAfter(backoff, { attempt: 3, error, job: null }, Infinity);
+  void delayAfter(backoff, { attempt: 2, error, job }, Infinity);
+  void delayAfter(backoff, { attempt: 3, error, job: null }, Infinity);
   expect(asked).toEqual([[2, error, job]]);
 });
 

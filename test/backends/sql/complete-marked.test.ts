@@ -26,10 +26,16 @@ import { LabelledJob } from '../../support/worker/worker-fixture.js';
 /** Lets a worker commit the next job and die before the ack. Returns the job, which is reserved again. */
 async function crashAfterCommit(): Promise<QueuedJob> {
   const paid = deferred();
-  const crashed = open(async (delivery, { label }) => {
-    await pay(delivery, label, { result: 7 });
-    await new Promise(() => paid.resolve());
-  });
+  let isDead = false;
+  const crashed = open(
+    async (delivery, { label }) => {
+      await pay(delivery, label, { result: 7 });
+      isDead = true;
+      await new Promise(() => paid.resolve());
+    },
+    // Otherwise it would renew its claim.
+    (name, call) => (isDead && name.startsWith('state.') ? new Promise(() => undefined) : call()),
+  );
   void crashed.runNext({ renewLeases: false });
   await paid.promise;
   await crashed.stop();

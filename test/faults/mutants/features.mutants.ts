@@ -74,7 +74,7 @@ export const featureMutants: SourceMutants = {
     caughtBy: caughtBy('batches/outages', 'of the queue delays a released job and a callback'),
   },
   'a debounce starts a job while another one of its key runs': {
-    patches: [code('features/debounce/debouncer', 'if (running === undefined)', 'if (true)')],
+    patches: [code('features/debounce/debouncer', 'return running && (await', 'return undefined && (await')],
     caughtBy: caughtBy('once', 'of a debounce key, if an operator retries an old one'),
   },
   'a debounce ignores the claim of a cancelled job': {

@@ -85,8 +85,8 @@ export const queueMutants: SourceMutants = {
     patches: [
       code(
         'pusher',
-        "  if (outcome.status === 'duplicate') return null;\n",
-        "  if (outcome.status === 'duplicate') return null;\n  if (outcome.status === 'unknown') return push.id;\n",
+        "  if (outcome.status === 'duplicate') return outcome.joinedId ?? null;\n",
+        "  if (outcome.status === 'duplicate') return outcome.joinedId ?? null;\n  if (outcome.status === 'unknown') return push.id;\n",
       ),
     ],
     caughtBy: {

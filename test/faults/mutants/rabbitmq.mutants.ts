@@ -153,7 +153,9 @@ export const rabbitMqMutants: SourceMutants = {
     caughtBy: caughtBy('silence: a push whose answer is lost rejects, and never as if nothing had been sent'),
   },
   'rabbitmq drops a job that is given up on': {
-    patches: [code('settle', 'if (!failedJobs) return [];', 'if (failedJobs || !failedJobs) return [];')],
+    patches: [
+      code('settle', 'if (retentionOf(failedJobs, queue) === null) return [];', 'if (true) return [];'),
+    ],
     caughtBy: caughtBy('failed: a failed job is kept as it was, with what went wrong and when'),
   },
   'rabbitmq forgets the attempts of a released job': {
