@@ -44,9 +44,9 @@ scenario(
     await migrate(current, withStore);
     const producer = await startClient(current, withStore);
     const tracked = (await producer.call('pushTracked', 'shared', 'tracked')) as string;
-    const plain = await producer.call('push', 'shared', 'plain');
     const oldWorker = new Worker(firstRelease, env, '--queue=shared', '--max-jobs=1');
     await oldWorker.untilRequeued(1);
+    const plain = await producer.call('push', 'shared', 'plain');
     await oldWorker.untilExit();
     expect(oldWorker.ids()).toEqual([plain]);
     expect(await producer.call('status', tracked)).toMatchObject({ state: 'waiting', attempts: 0 });

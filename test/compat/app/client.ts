@@ -1,7 +1,14 @@
 // A producer and operator for every version. Version 0.1.0 gets no call that needs a later feature.
 import 'reflect-metadata';
 import type { INestApplicationContext } from '@nestjs/common';
-import { getQueueToken, type PushOptions, Queue, QueueAdmin, QueueConsumer } from '@kinetis/nestjs-queue';
+import {
+  getQueueToken,
+  type PushOptions,
+  Queue,
+  QueueAdmin,
+  QueueConsumer,
+  type QueuedJob,
+} from '@kinetis/nestjs-queue';
 import { appModule, type Behaviour, Report } from './app.module.js';
 import { serve } from './channel.js';
 import { committed } from './committed.js';
@@ -9,6 +16,12 @@ import { PAYLOAD } from './payload.js';
 
 function entry(queue: string, label: string, behaviour: Behaviour = 'succeed') {
   return { job: new Report(label, behaviour, PAYLOAD.date, PAYLOAD.data), queue, metadata: PAYLOAD.metadata };
+}
+
+/** The versions differ in which properties of a job are enumerable, and the tests compare all that was stored. */
+function withEnvelope<T extends { job: object | null }>(stored: T) {
+  const { queue, header, body } = (stored.job ?? {}) as Partial<QueuedJob>;
+  return { ...stored, job: { queue, header, body } };
 }
 
 async function operationsOf(app: INestApplicationContext) {
@@ -54,9 +67,9 @@ async function operationsOf(app: INestApplicationContext) {
     remove: (queue: string, id: string) => admin.browse.remove(queue, id),
     retry: (queue: string, id: string) => admin.failed.retry(id, { queue }),
     counts: (queue: string) => queues.counts(queue),
-    failed: async (queue: string) => (await admin.failed.list({ queue })).jobs,
+    failed: async (queue: string) => (await admin.failed.list({ queue })).jobs.map(withEnvelope),
     browse: async (queue: string, state: 'ready' | 'delayed' | 'reserved') =>
-      (await admin.browse.list({ queue, state })).jobs,
+      (await admin.browse.list({ queue, state })).jobs.map(withEnvelope),
   };
 }
 
